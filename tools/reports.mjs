@@ -98,7 +98,7 @@ function wordsOf(file, pattern) {
 }
 
 const reasons = [
-  ...wordsOf("broker/src/event.rs", /Cause::.* => "(\w+)"/g),
+  ...wordsOf("broker/src/observers/event.rs", /Cause::.* => "(\w+)"/g),
   ...wordsOf("mqtt/src/reason.rs", /= 0x[89A]\w, "(\w+)"/g),
 ];
 for (const word of reasons) if (!entries.includes(word)) faults.push(`a reason to end a connection: no Chinese for "${word}"`);

@@ -72,8 +72,7 @@ fn rules_may_depend_on_the_qos_and_the_retain_flag() {
     );
     node.start();
     let mut client = node.client("me");
-    for (qos, retain, is_allowed) in [(1, false, true), (1, true, false), (2, false, false), (1, false, true)]
-    {
+    for (qos, retain, is_allowed) in [(1, false, true), (1, true, false), (2, false, false), (1, false, true)] {
         let code = client.publish_with("a", "x", qos, retain, vec![]);
         assert_eq!(code < 0x80, is_allowed, "QoS {qos}, retain {retain}");
     }
@@ -148,15 +147,11 @@ fn a_banned_client_is_disconnected_and_refused_on_every_node() {
     }
     nodes[1].ctl(&["banned", "del", "clientid", "bad"]).ok();
     nodes[1].ctl(&["banned", "del", "clientid", "bad"]).fails();
-    until("the ban is over", || {
-        matches!(nodes[0].connect("bad").answer().1, Packet::Connack { code: 0, .. })
-    });
+    until("the ban is over", || matches!(nodes[0].connect("bad").answer().1, Packet::Connack { code: 0, .. }));
     // A ban ends at a whole second, so one of 1 s may be over before the other node has it.
     nodes[0].ctl(&["banned", "add", "peerhost", "127.0.0.1", "5"]).ok();
     good.ended();
-    until("the ban has expired", || {
-        matches!(nodes[1].connect("good").answer().1, Packet::Connack { code: 0, .. })
-    });
+    until("the ban has expired", || matches!(nodes[1].connect("good").answer().1, Packet::Connack { code: 0, .. }));
     nodes[0].ctl(&["banned", "add", "peerhost", "no-address"]).fails();
 }
 
@@ -355,8 +350,8 @@ fn rights_set_by_command_may_depend_on_the_qos_and_the_retain_flag_and_are_expor
     add(&["sub", "allow", "retained"]).has("only a right to publish").fails();
     let check = |node: &Node| {
         let mut joe = node.connect("c").login("joe", "x").open();
-        let codes = [(1, false), (1, true), (2, false)]
-            .map(|(qos, retain)| joe.publish_with("t", "x", qos, retain, vec![]));
+        let codes =
+            [(1, false), (1, true), (2, false)].map(|(qos, retain)| joe.publish_with("t", "x", qos, retain, vec![]));
         assert_eq!(codes.map(|code| code == NOT_AUTHORIZED), [false, true, true]);
         assert_eq!([2, 1].map(|qos| joe.subscribe_code("t", qos, vec![])), [NOT_AUTHORIZED, 1]);
         node.ctl(&["acl", "list"]).has("action = pub access = deny only = retained)");
@@ -366,8 +361,7 @@ fn rights_set_by_command_may_depend_on_the_qos_and_the_retain_flag_and_are_expor
     check(&node);
     let exported = node.ctl(&["data", "export"]);
     let file = exported.ok().split_whitespace().last().expect("a path").trim_end_matches('.');
-    let export: serde_json::Value =
-        serde_json::from_slice(&std::fs::read(file).expect("written")).expect("JSON");
+    let export: serde_json::Value = serde_json::from_slice(&std::fs::read(file).expect("written")).expect("JSON");
     assert_eq!(export["acl_mnesia"], serde_json::json!([]), "4.4 would not see the restrictions");
     node.ctl(&["acl", "del", "username", "joe", "t"]).ok();
     assert_eq!(node.ctl(&["acl", "list"]).ok(), "");
@@ -410,13 +404,9 @@ fn users_and_rights_are_imported_from_an_export_of_4_4() {
     let file = node.conf().with_file_name("export.json");
     // This is the format "Unicode" of Notepad.
     let text = format!("\u{feff}{export:#}").replace('\n', "\r\n");
-    std::fs::write(&file, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>())
-        .expect("written");
+    std::fs::write(&file, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>()).expect("written");
     let file = file.display().to_string();
-    assert_eq!(
-        node.ctl(&["users", "import", &file]).ok(),
-        "Imported 1 users (0 were here already) and 3 ACL rules."
-    );
+    assert_eq!(node.ctl(&["users", "import", &file]).ok(), "Imported 1 users (0 were here already) and 3 ACL rules.");
     let mut joe = node.connect("a").login("joe", "public").open();
     assert_eq!(joe.publish_with("x/1", "x", 1, false, vec![]), NOT_AUTHORIZED);
     assert!(joe.publish_with("x/9", "x", 1, false, vec![]) < 0x80);
@@ -451,9 +441,8 @@ fn refused_logins_and_denied_operations_are_logged_and_counted() {
     assert_eq!(client.subscribe_code("secret", 1, vec![]), NOT_AUTHORIZED);
     until("the log says so", || {
         let said = node.console();
-        let has = |words: &[&str]| {
-            said.lines().any(|l| l.contains("[warning]") && words.iter().all(|word| l.contains(word)))
-        };
+        let has =
+            |words: &[&str]| said.lines().any(|l| l.contains("[warning]") && words.iter().all(|word| l.contains(word)));
         has(&["a login failed", "clientid=thief", "username=u1", "peer=127.0.0.1:"])
             && has(&["do not allow a client to publish", "clientid=pump", "topic=secret"])
             && has(&["do not allow a client to subscribe", "clientid=pump", "topic=secret"])

@@ -60,8 +60,7 @@ fn alarms_of_all_nodes_are_listed_and_their_history_survives_a_restart() {
     until("the alarm is past", || {
         names(&data(second, "GET", &format!("{of_first}/deactivated"), "")) == ["partition", &down]
     });
-    let all =
-        [("activate", &*down), ("activate", "partition"), ("deactivate", "partition"), ("deactivate", &down)];
+    let all = [("activate", &*down), ("activate", "partition"), ("deactivate", "partition"), ("deactivate", &down)];
     for (word, name) in all {
         let message = watcher.message();
         assert!(message.topic.ends_with(&format!("/alarms/{word}")), "{}", message.topic);
@@ -118,8 +117,7 @@ fn a_listener_whose_port_is_taken_opens_when_the_port_is_free() {
         (&json!(node.name), &json!(false))
     );
     let name = r#"{"name": "partition"}"#;
-    let (_, refused) =
-        exchange(TcpStream::connect(http).unwrap(), "POST", "/api/v4/alarms/deactivated", name);
+    let (_, refused) = exchange(TcpStream::connect(http).unwrap(), "POST", "/api/v4/alarms/deactivated", name);
     assert_eq!(refused, r#"{"message":"not_found"}"#);
 }
 
@@ -211,8 +209,7 @@ fn clocks_that_are_far_apart_are_reported() {
         clock.map(|alarm| alarm["message"].as_str().unwrap().to_owned()).unwrap_or_default()
     };
     until("both nodes say so", || {
-        clock(&first).contains("ahead of that of this node")
-            && clock(&ahead).contains("behind that of this node")
+        clock(&first).contains("ahead of that of this node") && clock(&ahead).contains("behind that of this node")
     });
     ahead.stop();
     until("the alarm is over", || clock(&first).is_empty());

@@ -4,9 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DistinguishedName,
-    DnType, ExtendedKeyUsagePurpose, IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams,
-    SerialNumber,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DistinguishedName, DnType,
+    ExtendedKeyUsagePurpose, IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, SerialNumber,
 };
 
 pub struct Authority {
@@ -90,8 +89,7 @@ impl Authority {
 
     /// Writes the private key beside the certificate, for programs that sign for this authority.
     pub fn write_key(&self) {
-        let file =
-            self.file.with_file_name(format!("{}-key.pem", self.file.file_stem().unwrap().to_str().unwrap()));
+        let file = self.file.with_file_name(format!("{}-key.pem", self.file.file_stem().unwrap().to_str().unwrap()));
         fs::write(file, self.issuer.key().serialize_pem()).unwrap();
     }
 
@@ -123,17 +121,11 @@ impl Authority {
     /// Issues a certificate for a client or server with that common name and these host names.
     pub fn issue(&self, name: &str, hosts: &[&str]) -> Pair {
         self.issue_with(name, hosts, |params| {
-            params.extended_key_usages =
-                vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+            params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         })
     }
 
-    pub fn issue_with(
-        &self,
-        name: &str,
-        hosts: &[&str],
-        change: impl FnOnce(&mut CertificateParams),
-    ) -> Pair {
+    pub fn issue_with(&self, name: &str, hosts: &[&str], change: impl FnOnce(&mut CertificateParams)) -> Pair {
         let mut params = params(name);
         params.subject_alt_names = hosts.iter().map(|host| san(host)).collect();
         params.use_authority_key_identifier_extension = true;

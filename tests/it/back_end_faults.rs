@@ -10,9 +10,7 @@ use std::{fs, thread};
 
 use crate::client::{Client, Packet};
 use crate::node::{Node, until};
-use crate::process::{
-    Process, certificates, conda, free_port, mysql, nginx, postgresql, redis, slapd, wait_for,
-};
+use crate::process::{Process, certificates, conda, free_port, mysql, nginx, postgresql, redis, slapd, wait_for};
 use crate::web_logins::{observer, unchecked, with_plugin};
 
 const UNAVAILABLE: u8 = 0x88;
@@ -150,8 +148,7 @@ fn survives_all_faults(name: &str, lines: &str, server: u16, (tls, impostor): (&
     let node = start(name, &lines.replace("PORT", &impostor.to_string()).replace("http:", "https:"));
     let clients = &mut [unchecked(&node, "program"), observer(&node)];
     assert_eq!(login(&node, clients), UNAVAILABLE, "a wrong certificate");
-    let names_it =
-        |line: &str| line.contains("a question about a client has failed") && line.contains("certificate");
+    let names_it = |line: &str| line.contains("a question about a client has failed") && line.contains("certificate");
     until("the log names the certificate", || node.console().to_lowercase().lines().any(names_it));
 }
 
@@ -166,8 +163,7 @@ fn survives_with_impostor(name: &str, lines: &str, server: u16, tls: &str, dir: 
 }
 
 const VERIFY: &str = "ssl = on\nssl.verify = true";
-const QUERIES: &str =
-    "server = back-end.test:PORT\nusername = broker\npassword = secret\npassword_hash = plain
+const QUERIES: &str = "server = back-end.test:PORT\nusername = broker\npassword = secret\npassword_hash = plain
     auth_query = select password from mqtt_user where username = '%u'
     acl_query = select allow, ipaddr, username, clientid, access, topic from mqtt_acl where username = '%u'";
 
@@ -185,12 +181,7 @@ fn postgresql_fails() {
 #[test]
 fn mariadb_fails() {
     let server = mysql::Server::mariadb();
-    survives_all_faults(
-        "mysql",
-        &format!("{QUERIES}\nquery_timeout = 3s"),
-        server.port,
-        (VERIFY, server.port),
-    );
+    survives_all_faults("mysql", &format!("{QUERIES}\nquery_timeout = 3s"), server.port, (VERIFY, server.port));
 }
 
 #[test]
@@ -215,12 +206,10 @@ fn ldap_fails() {
 fn mongodb_fails() {
     let Some(program) = conda::program("mongod") else { return };
     let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
-    let options =
-        format!("--dbpath . --bind_ip 127.0.0.1 --port {port} --nounixsocket --wiredTigerCacheSizeGB 0.25");
-    let _server = Process::start(&program, &options.split(' ').collect::<Vec<_>>(), dir.path(), "mongod")
-        .listening(port);
-    let lines =
-        "server = back-end.test:PORT\nauth_query.selector = username=%u\nacl_query.collection = mqtt_acl
+    let options = format!("--dbpath . --bind_ip 127.0.0.1 --port {port} --nounixsocket --wiredTigerCacheSizeGB 0.25");
+    let _server =
+        Process::start(&program, &options.split(' ').collect::<Vec<_>>(), dir.path(), "mongod").listening(port);
+    let lines = "server = back-end.test:PORT\nauth_query.selector = username=%u\nacl_query.collection = mqtt_acl
         acl_query.selector = username=%u\nauth_query.password_hash = plain";
     survives_with_impostor("mongo", lines, port, VERIFY, dir.path());
 }
@@ -229,8 +218,7 @@ fn mongodb_fails() {
 fn a_web_service_fails() {
     let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
     let _server = nginx::start(dir.path(), port, &format!("listen 127.0.0.1:{port}; return 200 ignore;"));
-    let lines =
-        "auth_req.url = http://back-end.test:PORT/\nacl_req.url = http://back-end.test:PORT/\ntimeout = 3s";
+    let lines = "auth_req.url = http://back-end.test:PORT/\nacl_req.url = http://back-end.test:PORT/\ntimeout = 3s";
     survives_with_impostor("http", lines, port, "ssl.verify = true", dir.path());
 }
 
@@ -267,10 +255,8 @@ fn errors_for_all_clients_raise_the_alarm_and_those_of_one_client_do_not() {
 fn a_long_time_limit_of_a_back_end_is_not_cut_short() {
     let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
     let _server = redis::server(dir.path(), port, "");
-    let node = start(
-        "redis",
-        &format!("server = 127.0.0.1:{port}\n{REDIS}\nauth_cmd = BLPOP empty 17\nquery_timeout = 1m"),
-    );
+    let node =
+        start("redis", &format!("server = 127.0.0.1:{port}\n{REDIS}\nauth_cmd = BLPOP empty 17\nquery_timeout = 1m"));
     let answer = node.connect("c").login("stranger", "x").send().packet_within(2 * LOGIN_LIMIT);
     assert!(matches!(answer, Some(Packet::Connack { code: 0, .. })), "{answer:?}");
 }

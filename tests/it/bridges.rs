@@ -32,9 +32,8 @@ pub fn far(node: &Node, id: &str) -> Connect {
 
 /// The lines of a bridge. `settings` are separated by semicolons.
 fn lines(name: &str, port: u16, settings: &str) -> String {
-    let all = format!(
-        "address = 127.0.0.1:{port}; clientid = {name}-${{node}}; reconnect_interval = 200ms; {settings}"
-    );
+    let all =
+        format!("address = 127.0.0.1:{port}; clientid = {name}-${{node}}; reconnect_interval = 200ms; {settings}");
     all.split("; ").map(|line| format!("bridge.mqtt.{name}.{line}\n")).collect::<Vec<_>>().concat()
 }
 
@@ -42,8 +41,8 @@ fn lines(name: &str, port: u16, settings: &str) -> String {
 fn new_node() -> Node {
     let node = Node::new();
     node.set("node.shards", "2");
-    let plugins = ["emqx_management", "emqx_retainer", "emqx_rule_engine", PLUGIN]
-        .map(|name| format!("{{{name}, true}}.\n"));
+    let plugins =
+        ["emqx_management", "emqx_retainer", "emqx_rule_engine", PLUGIN].map(|name| format!("{{{name}, true}}.\n"));
     fs::write(node.root.join("data/loaded_plugins"), plugins.concat()).unwrap();
     node
 }
@@ -61,9 +60,7 @@ fn api(node: &Node, request: &str, body: &str) -> Value {
 /// Waits until a field of all bridges of the cluster has a value.
 fn reaches(node: &Node, field: &str, value: Value) {
     let has_it = |bridge: &Value| bridge.pointer(field) == Some(&value);
-    wait_for(&format!("{field} {value}"), || {
-        api(node, "GET bridges", "").as_array().unwrap().iter().all(has_it)
-    });
+    wait_for(&format!("{field} {value}"), || api(node, "GET bridges", "").as_array().unwrap().iter().all(has_it));
 }
 
 fn reload(node: &Node, lines: &str) {
@@ -101,12 +98,9 @@ fn a_topic_that_goes_both_ways_arrives_once_on_each_side() {
     let _broker = mosquitto(&node, "");
     node.start();
     let mut sides = [node.connect("here"), far(&node, "there")].map(|side| subscribed(side, "both/#"));
-    for mode in [
-        "proto_ver = mqttv3",
-        "proto_ver = mqttv4",
-        "bridge_mode = true",
-        "proto_ver = mqttv5; bridge_mode = true",
-    ] {
+    for mode in
+        ["proto_ver = mqttv3", "proto_ver = mqttv4", "bridge_mode = true", "proto_ver = mqttv5; bridge_mode = true"]
+    {
         reload(&node, &lines("b", node.port(6), &format!("{BOTH_WAYS}; {mode}")));
         each_arrives_once(&mut sides, mode);
         // An equal message of the other side is no echo.
@@ -129,10 +123,7 @@ fn a_topic_that_goes_both_ways_arrives_once_on_each_side() {
         node.port(6),
         "subscription.1.topic = relay; receive_mountpoint = in; forwards = in/#; forward_mountpoint = both/never",
     );
-    reload(
-        &node,
-        &(relay + &lines("b", node.port(6), "forwards = in/#; forward_mountpoint = both/${node}/")),
-    );
+    reload(&node, &(relay + &lines("b", node.port(6), "forwards = in/#; forward_mountpoint = both/${node}/")));
     for text in ["1", "2"] {
         sides[1].publish("relay", text, 1);
         assert_eq!(next(&mut sides[1]).line(), format!("both/{}/in/relay {text}", node.name));
@@ -168,13 +159,8 @@ fn a_cluster_makes_no_loop_with_one_bridge_shared_bridges_or_a_rule() {
     change(&second, "unload", PLUGIN).ok();
     reload(&first, &lines("b", port, "proto_ver = mqttv5"));
     let config = json!({"address": format!("localhost:{port}"), "mountpoint": ""});
-    api(
-        &first,
-        "POST resources",
-        &json!({"id": "resource:far", "type": "bridge_mqtt", "config": config}).to_string(),
-    );
-    for (filter, topic, payload) in
-        [("both/#", "", "${payload}"), ("both/ask", "answer/${clientid}", "re: ${payload}")]
+    api(&first, "POST resources", &json!({"id": "resource:far", "type": "bridge_mqtt", "config": config}).to_string());
+    for (filter, topic, payload) in [("both/#", "", "${payload}"), ("both/ask", "answer/${clientid}", "re: ${payload}")]
     {
         let action = json!({"name": "data_to_mqtt_broker", "params": {"$resource": "resource:far", "forward_topic": topic, "payload_tmpl": payload}});
         api(
@@ -204,13 +190,9 @@ fn no_message_is_lost_in_an_outage_a_reload_or_a_restart() {
 
     // More than the queue of a session takes. The id is that of the bridge's messages, and takes nothing over.
     let mut device = node.connect("bridge").will("up", "2001", 1, false).open();
-    (0..100)
-        .for_each(|round| assert_eq!(device.publish_burst("up", round * 20 + 1..=round * 20 + 20), [0; 20]));
+    (0..100).for_each(|round| assert_eq!(device.publish_burst("up", round * 20 + 1..=round * 20 + 20), [0; 20]));
     reaches(&node, "/queue/queued", json!(2_000));
-    assert_eq!(
-        api(&node, &format!("GET nodes/{}/metrics", node.name), "")["bridge.mqtt.message_received"],
-        2_000
-    );
+    assert_eq!(api(&node, &format!("GET nodes/{}/metrics", node.name), "")["bridge.mqtt.message_received"], 2_000);
     change(&node, "unload", PLUGIN).ok();
     configure(&node, PLUGIN, &lines("b", port, &format!("{settings}; queue.replayq_dir = data/replayq/")));
     change(&node, "load", PLUGIN).ok();
@@ -227,9 +209,7 @@ fn no_message_is_lost_in_an_outage_a_reload_or_a_restart() {
     node.start();
     (1..=2_001).for_each(|number| assert_eq!(next(&mut reader).text(), number.to_string()));
     assert_eq!(next(&mut node.connect("pump").expiry(600).open()).text(), "while the node was away");
-    wait_for("the warning", || {
-        node.console().contains("does not send the queue of EMQ X 4.4") && !has_alarm(&node)
-    });
+    wait_for("the warning", || node.console().contains("does not send the queue of EMQ X 4.4") && !has_alarm(&node));
 }
 
 #[test]
@@ -237,17 +217,12 @@ fn refused_messages_become_dead_letters_and_a_hanging_broker_loses_none() {
     let mut node = new_node();
     fs::write(node.root.join("acl"), "topic readwrite t/open\n").unwrap();
     let broker = mosquitto(&node, "acl_file acl\nmax_packet_size 300");
-    let (mut device, mut reader) =
-        (node.start().client("device"), subscribed(far(&node, "reader"), "t/open"));
+    let (mut device, mut reader) = (node.start().client("device"), subscribed(far(&node, "reader"), "t/open"));
     // Before 5.0 Mosquitto acknowledges a denied message, and closes the connection after a large one.
     for (version, count, cause) in [("mqttv5", 4, "not_authorized"), ("mqttv4", 1, "ends each connection")] {
         reload(
             &node,
-            &lines(
-                "b",
-                node.port(6),
-                &format!("forwards = t/#; max_inflight_size = 2; proto_ver = {version}"),
-            ),
+            &lines("b", node.port(6), &format!("forwards = t/#; max_inflight_size = 2; proto_ver = {version}")),
         );
         (0..3).for_each(|_| device.publish("t/closed", "denied", 1));
         device.publish("t/open", &"large".repeat(100), 1);
@@ -256,9 +231,7 @@ fn refused_messages_become_dead_letters_and_a_hanging_broker_loses_none() {
         reaches(&node, "/queue/queued", json!(0));
         bridges(&node, "show b").has(&format!("dead letters : {count}"));
         bridges(&node, "dead-letters b").has(cause).has("payload=largelarge");
-        node.ctl(&["buffers", "dead-letters", "bridge:b"])
-            .has(cause)
-            .has("target='t/open', payload='largelarge");
+        node.ctl(&["buffers", "dead-letters", "bridge:b"]).has(cause).has("target='t/open', payload='largelarge");
         bridges(&node, "dead-letters b delete").ok();
     }
     reload(&node, &lines("b", node.port(6), "forwards = t/#; retry_interval = 1s"));
@@ -276,8 +249,7 @@ fn the_shipped_file_works_with_tls_and_the_commands() {
     let authority = Authority::new(&node.root, "plant");
     let (server, own) = (authority.issue("far", &["far.example"]), authority.issue("edge", &[]));
     let files = format!("cafile {}\ncertfile {}\nkeyfile {}", authority.file(), server.cert(), server.key());
-    let _broker =
-        mosquitto(&node, &format!("listener {} 127.0.0.1\nrequire_certificate true\n{files}", node.port(7)));
+    let _broker = mosquitto(&node, &format!("listener {} 127.0.0.1\nrequire_certificate true\n{files}", node.port(7)));
     let shipped = fs::read_to_string(node.root.join(format!("etc/plugins/{PLUGIN}.conf"))).unwrap();
     configure(&node, PLUGIN, &format!("{shipped}\nbridge.mqtt.b.address = hub@plant.example"));
     node.emqx(&["check_conf"]).has("Erlang RPC");
@@ -286,13 +258,9 @@ fn the_shipped_file_works_with_tls_and_the_commands() {
     wait_for("the alarm", || has_alarm(&node));
 
     for (name, outcome) in [("other.example", "TLS: "), ("far.example", "Start bridge successfully.")] {
-        let files =
-            format!("cacertfile = {}; certfile = {}; keyfile = {}", authority.file(), own.cert(), own.key());
-        let tls = lines(
-            "aws",
-            node.port(7),
-            &format!("ssl = on; verify = true; server_name_indication = {name}; {files}"),
-        );
+        let files = format!("cacertfile = {}; certfile = {}; keyfile = {}", authority.file(), own.cert(), own.key());
+        let tls =
+            lines("aws", node.port(7), &format!("ssl = on; verify = true; server_name_indication = {name}; {files}"));
         configure(&node, PLUGIN, &format!("{shipped}\n{tls}"));
         change(&node, "reload", PLUGIN).ok();
         assert_eq!(bridges(&node, "list").ok(), "name: aws     status: Stopped");
@@ -379,24 +347,18 @@ fn neither_a_bridge_nor_a_source_publishes_to_sys_or_loses_a_delayed_message() {
     hub.env("EMQX_LOADED_MODULES", "emqx_mod_presence");
     fs::write(hub.root.join("etc/acl.conf"), "{allow, all}.\n").unwrap();
     hub.start();
-    let from_hub = |topic: &str| {
-        api(&hub, "POST mqtt/publish", &json!({"topic": topic, "payload": "x", "qos": 1}).to_string())
-    };
-    let filters = "subscription.1.topic = $SYS/bridge; subscription.2.topic = $delayed/+/bridge/#; subscription.2.qos = 1";
-    reload(node.start(), &lines("b", hub.mqtt().port(), filters));
+    let from_hub =
+        |topic: &str| api(&hub, "POST mqtt/publish", &json!({"topic": topic, "payload": "x", "qos": 1}).to_string());
     let filters =
-        ["$SYS/source", "$delayed/+/source/#", "$delayed/+/$SYS/source"].map(|topic| json!({"topic": topic}));
+        "subscription.1.topic = $SYS/bridge; subscription.2.topic = $delayed/+/bridge/#; subscription.2.qos = 1";
+    reload(node.start(), &lines("b", hub.mqtt().port(), filters));
+    let filters = ["$SYS/source", "$delayed/+/source/#", "$delayed/+/$SYS/source"].map(|topic| json!({"topic": topic}));
     let config = json!({"address": hub.mqtt().to_string(), "subscription_opts": filters});
-    api(
-        &node,
-        "POST resources",
-        &json!({"id": "s", "type": "mqtt_subscriber", "config": config}).to_string(),
-    );
+    api(&node, "POST resources", &json!({"id": "s", "type": "mqtt_subscriber", "config": config}).to_string());
     wait_for("all subscriptions", || api(&hub, "GET subscriptions", "").as_array().unwrap().len() == 5);
 
     let mut reader = subscribed(node.connect("reader"), "+/later/#");
-    for topic in
-        ["$SYS/bridge", "$SYS/source", "$delayed/1/$SYS/source", "$delayed/x/bridge/1", "$delayed/x/source/1"]
+    for topic in ["$SYS/bridge", "$SYS/source", "$delayed/1/$SYS/source", "$delayed/x/bridge/1", "$delayed/x/source/1"]
     {
         from_hub(topic);
     }

@@ -85,9 +85,7 @@ fn each_part_of_a_certificate_can_be_the_user_name() {
 
 #[test]
 fn a_certificate_can_replace_the_password() {
-    for (part, refused) in
-        [("peer_cert_as_username", "20 02 00 00"), ("peer_cert_as_clientid", "20 02 00 05")]
-    {
+    for (part, refused) in [("peer_cert_as_username", "20 02 00 00"), ("peer_cert_as_clientid", "20 02 00 05")] {
         let (mut node, authority) = node_with_client_auth(&[(part, "cn"), ("certificate_is_login", "true")]);
         node.stop();
         node.set("allow_anonymous", "false");
@@ -107,8 +105,7 @@ fn a_certificate_can_replace_the_password() {
 
 #[test]
 fn the_common_name_can_be_the_client_id_and_takes_over_its_session() {
-    let (node, authority) =
-        node_with_client_auth(&[("peer_cert_as_clientid", "cn"), ("peer_cert_as_username", "cn")]);
+    let (node, authority) = node_with_client_auth(&[("peer_cert_as_clientid", "cn"), ("peer_cert_as_username", "cn")]);
     let config = config(&authority.file, &authority.issue("ann", &[]));
     let mut first = Wire::on(over_tls(&node, 2, &config));
     first.send("10 * 'MQTT' 04 82 003c 'bob' 'bob'").gets("20 02 00 00");
@@ -421,8 +418,7 @@ fn revocation_lists_are_fetched_regularly() {
             let mut stream = stream.unwrap();
             let _ = stream.read(&mut [0; 4096]);
             let body = answered.lock().unwrap().clone();
-            let head =
-                format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\nconnection: close\r\n\r\n", body.len());
+            let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\nconnection: close\r\n\r\n", body.len());
             let _ = stream.write_all(&[head.as_bytes(), &body].concat());
         }
     });
@@ -435,9 +431,7 @@ fn revocation_lists_are_fetched_regularly() {
     let clients = numbered(&authority);
     assert!(can_connect(&node, 2, &clients[0]) && !can_connect(&node, 2, &clients[1]));
     *document.lock().unwrap() = list(&[71]);
-    until("the new list counts", || {
-        !can_connect(&node, 2, &clients[0]) && can_connect(&node, 2, &clients[1])
-    });
+    until("the new list counts", || !can_connect(&node, 2, &clients[0]) && can_connect(&node, 2, &clients[1]));
     // An invalid answer leaves the previous list in force.
     *document.lock().unwrap() = "not found".into();
     until("the log says so", || node.console().contains("what comes is no revocation list"));
@@ -475,8 +469,7 @@ fn a_node_that_waits_for_its_revocation_lists_can_be_stopped() {
     let url = format!("http://{}/list.crl", silent.local_addr().unwrap());
     node.set("listener.ssl.external.crl_cache_urls", &url);
     node.set("crl_cache_http_timeout", "1h");
-    let mut child =
-        node.command("emqx").arg("foreground").stdout(std::process::Stdio::null()).spawn().unwrap();
+    let mut child = node.command("emqx").arg("foreground").stdout(std::process::Stdio::null()).spawn().unwrap();
     let _asked = silent.accept().unwrap();
     let begin = std::time::Instant::now();
     node.emqx(&["stop"]).ok();
@@ -552,24 +545,13 @@ fn an_ocsp_response_is_stapled_to_the_certificate() {
     let (mut node, authority) = node_with_client_auth(&[]);
     node.stop();
     let folder = node.root.join("etc");
-    let own =
-        authority.issue_with("stapled", &["localhost"], |params| params.serial_number = Some(77u64.into()));
+    let own = authority.issue_with("stapled", &["localhost"], |params| params.serial_number = Some(77u64.into()));
     authority.write_key();
     // OpenSSL's database of the authority: valid, expiry, -, serial number, -, subject.
     std::fs::write(folder.join("index.txt"), "V\t391231235959Z\t\t4D\tunknown\t/CN=stapled\n").unwrap();
     let port = node.port(7).to_string();
     let mut responder = std::process::Command::new("openssl")
-        .args([
-            "ocsp",
-            "-index",
-            "index.txt",
-            "-port",
-            &port,
-            "-rsigner",
-            "root.pem",
-            "-rkey",
-            "root-key.pem",
-        ])
+        .args(["ocsp", "-index", "index.txt", "-port", &port, "-rsigner", "root.pem", "-rkey", "root-key.pem"])
         .args(["-CA", "root.pem", "-nmin", "5"])
         .current_dir(&folder)
         .stdout(std::process::Stdio::null())
@@ -615,8 +597,7 @@ fn an_ocsp_response_is_stapled_to_the_certificate() {
 #[test]
 fn every_example_on_the_listeners_page_is_valid_and_has_an_effect() {
     let page = include_str!("../../docs/guide/listeners.md");
-    let blocks: Vec<&str> =
-        page.split("```conf\n").skip(1).filter_map(|part| part.split("```").next()).collect();
+    let blocks: Vec<&str> = page.split("```conf\n").skip(1).filter_map(|part| part.split("```").next()).collect();
     assert_eq!(blocks.len(), 8);
     for block in blocks {
         let node = Node::new();

@@ -49,9 +49,7 @@ fn publish(connect: impl Fn() -> Connect, topic: &str, is_over: &AtomicBool) -> 
         while !is_over.load(Ordering::Relaxed) {
             let id = client.send_publish(topic, next.to_string().as_bytes(), 1, false, vec![]);
             match client.packet_within(Duration::from_secs(8)) {
-                Some(Packet::Puback { id: acknowledged, code }) if acknowledged == id && code < 0x80 => {
-                    next += 1
-                }
+                Some(Packet::Puback { id: acknowledged, code }) if acknowledged == id && code < 0x80 => next += 1,
                 _ => break,
             }
         }
@@ -140,8 +138,7 @@ fn no_acknowledged_message_is_lost_whatever_happens_to_the_node() {
             scope.spawn(move || publish(connect, &format!("chaos/{n}"), is_over))
         });
         let publishers: Vec<_> = publishers.collect();
-        let subscribers =
-            (0..SUBSCRIBERS).map(|n| scope.spawn(move || subscribe(|| subscriber(n), seed + n, is_over)));
+        let subscribers = (0..SUBSCRIBERS).map(|n| scope.spawn(move || subscribe(|| subscriber(n), seed + n, is_over)));
         let subscribers: Vec<_> = subscribers.collect();
         let mut dice = Dice(seed);
         for _ in 0..rounds {
@@ -149,8 +146,7 @@ fn no_acknowledged_message_is_lost_whatever_happens_to_the_node() {
             inject(&mut node, &disk_fails, &mut dice);
         }
         is_over.store(true, Ordering::Relaxed);
-        let published: Vec<_> =
-            publishers.into_iter().map(|thread| thread.join().expect("publishes")).collect();
+        let published: Vec<_> = publishers.into_iter().map(|thread| thread.join().expect("publishes")).collect();
         let received: Vec<_> = subscribers.into_iter().map(|thread| thread.join().expect("reads")).collect();
         (published, received)
     });
@@ -162,11 +158,7 @@ fn no_acknowledged_message_is_lost_whatever_happens_to_the_node() {
             let (_, order) = received.0.remove(&format!("chaos/{publisher}")).unwrap_or_default();
             let all: Vec<u32> = (1..=*acknowledged).collect();
             assert!(order.len() <= *sent as usize, "subscriber {n} got only what was published");
-            assert_eq!(
-                order[..order.len().min(all.len())],
-                all,
-                "subscriber {n}, publisher {publisher}, seed {seed}"
-            );
+            assert_eq!(order[..order.len().min(all.len())], all, "subscriber {n}, publisher {publisher}, seed {seed}");
         }
     }
 }

@@ -209,9 +209,7 @@ fn any_command_with_json_at_its_end_prints_one_document() {
     node.start();
     let _client = node.client("dev-1");
     let name = node.name.clone();
-    for args in
-        [&["status"][..], &["broker"], &["clients", "list"], &["routes", "list"], &["listeners"], &["vm"]]
-    {
+    for args in [&["status"][..], &["broker"], &["clients", "list"], &["routes", "list"], &["listeners"], &["vm"]] {
         node.json(args);
     }
     assert_eq!(node.json(&["cluster", "status"])["running_nodes"], serde_json::json!([name]));
@@ -280,8 +278,7 @@ fn a_long_list_of_the_whole_cluster_has_each_client_once() {
     let nodes = cluster(2);
     // The answer is larger than one message between nodes.
     let long = "u".repeat(50_000);
-    let mut all: Vec<_> =
-        (0..40).map(|n| nodes[1].connect(&format!("far{n:02}")).login(&long, "").open()).collect();
+    let mut all: Vec<_> = (0..40).map(|n| nodes[1].connect(&format!("far{n:02}")).login(&long, "").open()).collect();
     all.extend((0..5).map(|n| nodes[0].client(&format!("near{n}"))));
     for client in all.iter_mut().step_by(3) {
         client.subscribe("a", 0).subscribe("b", 0);

@@ -564,8 +564,7 @@ impl Client {
         let end = Instant::now() + LIMIT;
         loop {
             let left = end.saturating_duration_since(Instant::now());
-            let packet =
-                self.read_packet(left).unwrap_or_else(|| panic!("{}: no {what} within {LIMIT:?}", self.id));
+            let packet = self.read_packet(left).unwrap_or_else(|| panic!("{}: no {what} within {LIMIT:?}", self.id));
             self.react(&packet);
             if wanted(&packet) {
                 return packet;
@@ -635,8 +634,7 @@ impl Client {
 
     /// Sends these numbers with QoS 1 in one write, and returns the reason codes of their PUBACKs, which have to come in order.
     pub fn publish_burst(&mut self, topic: &str, numbers: RangeInclusive<u32>) -> Vec<u8> {
-        let encode =
-            |number: u32| self.encode_publish(topic, number.to_string().as_bytes(), 1, false, vec![]);
+        let encode = |number: u32| self.encode_publish(topic, number.to_string().as_bytes(), 1, false, vec![]);
         let (ids, packets): (Vec<u16>, Vec<Vec<u8>>) = numbers.map(encode).unzip();
         self.send_raw(&packets.concat());
         let code = |expected| match self.packet() {
@@ -646,14 +644,7 @@ impl Client {
         ids.into_iter().map(code).collect()
     }
 
-    fn encode_publish(
-        &mut self,
-        topic: &str,
-        payload: &[u8],
-        qos: u8,
-        retain: bool,
-        props: Props,
-    ) -> (u16, Vec<u8>) {
+    fn encode_publish(&mut self, topic: &str, payload: &[u8], qos: u8, retain: bool, props: Props) -> (u16, Vec<u8>) {
         let id = if qos > 0 { self.next_id() } else { 0 };
         let mut body = Vec::new();
         put_text(&mut body, topic.as_bytes());

@@ -53,9 +53,7 @@ fn a_back_end_reaches_running_absent_and_new_nodes_and_its_secret_is_never_shown
 
     nodes[1].stop();
     nodes[0].sees(&[&nodes[0]], &[&nodes[1]]);
-    conf(&nodes[0], "set auth.jwt.secret hidden-2$(node.cookie)")
-        .has(&format!("away: {}", nodes[1].name))
-        .ok();
+    conf(&nodes[0], "set auth.jwt.secret hidden-2$(node.cookie)").has(&format!("away: {}", nodes[1].name)).ok();
     nodes[1].start();
     nodes.push(Node::new());
     sessions_of_4_4(&nodes[2]);
@@ -97,14 +95,9 @@ fn a_change_that_one_node_cannot_apply_changes_none() {
     let [a, b] = [&nodes[0], &nodes[1]];
     let before = value(a, LEVELS);
     fs::write(a.root.join("etc/other.conf"), "{deny, all}.").unwrap();
-    conf(a, &format!("set {LEVELS}=5 acl_file=etc/other.conf"))
-        .has(&b.name)
-        .has("Nothing has changed")
-        .fails();
+    conf(a, &format!("set {LEVELS}=5 acl_file=etc/other.conf")).has(&b.name).has("Nothing has changed").fails();
     // Each node may find the port free, but only one can have it.
-    conf(a, &format!("set {LEVELS}=5 listener.tcp.more=127.0.0.1:{}", a.port(6)))
-        .has("Nothing has changed")
-        .fails();
+    conf(a, &format!("set {LEVELS}=5 listener.tcp.more=127.0.0.1:{}", a.port(6))).has("Nothing has changed").fails();
     until("the port is closed", || TcpStream::connect(("127.0.0.1", a.port(6))).is_err());
     conf(a, &format!("set {LEVELS} = 5 --dry-run")).has("-> 5").ok();
     a.set(LEVELS, "6");
@@ -120,8 +113,7 @@ fn a_change_that_one_node_cannot_apply_changes_none() {
     assert_eq!(value(a, LEVELS), before);
     configure(a, "emqx_auth_jwt", "auth.jwt.secret = other");
     conf(a, "reload").ok();
-    for (key, agree) in
-        [(LEVELS, false), ("auth.jwt.secret", false), ("node.cookie", true), ("alarm.size_limit", true)]
+    for (key, agree) in [(LEVELS, false), ("auth.jwt.secret", false), ("node.cookie", true), ("alarm.size_limit", true)]
     {
         assert_eq!(b.json(&["conf", "get", key])["agree"], agree, "{key}");
         assert_eq!(conf(b, "diff").ok().contains(key), !agree, "{key}");
@@ -133,8 +125,7 @@ fn concurrent_changes_have_one_order_on_all_nodes() {
     let nodes = cluster(2);
     std::thread::scope(|scope| {
         for (n, node) in nodes.iter().cycle().take(6).enumerate() {
-            scope
-                .spawn(move || conf(node, &format!("set {LEVELS}=1{n} zone.z{n}.max_inflight=5")).ok().len());
+            scope.spawn(move || conf(node, &format!("set {LEVELS}=1{n} zone.z{n}.max_inflight=5")).ok().len());
         }
     });
     let history = nodes[0].json(&["conf", "history"]);
@@ -253,16 +244,9 @@ fn mistakes_and_paths_from_the_ports_are_refused_with_their_cause() {
         ("listener.tcp.keyfile", &socket, "takes only"),
     ] {
         let answer = api(&node, "PUT", "settings", &json!({"set": {key: text}}));
-        assert!(
-            answer["code"] == 400 && answer["problems"][0]["message"].as_str().unwrap().contains(why),
-            "{answer}"
-        );
-        let answer = api(
-            &node,
-            "POST",
-            "data/import",
-            &json!({"version": "4.4", "flockmq": {"settings": {key: text}}}),
-        );
+        assert!(answer["code"] == 400 && answer["problems"][0]["message"].as_str().unwrap().contains(why), "{answer}");
+        let answer =
+            api(&node, "POST", "data/import", &json!({"version": "4.4", "flockmq": {"settings": {key: text}}}));
         assert!(answer["data"]["skipped"]["settings"].to_string().contains(why), "{answer}");
     }
     assert_eq!(api(&node, "PUT", "settings", &json!({"set": {LEVELS: 5}, "dryrun": true}))["code"], 400);

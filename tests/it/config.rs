@@ -42,10 +42,7 @@ fn a_node_name_from_the_environment_is_valid_for_one_start() {
     node.start();
     node.ctl(&["status"]).has(&format!("Node '{other}'")).has("is started").ok();
     assert!(TcpStream::connect(("127.0.0.1", node.port(6))).is_ok(), "the peers' port follows the name");
-    assert!(
-        TcpStream::connect(("127.0.0.1", node.port(5))).is_err(),
-        "the port of the file's name stays closed"
-    );
+    assert!(TcpStream::connect(("127.0.0.1", node.port(5))).is_err(), "the port of the file's name stays closed");
     node.stop();
     node.no_env();
     node.start();
@@ -157,8 +154,7 @@ fn the_first_start_creates_certificates_that_only_the_owner_can_read() {
     let mut node = Node::new();
     node.start();
     let key = node.root.join("etc/certs/key.pem");
-    let mode =
-        std::fs::metadata(&key).unwrap_or_else(|e| panic!("{}: {e}", key.display())).permissions().mode();
+    let mode = std::fs::metadata(&key).unwrap_or_else(|e| panic!("{}: {e}", key.display())).permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
     // All five listeners of the distributed file are open.
     for i in 0..5 {
@@ -260,8 +256,6 @@ fn each_invalid_rule_is_reported_with_its_line() {
     for bytes in [text.as_bytes(), &utf16] {
         std::fs::write(&rules, bytes).expect("written");
         let said = node.emqx(&["check_conf"]);
-        said.has("acl.conf: line 3: \"10.0.0.300\" is no IP address")
-            .has("acl.conf: line 4: write is none of")
-            .fails();
+        said.has("acl.conf: line 3: \"10.0.0.300\" is no IP address").has("acl.conf: line 4: write is none of").fails();
     }
 }

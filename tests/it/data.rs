@@ -77,16 +77,14 @@ fn an_export_of_4_4_comes_in_whole_and_goes_on_to_another_cluster() {
 fn files_go_to_and_from_a_node_by_name_only() {
     let mut node = Node::new();
     node.start();
-    let call =
-        |request: &str, body: Value| send(&node, API, "admin:public", request, &body.to_string()).json();
+    let call = |request: &str, body: Value| send(&node, API, "admin:public", request, &body.to_string()).json();
     let made = call("POST /api/v4/data/export", json!({}));
     let name = made["data"]["filename"].as_str().unwrap().to_owned();
     let file = call(&format!("GET /api/v4/data/file/{name}"), json!({}));
     assert_eq!((&file["filename"], &file["code"]), (&json!(name), &Value::Null));
 
-    let upload = |filename: &str, file: &str| {
-        call("POST /api/v4/data/file", json!({"filename": filename, "file": file}))
-    };
+    let upload =
+        |filename: &str, file: &str| call("POST /api/v4/data/file", json!({"filename": filename, "file": file}));
     assert_eq!(upload("copy.json", &of_4_4()), json!({"code": 0, "data": {"node": node.name}}));
     for name in ["../copy.json", "/tmp/copy.json", "copy.txt"] {
         assert_eq!(upload(name, "{}"), json!({"message": "bad_filename"}), "{name}");
@@ -97,10 +95,7 @@ fn files_go_to_and_from_a_node_by_name_only() {
     let import = |body: Value| call("POST /api/v4/data/import", body);
     assert_eq!(import(json!({"filename": "copy.json"}))["data"]["imported"]["users"], 1);
     assert_eq!(import(json!({"filename": "etc/emqx.conf"})), json!({"message": "not_found"}));
-    assert_eq!(
-        import(json!({"filename": "copy.json", "node": "emqx@none"})),
-        json!({"message": "no_existent_node"})
-    );
+    assert_eq!(import(json!({"filename": "copy.json", "node": "emqx@none"})), json!({"message": "no_existent_node"}));
     let refused = import(json!({"version": "5.0", "users": []}));
     assert_eq!(refused, json!({"code": "unsupported_version", "message": "\"5.0\""}));
     let cause = "it is not an export of EMQ X: it has no version";
@@ -108,10 +103,7 @@ fn files_go_to_and_from_a_node_by_name_only() {
 
     assert_eq!(call("DELETE /api/v4/data/file/copy.json", json!({})), json!({"code": 0}));
     assert_eq!(call("DELETE /api/v4/data/file/copy.json", json!({})), json!({"message": "not_found"}));
-    assert_eq!(
-        call("GET /api/v4/data/file/..%2F..%2Fetc%2Femqx.conf", json!({})),
-        json!({"message": "not_found"})
-    );
+    assert_eq!(call("GET /api/v4/data/file/..%2F..%2Fetc%2Femqx.conf", json!({})), json!({"message": "not_found"}));
 }
 
 #[test]
@@ -134,8 +126,7 @@ fn exports_of_older_releases_and_of_editors_are_read() {
     // 4.0 has hashes without salt. Notepad saves UTF-16 with a byte-order mark, and people write numbers without quotes.
     let first = "{\"version\": 4.0,\r\n \"auth_username\": [{\"username\": \"bob\",\r\n \"password\": \"\
         ZWZhMWYzNzVkNzYxOTRmYTUxYTM1NTZhOTdlNjQxZTYxNjg1ZjkxNGQ0NDY5NzlkYTUwYTU1MWE0MzMzZmZkNw==\"}]}";
-    let utf16: Vec<u8> =
-        [0xFEFF].into_iter().chain(first.encode_utf16()).flat_map(u16::to_le_bytes).collect();
+    let utf16: Vec<u8> = [0xFEFF].into_iter().chain(first.encode_utf16()).flat_map(u16::to_le_bytes).collect();
     import("first.json", &utf16, &[]).ok();
     node.ctl(&["users", "list"]).has("ann").has("bob").ok();
 
@@ -216,8 +207,7 @@ fn changes_by_operators_are_audited_on_all_nodes() {
     assert_eq!(changes[0], "wall DELETE /api/v4/clients/x%0Ay 403 null");
     assert_eq!(changes[1], "admin POST /api/v4/users 200 0");
     assert!(changes[2].ends_with(" POST /api/v4/auth_username 200 0"), "{changes:?}");
-    let origin =
-        |n: usize| (all["data"][n]["node"].clone(), all["data"][n]["from"].as_str().unwrap().to_owned());
+    let origin = |n: usize| (all["data"][n]["node"].clone(), all["data"][n]["from"].as_str().unwrap().to_owned());
     assert!(origin(1).0 == other.name && origin(1).1.starts_with("127.0.0.1:"));
     assert_eq!(origin(2), (json!(node.name), "socket".to_owned()));
 

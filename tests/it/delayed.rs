@@ -13,8 +13,7 @@ fn with_module() -> Node {
 }
 
 pub fn switch_on(node: &Node) {
-    let lines =
-        ["acl_internal", "presence", "delayed"].map(|module| format!("{{emqx_mod_{module}, true}}.\n"));
+    let lines = ["acl_internal", "presence", "delayed"].map(|module| format!("{{emqx_mod_{module}, true}}.\n"));
     fs::write(node.root.join("data/loaded_modules"), lines.concat()).unwrap();
 }
 

@@ -11,8 +11,7 @@ use crate::wire::bytes;
 
 /// Runs `openssl` in a folder and returns its output.
 pub fn openssl(folder: &Path, arguments: &str) -> String {
-    let ran =
-        Command::new("openssl").args(arguments.split_whitespace()).current_dir(folder).output().unwrap();
+    let ran = Command::new("openssl").args(arguments.split_whitespace()).current_dir(folder).output().unwrap();
     assert!(ran.status.success(), "openssl {arguments}: {}", String::from_utf8_lossy(&ran.stderr));
     String::from_utf8_lossy(&ran.stdout).into_owned()
 }
@@ -29,9 +28,8 @@ pub fn authority(node: &Node) -> std::path::PathBuf {
 pub fn issue(folder: &Path, name: &str, key: &str, by: &str, options: &str, extensions: &str) {
     openssl(folder, &format!("genpkey {key} -out {name}.key"));
     openssl(folder, &format!("req -new -key {name}.key -out {name}.csr -subj /CN={name}"));
-    let mut line = format!(
-        "x509 -req -in {name}.csr -CA {by}.pem -CAkey {by}.key -CAcreateserial -out {name}.pem {options}"
-    );
+    let mut line =
+        format!("x509 -req -in {name}.csr -CA {by}.pem -CAkey {by}.key -CAcreateserial -out {name}.pem {options}");
     if !extensions.is_empty() {
         fs::write(folder.join("extensions"), extensions.replace("; ", "\n")).unwrap();
         line += " -extfile extensions";
@@ -65,8 +63,7 @@ pub fn answer(folder: &Path, port: u16, arguments: &str) -> Vec<u8> {
 
 pub const ACCEPTED: [u8; 4] = [0x20, 2, 0, 0];
 /// Options of a device for each version in each library of the node. Only OpenSSL has short records.
-pub const LIBRARIES: [&str; 4] =
-    ["-tls1_2", "-tls1_3", "-tls1_2 -maxfraglen 4096", "-tls1_3 -maxfraglen 4096"];
+pub const LIBRARIES: [&str; 4] = ["-tls1_2", "-tls1_3", "-tls1_2 -maxfraglen 4096", "-tls1_3 -maxfraglen 4096"];
 /// Debian's OpenSSL refuses old versions without this.
 const ALLOW_OLD: &str = "-cipher DEFAULT@SECLEVEL=0";
 
@@ -113,13 +110,9 @@ fn certificates_made_by_common_openssl_commands_are_accepted() {
     for (name, key, options, extensions, _) in devices {
         issue(&folder, name, key, "ca", options, extensions);
     }
-    openssl(
-        &folder,
-        "req -new -x509 -days 9 -keyout stranger.key -out stranger.pem -nodes -subj /CN=Authority",
-    );
+    openssl(&folder, "req -new -x509 -days 9 -keyout stranger.key -out stranger.pem -nodes -subj /CN=Authority");
     let outcome = |name: &str, version: &str| {
-        answer(&folder, node.port(2), &format!("-cert {name}.pem -key {name}.key {version} {ALLOW_OLD}"))
-            == ACCEPTED
+        answer(&folder, node.port(2), &format!("-cert {name}.pem -key {name}.key {version} {ALLOW_OLD}")) == ACCEPTED
     };
     for (name, .., is_accepted) in devices.into_iter().chain([("stranger", "", "", "", false)]) {
         for version in LIBRARIES {
@@ -133,10 +126,7 @@ fn certificates_made_by_common_openssl_commands_are_accepted() {
         ("p-384", "ECDSA+SHA256"),
     ] {
         for library in ["", "-maxfraglen 4096"] {
-            assert!(
-                outcome(name, &format!("-tls1_2 -client_sigalgs {scheme} {library}")),
-                "{scheme} {library}"
-            );
+            assert!(outcome(name, &format!("-tls1_2 -client_sigalgs {scheme} {library}")), "{scheme} {library}");
         }
     }
     assert_eq!(answer(&folder, node.port(2), "-tls1_3"), b"", "without a certificate");
@@ -174,9 +164,7 @@ fn old_tls_versions_and_suites_work_if_they_are_configured() {
     node.start();
     assert_eq!(spoken(&node), [true; 4]);
     until("the log warns of old versions", || node.console().contains("TLS below 1.2"));
-    for suite in
-        ["AES128-SHA", "AES256-SHA", "AES128-GCM-SHA256", "ECDHE-RSA-AES128-SHA", "ECDHE-RSA-AES256-SHA384"]
-    {
+    for suite in ["AES128-SHA", "AES256-SHA", "AES128-GCM-SHA256", "ECDHE-RSA-AES128-SHA", "ECDHE-RSA-AES256-SHA384"] {
         let says = format!("-tls1_2 -cipher {suite}:@SECLEVEL=0");
         assert_eq!(answer(&folder, node.port(2), &says), ACCEPTED, "{suite}");
     }
@@ -209,8 +197,7 @@ fn devices_with_a_pre_shared_key_need_no_certificate() {
     let folder = authority(&node);
     fs::write(node.root.join("etc/psk.txt"), "# identity:key\npump:1234\nvalve 7:ab:cd\n").unwrap();
     let conf = fs::read_to_string(node.conf()).unwrap();
-    let conf: Vec<&str> =
-        conf.lines().filter(|line| !line.starts_with("listener.ssl.external.ciphers")).collect();
+    let conf: Vec<&str> = conf.lines().filter(|line| !line.starts_with("listener.ssl.external.ciphers")).collect();
     fs::write(node.conf(), conf.join("\n")).unwrap();
     listener(&node, &[("psk_ciphers", "PSK-AES128-CBC-SHA,PSK-AES256-CBC-SHA,PSK-RC4-SHA")]);
     node.start();
@@ -220,11 +207,7 @@ fn devices_with_a_pre_shared_key_need_no_certificate() {
         answer(&folder, node.port(2), &format!("-psk_identity {identity} -psk {key}")) == ACCEPTED
     };
     assert!(keyed(&node, "pump", "31323334"));
-    assert!(
-        !keyed(&node, "pump", "31323335")
-            && !keyed(&node, "pumps", "31323334")
-            && !keyed(&node, "pump", "1234")
-    );
+    assert!(!keyed(&node, "pump", "31323335") && !keyed(&node, "pumps", "31323334") && !keyed(&node, "pump", "1234"));
     assert_eq!(answer(&folder, node.port(2), ""), b"", "nobody without a key");
     fs::write(node.root.join("etc/psk.txt"), "pump:1234\nfan:5\n").unwrap();
     until("a new key counts", || keyed(&node, "fan", "35"));
@@ -248,14 +231,11 @@ fn devices_with_a_pre_shared_key_need_no_certificate() {
     assert!(keyed(&node, "pump", "31323334") && !keyed(&node, "pump", "31323335"));
     assert_eq!(answer(&folder, node.port(2), ""), ACCEPTED);
     node.stop();
-    fs::write(node.root.join("etc/psk.txt"), b"pump:1234\nno key\nraw:\xff\0\x80 \n[hex]\nurn:7:0a00\n")
-        .unwrap();
+    fs::write(node.root.join("etc/psk.txt"), b"pump:1234\nno key\nraw:\xff\0\x80 \n[hex]\nurn:7:0a00\n").unwrap();
     node.emqx(&["check_conf"]).has("psk.txt: line 2: no \":\" between identity and key").fails();
     node.start();
     node.logs("a line of pre-shared keys is skipped");
-    assert!(
-        keyed(&node, "pump", "31323334") && keyed(&node, "raw", "ff008020") && keyed(&node, "urn:7", "0a00")
-    );
+    assert!(keyed(&node, "pump", "31323334") && keyed(&node, "raw", "ff008020") && keyed(&node, "urn:7", "0a00"));
 }
 
 /// Returns whether the server agrees to short records, and the length of the longest that it sends.
@@ -278,8 +258,7 @@ fn longest_record(node: &Node, port: u16, arguments: &str) -> (bool, usize) {
     let _ = device.kill();
     let _ = device.wait();
     let said = said();
-    let headers =
-        said.split("<<< ").skip(1).filter(|part| part.lines().next().unwrap().contains("RecordHeader"));
+    let headers = said.split("<<< ").skip(1).filter(|part| part.lines().next().unwrap().contains("RecordHeader"));
     let longest = headers.filter_map(|part| {
         let hex: Vec<&str> = part.lines().nth(1)?.split_whitespace().collect();
         usize::from_str_radix(&[*hex.get(3)?, *hex.get(4)?].concat(), 16).ok()
@@ -298,8 +277,7 @@ fn clients_get_tls_records_as_short_as_they_request() {
     // A record has its text and up to 25 more bytes: an AEAD tag, a nonce and a type.
     for bytes in [512, 1024, 2048, 4096] {
         for version in ["-tls1_2", "-tls1_3"] {
-            let (agreed, longest) =
-                longest_record(&node, node.port(2), &format!("{version} -maxfraglen {bytes}"));
+            let (agreed, longest) = longest_record(&node, node.port(2), &format!("{version} -maxfraglen {bytes}"));
             assert!(agreed || version == "-tls1_3", "{bytes} {version}");
             assert!((bytes / 2..=bytes + 25).contains(&longest), "{longest} for {bytes} {version}");
         }
@@ -335,9 +313,7 @@ fn an_incomplete_chain_is_completed_from_the_cacertfile() {
     ] {
         node.stop();
         for kind in ["ssl", "wss"] {
-            for (key, value) in
-                [("certfile", certfile), ("keyfile", "server.key"), ("cacertfile", cacertfile)]
-            {
+            for (key, value) in [("certfile", certfile), ("keyfile", "server.key"), ("cacertfile", cacertfile)] {
                 node.set(&format!("listener.{kind}.external.{key}"), &format!("etc/own/{value}"));
             }
         }
@@ -349,11 +325,7 @@ fn an_incomplete_chain_is_completed_from_the_cacertfile() {
             );
             let said = openssl(&folder, &says);
             assert_eq!(said.matches("BEGIN CERTIFICATE").count(), sent, "{certfile} with {cacertfile}");
-            assert_eq!(
-                said.contains("Verify return code: 0 (ok)"),
-                sent == 3,
-                "{certfile} with {cacertfile}"
-            );
+            assert_eq!(said.contains("Verify return code: 0 (ok)"), sent == 3, "{certfile} with {cacertfile}");
         }
     }
 }
@@ -375,8 +347,7 @@ fn a_listener_without_usable_certificates_stays_closed_and_the_others_serve() {
     assert!(closed());
     until("the log and the alarm say so", || {
         let said = node.console();
-        said.contains("Alarm listener_closed is activated")
-            && said.contains("Failed to start mqtt:wss:external")
+        said.contains("Alarm listener_closed is activated") && said.contains("Failed to start mqtt:wss:external")
     });
     node.ctl(&["listeners", "start", "mqtt:wss:external"]).has("etc/certs/cert.pem").fails();
     fs::copy(folder.join("server.pem"), node.root.join("etc/certs/cert.pem")).unwrap();

@@ -32,11 +32,7 @@ fn each_client_that_the_broker_disconnects_is_logged_with_id_address_and_reason(
         wire.send(packet).ends();
     };
     ended("large", "30 a0ac4f 0001 \"t\"");
-    logged(
-        &node,
-        "clientid=large",
-        &["[error]", "peer=127.0.0.1:", "packet_too_large", "bytes=1300004", "limit="],
-    );
+    logged(&node, "clientid=large", &["[error]", "peer=127.0.0.1:", "packet_too_large", "bytes=1300004", "limit="]);
     ended("subscribes", "82 * 0001");
     logged(&node, "clientid=subscribes", &["[error]", "peer=127.0.0.1:", "reason=", "packet=SUBSCRIBE"]);
     ended("flags", "c1 *");

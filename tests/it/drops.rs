@@ -24,13 +24,9 @@ fn alarms(node: &Node) -> Vec<Value> {
 /// Waits until an alarm and the log name a client. Returns the details of the alarm.
 pub fn names(node: &Node, alarm: &str, client: &str) -> Value {
     let details = || alarms(node).iter().find(|one| one["name"] == alarm).map(|one| one["details"].clone());
-    until(&format!("{alarm} names {client}"), || {
-        details().is_some_and(|it| it["clients"][0]["clientid"] == client)
-    });
+    until(&format!("{alarm} names {client}"), || details().is_some_and(|it| it["clients"][0]["clientid"] == client));
     let (reason, quoted) = (format!("reason={}", alarm.rsplit('/').next().unwrap()), format!("{client:?}"));
-    until("the log says so", || {
-        node.console().lines().any(|line| line.contains(&reason) && line.contains(&quoted))
-    });
+    until("the log says so", || node.console().lines().any(|line| line.contains(&reason) && line.contains(&quoted)));
     details().unwrap()
 }
 
@@ -62,9 +58,7 @@ fn many_full_queues_make_one_alarm_that_stays_current_and_ends_by_itself() {
     let history = || node.ctl(&["alarms", "history"]).out;
     // The quiet time is longer than the limit of one wait.
     for seconds in [7, 14] {
-        until("time passes", || {
-            alarms(node).iter().all(|one| one["duration"].as_u64() > Some(seconds * 1_000_000))
-        });
+        until("time passes", || alarms(node).iter().all(|one| one["duration"].as_u64() > Some(seconds * 1_000_000)));
     }
     until("the alarm is in the history", || history().contains("304 messages dropped"));
     assert!(node.console().matches("reason=queue_full").count() <= 3, "{}", node.console());
@@ -109,10 +103,7 @@ fn a_stop_reports_the_queues_in_memory_and_what_waits_for_a_silent_node() {
 
 #[test]
 fn messages_that_a_subscriber_cannot_take_are_reported() {
-    let node = &node_with(&[
-        ("mqtt.session_durability", "memory"),
-        ("zone.external.force_shutdown_policy", "20|0MB"),
-    ]);
+    let node = &node_with(&[("mqtt.session_durability", "memory"), ("zone.external.force_shutdown_policy", "20|0MB")]);
     let mut publisher = node.client("publisher");
     let mut small = node.connect("small").prop(prop::PACKET_SIZE_MAX, prop::u32(200)).open();
     small.subscribe("large", 1);
@@ -145,10 +136,7 @@ fn messages_beyond_a_limit_are_reported_with_their_publisher() {
     node.client("keeper").retain("t", "more than ten bytes");
     assert_eq!(names(node, "messages_refused/retained", "keeper")["count"], 1, "$SYS does not count");
     let mut planner = node.client("planner");
-    assert_eq!(
-        ["$delayed/60/t", "$delayed/60/t", "$delayed/x/t"].map(|to| publish(&mut planner, to)),
-        [0, 0x97, 0x90]
-    );
+    assert_eq!(["$delayed/60/t", "$delayed/60/t", "$delayed/x/t"].map(|to| publish(&mut planner, to)), [0, 0x97, 0x90]);
     names(node, "messages_refused/delayed", "planner");
     names(node, "messages_refused/invalid_topic", "planner");
     let mut bulky = node.client("bulky");

@@ -91,10 +91,7 @@ fn exchanges_of_qos_2_go_on_with_their_packet_identifiers_after_a_crash() {
         other => panic!("{other:?}"),
     });
     again.sort();
-    assert_eq!(
-        again,
-        [format!("2 again as {unanswered}"), "3".into(), "4".into(), format!("PUBREL {received}")]
-    );
+    assert_eq!(again, [format!("2 again as {unanswered}"), "3".into(), "4".into(), format!("PUBREL {received}")]);
 }
 
 #[test]

@@ -26,14 +26,9 @@ fn export(time: &Value) -> Value {
 fn times_are_read_in_any_notation_of_a_number() {
     let mut node = Node::new();
     node.start();
-    for time in [
-        "4102444800",
-        "\"4102444800\"",
-        "4102444800.0",
-        "4102444800.7",
-        "\" 4102444800 \"",
-        "\"4.1024448E+09\"",
-    ] {
+    for time in
+        ["4102444800", "\"4102444800\"", "4102444800.0", "4102444800.7", "\" 4102444800 \"", "\"4.1024448E+09\""]
+    {
         let done = ask(&node, "POST data/import", export(&time.parse().unwrap()));
         assert_eq!(done["data"]["skipped"], json!({}), "{time}: {done}");
         assert_eq!(column(&ask(&node, "GET banned", ""), "until"), json!([END]), "{time}");

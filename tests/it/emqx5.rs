@@ -46,9 +46,7 @@ fn a_data_directory_with_authentication_is_neither_started_nor_imported() {
     is_refused(&old, "data/configs/cluster.hocon sets authentication");
     for data in ["data", "data/mnesia/emqx@h"] {
         let dirs = ["etc", data].map(|dir| old.root.join(dir).display().to_string());
-        node.emqx(&["import-4.4", "--yes", &dirs[0], &dirs[1]])
-            .has("cluster.hocon sets authentication")
-            .fails();
+        node.emqx(&["import-4.4", "--yes", &dirs[0], &dirs[1]]).has("cluster.hocon sets authentication").fails();
     }
     assert!(!node.root.join("data/store").exists());
 }

@@ -46,8 +46,7 @@ fn connect(address: SocketAddr) -> TcpStream {
 /// Returns invalid CONNECT packets of every kind, and other packets in the place of one.
 fn invalid_connects() -> Vec<Vec<u8>> {
     let mut all: Vec<Vec<u8>> = Vec::new();
-    let whole =
-        bytes("10 * 'MQTT' 05 ce 003c {11 0000000a 26 'k' 'v'} 'x' {18 00000001} 'w' 'bye' 'ann' 'secret'");
+    let whole = bytes("10 * 'MQTT' 05 ce 003c {11 0000000a 26 'k' 'v'} 'x' {18 00000001} 'w' 'bye' 'ann' 'secret'");
     all.extend((1..whole.len()).map(|cut| whole[..cut].to_vec()));
     // The same with a length that fits.
     all.extend((3..whole.len()).map(|cut| {

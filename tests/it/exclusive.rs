@@ -119,8 +119,7 @@ fn the_right_to_subscribe_applies_to_exclusive_filters() {
 #[test]
 fn only_one_client_of_the_cluster_holds_an_exclusive_filter() {
     let nodes = cluster_with(3, exclusive);
-    let mut clients: Vec<Client> =
-        nodes.iter().enumerate().map(|(n, node)| node.client(&format!("c{n}"))).collect();
+    let mut clients: Vec<Client> = nodes.iter().enumerate().map(|(n, node)| node.client(&format!("c{n}"))).collect();
     for holder in 0..3 {
         subscribe_when_free(&mut clients[holder], "$exclusive/t");
         for other in (0..3).filter(|other| *other != holder) {
@@ -180,9 +179,7 @@ fn an_offline_session_keeps_its_exclusive_filter_also_when_it_moves() {
     assert!(kept.present);
     assert_eq!(ask(&mut other, "$exclusive/t"), TAKEN);
     assert_eq!(ask(&mut kept, "$exclusive/t"), 1);
-    until("the old node has forgotten the session", || {
-        !nodes[0].ctl(&["subscriptions", "list"]).out.contains("kept")
-    });
+    until("the old node has forgotten the session", || !nodes[0].ctl(&["subscriptions", "list"]).out.contains("kept"));
     assert_eq!(ask(&mut other, "$exclusive/t"), TAKEN);
     other.publish("t", "x", 1);
     assert_eq!(kept.message().line(), "t x");

@@ -20,9 +20,8 @@ fn each_device_of_a_fleet_reaches_its_subscriber_with_and_without_io_uring() {
         };
         let mut pairs: Vec<(Client, Client)> = (0..PAIRS).map(pair).collect();
         // The lengths are on both sides of the room that a batch has for a read and for a write.
-        let payload = |round: usize, n: usize| {
-            format!("{round}-{n}-{}", "x".repeat([0, 0, 0, 2_030, 9_000][(round + n) % 5]))
-        };
+        let payload =
+            |round: usize, n: usize| format!("{round}-{n}-{}", "x".repeat([0, 0, 0, 2_030, 9_000][(round + n) % 5]));
         for round in 0..5 {
             let mut leaving: Vec<Client> = (0..10).map(|n| node.client(&format!("leaving-{n}"))).collect();
             node.signal("STOP");

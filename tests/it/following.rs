@@ -14,11 +14,8 @@ fn ask(node: &Node, request: &str, body: &Value) -> Value {
     let mut stream = TcpStream::connect(("127.0.0.1", node.port(8))).unwrap();
     let (login, body) = ("Authorization: Basic YWRtaW46cHVibGlj", body.to_string());
     let length = body.len();
-    write!(
-        stream,
-        "{request} HTTP/1.0\r\nHost: localhost\r\n{login}\r\nContent-Length: {length}\r\n\r\n{body}"
-    )
-    .unwrap();
+    write!(stream, "{request} HTTP/1.0\r\nHost: localhost\r\n{login}\r\nContent-Length: {length}\r\n\r\n{body}")
+        .unwrap();
     let mut answer = String::new();
     stream.read_to_string(&mut answer).unwrap();
     let (_, body) = answer.split_once("\r\n\r\n").unwrap();

@@ -114,10 +114,7 @@ fn check_wills_after_a_stop(durability: &str) {
     // These leave first, as they are newer. So their wills would come first too.
     let (_away, mut evicted) = (connect(&nodes[0], "away"), connect(&nodes[0], "back"));
     nodes[0].signal("TERM");
-    assert_eq!(
-        evicted.each_mut().map(|client| client.ended()),
-        [None, Some(0x8B), Some(0x8B), None, Some(0x8B)]
-    );
+    assert_eq!(evicted.each_mut().map(|client| client.ended()), [None, Some(0x8B), Some(0x8B), None, Some(0x8B)]);
     nodes[0].logs("the node has handed over");
     let back = connect(&nodes[1], "back");
     assert_eq!(back.each_ref().map(|client| client.present), [false, false, false, true, true]);

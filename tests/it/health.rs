@@ -196,10 +196,7 @@ fn answers_name_the_members_that_are_down_and_state_nothing_about_their_clients(
     asked.ctl(&["clients", "kick", "far"]).has("the client may be there").fails();
     asked.ctl(&["subscriptions", "add", "far", "u", "1"]).has("the client may be there").fails();
     let routes = asked.ctl(&["routes", "show", "t"]);
-    assert!(
-        routes.ok().is_empty() && routes.err.contains(&format!("No answer from {}", silent.name)),
-        "{routes:?}"
-    );
+    assert!(routes.ok().is_empty() && routes.err.contains(&format!("No answer from {}", silent.name)), "{routes:?}");
     asked.ctl(&["durable", "status"]).has(&format!("{}: does not answer", silent.name));
     silent.signal("CONT");
 }

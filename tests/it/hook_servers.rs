@@ -42,11 +42,7 @@ pub fn server(node: &Node, name: &str, arguments: &[&str]) -> Process {
 fn set(node: &Node, servers: &[&str], lines: &str) {
     let url = |name: &&str| format!("exhook.server.{name}.url = http://127.0.0.1:{}\n", port(node, name));
     let urls: String = servers.iter().map(url).collect();
-    configure(
-        node,
-        PLUGIN,
-        &format!("{urls}exhook.request_timeout = 60s\nexhook.auto_reconnect = 1s\n{lines}"),
-    );
+    configure(node, PLUGIN, &format!("{urls}exhook.request_timeout = 60s\nexhook.auto_reconnect = 1s\n{lines}"));
 }
 
 pub fn reload(node: &Node, servers: &[&str], lines: &str) {
@@ -60,8 +56,7 @@ fn calls(node: &Node, name: &str) -> Vec<Value> {
 }
 
 fn includes(whole: &Value, part: &Value) -> bool {
-    part.as_object()
-        .map_or(whole == part, |fields| fields.iter().all(|(name, value)| includes(&whole[name], value)))
+    part.as_object().map_or(whole == part, |fields| fields.iter().all(|(name, value)| includes(&whole[name], value)))
 }
 
 /// Waits for a call of the server `a` with these fields. A field with its default value is `null`.
@@ -229,8 +224,7 @@ fn a_server_changes_and_drops_messages() {
         assert_eq!(writer.publish_burst("t/1", 1..=10), [0; 10]);
         (1..=10).for_each(|number| assert_eq!(reader.message().text(), format!("{number} +a")));
     }
-    let batch =
-        json!([{"topic": "t/1", "payload": "drop"}, {"topic": "t/1", "payload": "rest", "retain": true}]);
+    let batch = json!([{"topic": "t/1", "payload": "drop"}, {"topic": "t/1", "payload": "rest", "retain": true}]);
     assert_eq!(
         send(node, API, "admin:public", "POST /api/v4/mqtt/publish_batch", &batch.to_string()).json()["code"],
         0

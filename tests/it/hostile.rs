@@ -75,10 +75,7 @@ impl Fixture {
         assert_eq!(self.witness.message().text(), after);
         on_a_quiet_machine(from.elapsed(), Duration::from_secs(2));
         let worked = before.longest_since(&self.node);
-        assert!(
-            worked < Duration::from_secs(2),
-            "{after}: the witness has waited for {worked:?} of other work"
-        );
+        assert!(worked < Duration::from_secs(2), "{after}: the witness has waited for {worked:?} of other work");
         assert!(self.node.runs(), "the node ended after {after}");
     }
 
@@ -322,10 +319,7 @@ fn packets_full_of_properties(fixture: &mut Fixture) {
     connect.send(&format!("10 * 'MQTT' 05 02 003c {{{}}} 'many'", "26 0000 0000".repeat(13_000)));
     assert_eq!(connect.packet()[3], 0);
     let mut subscription_ids = fixture.connected(true);
-    assert_eq!(
-        outcome(subscription_ids.send(&format!("30 * 'p' {{{}}}", "0b 01".repeat(30_000)))),
-        "disconnect:82"
-    );
+    assert_eq!(outcome(subscription_ids.send(&format!("30 * 'p' {{{}}}", "0b 01".repeat(30_000)))), "disconnect:82");
 }
 
 fn many_aliases_for_long_topics(fixture: &mut Fixture) {
@@ -429,8 +423,7 @@ fn one_client_in_very_many_shared_groups(fixture: &mut Fixture) {
         assert!(worked < Duration::from_secs(10), "one packet has cost {worked:?}");
         first
     };
-    let filters =
-        |n: std::ops::Range<u32>| n.map(|n| format!("'$share/{n:05}/groups' 00")).collect::<String>();
+    let filters = |n: std::ops::Range<u32>| n.map(|n| format!("'$share/{n:05}/groups' 00")).collect::<String>();
     for (id, n) in [("0001", 0..10_000), ("0002", 10_000..20_000)] {
         assert_eq!(answer(&format!("82 * {id} {}", filters(n))).len(), 10_000 + 5);
     }

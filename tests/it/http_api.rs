@@ -68,19 +68,12 @@ fn applications_log_in_and_get_the_answers_of_4_4() {
 
     // The password that everybody knows counts only on the host of the node. Here a proxy sends the request.
     let outside = get("admin:public", "/api/v4/brokers HTTP/1.1\r\nX-Forwarded-For: 10.0.0.1\r\nIgnored:");
-    assert!(
-        outside.status == 401 && outside.body.contains("emqx_ctl mgmt secret admin NEW"),
-        "{}",
-        outside.body
-    );
+    assert!(outside.status == 401 && outside.body.contains("emqx_ctl mgmt secret admin NEW"), "{}", outside.body);
 
     let brokers = get("admin:public", "/api/v4//brokers/");
     assert_eq!(brokers.json()["data"][0]["node"], node.name);
     assert!(brokers.head.contains("x-content-type-options: nosniff"), "{}", brokers.head);
-    assert_eq!(
-        (get("admin:public", "/api/v4/none").status, get("admin:public", "/api/v4/apps").status),
-        (404, 404)
-    );
+    assert_eq!((get("admin:public", "/api/v4/none").status, get("admin:public", "/api/v4/apps").status), (404, 404));
     assert_eq!(get("admin:public", "/api/v4/none").body, "Not found.");
     let sent = |request: &str, body: &str| send(&node, API, "admin:public", request, body);
     assert_eq!(sent("POST /api/v4/mqtt/subscribe", "{").status, 400);
@@ -118,11 +111,7 @@ fn applications_log_in_and_get_the_answers_of_4_4() {
     let down = get("admin:public", "/api/v4/nodes/emqx@10.255.255.1/stats").json();
     assert_eq!(down, json!({"message": "nodedown"}));
     let restarted = sent("PUT /api/v4/nodes/self/listeners/mqtt:tcp:external/restart", "").json();
-    assert_eq!(
-        restarted["data"].as_array().unwrap()[..4],
-        [76, 105, 115, 116],
-        "the characters of a text, as in 4.4"
-    );
+    assert_eq!(restarted["data"].as_array().unwrap()[..4], [76, 105, 115, 116], "the characters of a text, as in 4.4");
     let right = r#"[{"clientid": "c1", "topic": "t", "action": "pub", "access": "allow"}]"#;
     assert_eq!(sent("POST /api/v4/acl", right).json()["data"][0]["result"], "ok");
     assert_eq!(sent("PUT /api/v4/auth_username/joe?password=other", "").json(), json!({"code": 0}));
@@ -134,8 +123,7 @@ fn requests_without_a_login_have_a_limit_for_each_address() {
     node.start();
     let ask = |head: &str| {
         let mut stream = TcpStream::connect(("127.0.0.1", node.port(API))).unwrap();
-        let request =
-            format!("{head} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Basic YWRtaW46cHVibGlj\r\n");
+        let request = format!("{head} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Basic YWRtaW46cHVibGlj\r\n");
         let requests = format!("{request}\r\n").repeat(299) + &format!("{request}Connection: close\r\n\r\n");
         std::thread::scope(|scope| {
             let mut reader = stream.try_clone().unwrap();
@@ -213,8 +201,7 @@ fn clients_have_the_numbers_of_their_messages_packets_and_bytes() {
 fn accounts_have_roles_and_a_new_password_ends_the_old_one() {
     let mut node = Node::new();
     node.start();
-    let ask =
-        |login: &str, request: &str, body: Value| send(&node, DASHBOARD, login, request, &body.to_string());
+    let ask = |login: &str, request: &str, body: Value| send(&node, DASHBOARD, login, request, &body.to_string());
     let viewer = json!({"username": "wall", "password": "screen-1", "role": "viewer"});
     assert_eq!(ask("admin:public", "POST /api/v4/users", viewer).json(), json!({"code": 0}));
     assert_eq!(ask("wall:screen-1", "GET /api/v4/clients", json!({})).status, 200);
@@ -225,20 +212,14 @@ fn accounts_have_roles_and_a_new_password_ends_the_old_one() {
     assert_eq!(ask("wall:screen-1", "PUT /api/v4/change_pwd/wall", change).json()["code"], 0);
     assert_eq!(ask("wall:screen-1", "GET /api/v4/clients", json!({})).status, 401);
     assert_eq!(ask("wall:screen-2", "GET /api/v4/clients", json!({})).status, 200);
-    let login = |password: &str| {
-        ask("", "POST /api/v4/auth", json!({"username": "wall", "password": password})).json()
-    };
+    let login = |password: &str| ask("", "POST /api/v4/auth", json!({"username": "wall", "password": password})).json();
     assert_eq!(login("screen-2")["code"], 0);
     assert_eq!(login("screen-1"), json!({"message": "Username/Password error"}));
     for _ in 0..6 {
         ask("wall:guess", "GET /api/v4/clients", json!({}));
     }
     assert_eq!(ask("wall:guess", "GET /api/v4/clients", json!({})).status, 429);
-    assert_eq!(
-        ask("wall:screen-2", "GET /api/v4/clients", json!({})).status,
-        200,
-        "a known login still counts"
-    );
+    assert_eq!(ask("wall:screen-2", "GET /api/v4/clients", json!({})).status, 200, "a known login still counts");
 }
 
 #[test]
@@ -258,22 +239,20 @@ fn the_api_is_also_served_over_tls_and_may_ask_for_certificates() {
     };
     assert_eq!(exchange(connect(&node), "admin:public", "GET /api/v4/brokers", "").status, 200);
     node.stop();
-    let strict = "management.listener.https.verify = verify_peer\nmanagement.listener.https.fail_if_no_peer_cert = true\n";
+    let strict =
+        "management.listener.https.verify = verify_peer\nmanagement.listener.https.fail_if_no_peer_cert = true\n";
     std::fs::write(&conf, https + strict).unwrap();
     node.start();
     let mut refused = connect(&node);
-    let outcome =
-        refused.write_all(b"GET /status HTTP/1.1\r\n\r\n").and_then(|()| refused.read(&mut [0; 16]));
+    let outcome = refused.write_all(b"GET /status HTTP/1.1\r\n\r\n").and_then(|()| refused.read(&mut [0; 16]));
     assert!(!matches!(outcome, Ok(1..)), "a client without a certificate got an answer");
 }
 
 #[test]
 fn further_connections_wait_until_others_end() {
     let mut node = Node::new();
-    let conf = format!(
-        "management.listener.http = 127.0.0.1:{}\nmanagement.listener.http.max_clients = 1\n",
-        node.port(API)
-    );
+    let conf =
+        format!("management.listener.http = 127.0.0.1:{}\nmanagement.listener.http.max_clients = 1\n", node.port(API));
     std::fs::write(node.root.join("etc/plugins/emqx_management.conf"), conf).unwrap();
     node.start();
     let connect = || TcpStream::connect(("127.0.0.1", node.port(API))).unwrap();
@@ -351,13 +330,8 @@ fn programs_for_4_4_find_what_they_read() {
         json["data"].clone()
     };
     let info = get(&format!("nodes/{}", node.name));
-    let number =
-        |text: &Value| text.as_str().unwrap().trim_end_matches(['K', 'M', 'G']).parse::<f64>().unwrap();
-    assert!(
-        ["load1", "load5", "load15", "memory_total", "memory_used"]
-            .iter()
-            .all(|name| number(&info[name]) >= 0.0)
-    );
+    let number = |text: &Value| text.as_str().unwrap().trim_end_matches(['K', 'M', 'G']).parse::<f64>().unwrap();
+    assert!(["load1", "load5", "load15", "memory_total", "memory_used"].iter().all(|name| number(&info[name]) >= 0.0));
     assert!(info["uptime"].as_str().unwrap().ends_with(" seconds") && info["max_fds"].is_u64(), "{info}");
     assert_eq!((&info["node_status"], &info["live_connections"]), (&json!("Running"), &json!(1)));
     for (path, name) in [("metrics", "client.connected"), ("stats", "connections.count")] {
@@ -371,8 +345,7 @@ fn programs_for_4_4_find_what_they_read() {
     }
 
     let listeners = get("listeners");
-    let protocols =
-        listeners[0]["listeners"].as_array().unwrap().iter().map(|one| one["protocol"].as_str().unwrap());
+    let protocols = listeners[0]["listeners"].as_array().unwrap().iter().map(|one| one["protocol"].as_str().unwrap());
     let web_socket = protocols.into_iter().find_map(|protocol| protocol.strip_prefix("mqtt:ws:")).unwrap();
     assert!(web_socket.parse::<u16>().is_ok(), "{web_socket}");
     let plugins = get("plugins");

@@ -25,25 +25,18 @@ impl Proxy {
         let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
         let location = |(n, port)| format!("location /{n}/ {{ proxy_pass http://127.0.0.1:{port}/; }}");
         let locations: String = ports.iter().enumerate().map(location).collect();
-        let nginx =
-            nginx::start(dir.path(), port, &format!("listen 127.0.0.1:{port}; {directives} {locations}"));
+        let nginx = nginx::start(dir.path(), port, &format!("listen 127.0.0.1:{port}; {directives} {locations}"));
         Proxy { port, _nginx: nginx, _dir: dir }
     }
 
     fn send(&self, to: usize, headers: &[&str], request: &str, body: &str) -> Answer {
         let request = request.replacen(' ', &format!(" /{to}/api/v4/"), 1);
-        exchange_with(
-            TcpStream::connect(("127.0.0.1", self.port)).unwrap(),
-            &headers.join("\r\n"),
-            &request,
-            body,
-        )
+        exchange_with(TcpStream::connect(("127.0.0.1", self.port)).unwrap(), &headers.join("\r\n"), &request, body)
     }
 
     /// Returns the header with the cookie.
     fn log_in(&self, to: usize, name: &str) -> String {
-        let login =
-            self.send(to, &[PAGE], "POST auth", &json!({"username": name, "password": PASSWORD}).to_string());
+        let login = self.send(to, &[PAGE], "POST auth", &json!({"username": name, "password": PASSWORD}).to_string());
         assert_eq!(login.json()["code"], 0, "{}", login.body);
         format!("Cookie: {}", login.cookie.split_once(';').unwrap().0)
     }
@@ -101,11 +94,7 @@ fn a_login_holds_on_all_nodes_until_the_logout_or_a_new_password() {
     let proxy = Proxy::start(&ports, "proxy_set_header Host $host;");
     let status = |to, cookie: &str| proxy.send(to, &[PAGE, cookie], "GET banned", "").status;
     let (admin, leaving) = (proxy.log_in(0, "admin"), proxy.log_in(0, "admin"));
-    assert_eq!(
-        [0, 1, 2].map(|to| status(to, &admin)),
-        [200, 200, 401],
-        "the port of applications has no sessions"
-    );
+    assert_eq!([0, 1, 2].map(|to| status(to, &admin)), [200, 200, 401], "the port of applications has no sessions");
     assert_eq!(status(1, &format!("{admin}x")), 401);
     proxy.send(1, &[PAGE, &leaving], "DELETE auth", "");
     until("the logout holds on both", || [0, 1].map(|to| status(to, &leaving)) == [401; 2]);
@@ -141,10 +130,7 @@ fn wrong_secrets_do_not_lock_out_the_other_clients_of_a_proxy() {
         assert!((0..12).any(|_| status(stale) == 429), "{stale}");
     }
     assert_eq!(status("exporter:new"), 200, "another client of the same account");
-    assert!(
-        (0..12).any(|n| status(&format!("admin:wrong-{n}")) == 429),
-        "different passwords pause an account"
-    );
+    assert!((0..12).any(|n| status(&format!("admin:wrong-{n}")) == 429), "different passwords pause an account");
     assert_eq!(status("backend:new"), 200);
     assert!((0..16).any(|n| status(&format!("name-{n}:wrong")) == 429), "different names pause the address");
     assert_eq!(status("backend:new"), 200, "it was admitted before");

@@ -23,16 +23,10 @@ fn a_node_does_not_start_before_it_has_the_users_of_emqx_4_4() {
 
     node.emqx(&["start"]).has("`emqx import-4.4` takes them over").fails();
     node.emqx(&["import-4.4"]).has("emqx_user.DCD cannot be read").fails();
-    node.emqx(&["import-4.4", "--yes"])
-        .has("Nothing was changed")
-        .has("emqx_user.DCD cannot be read")
-        .fails();
-    node.emqx(&["import-4.4", export])
-        .has("users (no effect, as the plugin emqx_auth_mnesia is off): joe")
-        .ok();
+    node.emqx(&["import-4.4", "--yes"]).has("Nothing was changed").has("emqx_user.DCD cannot be read").fails();
+    node.emqx(&["import-4.4", export]).has("users (no effect, as the plugin emqx_auth_mnesia is off): joe").ok();
 
-    fs::write(data.join("loaded_plugins"), "{emqx_auth_mnesia, true}.\n{emqx_retainer, true}.\n")
-        .expect("written");
+    fs::write(data.join("loaded_plugins"), "{emqx_auth_mnesia, true}.\n{emqx_retainer, true}.\n").expect("written");
     let report = node.emqx(&["import-4.4", "--json", export]);
     let report: serde_json::Value = serde_json::from_str(report.ok()).expect("JSON");
     assert_eq!((&report["found"]["users"], &report["stored"]), (&1.into(), &serde_json::Value::Null));
@@ -40,10 +34,7 @@ fn a_node_does_not_start_before_it_has_the_users_of_emqx_4_4() {
     node.emqx(&["start"]).fails();
 
     let done = node.emqx(&["import-4.4", "--yes", export]);
-    done.has("Taken over:\n  users: 1\n")
-        .has("emqx_user.DCD cannot be read")
-        .has(" can start: emqx start")
-        .ok();
+    done.has("Taken over:\n  users: 1\n").has("emqx_user.DCD cannot be read").has(" can start: emqx start").ok();
     let unfinished = data.join("import-unfinished");
     fs::write(&unfinished, "").expect("written");
     node.emqx(&["start"]).has("did not finish").fails();
@@ -77,9 +68,7 @@ fn a_named_database_comes_with_the_files_of_its_data_directory() {
     write("data/rules.conf", "{deny, all}.\n");
     write("data/loaded_plugins", "{emqx_auth_jwt, true}.\n");
     write("data/loaded_modules", "{emqx_mod_acl_internal, true}.\n{emqx_mod_delayed, true}.\n");
-    ["data/mnesia/a@h", "data/mnesia/b@h", "copy"]
-        .iter()
-        .for_each(|dir| write(&format!("{dir}/schema.DAT"), ""));
+    ["data/mnesia/a@h", "data/mnesia/b@h", "copy"].iter().for_each(|dir| write(&format!("{dir}/schema.DAT"), ""));
     let import = |node: &Node, etc: &Node, data: &str| {
         let dirs = [etc.root.join("etc"), old.root.join(data)].map(|dir| dir.display().to_string());
         node.emqx(&["import-4.4", "--yes", &dirs[0], &dirs[1]])

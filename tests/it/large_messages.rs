@@ -165,8 +165,7 @@ fn those_of_many_publishers_cross_shards_and_links_with_and_without_tls() {
             let etc = node.root.join("etc");
             let own = Authority::new(&etc, "root").issue("node", &["localhost"]);
             let server = format!("{{certfile, {:?}}}, {{keyfile, {:?}}}", own.cert(), own.key());
-            std::fs::write(etc.join("link.conf"), format!("[{{server, [{server}]}}, {{client, []}}]."))
-                .unwrap();
+            std::fs::write(etc.join("link.conf"), format!("[{{server, [{server}]}}, {{client, []}}].")).unwrap();
             node.set("node.ssl_dist_optfile", "etc/link.conf");
             node.set("cluster.proto_dist", protocol);
             node.set("node.shards", "3");

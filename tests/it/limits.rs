@@ -248,10 +248,7 @@ fn a_full_queue_keeps_the_newest_messages_and_no_qos_0(zones: &Zones) {
     zones.shows("queue", "dropped_msgs=4,");
     let mut back = connect().open();
     let got: Vec<String> = (0..3).map(|_| back.message().text()).collect();
-    assert_eq!(
-        (got, back.message_within(Duration::from_millis(50))),
-        (vec!["3".into(), "4".into(), "5".into()], None)
-    );
+    assert_eq!((got, back.message_within(Duration::from_millis(50))), (vec!["3".into(), "4".into(), "5".into()], None));
 }
 
 fn messages_of_topics_with_a_priority_go_first(zones: &Zones) {
@@ -291,9 +288,7 @@ fn a_session_of_3_1_1_expires_after_the_interval_of_its_zone(zones: &Zones) {
     connect().open().close();
     assert!(connect().open().present);
     zones.with_short("loose.session_expiry_interval", || {
-        until("the session has ended", || {
-            zones.0.ctl(&["clients", "show", "short"]).out.contains("Not Found")
-        });
+        until("the session has ended", || zones.0.ctl(&["clients", "show", "short"]).out.contains("Not Found"));
     });
     assert!(!connect().open().present);
 }

@@ -180,8 +180,6 @@ fn many_clients_do_not_use_up_the_file_descriptors_of_the_node() {
     }
     assert!(node.ctl(&["status"]).ok().contains("is started"));
     drop(crowd);
-    until("the node has seen the crowd leave", || {
-        node.ctl(&["listeners"]).out.contains("current_conn    : 1\n")
-    });
+    until("the node has seen the crowd leave", || node.ctl(&["listeners"]).out.contains("current_conn    : 1\n"));
     node.client("later").ping();
 }

@@ -17,10 +17,7 @@ fn the_messages_of_a_topic_are_counted_on_all_nodes() {
     let nodes = cluster(2);
     let done = json!({"code": 0});
     assert_eq!(ask(&nodes[0], "POST topic-metrics", r#"{"topic": "a/b"}"#), done);
-    assert_eq!(
-        ask(&nodes[0], "POST topic-metrics", r##"{"topic": "a/#"}"##),
-        json!({"message": "invalid_topic_name"})
-    );
+    assert_eq!(ask(&nodes[0], "POST topic-metrics", r##"{"topic": "a/#"}"##), json!({"message": "invalid_topic_name"}));
     let mut subscriber = nodes[1].client("s");
     subscriber.subscribe("a/+", 1);
     nodes[0].routes("a/+", &nodes[1]);
@@ -89,7 +86,6 @@ fn a_subscription_that_gets_its_messages_late_is_listed() {
     node.stop();
     node.start();
     assert_eq!(ask(&node, "GET slow_subscriptions", "")["data"], json!([]), "the module is still on");
-    node.ctl(&["modules", "unload", "emqx_mod_slow_subs"])
-        .has("Module emqx_mod_slow_subs unloaded successfully.");
+    node.ctl(&["modules", "unload", "emqx_mod_slow_subs"]).has("Module emqx_mod_slow_subs unloaded successfully.");
     assert_eq!(ask(&node, "GET slow_subscriptions", ""), off);
 }

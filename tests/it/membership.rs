@@ -115,10 +115,7 @@ fn a_failed_join_reports_its_reason_and_changes_nothing() {
     b.sees(&[&b], &[]);
     b.join(&a);
     let said = b.ctl(&["cluster", "join", &a.name]);
-    assert_eq!(
-        said.fails(),
-        format!("Failed to join the cluster: {{already_in_cluster,{}}}", quoted(&a.name))
-    );
+    assert_eq!(said.fails(), format!("Failed to join the cluster: {{already_in_cluster,{}}}", quoted(&a.name)));
 }
 
 #[test]
@@ -127,10 +124,7 @@ fn joining_a_stopped_member_of_the_same_cluster_is_refused() {
     nodes[1].stop();
     nodes[0].sees(&[&nodes[0]], &[&nodes[1]]);
     let said = nodes[0].ctl(&["cluster", "join", &nodes[1].name]);
-    assert_eq!(
-        said.fails(),
-        format!("Failed to join the cluster: {{already_in_cluster,{}}}", quoted(&nodes[1].name))
-    );
+    assert_eq!(said.fails(), format!("Failed to join the cluster: {{already_in_cluster,{}}}", quoted(&nodes[1].name)));
 }
 
 #[test]
@@ -194,10 +188,7 @@ fn a_running_member_that_is_removed_is_alone_and_empty() {
     a.client("x").retain("shared", "1");
     let mut client = b.client("of-the-removed");
     let said = a.ctl(&["cluster", "force-leave", &b.name]);
-    assert_eq!(
-        said.ok(),
-        format!("Remove the node from cluster successfully.\n{}", status_line(&[a, c], &[]))
-    );
+    assert_eq!(said.ok(), format!("Remove the node from cluster successfully.\n{}", status_line(&[a, c], &[])));
     client.ended();
     c.sees(&[a, c], &[]);
     b.sees(&[b], &[]);
@@ -458,9 +449,7 @@ fn the_doctor_reports_a_member_that_runs_twice_on_both_sides() {
     twin.set("node.dist_use_interface", "127.0.0.2");
     twin.start();
     nodes[1].start();
-    until("the others know", || {
-        nodes[0].ctl(&["cluster", "doctor"]).out.contains("two processes run as this member")
-    });
+    until("the others know", || nodes[0].ctl(&["cluster", "doctor"]).out.contains("two processes run as this member"));
     twin.ctl(&["cluster", "doctor", &nodes[0].name]).has("another process runs under its name").fails();
     until("its log says so", || twin.console().contains("does another process run as this node"));
     until("the later process is healthy", || nodes[1].ctl(&["cluster", "doctor", &nodes[0].name]).code == 0);

@@ -211,8 +211,7 @@ fn properties_cross_nodes_unchanged() {
     want.retain(|(id, _)| *id != prop::MESSAGE_EXPIRY);
     got.props.retain(|(id, _)| *id != prop::MESSAGE_EXPIRY);
     want.sort();
-    let users =
-        |p: &Vec<(u8, Vec<u8>)>| p.iter().filter(|(i, _)| *i == prop::USER).cloned().collect::<Vec<_>>();
+    let users = |p: &Vec<(u8, Vec<u8>)>| p.iter().filter(|(i, _)| *i == prop::USER).cloned().collect::<Vec<_>>();
     assert_eq!(users(&got.props), [(prop::USER, prop::pair("k", "v1")), (prop::USER, prop::pair("k", "v2"))]);
     got.props.sort();
     assert_eq!(got.props, want);
@@ -543,8 +542,7 @@ fn no_client_id_makes_a_topic_that_subscribers_refuse() {
     let mut watcher = node.client("watcher");
     watcher.subscribe("$SYS/brokers/+/clients/+/connected", 1);
     let prefix = format!("$SYS/brokers/{}/clients/", node.name);
-    let (longest, fitting) =
-        ("\n".repeat(25_000), "%0A".repeat((65_535 - prefix.len() - "/connected".len()) / 3));
+    let (longest, fitting) = ("\n".repeat(25_000), "%0A".repeat((65_535 - prefix.len() - "/connected".len()) / 3));
     for (id, level) in [("meter\r\n", "meter%0D%0A"), ("a+\u{ffff}", "a%2B%EF%BF%BF"), (&longest, &fitting)] {
         let _device = node.client(id);
         let message = watcher.message();
@@ -558,8 +556,7 @@ fn no_client_id_makes_a_topic_that_subscribers_refuse() {
 #[test]
 fn a_subscription_is_in_force_on_all_nodes_when_its_suback_arrives() {
     let nodes = cluster(3);
-    let mut publishers: Vec<_> =
-        nodes.iter().enumerate().map(|(n, node)| node.client(&format!("p{n}"))).collect();
+    let mut publishers: Vec<_> = nodes.iter().enumerate().map(|(n, node)| node.client(&format!("p{n}"))).collect();
     let mut subscriber = nodes[0].client("s");
     for round in 0..60 {
         let topic = format!("now/{round}");

@@ -53,11 +53,7 @@ fn a_plugin_that_opens_a_closed_node_says_so_everywhere() {
 
     change(&node, "unload", "emqx_stomp").ok();
     until("the alarm ends", || !has_alarm(&node, ALARM));
-    crate::gateways::configure(
-        &node,
-        "emqx_stomp",
-        "stomp.allow_anonymous = false\nstomp.default_user.passcode = own",
-    );
+    crate::gateways::configure(&node, "emqx_stomp", "stomp.allow_anonymous = false\nstomp.default_user.passcode = own");
     assert_eq!(before(), json!([]), "the file is read as a load reads it");
     assert_eq!(change(&node, "load", "emqx_stomp").err, "");
     set(&node, "stomp.allow_anonymous", "true");
@@ -98,9 +94,7 @@ fn denials_in_the_notation_of_emqx_5_deny() {
         node.ctl(&["acl", "add", "_all", topic, "sub", "deny"]).ok();
     }
     let mut client = node.connect("me").login("joe", "").open();
-    for (filter, is_denied) in
-        [("#", true), ("a/#", false), ("stored/me", true), ("a/+", true), ("a/b", false)]
-    {
+    for (filter, is_denied) in [("#", true), ("a/#", false), ("stored/me", true), ("a/+", true), ("a/b", false)] {
         assert_eq!(client.subscribe_code(filter, 0, vec![]) == NOT_AUTHORIZED, is_denied, "{filter}");
     }
     for (topic, is_denied) in [("to/me/x", true), ("to/you/x", false), ("joe", true), ("ann", false)] {
@@ -133,8 +127,7 @@ fn each_reader_names_a_file_of_another_product() {
         let upload = ask(&node, "POST data/file", json!({"filename": "foreign", "file": text}));
         let posted = send(&node, API, "admin:public", "POST /api/v4/data/import", &text);
         assert!(upload.to_string().contains(name) && posted.body.contains(name), "{upload} {}", posted.body);
-        for file in ["etc/emqx.conf", "etc/acl.conf", "etc/plugins/emqx_retainer.conf", "data/loaded_plugins"]
-        {
+        for file in ["etc/emqx.conf", "etc/acl.conf", "etc/plugins/emqx_retainer.conf", "data/loaded_plugins"] {
             let file = stopped.root.join(file);
             let own = fs::read(&file).unwrap_or_default();
             fs::write(&file, bytes).unwrap();
@@ -193,8 +186,7 @@ fn a_viewer_sees_no_secret_in_a_list_of_parameters_or_headers() {
     let view = |path: &str| send(&node, DASHBOARD, "wall:screen-1", &format!("GET /api/v4/{path}"), "");
     until("the record is refused", || view("rules/r/dead_letters").json()["data"][0] != Value::Null);
     for path in
-        "settings settings/cluster resources resources/web rules rules/r rules/r/dead_letters buffers alarms"
-            .split(' ')
+        "settings settings/cluster resources resources/web rules rules/r rules/r/dead_letters buffers alarms".split(' ')
     {
         let answer = view(path);
         assert!(answer.json()["code"] == 0 && !answer.body.contains("hidden-"), "{path}: {}", answer.body);

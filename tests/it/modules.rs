@@ -13,11 +13,7 @@ use crate::plugins::{change, configure};
 #[test]
 fn each_plugin_and_module_is_switched_at_once_and_stays_so_after_a_restart() {
     let mut node = Node::new();
-    configure(
-        &node,
-        "emqx_prometheus",
-        &format!("prometheus.push.gateway.server = http://127.0.0.1:{}", node.port(6)),
-    );
+    configure(&node, "emqx_prometheus", &format!("prometheus.push.gateway.server = http://127.0.0.1:{}", node.port(6)));
     // The shipped files name ports that are not this test's.
     configure(&node, "emqx_exhook", "");
     for (plugin, line) in [
@@ -31,8 +27,7 @@ fn each_plugin_and_module_is_switched_at_once_and_stays_so_after_a_restart() {
     node.start();
     let states = |node: &Node| {
         let text = node.ctl(&["plugins", "list"]).out + "\n" + &node.ctl(&["modules", "list"]).out;
-        let state =
-            |line: &str| Some((line.split(['(', ',']).nth(1)?.to_owned(), line.ends_with("active=true)")));
+        let state = |line: &str| Some((line.split(['(', ',']).nth(1)?.to_owned(), line.ends_with("active=true)")));
         text.lines().filter_map(state).collect::<Vec<_>>()
     };
     assert_eq!(states(&node).len(), 29);
@@ -89,20 +84,14 @@ fn http_ports_and_their_accounts_follow_their_plugins() {
     let mut node = Node::new();
     node.start();
     let connect = |port| TcpStream::connect(("127.0.0.1", node.port(port)));
-    let lines = format!(
-        "management.listener.http = 127.0.0.1:{}\nmanagement.default_application.secret = new",
-        node.port(6)
-    );
+    let lines =
+        format!("management.listener.http = 127.0.0.1:{}\nmanagement.default_application.secret = new", node.port(6));
     configure(&node, "emqx_management", &lines);
     let reload = || send(&node, API, "admin:public", "PUT /api/v4/plugins/emqx_management/reload", "").json();
     let taken = TcpListener::bind(("127.0.0.1", node.port(6))).unwrap();
     assert!(reload()["message"].as_str().unwrap().contains(&node.port(6).to_string()));
     drop(taken);
-    assert_eq!(
-        reload(),
-        json!({"code": 0, "data": {"result": "ok"}}),
-        "the old port answers its last request"
-    );
+    assert_eq!(reload(), json!({"code": 0, "data": {"result": "ok"}}), "the old port answers its last request");
     assert!(connect(API).is_err());
     let status = |port, login| send(&node, port, login, "GET /api/v4/nodes", "").status;
     assert_eq!((status(6, "admin:new"), status(6, "admin:public")), (200, 401));

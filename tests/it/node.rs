@@ -99,8 +99,7 @@ impl Node {
         set_processor_share(NODES.fetch_add(1, Ordering::Relaxed) + 1);
         let ports = Ports::take();
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
-        let root =
-            Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("node-{}-{number}", std::process::id()));
+        let root = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("node-{}-{number}", std::process::id()));
         let _ = fs::remove_dir_all(&root);
         for folder in ["bin", "etc", "data", "log"] {
             fs::create_dir_all(root.join(folder)).expect("cargo's temporary directory can be written");
@@ -168,11 +167,7 @@ impl Node {
     pub fn preload(&mut self, name: &str) {
         let library = self.root.join(format!("{name}.so"));
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/it/{name}.c"));
-        let built = Command::new("cc")
-            .args(["-shared", "-fPIC", "-o"])
-            .args([&library, &source])
-            .arg("-ldl")
-            .status();
+        let built = Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&library, &source]).arg("-ldl").status();
         assert!(built.unwrap().success());
         self.env("LD_PRELOAD", library.to_str().unwrap());
     }
@@ -364,12 +359,8 @@ impl Node {
     /// Returns the topics of retained messages that clients have published, sorted.
     pub fn retained(&self) -> Vec<String> {
         let said = self.ctl(&["retainer", "topics"]);
-        let mut topics: Vec<String> = said
-            .ok()
-            .lines()
-            .filter(|l| !l.is_empty() && !l.starts_with("$SYS/"))
-            .map(str::to_owned)
-            .collect();
+        let mut topics: Vec<String> =
+            said.ok().lines().filter(|l| !l.is_empty() && !l.starts_with("$SYS/")).map(str::to_owned).collect();
         topics.sort();
         topics
     }
@@ -389,9 +380,7 @@ impl Drop for Node {
         NODES.fetch_sub(1, Ordering::Relaxed);
         // The process of a daemon is not a child of this test.
         let said = self.command("emqx").arg("pid").output();
-        if let Some(pid) =
-            said.ok().and_then(|o| String::from_utf8(o.stdout).ok()?.trim().parse::<u32>().ok())
-        {
+        if let Some(pid) = said.ok().and_then(|o| String::from_utf8(o.stdout).ok()?.trim().parse::<u32>().ok()) {
             let _ = Command::new("kill").args(["-KILL", &pid.to_string()]).stderr(Stdio::null()).status();
         }
         if std::thread::panicking() {

@@ -46,9 +46,7 @@ fn padded_lengths_are_accepted_before_5_0() {
     node.start();
     let mut hears = Wire::v3(node.mqtt(), "hears");
     hears.send("82 * 0001 'p' 00").gets("90 * 0001 00");
-    for (connect, answer) in
-        [(format!("{V311} 'p'"), "20 02 00 00"), (format!("10 * {V31} 'p'"), "20 02 00 00")]
-    {
+    for (connect, answer) in [(format!("{V311} 'p'"), "20 02 00 00"), (format!("10 * {V31} 'p'"), "20 02 00 00")] {
         let mut wire = Wire::bare(node.mqtt());
         wire.send_raw(&padded(&connect)).gets(answer);
         wire.send_raw(&padded("82 * 0001 'y' 01")).gets("90 * 0001 01");

@@ -11,8 +11,7 @@ use crate::node::{Node, until, until_within};
 use crate::rules::receiver::Receiver;
 
 /// The contents of `data/loaded_modules`.
-const MODULES: &str =
-    "{emqx_mod_acl_internal, true}.\n{emqx_mod_delayed, true}.\n{emqx_mod_slow_subs, true}.\n";
+const MODULES: &str = "{emqx_mod_acl_internal, true}.\n{emqx_mod_delayed, true}.\n{emqx_mod_slow_subs, true}.\n";
 
 /// `METHOD PATH BODY`. Paths without a slash are below `/api/v4`. SELF and OTHER are the names of the nodes.
 const JOIN: &str = r#"
@@ -307,10 +306,8 @@ fn every_path_answers_as_the_document_says() {
     // Their listeners raise alarms.
     let taken = [0, node.port(8)].map(|port| TcpListener::bind(("127.0.0.1", port)).unwrap());
     node.set("listener.tcp.taken", &taken[0].local_addr().unwrap().to_string());
-    let silent = format!(
-        "exhook.request_timeout = 10ms\nexhook.server.a.url = http://{}",
-        taken[0].local_addr().unwrap()
-    );
+    let silent =
+        format!("exhook.request_timeout = 10ms\nexhook.server.a.url = http://{}", taken[0].local_addr().unwrap());
     crate::plugins::configure(&node, "emqx_exhook", &silent);
     crate::gateways::configure(&node, "emqx_lwm2m", "");
     node.start();
@@ -320,34 +317,32 @@ fn every_path_answers_as_the_document_says() {
     let ask = |request: &str, body: &str| send(&node, DASHBOARD, "admin:public", request, body);
     let document = ask("GET /api/v4/openapi.json", "").json();
     let (mut called, mut faults) = (BTreeSet::new(), Vec::new());
-    let mut call = |examples: &str| {
-        let examples = examples
-            .replace("SELF", &node.name)
-            .replace("OTHER", &other.name)
-            .replace("http://WEB", &receiver.url);
-        for example in examples.lines().filter(|line| !line.is_empty()) {
-            let (request, body) = example
-                .split_once(['{', '['])
-                .map_or((example, ""), |(request, _)| (request.trim_end(), &example[request.len()..]));
-            let (method, path) = request.split_once(' ').unwrap();
-            let path = if path.starts_with('/') { path.to_owned() } else { format!("/api/v4/{path}") };
-            let Some(template) = template(&document, method, path.split('?').next().unwrap()) else {
-                faults.push(format!("{example}: the document does not have it"));
-                continue;
-            };
-            let answer = ask(&format!("{method} {path}"), body);
-            let types = &document["paths"][&template][method.to_lowercase()]["responses"]["200"]["content"];
-            // No web server refuses events here.
-            let has_items = method == "GET"
-                && !path.ends_with("web_hook/dead_letters")
-                && !path.ends_with("b/dead_letters");
-            let fault = answer_fault(&document, types, &answer, has_items);
-            faults.extend(fault.map(|fault| {
-                format!("{example}: {fault}\n    {}", answer.body.chars().take(600).collect::<String>())
-            }));
-            called.insert(format!("{method} {template}"));
-        }
-    };
+    let mut call =
+        |examples: &str| {
+            let examples =
+                examples.replace("SELF", &node.name).replace("OTHER", &other.name).replace("http://WEB", &receiver.url);
+            for example in examples.lines().filter(|line| !line.is_empty()) {
+                let (request, body) = example
+                    .split_once(['{', '['])
+                    .map_or((example, ""), |(request, _)| (request.trim_end(), &example[request.len()..]));
+                let (method, path) = request.split_once(' ').unwrap();
+                let path = if path.starts_with('/') { path.to_owned() } else { format!("/api/v4/{path}") };
+                let Some(template) = template(&document, method, path.split('?').next().unwrap()) else {
+                    faults.push(format!("{example}: the document does not have it"));
+                    continue;
+                };
+                let answer = ask(&format!("{method} {path}"), body);
+                let types = &document["paths"][&template][method.to_lowercase()]["responses"]["200"]["content"];
+                // No web server refuses events here.
+                let has_items =
+                    method == "GET" && !path.ends_with("web_hook/dead_letters") && !path.ends_with("b/dead_letters");
+                let fault = answer_fault(&document, types, &answer, has_items);
+                faults.extend(fault.map(|fault| {
+                    format!("{example}: {fault}\n    {}", answer.body.chars().take(600).collect::<String>())
+                }));
+                called.insert(format!("{method} {template}"));
+            }
+        };
     call(JOIN);
     node.sees(&[&node, &other], &[]);
     until_within(Duration::from_secs(60), "the history has its first step", || {
@@ -381,12 +376,10 @@ fn every_path_answers_as_the_document_says() {
     // It needs traffic, and its answer is any object. `rules/administration.rs` tests it.
     called.insert("POST /api/v4/rule_sample".to_owned());
     let operations = |(path, methods): (&String, &Value)| {
-        let methods: Vec<String> =
-            methods.as_object().unwrap().keys().map(|method| method.to_uppercase()).collect();
+        let methods: Vec<String> = methods.as_object().unwrap().keys().map(|method| method.to_uppercase()).collect();
         methods.into_iter().map(|method| format!("{method} {path}")).collect::<Vec<_>>()
     };
-    let known: BTreeSet<String> =
-        document["paths"].as_object().unwrap().iter().flat_map(operations).collect();
+    let known: BTreeSet<String> = document["paths"].as_object().unwrap().iter().flat_map(operations).collect();
     let missing: Vec<_> = known.difference(&called).map(|row| format!("{row} has no example")).collect();
     assert!(faults.is_empty() && missing.is_empty(), "{}\n{}", faults.join("\n"), missing.join("\n"));
 }
@@ -492,8 +485,7 @@ fn object_fault(
 
 #[test]
 fn values_that_differ_from_their_schema_are_found() {
-    let document =
-        json!({"client": {"type": "object", "required": ["id"], "properties": {"id": {"type": "string"}}}});
+    let document = json!({"client": {"type": "object", "required": ["id"], "properties": {"id": {"type": "string"}}}});
     let list = json!({"type": "array", "items": {"anyOf": [{"$ref": "#/client"}, {"type": "null"}]}});
     let fault = |value| fault(&document, &list, &value);
     assert_eq!(fault(json!([{"id": "c1"}, null])), None);

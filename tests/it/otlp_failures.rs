@@ -13,8 +13,7 @@ fn check(answer: &str, requests: usize) -> String {
         "listen 127.0.0.1:{port}; access_log requests; location /v1/metrics {{ return 200; }} location /v1/traces {{ {answer}; }}"
     );
     let _receiver = nginx::start(dir.path(), port, &server);
-    let count =
-        |path: &str| std::fs::read_to_string(dir.path().join("requests")).unwrap().matches(path).count();
+    let count = |path: &str| std::fs::read_to_string(dir.path().join("requests")).unwrap().matches(path).count();
     let mut node = Node::new();
     node.set("opentelemetry.endpoint", &format!("http://127.0.0.1:{port}"));
     node.set("opentelemetry.interval", "100ms");

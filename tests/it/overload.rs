@@ -95,8 +95,7 @@ fn a_node_refuses_more_and_more_as_its_memory_limit_comes_near() {
     old.send_publish("big/2", b"waits", 1, false, vec![]);
     old.send_raw(&[0xc0, 0]);
     until("the client is paused", || counter(&node, "overload.paused") >= 1);
-    let (_, said) =
-        crate::alarms::request(&node, "PUT", "/api/v4/clients/old/keepalive", r#"{"interval":1}"#);
+    let (_, said) = crate::alarms::request(&node, "PUT", "/api/v4/clients/old/keepalive", r#"{"interval":1}"#);
     assert!(said.contains(r#""code":0"#), "{said}");
     // The keep-alive, of which 1.5 s are left, stands still: the PINGREQ has arrived, but the node does not read it.
     assert_eq!(old.packet_within(Duration::from_millis(2500)), None);
@@ -106,9 +105,7 @@ fn a_node_refuses_more_and_more_as_its_memory_limit_comes_near() {
     assert!(matches!(old.packet_within(crate::client::LIMIT), Some(Packet::Puback { .. })));
     assert_eq!(old.packet(), Packet::Pingresp);
     assert_eq!(old.ended(), None, "once it is read its silence counts");
-    until("clients come in again", || {
-        matches!(node.connect("late").answer().1, Packet::Connack { code: 0, .. })
-    });
+    until("clients come in again", || matches!(node.connect("late").answer().1, Packet::Connack { code: 0, .. }));
     until("all is delivered again", || {
         new.publish_with("q0", "y", 0, false, vec![]);
         good.message_within(Duration::from_millis(100)).is_some()

@@ -41,9 +41,7 @@ fn every_request_gets_a_status_with_and_without_tls() {
         assert!(encrypted.starts_with(&wanted), "{encrypted:?} for {:.60}", request);
     }
     // The connections no longer count in their listeners.
-    until("all connections are gone", || {
-        node.ctl(&["listeners"]).out.matches("current_conn    : 0\n").count() == 5
-    });
+    until("all connections are gone", || node.ctl(&["listeners"]).out.matches("current_conn    : 0\n").count() == 5);
     Wire::on(Web::upgrade(tcp(3))).login("still served").alive();
 }
 

@@ -80,8 +80,7 @@ fn a_reload_replaces_the_secret_on_all_nodes_and_a_failed_one_keeps_it() {
     const JWT: &str = "emqx_auth_jwt";
     let nodes = cluster_with(2, |node| node.set("allow_anonymous", "false"));
     let [old, new] = ["old", "new"].map(|secret| token(secret, "{}"));
-    let put =
-        |verb| send(&nodes[0], API, "admin:public", &format!("PUT /api/v4/plugins/{JWT}/{verb}"), "").json();
+    let put = |verb| send(&nodes[0], API, "admin:public", &format!("PUT /api/v4/plugins/{JWT}/{verb}"), "").json();
     nodes.iter().for_each(|node| configure(node, JWT, "auth.jwt.secret = old"));
     assert_eq!(put("load"), json!({"code": 0}));
     let node = &nodes[1];
@@ -112,9 +111,7 @@ fn a_reload_replaces_the_secret_on_all_nodes_and_a_failed_one_keeps_it() {
     assert_eq!(put("unload"), json!({"code": 0}));
     change(node, "load", JWT).fails();
     assert!(!enters(node, &new));
-    assert!(
-        fs::read_to_string(node.root.join("data/loaded_plugins")).unwrap().contains("{emqx_auth_jwt, false}")
-    );
+    assert!(fs::read_to_string(node.root.join("data/loaded_plugins")).unwrap().contains("{emqx_auth_jwt, false}"));
     client.ping();
 }
 
@@ -146,8 +143,8 @@ fn a_new_back_end_is_asked_about_the_wills_of_connected_clients() {
     let _service = service(&node, node.port(6));
     node.start();
     let mut observer = observer(&node);
-    let clients = ["no", "yes"]
-        .map(|topic| (topic, node.connect(topic).login("joe", "p").will(topic, topic, 1, false).open()));
+    let clients =
+        ["no", "yes"].map(|topic| (topic, node.connect(topic).login("joe", "p").will(topic, topic, 1, false).open()));
     use_paths(&node, "/login", "/only/yes");
     for (topic, mut client) in clients {
         // The same question is asked once, so the one about the will has an answer too.

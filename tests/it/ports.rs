@@ -14,8 +14,7 @@ fn open(port: u16) -> bool {
 fn listens(node: &Node, port: u16) -> bool {
     let descriptors = fs::read_dir(format!("/proc/{}/fd", node.pid())).unwrap().flatten();
     let own: Vec<_> = descriptors.flat_map(|descriptor| fs::read_link(descriptor.path())).collect();
-    let tables =
-        ["/proc/net/tcp", "/proc/net/tcp6"].map(|table| fs::read_to_string(table).unwrap_or_default());
+    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(|table| fs::read_to_string(table).unwrap_or_default());
     tables.concat().lines().any(|line| {
         let words: Vec<_> = line.split_whitespace().collect();
         words[1].ends_with(&format!(":{port:04X}")) && own.contains(&format!("socket:[{}]", words[9]).into())

@@ -51,8 +51,7 @@ fn the_address_in_a_proxy_header_is_used_on_every_transport() {
     let node = node_behind_proxy("10m");
     let config = client_config(&node.root.join("etc/certs/cacert.pem"), None);
     let v2_header = v2(0x21, 0x11, &V4);
-    for (n, (header, peer)) in [(V1, "10.1.2.3:8080"), (&v2_header, "10.1.2.4:8080")].into_iter().enumerate()
-    {
+    for (n, (header, peer)) in [(V1, "10.1.2.3:8080"), (&v2_header, "10.1.2.4:8080")].into_iter().enumerate() {
         let name = |kind: &str| format!("{kind}-{n}");
         let tcp = Wire::on(connect_with_header(&node, 0, header)).login(&name("tcp"));
         let ssl = Wire::on(tls(connect_with_header(&node, 2, header), &config).unwrap()).login(&name("ssl"));
@@ -73,9 +72,7 @@ fn the_address_in_a_proxy_header_is_used_on_every_transport() {
 #[test]
 fn a_load_balancer_that_connects_for_itself_keeps_its_address() {
     let node = node_behind_proxy("10m");
-    for (n, header) in
-        [b"PROXY UNKNOWN\r\n".to_vec(), v2(0x20, 0, &[]), v2(0x20, 0x11, &V4)].iter().enumerate()
-    {
+    for (n, header) in [b"PROXY UNKNOWN\r\n".to_vec(), v2(0x20, 0, &[]), v2(0x20, 0x11, &V4)].iter().enumerate() {
         let tcp = connect_with_header(&node, 0, header);
         let own = tcp.local_addr().unwrap().to_string();
         let id = format!("local-{n}");

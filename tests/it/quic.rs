@@ -74,8 +74,7 @@ impl QuicClient {
 impl Read for Quic {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let (recv, read_timeout) = (&mut self.recv, self.read_timeout);
-        let read =
-            self.runtime.block_on(async { tokio::time::timeout(read_timeout, recv.read(buffer)).await });
+        let read = self.runtime.block_on(async { tokio::time::timeout(read_timeout, recv.read(buffer)).await });
         match read {
             Err(_) => Err(io::ErrorKind::TimedOut.into()),
             Ok(Ok(count)) => Ok(count.unwrap_or(0)),
@@ -87,8 +86,7 @@ impl Read for Quic {
 impl Write for Quic {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let (send, read_timeout) = (&mut self.send, self.read_timeout);
-        let written =
-            self.runtime.block_on(async { tokio::time::timeout(read_timeout, send.write(bytes)).await });
+        let written = self.runtime.block_on(async { tokio::time::timeout(read_timeout, send.write(bytes)).await });
         written.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?.map_err(io::Error::other)
     }
 
@@ -126,9 +124,7 @@ fn node(set: &[(&str, &str)]) -> (Node, Authority, SocketAddr) {
     let at = SocketAddr::from(([127, 0, 0, 1], node.port(6)));
     node.set("listener.quic.external", &at.to_string());
     let long_timers = [("zone", "external"), ("handshake_timeout", "10m"), ("send_timeout", "10m")];
-    for (key, value) in
-        [("certfile", own.cert()), ("keyfile", own.key())].iter().chain(&long_timers).chain(set)
-    {
+    for (key, value) in [("certfile", own.cert()), ("keyfile", own.key())].iter().chain(&long_timers).chain(set) {
         node.set(&format!("listener.quic.external.{key}"), value);
     }
     node.start();
@@ -156,10 +152,7 @@ fn clients_over_quic_and_tcp_exchange_messages() {
     assert!(node.console().contains(&format!("Start {ID} listener on {at} successfully.")));
     let listed = node.ctl(&["listeners"]);
     let mine = listed.ok().split("mqtt:").find(|part| part.starts_with("quic:external")).unwrap();
-    assert!(
-        mine.contains(&format!("listen_on       : {at}")) && mine.contains("current_conn    : 2\n"),
-        "{mine}"
-    );
+    assert!(mine.contains(&format!("listen_on       : {at}")) && mine.contains("current_conn    : 2\n"), "{mine}");
     let shown = node.json(&["clients", "show", "first"]);
     assert_eq!(shown["ip_address"], "127.0.0.1");
     assert!(shown["port"].as_u64().unwrap() > 0);
@@ -220,9 +213,8 @@ fn a_client_can_open_only_one_stream() {
     let quic = QuicClient::new(&authority.file, None).open(at).unwrap();
     let (runtime, connection) = (quic.runtime.clone(), quic.connection.clone());
     let mut wire = Wire::on(quic).login("one");
-    let opened = |limit: Duration| {
-        runtime.block_on(async { tokio::time::timeout(limit, connection.open_bi()).await.is_ok() })
-    };
+    let opened =
+        |limit: Duration| runtime.block_on(async { tokio::time::timeout(limit, connection.open_bi()).await.is_ok() });
     assert!(!opened(Duration::from_millis(300)));
     let one_way = async { tokio::time::timeout(Duration::from_millis(300), connection.open_uni()).await };
     assert!(runtime.block_on(one_way).is_err());
@@ -234,11 +226,8 @@ fn a_connect_of_up_to_16_kib_is_accepted() {
     let (_node, authority, at) = node(&[]);
     let client = QuicClient::new(&authority.file, None);
     let connect = |will: usize| {
-        let body = [
-            &b"\0\x04MQTT\x05\x06\0\x3c\0\0\x03big\0\0\x01w"[..],
-            &(will as u16).to_be_bytes(),
-            &vec![b'x'; will],
-        ];
+        let body =
+            [&b"\0\x04MQTT\x05\x06\0\x3c\0\0\x03big\0\0\x01w"[..], &(will as u16).to_be_bytes(), &vec![b'x'; will]];
         let body = body.concat();
         let mut length = vec![body.len() as u8 & 0x7f | 0x80, (body.len() >> 7) as u8 & 0x7f];
         if body.len() >= 1 << 14 {
@@ -423,9 +412,7 @@ fn unacknowledged_small_messages_take_little_memory() {
         let config = quinn::ClientConfig::new(crypto);
         let connection = endpoint.connect_with(config, at, "localhost").unwrap().await.unwrap();
         let (mut send, mut recv) = connection.open_bi().await.unwrap();
-        send.write_all(&crate::wire::bytes("10 * 'MQTT' 04 02 003c 'deaf' | 82 * 0001 't' 00"))
-            .await
-            .unwrap();
+        send.write_all(&crate::wire::bytes("10 * 'MQTT' 04 02 003c 'deaf' | 82 * 0001 't' 00")).await.unwrap();
         recv.read_exact(&mut [0; 9]).await.unwrap();
         (endpoint, connection, send, recv)
     });

@@ -67,8 +67,7 @@ pub fn is_healthy(nodes: &[Node]) {
             let replica = replica(node);
             let voters = replica["voters"].as_array().cloned().unwrap_or_default();
             let are_these = voters.iter().all(|voter| nodes.iter().any(|node| *voter == node.name.as_str()));
-            let is_current =
-                replica["has_quorum"] == true && replica["role"] != "waiting" && replica["lag"] == 0;
+            let is_current = replica["has_quorum"] == true && replica["role"] != "waiting" && replica["lag"] == 0;
             is_current && are_these && voters.len() == nodes.len().min(3)
         });
     }
@@ -93,9 +92,7 @@ fn absent(node: &Node, id: &str, filter: &str, qos: u8) {
     let mut client = device(node, id);
     client.subscribe(filter, qos);
     client.close();
-    until("the session has no connection", || {
-        node.ctl(&["clients", "show", id]).out.contains("connected=false")
-    });
+    until("the session has no connection", || node.ctl(&["clients", "show", id]).out.contains("connected=false"));
 }
 
 /// Publishes numbers to `t`.

@@ -37,9 +37,7 @@ impl Events {
         self.wait("PUBACK or PUBCOMP", |s| matches!(s, Event::Acked).then_some(()));
     }
     fn message(&self) -> (String, bool) {
-        self.wait("message", |s| {
-            if let Event::Message { line, retain } = s { Some((line, retain)) } else { None }
-        })
+        self.wait("message", |s| if let Event::Message { line, retain } = s { Some((line, retain)) } else { None })
     }
 }
 

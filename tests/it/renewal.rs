@@ -6,9 +6,7 @@ use std::path::Path;
 
 use crate::authority::Authority;
 use crate::carriers::client_config;
-use crate::certificates::{
-    can_connect, config, has_certificate_of, node_with_client_auth, numbered, over_tls,
-};
+use crate::certificates::{can_connect, config, has_certificate_of, node_with_client_auth, numbered, over_tls};
 use crate::node::{Node, until};
 use crate::wire::Wire;
 
@@ -66,18 +64,12 @@ fn started(install: Install) -> (Node, Authority) {
     let mut node = Node::new();
     let authority = renew(&node, "old", install);
     let files = |listener: &str| {
-        format!(
-            "{listener}.certfile = etc/tls/server-cert.pem\n{listener}.keyfile = etc/tls/server-key.pem\n"
-        )
+        format!("{listener}.certfile = etc/tls/server-cert.pem\n{listener}.keyfile = etc/tls/server-key.pem\n")
     };
     node.line(&(files("listener.ssl.external") + &files("listener.wss.external")));
     let https = format!("management.listener.https = 127.0.0.1:{}\n", node.port(7));
     let conf = node.root.join("etc/plugins/emqx_management.conf");
-    fs::write(
-        &conf,
-        fs::read_to_string(&conf).unwrap() + "\n" + &https + &files("management.listener.https"),
-    )
-    .unwrap();
+    fs::write(&conf, fs::read_to_string(&conf).unwrap() + "\n" + &https + &files("management.listener.https")).unwrap();
     node.start();
     (node, authority)
 }
@@ -88,8 +80,7 @@ fn serves(node: &Node, authority: &Authority) -> bool {
 
 #[test]
 fn renewed_certificates_are_served_without_a_command() {
-    let ways: [Install; 5] =
-        [overwrite, rename, overwrite_with_old_time, link_as_certbot, link_as_kubernetes];
+    let ways: [Install; 5] = [overwrite, rename, overwrite_with_old_time, link_as_certbot, link_as_kubernetes];
     let renewed = ways.map(|install| {
         let (node, old) = started(install);
         assert!(serves(&node, &old));
@@ -106,9 +97,7 @@ fn renewed_certificates_are_served_without_a_command() {
 fn a_certificate_counts_only_when_its_key_has_come_too() {
     let (node, old) = started(overwrite);
     let new = renew(&node, "new", |from, to| drop(fs::copy(from.join(FILES[0]), to.join(FILES[0]))));
-    until("each port says why", || {
-        node.console().matches("changed TLS files cannot be used").count() == PORTS.len()
-    });
+    until("each port says why", || node.console().matches("changed TLS files cannot be used").count() == PORTS.len());
     assert!(node.console().contains("server-key.pem: it is not the key of"), "{}", node.console());
     assert!(serves(&node, &old));
     overwrite(&node.root.join("etc/new"), &node.root.join("etc/tls"));

@@ -38,11 +38,7 @@ fn check(node: &Node, script: &str) {
     for line in script.replace("SELF", &node.name).trim().lines().map(str::trim) {
         let (request, pattern) = line.split_once(" => ").unwrap_or((line, r#"{"code":0}"#));
         let answer = send(node, request);
-        assert!(
-            answer.status == 200 && fits(&answer.json(), &pattern.parse().expect(line)),
-            "{line}\n{}",
-            answer.body
-        );
+        assert!(answer.status == 200 && fits(&answer.json(), &pattern.parse().expect(line)), "{line}\n{}", answer.body);
     }
 }
 
@@ -156,8 +152,7 @@ fn a_node_describes_itself() {
     let active = modules.as_array().unwrap().iter().filter(|module| module["active"] == true);
     assert_eq!(report["active_modules"], active.map(|module| module["name"].clone()).collect::<Value>());
     assert!(report["active_modules"][0] == "emqx_mod_acl_internal" && report["up_time"].is_u64());
-    let types =
-        |request| send(&node, request).body.lines().filter(|line| line.starts_with('#')).collect::<String>();
+    let types = |request| send(&node, request).body.lines().filter(|line| line.starts_with('#')).collect::<String>();
     assert_eq!(types("GET /metrics"), types("GET emqx_prometheus?type=prometheus"));
     let unknown = send(&node, "GET emqx_prometheus?type=xml");
     assert_eq!((unknown.status, &*unknown.body), (500, "Internal Error"));
@@ -205,20 +200,14 @@ fn lists_have_pages_and_clients_have_the_fields_of_4_4() {
 fn clients_are_sorted_across_nodes_and_pages() {
     let mut nodes = cluster(2);
     let mut clients = Vec::new();
-    for (at, (id, user)) in
-        [("a", "y"), ("b", "z"), ("c", "x"), ("d", "x"), ("e", "w"), ("f", "y")].iter().enumerate()
+    for (at, (id, user)) in [("a", "y"), ("b", "z"), ("c", "x"), ("d", "x"), ("e", "w"), ("f", "y")].iter().enumerate()
     {
         clients.push(nodes[at % 2].connect(id).username(user).open());
     }
     clients[3].subscribe("1", 0).subscribe("2", 0);
     clients[0].subscribe("1", 0);
     let ids = |node: &Node, path: &str| -> String {
-        data(node, path)
-            .as_array()
-            .unwrap()
-            .iter()
-            .map(|one| &one["clientid"].as_str().unwrap()[..1])
-            .collect()
+        data(node, path).as_array().unwrap().iter().map(|one| &one["clientid"].as_str().unwrap()[..1]).collect()
     };
     for (query, expected) in [
         ("clientid", "abcdef"),
@@ -251,10 +240,7 @@ fn clients_are_sorted_across_nodes_and_pages() {
     assert_eq!(ids(&nodes[0], "clients?_sort=clientid"), String::from_iter(('A'..='Z').chain('a'..='f')));
     nodes[1].kill();
     assert_eq!(ids(&nodes[0], "clients?_sort=username"), "eca");
-    assert_eq!(
-        send(&nodes[0], "GET clients?_sort=username").json()["meta"]["silent"],
-        json!([nodes[1].name])
-    );
+    assert_eq!(send(&nodes[0], "GET clients?_sort=username").json()["meta"]["silent"], json!([nodes[1].name]));
 }
 
 #[test]
@@ -375,9 +361,7 @@ fn accounts_are_added_changed_and_removed_as_in_4_4() {
         DELETE users/night => {"message":"Username Not Found"}
         "#,
     );
-    assert!(
-        node.ctl(&["admins", "add", "night", "onlyletters"]).fails().starts_with("Error: The password must")
-    );
+    assert!(node.ctl(&["admins", "add", "night", "onlyletters"]).fails().starts_with("Error: The password must"));
     let made = node.ctl(&["mgmt", "insert", "ci", "Builds"]);
     assert!(made.ok().starts_with("AppSecret: ") && made.out.len() == 44, "{made:?}");
     let line = "app_id: ci, secret: ******, name: Builds, desc: Application user, status: true, expired: undefined, role: administrator";
@@ -417,10 +401,7 @@ fn users_and_acl_rules_are_selected_and_their_changes_are_in_the_audit() {
         POST mqtt/publish {"topic":"t"}
         "#,
     );
-    assert!(
-        (before..=now())
-            .contains(&(data(&node, "auth_username/ann")["created_at"].as_u64().unwrap() / 1_000))
-    );
+    assert!((before..=now()).contains(&(data(&node, "auth_username/ann")["created_at"].as_u64().unwrap() / 1_000)));
     send(&node, "POST none");
     let meta = send(&node, "GET audit?_limit=2").json()["meta"].take();
     assert_eq!(meta, json!({"page": 1, "limit": 2, "count": 6, "hasnext": true}));
@@ -522,10 +503,7 @@ fn silent_and_stopped_members_are_named_beside_the_others() {
     );
     assert!(!data(&node, "alarms").to_string().contains("listener_stopped"));
     let past = find(&data(&node, "nodes/self/alarms/deactivated"), alarm);
-    assert_eq!(
-        past["duration"],
-        past["deactivate_at"].as_u64().unwrap() - past["activate_at"].as_u64().unwrap()
-    );
+    assert_eq!(past["duration"], past["deactivate_at"].as_u64().unwrap() - past["activate_at"].as_u64().unwrap());
 
     other.signal("STOP");
     let (alarms, links) = std::thread::scope(|scope| {

@@ -30,8 +30,10 @@ fn users_are_checked_one_by_one_and_found_by_their_names() {
             assert_eq!(add(user), json!({"message": "password"}));
         }
         assert_eq!(add(json!({kind: "", "password": "p"})), json!({"message": "login"}));
-        let list = json!([{kind: "joe", "password": "p"}, {"password": "p"}, {kind: "open"}, {kind: "joel", "password": "p"}]);
-        let results = json!({"joe": "{error,existed}", "undefined": "{error,login}", "open": "{error,password}", "joel": "ok"});
+        let list =
+            json!([{kind: "joe", "password": "p"}, {"password": "p"}, {kind: "open"}, {kind: "joel", "password": "p"}]);
+        let results =
+            json!({"joe": "{error,existed}", "undefined": "{error,login}", "open": "{error,password}", "joel": "ok"});
         assert_eq!(add(list)["data"], results);
         for (query, names, count) in [
             ("KIND=joe", json!(["joe"]), -1),
@@ -46,10 +48,7 @@ fn users_are_checked_one_by_one_and_found_by_their_names() {
             let found = ask(&node, &format!("GET auth_KIND?{query}").replace("KIND", kind), "");
             assert_eq!((column(&found, kind), &found["meta"]["count"]), (names, &json!(count)), "{query}");
         }
-        assert_eq!(
-            column(&ask(&node, &format!("GET auth_{kind}"), json!({kind: "joel"})), kind),
-            json!(["joel"])
-        );
+        assert_eq!(column(&ask(&node, &format!("GET auth_{kind}"), json!({kind: "joel"})), kind), json!(["joel"]));
     }
     assert!(node.ctl(&["users", "add", "open", ""]).fails().contains("not empty"));
 }
@@ -81,9 +80,7 @@ fn an_unknown_filter_is_named_in_a_warning_and_stops_a_deletion() {
         assert_eq!(answer["data"].is_array(), code == 0, "{request}");
     }
     assert_eq!(node.retained(), ["kept"]);
-    for list in
-        ["clients", "subscriptions", "routes", "banned", "retainer/topics", "delayed", "audit", "nodes"]
-    {
+    for list in ["clients", "subscriptions", "routes", "banned", "retainer/topics", "delayed", "audit", "nodes"] {
         assert_eq!(ask(&node, &format!("GET {list}?_page=0&_limit=0&_t=1"), "")["code"], 0, "{list}");
     }
     assert_eq!(
@@ -97,10 +94,7 @@ fn lists_obey_page_limit_node_and_topic() {
     let nodes = crate::node::cluster(2);
     let mut clients = [(0, "a"), (0, "b"), (1, "c")].map(|(node, id)| nodes[node].client(id));
     for (client, topic) in clients.iter_mut().zip(["t", "u", "t"]) {
-        client
-            .subscribe(topic, 0)
-            .subscribe(&format!("$share/g/s/{topic}"), 0)
-            .retain(&format!("r/{topic}"), "x");
+        client.subscribe(topic, 0).subscribe(&format!("$share/g/s/{topic}"), 0).retain(&format!("r/{topic}"), "x");
     }
     let (own, other) = (&nodes[0].name, &nodes[1].name);
     for (query, field, expected) in [
@@ -176,13 +170,8 @@ fn each_right_of_a_list_has_a_result_of_its_own() {
     ask(&node, "POST acl", (0..49).map(|n| right("topic", json!(n.to_string()))).collect::<Value>());
     let count = |request| ask(&node, request, "")["data"].as_array().unwrap().len();
     assert_eq!(
-        [
-            "GET acl/username",
-            "GET acl/username?_page=1",
-            "GET acl/username?_limit=99",
-            "GET acl/username/joe"
-        ]
-        .map(count),
+        ["GET acl/username", "GET acl/username?_page=1", "GET acl/username?_limit=99", "GET acl/username/joe"]
+            .map(count),
         [51, 50, 51, 51]
     );
 }
@@ -234,11 +223,7 @@ fn subscriptions_have_the_codes_and_topics_of_4_4() {
         (json!({"clientid": "none", "topic": "a"}), 112),
         (json!({"clientid": "c", "topic": "$share/g/s/+,#/a,s/1"}), 0),
     ];
-    let batch = ask(
-        &node,
-        "POST mqtt/subscribe_batch",
-        cases.iter().map(|(body, _)| body.clone()).collect::<Value>(),
-    );
+    let batch = ask(&node, "POST mqtt/subscribe_batch", cases.iter().map(|(body, _)| body.clone()).collect::<Value>());
     assert_eq!(column(&batch, "code"), cases.iter().map(|(_, code)| *code).collect::<Value>());
     for (body, code) in cases {
         assert_eq!(ask(&node, "POST mqtt/subscribe", &body)["code"], code, "{body}");
@@ -248,8 +233,7 @@ fn subscriptions_have_the_codes_and_topics_of_4_4() {
     assert_eq!(topics("?topic=$share/$queue/q"), json!(["$share/$queue/q"]));
     assert_eq!(topics("?_match_topic=s/%23"), json!(["$share/g/s/+", "s/1"]));
     assert_eq!(node.ctl(&["subscriptions", "list"]).ok(), "c -> q\nc -> s/+\nc -> s/1");
-    let unsubscribe =
-        |id, topic| ask(&node, "POST mqtt/unsubscribe", json!({"clientid": id, "topic": topic}));
+    let unsubscribe = |id, topic| ask(&node, "POST mqtt/unsubscribe", json!({"clientid": id, "topic": topic}));
     for topic in ["absent", "$share/$queue/q", "$share/g/s/+", "s/1", "s/1"] {
         assert_eq!(unsubscribe("c", topic), json!({"code": 0}), "{topic}");
     }
@@ -278,8 +262,7 @@ fn bans_applications_listeners_and_the_index_answer_like_4_4() {
     assert_eq!(ask(&node, "PUT nodes/self/listeners/nope/restart", ""), json!({"message": error}));
     let errors = format!("{{restart,[{{'{}',{{error,{error}}}}}]}}", node.name);
     assert_eq!(ask(&node, "PUT listeners/nope/restart", ""), json!({"message": errors}));
-    for path in ["brokers/N", "nodes/N/clients", "nodes/N/subscriptions", "nodes/N/alarms", "nodes/N/metrics"]
-    {
+    for path in ["brokers/N", "nodes/N/clients", "nodes/N/subscriptions", "nodes/N/alarms", "nodes/N/metrics"] {
         assert_eq!(
             ask(&node, &format!("GET {}", path.replace('N', "none@127.0.0.1")), "")["message"],
             "nodedown",

@@ -117,9 +117,7 @@ fn retained_messages_survive_a_stop_of_all_nodes_and_a_start_in_any_order() {
     all_have(&nodes, &["r/0", "r/1", "r/2"]);
     // A node lists the message of a peer before it has written it.
     for path in nodes.iter().map(retained_log) {
-        until("all are on disk", || {
-            [b"r/0", b"r/1", b"r/2"].iter().all(|topic| !offsets(&path, *topic).is_empty())
-        });
+        until("all are on disk", || [b"r/0", b"r/1", b"r/2"].iter().all(|topic| !offsets(&path, *topic).is_empty()));
     }
     for order in [[2, 0, 1], [1, 0, 2]] {
         for node in &mut nodes {

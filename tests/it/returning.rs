@@ -79,8 +79,7 @@ fn members_keep_their_data_when_all_addresses_change() {
     let mut nodes = discovered_cluster(3);
     nodes[0].client("x").retain("kept", "1");
     // There is a backup for each join so far.
-    let copies =
-        |node: &Node| std::fs::read_dir(node.root.join("data/backup")).map_or(0, |found| found.count());
+    let copies = |node: &Node| std::fs::read_dir(node.root.join("data/backup")).map_or(0, |found| found.count());
     let before: Vec<_> = nodes.iter().map(copies).collect();
     until("all have it", || nodes.iter().all(|node| node.retained() == ["kept"]));
     nodes.iter_mut().for_each(Node::stop);

@@ -16,11 +16,8 @@ fn join(folder: &Path, file: &str, parts: &[&str]) {
 /// Writes the database of an authority with one certificate, `V` for valid or `R` for revoked.
 fn index(folder: &Path, state: &str, serial: u8) {
     let since = if state == "R" { "240101000000Z" } else { "" };
-    fs::write(
-        folder.join("index"),
-        format!("{state}\t491231000000Z\t{since}\t{serial:02X}\tunknown\t/CN=x\n"),
-    )
-    .unwrap();
+    fs::write(folder.join("index"), format!("{state}\t491231000000Z\t{since}\t{serial:02X}\tunknown\t/CN=x\n"))
+        .unwrap();
 }
 
 #[test]
@@ -93,10 +90,7 @@ fn only_a_valid_ocsp_response_is_stapled() {
         index(&folder, state, serial);
         openssl(&folder, &format!("ocsp -issuer issuer.pem -cert {about}.pem -no_nonce -reqout request"));
         let signer = format!("-CA issuer.pem -rsigner {signer}.pem -rkey {signer}.key");
-        openssl(
-            &folder,
-            &format!("ocsp -index index {signer} -reqin request -respout next -ndays 1 -noverify"),
-        );
+        openssl(&folder, &format!("ocsp -index index {signer} -reqin request -respout next -ndays 1 -noverify"));
         fs::rename(folder.join("next"), folder.join("response")).unwrap();
     };
     respond("server", "V", 1, "delegate");

@@ -67,8 +67,7 @@ fn a_reload_replaces_the_rules_unless_they_are_invalid() {
         assert_eq!(client.message().topic, expected);
     };
     node.set("module.rewrite.rule.3", "old/a ( newer/a");
-    change(&node, "reload", "emqx_mod_rewrite")
-        .has("module.rewrite.rule.3 has an invalid regular expression");
+    change(&node, "reload", "emqx_mod_rewrite").has("module.rewrite.rule.3 has an invalid regular expression");
     arrives_as("new/a");
     node.set("module.rewrite.rule.3", "old/a . newer/a");
     for (verb, expected) in [("reload", "newer/a"), ("unload", "old/a"), ("load", "newer/a")] {

@@ -27,8 +27,7 @@ fn events_of_clients_have_the_facts_of_their_packets() {
     node.set("zone.external.mountpoint", "%u/");
     let receiver = record_events(node.start());
     let sockname = node.mqtt().to_string();
-    let mut meter =
-        node.connect("meter").username("acme").expiry(90).prop(prop::RECEIVE_MAX, prop::u16(4)).open();
+    let mut meter = node.connect("meter").username("acme").expiry(90).prop(prop::RECEIVE_MAX, prop::u16(4)).open();
     meter.subscribe_code("$share/g/in", 2, vec![(prop::SUBSCRIPTION_ID, prop::varint(5))]);
     meter.unsubscribe("$share/g/in");
     meter.publish("out", "1", 1);
@@ -39,13 +38,18 @@ fn events_of_clients_have_the_facts_of_their_packets() {
     receiver.gets(json!({"event": "client.connected", "username": "acme", "mountpoint": "acme/", "sockname": sockname, "proto_name": "MQTT",
         "clean_start": false, "is_bridge": false, "receive_maximum": 4, "expiry_interval": 90, "conn_props": conn_props}));
     receiver.gets(json!({"event": "client.connack", "reason_code": "success", "sockname": sockname, "keepalive": 600, "conn_props": conn_props}));
-    receiver.gets(json!({"event": "client.check_acl_complete", "action": "subscribe", "topic": "in", "result": "allow"}));
+    receiver
+        .gets(json!({"event": "client.check_acl_complete", "action": "subscribe", "topic": "in", "result": "allow"}));
     receiver.gets(json!({"event": "session.subscribed", "topic": "acme/in", "qos": 2, "sub_props": {"Subscription-Identifier": 5}}));
     receiver.gets(json!({"event": "session.unsubscribed", "topic": "acme/in", "qos": 2, "unsub_props": {}}));
     for (payload, is_second) in [("1", false), ("2", true)] {
         receiver.gets(json!({"action": "publish", "topic": "out", "is_cache": is_second}));
-        let published = receiver.gets(json!({"event": "message.publish", "payload": payload, "flags": {"retain": false, "dup": is_second}}));
-        receiver.gets(json!({"event": "message.dropped", "reason": "no_subscribers", "topic": "acme/out", "id": published["id"]}));
+        let published = receiver.gets(
+            json!({"event": "message.publish", "payload": payload, "flags": {"retain": false, "dup": is_second}}),
+        );
+        receiver.gets(
+            json!({"event": "message.dropped", "reason": "no_subscribers", "topic": "acme/out", "id": published["id"]}),
+        );
     }
     receiver.gets(json!({"event": "client.disconnected", "reason": "unspecified_error", "sockname": sockname, "disconn_props": {"Reason-String": "low"}}));
 
@@ -79,9 +83,7 @@ fn a_queued_message_keeps_its_id_and_its_publisher_with_each_durability() {
 
         receiver.gets(json!({"event": "delivery.dropped", "reason": "no_local", "payload": "own"}));
         receiver.gets(json!({"event": "delivery.dropped", "reason": "queue_full", "payload": "old"}));
-        for (event, payload) in
-            [("delivery.dropped", "old"), ("message.delivered", "new"), ("message.acked", "new")]
-        {
+        for (event, payload) in [("delivery.dropped", "old"), ("message.delivered", "new"), ("message.acked", "new")] {
             let id = &receiver.gets(json!({"event": "message.publish", "payload": payload}))["id"];
             receiver.gets(json!({"event": event, "id": id, "username": "screens", "from_clientid": "sensor", "from_username": "sensors"}));
         }
@@ -97,7 +99,5 @@ fn a_message_that_expires_in_a_replicated_queue_is_read_for_its_event() {
     display.subscribe("t", 1);
     display.close();
     node.client("sensor").publish_with("t", "stale", 1, false, vec![(prop::MESSAGE_EXPIRY, prop::u32(1))]);
-    receiver.gets(
-        json!({"event": "delivery.dropped", "reason": "expired", "clientid": "display", "payload": "stale"}),
-    );
+    receiver.gets(json!({"event": "delivery.dropped", "reason": "expired", "clientid": "display", "payload": "stale"}));
 }

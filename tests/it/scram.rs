@@ -66,8 +66,7 @@ impl Device {
         let mut body = vec![0; length];
         self.stream.read_exact(&mut body).unwrap();
         let code_at = usize::from(kind == CONNACK);
-        let props =
-            body.get(code_at + 1..).filter(|rest| !rest.is_empty()).map(read_props).unwrap_or_default();
+        let props = body.get(code_at + 1..).filter(|rest| !rest.is_empty()).map(read_props).unwrap_or_default();
         let data = props.into_iter().find(|(id, _)| *id == DATA).map(|(_, value)| value[2..].to_vec());
         (kind, body[code_at], data.unwrap_or_default())
     }

@@ -106,9 +106,8 @@ fn mongodb_without_the_permission_to_read_rights() {
     let port = free_port();
     let start = |more: &str| {
         let dir = tempfile::tempdir().unwrap();
-        let options = format!(
-            "--dbpath . --bind_ip 127.0.0.1 --port {port} --nounixsocket --wiredTigerCacheSizeGB 0.25 {more}"
-        );
+        let options =
+            format!("--dbpath . --bind_ip 127.0.0.1 --port {port} --nounixsocket --wiredTigerCacheSizeGB 0.25 {more}");
         let options: Vec<_> = options.split(' ').collect();
         (Process::start(&program, &options, dir.path(), "mongod").listening(port), dir)
     };
@@ -147,12 +146,7 @@ fn a_web_service_for_logins_only() {
     }
     let host = Node::new();
     let (_logins, mut _rights) = (service(&host, 81), None);
-    is_tolerated_until_it_has_worked(
-        "http",
-        "auth_req.url = http://127.0.0.1:81/login",
-        "acl_req.url",
-        |answers| {
-            _rights = answers.then(|| service(&host, 80));
-        },
-    );
+    is_tolerated_until_it_has_worked("http", "auth_req.url = http://127.0.0.1:81/login", "acl_req.url", |answers| {
+        _rights = answers.then(|| service(&host, 80));
+    });
 }

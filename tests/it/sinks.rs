@@ -50,16 +50,14 @@ fn metric(node: &Node, rule: &str, name: &str) -> Value {
 /// Returns the error with which the test of a resource fails; `None`: the node can use the resource.
 fn resource_error(node: &Node, kind: &str, config: &Value) -> Option<String> {
     let answer = api(node, "POST resources?test=true", serde_json::json!({"type": kind, "config": config}));
-    (answer["code"] != 0)
-        .then(|| answer.get("cause").unwrap_or(&answer["message"]).as_str().unwrap().to_owned())
+    (answer["code"] != 0).then(|| answer.get("cause").unwrap_or(&answer["message"]).as_str().unwrap().to_owned())
 }
 
 /// Waits until the test of a resource tells a refused login from a server that is away.
 #[track_caller]
 fn refuses_login(node: &Node, kind: &str, config: &Value) {
     becomes("login_refused".into(), || {
-        let answer =
-            api(node, "POST resources?test=true", serde_json::json!({"type": kind, "config": config}));
+        let answer = api(node, "POST resources?test=true", serde_json::json!({"type": kind, "config": config}));
         if answer["fault"] == "login_refused" { answer["fault"].clone() } else { answer }
     });
 }

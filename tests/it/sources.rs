@@ -92,11 +92,7 @@ fn a_subscriber_acknowledges_only_stored_messages_and_drops_removed_filters() {
     for (kind, mut config, error) in [
         ("mqtt_subscriber", json!({"subscription_opts": []}), "has no topic"),
         ("mqtt_subscriber", json!({"subscription_opts": [{"topic": "a#"}]}), "is no topic filter"),
-        (
-            "mqtt_subscriber",
-            json!({"subscription_opts": [{"topic": "a"}], "clientid": "${node}"}),
-            "one session",
-        ),
+        ("mqtt_subscriber", json!({"subscription_opts": [{"topic": "a"}], "clientid": "${node}"}), "one session"),
         ("cluster_link", json!({"name": "a/b", "topics": "#"}), "name must"),
         ("cluster_link", json!({"name": "a", "topics": "#", "session_expiry": 0}), "at least 1m"),
     ] {
@@ -125,8 +121,7 @@ fn three_linked_clusters_get_each_message_once_and_release_their_filters() {
         flows(&mut nodes[to].client("prober"), "fleet/7/y", &mut workers[at]);
         assert_eq!(filters(&nodes[to], &at.to_string()), json!(["fleet/+/x", "fleet/7/#"]));
     }
-    let rule =
-        json!({"id": "count", "rawsql": "SELECT * FROM \"fleet/7/x\"", "actions": [{"name": "do_nothing"}]});
+    let rule = json!({"id": "count", "rawsql": "SELECT * FROM \"fleet/7/x\"", "actions": [{"name": "do_nothing"}]});
     data(&nodes[0], "POST rules", rule);
     each_arrives_once(&mut sides, "fleet/7/x");
     assert_eq!(get(&nodes[0], "rules/count")["metrics"][0]["matched"], 6);
@@ -161,12 +156,10 @@ fn a_link_serves_offline_sessions_and_keeps_the_newer_retained_message() {
 
 #[test]
 fn another_node_resumes_a_link_and_removes_the_filters_of_the_dead_one() {
-    let (mut nodes, west) =
-        (cluster_with(2, |node| node.set("mqtt.session_durability", "memory")), started());
+    let (mut nodes, west) = (cluster_with(2, |node| node.set("mqtt.session_durability", "memory")), started());
     link(&nodes[0], "west", "east", &west);
     let mut there = west.client("there");
-    let mut readers =
-        [0, 1].map(|at| subscribed(nodes[at].connect(&format!("r{at}")), &format!("fleet/{at}/+")));
+    let mut readers = [0, 1].map(|at| subscribed(nodes[at].connect(&format!("r{at}")), &format!("fleet/{at}/+")));
     (0..2).for_each(|at| flows(&mut there, &format!("fleet/{at}/x"), &mut readers[at]));
     let mut are_active = [false; 2];
     wait_for("one active node", || {
@@ -188,8 +181,7 @@ fn a_fleet_on_two_brokers_exchanges_messages_as_the_guide_for_moving_says() {
     let node = started();
     let (_old, address) = (mosquitto(&node, ""), format!("127.0.0.1:{}", node.port(6)));
     Example::below("../migration", "Device by device").with("old.example.com:1883", &address).run(&node);
-    let [mut moved, mut old] =
-        [node.connect("moved"), far(&node, "old")].map(|side| subscribed(side, "plant/#"));
+    let [mut moved, mut old] = [node.connect("moved"), far(&node, "old")].map(|side| subscribed(side, "plant/#"));
     flows(&mut old, "plant/x", &mut moved);
     let mut sides = [moved, old];
     each_arrives_once(&mut sides, "plant/x");

@@ -35,8 +35,7 @@ impl CpuTimes {
 
     /// Returns the time that the busiest thread has used since then. No machine could have done that work sooner.
     pub fn longest_since(&self, node: &Node) -> Duration {
-        let used =
-            |(id, now): (String, Duration)| now.saturating_sub(self.0.get(&id).copied().unwrap_or_default());
+        let used = |(id, now): (String, Duration)| now.saturating_sub(self.0.get(&id).copied().unwrap_or_default());
         CpuTimes::of(node).0.into_iter().map(used).max().expect("a process has a thread")
     }
 }

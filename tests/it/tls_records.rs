@@ -95,9 +95,7 @@ fn a_damaged_or_empty_record_ends_only_its_connection() {
     let (node, authority) = node_with_client_auth(&[]);
     let forged = [&[23, 3, 3, 0, 40][..], &[7; 40]].concat();
     for config in clients(&authority) {
-        for damage in
-            [&forged[..], &[23, 3, 3, 0, 0].repeat(100), &[23, 3, 3, 0xff, 0xff], b"GET / HTTP/1.1\r\n"]
-        {
+        for damage in [&forged[..], &[23, 3, 3, 0, 0].repeat(100), &[23, 3, 3, 0xff, 0xff], b"GET / HTTP/1.1\r\n"] {
             let mut client = subscribed(&node, &config, usize::MAX);
             client.sock.write_all(damage).unwrap();
             let end = client.read(&mut [0]).map_err(|why| why.kind());

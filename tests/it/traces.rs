@@ -103,13 +103,9 @@ fn traces_of_a_topic_and_of_an_address_include_all_clients() {
         "packets have a lower level than info"
     );
     // The trace of an address includes connections without a client id.
-    let stranger =
-        |bytes: &[u8]| std::net::TcpStream::connect(node.mqtt()).unwrap().write_all(bytes).unwrap();
+    let stranger = |bytes: &[u8]| std::net::TcpStream::connect(node.mqtt()).unwrap().write_all(bytes).unwrap();
     stranger(b"GET / HTTP/1.1\r\n\r\n");
-    assert_eq!(
-        written(&other, "closed: malformed_packet").last().unwrap(),
-        " [CONN] closed: malformed_packet"
-    );
+    assert_eq!(written(&other, "closed: malformed_packet").last().unwrap(), " [CONN] closed: malformed_packet");
     stranger(b"\x10");
     assert_eq!(written(&other, "closed: tcp_closed").last().unwrap(), " [CONN] closed: tcp_closed");
 }
@@ -123,9 +119,7 @@ fn a_trace_includes_a_refused_connect() {
     node.ctl(&["trace", "start", "client", "me", &file.display().to_string(), "debug"]).ok();
     assert_eq!(node.connect("me").login("u", "wrong").refused(), 0x86);
     let lines = written(&file, "closed: bad_username_or_password");
-    assert!(
-        lines[0].starts_with("me [MQTT] RECV CONNECT(Q0, R0, D0, ClientId=me, ProtoName=MQTT, ProtoVsn=5")
-    );
+    assert!(lines[0].starts_with("me [MQTT] RECV CONNECT(Q0, R0, D0, ClientId=me, ProtoName=MQTT, ProtoVsn=5"));
     assert_eq!(lines[1], "me [MQTT] SEND CONNACK(Q0, R0, D0, AckFlags=0, ReasonCode=134)");
 }
 
@@ -179,12 +173,9 @@ fn a_trace_on_all_nodes_has_a_file_on_each_and_goes_on_after_a_restart() {
     for (asked, of) in [(0, 0), (0, 1), (1, 0)] {
         until("PINGREQ is in the file", || log(&nodes[asked], &nodes[of]).contains("c1@127.0.0.1"));
     }
-    let missing: serde_json::Value =
-        serde_json::from_slice(&get(&nodes[0], "/api/v4/trace/none/log")).unwrap();
+    let missing: serde_json::Value = serde_json::from_slice(&get(&nodes[0], "/api/v4/trace/none/log")).unwrap();
     assert_eq!(missing, serde_json::json!({"code": "NOT_FOUND", "message": "none NOT FOUND"}));
-    nodes[0]
-        .ctl(&["modules", "list"])
-        .has("Module(emqx_mod_trace, description=EMQ X Trace Module, active=true)");
+    nodes[0].ctl(&["modules", "list"]).has("Module(emqx_mod_trace, description=EMQ X Trace Module, active=true)");
     let archive = get(&nodes[0], "/api/v4/trace/door/download");
     for node in &nodes {
         let name = format!("{}-trace_door_", node.name);

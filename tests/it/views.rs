@@ -43,9 +43,7 @@ fn the_monitor_shows_the_load_of_the_last_hour() {
         (last("connections"), &monitor["node"], &monitor["step"]),
         (Some(1.0), &json!(node.name), &json!(10_000))
     );
-    for name in
-        ["received", "sent", "bytes_in", "bytes_out", "memory", "cpu", "delivery_ms_p50", "delivery_ms_p99"]
-    {
+    for name in ["received", "sent", "bytes_in", "bytes_out", "memory", "cpu", "delivery_ms_p50", "delivery_ms_p99"] {
         assert!(last(name) > Some(0.0), "{name}: {monitor}");
     }
     let newer = get(&node, &format!("nodes/{}/monitor?since={}", node.name, monitor["end"]));
@@ -62,10 +60,7 @@ fn links_and_events_show_who_sees_whom() {
     };
     until("both nodes measure the round trip", || link_of_a()["round_trip_ms"].as_f64() > Some(0.0));
     let link = link_of_a();
-    assert_eq!(
-        (&link["node"], &link["state"], &link["error"]),
-        (&json!(b.name), &json!("connected"), &json!(null))
-    );
+    assert_eq!((&link["node"], &link["state"], &link["error"]), (&json!(b.name), &json!("connected"), &json!(null)));
     assert!(link["since"].as_u64() > Some(1_700_000_000_000) && link["waiting_bytes"].is_u64(), "{link}");
     assert_eq!(get(&b, "cluster/links")["data"].as_array().map(Vec::len), Some(2));
 
@@ -131,10 +126,8 @@ fn the_history_of_a_client_tells_why_it_is_gone() {
     let events = || get(&a, "clients/c1/history")["data"].as_array().cloned().unwrap_or_default();
     until("all events are there", || events().len() == 5);
     let events = events();
-    let mut words: Vec<(&str, &str)> = events
-        .iter()
-        .map(|event| (event["event"].as_str().unwrap(), event["node"].as_str().unwrap()))
-        .collect();
+    let mut words: Vec<(&str, &str)> =
+        events.iter().map(|event| (event["event"].as_str().unwrap(), event["node"].as_str().unwrap())).collect();
     assert_eq!(words[0], ("refused", &*b.name), "{events:?}");
     assert_eq!(events[0]["reason"], "The client is banned.");
     words.sort_unstable();
@@ -180,10 +173,7 @@ fn settings_have_their_places_and_certificates_their_ends() {
 
     let certificates = get(&a, "certificates");
     let first = &certificates["data"][0];
-    assert_eq!(
-        (&first["listener"], &first["subject"]),
-        (&json!("mqtt:ssl:external"), &json!("O=FlockMQ, CN=Server"))
-    );
+    assert_eq!((&first["listener"], &first["subject"]), (&json!("mqtt:ssl:external"), &json!("O=FlockMQ, CN=Server")));
     assert!(first["names"].as_array().unwrap().contains(&json!("localhost")));
     assert!(first["not_after"].as_u64() > first["not_before"].as_u64());
     assert_eq!(certificates["data"].as_array().map(Vec::len), Some(2), "also that of the WebSocket listener");
@@ -197,10 +187,7 @@ fn retained_and_delayed_messages_can_be_read_and_removed() {
     client.retain("room/2/door", "shut");
     let message = get(&a, "retainer/messages/room%2F1%2Fdoor");
     assert_eq!((&message["data"]["payload"], &message["data"]["size"]), (&json!("b3Blbg=="), &json!(4)));
-    assert_eq!(
-        (&message["data"]["publisher"], &message["data"]["expires_at"]),
-        (&json!("writer"), &json!(null))
-    );
+    assert_eq!((&message["data"]["publisher"], &message["data"]["expires_at"]), (&json!("writer"), &json!(null)));
     let found = get(&a, "retainer/topics?_match_topic=room/%2B/door&_limit=1");
     assert_eq!((&found["data"], &found["meta"]["hasnext"]), (&json!(["room/1/door"]), &json!(true)));
 
@@ -209,10 +196,7 @@ fn retained_and_delayed_messages_can_be_read_and_removed() {
     let list = || get(&b, "delayed")["data"].as_array().cloned().unwrap_or_default();
     until("the other node lists them", || list().len() == 2);
     let first = list()[0].clone();
-    assert_eq!(
-        (&first["topic"], &first["size"], &first["publisher"]),
-        (&json!("late/1"), &json!(2), &json!("writer"))
-    );
+    assert_eq!((&first["topic"], &first["size"], &first["publisher"]), (&json!("late/1"), &json!(2), &json!("writer")));
     let id = first["id"].as_str().unwrap().replace('@', "%40");
     let deleted = send(&b, API, "admin:public", &format!("DELETE /api/v4/delayed/{id}"), "").json();
     assert_eq!(deleted, json!({"code": 0}));
@@ -229,7 +213,8 @@ fn shared_groups_list_their_members_on_all_nodes() {
     c2.subscribe("plain", 0);
     c2.close();
     let group = || get(&a, "shared")["data"][0].take();
-    let member = |id: &str, node: &Node, connected: bool| json!({"clientid": id, "node": node.name, "connected": connected});
+    let member =
+        |id: &str, node: &Node, connected: bool| json!({"clientid": id, "node": node.name, "connected": connected});
     let mut members = [member("c1", &a, true), member("c2", &b, false)];
     members.sort_by_key(|member| member["node"].to_string());
     let wanted = json!({"group": "g", "topic": "t/+", "strategy": "random", "members": members});

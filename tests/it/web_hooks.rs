@@ -58,8 +58,7 @@ pub struct Receiver {
 impl Receiver {
     pub fn start(node: &Node, tls: &[&str]) -> Receiver {
         let port = node.port(6).to_string();
-        let process =
-            Process::start("python3", &[&["-c", SERVER, &port], tls].concat(), &node.root, "receiver");
+        let process = Process::start("python3", &[&["-c", SERVER, &port], tls].concat(), &node.root, "receiver");
         Receiver { _process: process.listening(node.port(6)), log: node.root.join("requests.jsonl") }
     }
 
@@ -68,18 +67,13 @@ impl Receiver {
     }
 
     fn requests(&self) -> Vec<Value> {
-        fs::read_to_string(&self.log)
-            .unwrap()
-            .lines()
-            .filter_map(|line| serde_json::from_str(line).ok())
-            .collect()
+        fs::read_to_string(&self.log).unwrap().lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
     }
 
     /// The bodies so far that have these fields.
     pub fn bodies(&self, fields: &Value) -> Vec<Value> {
-        let has_fields = |body: &Value| {
-            fields.as_object().unwrap().iter().all(|(name, value)| body.get(name) == Some(value))
-        };
+        let has_fields =
+            |body: &Value| fields.as_object().unwrap().iter().all(|(name, value)| body.get(name) == Some(value));
         self.requests().into_iter().map(|mut request| request["body"].take()).filter(has_fields).collect()
     }
 
@@ -99,16 +93,11 @@ impl Receiver {
 
 /// Loads or reloads the plugin for these events, with further lines.
 pub fn load(node: &Node, url: &str, events: &str, lines: &str) {
-    let rule = |event: &str| {
-        format!("web.hook.rule.{event}.1 = {{\"action\": \"on_{}\"}}\n", event.replace('.', "_"))
-    };
+    let rule = |event: &str| format!("web.hook.rule.{event}.1 = {{\"action\": \"on_{}\"}}\n", event.replace('.', "_"));
     configure(
         node,
         PLUGIN,
-        &format!(
-            "web.hook.url = {url}\n{}{lines}\n",
-            events.split_whitespace().map(rule).collect::<String>()
-        ),
+        &format!("web.hook.url = {url}\n{}{lines}\n", events.split_whitespace().map(rule).collect::<String>()),
     );
     change(node, "reload", PLUGIN).has("successfully").ok();
 }
@@ -139,8 +128,7 @@ fn all_events_are_posted_in_the_order_of_each_client() {
     rest(&node, "POST /auth_username", json!({"username": "lights", "password": "p"}));
     let mut lamp = node.connect("lamp").login("lights", "p").keep_alive(600).open();
     lamp.subscribe_code("$share/hall/cmd/+", 0x29, vec![(prop::SUBSCRIPTION_ID, prop::varint(12))]);
-    let mut switch =
-        node.connect("switch").level(Level::V31).username("wall").will("gone", "bye", 0, false).open();
+    let mut switch = node.connect("switch").level(Level::V31).username("wall").will("gone", "bye", 0, false).open();
     switch.publish("cmd/1", "on", 2);
     lamp.message();
     lamp.unsubscribe("$share/hall/cmd/+");
@@ -153,17 +141,15 @@ fn all_events_are_posted_in_the_order_of_each_client() {
         "client_connect client_connected client_connack client_subscribe session_subscribed message_delivered message_acked \
          client_unsubscribe session_unsubscribed client_disconnected session_terminated"
     );
-    let connack = receiver
-        .gets(json!({"conn_ack": "success", "ipaddress": "127.0.0.1", "keepalive": 600, "proto_ver": 5}));
-    receiver.gets(
-        json!({"action": "client_disconnected", "reason": "normal", "connected_at": connack["connected_at"]}),
-    );
+    let connack =
+        receiver.gets(json!({"conn_ack": "success", "ipaddress": "127.0.0.1", "keepalive": 600, "proto_ver": 5}));
+    receiver
+        .gets(json!({"action": "client_disconnected", "reason": "normal", "connected_at": connack["connected_at"]}));
     let mut opts = json!({"qos": 1, "nl": 0, "rap": 1, "rh": 2, "subid": 12, "share": "hall"});
     receiver.gets(json!({"action": "client_subscribe", "topic": "cmd/+", "opts": opts}));
     (opts["is_new"], opts["sub_props"]) = (true.into(), json!({"Subscription-Identifier": 12}));
     receiver.gets(json!({"action": "session_subscribed", "topic": "cmd/+", "opts": opts}));
-    let published =
-        receiver.gets(json!({"action": "message_publish", "topic": "cmd/1", "qos": 2, "retain": false}));
+    let published = receiver.gets(json!({"action": "message_publish", "topic": "cmd/1", "qos": 2, "retain": false}));
     receiver.gets(json!({"action": "message_acked", "from_client_id": "switch", "from_username": "wall", "qos": 1, "payload": "on", "ts": published["ts"]}));
     receiver.gets(json!({"topic": "gone", "from_client_id": "switch", "from_username": "wall"}));
     let first = &receiver.requests()[0];
@@ -183,14 +169,12 @@ fn all_events_are_posted_in_the_order_of_each_client() {
 
     let _last = node.client("last");
     node.stop();
-    receiver
-        .gets(json!({"action": "client_disconnected", "clientid": "last", "reason": "server_shutting_down"}));
+    receiver.gets(json!({"action": "client_disconnected", "clientid": "last", "reason": "server_shutting_down"}));
 }
 
 #[test]
 fn waiting_events_outlive_reloads_a_restart_and_an_unload() {
-    const RULE: &str =
-        r#"web.hook.rule.message.publish.1 = {"action": "on_message_publish", "topic": "t/#"}"#;
+    const RULE: &str = r#"web.hook.rule.message.publish.1 = {"action": "on_message_publish", "topic": "t/#"}"#;
     let mut node = Node::new();
     let url = Receiver::url(node.start(), "/old");
     let publish = |node: &Node, topic, payload| node.client("p").publish(topic, payload, 1);
@@ -204,8 +188,7 @@ fn waiting_events_outlive_reloads_a_restart_and_an_unload() {
     configure(&node, PLUGIN, &format!("web.hook.url = {url}\nweb.hook.rule.client.connect.1 = yes\n"));
     change(&node, "reload", PLUGIN).has("web.hook.rule.client.connect.1 must be JSON");
     publish(&node, "t/a", "2");
-    let lines =
-        format!("{RULE}\nweb.hook.buffer_mode = disk\nweb.hook.body.encoding_of_payload_field = base64");
+    let lines = format!("{RULE}\nweb.hook.buffer_mode = disk\nweb.hook.body.encoding_of_payload_field = base64");
     load(&node, &Receiver::url(&node, "/new"), "", &lines);
     node.stop();
     publish(node.start(), "t/a", "3");
@@ -225,8 +208,7 @@ fn waiting_events_outlive_reloads_a_restart_and_an_unload() {
 fn a_refused_event_is_a_dead_letter_that_can_be_sent_again_over_tls() {
     let mut node = Node::new();
     let authority = Authority::new(&node.root, "hooks");
-    let (server, client) =
-        (authority.issue("server", &["hooks.test"]), authority.issue("client", &["node.test"]));
+    let (server, client) = (authority.issue("server", &["hooks.test"]), authority.issue("client", &["node.test"]));
     let receiver = Receiver::start(&node, &[authority.file(), server.cert(), server.key()]);
     let tls = [
         ("verify", "true"),
@@ -237,8 +219,7 @@ fn a_refused_event_is_a_dead_letter_that_can_be_sent_again_over_tls() {
     ];
     let tls = tls.map(|(key, value)| format!("web.hook.ssl.{key} = {value}\n")).concat();
     node.start();
-    let use_path =
-        |path| load(&node, &Receiver::url(&node, path).replace("http", "https"), "client.connected", &tls);
+    let use_path = |path| load(&node, &Receiver::url(&node, path).replace("http", "https"), "client.connected", &tls);
     let letters = || rest(&node, "GET /web_hook/dead_letters", Value::Null);
     let is_refused = |id: &str| {
         node.client(id).close();
@@ -271,11 +252,7 @@ fn a_node_with_an_invalid_web_hook_starts_and_tells_the_cause() {
 fn an_invalid_rule_line_is_an_alarm_until_it_is_corrected() {
     let mut node = Node::new();
     node.env("EMQX_LOADED_PLUGINS", PLUGIN);
-    configure(
-        &node,
-        PLUGIN,
-        "web.hook.url = http://127.0.0.1\nweb.hook.rule.client.connected.1 = {action}\n",
-    );
+    configure(&node, PLUGIN, "web.hook.url = http://127.0.0.1\nweb.hook.rule.client.connected.1 = {action}\n");
     node.start();
     let alarms = || rest(&node, "GET /alarms/activated", Value::Null).to_string();
     until_within(LIMIT, "the alarm names the line", || {

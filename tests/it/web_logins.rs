@@ -53,11 +53,8 @@ fn service(node: &Node) -> Process {
 pub fn with_plugin(plugin: &str, lines: &str) -> Node {
     let node = Node::new();
     node.set("allow_anonymous", "false");
-    fs::write(
-        node.root.join("data/loaded_plugins"),
-        format!("{{emqx_management, true}}.\n{{{plugin}, true}}.\n"),
-    )
-    .expect("written");
+    fs::write(node.root.join("data/loaded_plugins"), format!("{{emqx_management, true}}.\n{{{plugin}, true}}.\n"))
+        .expect("written");
     fs::write(node.root.join(format!("etc/plugins/{plugin}.conf")), lines).expect("written");
     node
 }
@@ -200,8 +197,7 @@ fn the_rights_of_a_token_end_with_it() {
 fn a_key_set_that_comes_late_lets_clients_in_and_ends_the_alarm() {
     let mut node = with_plugin("emqx_auth_jwt", "");
     let port = node.port(6);
-    let lines =
-        format!("auth.jwt.jwks = http://127.0.0.1:{port}/keys\nauth.jwt.jwks.refresh_interval = 1s\n");
+    let lines = format!("auth.jwt.jwks = http://127.0.0.1:{port}/keys\nauth.jwt.jwks.refresh_interval = 1s\n");
     fs::write(node.root.join("etc/plugins/emqx_auth_jwt.conf"), lines).expect("written");
     let made = include_str!("../../crates/auth/tests/back_ends/web/pyjwt.json");
     fs::write(node.root.join("keys"), made).expect("written");

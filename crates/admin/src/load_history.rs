@@ -101,10 +101,7 @@ impl LoadHistory {
 
     /// Returns the number of known samples for each node. A peer with a higher number has samples that this node lacks.
     pub fn tick_counts(&self, now: u64) -> BTreeMap<String, u32> {
-        self.nodes
-            .iter()
-            .map(|(node, timeline)| (node.clone(), timeline.sample_count(WEEK, tick_at(now))))
-            .collect()
+        self.nodes.iter().map(|(node, timeline)| (node.clone(), timeline.sample_count(WEEK, tick_at(now)))).collect()
     }
 
     /// Returns the end time of the last sample that was copied from a peer.
@@ -137,8 +134,7 @@ impl LoadHistory {
             let (end, steps) = self.nodes.get(node)?.read(resolution, mean, first, last)?;
             Some(NodeMonitor::new(node, resolution, end, &steps))
         };
-        let unmeasured =
-            || NodeMonitor::new(&self.name, resolution, tick_at(now.saturating_sub(TICK_MS / 2)), &[]);
+        let unmeasured = || NodeMonitor::new(&self.name, resolution, tick_at(now.saturating_sub(TICK_MS / 2)), &[]);
         let own = is_wanted(&self.name).then(|| read(&self.name).unwrap_or_else(unmeasured));
         let peers = wanted().filter(|(node, _)| **node != self.name).filter_map(|(node, _)| read(node));
         own.into_iter().chain(peers).collect()
@@ -180,8 +176,7 @@ impl NodeMonitor {
             let scale = if value < 0.01 { 10_000.0 } else { 100.0 };
             (value * scale).round() / scale
         };
-        let values =
-            |at: usize| steps.iter().map(|step| (step[at] >= 0.0).then(|| round(step[at].into()))).collect();
+        let values = |at: usize| steps.iter().map(|step| (step[at] >= 0.0).then(|| round(step[at].into()))).collect();
         NodeMonitor {
             node: node.to_owned(),
             step: u64::from(resolution.ticks) * TICK_MS,

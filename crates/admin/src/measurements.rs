@@ -54,8 +54,7 @@ impl Measurements {
     /// Sends the measured topics and the slow subscription settings to the shards, if they have changed.
     pub fn update_observers(&self) {
         let mut applied = self.applied.lock();
-        let topics =
-            self.measures_topics().then(|| self.node.shared.access_control.lists().watched_topics().clone());
+        let topics = self.measures_topics().then(|| self.node.shared.access_control.lists().watched_topics().clone());
         let wanted = (topics.unwrap_or_default(), self.slow_subscription_settings());
         if *applied != wanted {
             *applied = wanted.clone();
@@ -219,9 +218,6 @@ mod tests {
         let mut metrics = TopicMetrics::default();
         (metrics.counts[1], metrics.counts[7], metrics.rates[7]) = (3, 3, 0.126);
         let json = metrics.json();
-        assert_eq!(
-            (json.len(), &json["messages.in.count"], &json["messages.in.rate"]),
-            (18, &json!(3), &json!(0.13))
-        );
+        assert_eq!((json.len(), &json["messages.in.count"], &json["messages.in.rate"]), (18, &json!(3), &json!(0.13)));
     }
 }

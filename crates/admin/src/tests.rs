@@ -20,8 +20,7 @@ impl ServerThread {
         let (ready, is_ready) = std::sync::mpsc::channel();
         let data_dir = data_dir.to_owned();
         let thread = std::thread::spawn(move || {
-            let runtime =
-                tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
             runtime.block_on(async {
                 let socket = socket::bind(&data_dir).expect("the socket can be bound");
                 ready.send(()).expect("the test waits");
@@ -58,8 +57,7 @@ pub(crate) async fn request(query: &str) -> Request {
     let handler = move |http| async move {
         sender.send(Request::read(http, "e@h".into(), 100).await.ok()).expect("the test waits")
     };
-    let http =
-        axum::http::Request::get(format!("/?{query}")).body(String::new()).expect("a valid query string");
+    let http = axum::http::Request::get(format!("/?{query}")).body(String::new()).expect("a valid query string");
     let _ = Router::new().route("/", axum::routing::get(handler)).call(http).await;
     read.recv().ok().flatten().expect("a valid request")
 }

@@ -86,19 +86,14 @@ impl AccessControl {
     ///
     /// # Errors
     /// The thread for back ends cannot start.
-    pub fn prepare_back_ends(
-        &self,
-        settings: &Settings,
-        opened: Vec<Arc<dyn BackEnd>>,
-    ) -> Result<Sources, String> {
+    pub fn prepare_back_ends(&self, settings: &Settings, opened: Vec<Arc<dyn BackEnd>>) -> Result<Sources, String> {
         let current = self.sources();
         let mut all = Vec::new();
         for source in &settings.back_ends.all {
             match opened.iter().find(|new| new.name() == source.name) {
                 Some(new) => {
-                    let trial = |line| {
-                        DefaultAclTrial::new(new, line, &settings.node.data_dir, current.version.clone())
-                    };
+                    let trial =
+                        |line| DefaultAclTrial::new(new, line, &settings.node.data_dir, current.version.clone());
                     all.push(self.back_end_thread()?.open(new.clone(), source.shipped_acl().and_then(trial)));
                 }
                 None => all.extend(current.back_ends.iter().find(|old| old.name() == source.name).cloned()),
@@ -141,13 +136,7 @@ impl AccessControl {
     pub fn back_end_time_limit(&self) -> Duration {
         let sources = self.sources.load();
         let of_hook = sources.hook.as_ref().map(|hook| hook.time_limit());
-        sources
-            .back_ends
-            .iter()
-            .map(|open| open.limiter.time_limit())
-            .chain(of_hook)
-            .max()
-            .unwrap_or_default()
+        sources.back_ends.iter().map(|open| open.limiter.time_limit()).chain(of_hook).max().unwrap_or_default()
     }
 
     /// Returns the metrics of all back ends.

@@ -25,11 +25,9 @@ pub struct RuleFile {
 pub fn read(path: &Path) -> Result<RuleFile, String> {
     let shown = path.display();
     let text = text_file::read(path, Some('%')).map_err(|e| format!("{shown}: {e}"))?;
-    let name_file = |lines: Vec<String>| -> Vec<String> {
-        lines.into_iter().map(|line| format!("{shown}: {line}")).collect()
-    };
-    let RuleFile { rules, sources, warnings } =
-        parse_rules(&text).map_err(|wrong| name_file(wrong).join("\n"))?;
+    let name_file =
+        |lines: Vec<String>| -> Vec<String> { lines.into_iter().map(|line| format!("{shown}: {line}")).collect() };
+    let RuleFile { rules, sources, warnings } = parse_rules(&text).map_err(|wrong| name_file(wrong).join("\n"))?;
     let file = path.file_name().map_or_else(|| shown.to_string(), |name| name.to_string_lossy().into_owned());
     let sources = sources.into_iter().map(|source| format!("{file} {source}")).collect();
     Ok(RuleFile { rules, sources, warnings: name_file(warnings) })
@@ -60,8 +58,7 @@ fn parse_rules(text: &str) -> Result<RuleFile, Vec<String>> {
 }
 
 fn parse_rule(term: &Term) -> Result<Rule, String> {
-    let form =
-        "a rule is {allow, WHO, publish, [\"topic\"]}, with allow or deny, and publish, subscribe or pubsub";
+    let form = "a rule is {allow, WHO, publish, [\"topic\"]}, with allow or deny, and publish, subscribe or pubsub";
     let Term::Tuple(parts) = term else { return Err(format!("{term} is no rule: {form}")) };
     let [verdict, who, rest @ ..] = parts.as_slice() else {
         return Err(format!("{term} is no rule: {form}"));
@@ -207,8 +204,7 @@ fn loose_syntax_warning(rule: &Term) -> Option<String> {
         found.push("the topic read as a list of one");
     }
     let found = found.join(", ");
-    (!found.is_empty())
-        .then(|| format!("{rule} is accepted, with {found}. EMQ X 4.4 refuses it as it stands"))
+    (!found.is_empty()).then(|| format!("{rule} is accepted, with {found}. EMQ X 4.4 refuses it as it stands"))
 }
 
 /// Returns a warning if the rule can never match: it has no topic, or follows a catch-all rule with the opposite verdict.
@@ -217,12 +213,11 @@ fn unreachable_rule_warning(rule: &Rule, earlier: &[Rule]) -> Option<String> {
         return Some("the list of topics is empty, so the rule never applies".to_owned());
     }
     // The filter `#` leaves out the topics that begin with `$`.
-    let is_plain =
-        |topics: &Topics| matches!(topics, Topics::Filter(it) | Topics::Exact(it) if !it.starts_with('$'));
+    let is_plain = |topics: &Topics| matches!(topics, Topics::Filter(it) | Topics::Exact(it) if !it.starts_with('$'));
     let covers = |it: &Rule| {
         let has_wildcard = it.topics.iter().any(|topics| matches!(topics, Topics::Filter(it) if it == "#"));
-        let is_for_all = [Operations::Both, rule.operations].contains(&it.operations)
-            && it.conditions == Conditions::default();
+        let is_for_all =
+            [Operations::Both, rule.operations].contains(&it.operations) && it.conditions == Conditions::default();
         it.topics == [Topics::All] || (has_wildcard && is_for_all && rule.topics.iter().all(is_plain))
     };
     let last = earlier.iter().find(|it| it.clients == ClientMatcher::All && covers(it))?;
@@ -236,9 +231,7 @@ fn topic_warning(topics: &Topics) -> Option<String> {
     const PLACEHOLDERS: [&str; 4] = ["%c", "%u", "${clientid}", "${username}"];
     let has_placeholder = |text: &str| ["${", "%c", "%u"].iter().any(|start| text.contains(start));
     let filter = match topics {
-        Topics::Filter(text) | Topics::Exact(text)
-            if text.starts_with("$share/") || text.starts_with("$queue/") =>
-        {
+        Topics::Filter(text) | Topics::Exact(text) if text.starts_with("$share/") || text.starts_with("$queue/") => {
             return Some(format!(
                 "\"{text}\" matches no shared subscription: name its filter without the prefix and the group"
             ));
@@ -311,10 +304,7 @@ mod tests {
     #[test]
     fn rules_in_other_notations_are_accepted_with_a_warning() {
         let cases = [
-            (
-                "{allow, {clientid, \"a\"}, subscribe, [\"t\"]}.",
-                "{allow, {client, \"a\"}, subscribe, [\"t\"]}.",
-            ),
+            ("{allow, {clientid, \"a\"}, subscribe, [\"t\"]}.", "{allow, {client, \"a\"}, subscribe, [\"t\"]}."),
             ("{deny, {username, <<\"a\">>}, publish, [\"t\"]}.", "{deny, {user, \"a\"}, publish, [\"t\"]}."),
             ("{allow, {username, all}, all, [\"t\"]}.", "{allow, all, pubsub, [\"t\"]}."),
             ("{allow, all, subscribe, \"t/#\"}.", "{allow, all, subscribe, [\"t/#\"]}."),
@@ -356,10 +346,7 @@ mod tests {
             ("{deny, all, pubsub, [x]}.", "x is no topic"),
             ("{deny, all, write, [\"x\"]}.", "write is none of publish, subscribe and pubsub"),
             ("{deny, all, {publish, [{qos, 3}]}, [\"x\"]}.", "{publish,[{qos,3}]} must be like"),
-            (
-                "{deny, all, {publish, [{retained, true}]}, [\"x\"]}.",
-                "{publish,[{retained,true}]} must be like",
-            ),
+            ("{deny, all, {publish, [{retained, true}]}, [\"x\"]}.", "{publish,[{retained,true}]} must be like"),
             ("{deny, all, publish}.", "the topics are missing"),
             ("{allow, {clientname, \"a\"}}.", "{clientname,\"a\"} names nobody: WHO is all, "),
             ("{allow, {user, dashboard}}.", "dashboard must be a text in double quotes"),
@@ -405,10 +392,7 @@ mod tests {
         assert!(late.starts_with("line 2: the rule never applies, as {allow, all} comes first"), "{late}");
         let behind = |rule: &str| warned(&format!("{{allow, all, publish, [\"#\"]}}.\n{rule}"));
         assert!(behind("{deny, all, publish, [\"a\"]}.").contains("the rule never applies"));
-        assert_eq!(
-            behind("{deny, all, pubsub, [\"a\"]}.\n{deny, all, publish, [\"$SYS/#\"]}.\n{deny, all}."),
-            ""
-        );
+        assert_eq!(behind("{deny, all, pubsub, [\"a\"]}.\n{deny, all, publish, [\"$SYS/#\"]}.\n{deny, all}."), "");
         assert!(warned("{deny, all, publish, []}.").contains("the list of topics is empty"));
         assert_eq!(warned("{allow, {user, \"a\"}}.\n{deny, all}.\n{deny, all}."), "");
     }

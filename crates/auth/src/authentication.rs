@@ -87,11 +87,8 @@ impl Sources {
     /// Decides whether a client may connect. After a slow check, call this again with its answer.
     pub fn decide(&self, request: &LoginRequest<'_>, zone: &Zone, earlier: Option<SlowAnswer>) -> Decision {
         match self.decide_step_by_step(request, zone, earlier, &mut DecisionTrace::default()) {
-            Decision::Allow(grant)
-                if self.hook.is_some() && request.common_name.or(request.subject).is_some() =>
-            {
-                let names =
-                    [request.common_name, request.subject].map(|name| name.unwrap_or_default().to_owned());
+            Decision::Allow(grant) if self.hook.is_some() && request.common_name.or(request.subject).is_some() => {
+                let names = [request.common_name, request.subject].map(|name| name.unwrap_or_default().to_owned());
                 self.allow_with(grant, |grant| grant.certificate = Some(names.into()))
             }
             decision => decision,
@@ -141,9 +138,7 @@ impl Sources {
             (if zone.enable_ban { "No ban applies." } else { "enable_ban is off in this zone." }).into()
         });
         if request.is_known {
-            trail.record_step(DecisionSource::User, Some(Verdict::Allow), || {
-                "It has proved who it is.".into()
-            });
+            trail.record_step(DecisionSource::User, Some(Verdict::Allow), || "It has proved who it is.".into());
             return self.allow_with(None, |grant| grant.is_verified = true);
         }
         let allow_unknown = zone.allow_anonymous == AnonymousPolicy::Allow;
@@ -160,8 +155,7 @@ impl Sources {
         }
         // Discard an answer from older auth sources: a secret or server that was replaced must not admit a client.
         let earlier = earlier.filter(|earlier| earlier.generation == self.generation);
-        let is_compared =
-            matches!(earlier, Some(SlowAnswer { is_asked: false, answer: Answer::Deny(_), .. }));
+        let is_compared = matches!(earlier, Some(SlowAnswer { is_asked: false, answer: Answer::Deny(_), .. }));
         match self.ask_methods(request, zone, earlier, trail) {
             Err(check) => {
                 let text = || match check.asked {
@@ -172,16 +166,13 @@ impl Sources {
                 Decision::Later(check)
             }
             Ok(Answer::Allow(grant)) => {
-                trail.record_step(DecisionSource::User, Some(Verdict::Allow), || {
-                    "A login method lets it in.".into()
-                });
+                trail.record_step(DecisionSource::User, Some(Verdict::Allow), || "A login method lets it in.".into());
                 self.allow_verified(grant, request)
             }
             Ok(Answer::Provisional(true)) => self.allow_verified(None, request),
             Ok(Answer::Provisional(false)) => self.refuse(request, zone),
             Ok(Answer::Failed(why)) => {
-                let text =
-                    || format!("auth.on_error = deny refuses it, as a login method has failed: {why}.");
+                let text = || format!("auth.on_error = deny refuses it, as a login method has failed: {why}.");
                 trail.record_step(DecisionSource::User, Some(Verdict::Deny), text);
                 Decision::Deny(Denial::ServerUnavailable)
             }
@@ -198,16 +189,10 @@ impl Sources {
                 Decision::Deny(Denial::NotAuthorized)
             }
             Ok(Answer::Deny(reason)) => {
-                trail.record_step(DecisionSource::User, Some(Verdict::Deny), || {
-                    "A login method refuses it.".into()
-                });
+                trail.record_step(DecisionSource::User, Some(Verdict::Deny), || "A login method refuses it.".into());
                 match reason {
                     Denial::BadUserNameOrPassword | Denial::NotAuthorized if self.asks_back_end(zone) => {
-                        if is_compared {
-                            Decision::Deny(Denial::NotAuthorized)
-                        } else {
-                            self.refuse(request, zone)
-                        }
+                        if is_compared { Decision::Deny(Denial::NotAuthorized) } else { self.refuse(request, zone) }
                     }
                     reason => Decision::Deny(reason),
                 }
@@ -232,8 +217,7 @@ impl Sources {
     /// Refuses an unknown name or a wrong password in a zone with back ends, with the reason code that most back ends use in
     /// EMQ X 4.4. If there are built-in users too, the refusal takes as long as a wrong built-in password.
     fn refuse(&self, request: &LoginRequest<'_>, zone: &Zone) -> Decision {
-        let has_users =
-            self.methods_for(zone).any(|method| !method.is_back_end()) && self.lists.read().has_users();
+        let has_users = self.methods_for(zone).any(|method| !method.is_back_end()) && self.lists.read().has_users();
         if has_users && request.password.is_some() && zone.allow_anonymous != AnonymousPolicy::Allow {
             return self.compare_with_dummy_hash(request);
         }
@@ -242,8 +226,7 @@ impl Sources {
 
     /// Compares the password with a dummy hash that never matches, so that the refusal takes as long as a real check.
     fn compare_with_dummy_hash(&self, request: &LoginRequest<'_>) -> Decision {
-        let (generation, index, work) =
-            (self.generation, self.methods.len(), password_check_work(Vec::new(), request));
+        let (generation, index, work) = (self.generation, self.methods.len(), password_check_work(Vec::new(), request));
         Decision::Later(SlowCheck { generation, index, work, asked: None, fallback: Answer::Unknown })
     }
 
@@ -262,9 +245,7 @@ impl Sources {
             Some(SlowAnswer { answer: answer @ (Answer::Allow(_) | Answer::Deny(_)), .. }) => {
                 return Ok(answer);
             }
-            Some(SlowAnswer { index, answer, fallback, .. }) => {
-                (index + 1, self.next_fallback(fallback, answer))
-            }
+            Some(SlowAnswer { index, answer, fallback, .. }) => (index + 1, self.next_fallback(fallback, answer)),
         };
         for (index, method) in self.methods_for(zone).enumerate().skip(next) {
             let mut check = method.check(request, zone);
@@ -327,11 +308,7 @@ pub(crate) mod tests {
 
     fn access(answers: &[FixedAnswer]) -> Sources {
         let method = |answer: &FixedAnswer| -> Arc<dyn Method> { Arc::new(Fixed(*answer)) };
-        Sources {
-            methods: answers.iter().map(method).collect(),
-            refuses_on_error: true,
-            ..Sources::default()
-        }
+        Sources { methods: answers.iter().map(method).collect(), refuses_on_error: true, ..Sources::default() }
     }
 
     pub fn request(password: Option<&[u8]>) -> LoginRequest<'_> {
@@ -431,11 +408,7 @@ pub(crate) mod tests {
         ];
         for (number, (methods, enters)) in rows.into_iter().enumerate() {
             for zone in [AnonymousPolicy::Allow, AnonymousPolicy::Deny].map(zone) {
-                assert_eq!(
-                    decide(&access(&methods), &request(Some(b"x")), &zone).0.is_ok(),
-                    enters,
-                    "row {number}"
-                );
+                assert_eq!(decide(&access(&methods), &request(Some(b"x")), &zone).0.is_ok(), enters, "row {number}");
             }
         }
     }

@@ -38,11 +38,7 @@ impl AclRequest {
 
 impl AccessControl {
     /// Authorizes operations. `done` gets the answers on another thread.
-    pub fn request_acl(
-        self: &Arc<Self>,
-        request: AclRequest,
-        done: impl FnOnce(Vec<AclAnswer>) + Send + 'static,
-    ) {
+    pub fn request_acl(self: &Arc<Self>, request: AclRequest, done: impl FnOnce(Vec<AclAnswer>) + Send + 'static) {
         let Some(thread) = self.thread.get() else { return done(Vec::new()) };
         let access = self.clone();
         thread.runtime.spawn(with_cpu_yields(async move {
@@ -84,11 +80,8 @@ impl AccessControl {
             };
             if let (AclSource::Hook, Some(hook)) = (source, &sources.hook) {
                 let permission = Permission::Topic(operation, topic.to_owned());
-                let request = HookRequest {
-                    client: client.clone(),
-                    permission,
-                    is_allowed: fallback == Verdict::Allow,
-                };
+                let request =
+                    HookRequest { client: client.clone(), permission, is_allowed: fallback == Verdict::Allow };
                 let ruling = ask_hook(hook.clone(), request, trail).await;
                 count(HOOK_SOURCE, ruling_outcome(&ruling));
                 match ruling {
@@ -142,11 +135,7 @@ impl AccessControl {
     }
 
     /// Explains whether a client may publish to a topic or subscribe a filter. Back ends are asked as for a real client.
-    pub async fn explain_acl(
-        self: &Arc<Self>,
-        request: AclRequest,
-        grant: Option<Arc<Grant>>,
-    ) -> Vec<DecisionStep> {
+    pub async fn explain_acl(self: &Arc<Self>, request: AclRequest, grant: Option<Arc<Grant>>) -> Vec<DecisionStep> {
         let access = self.clone();
         let task = async move {
             let mut steps = Vec::new();
@@ -178,10 +167,7 @@ impl AccessControl {
                 return format!("{HOOK_SOURCE} was asked.");
             }
             let mut steps = Vec::new();
-            if sources
-                .local_verdict(source, who, operation, topic, &mut DecisionTrace(Some(&mut steps)))
-                .is_some()
-            {
+            if sources.local_verdict(source, who, operation, topic, &mut DecisionTrace(Some(&mut steps))).is_some() {
                 return steps.pop().map(|step| step.text).unwrap_or_default();
             }
         }
@@ -189,11 +175,7 @@ impl AccessControl {
     }
 }
 
-async fn ask_hook(
-    hook: Arc<dyn AccessHook>,
-    request: HookRequest,
-    trail: &mut DecisionTrace<'_>,
-) -> HookAnswer {
+async fn ask_hook(hook: Arc<dyn AccessHook>, request: HookRequest, trail: &mut DecisionTrace<'_>) -> HookAnswer {
     let (reply, ruling) = tokio::sync::oneshot::channel();
     hook.ask(request, Box::new(|ruling| drop(reply.send(ruling))));
     let ruling = ruling.await.unwrap_or_else(|_| HookAnswer::Failed("the node stops".into()));
@@ -328,8 +310,7 @@ mod tests {
                 grant: None,
             };
             assert!(Authorizer(access.sources()).needs_back_end(&who, Operation::PUBLISH, "yes"));
-            let wanted =
-                ["yes", "no", "unknown", "missing"].map(|topic| (Operation::PUBLISH, topic.to_owned()));
+            let wanted = ["yes", "no", "unknown", "missing"].map(|topic| (Operation::PUBLISH, topic.to_owned()));
             let request = AclRequest {
                 client: Arc::new(client()),
                 zone: Arc::new(Zone { acl_nomatch: Verdict::Allow, ..Zone::default() }),
@@ -339,10 +320,7 @@ mod tests {
             access.request_acl(request, move |answers| sender.send(answers).expect("the test waits"));
             let answers = answers.recv_timeout(Duration::from_secs(30)).expect("answers");
             let answers: Vec<_> = answers.into_iter().map(|a| (a.verdict, a.may_be_cached)).collect();
-            assert_eq!(
-                answers,
-                [(Verdict::Allow, true), (Verdict::Deny, true), (Verdict::Allow, true), failed]
-            );
+            assert_eq!(answers, [(Verdict::Allow, true), (Verdict::Deny, true), (Verdict::Allow, true), failed]);
             assert_eq!(access.back_end_metrics()[0].errors, 1);
         }
     }

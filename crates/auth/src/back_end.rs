@@ -60,14 +60,7 @@ impl ClientProfile {
     /// Returns the client in the form that ACL rules match against.
     pub fn as_subject(&self) -> AclSubject<'_> {
         let (client_id, username) = (self.client_id.as_str(), self.username.as_deref());
-        AclSubject {
-            client_id,
-            username,
-            peer: self.peer,
-            no_match: Verdict::Deny,
-            sources: &[],
-            grant: None,
-        }
+        AclSubject { client_id, username, peer: self.peer, no_match: Verdict::Deny, sources: &[], grant: None }
     }
 
     /// Returns the profile with the source port set to 0, because the answers of back ends do not depend on that port.
@@ -108,11 +101,7 @@ pub trait BackEnd: Send + Sync {
     fn time_limit(&self) -> Duration;
 
     /// Returns whether a client may connect.
-    fn login<'a>(
-        &'a self,
-        client: &'a ClientProfile,
-        password: Option<&'a [u8]>,
-    ) -> BackEndFuture<'a, LoginAnswer>;
+    fn login<'a>(&'a self, client: &'a ClientProfile, password: Option<&'a [u8]>) -> BackEndFuture<'a, LoginAnswer>;
 
     /// Returns the answer of [`BackEnd::login`] if it needs no external system and costs no more than handling a CONNECT.
     /// This runs on a shard thread.

@@ -64,12 +64,7 @@ impl DecisionTrace<'_> {
 
     /// Records a step. `text` is called only if an explanation was requested, because this also runs for every real client.
     #[inline]
-    pub fn record_step(
-        &mut self,
-        source: DecisionSource,
-        verdict: Option<Verdict>,
-        text: impl FnOnce() -> String,
-    ) {
+    pub fn record_step(&mut self, source: DecisionSource, verdict: Option<Verdict>, text: impl FnOnce() -> String) {
         if let Some(steps) = &mut self.0 {
             steps.push(DecisionStep { source, verdict, text: text() });
         }
@@ -101,12 +96,8 @@ pub(crate) fn describe_acl_entry(kind: Kind, entry: &AclEntry) -> String {
 
 pub(crate) fn describe_grant(who: &AclSubject<'_>) -> String {
     let is_superuser = who.grant.is_some_and(|grant| grant.is_superuser);
-    if is_superuser {
-        "It logged in as a superuser, which may do everything."
-    } else {
-        "The ACL in its token decides."
-    }
-    .into()
+    if is_superuser { "It logged in as a superuser, which may do everything." } else { "The ACL in its token decides." }
+        .into()
 }
 
 pub(crate) fn describe_unknown_user() -> String {

@@ -70,8 +70,6 @@ impl Method for HookMethod {
             HookAnswer::Final(false) | HookAnswer::Failed(_) => Answer::Deny(Denial::NotAuthorized),
         };
         let hook = self.0.clone();
-        CheckOutcome::Asked(Box::new(move |done| {
-            hook.ask(request, Box::new(move |ruling| done(answer(ruling))))
-        }))
+        CheckOutcome::Asked(Box::new(move |done| hook.ask(request, Box::new(move |ruling| done(answer(ruling))))))
     }
 }

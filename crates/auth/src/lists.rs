@@ -196,9 +196,8 @@ impl Lists {
         if self.bans.0.is_empty() {
             return None;
         }
-        let ban = |kind: Kind, name: &str| {
-            self.bans.get(kind, name).filter(|ban| ban.is_active(now)).map(|ban| (kind, ban))
-        };
+        let ban =
+            |kind: Kind, name: &str| self.bans.get(kind, name).filter(|ban| ban.is_active(now)).map(|ban| (kind, ban));
         let of_address = || {
             self.bans.0.get(&Kind::PeerHost)?;
             ban(Kind::PeerHost, &peer.to_canonical().to_string())
@@ -245,11 +244,10 @@ impl Lists {
     fn acl_entries_for<'a>(&'a self, who: &AclSubject<'a>) -> impl Iterator<Item = (Kind, &'a AclEntry)> {
         let by_id = self.acl.get(Kind::ClientId, who.client_id);
         let by_name = who.username.and_then(|name| self.acl.get(Kind::Username, name));
-        let by_kind =
-            [(Kind::ClientId, by_id), (Kind::Username, by_name), (Kind::All, self.acl.get(Kind::All, ""))];
-        by_kind.into_iter().flat_map(|(kind, entries)| {
-            entries.into_iter().flat_map(Acl::newest_first).map(move |r| (kind, r))
-        })
+        let by_kind = [(Kind::ClientId, by_id), (Kind::Username, by_name), (Kind::All, self.acl.get(Kind::All, ""))];
+        by_kind
+            .into_iter()
+            .flat_map(|(kind, entries)| entries.into_iter().flat_map(Acl::newest_first).map(move |r| (kind, r)))
     }
 
     /// Returns the bans that are in force at `now` (seconds since 1970).
@@ -280,8 +278,7 @@ impl Lists {
     /// Returns the accounts of a kind, sorted by name.
     pub fn accounts(&self, kind: AccountKind) -> impl Iterator<Item = (&str, &Account)> {
         let all = self.accounts.all().into_iter();
-        all.filter(move |(names, ..)| *names == kind.record_key_kind())
-            .map(|(_, name, account)| (name, account))
+        all.filter(move |(names, ..)| *names == kind.record_key_kind()).map(|(_, name, account)| (name, account))
     }
 
     /// Returns the traces that run on all nodes, by name.
@@ -362,8 +359,7 @@ impl Lists {
             (ACL_ENTRY, _) => {
                 let mut acl = self.acl.take(kind, name).unwrap_or_default();
                 acl.remove(rest);
-                let entry = decode_json_value::<AclEntry>(value)
-                    .filter(|entry| entry.key_suffix() == rest.join("\0"));
+                let entry = decode_json_value::<AclEntry>(value).filter(|entry| entry.key_suffix() == rest.join("\0"));
                 entry.into_iter().for_each(|entry| acl.insert(entry));
                 self.acl.set(kind, name, Some(acl).filter(|acl| !acl.is_empty()));
                 Some(Change::Acl)
@@ -518,8 +514,7 @@ mod tests {
         assert_eq!(lists.expired_bans(10).len(), 1);
         let change = put(&mut lists, &Ban::key(Kind::Username, "joe"), &ban);
         assert_eq!(change, Some(Change::Banned(Kind::Username, "joe".into())));
-        let is_banned =
-            |lists: &Lists| lists.ban_of("a", Some("joe"), "::1".parse().expect("an address"), 2).is_some();
+        let is_banned = |lists: &Lists| lists.ban_of("a", Some("joe"), "::1".parse().expect("an address"), 2).is_some();
         assert!(is_banned(&lists));
         lists.apply(&Ban::key(Kind::Username, "joe"), None);
         assert!(!is_banned(&lists));
@@ -539,9 +534,7 @@ mod tests {
         }
         let joe = who("c", Some("joe"));
         let first = |who: &AclSubject<'_>, topic| {
-            lists
-                .first_matching_acl_entry(who, Operation::SUBSCRIBE, topic)
-                .map(|(kind, entry)| (kind, entry.allow))
+            lists.first_matching_acl_entry(who, Operation::SUBSCRIBE, topic).map(|(kind, entry)| (kind, entry.allow))
         };
         assert_eq!(first(&joe, "a/c"), Some((Kind::Username, true)));
         assert_eq!(first(&joe, "a/b"), Some((Kind::Username, false)));
@@ -557,11 +550,8 @@ mod tests {
             let entry = entry(topic, action, allow, 1);
             (entry.key(Kind::All, ""), entry)
         };
-        let mut entries = [
-            record("a/#", Action::Pub, true),
-            record("a/b", Action::Pub, false),
-            record("a/b", Action::Sub, true),
-        ];
+        let mut entries =
+            [record("a/#", Action::Pub, true), record("a/b", Action::Pub, false), record("a/b", Action::Sub, true)];
         let mut decided = || {
             let mut lists = Lists::default();
             for (key, entry) in &entries {
@@ -569,9 +559,7 @@ mod tests {
             }
             entries.reverse();
             [Operation::PUBLISH, Operation::SUBSCRIBE].map(|operation| {
-                lists
-                    .first_matching_acl_entry(&who("c", None), operation, "a/b")
-                    .map(|(_, entry)| entry.allow)
+                lists.first_matching_acl_entry(&who("c", None), operation, "a/b").map(|(_, entry)| entry.allow)
             })
         };
         assert_eq!(decided(), [Some(false), Some(true)]);
@@ -595,10 +583,7 @@ mod tests {
         let expected: BTreeSet<_> = expected.iter().map(|(topic, time)| (*time, topic.as_str())).collect();
         assert!(expected.len() > 10_000);
         assert!(
-            lists
-                .acl_of_holder(Kind::Username, "joe")
-                .map(AclEntry::time_and_topic)
-                .eq(expected.into_iter().rev())
+            lists.acl_of_holder(Kind::Username, "joe").map(AclEntry::time_and_topic).eq(expected.into_iter().rev())
         );
     }
 

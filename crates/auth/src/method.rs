@@ -35,8 +35,7 @@ pub struct LoginRequest<'a> {
 impl LoginRequest<'_> {
     /// Returns the client data that back ends receive.
     pub fn profile(&self) -> ClientProfile {
-        let mount =
-            self.mountpoint.map(|mount| broker::fill_mountpoint(mount, self.client_id, self.username));
+        let mount = self.mountpoint.map(|mount| broker::fill_mountpoint(mount, self.client_id, self.username));
         ClientProfile {
             client_id: self.client_id.to_owned(),
             username: self.username.map(str::to_owned),

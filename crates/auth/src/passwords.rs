@@ -57,8 +57,7 @@ impl LegacyHash {
             LegacyHash::Sha512 => 128,
         };
         let salt = stored.len().checked_sub(digits).filter(|salt| [0, LEGACY_SALT_BYTES].contains(salt));
-        salt.and_then(|salt| stored.get(salt..))
-            .is_some_and(|digest| digest.iter().all(u8::is_ascii_hexdigit))
+        salt.and_then(|salt| stored.get(salt..)).is_some_and(|digest| digest.iter().all(u8::is_ascii_hexdigit))
     }
 
     /// Returns the digest in hexadecimal digits, as EMQ X 4.4 stores it. For `plain`, the digest is the text itself.
@@ -97,9 +96,7 @@ pub fn import_dashboard_hash(stored: &[u8]) -> Option<String> {
         Some((salt, digest)) if digest.len() == 16 => {
             Some(format!("{LEGACY}:md5:{}", hex(&[salt, hex(digest).as_bytes()].concat())))
         }
-        _ => {
-            std::str::from_utf8(stored).ok().filter(|text| is_bounded_argon2id_hash(text)).map(str::to_owned)
-        }
+        _ => std::str::from_utf8(stored).ok().filter(|text| is_bounded_argon2id_hash(text)).map(str::to_owned),
     }
 }
 
@@ -176,8 +173,7 @@ pub fn verify(hash: &str, password: &[u8]) -> bool {
         return false;
     }
     if let Some(rest) = hash.strip_prefix(LEGACY).and_then(|rest| rest.strip_prefix(':')) {
-        let parsed =
-            rest.split_once(':').and_then(|(word, stored)| Some((LegacyHash::parse(word)?, unhex(stored)?)));
+        let parsed = rest.split_once(':').and_then(|(word, stored)| Some((LegacyHash::parse(word)?, unhex(stored)?)));
         return parsed.is_some_and(|(algorithm, stored)| verify_legacy(algorithm, &stored, password));
     }
     let Ok(parsed) = PasswordHash::new(hash) else { return false };
@@ -245,10 +241,9 @@ mod tests {
     #[test]
     fn the_settings_name_the_hash_of_4_4() {
         let root = tempfile::tempdir().expect("a directory");
-        for (variables, expected) in [
-            (vec![], LegacyHash::Sha256),
-            (vec![("EMQX_AUTH__MNESIA__PASSWORD_HASH", "md5")], LegacyHash::Md5),
-        ] {
+        for (variables, expected) in
+            [(vec![], LegacyHash::Sha256), (vec![("EMQX_AUTH__MNESIA__PASSWORD_HASH", "md5")], LegacyHash::Md5)]
+        {
             let settings = config::load(root.path(), &config::Environment::from_pairs(variables));
             assert_eq!(LegacyHash::from_settings(&settings.expect("valid settings")), expected);
         }
@@ -260,8 +255,8 @@ mod tests {
         let salted = |digits: String| [b"salt".as_slice(), digits.as_bytes()].concat();
         let old = salted(hex(&sha2::Sha256::digest(b"saltpublic")));
         let old = import_legacy_hash(LegacyHash::Sha256, &old).expect("long enough");
-        let short = import_legacy_hash(LegacyHash::Md5, &salted(hex(&md5::Md5::digest(b"saltpublic"))))
-            .expect("long enough");
+        let short =
+            import_legacy_hash(LegacyHash::Md5, &salted(hex(&md5::Md5::digest(b"saltpublic")))).expect("long enough");
         for hash in [&own, &old, &short] {
             let again = import_legacy_hash(LegacyHash::Sha512, &export_hash(hash)).expect("it was a hash");
             assert!(again == *hash && verify(&again, b"public"), "{again}");

@@ -59,9 +59,7 @@ impl Restriction {
                     restriction.retain = Some(word == "retained");
                 }
                 _ => {
-                    return Err(format!(
-                        "{words:?} is no list of qos0, qos1, qos2, and retained or unretained"
-                    ));
+                    return Err(format!("{words:?} is no list of qos0, qos1, qos2, and retained or unretained"));
                 }
             }
         }

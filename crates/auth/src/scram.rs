@@ -61,12 +61,8 @@ impl Mechanism {
 
     fn derive_keys(self, password: &str, salt: &[u8], rounds: u32) -> KeyPair {
         let salted = match self {
-            Mechanism::Sha256 => {
-                pbkdf2::pbkdf2_hmac_array::<Sha256, 32>(password.as_bytes(), salt, rounds).to_vec()
-            }
-            Mechanism::Sha512 => {
-                pbkdf2::pbkdf2_hmac_array::<Sha512, 64>(password.as_bytes(), salt, rounds).to_vec()
-            }
+            Mechanism::Sha256 => pbkdf2::pbkdf2_hmac_array::<Sha256, 32>(password.as_bytes(), salt, rounds).to_vec(),
+            Mechanism::Sha512 => pbkdf2::pbkdf2_hmac_array::<Sha512, 64>(password.as_bytes(), salt, rounds).to_vec(),
         };
         let client = self.mac(&salted, b"Client Key");
         KeyPair {
@@ -115,12 +111,7 @@ impl ScramKeys {
     pub(crate) fn dummy(username: &str, secret: &str) -> ScramKeys {
         let salt = Mechanism::Sha256.mac(secret.as_bytes(), format!("scram {username}").as_bytes());
         let none = || KeyPair { stored: String::new(), server: String::new() };
-        ScramKeys {
-            salt: BASE64_STANDARD.encode(&salt[..16]),
-            rounds: ROUNDS,
-            sha256: none(),
-            sha512: none(),
-        }
+        ScramKeys { salt: BASE64_STANDARD.encode(&salt[..16]), rounds: ROUNDS, sha256: none(), sha512: none() }
     }
 }
 
@@ -217,7 +208,8 @@ mod tests {
     /// The example of RFC 7677.
     const FIRST: &[u8] = b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO";
     const NONCE: &str = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
-    const SECOND: &str = "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=";
+    const SECOND: &str =
+        "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=";
 
     fn example() -> (ScramExchange, String) {
         let salt = BASE64_STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").expect("base64");
@@ -229,10 +221,7 @@ mod tests {
     fn the_example_of_the_standard_holds() {
         let (exchange, answer) = example();
         assert_eq!(exchange.username, "user");
-        assert_eq!(
-            answer,
-            "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096"
-        );
+        assert_eq!(answer, "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096");
         let last = exchange.finish(SECOND.as_bytes());
         assert_eq!(last.as_deref(), Some("v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="));
     }

@@ -101,28 +101,19 @@ impl Sources {
     }
 
     /// Makes these sources the generation after `current`: adds the hook, and sorts them by `auth_order` and `acl_order`.
-    pub(crate) fn into_next_generation(
-        mut self,
-        current: &Sources,
-        hook: Option<Arc<dyn AccessHook>>,
-    ) -> Sources {
+    pub(crate) fn into_next_generation(mut self, current: &Sources, hook: Option<Arc<dyn AccessHook>>) -> Sources {
         self.methods.retain(|method| method.name() != HOOK_SOURCE);
         self.acl_sources.retain(|(name, _)| *name != HOOK_SOURCE);
         if let Some(hook) = &hook {
-            self.methods
-                .extend(hook.has_login().then(|| Arc::new(HookMethod(hook.clone())) as Arc<dyn Method>));
+            self.methods.extend(hook.has_login().then(|| Arc::new(HookMethod(hook.clone())) as Arc<dyn Method>));
             self.acl_sources.extend(hook.has_acl().then_some((HOOK_SOURCE, AclSource::Hook)));
         }
-        let index =
-            |order: &[String], name: &str| order.iter().position(|other| other == name).unwrap_or(usize::MAX);
+        let index = |order: &[String], name: &str| order.iter().position(|other| other == name).unwrap_or(usize::MAX);
         self.methods.sort_by_key(|method| index(&self.auth_order, method.name()));
         self.acl_sources.sort_by_key(|(name, _)| index(&self.acl_order, name));
         let has_remote_acl = self.acl_sources.iter().any(|(_, source)| source.is_remote());
-        let kept = |usages: &UsageBySource, name: &'static str| {
-            (name, usages.get(name).cloned().unwrap_or_default())
-        };
-        self.login_usage =
-            self.methods.iter().map(|method| kept(&current.login_usage, method.name())).collect();
+        let kept = |usages: &UsageBySource, name: &'static str| (name, usages.get(name).cloned().unwrap_or_default());
+        self.login_usage = self.methods.iter().map(|method| kept(&current.login_usage, method.name())).collect();
         let remote = self.acl_sources.iter().filter(|(_, source)| source.is_remote());
         self.acl_usage = remote.map(|(name, _)| kept(&current.acl_usage, name)).collect();
         Sources { generation: current.generation.wrapping_add(1), hook, has_remote_acl, ..self }
@@ -138,9 +129,7 @@ impl Sources {
         let status = |name| {
             let status = self.status(name, &self.acl_usage);
             match self.back_end(name).and_then(OpenBackEnd::unanswered) {
-                Some(shipped) => {
-                    SourceStatus { state: SourceState::Down, error: Some(shipped.error), ..status }
-                }
+                Some(shipped) => SourceStatus { state: SourceState::Down, error: Some(shipped.error), ..status },
                 None => status,
             }
         };
@@ -150,9 +139,7 @@ impl Sources {
     fn status(&self, name: &str, usages: &UsageBySource) -> SourceStatus {
         let mut status = usages.get(name).map(|usage| usage.status()).unwrap_or_default();
         match self.back_end(name).map(OpenBackEnd::metrics) {
-            Some(metrics) if metrics.down.is_some() => {
-                (status.state, status.error) = (SourceState::Down, metrics.down)
-            }
+            Some(metrics) if metrics.down.is_some() => (status.state, status.error) = (SourceState::Down, metrics.down),
             Some(metrics) if metrics.requests == 0 => status.state = SourceState::Unused,
             _ => {}
         }
@@ -181,8 +168,7 @@ impl Sources {
 
     /// Decides whether a client may publish or subscribe, using only local sources: no back end and no hook.
     fn authorize(&self, who: &AclSubject<'_>, operation: Operation, topic: &str) -> Verdict {
-        let answer =
-            |source| self.local_verdict(source, who, operation, topic, &mut DecisionTrace::default());
+        let answer = |source| self.local_verdict(source, who, operation, topic, &mut DecisionTrace::default());
         login_grant_verdict(who, operation, topic)
             .or_else(|| self.sources_for(who).find_map(answer))
             .unwrap_or(who.no_match)
@@ -221,13 +207,10 @@ impl Sources {
             AclSource::File => {
                 let file = &self.rules;
                 let Some((number, rule)) = file.rules.first_match(who, operation, topic) else {
-                    trail
-                        .record_step(DecisionSource::AclFile, None, || "No rule of acl.conf applies.".into());
+                    trail.record_step(DecisionSource::AclFile, None, || "No rule of acl.conf applies.".into());
                     return None;
                 };
-                trail.record_step(DecisionSource::AclFile, Some(rule.verdict), || {
-                    file.sources[number].clone()
-                });
+                trail.record_step(DecisionSource::AclFile, Some(rule.verdict), || file.sources[number].clone());
                 Some(rule.verdict)
             }
             AclSource::BackEnd(_) | AclSource::Hook => None,
@@ -272,21 +255,14 @@ impl Access for Authorizer {
         }
         let decides = |source: &AclSource| {
             source.is_remote()
-                || self
-                    .0
-                    .local_verdict(*source, who, operation, topic, &mut DecisionTrace::default())
-                    .is_some()
+                || self.0.local_verdict(*source, who, operation, topic, &mut DecisionTrace::default()).is_some()
         };
         self.0.sources_for(who).find(decides).is_some_and(AclSource::is_remote)
     }
 }
 
 /// Returns the verdict of the permissions from a client's login: superuser status, or the ACL in its token.
-pub(crate) fn login_grant_verdict(
-    who: &AclSubject<'_>,
-    operation: Operation,
-    topic: &str,
-) -> Option<Verdict> {
+pub(crate) fn login_grant_verdict(who: &AclSubject<'_>, operation: Operation, topic: &str) -> Option<Verdict> {
     let grant = who.grant?;
     if grant.is_superuser {
         return Some(Verdict::Allow);

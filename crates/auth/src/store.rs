@@ -149,8 +149,7 @@ impl AccessStore {
 
     /// Returns all records as they are now.
     pub fn snapshot(&self) -> Snapshot {
-        let live =
-            self.operator_records().filter_map(|(key, (_, value))| Some((key.clone(), value.clone()?)));
+        let live = self.operator_records().filter_map(|(key, (_, value))| Some((key.clone(), value.clone()?)));
         Snapshot(live.collect())
     }
 
@@ -278,10 +277,7 @@ mod tests {
         access.apply(&key, first, Some(&ban(1)), Origin::Peer);
         assert!(!access.has_no_operator_writes() && access.take_banned().is_empty());
         let removed = access.write_low_priority(&key, None);
-        assert!(
-            first < removed && removed < second,
-            "another node may have written the second ban meanwhile"
-        );
+        assert!(first < removed && removed < second, "another node may have written the second ban meanwhile");
         access.apply(&key, second, Some(&ban(u64::MAX)), Origin::Peer);
         assert_eq!(access.take_banned(), [(Kind::ClientId, "x".to_owned())]);
         thread.stop();

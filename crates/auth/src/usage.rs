@@ -119,15 +119,11 @@ impl SourceUsage {
         let mut times = Vec::from(self.times_ms.lock().clone());
         times.sort_by(f64::total_cmp);
         let percentile = |percent: usize| times.get(times.len() * percent / 100).copied();
-        let [allowed, denied, no_match, failed] = [&self.allowed, &self.denied, &self.no_match, &self.failed]
-            .map(|count| count.load(Ordering::Relaxed));
+        let [allowed, denied, no_match, failed] =
+            [&self.allowed, &self.denied, &self.no_match, &self.failed].map(|count| count.load(Ordering::Relaxed));
         let (error_at, error) = self.last_error.lock().clone().unzip();
         SourceStatus {
-            state: if self.is_failing.load(Ordering::Relaxed) {
-                SourceState::Failing
-            } else {
-                SourceState::Up
-            },
+            state: if self.is_failing.load(Ordering::Relaxed) { SourceState::Failing } else { SourceState::Up },
             answers: Some(SourceAnswers { allowed, denied, no_match, failed }),
             latency_ms_p50: percentile(50),
             latency_ms_p99: percentile(99),

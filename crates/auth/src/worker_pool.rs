@@ -99,9 +99,8 @@ fn start_threads() -> Arc<Shared> {
     let threads = std::thread::available_parallelism().map_or(1, |n| n.get().div_ceil(2));
     for number in 0..threads {
         let shared = shared.clone();
-        let spawned = std::thread::Builder::new()
-            .name(format!("passwords-{number}"))
-            .spawn(move || run_worker(&shared));
+        let spawned =
+            std::thread::Builder::new().name(format!("passwords-{number}")).spawn(move || run_worker(&shared));
         if let Err(error) = spawned {
             tracing::error!(%error, "a thread that compares passwords cannot start");
         }

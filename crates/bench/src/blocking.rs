@@ -19,11 +19,7 @@ pub(crate) struct BlockingConnection {
 
 impl BlockingConnection {
     /// Connects and queues the CONNECT. Each turn waits up to `wait` for input.
-    pub fn open(
-        address: SocketAddr,
-        options: &Connect<'_>,
-        wait: Duration,
-    ) -> io::Result<BlockingConnection> {
+    pub fn open(address: SocketAddr, options: &Connect<'_>, wait: Duration) -> io::Result<BlockingConnection> {
         let stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(wait))?;

@@ -103,15 +103,13 @@ pub(crate) fn run(options: &Options<'_>) -> Fallible<()> {
     let interval = Duration::from_secs_f64(PUBLISHERS.len() as f64 / options.rate.max(1) as f64);
     thread::scope(|scope| {
         for node in run.balancer.nodes.iter().filter(|_| options.follows_ready) {
-            let changed =
-                |is_ready| run.history.note("balancer", &format!("{} ready: {is_ready}", node.address));
+            let changed = |is_ready| run.history.note("balancer", &format!("{} ready: {is_ready}", node.address));
             scope.spawn(move || node.watch(&run.is_over, changed));
         }
         for (index, spec) in SUBSCRIBERS[..CHANGING].iter().enumerate() {
             scope.spawn(move || client::run(run, &spec.login, &mut Subscriber::new(index)));
         }
-        scope
-            .spawn(|| client::run(run, &SUBSCRIBERS[CHANGING].login, &mut ChangingSubscriber::new(run.seed)));
+        scope.spawn(|| client::run(run, &SUBSCRIBERS[CHANGING].login, &mut ChangingSubscriber::new(run.seed)));
         for (index, spec) in PUBLISHERS.iter().enumerate() {
             scope.spawn(move || client::run(run, &spec.login, &mut Publisher::new(index, interval)));
         }
@@ -159,9 +157,7 @@ impl Run {
     fn steer(&self, verb: &str, argument: &str) -> Fallible<()> {
         let archive = SUBSCRIBERS[ARCHIVE].login.client_id;
         match (verb, argument) {
-            ("drain" | "admit", _) => {
-                self.node(argument)?.is_drained.store(verb == "drain", Ordering::Relaxed)
-            }
+            ("drain" | "admit", _) => self.node(argument)?.is_drained.store(verb == "drain", Ordering::Relaxed),
             ("ready", "on" | "off") => self.balancer.follows_ready.store(argument == "on", Ordering::Relaxed),
             ("move", "") => self.stays.store(false, Ordering::Relaxed),
             ("archive", "away" | "back") => self.is_archive_away.store(argument == "away", Ordering::Relaxed),
@@ -186,8 +182,7 @@ impl Run {
         self.is_settling.store(true, Ordering::Relaxed);
         let mut violations = self.wait_for_bulk();
         let before = self.history.check(Checker::mark);
-        violations
-            .extend(self.wait_for(|checker| [checker.stalled(&before), checker.unsubscribed()].concat()));
+        violations.extend(self.wait_for(|checker| [checker.stalled(&before), checker.unsubscribed()].concat()));
         self.history.record("run", Event::Recovered);
         let mut after = self.history.check(Checker::mark).without_wills();
         if self.is_archive_away.load(Ordering::Relaxed) {

@@ -104,8 +104,7 @@ fn resolve(host: &str, port: u16) -> Fallible<SocketAddr> {
         Some((name, own)) if !own.contains(':') => (name, own.parse().map_err(|e| format!("{host}: {e}"))?),
         _ => (host, port),
     };
-    let mut addresses: Vec<SocketAddr> =
-        (host, port).to_socket_addrs().map_err(|e| format!("{host}: {e}"))?.collect();
+    let mut addresses: Vec<SocketAddr> = (host, port).to_socket_addrs().map_err(|e| format!("{host}: {e}"))?.collect();
     addresses.sort_by_key(SocketAddr::is_ipv6);
     Ok(*addresses.first().ok_or_else(|| format!("{host} has no address"))?)
 }
@@ -320,10 +319,7 @@ mod tests {
         let m = command().try_get_matches_from(line.split(' ')).unwrap();
         let (name, m) = m.subcommand().unwrap();
         assert_eq!(name, "pub");
-        assert_eq!(
-            (number(m, "count"), number(m, "interval_of_msg"), number(m, "startnumber")),
-            (100, 10, 5)
-        );
+        assert_eq!((number(m, "count"), number(m, "interval_of_msg"), number(m, "startnumber")), (100, 10, 5));
         assert_eq!(
             (text(m, "host"), text(m, "topic"), text(m, "qos")),
             (Some("10.0.0.1"), Some("bench/%i"), Some("1"))

@@ -118,12 +118,7 @@ fn groups(loads: &[&'static Scenario], earlier: &Results) -> Vec<Vec<&'static Sc
 }
 
 /// Runs the rounds of a group. A broker that has left a load does not return, so equal indices of series mean the same round.
-fn measure(
-    comparison: &Comparison,
-    contenders: &[Contender],
-    loads: &[&'static Scenario],
-    results: &mut Results,
-) {
+fn measure(comparison: &Comparison, contenders: &[Contender], loads: &[&'static Scenario], results: &mut Results) {
     let mut runners = Vec::new();
     for load in loads {
         results.remove(load.name);
@@ -138,12 +133,8 @@ fn measure(
             let (load, broker) = (runner.load.name, &runner.contender.name);
             let outcome = runner.round();
             match &outcome {
-                Ok(values) => {
-                    values.iter().for_each(|(metric, value)| results.add(load, broker, metric, *value))
-                }
-                Err(e) => {
-                    results.failures.entry(load.to_owned()).or_default().push(format!("{broker} FAILED: {e}"))
-                }
+                Ok(values) => values.iter().for_each(|(metric, value)| results.add(load, broker, metric, *value)),
+                Err(e) => results.failures.entry(load.to_owned()).or_default().push(format!("{broker} FAILED: {e}")),
             }
             outcome.is_ok()
         });
@@ -167,12 +158,9 @@ mod tests {
     #[test]
     fn a_load_shares_its_rounds_with_its_baseline_also_in_an_update() {
         let loads = ["two-q0", "idle", "local-q0"].map(|name| named(name).unwrap());
-        let earlier =
-            speeds(&[("pairs-q0", "ours", &[1.0]), ("idle", "ours", &[1.0]), ("shared", "ours", &[1.0])]);
-        let names: Vec<Vec<_>> = groups(&loads, &earlier)
-            .iter()
-            .map(|group| group.iter().map(|load| load.name).collect())
-            .collect();
+        let earlier = speeds(&[("pairs-q0", "ours", &[1.0]), ("idle", "ours", &[1.0]), ("shared", "ours", &[1.0])]);
+        let names: Vec<Vec<_>> =
+            groups(&loads, &earlier).iter().map(|group| group.iter().map(|load| load.name).collect()).collect();
         assert_eq!(names, [vec!["two-q0", "local-q0", "pairs-q0"], vec!["idle"]]);
     }
 }

@@ -150,8 +150,7 @@ impl Connections {
         self.poll.registry().register(&mut tcp, Token(id), Interest::READABLE | Interest::WRITABLE)?;
         let stream = Stream::new(tcp, address, &self.target.layers)?;
         let (partial, out) = (Input::default(), Vec::new());
-        let connection =
-            Connection { stream, partial, out, written: 0, state: State::Dialing, is_unflushed: false };
+        let connection = Connection { stream, partial, out, written: 0, state: State::Dialing, is_unflushed: false };
         if id == self.connections.len() {
             self.connections.push(Some(connection));
         } else {
@@ -198,12 +197,7 @@ impl Connections {
     }
 
     /// Sends all output, waits up to `wait` for the network, and handles the input. Returns the number of connections with input.
-    pub fn turn(
-        &mut self,
-        events: &mut Events,
-        wait: Duration,
-        callbacks: &mut impl Callbacks,
-    ) -> io::Result<usize> {
+    pub fn turn(&mut self, events: &mut Events, wait: Duration, callbacks: &mut impl Callbacks) -> io::Result<usize> {
         self.flush(callbacks);
         let wait = if self.unread.is_empty() { wait } else { Duration::ZERO };
         match self.poll.poll(events, Some(wait)) {

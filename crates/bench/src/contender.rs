@@ -77,10 +77,7 @@ impl Contender {
                 })
             }
             "relay" => Ok(Contender { name: "Relay".into(), version: crate_version(), kind: Kind::Relay }),
-            _ => {
-                Err(format!("no peer {name} is known; there are: mosquitto, flashmq, emqx44, relay, earlier")
-                    .into())
-            }
+            _ => Err(format!("no peer {name} is known; there are: mosquitto, flashmq, emqx44, relay, earlier").into()),
         }
     }
 

@@ -159,20 +159,12 @@ fn connect_clients(
 }
 
 /// Connects all clients, `at_once` at a time. Returns their connection ids in the order of `specs`.
-pub fn connect_all(
-    connections: &mut Connections,
-    specs: &[ClientSpec],
-    at_once: usize,
-) -> Fallible<Vec<usize>> {
+pub fn connect_all(connections: &mut Connections, specs: &[ClientSpec], at_once: usize) -> Fallible<Vec<usize>> {
     connect_clients(connections, specs, at_once, false)
 }
 
 /// Connects all clients, `at_once` at a time. Each sends DISCONNECT after its CONNACK.
-pub fn connect_and_disconnect(
-    connections: &mut Connections,
-    specs: &[ClientSpec],
-    at_once: usize,
-) -> Fallible<()> {
+pub fn connect_and_disconnect(connections: &mut Connections, specs: &[ClientSpec], at_once: usize) -> Fallible<()> {
     connect_clients(connections, specs, at_once, true)?;
     while connections.open() > 0 {
         connections.turn(&mut Events::with_capacity(1024), TURN, &mut Idle::default())?;

@@ -24,13 +24,10 @@ const SETTLING: Duration = Duration::from_secs(6);
 fn cpu(options: &Options) -> Fallible<()> {
     let start = |protocol| Fleet::start(options, protocol, options.scaled(2_000));
     let mut fleets = Protocol::ALL.into_iter().map(start).collect::<Fallible<Vec<_>>>()?;
-    println!(
-        "CPU time for a single message, and messages per CPU-second in relation to MQTT over TCP (goal 0.7):"
-    );
+    println!("CPU time for a single message, and messages per CPU-second in relation to MQTT over TCP (goal 0.7):");
     for rate in RATES.map(|rate| options.scaled(rate as usize) as u64) {
         for delivery in [Delivery::Unconfirmed, Delivery::Confirmed] {
-            let round =
-                |_| fleets.iter_mut().map(|fleet| fleet.send(delivery, rate, options.measure)).collect();
+            let round = |_| fleets.iter_mut().map(|fleet| fleet.send(delivery, rate, options.measure)).collect();
             let rounds = (0..=options.rounds).map(round).collect::<Fallible<Vec<Vec<Sample>>>>()?;
             // The first round warms up.
             let rounds = || rounds[1..].iter();
@@ -48,8 +45,7 @@ fn cpu(options: &Options) -> Fallible<()> {
             }
             print!("\n  - latency in ms, p50 and p99");
             for (at, protocol) in Protocol::ALL.iter().enumerate() {
-                let ms =
-                    |share| median(rounds().map(|all| all[at].latency.quantile(share).as_secs_f64() * 1e3));
+                let ms = |share| median(rounds().map(|all| all[at].latency.quantile(share).as_secs_f64() * 1e3));
                 print!("; {} {:.2}, {:.2}", protocol.name(), ms(0.5), ms(0.99));
             }
             println!();
@@ -87,10 +83,7 @@ fn instructions(options: &Options) -> Fallible<()> {
         rules::count_publishes(options, &cluster)
     };
     let base = options.against.as_ref().unwrap_or(&options.ours);
-    println!(
-        "Instructions for MQTT in user space, in relation to {} without gateways (goal 1.01):",
-        base.display()
-    );
+    println!("Instructions for MQTT in user space, in relation to {} without gateways (goal 1.01):", base.display());
     let (base, off) = (count_all(base.clone(), &[])?, count_all(options.ours.clone(), &[])?);
     let on = count_all(options.ours.clone(), &Protocol::ALL)?;
     for (at, (name, ..)) in PUBLISHES.iter().enumerate() {

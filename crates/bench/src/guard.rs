@@ -25,8 +25,7 @@ pub fn work(name: &str) -> Fallible<()> {
 
 /// Returns the instructions per delivery of a case.
 fn count(case: &Case) -> Fallible<f64> {
-    let file =
-        std::env::temp_dir().join(format!("emqx_bench-{}-{}.callgrind", std::process::id(), case.name));
+    let file = std::env::temp_dir().join(format!("emqx_bench-{}-{}.callgrind", std::process::id(), case.name));
     let output = Command::new("valgrind")
         .args(["--tool=callgrind", "--collect-atstart=no"])
         .arg(format!("--toggle-collect={MEASURED}"))
@@ -100,11 +99,7 @@ pub fn run(file: &Path, release: Option<&Path>, write: bool) -> Fallible<()> {
         fs::write(file, table)?;
         return Ok(());
     }
-    if grown.is_empty() {
-        Ok(())
-    } else {
-        Err(format!("grown by over 5 %, or new: {}", grown.join(", ")).into())
-    }
+    if grown.is_empty() { Ok(()) } else { Err(format!("grown by over 5 %, or new: {}", grown.join(", ")).into()) }
 }
 
 #[cfg(test)]

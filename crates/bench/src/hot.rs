@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use broker::access::AllowAll;
-use broker::routes::{Change, Destination, Interest};
+use broker::routing::routes::{Change, Destination, Interest};
 use broker::{
-    Completion, ConnId, ConnInfo, ConnectionEndCause, Effects, Event, InterestChange, PacketInput,
-    RouteSyncScope, Settings, Shard, ShardConfig, Stamp, Ticket, Zone,
+    Completion, ConnId, ConnInfo, ConnectionEndCause, Effects, Event, InterestChange, PacketInput, RouteSyncScope,
+    Settings, Shard, ShardConfig, Stamp, Ticket, Zone,
 };
 use mqtt::packet::Packet;
 use mqtt::session::OutputBuffer;
@@ -159,11 +159,7 @@ impl Effects for MemoryEffects {
 
     fn retained_by_peer(&mut self, _: &Message, _: Stamp) {}
 
-    fn search_retained(
-        &mut self,
-        _: &mut broker::retained::RetainedSearch<'_>,
-        _: &mut Vec<Message>,
-    ) -> bool {
+    fn search_retained(&mut self, _: &mut broker::retained::RetainedSearch<'_>, _: &mut Vec<Message>) -> bool {
         false
     }
 

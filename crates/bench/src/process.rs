@@ -17,8 +17,7 @@ pub fn cpu(pid: u32) -> io::Result<Duration> {
     let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
     // SAFETY: both pointers are valid during the calls.
     let is_read = unsafe {
-        libc::clock_getcpuclockid(pid as libc::pid_t, &mut clock) == 0
-            && libc::clock_gettime(clock, &mut time) == 0
+        libc::clock_getcpuclockid(pid as libc::pid_t, &mut clock) == 0 && libc::clock_gettime(clock, &mut time) == 0
     };
     let time = Duration::new(time.tv_sec as u64, time.tv_nsec as u32);
     is_read.then_some(time).ok_or_else(|| invalid(&format!("there is no process {pid}")))
@@ -51,8 +50,7 @@ impl Usage {
             let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
             // The command's name may contain blanks and brackets, so fields are counted from the last bracket.
             let (_, fields) = stat.rsplit_once(") ").ok_or_else(|| invalid("no stat"))?;
-            let numbers: Vec<u64> =
-                fields.split(' ').skip(7).take(6).filter_map(|f| f.parse().ok()).collect();
+            let numbers: Vec<u64> = fields.split(' ').skip(7).take(6).filter_map(|f| f.parse().ok()).collect();
             let [minor, _, major, _, user, kernel] = numbers[..] else { return Err(invalid("no stat")) };
             sum.page_faults += minor + major;
             sum.user_ticks += user;
@@ -164,8 +162,7 @@ pub fn run_when_idle() {
 /// The time for which the host of a virtual machine has taken its processors away since its start.
 pub fn stolen_time() -> io::Result<Duration> {
     // proc_stat(5): the eighth number of the first line.
-    let ticks =
-        fs::read_to_string("/proc/stat")?.split_whitespace().nth(8).and_then(|word| word.parse().ok());
+    let ticks = fs::read_to_string("/proc/stat")?.split_whitespace().nth(8).and_then(|word| word.parse().ok());
     ticks
         .map(|ticks: u64| Duration::from_millis(ticks * 1_000 / TICKS_PER_SECOND))
         .ok_or_else(|| invalid("no stolen time"))

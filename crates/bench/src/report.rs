@@ -75,22 +75,18 @@ pub(crate) fn summary(results: &Results, load: &Scenario) -> String {
             let lead = results.lead(load.name, peer, metric);
             leads.extend(lead.median().map(|_| format!("  × {peer} {}", lead.with_spread())));
         }
-        for (words, line) in [(metric.words, values), ("", leads)].iter().filter(|(_, line)| !line.is_empty())
-        {
+        for (words, line) in [(metric.words, values), ("", leads)].iter().filter(|(_, line)| !line.is_empty()) {
             text += &format!("  {words:28}{line}\n");
         }
     }
     let share = results.share(load);
-    text.extend(
-        share.median().and(load.baseline).map(|name| format!("  against {name}: {}\n", share.with_spread())),
-    );
+    text.extend(share.median().and(load.baseline).map(|name| format!("  against {name}: {}\n", share.with_spread())));
     text.extend(results.problems(load.name).iter().map(|problem| format!("  {problem}\n")));
     text
 }
 
 fn introduction(results: &Results) -> String {
-    let brokers: Vec<String> =
-        results.brokers.iter().map(|(name, version)| format!("{name} {version}")).collect();
+    let brokers: Vec<String> = results.brokers.iter().map(|(name, version)| format!("{name} {version}")).collect();
     format!(
         "# Benchmarks\n\n- machine: {}\n- brokers: {}\n- {}\n\n\
          `docs/dev/benchmarks/comparison.md` describes the method. Figures are medians of the rounds. A column `×` says how many times better {} is. \
@@ -142,26 +138,20 @@ fn kernel(results: &Results) -> String {
     let row = |load: &Scenario| {
         let mut row = vec![load.about.to_owned()];
         for metric in ["cpu_us_per_message", "kernel_share", "page_faults"] {
-            row.extend(
-                [results.subject(), "Relay"].map(|broker| median(&results.series(load.name, broker, metric))),
-            );
+            row.extend([results.subject(), "Relay"].map(|broker| median(&results.series(load.name, broker, metric))));
         }
         row
     };
-    let loads = results
-        .loads()
-        .filter(|load| load.suits_relay && load.metrics.iter().any(|m| m.metric == "kernel_share"));
-    let heads =
-        "load | µs of CPU per delivery | relay | kernel's share | relay | page faults per delivery | relay";
+    let loads =
+        results.loads().filter(|load| load.suits_relay && load.metrics.iter().any(|m| m.metric == "kernel_share"));
+    let heads = "load | µs of CPU per delivery | relay | kernel's share | relay | page faults per delivery | relay";
     section("Time in the kernel", heads, loads.map(row))
 }
 
 fn problems(results: &Results) -> String {
     let mut list = String::new();
     for load in SCENARIOS {
-        list.extend(
-            results.problems(load.name).iter().map(|problem| format!("- {}: {problem}\n", load.about)),
-        );
+        list.extend(results.problems(load.name).iter().map(|problem| format!("- {}: {problem}\n", load.about)));
     }
     let none = "No run failed, and no message was lost, duplicated, reordered or changed.\n";
     format!("\n## Failures\n\n{}", if list.is_empty() { none } else { &list })
@@ -173,9 +163,7 @@ fn details(results: &Results) -> String {
     for load in results.loads() {
         for metric in load.metrics {
             let mut row = vec![format!("`{}`", load.name), metric.words.to_owned()];
-            row.extend(
-                results.names().map(|broker| results.series(load.name, broker, metric.metric).to_string()),
-            );
+            row.extend(results.names().map(|broker| results.series(load.name, broker, metric.metric).to_string()));
             row.extend(results.peers().map(|peer| results.lead(load.name, peer, metric).with_spread()));
             rows.push(row);
         }

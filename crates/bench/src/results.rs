@@ -102,13 +102,11 @@ impl Results {
 
     /// True if a ratio is unsettled that uses the values of this broker in this load.
     pub fn is_unsettled(&self, load: &Scenario, broker: &str) -> bool {
-        let against =
-            |peer: &str| load.metrics.iter().any(|metric| self.lead(load.name, peer, metric).is_unsettled());
+        let against = |peer: &str| load.metrics.iter().any(|metric| self.lead(load.name, peer, metric).is_unsettled());
         if broker != self.subject() {
             return against(broker);
         }
-        let mut related =
-            self.loads().filter(|other| other.name == load.name || other.baseline == Some(load.name));
+        let mut related = self.loads().filter(|other| other.name == load.name || other.baseline == Some(load.name));
         let mut ratios = load.metrics.iter().filter(|metric| metric.goal == Goal::Ratio);
         self.peers().any(against)
             || related.any(|other| self.share(other).is_unsettled())
@@ -119,8 +117,7 @@ impl Results {
     pub fn problems(&self, load: &str) -> Vec<String> {
         let mut problems = self.failures.get(load).cloned().unwrap_or_default();
         for broker in self.names() {
-            if let Some(share) = self.series(load, broker, "rate_share").median().filter(|share| *share < 0.9)
-            {
+            if let Some(share) = self.series(load, broker, "rate_share").median().filter(|share| *share < 0.9) {
                 problems.push(format!("{broker} delivered only {:.0} % of the offered rate", share * 100.0));
             }
             for fault in FAULTS {
@@ -150,8 +147,7 @@ pub(crate) mod tests {
     #[test]
     fn a_ratio_above_one_is_better_for_high_and_low_goals() {
         let results = speeds(&[("shared", "peer", &[5.0]), ("shared", "ours", &[20.0])]);
-        let lead =
-            |peer, goal| results.lead("shared", peer, &Metric { metric: SPEED, words: "", goal }).median();
+        let lead = |peer, goal| results.lead("shared", peer, &Metric { metric: SPEED, words: "", goal }).median();
         assert_eq!([lead("peer", Goal::Higher), lead("peer", Goal::Lower)], [Some(4.0), Some(0.25)]);
         assert_eq!([lead("peer", Goal::Neither), lead("absent", Goal::Higher)], [None, None]);
         assert_eq!(Results::from_json(&results.to_json()).unwrap(), results);

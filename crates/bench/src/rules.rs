@@ -23,10 +23,7 @@ const BUFFER_MB: u64 = 64;
 
 /// One node with one shard.
 pub(crate) fn setup(options: &Options) -> Setup {
-    Setup {
-        settings: "node.shards = 1\nmqtt.ignore_loop_deliver = false\n",
-        ..Setup::ours(options, Kind::Memory, 1)
-    }
+    Setup { settings: "node.shards = 1\nmqtt.ignore_loop_deliver = false\n", ..Setup::ours(options, Kind::Memory, 1) }
 }
 
 /// A node with its load.
@@ -36,16 +33,10 @@ struct Case {
 }
 
 impl Case {
-    fn start(
-        options: &Options,
-        nginx: &Nginx,
-        rule: Option<(&str, Value)>,
-        filter: Option<&str>,
-    ) -> Fallible<Case> {
+    fn start(options: &Options, nginx: &Nginx, rule: Option<(&str, Value)>, filter: Option<&str>) -> Fallible<Case> {
         let cluster = Cluster::start(options, &setup(options))?;
         if let Some((sql, action)) = rule {
-            let (node, config) =
-                (&cluster.nodes[0], json!({"url": format!("http://127.0.0.1:{}", nginx.port)}));
+            let (node, config) = (&cluster.nodes[0], json!({"url": format!("http://127.0.0.1:{}", nginx.port)}));
             node.control(&["resources", "create", "web_hook", "-i", "web", "-c", &config.to_string()])?;
             node.control(&["rules", "create", sql, &json!([action]).to_string(), "-i", "rule"])?;
         }
@@ -57,9 +48,8 @@ impl Case {
     /// Waits until a counter of the rule has all messages.
     fn verify(&self, pointer: &str) -> Fallible<()> {
         retry(|| {
-            let rule: Value = serde_json::from_slice(
-                &self.cluster.nodes[0].control(&["rules", "show", "rule", "--json"])?,
-            )?;
+            let rule: Value =
+                serde_json::from_slice(&self.cluster.nodes[0].control(&["rules", "show", "rule", "--json"])?)?;
             let sent = self.devices.sent;
             if rule.pointer(pointer) == Some(&sent.into()) {
                 Ok(())
@@ -71,14 +61,14 @@ impl Case {
 }
 
 fn to_web_server() -> Option<(&'static str, Value)> {
-    let params = json!({"$resource": "web", "path": "/${clientid}", "body": "${payload}", "max_buffer_bytes": BUFFER_MB << 20});
+    let params =
+        json!({"$resource": "web", "path": "/${clientid}", "body": "${payload}", "max_buffer_bytes": BUFFER_MB << 20});
     Some((PASSING, json!({"name": "data_to_webserver", "params": params})))
 }
 
 fn cpu(options: &Options) -> Fallible<()> {
     let nginx = Nginx::start(&options.dir)?;
-    let republish =
-        json!({"name": "republish", "params": {"target_topic": "out/${clientid}", "target_qos": 1}});
+    let republish = json!({"name": "republish", "params": {"target_topic": "out/${clientid}", "target_qos": 1}});
     let start = |rule, filter| Case::start(options, &nginx, rule, filter);
     let mut cases = [
         ("no rule, one subscriber", start(None, Some("in/+"))?),
@@ -108,10 +98,7 @@ fn hang(options: &Options) -> Fallible<()> {
     hanging.hang()?;
     println!("A receiver hangs through {seconds} s of load:");
     let second = |_| {
-        cases
-            .iter_mut()
-            .map(|case| Ok(case.devices.run(Duration::from_secs(1))?.p99.as_secs_f64() * 1e3))
-            .collect()
+        cases.iter_mut().map(|case| Ok(case.devices.run(Duration::from_secs(1))?.p99.as_secs_f64() * 1e3)).collect()
     };
     let turns = (0..seconds).map(second).collect::<Fallible<Vec<Vec<f64>>>>()?;
     let [usual, hung] = [0, 1].map(|side| median(turns.iter().map(|turn| turn[side])));

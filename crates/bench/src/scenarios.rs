@@ -59,8 +59,7 @@ const BESIDE: &[Metric] = &[lower("beside_p99_us", "p99, µs"), QUIET, GROWTH];
 const BESIDE_FULL: &[Metric] =
     &[noted("beside_p99_us", "p99, µs"), QUIET, GROWTH, noted("per_second", "large messages a second")];
 const THROUGHPUT: &[Metric] = &[DELIVERIES, KERNEL];
-const LATENCY: &[Metric] =
-    &[lower("p50_us", "p50, µs"), lower("p99_us", "p99, µs"), lower("p999_us", "p99.9, µs")];
+const LATENCY: &[Metric] = &[lower("p50_us", "p50, µs"), lower("p99_us", "p99, µs"), lower("p999_us", "p99.9, µs")];
 const DEVICES: &[Metric] = &[DELIVERIES, lower("p50_us", "p50, µs"), KERNEL];
 const STORM: &[Metric] = &[
     noted("quiet_p99_us", "p99 of a connected client before, µs"),
@@ -105,15 +104,12 @@ pub const SCENARIOS: &[Scenario] = &[
         .with_needs(Needs::Cluster)
         .with_baseline("pairs-q1"),
     load("pairs-q2", "1→1, 50 pairs, QoS 2", THROUGHPUT, |s| Flow::pairs(2).run(s)),
-    load("fan-out", "fan-out 1→200, QoS 0", THROUGHPUT, |s| Flow::new(Shape::FanOut(200), 0).run(s))
-        .with_relay(),
+    load("fan-out", "fan-out 1→200, QoS 0", THROUGHPUT, |s| Flow::new(Shape::FanOut(200), 0).run(s)).with_relay(),
     load("fan-in", "fan-in 50→1, QoS 0", THROUGHPUT, |s| Flow::new(Shape::FanIn(50), 0).run(s)).with_relay(),
     load("shared", "shared, 50→10 members, QoS 1", THROUGHPUT, |s| {
         Flow::new(Shape::Shared { publishers: 50, members: 10 }, 1).run(s)
     }),
-    load("pairs-256k", "8 pairs, 256 KiB, QoS 1", LARGE, |s| PAIRS_256K.run(s))
-        .with_large_messages()
-        .with_relay(),
+    load("pairs-256k", "8 pairs, 256 KiB, QoS 1", LARGE, |s| PAIRS_256K.run(s)).with_large_messages().with_relay(),
     load("across-256k", "8 pairs, 256 KiB, QoS 1, across two nodes", LARGE, |s| PAIRS_256K.across(s))
         .with_needs(Needs::TwoNodes)
         .with_baseline("pairs-256k"),
@@ -123,14 +119,12 @@ pub const SCENARIOS: &[Scenario] = &[
     load("across-4k", "50 pairs, 4 KiB, QoS 1, across two nodes", LARGE, |s| PAIRS_4K.across(s))
         .with_needs(Needs::TwoNodes)
         .with_baseline("pairs-4k"),
-    load("quorum-4k", "50 pairs, 4 KiB, QoS 1, `quorum`", DURABLE, |s| PAIRS_4K.durable(s))
-        .with_needs(Needs::Quorum),
+    load("quorum-4k", "50 pairs, 4 KiB, QoS 1, `quorum`", DURABLE, |s| PAIRS_4K.durable(s)).with_needs(Needs::Quorum),
     load("fan-64k", "1→100, 64 KiB, QoS 0", LARGE, |s| FAN_64K.run(s)).with_large_messages().with_relay(),
     load("across-64k", "1→100, 64 KiB, QoS 0, across two nodes", LARGE, |s| FAN_64K.across(s))
         .with_needs(Needs::TwoNodes)
         .with_baseline("fan-64k"),
-    load("quorum-64k", "1→100, 64 KiB, QoS 1, `quorum`", DURABLE, |s| FAN_64K.durable(s))
-        .with_needs(Needs::Quorum),
+    load("quorum-64k", "1→100, 64 KiB, QoS 1, `quorum`", DURABLE, |s| FAN_64K.durable(s)).with_needs(Needs::Quorum),
     load("beside-256k", "small messages beside 400/s of 256 KiB", BESIDE, |s| {
         PAIRS_256K.at_rate(400.0).noticed(&s.at_least(PERCENTILE_MS))
     })
@@ -141,49 +135,37 @@ pub const SCENARIOS: &[Scenario] = &[
     })
     .with_large_messages()
     .with_relay(),
-    load("devices-q0", "2,000 pairs, 20,000/s, QoS 0", DEVICES, |s| devices::pairs(s, 0, 20_000.0))
-        .with_relay(),
+    load("devices-q0", "2,000 pairs, 20,000/s, QoS 0", DEVICES, |s| devices::pairs(s, 0, 20_000.0)).with_relay(),
     load("devices-two-q0", "4,000 pairs, 40,000/s, QoS 0, two cores", THROUGHPUT, |s| {
         devices::pairs(&s.doubled(), 0, 40_000.0)
     })
     .with_needs(Needs::TwoCores)
     .with_baseline("devices-q0"),
-    load("devices-q1", "2,000 pairs, 10,000/s, QoS 1", DEVICES, |s| devices::pairs(s, 1, 10_000.0))
-        .with_relay(),
+    load("devices-q1", "2,000 pairs, 10,000/s, QoS 1", DEVICES, |s| devices::pairs(s, 1, 10_000.0)).with_relay(),
     load("devices-two-q1", "4,000 pairs, 20,000/s, QoS 1, two cores", THROUGHPUT, |s| {
         devices::pairs(&s.doubled(), 1, 20_000.0)
     })
     .with_needs(Needs::TwoCores)
     .with_baseline("devices-q1"),
-    load("devices-quorum", "2,000 pairs, 10,000/s, QoS 1, `quorum`", DEVICES, |s| {
-        devices::durable(s, 10_000.0)
-    })
-    .with_needs(Needs::Quorum)
-    .with_baseline("devices-q1"),
-    load("devices-in-q0", "4,000 devices→1, 20,000/s, QoS 0", DEVICES, |s| devices::fan_in(s, 4_000, 0))
-        .with_relay(),
-    load("devices-in-q1", "4,000 devices→1, 20,000/s, QoS 1", DEVICES, |s| devices::fan_in(s, 4_000, 1))
-        .with_relay(),
+    load("devices-quorum", "2,000 pairs, 10,000/s, QoS 1, `quorum`", DEVICES, |s| devices::durable(s, 10_000.0))
+        .with_needs(Needs::Quorum)
+        .with_baseline("devices-q1"),
+    load("devices-in-q0", "4,000 devices→1, 20,000/s, QoS 0", DEVICES, |s| devices::fan_in(s, 4_000, 0)).with_relay(),
+    load("devices-in-q1", "4,000 devices→1, 20,000/s, QoS 1", DEVICES, |s| devices::fan_in(s, 4_000, 1)).with_relay(),
     load(
         "devices-many",
         "up to 100,000 devices→1, 20,000/s, QoS 0",
         &[DELIVERIES, noted("devices", "devices within the limit of open files")],
         |s| devices::fan_in(s, 100_000, 0),
     ),
-    load("devices-tls-q0", "2,000 pairs, 10,000/s, QoS 0, TLS", THROUGHPUT, |s| {
-        devices::pairs(s, 0, 10_000.0)
-    })
-    .with_needs(Needs::Tls),
+    load("devices-tls-q0", "2,000 pairs, 10,000/s, QoS 0, TLS", THROUGHPUT, |s| devices::pairs(s, 0, 10_000.0))
+        .with_needs(Needs::Tls),
     load("devices-tls-q1", "2,000 pairs, 5,000/s, QoS 1, TLS", THROUGHPUT, |s| devices::pairs(s, 1, 5_000.0))
         .with_needs(Needs::Tls),
-    load("devices-ws-q0", "2,000 pairs, 10,000/s, QoS 0, WebSocket", THROUGHPUT, |s| {
-        devices::pairs(s, 0, 10_000.0)
-    })
-    .with_needs(Needs::WebSocket),
-    load("devices-ws-q1", "2,000 pairs, 5,000/s, QoS 1, WebSocket", THROUGHPUT, |s| {
-        devices::pairs(s, 1, 5_000.0)
-    })
-    .with_needs(Needs::WebSocket),
+    load("devices-ws-q0", "2,000 pairs, 10,000/s, QoS 0, WebSocket", THROUGHPUT, |s| devices::pairs(s, 0, 10_000.0))
+        .with_needs(Needs::WebSocket),
+    load("devices-ws-q1", "2,000 pairs, 5,000/s, QoS 1, WebSocket", THROUGHPUT, |s| devices::pairs(s, 1, 5_000.0))
+        .with_needs(Needs::WebSocket),
     load("latency-q0", "5,000/s over 50 pairs, QoS 0", LATENCY, |s| {
         Flow::pairs(0).at_rate(5_000.0).run(&s.at_least(PERCENTILE_MS))
     })
@@ -197,11 +179,9 @@ pub const SCENARIOS: &[Scenario] = &[
     })
     .with_relay(),
     load("connects", "connects", CONNECTS, |s| storms::connects(s, 2_500, identity)).with_relay(),
-    load("connects-three", "connects to three nodes in turn", CONNECTS, |s| {
-        storms::connects(s, 2_500, identity)
-    })
-    .with_needs(Needs::Cluster)
-    .with_relay(),
+    load("connects-three", "connects to three nodes in turn", CONNECTS, |s| storms::connects(s, 2_500, identity))
+        .with_needs(Needs::Cluster)
+        .with_relay(),
     load("connects-persistent", "connects with persistent sessions", CONNECTS, |s| {
         storms::connects(s, 2_500, ClientSpec::kept)
     })
@@ -210,10 +190,8 @@ pub const SCENARIOS: &[Scenario] = &[
         storms::connects(s, 2_500, ClientSpec::with_login)
     })
     .with_needs(Needs::Login),
-    load("connects-tls", "connects with a full TLS handshake", CONNECTS, |s| {
-        storms::connects(s, 400, identity)
-    })
-    .with_needs(Needs::Tls),
+    load("connects-tls", "connects with a full TLS handshake", CONNECTS, |s| storms::connects(s, 400, identity))
+        .with_needs(Needs::Tls),
     load("storm", "2,000 connects at once", STORM, |s| storms::noticed(s, identity)),
     load("storm-login", "2,000 connects at once, with a password", STORM, |s| {
         storms::noticed(s, ClientSpec::with_login)
@@ -225,8 +203,7 @@ pub const SCENARIOS: &[Scenario] = &[
     .with_needs(Needs::Memory),
     load("storm-three", "2,000 connects at once, to three nodes", STORM, |s| storms::noticed(s, identity))
         .with_needs(Needs::Hosts),
-    load("storm-tls", "2,000 connects at once, TLS", STORM, |s| storms::noticed(s, identity))
-        .with_needs(Needs::Tls),
+    load("storm-tls", "2,000 connects at once, TLS", STORM, |s| storms::noticed(s, identity)).with_needs(Needs::Tls),
     load("idle", "10,000 idle connections", IDLE, |s| state::idle(s, 10_000)),
     load("idle-tls", "1,000 idle TLS connections", IDLE, state::idle_tls).with_needs(Needs::Tls),
     load("subs-own", "each filter of one client", SUBSCRIPTIONS, |s| state::subscriptions(s, 1)),
@@ -243,15 +220,11 @@ pub const SCENARIOS: &[Scenario] = &[
         ],
         retained,
     ),
-    load("retained-q0", "retained messages replaced, QoS 0", STORED, |s| {
-        retained::store(s, 100_000, 1, 0, 500)
-    }),
+    load("retained-q0", "retained messages replaced, QoS 0", STORED, |s| retained::store(s, 100_000, 1, 0, 500)),
     load("retained-many", "retained messages replaced, 50 publishers, QoS 1, 8 in flight", STORED, |s| {
         retained::store(s, 60_000, 50, 1, 8)
     }),
-    load("retained-single", "retained messages, QoS 1, one at a time", STORED, |s| {
-        retained::store(s, 3_000, 1, 1, 1)
-    }),
+    load("retained-single", "retained messages, QoS 1, one at a time", STORED, |s| retained::store(s, 3_000, 1, 1, 1)),
     load(
         "queue",
         "offline queue in memory, QoS 1",

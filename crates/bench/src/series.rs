@@ -55,14 +55,7 @@ impl Series {
 
     /// Returns the ratios to another series in the rounds that both have.
     pub fn over(&self, other: &Series) -> Series {
-        Series(
-            self.0
-                .iter()
-                .zip(&other.0)
-                .filter(|(a, b)| **a >= 0.0 && **b > 0.0)
-                .map(|(a, b)| a / b)
-                .collect(),
-        )
+        Series(self.0.iter().zip(&other.0).filter(|(a, b)| **a >= 0.0 && **b > 0.0).map(|(a, b)| a / b).collect())
     }
 
     pub fn map(&self, change: impl Fn(f64) -> f64) -> Series {
@@ -73,8 +66,7 @@ impl Series {
     pub fn with_spread(&self) -> String {
         let Some(median) = self.median() else { return "–".to_owned() };
         // Rounding up could show the limit for a settled ratio.
-        let spread =
-            self.spread().map(|spread| format!("{} %, ", (spread * 100.0).floor())).unwrap_or_default();
+        let spread = self.spread().map(|spread| format!("{} %, ", (spread * 100.0).floor())).unwrap_or_default();
         let mark = if self.is_unsettled() { " †" } else { "" };
         format!("{}{mark} ({spread}n={})", short(median), self.0.len())
     }

@@ -5,7 +5,7 @@ use std::hint::black_box;
 use std::process::Command;
 use std::sync::Arc;
 
-use broker::routes::{Change, Destination, Interest, Member, Table};
+use broker::routing::routes::{Change, Destination, Interest, Member, Table};
 
 use crate::{Fallible, process};
 

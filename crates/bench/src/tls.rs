@@ -58,8 +58,7 @@ pub fn config(ca: Option<&str>, cert: Option<&str>, key: Option<&str>) -> Fallib
     // All brokers get the same key exchange. With the default order, those with OpenSSL 3.0 fall back to its slow P-384.
     provider.kx_groups.sort_by_key(|group| group.name() != rustls::NamedGroup::X25519);
     let provider = Arc::new(provider);
-    let builder =
-        ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions()?;
+    let builder = ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions()?;
     let builder = match ca {
         Some(file) => {
             let mut roots = RootCertStore::empty();
@@ -68,9 +67,7 @@ pub fn config(ca: Option<&str>, cert: Option<&str>, key: Option<&str>) -> Fallib
             }
             builder.with_root_certificates(roots)
         }
-        None => {
-            builder.dangerous().with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate(provider)))
-        }
+        None => builder.dangerous().with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate(provider))),
     };
     let mut config = match (cert, key) {
         (Some(cert), Some(key)) => {

@@ -193,9 +193,7 @@ pub fn run(target: Target, plan: Plan) -> Fallible<()> {
     };
     loop {
         let now = Instant::now();
-        while dialed < clients.plan.count
-            && now >= start + clients.plan.connect_every * u32::try_from(dialed)?
-        {
+        while dialed < clients.plan.count && now >= start + clients.plan.connect_every * u32::try_from(dialed)? {
             let id = connections.dial(usize::try_from(dialed)?)?;
             clients.add_client(id, clients.plan.first + dialed);
             dialed += 1;
@@ -215,9 +213,8 @@ pub fn run(target: Target, plan: Plan) -> Fallible<()> {
         }
         let mut wait = report_at - now;
         if dialed < clients.plan.count {
-            wait = wait.min(
-                (start + clients.plan.connect_every * u32::try_from(dialed)?).saturating_duration_since(now),
-            );
+            wait =
+                wait.min((start + clients.plan.connect_every * u32::try_from(dialed)?).saturating_duration_since(now));
         }
         for due in [clients.schedule.front(), clients.pings.front()].into_iter().flatten() {
             wait = wait.min(due.0.saturating_duration_since(now));
@@ -382,10 +379,7 @@ impl Clients {
                     Output::None => {}
                     Output::Text => println!("{seconds}s {name} total={total} rate={rate}.00/sec"),
                     Output::Json => {
-                        println!(
-                            "{}",
-                            json!({ "second": seconds, "what": name, "total": total, "rate": rate })
-                        );
+                        println!("{}", json!({ "second": seconds, "what": name, "total": total, "rate": rate }));
                     }
                 }
                 *last = total;

@@ -163,13 +163,7 @@ impl Traffic {
         self.set_role(id, Role::Sender(self.senders.len()));
         self.senders.push(Sender {
             id,
-            template: PublishTemplate::new(
-                connections.version(),
-                topic,
-                self.qos,
-                retain,
-                self.payload.blank(),
-            ),
+            template: PublishTemplate::new(connections.version(), topic, self.qos, retain, self.payload.blank()),
             limit: u64::MAX,
             sent: 0,
             delivered: 0,
@@ -223,12 +217,7 @@ impl Traffic {
     }
 
     /// Runs for the given length, waits for late messages, and returns the results.
-    pub fn run(
-        &mut self,
-        connections: &mut Connections,
-        brokers: &[u32],
-        length: RunLength,
-    ) -> Fallible<Measurement> {
+    pub fn run(&mut self, connections: &mut Connections, brokers: &[u32], length: RunLength) -> Fallible<Measurement> {
         let mut events = Events::with_capacity(1024);
         let own = || process::cpu(std::process::id());
         let (warm, measure) = match length {
@@ -247,8 +236,7 @@ impl Traffic {
         let mut progress_at = Instant::now();
         let mut progress = 0;
         self.ready = (0..self.senders.len()).collect();
-        let wait =
-            if matches!(self.pace, Pace::Rate(_)) { Duration::ZERO } else { Duration::from_millis(50) };
+        let wait = if matches!(self.pace, Pace::Rate(_)) { Duration::ZERO } else { Duration::from_millis(50) };
         let (delivered, time, usage, own_cpu) = loop {
             let now = Instant::now();
             if from.is_none() && now - start >= warm {
@@ -283,9 +271,7 @@ impl Traffic {
         self.is_measuring = false;
         let latency = std::mem::take(&mut self.latency);
         let rate_share = match self.pace {
-            Pace::Rate(rate) => {
-                Some(delivered as f64 / (rate * time.as_secs_f64() * self.fan_out.max(1) as f64))
-            }
+            Pace::Rate(rate) => Some(delivered as f64 / (rate * time.as_secs_f64() * self.fan_out.max(1) as f64)),
             Pace::Window(_) => None,
         };
         Ok(Measurement {
@@ -334,9 +320,9 @@ impl Traffic {
     }
 
     fn all_done(&self) -> bool {
-        self.senders.iter().all(|s| {
-            s.sent >= s.limit && s.in_flight == 0 && s.delivered >= s.sent.saturating_mul(self.fan_out)
-        })
+        self.senders
+            .iter()
+            .all(|s| s.sent >= s.limit && s.in_flight == 0 && s.delivered >= s.sent.saturating_mul(self.fan_out))
     }
 
     /// Gives up outstanding messages as lost or late, so that all senders go on.

@@ -71,17 +71,13 @@ pub fn count(program: &Path, mut report: impl FnMut(&str, f64)) -> Fallible<()> 
         ports.tls, ports.web
     );
     let options = Options { ours: program.to_owned(), dir: std::env::temp_dir(), ..Options::default() };
-    let setup =
-        Setup { is_counted: true, settings: settings.leak(), ..Setup::ours(&options, Kind::Memory, 1) };
-    let cluster =
-        Cluster::start(&options, &setup).map_err(|e| format!("{} under valgrind: {e}", program.display()))?;
+    let setup = Setup { is_counted: true, settings: settings.leak(), ..Setup::ours(&options, Kind::Memory, 1) };
+    let cluster = Cluster::start(&options, &setup).map_err(|e| format!("{} under valgrind: {e}", program.display()))?;
     let node = &cluster.nodes[0];
     for case in &CASES {
         let (port, layers) = match case.transport {
             Transport::Tcp => (node.address().port(), Layers::default()),
-            Transport::Tls => {
-                (ports.tls, Layers { tls: Some(tls::config(None, None, None)?), web_path: None })
-            }
+            Transport::Tls => (ports.tls, Layers { tls: Some(tls::config(None, None, None)?), web_path: None }),
             Transport::Web => (ports.web, Layers { tls: None, web_path: Some("/mqtt".to_owned()) }),
         };
         let subscribe = |number| Client::subscribe((Ipv4Addr::LOCALHOST, port).into(), &layers, number);

@@ -29,9 +29,8 @@ fn mark(checksum: u32, block: u32) -> [u8; 4] {
 }
 
 fn checksum(header: Header, bytes: usize) -> u32 {
-    let mixed =
-        (u64::from(header.publisher) << 32 ^ header.number ^ header.stamp.rotate_left(17) ^ bytes as u64)
-            .wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    let mixed = (u64::from(header.publisher) << 32 ^ header.number ^ header.stamp.rotate_left(17) ^ bytes as u64)
+        .wrapping_mul(0x9e37_79b9_7f4a_7c15);
     (mixed >> 32) as u32
 }
 

@@ -329,10 +329,7 @@ fn parse(first: u8, body: &[u8], version: Version) -> Option<Packet<'_>> {
         5 => acknowledge(Ack::PubRec),
         6 => acknowledge(Ack::PubRel),
         7 => acknowledge(Ack::PubComp),
-        9 => Some(Packet::SubAck {
-            id: number(body, 0)?,
-            reasons: body.get(skip_properties(body, 2, version)?..)?,
-        }),
+        9 => Some(Packet::SubAck { id: number(body, 0)?, reasons: body.get(skip_properties(body, 2, version)?..)? }),
         11 => Some(Packet::UnsubAck { reasons: body.get(skip_properties(body, 2, version)?..)? }),
         13 => Some(Packet::PingResp),
         14 => Some(Packet::Disconnect { reason: body.first().copied().unwrap_or(0) }),
@@ -397,11 +394,7 @@ mod tests {
             (b"\x20\x02\x01\x00", Version::V4, Packet::ConnAck { session_present: true, reason: 0 }),
             (b"\x20\x03\x00\x87\x00", Version::V5, Packet::ConnAck { session_present: false, reason: 0x87 }),
             (b"\x40\x02\x00\x07", Version::V5, Packet::Ack { kind: Ack::PubAck, id: 7, reason: 0 }),
-            (
-                b"\x50\x04\x00\x07\x97\x00",
-                Version::V5,
-                Packet::Ack { kind: Ack::PubRec, id: 7, reason: 0x97 },
-            ),
+            (b"\x50\x04\x00\x07\x97\x00", Version::V5, Packet::Ack { kind: Ack::PubRec, id: 7, reason: 0x97 }),
             (b"\x90\x05\x00\x01\x00\x01\x80", Version::V5, Packet::SubAck { id: 1, reasons: &[1, 0x80] }),
             (b"\xe0\x00", Version::V5, Packet::Disconnect { reason: 0 }),
         ];

@@ -48,8 +48,7 @@ fn a_message_costs_no_allocation_at_qos_0_and_one_above() {
         let each = (COUNT.get() - before) as f64 / messages as f64;
         // The tolerance covers buffers that still grow.
         let opens_window = case.single && case.qos > 0;
-        let allowed =
-            [0.01, 1.01, 1.15][usize::from(case.qos)] + if case.across || opens_window { 2.0 } else { 0.0 };
+        let allowed = [0.01, 1.01, 1.15][usize::from(case.qos)] + if case.across || opens_window { 2.0 } else { 0.0 };
         if each > allowed {
             wrong.push(format!("{}: {each:.2} allocations a message", case.name));
         }

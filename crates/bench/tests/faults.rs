@@ -100,23 +100,13 @@ fn serve(mut stream: TcpStream, subscribers: &Subscribers, treatment: Treatment)
 }
 
 fn run(treatment: Treatment, qos: u8) -> Measurement {
-    let target = Target {
-        addresses: vec![broker(treatment)],
-        version: Version::V4,
-        layers: Layers::default(),
-        sources: vec![],
-    };
+    let target =
+        Target { addresses: vec![broker(treatment)], version: Version::V4, layers: Layers::default(), sources: vec![] };
     let mut connections = Connections::new(target).unwrap();
     let specs: Vec<ClientSpec> = ["p", "s"].map(|name| ClientSpec::clean(name.to_owned())).to_vec();
     let ids = connect_all(&mut connections, &specs, 2).unwrap();
-    subscribe_all(
-        &mut connections,
-        &[Subscriptions { id: ids[1], filters: vec!["a/b".to_owned()] }],
-        qos,
-        1,
-        1,
-    )
-    .unwrap();
+    subscribe_all(&mut connections, &[Subscriptions { id: ids[1], filters: vec!["a/b".to_owned()] }], qos, 1, 1)
+        .unwrap();
     let mut traffic = Traffic::new(200, qos, 1, Pace::Window(16));
     traffic.add_sender(&connections, ids[0], "a/b", false);
     traffic.add_receiver(ids[1], 0, 1);

@@ -8,14 +8,14 @@ use mqtt::packet::SubscriptionOptions;
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message, MessageRef, Now};
 
-use crate::client::ConnId;
+use crate::clients::client::ConnId;
 use crate::drops::DropReason;
-use crate::event::{ConnectionEndCause, Event, Interception, Profile};
-use crate::holders::HolderChange;
+use crate::observers::event::{ConnectionEndCause, Event, Interception, Profile};
+use crate::observers::review::PostponedMessage;
+use crate::observers::rewriting::{ClientNames, Rewritable, Rewritten};
 use crate::retained::RetainedSearch;
-use crate::review::PostponedMessage;
-use crate::rewriting::{ClientNames, Rewritable, Rewritten};
-use crate::routes::{Destination, GroupCount, Interest};
+use crate::routing::routes::{Destination, GroupCount, Interest};
+use crate::sessions::handoff::holders::HolderChange;
 
 /// Identifies something that a shard waits for: a request to its driver, or an entry of [`crate::Tickets`]. The driver
 /// returns it with the answer.
@@ -154,7 +154,7 @@ pub trait Effects {
     /// Reports messages that waited for a peer and are dropped.
     fn report_dropped_for_peer(&mut self, _peer: Destination, _reason: DropReason, _count: u64) {}
 
-    /// Passes a change to this node's table of persistent subscribers ([`crate::holders::Holders`]), in order with
+    /// Passes a change to this node's table of persistent subscribers ([`crate::sessions::handoff::holders::Holders`]), in order with
     /// [`Effects::interest_changed`].
     fn holders_changed(&mut self, _change: HolderChange) {}
 
@@ -179,7 +179,7 @@ pub trait Effects {
     /// Claims a client id for this node in the registries of the peers; `None` releases it.
     fn claim(&mut self, client: &Arc<str>, stamp: Option<Stamp>);
 
-    /// Asks for exclusive subscriptions of a client, see [`crate::exclusive`]. [`crate::Shard::exclusive_answered`] is called
+    /// Asks for exclusive subscriptions of a client, see [`crate::routing::exclusive`]. [`crate::Shard::exclusive_answered`] is called
     /// with the ticket.
     fn request_exclusive(&mut self, client: &Arc<str>, filters: &[Arc<str>], ticket: Ticket);
 
@@ -201,8 +201,7 @@ pub trait Effects {
     /// Retains a message, or deletes the retained message of its topic if the payload is empty. If the write has to reach
     /// the disk first, [`crate::Shard::release_hold`] is called with the ticket. For a will, `at` is its timestamp. Returns
     /// the timestamp of the write, or `None` if the message is refused or a later one is already retained.
-    fn retain(&mut self, message: &Message, at: Option<Stamp>, ticket: Ticket)
-    -> (Completion, Option<Stamp>);
+    fn retain(&mut self, message: &Message, at: Option<Stamp>, ticket: Ticket) -> (Completion, Option<Stamp>);
 
     /// The stamp of the last write or deletion of a retained topic.
     fn retained_stamp(&self, topic: &str) -> Option<Stamp>;
@@ -214,13 +213,7 @@ pub trait Effects {
     /// Keeps a message and gives it to [`crate::Shard::publish_local`] at `due`, also after a restart of the node. When it is on
     /// disk, [`crate::Shard::release`] is called with the ticket. Returns false if there is no capacity for it. Called where
     /// [`crate::Settings::delayed`] is set.
-    fn store_delayed(
-        &mut self,
-        _message: &MessageRef<'_>,
-        _due: Epoch,
-        _stamp: Stamp,
-        _ticket: Ticket,
-    ) -> bool {
+    fn store_delayed(&mut self, _message: &MessageRef<'_>, _due: Epoch, _stamp: Stamp, _ticket: Ticket) -> bool {
         false
     }
 
@@ -256,7 +249,7 @@ pub trait Effects {
     }
 
     /// Calls `take` with the records for sinks that observers have made since the last call.
-    fn drain_records(&mut self, _take: impl FnMut(&mut crate::replicated::Records)) {}
+    fn drain_records(&mut self, _take: impl FnMut(&mut crate::replica::Records)) {}
 
     /// Passes the ticket to the observers that delay the acknowledgement for their records. [`crate::Shard::release_hold`]
     /// ends the delay.

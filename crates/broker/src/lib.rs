@@ -4,85 +4,47 @@
 #![forbid(unsafe_code)]
 
 pub mod access;
-mod byte_chain;
-mod client;
-mod client_info;
-mod counts;
+mod clients;
+pub mod collections;
 pub mod delayed;
-mod directory;
 mod drops;
 mod effects;
-mod endpoint;
-mod event;
-pub mod exclusive;
-mod frame;
-mod group_backlog;
-mod groups;
-mod held_wills;
-pub mod holders;
-pub mod linked;
-mod lookup;
-mod mailbox;
-mod migration;
-mod owner_checks;
-mod ownership;
-mod pending;
-mod pending_conn;
-mod permissions;
-mod profile;
-mod publication_marks;
-mod pushes;
-pub mod registry;
-pub mod replicated;
+mod observers;
+pub mod replica;
 pub mod retained;
-mod review;
-mod rewriting;
-pub mod routes;
-mod selection;
-mod session_log;
+pub mod routing;
+pub mod sessions;
 pub mod settings;
 mod shard;
-pub mod shrink;
-pub mod slots;
-pub mod sorted;
-mod split_table;
 pub mod stats;
-mod subscription;
-mod subscriptions;
-mod targets;
-mod tickets;
-mod timers;
-mod will;
 
-pub use byte_chain::ByteChain;
-pub use client::ConnId;
-pub use client_info::{ClientIdentity, ClientInfo, ClientListFields, SubscriptionInfo};
+pub use clients::client::ConnId;
+pub use clients::counts::{MessageCounts, OutgoingDropCounts};
+pub use clients::endpoint::{Endpoint, Gateway, Protocol, ProtocolVersion, VersionText};
+pub use clients::info::{ClientIdentity, ClientInfo, ClientListFields, SubscriptionInfo};
+pub use clients::pending_conn::{ConnInfo, fill_mountpoint, validate_connect};
+pub use clients::tickets::Tickets;
 pub use cluster::Stamp;
+pub use collections::byte_chain::ByteChain;
 pub use config::{SessionDurability, Zone};
-pub use counts::{MessageCounts, OutgoingDropCounts};
 pub use delayed::target_topic as delayed_target;
 pub use drops::{DropReason, DropTally, Drops};
 pub use effects::{AllowedPackets, Completion, Effects, InterestChange, Pressure, RouteSyncScope, Ticket};
-pub use endpoint::{Endpoint, Gateway, Protocol, ProtocolVersion, VersionText};
-pub use event::{
+pub use observers::event::{
     ConnectRequest, ConnectionEndCause, Event, EventKind, Interception, NextHop, Profile, SentPublishFields,
     SessionChange, SubscribeDetails,
 };
-pub use frame::{
+pub use observers::profile::OwnedProfile;
+pub use observers::review::{PostponedMessage, ReviewResult};
+pub use observers::rewriting::{ClientNames, InvalidRewrite, Rewritable, Rewritten};
+pub use observers::selection::{Selection, Selector, SelectorScope};
+pub use routing::frame::{
     has_picks as frame_has_picks, is_redispatchable as frame_is_regrouped, message as frame_message,
     message_offset as frame_message_offset,
 };
-pub use migration::handoff_client_id;
-pub use pending_conn::{ConnInfo, fill_mountpoint, validate_connect};
-pub use profile::OwnedProfile;
-pub use pushes::SessionMoveCounts;
-pub use review::{PostponedMessage, ReviewResult};
-pub use rewriting::{ClientNames, InvalidRewrite, Rewritable, Rewritten};
-pub use selection::{Selection, Selector, SelectorScope};
-pub use session_log::{LogEntry, StoredSession, StoredSessions};
+pub use routing::subscription::Options;
+pub use sessions::handoff::migration::handoff_client_id;
+pub use sessions::handoff::pushes::SessionMoveCounts;
+pub use sessions::local::session_log::{LogEntry, StoredSession, StoredSessions};
 pub use settings::Settings;
-pub use shard::{
-    EvictionOptions, Occupancy, PacketInput, Shard, ShardConfig, assigned_client_id, check_filter,
-};
-pub use subscription::Options;
-pub use tickets::Tickets;
+pub use shard::{EvictionOptions, Occupancy, PacketInput, Shard, ShardConfig, assigned_client_id, check_filter};

@@ -32,7 +32,7 @@ impl std::fmt::Display for RetainRefusal {
     }
 }
 
-use crate::sorted::{Keyed, OffsetValueCode, SearchResult, SortedSet};
+use crate::collections::sorted::{Keyed, OffsetValueCode, SearchResult, SortedSet};
 pub use removed::Tombstones;
 
 /// The retained message of each topic. A message of 100 bytes takes about 200 bytes of memory.
@@ -205,10 +205,7 @@ impl Retained {
     }
 
     /// Iterates over the messages whose topics sort after `topic`, in the order of topics.
-    pub fn iter_after<'a>(
-        &'a self,
-        topic: Option<&str>,
-    ) -> impl Iterator<Item = (&'a Message, Stamp)> + use<'a> {
+    pub fn iter_after<'a>(&'a self, topic: Option<&str>) -> impl Iterator<Item = (&'a Message, Stamp)> + use<'a> {
         let low = topic.map_or(Bound::Unbounded, |topic| Bound::Excluded(topic.as_bytes()));
         self.entries.iter_from(low).map(|e| (&e.message, e.stamp))
     }
@@ -296,7 +293,7 @@ impl Retained {
     fn expires_at(&self, message: &MessageRef<'_>, stamp: Stamp) -> Option<u64> {
         let own = message.expiry.map(|secs| message.created.0.saturating_add(u64::from(secs) * 1000));
         // A will is published later than its timestamp says, so its creation time is used.
-        let written = if crate::will::is_will_stamp(stamp) { message.created.0 } else { stamp.unix_millis() };
+        let written = if crate::clients::will::is_will_stamp(stamp) { message.created.0 } else { stamp.unix_millis() };
         let rule = self.rules.expiry_interval.map(|time| written + time.as_millis() as u64);
         own.or(rule)
     }
@@ -336,9 +333,7 @@ impl Records for Retained {
                 (Some(entry), Some((topic, _))) if entry.key() > topic.as_bytes() => {
                     visit_next_tombstone(&mut gone, visit)
                 }
-                (Some(_), _) => {
-                    live.next().is_some_and(|e| visit(e.key(), e.stamp, Some(e.message.as_bytes())))
-                }
+                (Some(_), _) => live.next().is_some_and(|e| visit(e.key(), e.stamp, Some(e.message.as_bytes()))),
                 (None, Some(_)) => visit_next_tombstone(&mut gone, visit),
                 (None, None) => false,
             };
@@ -359,10 +354,7 @@ impl Records for Retained {
     }
 }
 
-fn visit_next_tombstone<'a>(
-    gone: &mut impl Iterator<Item = (&'a str, Stamp)>,
-    visit: &mut VisitRecords<'_>,
-) -> bool {
+fn visit_next_tombstone<'a>(gone: &mut impl Iterator<Item = (&'a str, Stamp)>, visit: &mut VisitRecords<'_>) -> bool {
     gone.next().is_some_and(|(topic, stamp)| visit(topic.as_bytes(), stamp, None))
 }
 
@@ -423,11 +415,7 @@ fn next_search_step(filter: &str, topic: &str) -> SearchStep {
                 return SearchStep::Seek(exact);
             }
             let below = exact + "/";
-            return if topic < below.as_str() {
-                SearchStep::Seek(below)
-            } else {
-                skip_subtree(topic, last_plus)
-            };
+            return if topic < below.as_str() { SearchStep::Seek(below) } else { skip_subtree(topic, last_plus) };
         }
         at = end + 1;
     }
@@ -518,10 +506,7 @@ mod tests {
                 true
             });
             assert_eq!(store.buckets().digest(), held.digest());
-            assert_eq!(
-                store.bytes(),
-                store.iter().map(|(message, _)| message.as_bytes().len()).sum::<usize>()
-            );
+            assert_eq!(store.bytes(), store.iter().map(|(message, _)| message.as_bytes().len()).sum::<usize>());
         }
     }
 
@@ -568,8 +553,7 @@ mod tests {
             "zz/zz/zz",
             "+//+",
         ] {
-            let expected: Vec<_> =
-                names.iter().filter(|n| mqtt::topic::matches(filter, n)).cloned().collect();
+            let expected: Vec<_> = names.iter().filter(|n| mqtt::topic::matches(filter, n)).cloned().collect();
             assert_eq!(topics(&store, filter, 3), expected, "{filter}");
             assert_eq!(topics(&store, filter, 1000), expected, "{filter}");
         }
@@ -587,8 +571,7 @@ mod tests {
 
     #[test]
     fn limits_apply_to_messages_of_this_nodes_clients() {
-        let rules =
-            Retainer { max_retained_messages: Some(1), max_payload_size: Some(3), ..Retainer::default() };
+        let rules = Retainer { max_retained_messages: Some(1), max_payload_size: Some(3), ..Retainer::default() };
         let mut store = Retained::new(rules);
         assert_eq!(store.check_limits(&message("t", "four", None).view()), Err(RetainRefusal::TooLarge));
         assert_eq!(store.check_limits(&message("t", "x", None).view()), Ok(()));
@@ -610,10 +593,8 @@ mod tests {
         store.put(&message("u", "x", None), at(2));
         assert!(store.expired_topics(u64::MAX, 9).is_empty());
         // The rule of the broker counts from the write.
-        let mut store = Retained::new(Retainer {
-            expiry_interval: Some(std::time::Duration::from_secs(1)),
-            ..Retainer::default()
-        });
+        let mut store =
+            Retained::new(Retainer { expiry_interval: Some(std::time::Duration::from_secs(1)), ..Retainer::default() });
         store.put(&message("t", "x", None), at(500 << 16));
         assert_eq!((store.expired_topics(1499, 9).len(), store.expired_topics(1500, 9).len()), (0, 1));
     }

@@ -22,49 +22,32 @@
 //! | [`OwnerChecks`] | connections that wait to learn who owns their client id | `ownership` |
 //! | [`HeldWills`] | wills of evicted clients that may come back, if the Raft log does not keep them | `wills` |
 
-mod absent;
-mod access;
-mod acknowledge;
-mod admin;
-mod adopt;
-mod attach;
-mod burst;
-mod connect;
-mod delayed_copies;
-mod deliver;
-mod dispatch;
-mod ending;
-mod events;
-mod evict;
-mod exclusive;
-mod features;
-mod fetch;
-mod forward;
-mod gateway;
-mod give;
-mod handoff;
-mod in_place;
-mod merge;
-mod order;
-mod ownership;
-mod peers;
-mod publish;
-mod push;
-mod records;
-mod regroup;
-mod replay;
-mod replicate;
-mod review;
-mod rewrite;
-mod snapshot;
-mod storing;
-mod subscribe;
-mod switch_back;
+pub(crate) mod access;
+pub(crate) mod acknowledge;
+pub(crate) mod admin;
+pub(crate) mod burst;
+pub(crate) mod connect;
+pub(crate) mod deliver;
+pub(crate) mod dispatch;
+pub(crate) mod ending;
+pub(crate) mod events;
+pub(crate) mod evict;
+pub(crate) mod exclusive;
+pub(crate) mod features;
+pub(crate) mod forward;
+pub(crate) mod gateway;
+pub(crate) mod in_place;
+pub(crate) mod ownership;
+pub(crate) mod publish;
+pub(crate) mod regroup;
+pub(crate) mod replay;
+pub(crate) mod review;
+pub(crate) mod rewrite;
+pub(crate) mod subscribe;
 #[cfg(test)]
 mod tests;
-mod wills;
-mod work_queues;
-mod zones;
+pub(crate) mod wills;
+pub(crate) mod zones;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -75,30 +58,30 @@ use mqtt::session::{CloseCause, EncodeCache, Request};
 use mqtt::{Message, Now, QoS, Reason};
 
 use crate::access::Access;
-use crate::client::{ConnId, State, earlier};
-use crate::directory::Directory;
+use crate::access::permissions::Permissions;
+use crate::clients::client::{ConnId, State, earlier};
+use crate::clients::directory::Directory;
+use crate::clients::owner_checks::OwnerChecks;
+use crate::clients::pending::{PendingAction, PendingAnswers};
+use crate::clients::tickets::Tickets;
+use crate::collections::shrink::Shrink;
 use crate::drops::{DropReason, Drops};
 use crate::effects::{Completion, Effects, RouteSyncScope, Ticket};
-use crate::event::{ConnectionEndCause, EventKind};
-use crate::group_backlog::GroupBacklog;
-use crate::groups::Rng;
-use crate::held_wills::HeldWills;
-use crate::lookup::ShardTargetCache;
-use crate::owner_checks::OwnerChecks;
-use crate::pending::{PendingAction, PendingAnswers};
-use crate::permissions::Permissions;
-use crate::publication_marks::{MigrationDedup, PublicationMarks};
-use crate::pushes::SessionPush;
-use crate::registry::ClaimRegistry;
-use crate::replicated::outbox::RaftOutbox;
-use crate::routes::Destination;
-use crate::session_log::SessionLog;
+use crate::observers::event::{ConnectionEndCause, EventKind};
+use crate::routing::group_backlog::GroupBacklog;
+use crate::routing::groups::Rng;
+use crate::routing::lookup::ShardTargetCache;
+use crate::routing::routes::Destination;
+use crate::routing::subscription::Target;
+use crate::routing::subscriptions::Subscriptions;
+use crate::sessions::handoff::held_wills::HeldWills;
+use crate::sessions::handoff::publication_marks::{MigrationDedup, PublicationMarks};
+use crate::sessions::handoff::pushes::SessionPush;
+use crate::sessions::handoff::registry::ClaimRegistry;
+use crate::sessions::local::session_log::SessionLog;
+use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::settings::Settings;
-use crate::shrink::Shrink;
 use crate::stats::{Gauges, Stats};
-use crate::subscription::Target;
-use crate::subscriptions::Subscriptions;
-use crate::tickets::Tickets;
 
 pub use evict::{EvictionOptions, Occupancy};
 pub use subscribe::check_filter;
@@ -120,56 +103,56 @@ pub struct ShardConfig {
 
 /// The clients of one data thread.
 pub struct Shard {
-    settings: Settings,
-    permissions: Permissions,
-    rng: Rng,
-    clients: Directory,
-    subscriptions: Subscriptions,
-    targets: ShardTargetCache,
-    group_backlog: GroupBacklog,
-    /// Bytes buffered for each unreachable peer that have not been reported to [`crate::holders`] yet.
-    unreported_bytes: BTreeMap<Destination, usize>,
+    pub(crate) settings: Settings,
+    pub(crate) permissions: Permissions,
+    pub(crate) rng: Rng,
+    pub(crate) clients: Directory,
+    pub(crate) subscriptions: Subscriptions,
+    pub(crate) targets: ShardTargetCache,
+    pub(crate) group_backlog: GroupBacklog,
+    /// Bytes buffered for each unreachable peer that have not been reported to [`crate::sessions::handoff::holders`] yet.
+    pub(crate) unreported_bytes: BTreeMap<Destination, usize>,
     /// True while the node is stopping, so that shared groups prefer members on other nodes.
-    is_stopping: bool,
+    pub(crate) is_stopping: bool,
     /// Consumers that may still publish during a shortage, by slot: see [`Shard::allow_publish_in_shortage`].
-    spared: BTreeMap<u32, publish::ShortageAllowance>,
+    pub(crate) spared: BTreeMap<u32, publish::ShortageAllowance>,
     /// The features that subscribe without a session, by slot.
-    features: BTreeMap<u32, features::FeatureSubscriber>,
+    pub(crate) features: BTreeMap<u32, features::FeatureSubscriber>,
     /// All values of [`crate::access::Grant::acts_as`] seen so far. Gateways choose them, and clients do not.
-    acting_ids: BTreeSet<Arc<str>>,
+    pub(crate) acting_ids: BTreeSet<Arc<str>>,
     /// The slots of the gateway clients that most recently got a route cache, the oldest first.
-    gateway_publishers: VecDeque<u32>,
-    registry: ClaimRegistry,
-    publications: PublicationMarks,
-    dedup: MigrationDedup,
-    pushes: SessionPush,
-    held_wills: HeldWills,
-    owner_checks: OwnerChecks,
+    pub(crate) gateway_publishers: VecDeque<u32>,
+    pub(crate) registry: ClaimRegistry,
+    pub(crate) publications: PublicationMarks,
+    pub(crate) dedup: MigrationDedup,
+    pub(crate) pushes: SessionPush,
+    pub(crate) held_wills: HeldWills,
+    pub(crate) owner_checks: OwnerChecks,
     /// Serial numbers and slots of the connections, the newest last. Empty unless clients are being evicted.
-    eviction_order: Vec<(u64, u32)>,
-    pending: PendingAnswers,
-    tickets: Tickets,
+    pub(crate) eviction_order: Vec<(u64, u32)>,
+    pub(crate) pending: PendingAnswers,
+    pub(crate) tickets: Tickets,
     /// Slots of the clients whose search for retained messages continues in the next turn.
-    searching: Vec<u32>,
-    session_log: SessionLog,
-    outbox: RaftOutbox,
-    stats: Stats,
-    drops: Drops,
-    window_stalls: u64,
-    buffers: Buffers,
-    source: events::PublishSource,
-    recording: crate::replicated::records::RecordingOutcome,
+    pub(crate) searching: Vec<u32>,
+    pub(crate) session_log: SessionLog,
+    pub(crate) outbox: RaftOutbox,
+    pub(crate) stats: Stats,
+    pub(crate) drops: Drops,
+    pub(crate) window_stalls: u64,
+    pub(crate) buffers: Buffers,
+    pub(crate) source: events::PublishSource,
+    pub(crate) recording: crate::replica::records::RecordingOutcome,
 }
 
 /// Buffers that are reused, so that a message costs no allocation.
 #[derive(Default)]
-struct Buffers {
-    frame: Vec<u8>,
-    topic: String,
-    encode_cache: Option<Box<EncodeCache>>,
+pub(crate) struct Buffers {
+    pub(crate) frame: Vec<u8>,
+    pub(crate) topic: String,
+    pub(crate) encode_cache: Option<Box<EncodeCache>>,
     /// Targets that get the messages of a burst one by one.
-    single: Vec<Target>,
-    retained: Vec<Message>,
+    pub(crate) single: Vec<Target>,
+    pub(crate) retained: Vec<Message>,
 }
 
 /// Bytes from a client: one packet, and the following bytes that have already arrived.
@@ -315,10 +298,8 @@ impl Shard {
                 if client.is_stored {
                     // PUBREC and PUBREL must reach the disk first: a received QoS 2 message must not be resent, nor a new
                     // one be taken for a duplicate.
-                    self.clients.mark_stored_session_changed(
-                        slot,
-                        matches!(ack.kind, AckKind::Pubrec | AckKind::Pubrel),
-                    );
+                    self.clients
+                        .mark_stored_session_changed(slot, matches!(ack.kind, AckKind::Pubrec | AckKind::Pubrel));
                 }
                 if has_waiting {
                     self.send_queued(slot, fx);
@@ -335,9 +316,7 @@ impl Shard {
                     Some(Request::Subscribe(subscribe)) => {
                         self.handle_subscribe(slot, conn, &subscribe, now, fx);
                     }
-                    Some(Request::Unsubscribe(packet)) => {
-                        self.handle_unsubscribe(slot, conn, &packet, now, fx)
-                    }
+                    Some(Request::Unsubscribe(packet)) => self.handle_unsubscribe(slot, conn, &packet, now, fx),
                     Some(Request::Disconnect { will, session_expiry }) => {
                         self.prepare_disconnect(slot, will, session_expiry, fx);
                         self.end_by_client(slot, conn, packet, now, fx);
@@ -352,7 +331,7 @@ impl Shard {
 
     /// Ends a connection if the protocol state has closed its output.
     #[inline(always)]
-    fn end_if_closing(&mut self, slot: u32, conn: ConnId, now: Now, fx: &mut impl Effects) {
+    pub(crate) fn end_if_closing(&mut self, slot: u32, conn: ConnId, now: Now, fx: &mut impl Effects) {
         // An immediate answer may have ended the connection, and its session too.
         if self.clients.slot_of_conn(conn) != Some(slot) {
             return;
@@ -372,12 +351,7 @@ impl Shard {
         if let State::Connected { session, .. } = &mut self.clients[slot].state {
             session.close(reason, fx.out(conn));
         }
-        self.record_drops(
-            Some(slot),
-            (reason == Reason::PacketTooLarge).into(),
-            DropReason::PacketTooLarge,
-            fx,
-        );
+        self.record_drops(Some(slot), (reason == Reason::PacketTooLarge).into(), DropReason::PacketTooLarge, fx);
         self.end_connection(slot, ConnectionEndCause::Refused(reason), now, fx);
     }
 
@@ -427,7 +401,7 @@ impl Shard {
     }
 
     /// Reads from a client again unless more answers are outstanding.
-    fn resume_reading(&mut self, slot: u32, conn: ConnId, fx: &mut impl Effects) {
+    pub(crate) fn resume_reading(&mut self, slot: u32, conn: ConnId, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         if let State::Connected { session, .. } = &client.state
             && !session.has_pending_acks()
@@ -495,7 +469,7 @@ impl Shard {
     }
 
     /// Runs the action `pending` once the destinations in `extent` know all routes of this shard.
-    fn after_routes_synced(
+    pub(crate) fn after_routes_synced(
         &mut self,
         extent: RouteSyncScope,
         pending: PendingAction,
@@ -513,7 +487,7 @@ impl Shard {
     }
 
     /// Claims a client id for this node; `None` releases it.
-    fn claim(&self, client: &Arc<str>, stamp: Option<Stamp>, fx: &mut impl Effects) {
+    pub(crate) fn claim(&self, client: &Arc<str>, stamp: Option<Stamp>, fx: &mut impl Effects) {
         if self.settings.registry {
             fx.claim(client, stamp);
         }
@@ -529,7 +503,7 @@ impl Shard {
     }
 
     /// Counts a packet that is neither a message nor an acknowledgement.
-    fn count_received(&mut self, slot: u32, packet: &Packet<'_>) {
+    pub(crate) fn count_received(&mut self, slot: u32, packet: &Packet<'_>) {
         let stats = &mut self.stats;
         *match packet {
             Packet::Subscribe(_) => &mut stats.packets_subscribe_received,
@@ -549,7 +523,7 @@ impl Shard {
 
 /// Counts an acknowledgement, and the packet with which the session has answered it. Returns true if there was such an
 /// answer. `is_missed` means that no message was waiting for the acknowledgement.
-fn count_ack(stats: &mut Stats, kind: AckKind, reason: Reason, is_missed: bool) -> bool {
+pub(crate) fn count_ack(stats: &mut Stats, kind: AckKind, reason: Reason, is_missed: bool) -> bool {
     let (received, answered, missed) = match kind {
         AckKind::Puback => (&mut stats.packets_puback_received, None, &mut stats.packets_puback_missed),
         AckKind::Pubcomp => (&mut stats.packets_pubcomp_received, None, &mut stats.packets_pubcomp_missed),
@@ -575,7 +549,7 @@ fn count_ack(stats: &mut Stats, kind: AckKind, reason: Reason, is_missed: bool) 
 
 /// Counts an acknowledgement whose kind does not fit the state of its message.
 #[cold]
-fn count_unexpected_ack(stats: &mut Stats, kind: AckKind) {
+pub(crate) fn count_unexpected_ack(stats: &mut Stats, kind: AckKind) {
     match kind {
         AckKind::Puback => stats.packets_puback_inuse += 1,
         AckKind::Pubrec => stats.packets_pubrec_inuse += 1,

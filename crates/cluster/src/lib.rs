@@ -27,14 +27,13 @@ mod wire;
 pub use cause::Cause;
 pub use digest::Digest;
 pub use effects::{
-    Command, CommandId, DialId, DownReason, Effects, Event, IncomingRequest, JoinPreview, LinkId, MapId,
-    Outcome, Records, RequestId, TableId, VisitEntries, VisitRecords, WipeReason,
+    Command, CommandId, DialId, DownReason, Effects, Event, IncomingRequest, JoinPreview, LinkId, MapId, Outcome,
+    Records, RequestId, TableId, VisitEntries, VisitRecords, WipeReason,
 };
 pub use id::{ClusterId, Incarnation, NodeId, Rank, RankFactors};
 pub use name::{NAME_BYTES_MAX, NameError, NodeName, PORT_BASE, port_of};
 pub use node::{
-    DiscoveryMode, Identity, LinkState, MemberLink, Node, ReplacedMember, Setup, StartError, Status,
-    TableDigest,
+    DiscoveryMode, Identity, LinkState, MemberLink, Node, ReplacedMember, Setup, StartError, Status, TableDigest,
 };
 pub use now::Now;
 pub use replica::{Origin, Stamp};

@@ -111,10 +111,8 @@ pub fn port_of(name: &str) -> u16 {
     }
     // The modulo is applied after each digit, so that a long number cannot overflow.
     let head = short.trim_end_matches(|c: char| c.is_ascii_digit()).len();
-    let number = short
-        .bytes()
-        .skip(head)
-        .fold(0u64, |number, digit| (number * 10 + u64::from(digit - b'0')) % OFFSET_MODULUS);
+    let number =
+        short.bytes().skip(head).fold(0u64, |number, digit| (number * 10 + u64::from(digit - b'0')) % OFFSET_MODULUS);
     PORT_BASE + u16::try_from(number).expect("a number below 60000")
 }
 
@@ -173,15 +171,10 @@ mod tests {
     #[test]
     fn short_arguments_get_the_local_host() {
         let local = NodeName::parse("emqx2@10.0.0.5").expect("a name");
-        for (argument, full) in [
-            ("emqx1", "emqx1@10.0.0.5"),
-            ("emqx1@", "emqx1@10.0.0.5"),
-            ("emqx@s1.emqx.io", "emqx@s1.emqx.io"),
-        ] {
-            assert_eq!(
-                NodeName::parse_with_default_host(argument, &local).expect("completes").as_str(),
-                full
-            );
+        for (argument, full) in
+            [("emqx1", "emqx1@10.0.0.5"), ("emqx1@", "emqx1@10.0.0.5"), ("emqx@s1.emqx.io", "emqx@s1.emqx.io")]
+        {
+            assert_eq!(NodeName::parse_with_default_host(argument, &local).expect("completes").as_str(), full);
         }
         assert!(NodeName::parse_with_default_host("@x", &local).is_err());
     }

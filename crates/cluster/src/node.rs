@@ -309,8 +309,7 @@ impl Node {
     /// Running members whose clocks and this node's differ by more than [`crate::replica::SKEW_MAX`], with the milliseconds by
     /// which each is ahead.
     pub fn peers_with_clock_skew(&self) -> impl Iterator<Item = (&NodeName, i64)> {
-        let is_apart =
-            |peer: &&Peer| peer.running && peer.clock_ahead.unsigned_abs() > crate::replica::SKEW_MAX;
+        let is_apart = |peer: &&Peer| peer.running && peer.clock_ahead.unsigned_abs() > crate::replica::SKEW_MAX;
         self.peers.values().filter(is_apart).map(|peer| (&peer.name, peer.clock_ahead))
     }
 
@@ -328,13 +327,10 @@ impl Node {
     /// changes.
     pub fn table_digests(&self) -> Vec<TableDigest> {
         let own = self.owner.digests().map(|(table, digest)| (&self.local.name, table, digest));
-        let others =
-            self.local.members.members().filter_map(|m| self.peers.get(&m.id).map(|peer| (&m.name, peer)));
+        let others = self.local.members.members().filter_map(|m| self.peers.get(&m.id).map(|peer| (&m.name, peer)));
         let others = others.flat_map(|(name, peer)| peer.copy.digests().map(move |(t, d)| (name, t, d)));
-        let mut all: Vec<_> = own
-            .chain(others)
-            .map(|(node, table, digest)| TableDigest { node: node.clone(), table, digest })
-            .collect();
+        let mut all: Vec<_> =
+            own.chain(others).map(|(node, table, digest)| TableDigest { node: node.clone(), table, digest }).collect();
         all.sort_by(|a, b| (&a.node, a.table).cmp(&(&b.node, b.table)));
         all
     }
@@ -348,8 +344,7 @@ impl Node {
     /// wrong clock therefore expires nothing too early.
     pub fn cluster_time(&self, now: Now) -> u64 {
         let peers = self.peers.values().filter(|peer| peer.running);
-        let mut clocks: Vec<u64> =
-            peers.map(|peer| now.unix.saturating_add_signed(peer.clock_ahead)).collect();
+        let mut clocks: Vec<u64> = peers.map(|peer| now.unix.saturating_add_signed(peer.clock_ahead)).collect();
         clocks.push(now.unix);
         clocks.sort_unstable();
         clocks[(clocks.len() - 1) / 2]
@@ -389,14 +384,7 @@ impl Node {
 
     /// Writes (or with `None` removes) a record of a replicated map on all nodes. It is applied through
     /// [`crate::Records::apply`] and sent with the next input.
-    pub fn write_map_record(
-        &mut self,
-        map: MapId,
-        key: &[u8],
-        value: Option<&[u8]>,
-        now: Now,
-        fx: &mut dyn Effects,
-    ) {
+    pub fn write_map_record(&mut self, map: MapId, key: &[u8], value: Option<&[u8]>, now: Now, fx: &mut dyn Effects) {
         self.now = now;
         let Some(records) = fx.records(map) else { return };
         let stamp = self.clock.tick(self.local.id, records.stamp(key), now);
@@ -513,8 +501,7 @@ impl Node {
         }
         wake = earlier(
             wake,
-            (self.autoclean.is_some() && self.local.members.members().count() > 1)
-                .then_some(self.autoclean_at),
+            (self.autoclean.is_some() && self.local.members.members().count() > 1).then_some(self.autoclean_at),
         );
         wake = self.peers.values().fold(wake, |wake, peer| earlier(wake, peer.lane.wake_at()));
         wake = self.requests.values().fold(wake, |wake, (_, until)| earlier(wake, Some(*until)));
@@ -591,8 +578,7 @@ impl Node {
 
     /// Whether that peer is a member of this cluster, and itself reports this cluster as its own.
     fn is_cluster_peer(&self, id: NodeId) -> bool {
-        self.local.members.is_member(id)
-            && self.peers.get(&id).is_some_and(|peer| peer.cluster == self.local.cluster)
+        self.local.members.is_member(id) && self.peers.get(&id).is_some_and(|peer| peer.cluster == self.local.cluster)
     }
 
     fn cluster_peers(&self) -> BTreeSet<NodeId> {

@@ -54,8 +54,7 @@ pub fn removed_object(key: &str) -> Option<&str> {
 pub fn is_per_node(key: &str) -> bool {
     const STARTS: [&str; 7] =
         ["node.name", "node.cookie", "node.dist_", "node.ssl_dist", "cluster.", "plugins.", "modules."];
-    const OF_ALL: [&str; 4] =
-        ["plugins.enabled", "cluster.autoclean", "cluster.autoheal", "cluster.join_wait"];
+    const OF_ALL: [&str; 4] = ["plugins.enabled", "cluster.autoclean", "cluster.autoheal", "cluster.join_wait"];
     let is_written = match key.strip_prefix("log.") {
         Some(rest) => rest == "dir" || rest.ends_with("file"),
         None => key.ends_with(".data_dir") || key.ends_with(".replayq_dir"),
@@ -90,12 +89,8 @@ pub fn normalized<'a>(key: &str, typed: &'a str) -> &'a str {
 pub fn check(key: &str, value: &str) -> Result<(), String> {
     let object = removed_object(key).filter(|_| value.is_empty());
     // A malformed key may be a whole line that includes a secret, so the message does not quote it.
-    if !is_key(object.unwrap_or(key))
-        || (object.is_none() && key.contains(':') && find_declaration(key).is_none())
-    {
-        return Err(
-            "a key consists of words with dots between them, such as zone.external.max_inflight".into()
-        );
+    if !is_key(object.unwrap_or(key)) || (object.is_none() && key.contains(':') && find_declaration(key).is_none()) {
+        return Err("a key consists of words with dots between them, such as zone.external.max_inflight".into());
     }
     if object.is_some() {
         return Ok(());

@@ -52,16 +52,14 @@ impl Settings {
         ]
         .map(|[old, new]| (old != new).then_some([old, new]));
         let edited = merged.or(in_cluster).or(in_files)?;
-        let cluster =
-            self.layers.cluster_value(key).filter(|_| in_cluster.is_none()).map(|_| Origin::Cluster);
-        let (values, consequence) =
-            match self.layers.overriding_variable(key).or(cluster).filter(|_| merged.is_none()) {
-                Some(stronger) => (edited, ChangeEffect::Shadowed(stronger)),
-                None => (
-                    both.map(|settings| effective_value(settings.next_values(), key)),
-                    self.change_effect(before, key)?,
-                ),
-            };
+        let cluster = self.layers.cluster_value(key).filter(|_| in_cluster.is_none()).map(|_| Origin::Cluster);
+        let (values, consequence) = match self.layers.overriding_variable(key).or(cluster).filter(|_| merged.is_none())
+        {
+            Some(stronger) => (edited, ChangeEffect::Shadowed(stronger)),
+            None => {
+                (both.map(|settings| effective_value(settings.next_values(), key)), self.change_effect(before, key)?)
+            }
+        };
         let [old, new] = values.map(|value| value.map(|value| redacted_value(key, value)));
         Some(Difference { key: key.to_owned(), old, new, consequence })
     }
@@ -69,14 +67,11 @@ impl Settings {
     fn change_effect(&self, before: &Settings, key: &str) -> Option<ChangeEffect> {
         let (group, row) = find_declaration(key)?;
         let object = object_prefix(key).filter(|_| self.values.entry(key).is_some()).unwrap_or_default();
-        let is_unused =
-            |zone: &str| self.zones_of_listeners().all(|(_, used)| used != zone.replace("\\.", "."));
+        let is_unused = |zone: &str| self.zones_of_listeners().all(|(_, used)| used != zone.replace("\\.", "."));
         Some(match row.effect {
             Effect::NoEffect(why) | Effect::Later(why) => ChangeEffect::None(why.to_owned()),
             Effect::Works if self.value_after_restart(key).is_some() => ChangeEffect::Restart,
-            Effect::Works
-                if group != "core" && [before, self].iter().all(|it| !it.modules.plugins.is_on(group)) =>
-            {
+            Effect::Works if group != "core" && [before, self].iter().all(|it| !it.modules.plugins.is_on(group)) => {
                 ChangeEffect::None(format!("the plugin {group} is not loaded; plugins.enabled loads it"))
             }
             Effect::Works if object.starts_with("listener.") && !has_object(&self.values, object) => {
@@ -100,11 +95,9 @@ impl Settings {
 
     /// Returns the value that a key will have after a restart, if it differs from the value in use.
     pub fn value_after_restart(&self, key: &str) -> Option<InactiveValue> {
-        let next =
-            self.layers.after_restart.as_deref().filter(|next| next.text(key) != self.values.text(key))?;
+        let next = self.layers.after_restart.as_deref().filter(|next| next.text(key) != self.values.text(key))?;
         let (value, origin) = (effective_value(next, key), next.entry(key).map(|(_, origin)| origin.clone()));
-        (value != effective_value(&self.values, key))
-            .then(|| (value.map(|value| redacted_value(key, value)), origin))
+        (value != effective_value(&self.values, key)).then(|| (value.map(|value| redacted_value(key, value)), origin))
     }
 
     /// Returns the keys whose new values wait for a restart.
@@ -131,8 +124,8 @@ impl Settings {
 /// none.
 pub(crate) fn effective_value<'a>(values: &'a Values, key: &str) -> Option<&'a str> {
     values.text(key).or_else(|| {
-        let (_, row) = find_declaration(key)
-            .filter(|_| object_prefix(key).is_none_or(|object| has_object(values, object)))?;
+        let (_, row) =
+            find_declaration(key).filter(|_| object_prefix(key).is_none_or(|object| has_object(values, object)))?;
         row.general_key.and_then(|general| values.text(general)).or(row.general_default).or(row.default)
     })
 }

@@ -72,8 +72,7 @@ pub(crate) fn emqx4_key_for(key: &str) -> Option<String> {
         if !fits {
             return None;
         }
-        let mut chosen =
-            theirs.iter().zip(&words).filter(|(theirs, _)| **theirs == "*").map(|(_, word)| *word);
+        let mut chosen = theirs.iter().zip(&words).filter(|(theirs, _)| **theirs == "*").map(|(_, word)| *word);
         let ours = ours.split('.').map(|word| if word == "*" { chosen.next().unwrap_or(word) } else { word });
         let ours = ours.collect::<Vec<_>>().join(".");
         find_declaration(&ours).is_some().then_some(ours)
@@ -85,9 +84,7 @@ pub(crate) fn emqx4_key_for(key: &str) -> Option<String> {
 pub(crate) fn different_values_advice(key_in_4: &str) -> Option<String> {
     const ENDS: [&str; 4] = ["acl_file", "log.to", "_policy", "keepalive_backoff"];
     if key_in_4 == "allow_anonymous" {
-        return Some(
-            "Here allow_anonymous = false and a plugin for authentication keep clients out".to_owned(),
-        );
+        return Some("Here allow_anonymous = false and a plugin for authentication keep clients out".to_owned());
     }
     let differs = ENDS.iter().any(|end| key_in_4.ends_with(end));
     differs.then(|| format!("Here {key_in_4} has that task, with other values"))
@@ -102,18 +99,16 @@ mod tests {
     fn every_key_has_a_declared_counterpart() {
         for (theirs, _) in KEYS {
             let example = match *theirs {
-                "listeners.*.default.ssl_options.*" => {
-                    "listeners.ssl.default.ssl_options.certfile".to_owned()
-                }
+                "listeners.*.default.ssl_options.*" => "listeners.ssl.default.ssl_options.certfile".to_owned(),
                 "listeners.*.*.ssl_options.*" => "listeners.wss.a.ssl_options.verify".to_owned(),
                 "listeners.*.default.websocket.*" => "listeners.ws.default.websocket.mqtt_path".to_owned(),
                 "listeners.*.*.websocket.*" => "listeners.ws.a.websocket.mqtt_path".to_owned(),
                 "log.console.*" | "log.file.*" | "log.console_handler.*" => theirs.replace('*', "level"),
                 "mqtt.*" => "mqtt.max_inflight".to_owned(),
                 "dashboard.listeners.*.bind" => "dashboard.listeners.http.bind".to_owned(),
-                _ if theirs.ends_with("tcp_options.*") => format!("{}backlog", theirs.trim_end_matches('*'))
-                    .replacen('*', "tcp", 1)
-                    .replace('*', "a"),
+                _ if theirs.ends_with("tcp_options.*") => {
+                    format!("{}backlog", theirs.trim_end_matches('*')).replacen('*', "tcp", 1).replace('*', "a")
+                }
                 _ => {
                     let last = theirs.strip_suffix(".*").map(|front| format!("{front}.max_connections"));
                     last.unwrap_or_else(|| (*theirs).to_owned()).replacen('*', "tcp", 1).replace('*', "a")
@@ -143,15 +138,9 @@ mod tests {
 
     #[test]
     fn a_block_in_braces_is_detected_as_hocon() {
-        for text in [
-            "a {",
-            "# x\na {",
-            "a = {\n}",
-            "a: {",
-            "listeners.tcp.default { bind = 1883 }",
-            "a = [\n]",
-            "\"a\" {",
-        ] {
+        for text in
+            ["a {", "# x\na {", "a = {\n}", "a: {", "listeners.tcp.default { bind = 1883 }", "a = [\n]", "\"a\" {"]
+        {
             assert_eq!(first_hocon_block_line(text), Some(1 + usize::from(text.starts_with('#'))), "{text}");
         }
         for text in ["a = 1", "## a {", "{{ template }}", "a = {\"b\": 1}", "a = $(b)", "include x", "}"] {

@@ -12,8 +12,7 @@ impl Environment {
     /// Returns the variables of this process, except those that are not UTF-8: they cannot be settings.
     pub fn from_process() -> Self {
         Self::from_pairs(
-            std::env::vars_os()
-                .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))),
+            std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))),
         )
     }
 

@@ -366,8 +366,7 @@ impl Parser {
             }
         }
         let text: String = self.letters[start..self.at].iter().collect();
-        let term =
-            if float { text.parse().ok().map(Term::Float) } else { text.parse().ok().map(Term::Integer) };
+        let term = if float { text.parse().ok().map(Term::Float) } else { text.parse().ok().map(Term::Integer) };
         match term {
             Some(term) => Ok(term),
             None => self.error("the number is too large"),

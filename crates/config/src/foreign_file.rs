@@ -66,8 +66,7 @@ pub fn binary_format(bytes: &[u8]) -> Option<&'static str> {
 /// format.
 pub fn explain(bytes: &[u8], expected: ExpectedFormat) -> Option<String> {
     let start = String::from_utf8_lossy(&bytes[..bytes.len().min(EXAMINED_BYTES_MAX)]);
-    let name =
-        binary_format(bytes).or_else(|| text_format(start.trim_start_matches('\u{feff}'), expected))?;
+    let name = binary_format(bytes).or_else(|| text_format(start.trim_start_matches('\u{feff}'), expected))?;
     Some(format!("it is {name}, and not {}", expected.name()))
 }
 
@@ -134,8 +133,7 @@ fn is_json_opening(letter: char) -> bool {
 }
 
 fn is_setting(line: &str) -> bool {
-    line.split_once('=')
-        .is_some_and(|(key, _)| key.trim_end().split('.').all(crate::lines::is_valid_key_word))
+    line.split_once('=').is_some_and(|(key, _)| key.trim_end().split('.').all(crate::lines::is_valid_key_word))
         && !line.split('=').next().is_some_and(|key| key.contains(':'))
 }
 

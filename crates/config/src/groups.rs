@@ -6,8 +6,8 @@ use std::sync::LazyLock;
 use crate::settings::back_ends::BackEnds;
 use crate::settings::back_ends::table::BACK_ENDS;
 use crate::settings::{
-    access, alarms, bridge, broker, cluster, exhook, gateways, listener, log, management, modules,
-    monitoring, node, retainer, rule_engine, zone,
+    access, alarms, bridge, broker, cluster, exhook, gateways, listener, log, management, modules, monitoring, node,
+    retainer, rule_engine, zone,
 };
 use crate::table::{Applies, Effect, Row, split_words};
 
@@ -29,10 +29,8 @@ pub(crate) static GROUPS: LazyLock<Vec<SettingGroup>> = LazyLock::new(|| {
             .map(|rows| rows.into_iter().flat_map(expand_row).collect::<Vec<_>>());
     let (users, access) = access::rows().into_iter().partition(|row| row.key.starts_with("auth."));
     let access = [BackEnds::rows(), access, rows_with_prefixes(&zones, &["allow_", "acl_"])].concat();
-    let broker =
-        [modules::rows(), broker::rows(), alarms::rows(), monitoring::CORE_TELEMETRY.to_vec()].concat();
-    let sockets =
-        rows_with_prefixes(&listeners, &["listener.tcp.", "listener.ssl.", "crl_", "listener.quic."]);
+    let broker = [modules::rows(), broker::rows(), alarms::rows(), monitoring::CORE_TELEMETRY.to_vec()].concat();
+    let sockets = rows_with_prefixes(&listeners, &["listener.tcp.", "listener.ssl.", "crl_", "listener.quic."]);
     let core = [
         ("core", "Cluster", cluster::rows()),
         ("core", "Node", [node::rows(), rows_with_prefixes(&listeners, &["node."])].concat()),
@@ -41,11 +39,7 @@ pub(crate) static GROUPS: LazyLock<Vec<SettingGroup>> = LazyLock::new(|| {
         ("core", "MQTT", rows_with_prefixes(&zones, &["mqtt."])),
         ("core", "Zones", rows_with_prefixes(&zones, &["zone."])),
         ("core", "Listeners for TCP, TLS and QUIC", sockets),
-        (
-            "core",
-            "Listeners for WebSocket",
-            rows_with_prefixes(&listeners, &["listener.ws.", "listener.wss."]),
-        ),
+        ("core", "Listeners for WebSocket", rows_with_prefixes(&listeners, &["listener.ws.", "listener.wss."])),
         ("core", "Broker", broker),
         ("core", "OpenTelemetry", monitoring::OpenTelemetry::rows()),
     ];
@@ -67,11 +61,7 @@ pub(crate) static GROUPS: LazyLock<Vec<SettingGroup>> = LazyLock::new(|| {
         ("emqx_prometheus", "Prometheus", monitoring::prometheus_rows()),
         ("emqx_telemetry", "Usage data", monitoring::TELEMETRY.to_vec()),
         ("emqx_coap", "CoAP", rows_with_prefixes(&of_gateways, &["coap."])),
-        (
-            "emqx_exproto",
-            "ExProto",
-            mark_without_effect(gateways::exproto::ROWS, "emqx_exproto is not available"),
-        ),
+        ("emqx_exproto", "ExProto", mark_without_effect(gateways::exproto::ROWS, "emqx_exproto is not available")),
         ("emqx_lwm2m", "LwM2M", rows_with_prefixes(&of_gateways, &["lwm2m."])),
         ("emqx_sn", "MQTT-SN", rows_with_prefixes(&of_gateways, &["mqtt.sn."])),
         ("emqx_stomp", "STOMP", rows_with_prefixes(&of_gateways, &["stomp."])),
@@ -94,19 +84,12 @@ fn expand_row(row: Row) -> Vec<Row> {
         return vec![Row { key, default: row.general_default, ..row }, Row { doc, check: None, ..row }];
     }
     let [head, words, tail] = row.key.splitn(3, ['{', '}']).collect::<Vec<_>>()[..] else { return vec![row] };
-    words
-        .split(',')
-        .flat_map(|word| expand_row(Row { key: [head, word, tail].concat().leak(), ..row }))
-        .collect()
+    words.split(',').flat_map(|word| expand_row(Row { key: [head, word, tail].concat().leak(), ..row })).collect()
 }
 
 /// Selects the rows whose keys have these prefixes, in the order of the prefixes.
 fn rows_with_prefixes(rows: &[Row], prefixes: &[&str]) -> Vec<Row> {
-    prefixes
-        .iter()
-        .flat_map(|prefix| rows.iter().filter(move |row| row.key.starts_with(prefix)))
-        .copied()
-        .collect()
+    prefixes.iter().flat_map(|prefix| rows.iter().filter(move |row| row.key.starts_with(prefix))).copied().collect()
 }
 
 /// Marks the rows of a plugin that FlockMQ does not have as having no effect.

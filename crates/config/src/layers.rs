@@ -26,8 +26,7 @@ impl Layers {
     pub(crate) fn merged(&self) -> Values {
         let mut values = Values::clone(&self.files);
         values.entries.retain(|key, _| self.cluster_value(key).is_none());
-        let of_cluster =
-            self.cluster.iter().map(|(key, value)| (key.clone(), value.clone(), Origin::Cluster));
+        let of_cluster = self.cluster.iter().map(|(key, value)| (key.clone(), value.clone(), Origin::Cluster));
         let variables = overrides(&self.environment).into_iter();
         for (key, value, origin) in
             of_cluster.chain(variables.map(|(key, value, name)| (key, value, Origin::Variable(name))))

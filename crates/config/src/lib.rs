@@ -59,8 +59,8 @@ pub use settings::back_ends::{BackEndSource, BackEnds, ShippedLine};
 pub use settings::bridge::Bridge;
 pub use settings::broker::{Broker, SessionOwner, SharedStrategy};
 pub use settings::cluster::{
-    AddressType, ClientTls, Cluster, Discovery, DnsDiscovery, DnsRecords, EtcdDiscovery, EtcdVersion,
-    K8sDiscovery, McastDiscovery, ProtoDist, StaticDiscovery,
+    AddressType, ClientTls, Cluster, Discovery, DnsDiscovery, DnsRecords, EtcdDiscovery, EtcdVersion, K8sDiscovery,
+    McastDiscovery, ProtoDist, StaticDiscovery,
 };
 pub use settings::deflate::{Deflate, DeflateStrategy, DeflateWindow};
 pub use settings::exhook::{ExHook, HookServer, SocketOptions};
@@ -75,13 +75,11 @@ pub use settings::retainer::Retainer;
 pub use settings::rewriting::{Rewriting, ServerSubscription};
 pub use settings::rule_engine::RuleEngine;
 pub use settings::sources::HOOK_SOURCE;
-pub use settings::tls::{
-    CertPart, ListenerTls, Psk, RevocationLists, RevocationPace, Stapling, are_shipped_ciphers,
-};
+pub use settings::tls::{CertPart, ListenerTls, Psk, RevocationLists, RevocationPace, Stapling, are_shipped_ciphers};
 pub use settings::web_hook::{PayloadEncoding, WebHook};
 pub use settings::zone::{
-    AnonymousPolicy, DefaultPriority, DenyAction, FixedSettingReasons, OverflowPolicy, QueueLimit,
-    SessionDurability, Verdict, Zone, Zones,
+    AnonymousPolicy, DefaultPriority, DenyAction, FixedSettingReasons, OverflowPolicy, QueueLimit, SessionDurability,
+    Verdict, Zone, Zones,
 };
 pub use suggest::nearest_word;
 pub use switches::{Switch, SwitchFile, Switches};

@@ -36,9 +36,7 @@ pub(crate) fn parse(text: &str, file: &str) -> ParsedLines {
             Err(why) => found.problems.push(Problem {
                 origin: None,
                 key: None,
-                text: format!(
-                    "Syntax error in {file} after line {number} column 1, parsing incomplete ({why})"
-                ),
+                text: format!("Syntax error in {file} after line {number} column 1, parsing incomplete ({why})"),
                 phase: Phase::Parsing,
             }),
         }
@@ -109,9 +107,7 @@ mod tests {
         let found = parse("a = 1\nb =\nc\n.d = 1\ne..f = 1\ng h = 1\n= 2\ni = j", "etc/emqx.conf");
         let texts: Vec<_> = found.problems.iter().map(|problem| problem.text.as_str()).collect();
         assert_eq!(texts.len(), 6);
-        assert!(
-            texts[0].starts_with("Syntax error in etc/emqx.conf after line 2 column 1, parsing incomplete")
-        );
+        assert!(texts[0].starts_with("Syntax error in etc/emqx.conf after line 2 column 1, parsing incomplete"));
         assert_eq!(found.settings.len(), 2);
     }
 

@@ -38,9 +38,8 @@ impl Values {
             let (_, row) = find_declaration(key)?;
             Some(listed_setting(key, row, Some(value), Some(origin.clone())))
         });
-        let unset = all_rows().filter(|row| {
-            row.effect == Effect::Works && !row.key.contains('$') && self.entry(row.key).is_none()
-        });
+        let unset = all_rows()
+            .filter(|row| row.effect == Effect::Works && !row.key.contains('$') && self.entry(row.key).is_none());
         let mut all: Vec<ListedSetting> =
             set.chain(unset.map(|row| listed_setting(row.key, row, row.default, None))).collect();
         all.sort_by(|a, b| a.key.cmp(&b.key));
@@ -65,12 +64,8 @@ impl Values {
             // A variable wins over the files, and does not change while the node runs.
             let is_variable = matches!(self.entry(key), Some((_, Origin::Variable(_))));
             // The line names a secret's file. A change of that file's content does not count as an edit of the setting.
-            let is_same_file =
-                self.secret_files.get(key).is_some_and(|file| files.secret_files.get(key) == Some(file));
-            if is_variable
-                || is_same_file
-                || self.value_or_default(key, row) == files.value_or_default(key, row)
-            {
+            let is_same_file = self.secret_files.get(key).is_some_and(|file| files.secret_files.get(key) == Some(file));
+            if is_variable || is_same_file || self.value_or_default(key, row) == files.value_or_default(key, row) {
                 return None;
             }
             let of = |values: &Values| {
@@ -116,9 +111,7 @@ impl Settings {
     /// Returns [`Values::list_settings`], plus the keys that only the next start sets, plus `further` if it is a valid key.
     pub fn list_settings(&self, further: Option<&str>) -> Vec<ListedSetting> {
         let waiting = self.waiting_for_restart();
-        let unset = |key| {
-            Some(listed_setting(key, find_declaration(key)?.1, effective_value(&self.values, key), None))
-        };
+        let unset = |key| Some(listed_setting(key, find_declaration(key)?.1, effective_value(&self.values, key), None));
         let mut all = self.values.list_settings();
         all.extend(waiting.iter().map(String::as_str).chain(further).filter_map(unset));
         all.sort_by(|a, b| a.key.cmp(&b.key));
@@ -181,10 +174,6 @@ mod tests {
         assert_eq!(inflight.origin, Some(Origin::Line { file: "etc/emqx.conf".into(), line: 4 }));
         assert!(inflight.has_effect && !find("node.process_limit").has_effect);
         let unset = find("mqtt.max_topic_levels");
-        assert!(
-            unset.origin.is_none()
-                && unset.value.as_deref() == unset.default
-                && !unset.description.is_empty()
-        );
+        assert!(unset.origin.is_none() && unset.value.as_deref() == unset.default && !unset.description.is_empty());
     }
 }

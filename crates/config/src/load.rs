@@ -103,9 +103,7 @@ pub fn reload(
     match section {
         Section::None => {}
         Section::All => loader.load_all_files(known)?,
-        Section::Plugin(plugin) => {
-            loader.load_plugin_file(plugin, &plugin_file_path(&running.values, plugin), known)
-        }
+        Section::Plugin(plugin) => loader.load_plugin_file(plugin, &plugin_file_path(&running.values, plugin), known),
         Section::Prefix(_) => loader.load_main_file(),
     }
     if section != Section::All {
@@ -126,8 +124,7 @@ pub fn reload(
     loader.values.replace_keys_from(&running.values, |key| held.contains(key));
     layers.after_restart = Some(Arc::new(next.values));
     loader.finish(&layers, Some(modules)).map_err(|mut problems| {
-        let advice =
-            format!(". The node needs a restart with the new {} first", Vec::from_iter(held).join(", "));
+        let advice = format!(". The node needs a restart with the new {} first", Vec::from_iter(held).join(", "));
         problems.0.iter_mut().for_each(|problem| problem.text.push_str(&advice));
         problems
     })
@@ -188,10 +185,7 @@ impl<'a> Loader<'a> {
         for (key, (value, _)) in &mut self.values.entries {
             let Some(path) = value.strip_prefix(SECRET_FILE).filter(|_| is_secret(key)) else { continue };
             let file = self.root.join(path);
-            match before
-                .text(key)
-                .filter(|_| before.secret_files.get(key) == Some(&file) && !section.has(key))
-            {
+            match before.text(key).filter(|_| before.secret_files.get(key) == Some(&file) && !section.has(key)) {
                 Some(secret) => secret.clone_into(value),
                 None => _ = unread.insert(key.clone()),
             }
@@ -271,16 +265,11 @@ impl<'a> Loader<'a> {
         }
         // A full disk or an unfinished copy leaves an empty file. A reload of it would remove all listeners.
         let is_of_core = |key: &str| find_declaration(key).is_some_and(|(group, _)| group == "core");
-        if self.problems.is_empty()
-            && self.values.entries.is_empty()
-            && known.iter().any(|(key, _)| is_of_core(key))
-        {
-            let text =
-                "etc/emqx.conf has no settings any more: restore it, or restart the node to run without them";
+        if self.problems.is_empty() && self.values.entries.is_empty() && known.iter().any(|(key, _)| is_of_core(key)) {
+            let text = "etc/emqx.conf has no settings any more: restore it, or restart the node to run without them";
             self.add_problem(Phase::Parsing, None, None, text.to_owned());
         }
-        let plugins: BTreeSet<&str> =
-            GROUPS.iter().map(|group| group.name).filter(|name| *name != "core").collect();
+        let plugins: BTreeSet<&str> = GROUPS.iter().map(|group| group.name).filter(|name| *name != "core").collect();
         for plugin in plugins {
             self.load_plugin_file(plugin, &plugin_file_path(&self.values, plugin), known);
         }
@@ -314,10 +303,9 @@ impl<'a> Loader<'a> {
 
     /// Reports a file of another product as one problem, instead of one problem per line. Returns whether it did.
     fn report_if_foreign(&mut self, shown: &str, text: &str, lines: &lines::ParsedLines) -> bool {
-        let has_faults = !lines.problems.is_empty()
-            || lines.settings.iter().any(|(key, ..)| find_declaration(key).is_none());
-        let found =
-            has_faults.then(|| foreign_file::explain(text.as_bytes(), ExpectedFormat::Settings)).flatten();
+        let has_faults =
+            !lines.problems.is_empty() || lines.settings.iter().any(|(key, ..)| find_declaration(key).is_none());
+        let found = has_faults.then(|| foreign_file::explain(text.as_bytes(), ExpectedFormat::Settings)).flatten();
         found
             .map(|why| self.add_problem(Phase::Foreign, None, None, format!("{shown} cannot be read: {why}")))
             .is_some()
@@ -350,8 +338,7 @@ impl<'a> Loader<'a> {
     }
 
     fn key_belongs_to_group(&self, key: &str, group: &str) -> bool {
-        find_declaration(key).is_some_and(|(owner, _)| owner == group)
-            || rows_of(group).any(|row| row.matches(key))
+        find_declaration(key).is_some_and(|(owner, _)| owner == group) || rows_of(group).any(|row| row.matches(key))
     }
 
     fn report_unknown_key(&mut self, key: &str, group: &str, origin: Origin) {

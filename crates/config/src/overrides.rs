@@ -93,24 +93,16 @@ mod tests {
             ("EMQX_NOTHING", "1"),
             ("PATH", "/bin"),
         ]);
-        let keys: Vec<_> =
-            overrides(&env).into_iter().map(|(key, value, _)| format!("{key}={value}")).collect();
-        assert_eq!(
-            keys,
-            ["cluster.discovery=static", "node.name=b@h", "zone.external.max_inflight=", "node.name=a@h"]
-        );
+        let keys: Vec<_> = overrides(&env).into_iter().map(|(key, value, _)| format!("{key}={value}")).collect();
+        assert_eq!(keys, ["cluster.discovery=static", "node.name=b@h", "zone.external.max_inflight=", "node.name=a@h"]);
     }
 
     #[test]
     fn name_and_host_replace_an_empty_node_name() {
-        let env =
-            Environment::from_pairs([("EMQX_NODE_NAME", ""), ("EMQX_NAME", "c"), ("EMQX_HOST", "10.0.0.1")]);
+        let env = Environment::from_pairs([("EMQX_NODE_NAME", ""), ("EMQX_NAME", "c"), ("EMQX_HOST", "10.0.0.1")]);
         assert_eq!(overrides(&env).last().map(|(_, value, _)| value.as_str()), Some("c@10.0.0.1"));
         assert_eq!(Environment::from_pairs([("WITH_EPMD", "")]).epmd_port(), None);
         assert_eq!(Environment::from_pairs([("WITH_EPMD", "0")]).epmd_port(), Some(4369));
-        assert_eq!(
-            Environment::from_pairs([("WITH_EPMD", "1"), ("ERL_EPMD_PORT", "4400")]).epmd_port(),
-            Some(4400)
-        );
+        assert_eq!(Environment::from_pairs([("WITH_EPMD", "1"), ("ERL_EPMD_PORT", "4400")]).epmd_port(), Some(4400));
     }
 }

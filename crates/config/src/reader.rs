@@ -53,8 +53,7 @@ impl<'a> Reader<'a> {
 
     /// Converts one setting. If its declaration has several variants, the variant for this reader's scope is used.
     pub fn read_one<T>(&self, variants: &'static [Row], convert: impl FnOnce(&Setting) -> T) -> T {
-        let is_own =
-            |row: &&Row| row.key.split('.').zip(&self.scope).all(|(its, word)| word_matches(its, word));
+        let is_own = |row: &&Row| row.key.split('.').zip(&self.scope).all(|(its, word)| word_matches(its, word));
         let own = variants.iter().find(is_own);
         convert(&self.setting(own.unwrap_or(&variants[0])))
     }
@@ -146,10 +145,8 @@ impl<'a> Setting<'a> {
             Err(why) => why,
         };
         // Avoid duplicates: the type check reports a wrong type, and another zone may have reported the same line.
-        let is_known =
-            self.reader.findings.borrow().problems.iter().any(|it| it.key.as_ref() == Some(&self.key));
-        let is_reported =
-            value::check(self.row.kind, text).is_err() || (is_known && self.row.key.starts_with("zone."));
+        let is_known = self.reader.findings.borrow().problems.iter().any(|it| it.key.as_ref() == Some(&self.key));
+        let is_reported = value::check(self.row.kind, text).is_err() || (is_known && self.row.key.starts_with("zone."));
         self.require(is_reported, &why);
         parse(self.as_unset().text()?).ok()
     }
@@ -175,8 +172,7 @@ impl<'a> Setting<'a> {
     /// Returns the setting whose key has `word` in place of the last placeholder, such as `$id`.
     pub fn instance(&self, word: &str) -> Self {
         let words = split_words(&self.key).enumerate();
-        let words: Vec<&str> =
-            words.map(|(at, own)| if at == self.placeholder_index() { word } else { own }).collect();
+        let words: Vec<&str> = words.map(|(at, own)| if at == self.placeholder_index() { word } else { own }).collect();
         self.reader.setting_at(self.row, words.join("."))
     }
 
@@ -194,9 +190,7 @@ pub(crate) fn flag(setting: &Setting) -> bool {
 /// Returns a converter that maps the words of a `OneOf` setting to `values`, in the same order.
 pub(crate) fn choice<T: Copy, const N: usize>(values: [T; N]) -> impl Fn(&Setting) -> T {
     move |setting| {
-        let Kind::OneOf(words) = setting.row.kind else {
-            unreachable!("{} has a list of words", setting.key)
-        };
+        let Kind::OneOf(words) = setting.row.kind else { unreachable!("{} has a list of words", setting.key) };
         let position = |setting: &Setting| words.iter().position(|word| setting.has_value(word));
         values[position(setting).or_else(|| position(&setting.as_unset())).unwrap_or_default()]
     }
@@ -208,9 +202,7 @@ pub(crate) fn optional<T>(convert: impl Fn(&Setting) -> T) -> impl Fn(&Setting) 
 }
 
 /// Wraps a converter for a limit, so that 0 (no limit) becomes `None`.
-pub(crate) fn nonzero<T: Default + PartialEq>(
-    convert: impl Fn(&Setting) -> T,
-) -> impl Fn(&Setting) -> Option<T> {
+pub(crate) fn nonzero<T: Default + PartialEq>(convert: impl Fn(&Setting) -> T) -> impl Fn(&Setting) -> Option<T> {
     move |setting| Some(convert(setting)).filter(|limit| *limit != T::default())
 }
 

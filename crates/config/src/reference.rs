@@ -49,9 +49,7 @@ pub fn page() -> String {
                 if group.name != "core" {
                     out.push_str(&format!("In `{}`.\n\n", file_of(group.name)));
                 }
-                out.push_str(
-                    "| key | type | default | shipped | applies | description |\n|---|---|---|---|---|---|\n",
-                );
+                out.push_str("| key | type | default | shipped | applies | description |\n|---|---|---|---|---|---|\n");
             }
             out.push_str(&table_line(row));
         }
@@ -89,15 +87,13 @@ fn kind_name(kind: Kind) -> String {
 
 /// Returns the key and value of each line in the shipped files that belongs to `row`, in file order.
 pub fn shipped_lines(row: &Row) -> Vec<(&'static str, &'static str)> {
-    let mut lines: Vec<_> =
-        Values::shipped().iter_with_origins().filter(|(key, ..)| row.matches(key)).collect();
+    let mut lines: Vec<_> = Values::shipped().iter_with_origins().filter(|(key, ..)| row.matches(key)).collect();
     lines.sort_by_key(|(_, _, origin)| if let Origin::Line { line, .. } = origin { *line } else { 0 });
     lines.into_iter().map(|(key, value, _)| (key, value)).collect()
 }
 
 fn table_line(row: &Row) -> String {
-    let line =
-        |(key, value)| if key == row.key { code_span(value) } else { code_span(&format!("{key} = {value}")) };
+    let line = |(key, value)| if key == row.key { code_span(value) } else { code_span(&format!("{key} = {value}")) };
     let lines = shipped_lines(row);
     let shipped: Vec<String> = match lines[..] {
         [(_, first), ..] if lines.len() > 5 && lines.iter().all(|(_, value)| *value == first) => {
@@ -107,8 +103,7 @@ fn table_line(row: &Row) -> String {
     };
     let default = row.default.map(code_span).unwrap_or_default();
     let applies = row.applies.as_str().replace('_', " ");
-    let cells =
-        [code_span(row.key), kind_name(row.kind), default, shipped.join("<br>"), applies, row.doc.to_owned()];
+    let cells = [code_span(row.key), kind_name(row.kind), default, shipped.join("<br>"), applies, row.doc.to_owned()];
     format!("| {} |\n", cells.map(|cell| cell.replace('|', "\\|")).join(" | "))
 }
 
@@ -148,8 +143,7 @@ fn list_entry(row: &Row) -> String {
         None => code_span(row.key),
     };
     let differing = shipped_lines(row).into_iter().filter(|(_, value)| Some(*value) != row.default);
-    let shipped: Vec<String> =
-        differing.map(|(key, value)| placeholder_words(row, key) + &code_span(value)).collect();
+    let shipped: Vec<String> = differing.map(|(key, value)| placeholder_words(row, key) + &code_span(value)).collect();
     if shipped.is_empty() { setting } else { format!("{setting} (shipped: {})", shipped.join(", ")) }
 }
 

@@ -11,9 +11,8 @@ impl Settings {
         let zones: BTreeMap<&str, &Zone> =
             self.listeners.iter().map(|listener| (listener.zone.name.as_str(), &*listener.zone)).collect();
         let is_set = |key: &str| self.values.entry(key).is_some();
-        let is_chosen = |zone: &str| {
-            is_set("mqtt.session_durability") || is_set(&format!("zone.{zone}.session_durability"))
-        };
+        let is_chosen =
+            |zone: &str| is_set("mqtt.session_durability") || is_set(&format!("zone.{zone}.session_durability"));
         let mut lines = Vec::new();
         if !zones.keys().all(|zone| is_chosen(zone)) {
             lines.push(
@@ -42,9 +41,7 @@ impl Settings {
 fn queue_risk(zone: &str, limit: usize) -> String {
     let risk = format!("drops its oldest messages beyond {limit}, also acknowledged ones");
     if zone.is_empty() {
-        return format!(
-            "a queue of a listener without a zone {risk}. To change that, give the listener a zone"
-        );
+        return format!("a queue of a listener without a zone {risk}. To change that, give the listener a zone");
     }
     format!(
         "a queue of the zone {zone} {risk}. With quorum, set `zone.{zone}.max_mqueue_len = 0` and `zone.{zone}.max_mqueue_bytes = 1GB`"

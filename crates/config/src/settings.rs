@@ -122,10 +122,8 @@ impl Settings {
             psk.is_loaded = modules.plugins.is_on("emqx_psk_file");
         }
         if zones.values().all(|zone| zone.session_durability != crate::SessionDurability::Quorum) {
-            let promises = reader
-                .values
-                .iter()
-                .filter(|(key, value)| key.ends_with(".delivery") && *value == "at_least_once");
+            let promises =
+                reader.values.iter().filter(|(key, value)| key.ends_with(".delivery") && *value == "at_least_once");
             promises.for_each(|(key, _)| {
                 reader.report_invalid(key, "at_least_once needs mqtt.session_durability = quorum")
             });

@@ -39,8 +39,7 @@ pub struct DistTlsOptions {
 /// A sentence with the path and the reason.
 pub fn read(path: &Path, root: &Path) -> Result<DistTls, String> {
     let shown = path.display();
-    let text =
-        text_file::read(path, Some('%')).map_err(|error| format!("{shown} cannot be read: {error}"))?;
+    let text = text_file::read(path, Some('%')).map_err(|error| format!("{shown} cannot be read: {error}"))?;
     let foreign = || foreign_file::explain(text.as_bytes(), ExpectedFormat::Terms);
     parse(&text, root).map_err(|why| format!("{shown}: {}", foreign().unwrap_or(why)))
 }
@@ -82,9 +81,7 @@ fn parse_side_options(name: &str, options: &[Term], root: &Path) -> Result<DistT
             "certfile" => side.certfile = Some(root.join(as_text(value).ok_or_else(wrong)?)),
             "keyfile" => side.keyfile = Some(root.join(as_text(value).ok_or_else(wrong)?)),
             "cacertfile" => side.cacertfile = Some(root.join(as_text(value).ok_or_else(wrong)?)),
-            "verify" => {
-                side.verify_peer = atom_as_bool(value, "verify_peer", "verify_none").ok_or_else(wrong)?
-            }
+            "verify" => side.verify_peer = atom_as_bool(value, "verify_peer", "verify_none").ok_or_else(wrong)?,
             "fail_if_no_peer_cert" => {
                 side.fail_if_no_peer_cert = atom_as_bool(value, "true", "false").ok_or_else(wrong)?;
             }

@@ -46,8 +46,8 @@ fn is_mistyped(typed: &str, key: &str) -> bool {
     let is_plural_of = |one: &str, more: &str| one.len() > 4 && more.strip_suffix('s') == Some(one);
     // A word that occurs in other keys is not a typo: `min` does not mean `max`, and `mysql` does not mean `pgsql`.
     let edits_max = (other.len() / 4).min(2);
-    let is_near = !WORDS.contains(word)
-        && (edit_distance(word, other, 3) <= edits_max || has_swapped_letters(word, other));
+    let is_near =
+        !WORDS.contains(word) && (edit_distance(word, other, 3) <= edits_max || has_swapped_letters(word, other));
     is_near || is_plural_of(word, other) || is_plural_of(other, word)
 }
 
@@ -99,11 +99,8 @@ fn fill_placeholders(row: &Row, key: &str) -> String {
     if words.len() != mine.len() {
         return row.key.to_owned();
     }
-    let filled: Vec<&str> = mine
-        .iter()
-        .zip(&words)
-        .map(|(mine, word)| if mine.starts_with('$') { *word } else { *mine })
-        .collect();
+    let filled: Vec<&str> =
+        mine.iter().zip(&words).map(|(mine, word)| if mine.starts_with('$') { *word } else { *mine }).collect();
     filled.join(".")
 }
 

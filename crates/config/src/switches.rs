@@ -10,8 +10,7 @@ use crate::erlang_term::{self, Term, quote_atom};
 use crate::foreign_file::{self, ExpectedFormat};
 
 /// Modules and plugins that are on even if listed as `false`, until a command unloads them. Unused, they have no effect.
-const ON_BY_DEFAULT: &[&str] =
-    &["emqx_auth_mnesia", "emqx_psk_file", "emqx_mod_topic_metrics", "emqx_mod_trace"];
+const ON_BY_DEFAULT: &[&str] = &["emqx_auth_mnesia", "emqx_psk_file", "emqx_mod_topic_metrics", "emqx_mod_trace"];
 
 /// The file that lists which modules or plugins are enabled.
 #[derive(Debug, Clone)]
@@ -40,9 +39,7 @@ impl SwitchFile {
                     foreign_file::explain(text.as_bytes(), ExpectedFormat::Terms).unwrap_or(why)
                 )
             }),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-                Ok(Switches::from_entries(self.shipped))
-            }
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Switches::from_entries(self.shipped)),
             Err(error) => Err(format!("{} cannot be read: {error}", self.shown)),
         }
     }
@@ -91,9 +88,7 @@ impl Switches {
 
     fn parse(text: &str) -> Result<Switches, String> {
         let mut all = Switches::default();
-        for (name, on) in
-            erlang_term::parse(text).map_err(|why| why.to_string())?.iter().filter_map(parse_entry)
-        {
+        for (name, on) in erlang_term::parse(text).map_err(|why| why.to_string())?.iter().filter_map(parse_entry) {
             let switch = match on {
                 true => Switch::On,
                 false if text.contains(&format_entry(&name, Switch::Unloaded)) => Switch::Unloaded,

@@ -122,21 +122,16 @@ fn the_settings_that_work_are_those_that_fill_a_field() {
         "auth.mongo.auth_query.password_hash = sha256\nauth.mongo.acl_query.selector.1 = username=%u\n",
     );
     installation.file("etc/plugins/emqx_auth_mysql.conf", "auth.mysql.password_hash = plain\n");
-    installation.file(
-        "etc/plugins/emqx_auth_pgsql.conf",
-        "auth.pgsql.username = u\nauth.pgsql.password_hash = plain\n",
-    );
+    installation
+        .file("etc/plugins/emqx_auth_pgsql.conf", "auth.pgsql.username = u\nauth.pgsql.password_hash = plain\n");
     installation.file("etc/plugins/emqx_auth_redis.conf", "auth.redis.password_hash = plain\n");
-    installation.file(
-        "etc/plugins/emqx_auth_ldap.conf",
-        "auth.ldap.filters.1.key = a\nauth.ldap.filters.1.value = b\n",
-    );
+    installation
+        .file("etc/plugins/emqx_auth_ldap.conf", "auth.ldap.filters.1.key = a\nauth.ldap.filters.1.value = b\n");
     installation.file("etc/plugins/emqx_sn.conf", "mqtt.sn.predefined.topic.1 = t\n");
     installation.file("etc/plugins/emqx_stomp.conf", "stomp.listener.ssl = on\nstomp.websocket = 8\n");
     installation.file("etc/plugins/emqx_coap.conf", "coap.bind.dtls.1 = 6\n");
     installation.file("etc/plugins/emqx_lwm2m.conf", "lwm2m.bind.dtls.1 = 7\n");
-    let settings =
-        installation.settings(&[("EMQX_PLUGINS__ENABLED", "emqx_sn,emqx_stomp,emqx_coap,emqx_lwm2m")]);
+    let settings = installation.settings(&[("EMQX_PLUGINS__ENABLED", "emqx_sn,emqx_stomp,emqx_coap,emqx_lwm2m")]);
     let mut used = used_keys(installation.dir.path(), &settings.values);
     for strategy in [
         "mcast\n",
@@ -169,11 +164,8 @@ fn the_shipped_configuration_is_accepted_and_opens_its_listeners() {
         installation.file(&format!("etc/plugins/{}.conf", group.name), &lines(group.name));
     }
     let settings = installation.settings(&[]);
-    let open: Vec<String> = settings
-        .listeners
-        .iter()
-        .map(|listener| format!("{} {}", listener.full_name(), listener.address))
-        .collect();
+    let open: Vec<String> =
+        settings.listeners.iter().map(|listener| format!("{} {}", listener.full_name(), listener.address)).collect();
     assert_eq!(
         open,
         [
@@ -187,14 +179,8 @@ fn the_shipped_configuration_is_accepted_and_opens_its_listeners() {
     assert_eq!(settings.node.name, "emqx@127.0.0.1");
     assert_eq!(settings.cluster.autoclean, Some(Duration::from_secs(300)));
     let zone = &settings.listeners[0].zone;
-    assert_eq!(
-        (zone.name.as_str(), zone.max_inflight, zone.max_awaiting_rel),
-        ("external", Some(32), Some(100))
-    );
-    assert_eq!(
-        (zone.allow_anonymous, zone.enable_acl, zone.enable_ban),
-        (AnonymousPolicy::Allow, true, true)
-    );
+    assert_eq!((zone.name.as_str(), zone.max_inflight, zone.max_awaiting_rel), ("external", Some(32), Some(100)));
+    assert_eq!((zone.allow_anonymous, zone.enable_acl, zone.enable_ban), (AnonymousPolicy::Allow, true, true));
     assert_eq!(zone.mqueue_default_priority, DefaultPriority::Highest);
     let durable = Zone {
         session_durability: crate::SessionDurability::Quorum,
@@ -218,9 +204,8 @@ fn the_shipped_configuration_is_accepted_and_opens_its_listeners() {
 
 #[test]
 fn a_file_without_lines_for_sessions_means_those_of_4_4() {
-    let lines = shipped("core")
-        .into_iter()
-        .filter(|(key, _)| !key.starts_with("mqtt.session_") && !key.contains("max_mqueue"));
+    let lines =
+        shipped("core").into_iter().filter(|(key, _)| !key.starts_with("mqtt.session_") && !key.contains("max_mqueue"));
     let text: String = lines.map(|(key, value)| format!("{key} = {value}\n")).collect();
     let settings = Installation::with(&text).settings(&[]);
     let zone = &settings.listeners[0].zone;
@@ -239,11 +224,8 @@ fn the_files_of_a_release_have_exactly_the_shipped_lines() {
         lines.settings.into_iter().map(|(key, value, _)| (key, value)).collect()
     };
     for group in GROUPS.iter() {
-        let path = if group.name == "core" {
-            "etc/emqx.conf".into()
-        } else {
-            format!("etc/plugins/{}.conf", group.name)
-        };
+        let path =
+            if group.name == "core" { "etc/emqx.conf".into() } else { format!("etc/plugins/{}.conf", group.name) };
         assert_eq!(active(&path), shipped(group.name).into_iter().collect(), "{path}");
     }
     load(&repository().join("release"), &Environment::default()).unwrap();
@@ -286,9 +268,7 @@ fn a_login_in_the_url_of_etcd_is_used_and_not_shown() {
     for (conf, name, password) in [(etcd, "root", "hidden"), (&named, "other", "hidden too")] {
         let cluster = Installation::with(conf).settings(&[]).cluster;
         assert!(!format!("{cluster:?}").contains("hidden"), "{cluster:?}");
-        let Discovery::Etcd(EtcdDiscovery { servers, login, .. }) = cluster.discovery else {
-            panic!("it is etcd")
-        };
+        let Discovery::Etcd(EtcdDiscovery { servers, login, .. }) = cluster.discovery else { panic!("it is etcd") };
         assert_eq!(servers, ["http://a:2379", "http://b:2379"]);
         assert_eq!(login, Some((name.to_owned(), Secret::new(password.to_owned()))));
     }
@@ -305,11 +285,9 @@ fn the_largest_packet_that_mqtt_can_express_is_no_limit() {
 #[test]
 fn the_web_hook_takes_its_names_of_4_2_also_beside_the_shipped_lines() {
     let installation = Installation::with("");
-    let older =
-        "web.hook.api.url = http://old\nweb.hook.encode_payload = base64\nweb.hook.ssl.cafile = /ca.pem\n";
+    let older = "web.hook.api.url = http://old\nweb.hook.encode_payload = base64\nweb.hook.ssl.cafile = /ca.pem\n";
     for (line, expected) in [("http://127.0.0.1:80", "http://old"), ("http://new", "http://new")] {
-        let lines =
-            format!("{older}web.hook.url = {line}\nweb.hook.body.encoding_of_payload_field = plain\n");
+        let lines = format!("{older}web.hook.url = {line}\nweb.hook.body.encoding_of_payload_field = plain\n");
         installation.file("etc/plugins/emqx_web_hook.conf", &lines);
         let hook = installation.load(&[]).unwrap().web_hook;
         assert_eq!((hook.url.reveal(), hook.encoding), (expected, crate::PayloadEncoding::Base64));
@@ -370,10 +348,7 @@ fn a_file_of_emqx_5_is_reported_in_one_line() {
         assert!(text.contains("a file of EMQ X 4.x is needed"), "{text}");
     }
     // A single invalid line does not make a file of EMQX 5.
-    assert!(
-        refusal("acl_nomatch = deny\nallow_anonymous\n")
-            .starts_with("Syntax error in etc/emqx.conf after line 2")
-    );
+    assert!(refusal("acl_nomatch = deny\nallow_anonymous\n").starts_with("Syntax error in etc/emqx.conf after line 2"));
 }
 
 #[test]
@@ -381,19 +356,12 @@ fn a_secret_may_be_in_a_file() {
     let installation = Installation::with("node.cookie = file://secrets/cookie\n");
     let listener = [("EMQX_LISTENER__SSL__EXTERNAL__KEY_PASSWORD_FILE", "secrets/key")];
     let problems = installation.load(&listener).unwrap_err().to_string();
-    assert!(
-        problems.contains("node.cookie: the file") && problems.contains("key_password: the"),
-        "{problems}"
-    );
+    assert!(problems.contains("node.cookie: the file") && problems.contains("key_password: the"), "{problems}");
     installation.file("secrets/cookie", "one\n");
     installation.file("secrets/key", "two\r\n");
     let settings = installation.settings(&listener);
     assert_eq!(settings.values.entry("listener.ssl.external.key_password").unwrap().0, "two");
-    assert!(
-        !settings.warnings.iter().any(|line| line.contains("KEY_PASSWORD_FILE")),
-        "{:?}",
-        settings.warnings
-    );
+    assert!(!settings.warnings.iter().any(|line| line.contains("KEY_PASSWORD_FILE")), "{:?}", settings.warnings);
     assert_eq!(settings.node.cookie.reveal(), "one");
     let short = installation.load(&[("EMQX_NODE_COOKIE_FILE", "secrets/key")]).unwrap();
     assert_eq!(short.node.cookie.reveal(), "two");
@@ -470,17 +438,11 @@ fn invalid_values_are_refused_with_the_texts_of_emq_x() {
             "cluster.discovery = k8s\ncluster.k8s.apiserver = x\ncluster.k8s.service_name = x\ncluster.k8s.app_name = x",
             "Translation for 'ekka.cluster_discovery' expected to find setting 'cluster.k8s.namespace' but was missing",
         ),
-        (
-            "cluster.discovery = mcast\ncluster.mcast.addr = x",
-            "cluster.mcast.addr: \"x\" is not an IP address",
-        ),
+        ("cluster.discovery = mcast\ncluster.mcast.addr = x", "cluster.mcast.addr: \"x\" is not an IP address"),
         ("node.name = em!qx@127.0.0.1", "Invalid node name, should be of format '^[0-9A-Za-z_-]+$'."),
         ("node.name = emqx", "Can't set long node name!"),
         ("node.name =", "Syntax error in etc/emqx.conf after line 1 column 1, parsing incomplete"),
-        (
-            "node.name = $(node.nick)@h",
-            "'node.name' substitution requires a config variable 'node.nick' to be set",
-        ),
+        ("node.name = $(node.nick)@h", "'node.name' substitution requires a config variable 'node.nick' to be set"),
         ("log.dir = $(log.file)\nlog.file = $(log.dir)", "Circular RHS substitutions: "),
         ("listener.tcp.a = x:1", "listener.tcp.a: \"x:1\" cannot be converted to a(n) IP"),
         ("listener.ssl.a = 1", "listener.ssl.a.certfile invalid, must be set"),
@@ -488,10 +450,7 @@ fn invalid_values_are_refused_with_the_texts_of_emq_x() {
         ("include etc/none.conf", "etc/none.conf cannot be read"),
         ("mqtt.max_qos_allowed = 3", "mqtt.max_qos_allowed invalid, must be 0 to 2"),
         ("log.x.file = y", "log.x.file invalid, \"x\" is not a valid enum value"),
-        (
-            "retainer.max_payload_size = 1MB",
-            "retainer.max_payload_size belongs in etc/plugins/emqx_retainer.conf",
-        ),
+        ("retainer.max_payload_size = 1MB", "retainer.max_payload_size belongs in etc/plugins/emqx_retainer.conf"),
     ];
     for (conf, expected) in cases {
         let text = refusal(conf);
@@ -504,10 +463,7 @@ fn all_problems_are_reported_at_once() {
     let installation = Installation::with(
         "cluster.autoheal = yes\nx.y = 1\nnode.async_threads = 5000\n=\ncluster.discovery = consul\n",
     );
-    installation.file(
-        "etc/plugins/emqx_retainer.conf",
-        "retainer.max_payload_size = 1Mb\nmqtt.max_qos_allowed = 1\n",
-    );
+    installation.file("etc/plugins/emqx_retainer.conf", "retainer.max_payload_size = 1Mb\nmqtt.max_qos_allowed = 1\n");
     let Problems(problems) = installation.load(&[("EMQX_LOG__TO", "paper")]).unwrap_err();
     let text: String = problems.iter().map(|problem| format!("{problem}\n")).collect();
     for part in [
@@ -526,24 +482,16 @@ fn all_problems_are_reported_at_once() {
 
 #[test]
 fn the_last_line_the_main_file_and_the_variable_win() {
-    let installation =
-        Installation::with("log.level = info\r\ninclude etc/more.conf\r\nlog.level = error\r\n");
-    installation.file(
-        "etc/more.conf",
-        "log.level = debug\nlog.file = more.log\nlog.dir = deep\ninclude etc/most.conf",
-    );
-    installation
-        .file("etc/most.conf", "log.file = most.log\nnode.name = a@$(log.dir).x\ninclude etc/more.conf");
+    let installation = Installation::with("log.level = info\r\ninclude etc/more.conf\r\nlog.level = error\r\n");
+    installation.file("etc/more.conf", "log.level = debug\nlog.file = more.log\nlog.dir = deep\ninclude etc/most.conf");
+    installation.file("etc/most.conf", "log.file = most.log\nnode.name = a@$(log.dir).x\ninclude etc/more.conf");
     let settings = installation.settings(&[]);
     assert_eq!(settings.log.level, crate::Level::Error);
     assert_eq!(settings.log.file, "more.log");
     assert_eq!(settings.node.name, "a@deep.x");
     assert_eq!(settings.files, ["etc/emqx.conf", "etc/more.conf", "etc/most.conf"]);
-    let settings = installation.settings(&[
-        ("EMQX_LOG__LEVEL", "debug"),
-        ("EMQX_NODE_NAME", "b@h"),
-        ("EMQX_LOG__FILE", ""),
-    ]);
+    let settings =
+        installation.settings(&[("EMQX_LOG__LEVEL", "debug"), ("EMQX_NODE_NAME", "b@h"), ("EMQX_LOG__FILE", "")]);
     assert_eq!(settings.log.level, crate::Level::Debug);
     assert_eq!(settings.node.name, "b@h");
     assert_eq!(settings.log.file, "emqx.log");
@@ -570,10 +518,7 @@ fn zones_fall_back_to_the_settings_for_all_zones() {
     assert_eq!((a.max_topic_levels, b.max_topic_levels), (None, Some(7)));
     assert_eq!((a.max_topic_alias, a.retain_available), (9, false));
     assert_eq!(a.mqueue_priorities, [("x/1".to_owned(), 10), ("y".to_owned(), 2)]);
-    assert_eq!(
-        (a.allow_anonymous, bare.allow_anonymous),
-        (AnonymousPolicy::QuickDeny, AnonymousPolicy::Allow)
-    );
+    assert_eq!((a.allow_anonymous, bare.allow_anonymous), (AnonymousPolicy::QuickDeny, AnonymousPolicy::Allow));
     assert_eq!(settings.listeners[0].zone.name, "b");
     assert_eq!(settings.listeners[1].zone.name, "");
     assert_eq!(settings.listeners[1].address.to_string(), "/run/x.sock");
@@ -706,13 +651,9 @@ fn a_zone_may_have_any_name() {
         let zone = name.replace('.', "\\.");
         let conf = format!("listener.tcp.x = 1883\nlistener.tcp.x.zone = {name}\nmqtt.max_qos_allowed = 1\n");
         let settings = Installation::with(&conf).settings(&[]);
-        assert_eq!(
-            (&*settings.listeners[0].zone.name, settings.listeners[0].zone.max_qos_allowed),
-            (name, 1)
-        );
+        assert_eq!((&*settings.listeners[0].zone.name, settings.listeners[0].zone.max_qos_allowed), (name, 1));
         if name == "a.b" {
-            let settings =
-                Installation::with(&format!("{conf}zone.{zone}.max_qos_allowed = 0\n")).settings(&[]);
+            let settings = Installation::with(&format!("{conf}zone.{zone}.max_qos_allowed = 0\n")).settings(&[]);
             assert_eq!(settings.listeners[0].zone.max_qos_allowed, 0);
         }
     }

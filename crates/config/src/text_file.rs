@@ -60,9 +60,7 @@ fn decode_utf8(bytes: &[u8], comment: Option<char>) -> Result<String, String> {
                 return Err(NOT_TEXT.to_owned());
             }
             let byte = line.get(error.valid_up_to()).copied().unwrap_or_default();
-            return Err(format!(
-                "line {number} is not UTF-8 text (byte 0x{byte:02X}). Save the file as UTF-8"
-            ));
+            return Err(format!("line {number} is not UTF-8 text (byte 0x{byte:02X}). Save the file as UTF-8"));
         }
         text.push_str(&readable);
     }
@@ -119,10 +117,7 @@ mod tests {
             (b"\x89\x90\0\xff", "binary data"),
             (b"\0\x01\0\0\xff", "binary data"),
         ] {
-            assert!(
-                decode(bytes, Some('#')).is_err_and(|why| why.contains(name) && !why.contains("UTF")),
-                "{name}"
-            );
+            assert!(decode(bytes, Some('#')).is_err_and(|why| why.contains(name) && !why.contains("UTF")), "{name}");
         }
     }
 
@@ -132,9 +127,7 @@ mod tests {
         assert_eq!(decode(comment, Some('#')).as_deref(), Ok("a = 1\n  # caf\u{fffd}\nb = 2\n"));
         assert!(decode(comment, None).is_err_and(|why| why.contains("line 2 is not UTF-8 text (byte 0xE9)")));
         let value = decode(b"a = 1\nb = caf\xe9\n", Some('#'));
-        assert!(
-            value.is_err_and(|why| why.starts_with("line 2 ") && why.ends_with("Save the file as UTF-8"))
-        );
+        assert!(value.is_err_and(|why| why.starts_with("line 2 ") && why.ends_with("Save the file as UTF-8")));
         assert!(decode(b"\xff\xfea\0b", None).is_err_and(|why| why.contains("damaged")));
     }
 }

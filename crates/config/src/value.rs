@@ -237,8 +237,7 @@ pub(crate) fn parse_listen_address(text: &str) -> Result<ListenAddress, String> 
         return Ok(ListenAddress::Path(PathBuf::from(text)));
     }
     if all_digits(text) {
-        let port =
-            port_number(text).ok_or_else(|| format!("\"{text}\" cannot be converted to a(n) port number"))?;
+        let port = port_number(text).ok_or_else(|| format!("\"{text}\" cannot be converted to a(n) port number"))?;
         return Ok(ListenAddress::Socket(SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), port)));
     }
     parse_socket_address(text).map(ListenAddress::Socket)
@@ -304,8 +303,7 @@ pub(crate) fn has_trailing_comment(value: &str) -> bool {
 /// Returns true if a value is in quotes. Files of 4.x do not need quotes, and Docker does not remove them.
 pub(crate) fn is_quoted(value: &str) -> bool {
     let pairs = [('"', '"'), ('\'', '\''), ('\u{201c}', '\u{201d}'), ('\u{2018}', '\u{2019}')];
-    value.chars().count() > 1
-        && pairs.iter().any(|(open, close)| value.starts_with(*open) && value.ends_with(*close))
+    value.chars().count() > 1 && pairs.iter().any(|(open, close)| value.starts_with(*open) && value.ends_with(*close))
 }
 
 fn port_number(text: &str) -> Option<u16> {
@@ -360,10 +358,7 @@ mod tests {
     #[test]
     fn flags_and_words_must_match_exactly() {
         assert_eq!(flag("on"), Ok(true));
-        assert_eq!(
-            flag("true"),
-            Err("\"true\" is not a valid enum value, acceptable values are: on, off".to_owned())
-        );
+        assert_eq!(flag("true"), Err("\"true\" is not a valid enum value, acceptable values are: on, off".to_owned()));
         assert!(one_of(&["a", "srv"], "A").is_err());
     }
 

@@ -18,10 +18,7 @@ pub(crate) fn warnings(values: &Values, environment: &Environment) -> Vec<String
     let mut lines: Vec<String> = variables.filter_map(|(name, _)| unknown_variable_warning(name)).collect();
     lines.extend(crate::settings::rule_engine::warnings(values));
     for key in ["auth_order", "acl_order"] {
-        if values
-            .entry(key)
-            .is_some_and(|(list, _)| split_source_list(list).any(|word| source_name(word).is_none()))
-        {
+        if values.entry(key).is_some_and(|(list, _)| split_source_list(list).any(|word| source_name(word).is_none())) {
             lines.push(format!("{key} has a name that is none of {}", known_sources().join(", ")));
         }
     }
@@ -30,9 +27,7 @@ pub(crate) fn warnings(values: &Values, environment: &Environment) -> Vec<String
         let (mistake, remedy) = match value {
             _ if !works || values.is_as_shipped(key) => continue,
             _ if is_quoted(value) => ("the pair of quotes around the value of", "Remove it"),
-            _ if has_trailing_comment(value) => {
-                ("the comment behind the value of", "Give it a line of its own")
-            }
+            _ if has_trailing_comment(value) => ("the comment behind the value of", "Give it a line of its own"),
             _ => continue,
         };
         lines.push(format!("{origin}: {mistake} {key} is taken as part of it. {remedy}"));
@@ -60,9 +55,8 @@ fn is_known_variable(name: &str) -> bool {
 fn is_service_link_variable(name: &str, value: &str) -> bool {
     let words: Vec<&str> = name.split('_').collect();
     let is_number = |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_digit());
-    let is_port = |three: &[&str]| {
-        three[0] == "PORT" && is_number(three[1]) && ["TCP", "UDP", "SCTP"].contains(&three[2])
-    };
+    let is_port =
+        |three: &[&str]| three[0] == "PORT" && is_number(three[1]) && ["TCP", "UDP", "SCTP"].contains(&three[2]);
     let is_url = ["tcp://", "udp://", "sctp://"].iter().any(|scheme| value.starts_with(scheme));
     words.windows(2).any(|two| two == ["SERVICE", "HOST"] || two == ["SERVICE", "PORT"])
         || words.windows(3).any(is_port)
@@ -86,10 +80,7 @@ mod tests {
             ("EMQX_NODE__DATADIR", "EMQX_NODE__DATA_DIR, which sets node.data_dir?"),
             ("EMQX_NODE_DATA_DIR", "EMQX_NODE__DATA_DIR, which sets node.data_dir?"),
             ("EMQX_LISTENER_TCP_EXTERNAL", "EMQX_LISTENER__TCP__EXTERNAL, which sets listener.tcp.external?"),
-            (
-                "EMQX_LISTENERS__TCP__DEFAULT__BIND",
-                "EMQX_LISTENER__TCP__EXTERNAL, which sets listener.tcp.external?",
-            ),
+            ("EMQX_LISTENERS__TCP__DEFAULT__BIND", "EMQX_LISTENER__TCP__EXTERNAL, which sets listener.tcp.external?"),
             ("EMQX_CLUSTER__DISCOVERY_STRATEGY", "EMQX_CLUSTER__DISCOVERY, which sets cluster.discovery?"),
             (
                 "EMQX_AUTHENTICATION__1__ENABLE",

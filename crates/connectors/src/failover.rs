@@ -25,14 +25,8 @@ pub(crate) struct Failover<Connections> {
 impl<Connections> Failover<Connections> {
     pub fn new(servers: &[Server], connections: impl Fn(Server) -> Connections) -> Failover<Connections> {
         Failover {
-            servers: servers
-                .iter()
-                .map(|server| (server.address.clone(), connections(server.clone())))
-                .collect(),
-            hedge_delay: servers
-                .iter()
-                .map(|server| server.limits.answer / 2)
-                .fold(HEDGE_DELAY_MAX, Duration::min),
+            servers: servers.iter().map(|server| (server.address.clone(), connections(server.clone()))).collect(),
+            hedge_delay: servers.iter().map(|server| server.limits.answer / 2).fold(HEDGE_DELAY_MAX, Duration::min),
             current: Mutex::new((0, Instant::now())),
         }
     }
@@ -101,9 +95,8 @@ mod tests {
     async fn the_server_that_answers_stays_in_use_until_the_first_is_tried_again() {
         let addresses = [0, 1, 2].map(|port| ServerAddress { host: "h".into(), port });
         let limits = TimeLimits { connect: Duration::ZERO, answer: Duration::from_millis(10) };
-        let servers = Failover::new(&Server::for_addresses(&addresses, None, limits).unwrap(), |server| {
-            server.address.port
-        });
+        let servers =
+            Failover::new(&Server::for_addresses(&addresses, None, limits).unwrap(), |server| server.address.port);
         for (states, expected) in [("aaa", 0), ("faa", 1), ("aaa", 1), ("asa", 2), ("sas", 1)] {
             assert_eq!(ask(&servers, states).await, Ok(expected), "{states}");
         }

@@ -10,9 +10,7 @@ use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{CONTENT_ENCODING, HeaderValue};
 use hyper::{Request, StatusCode, Uri};
-use net::http::{
-    BODY_BYTES_MAX, ConnectError, Connection, Pool, RetryAfterPause, parse_retry_after, root_cause_text,
-};
+use net::http::{BODY_BYTES_MAX, ConnectError, Connection, Pool, RetryAfterPause, parse_retry_after, root_cause_text};
 use net::tls::outbound::OutboundTls;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -54,14 +52,7 @@ impl Client {
     pub fn new(url: &Uri, tls: &BackEndTls, limits: TimeLimits, size: usize) -> Result<Client, String> {
         let pool = Pool::new(url, || OutboundTls::lenient(tls))?;
         let permits = Semaphore::new(size.min(Semaphore::MAX_PERMITS));
-        Ok(Client {
-            pool,
-            first_address: AtomicUsize::new(0),
-            limits,
-            permits,
-            needs_every_body: false,
-            pause: None,
-        })
+        Ok(Client { pool, first_address: AtomicUsize::new(0), limits, permits, needs_every_body: false, pause: None })
     }
 
     /// Sends a request and returns the response. The timeout starts only when a connection is free, because a slow service
@@ -83,10 +74,7 @@ impl Client {
         answer
     }
 
-    async fn send_on_idle_or_new(
-        &self,
-        request: impl Fn() -> Request<Full<Bytes>>,
-    ) -> Result<ResponseParts, String> {
+    async fn send_on_idle_or_new(&self, request: impl Fn() -> Request<Full<Bytes>>) -> Result<ResponseParts, String> {
         // The server may close an idle connection while the request is in flight. The request is then sent on a new
         // connection.
         if let Some(idle) = self.pool.take_idle()
@@ -98,19 +86,13 @@ impl Client {
         // The box keeps the large state of a TLS handshake out of the future of each request.
         let connecting = Box::pin(self.pool.connect(self.first_address.load(Ordering::Relaxed)));
         match timeout(limit, connecting).await.map_err(|_| format!("took no connection within {limit:?}"))? {
-            Ok(new) => {
-                self.exchange(new, request()).await.map_err(|why| format!("gave no valid answer: {why}"))
-            }
+            Ok(new) => self.exchange(new, request()).await.map_err(|why| format!("gave no valid answer: {why}")),
             Err(ConnectError::Tcp(why)) => Err(format!("cannot be reached: {why}")),
             Err(ConnectError::Tls(why)) => Err(format!("TLS failed: {why}")),
         }
     }
 
-    async fn exchange(
-        &self,
-        connection: Connection,
-        request: Request<Full<Bytes>>,
-    ) -> Result<ResponseParts, String> {
+    async fn exchange(&self, connection: Connection, request: Request<Full<Bytes>>) -> Result<ResponseParts, String> {
         let response = connection.send(request).await.map_err(|why| root_cause_text(&why))?;
         let status = response.status();
         if let Some((pause, header)) = self.pause.as_ref().zip(response.headers().get("retry-after")) {

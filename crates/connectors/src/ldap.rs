@@ -13,8 +13,8 @@ use crate::fault::Fault;
 use crate::multiplexed::{Connection, Multiplexed, OpenConnections};
 use crate::server::Server;
 use codes::{
-    INSUFFICIENT_ACCESS_RIGHTS, NO_SUCH_OBJECT, OF_ACCOUNT, OF_SERVER, REFERRAL, SIZE_LIMIT_EXCEEDED,
-    SUCCESS, UNWILLING_TO_PERFORM,
+    INSUFFICIENT_ACCESS_RIGHTS, NO_SUCH_OBJECT, OF_ACCOUNT, OF_SERVER, REFERRAL, SIZE_LIMIT_EXCEEDED, SUCCESS,
+    UNWILLING_TO_PERFORM,
 };
 
 pub use ldap3::{SearchEntry, dn_escape, ldap_escape, parse_filter};
@@ -47,9 +47,7 @@ impl SearchClient {
         let refusal = || format!("the directory refuses the search: {}", format_result(&end));
         match end.rc {
             NO_SUCH_OBJECT => Ok(SearchOutcome::Nothing),
-            SUCCESS if entries.len() <= 1 => {
-                Ok(entries.pop().map_or(SearchOutcome::Nothing, SearchOutcome::One))
-            }
+            SUCCESS if entries.len() <= 1 => Ok(entries.pop().map_or(SearchOutcome::Nothing, SearchOutcome::One)),
             SUCCESS | SIZE_LIMIT_EXCEEDED => Ok(SearchOutcome::Several),
             REFERRAL | INSUFFICIENT_ACCESS_RIGHTS => Err(Fault::BadQuery(refusal())),
             _ => Err(Fault::BadAnswer(refusal())),
@@ -82,8 +80,7 @@ impl OpenConnections for LdapConnector {
         let (driver, mut handle) = opened.map_err(|why| describe_error(&why))?;
         let connection = Connection::new(handle.clone(), async { _ = driver.drive().await });
         if let Some((dn, password)) = &self.account {
-            let bound =
-                handle.simple_bind(dn, password.reveal()).await.map_err(|why| describe_error(&why))?;
+            let bound = handle.simple_bind(dn, password.reveal()).await.map_err(|why| describe_error(&why))?;
             if bound.rc != 0 {
                 return Err(format!("bind_dn {dn:?} is refused: {}", format_result(&bound)));
             }
@@ -127,8 +124,7 @@ struct BindPool {
 
 impl BindClient {
     pub fn new(servers: &[Server], connections_max: usize) -> BindClient {
-        let pool =
-            |server| BindPool { directory: LdapConnector { server, account: None }, idle: Mutex::default() };
+        let pool = |server| BindPool { directory: LdapConnector { server, account: None }, idle: Mutex::default() };
         BindClient { free: Semaphore::new(connections_max.max(1)), servers: Failover::new(servers, pool) }
     }
 
@@ -140,10 +136,7 @@ impl BindClient {
         match answer.rc {
             SUCCESS => Ok(true),
             code if OF_ACCOUNT.contains(&code) => Ok(false),
-            _ => Err(Fault::BadAnswer(format!(
-                "the directory cannot check the password: {}",
-                format_result(&answer)
-            ))),
+            _ => Err(Fault::BadAnswer(format!("the directory cannot check the password: {}", format_result(&answer)))),
         }
     }
 }

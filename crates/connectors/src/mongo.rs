@@ -74,13 +74,11 @@ impl Client {
                 let hosts = vec![to_driver_address(server)];
                 ClientOptions::builder().hosts(hosts).direct_connection(true).build()
             }
-            MongoServers::Several(servers) => ClientOptions::builder()
-                .hosts(servers.iter().map(to_driver_address).collect::<Vec<_>>())
-                .build(),
-            // The driver takes `authSource` from the TXT record only if the address has a user name.
-            MongoServers::SrvRecord(name) => {
-                ClientOptions::parse(format!("mongodb+srv://placeholder@{name}")).await?
+            MongoServers::Several(servers) => {
+                ClientOptions::builder().hosts(servers.iter().map(to_driver_address).collect::<Vec<_>>()).build()
             }
+            // The driver takes `authSource` from the TXT record only if the address has a user name.
+            MongoServers::SrvRecord(name) => ClientOptions::parse(format!("mongodb+srv://placeholder@{name}")).await?,
         };
         if settings.replica_set.is_some() {
             options.repl_set_name.clone_from(&settings.replica_set);
@@ -88,8 +86,7 @@ impl Client {
         // A TXT record may have named the database with the account.
         let named = options.credential.take().and_then(|credential| credential.source);
         if let Some((username, password)) = &settings.account {
-            let credential =
-                Credential::builder().username(username.clone()).password(password.reveal().to_owned());
+            let credential = Credential::builder().username(username.clone()).password(password.reveal().to_owned());
             options.credential = Some(credential.source(settings.auth_source.clone().or(named)).build());
         }
         if settings.prefers_secondary {
@@ -112,8 +109,7 @@ impl Client {
             // Use a blocking thread, as the driver parses all CA certificates of the system. The task keeps the TLS files
             // open.
             Some(files) => {
-                let opening =
-                    tokio::task::spawn_blocking(move || (mongodb::Client::with_options(options), files));
+                let opening = tokio::task::spawn_blocking(move || (mongodb::Client::with_options(options), files));
                 opening.await.map_err(std::io::Error::from)?.0
             }
         };
@@ -122,8 +118,7 @@ impl Client {
 
     /// Connects and authenticates to the primary, the server that takes writes.
     pub async fn check(&self) -> Result<(), String> {
-        let answer =
-            self.run_command(rawdoc! { "isMaster": 1 }).await.map_err(|fault| fault.reason().to_owned())?;
+        let answer = self.run_command(rawdoc! { "isMaster": 1 }).await.map_err(|fault| fault.reason().to_owned())?;
         if answer.get_bool("ismaster").unwrap_or(false) {
             Ok(())
         } else {
@@ -141,9 +136,7 @@ impl Client {
         let command = insert::command(collection, documents, concern, self.settings.answer_limit);
         match self.run_command(command).await {
             Ok(answer) => insert::parse_answer(&answer, documents.len()),
-            Err(Fault::NoAnswer(why))
-                if why.ends_with(TIME_OUT) && Box::pin(self.is_primary_reachable()).await =>
-            {
+            Err(Fault::NoAnswer(why)) if why.ends_with(TIME_OUT) && Box::pin(self.is_primary_reachable()).await => {
                 Err(InsertError::TimedOut(why))
             }
             Err(fault) => Err(InsertError::Unconfirmed(fault)),
@@ -153,16 +146,14 @@ impl Client {
     /// True if a primary answers. A `mongos` router does not count, as it also answers while one of its shards is down.
     async fn is_primary_reachable(&self) -> bool {
         let answer = self.run_command(rawdoc! { "isMaster": 1 }).await.unwrap_or_default();
-        answer.get_bool("ismaster").unwrap_or(false)
-            && !answer.get_str("msg").is_ok_and(|it| it == "isdbgrid")
+        answer.get_bool("ismaster").unwrap_or(false) && !answer.get_str("msg").is_ok_and(|it| it == "isdbgrid")
     }
 
     /// Runs a command on the primary.
     async fn run_command(&self, command: RawDocumentBuf) -> Result<Document, Fault> {
         let driver = self.driver.lock().clone();
-        let running = async {
-            driver.database.get_or_try_init(|| self.open(&driver)).await?.run_raw_command(command).await
-        };
+        let running =
+            async { driver.database.get_or_try_init(|| self.open(&driver)).await?.run_raw_command(command).await };
         let why = match timeout(self.settings.answer_limit, running).await {
             Ok(Ok(answer)) => return Ok(answer),
             Ok(Err(why)) => match (&*why.kind, &*driver.topology.lock()) {
@@ -203,8 +194,7 @@ impl Client {
             }
             Ok::<_, mongodb::error::Error>(documents)
         };
-        let of_collection =
-            |why: &ErrorKind| format!("the collection {collection}: {}", truncated_error_text(why));
+        let of_collection = |why: &ErrorKind| format!("the collection {collection}: {}", truncated_error_text(why));
         let why = match timeout(self.settings.answer_limit, search).await {
             Ok(Ok(documents)) => {
                 let documents: Result<_, _> = documents.into_iter().collect();
@@ -231,13 +221,11 @@ fn why_no_server(topology: &TopologyDescription) -> String {
     if let Some(why) = topology.compatibility_error() {
         return why.clone();
     }
-    let states = topology.servers().into_iter().map(|(address, server)| {
-        match (server.error(), server.server_type()) {
-            (Some(why), _) => format!("{address}: {}", truncated_error_text(&why.kind)),
-            (None, ServerType::Unknown) => format!("{address} has not answered"),
-            (None, ServerType::RsSecondary) => format!("{address} is a secondary"),
-            (None, other) => format!("{address} is in the state {other}"),
-        }
+    let states = topology.servers().into_iter().map(|(address, server)| match (server.error(), server.server_type()) {
+        (Some(why), _) => format!("{address}: {}", truncated_error_text(&why.kind)),
+        (None, ServerType::Unknown) => format!("{address} has not answered"),
+        (None, ServerType::RsSecondary) => format!("{address} is a secondary"),
+        (None, other) => format!("{address} is in the state {other}"),
     });
     let mut states: Vec<String> = states.collect();
     states.sort();

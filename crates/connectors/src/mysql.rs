@@ -15,9 +15,7 @@ use net::dial::AsyncStream;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 
 use crate::server::Server;
-use crate::sql::{
-    Account, AnswerSize, Connection, Database, QueryError, ROW_BYTES_MAX, Rows, Table, WriteError,
-};
+use crate::sql::{Account, AnswerSize, Connection, Database, QueryError, ROW_BYTES_MAX, Rows, Table, WriteError};
 use packet::{BoundValue, Column, PacketReader, encode_execute, has_more_results, is_eof_packet, put_frames};
 use write::Session;
 
@@ -28,8 +26,8 @@ const LOST: [u16; 7] = [1053, 1152, 1158, 1243, 1615, 1927, 4031];
 /// Trouble of the server: damaged tables, a lack of disk, memory or connections, a Galera node that is not ready, time-outs, an
 /// exhausted or expired account, a ProxySQL without servers.
 const OF_SERVER: [u16; 20] = [
-    144, 145, 1021, 1030, 1037, 1040, 1041, 1047, 1114, 1135, 1194, 1195, 1203, 1205, 1226, 1317, 1820, 1969,
-    3024, 9001,
+    144, 145, 1021, 1030, 1037, 1040, 1041, 1047, 1114, 1135, 1194, 1195, 1203, 1205, 1226, 1317, 1820, 1969, 3024,
+    9001,
 ];
 /// Errors that a query gets regardless of its parameters: bad syntax, or a missing table, column, procedure or privilege.
 const OF_QUERY: [u16; 13] = [1044, 1046, 1049, 1054, 1064, 1142, 1143, 1146, 1305, 1318, 1356, 1370, 1449];
@@ -135,10 +133,8 @@ impl OpenConnection {
                 statement
             }
         };
-        let command = encode_execute(
-            statement,
-            parameters.iter().map(|value| value.map_or(BoundValue::Null, BoundValue::Text)),
-        );
+        let command =
+            encode_execute(statement, parameters.iter().map(|value| value.map_or(BoundValue::Null, BoundValue::Text)));
         self.send(&command).await?;
         // A stored procedure returns one result for each of its queries, and a final result without rows.
         let (mut table, mut size) = (Table::default(), AnswerSize::default());
@@ -147,11 +143,7 @@ impl OpenConnection {
     }
 
     /// Adds the next result to the table, and returns the packet that ends it.
-    async fn read_result_set(
-        &mut self,
-        table: &mut Table,
-        size: &mut AnswerSize,
-    ) -> Result<Vec<u8>, ExchangeError> {
+    async fn read_result_set(&mut self, table: &mut Table, size: &mut AnswerSize) -> Result<Vec<u8>, ExchangeError> {
         let answer = self.read_response_packet().await?;
         let count = PacketReader(&answer).length_encoded_int().ok_or_else(malformed)?;
         if count == 0 {
@@ -187,9 +179,7 @@ impl OpenConnection {
         self.read_columns(placeholders.into()).await?;
         self.read_columns(columns.into()).await?;
         if usize::from(placeholders) != parameters {
-            return Err(ExchangeError::Useless(
-                "a query has a question mark of its own, outside of quotes".into(),
-            ));
+            return Err(ExchangeError::Useless("a query has a question mark of its own, outside of quotes".into()));
         }
         Ok(statement)
     }
@@ -226,8 +216,8 @@ impl OpenConnection {
     /// Reads the next packet. An error packet becomes an `Err`.
     async fn read_response_packet(&mut self) -> Result<Vec<u8>, ExchangeError> {
         let packet = read_packet(&mut self.stream).await.map_err(ExchangeError::Broken)?;
-        let (_, packet) = packet
-            .ok_or_else(|| ExchangeError::Useless(format!("a row has more than {ROW_BYTES_MAX} bytes")))?;
+        let (_, packet) =
+            packet.ok_or_else(|| ExchangeError::Useless(format!("a row has more than {ROW_BYTES_MAX} bytes")))?;
         match packet::parse_error_packet(&packet) {
             Some((code, why)) => Err(ExchangeError::Server(code, why)),
             None => Ok(packet),

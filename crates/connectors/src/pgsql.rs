@@ -126,9 +126,7 @@ impl OpenConnection {
             Err(_) => false,
         };
         match answer {
-            Err(ExchangeError::Server { message, .. }) if !self.is_idle => {
-                Err(ExchangeError::Broken(message))
-            }
+            Err(ExchangeError::Server { message, .. }) if !self.is_idle => Err(ExchangeError::Broken(message)),
             answer => answer,
         }
     }
@@ -138,10 +136,8 @@ impl OpenConnection {
         loop {
             match self.wire.next().await? {
                 Message::RowDescription(columns) if table.rows.is_empty() => {
-                    (table.columns, types) = columns
-                        .fields()
-                        .map(|column| Ok((column.name().to_owned(), column.type_oid())))
-                        .unzip()?;
+                    (table.columns, types) =
+                        columns.fields().map(|column| Ok((column.name().to_owned(), column.type_oid()))).unzip()?;
                 }
                 Message::DataRow(row) => {
                     let row = row::parse_row(&row, &types).ok_or_else(ExchangeError::malformed)?;

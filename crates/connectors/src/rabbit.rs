@@ -107,8 +107,7 @@ impl Client {
     pub async fn check(&self) -> Result<(), String> {
         let answer = self.run_request(|connection| async move { connection.ping().await }).await;
         answer.map_err(|error| {
-            let (Error::Connection(why) | Error::TimedOut(why) | Error::Channel(why) | Error::TooLarge(why)) =
-                error;
+            let (Error::Connection(why) | Error::TimedOut(why) | Error::Channel(why) | Error::TooLarge(why)) = error;
             why
         })
     }
@@ -119,11 +118,7 @@ impl Client {
     }
 
     /// Publishes the messages in their order, and returns a confirm for each.
-    pub async fn publish(
-        &self,
-        exchange: Exchange<'_>,
-        messages: &[Message<'_>],
-    ) -> Result<Vec<Confirm>, Error> {
+    pub async fn publish(&self, exchange: Exchange<'_>, messages: &[Message<'_>]) -> Result<Vec<Confirm>, Error> {
         let _permit = self.permits.acquire().await;
         let publishing = self.run_request(|connection| async move {
             connection.ensure_exchange(exchange).await?;
@@ -136,20 +131,15 @@ impl Client {
     }
 
     /// Runs a request within the timeout, which includes the time to open a new connection.
-    async fn run_request<T, Asking>(
-        &self,
-        request: impl FnOnce(Arc<Connection>) -> Asking,
-    ) -> Result<T, Error>
+    async fn run_request<T, Asking>(&self, request: impl FnOnce(Arc<Connection>) -> Asking) -> Result<T, Error>
     where
         Asking: Future<Output = lapin::Result<T>>,
     {
         let limit = self.servers[0].limits.answer;
         let end = Instant::now() + limit;
         let silence = || format!("RabbitMQ gave no answer within {limit:?}");
-        let connection = timeout_at(end, self.connection())
-            .await
-            .unwrap_or_else(|_| Err(silence()))
-            .map_err(Error::Connection)?;
+        let connection =
+            timeout_at(end, self.connection()).await.unwrap_or_else(|_| Err(silence())).map_err(Error::Connection)?;
         // Keep a blocked connection: it is notified when the alarm ends, and a new connection would add another copy of the
         // batch.
         if connection.amqp.status().blocked() {
@@ -176,20 +166,16 @@ impl Client {
 
     async fn open_any(&self) -> Result<Connection, String> {
         let mut errors = Vec::new();
-        let opened = run_hedged_attempts(
-            self.servers.len(),
-            HEDGE_DELAY,
-            |index| self.open(&self.servers[index]),
-            &mut errors,
-        )
-        .await;
+        let opened =
+            run_hedged_attempts(self.servers.len(), HEDGE_DELAY, |index| self.open(&self.servers[index]), &mut errors)
+                .await;
         opened.ok_or_else(|| errors.join("; "))
     }
 
     async fn open(&self, server: &Server) -> Result<Connection, String> {
         let mut uri = AMQPUri { vhost: self.options.virtual_host.clone(), ..AMQPUri::default() };
-        uri.query.heartbeat = Some(u16::try_from(self.options.heartbeat.as_secs()).unwrap_or(u16::MAX))
-            .filter(|seconds| *seconds > 0);
+        uri.query.heartbeat =
+            Some(u16::try_from(self.options.heartbeat.as_secs()).unwrap_or(u16::MAX)).filter(|seconds| *seconds > 0);
         match &self.options.account {
             Some((username, password)) => {
                 uri.authority.userinfo =
@@ -238,8 +224,7 @@ impl Connection {
         }
         for passive in [true, false] {
             let (channel, kind) = (self.channel().await?, ExchangeKind::Custom(exchange.kind.to_owned()));
-            let options =
-                ExchangeDeclareOptions { passive, durable: exchange.is_durable, ..Default::default() };
+            let options = ExchangeDeclareOptions { passive, durable: exchange.is_durable, ..Default::default() };
             match channel.exchange_declare(exchange.name.into(), kind, options, Default::default()).await {
                 Err(why) if passive && reply_code(&why) == Some(NOT_FOUND) => {}
                 Err(why) => return Err(why),
@@ -257,13 +242,11 @@ impl Connection {
         let channel = self.channel().await?;
         // Without `mandatory`, RabbitMQ confirms and drops a message that no queue takes.
         let options = BasicPublishOptions { mandatory: true, immediate: false };
-        let properties =
-            BasicProperties::default().with_delivery_mode(if exchange.is_durable { 2 } else { 1 });
+        let properties = BasicProperties::default().with_delivery_mode(if exchange.is_durable { 2 } else { 1 });
         let mut writes = Vec::with_capacity(messages.len());
         for &Message { id, routing_key, payload } in messages {
             let properties = properties.clone().with_message_id(id.into());
-            let write =
-                channel.basic_publish(exchange.name.into(), routing_key.into(), options, payload, properties);
+            let write = channel.basic_publish(exchange.name.into(), routing_key.into(), options, payload, properties);
             // The first poll queues the frames. Waiting here would cost a system call and two wake-ups for each message.
             let mut write = Box::pin(maybe_done(write));
             write.as_mut().now_or_never();
@@ -272,12 +255,9 @@ impl Connection {
         let (mut confirms, mut returned) = (Vec::with_capacity(messages.len()), HashSet::new());
         for mut write in writes {
             write.as_mut().await;
-            let confirmation: Confirmation =
-                write.as_mut().take_output().expect("the write has ended")?.await?;
+            let confirmation: Confirmation = write.as_mut().take_output().expect("the write has ended")?.await?;
             confirms.push(if confirmation.is_ack() { Confirm::Queued } else { Confirm::Refused });
-            returned.extend(
-                confirmation.take_message().and_then(|message| message.properties.message_id().clone()),
-            );
+            returned.extend(confirmation.take_message().and_then(|message| message.properties.message_id().clone()));
         }
         // Match returned messages by id, because lapin attaches them to the next confirm, which may belong to another
         // message.
@@ -294,9 +274,7 @@ impl Connection {
 fn classify(error: &lapin::Error) -> Error {
     let cause = format!("RabbitMQ: {}", describe_error(error));
     match reply_code(error) {
-        Some(PRECONDITION_FAILED) if cause.contains("PRECONDITION_FAILED - message size") => {
-            Error::TooLarge(cause)
-        }
+        Some(PRECONDITION_FAILED) if cause.contains("PRECONDITION_FAILED - message size") => Error::TooLarge(cause),
         _ if error.is_amqp_soft_error() || matches!(error.kind(), ErrorKind::InvalidChannelState(..)) => {
             Error::Channel(cause)
         }

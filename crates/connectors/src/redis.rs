@@ -74,9 +74,7 @@ impl Client {
                 seeds: servers.iter().map(|server| server.address.clone()).collect(),
                 nodes: Mutex::default(),
             })),
-            _ => Topology::One(Failover::new(servers, |server| {
-                Multiplexed::new(server.limits, opener(server))
-            })),
+            _ => Topology::One(Failover::new(servers, |server| Multiplexed::new(server.limits, opener(server)))),
         })
     }
 
@@ -88,9 +86,7 @@ impl Client {
         let key = words.get(1).map_or("", String::as_str);
         let answer = match &self.0 {
             Topology::One(servers) => {
-                servers
-                    .request_hedged(|server| server.send_request(|handle| send_command(handle, &command)))
-                    .await
+                servers.request_hedged(|server| server.send_request(|handle| send_command(handle, &command))).await
             }
             Topology::Cluster(cluster) => cluster.run(&command, key).await,
         };
@@ -99,11 +95,9 @@ impl Client {
             Ok(Err(why)) if concerns_all_keys(&why) => {
                 Err(Fault::BadQuery(format!("Redis refuses {}: {}", words[0], describe_error(&why))))
             }
-            Ok(Err(why)) => Err(Fault::BadAnswer(format!(
-                "Redis refuses {} {key:.100}: {}",
-                words[0],
-                describe_error(&why)
-            ))),
+            Ok(Err(why)) => {
+                Err(Fault::BadAnswer(format!("Redis refuses {} {key:.100}: {}", words[0], describe_error(&why))))
+            }
             Err(why) => Err(Fault::NoAnswer(format!("Redis does not answer: {why}"))),
         }
     }
@@ -165,11 +159,9 @@ impl Opener {
         let request = cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(name).clone();
         let master: Option<(String, u16)> =
             request.query_async(&mut asked.handle.clone()).await.map_err(|why| describe_error(&why))?;
-        let (host, port) =
-            master.ok_or_else(|| format!("this sentinel does not know the master {name:?}"))?;
+        let (host, port) = master.ok_or_else(|| format!("this sentinel does not know the master {name:?}"))?;
         let address = ServerAddress { host, port };
-        let master =
-            self.open_one(&address, &self.login()).await.map_err(|why| format!("{address}: {why}"))?;
+        let master = self.open_one(&address, &self.login()).await.map_err(|why| format!("{address}: {why}"))?;
         let role: RedisResult<Vec<Value>> = cmd("ROLE").query_async(&mut master.handle.clone()).await;
         let role = role.map_err(|why| format!("{address}: {}", describe_error(&why)))?;
         if role.first() != Some(&Value::BulkString(b"master".into())) {
@@ -204,34 +196,29 @@ impl Cluster {
         let (mut tried, mut reasons) = (Vec::new(), Vec::new());
         for _ in 0..NODES_MAX + self.seeds.len() {
             let Some(address) = next.take().or_else(|| self.untried_node(&tried)) else { break };
-            let error =
-                match self.connection_to(&address).send_request(|handle| send_command(handle, command)).await
-                {
-                    Ok(Err(error)) => error,
-                    Ok(answer) => {
-                        let mut nodes = self.nodes.lock();
-                        nodes.of_slots.insert(slot, address.clone());
-                        nodes.last_answered = Some(address);
-                        return Ok(answer);
-                    }
-                    Err(why) => {
-                        self.forget(&address);
-                        reasons.push(format!("{address}: {why}"));
-                        tried.push(address);
-                        continue;
-                    }
-                };
-            let Some(named) =
-                error.redirect_node().and_then(|(named, _)| parse_redirect_address(&address, named))
+            let error = match self.connection_to(&address).send_request(|handle| send_command(handle, command)).await {
+                Ok(Err(error)) => error,
+                Ok(answer) => {
+                    let mut nodes = self.nodes.lock();
+                    nodes.of_slots.insert(slot, address.clone());
+                    nodes.last_answered = Some(address);
+                    return Ok(answer);
+                }
+                Err(why) => {
+                    self.forget(&address);
+                    reasons.push(format!("{address}: {why}"));
+                    tried.push(address);
+                    continue;
+                }
+            };
+            let Some(named) = error.redirect_node().and_then(|(named, _)| parse_redirect_address(&address, named))
             else {
                 return Ok(Err(error));
             };
             if error.kind() == ErrorKind::Server(ServerErrorKind::Ask) {
                 // The key is migrating to this node.
-                let answer = self
-                    .connection_to(&named)
-                    .send_request(|handle| send_command_after_asking(handle, command))
-                    .await;
+                let answer =
+                    self.connection_to(&named).send_request(|handle| send_command_after_asking(handle, command)).await;
                 return answer.map_err(|why| format!("{named}: {why}"));
             }
             // Do not follow a redirect to a node that was already tried: the other nodes need time to notice that it has
@@ -239,11 +226,7 @@ impl Cluster {
             next = Some(named).filter(|named| !tried.contains(named));
             tried.push(address);
         }
-        Err(if reasons.is_empty() {
-            "no node of the cluster has this key".into()
-        } else {
-            reasons.join("; ")
-        })
+        Err(if reasons.is_empty() { "no node of the cluster has this key".into() } else { reasons.join("; ") })
     }
 
     /// Returns a node that has not been tried yet, and may know where a key is.
@@ -272,10 +255,7 @@ impl Cluster {
 }
 
 /// Returns the server's answer to a command, which may be an error; `Err`: the connection is lost, or the server cannot serve.
-async fn send_command(
-    mut handle: MultiplexedConnection,
-    command: &Cmd,
-) -> Result<RedisResult<Value>, String> {
+async fn send_command(mut handle: MultiplexedConnection, command: &Cmd) -> Result<RedisResult<Value>, String> {
     split_off_server_failure(command.query_async(&mut handle).await)
 }
 

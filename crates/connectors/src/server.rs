@@ -55,10 +55,7 @@ impl Server {
         limits: TimeLimits,
     ) -> Result<Vec<Server>, String> {
         let tls = tls.map(OutboundTls::lenient).transpose()?;
-        Ok(addresses
-            .iter()
-            .map(|address| Server { address: address.clone(), tls: tls.clone(), limits })
-            .collect())
+        Ok(addresses.iter().map(|address| Server { address: address.clone(), tls: tls.clone(), limits }).collect())
     }
 
     /// Opens a TCP connection.

@@ -46,10 +46,7 @@ pub trait Database: Send + Sync + 'static {
     fn placeholder(number: usize) -> String;
 
     /// Connects and logs in.
-    fn connect(
-        server: &Server,
-        account: &Account,
-    ) -> impl Future<Output = Result<Self::Connection, String>> + Send;
+    fn connect(server: &Server, account: &Account) -> impl Future<Output = Result<Self::Connection, String>> + Send;
 }
 
 /// A connection to a database. It closes when this is dropped.
@@ -63,11 +60,7 @@ pub trait Connection: Send {
 
     /// Commits the first rows in one transaction, and returns their number. Without rows the server only checks the
     /// statement. `limit` is the server-side timeout, and must be the same in each call.
-    fn write(
-        &mut self,
-        rows: &Rows<'_>,
-        limit: Duration,
-    ) -> impl Future<Output = Result<usize, WriteError>> + Send;
+    fn write(&mut self, rows: &Rows<'_>, limit: Duration) -> impl Future<Output = Result<usize, WriteError>> + Send;
 
     /// Asks the server to cancel an abandoned request, if that needs no new authentication. The outcome stays unknown.
     fn cancel(&mut self, _server: &Server) -> impl Future<Output = ()> + Send {

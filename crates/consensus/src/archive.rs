@@ -44,9 +44,7 @@ impl Archive {
             Some(span) if at.end == span.records.end || at.record < span.records.start + span_bytes => {
                 (span.entries.end, span.records.end) = (entry.index + 1, at.end);
             }
-            _ => self
-                .spans
-                .push_back(EntrySpan { entries: entry.index..entry.index + 1, records: at.record..at.end }),
+            _ => self.spans.push_back(EntrySpan { entries: entry.index..entry.index + 1, records: at.record..at.end }),
         }
     }
 

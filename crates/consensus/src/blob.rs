@@ -98,14 +98,10 @@ impl LiveBlobSet {
         let mut extents: Vec<Range<u64>> = Vec::new();
         for (number, chunk) in &self.chunks {
             let first = extents.len();
-            for (mut word, address) in
-                chunk.grains.into_iter().zip((number * CHUNK..).step_by(64 * GRAIN as usize))
-            {
+            for (mut word, address) in chunk.grains.into_iter().zip((number * CHUNK..).step_by(64 * GRAIN as usize)) {
                 while word != 0 {
-                    let (gap, count) =
-                        (word.trailing_zeros(), (word >> word.trailing_zeros()).trailing_ones());
-                    let (start, end) =
-                        (address + u64::from(gap) * GRAIN, address + u64::from(gap + count) * GRAIN);
+                    let (gap, count) = (word.trailing_zeros(), (word >> word.trailing_zeros()).trailing_ones());
+                    let (start, end) = (address + u64::from(gap) * GRAIN, address + u64::from(gap + count) * GRAIN);
                     match extents[first..].last_mut() {
                         Some(last) if last.end == start => last.end = end,
                         _ => extents.push(start..end),
@@ -158,8 +154,7 @@ mod tests {
     fn each_blob_is_whole_in_the_extent_that_its_address_selects() {
         let (mut dice, mut live, mut end) = (SeededRng(1), LiveBlobSet::default(), 0);
         let mut next = |_| {
-            let [gap, len] =
-                [(); 2].map(|()| dice.next_in_range(1..19)).map(|bits| dice.next_in_range(1..1 << bits));
+            let [gap, len] = [(); 2].map(|()| dice.next_in_range(1..19)).map(|bits| dice.next_in_range(1..1 << bits));
             end += gap + len;
             Blob { address: end - len, len: len as u32, sum: 0 }
         };

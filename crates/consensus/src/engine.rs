@@ -121,10 +121,7 @@ impl RaftEngine {
 
     /// Term and index of the last applied entry.
     pub fn last_applied(&self) -> (u64, u64) {
-        (
-            self.raw.raft.raft_log.term(self.applied).expect("the log goes back to the applied entry"),
-            self.applied,
-        )
+        (self.raw.raft.raft_log.term(self.applied).expect("the log goes back to the applied entry"), self.applied)
     }
 
     /// Bytes of the entries that are not applied yet.
@@ -171,8 +168,7 @@ impl RaftEngine {
         // slow disks.
         let ticks = (self.patience << self.term().saturating_sub(self.led_term).min(5)) / TICK_MS;
         if self.raw.raft.election_elapsed as u64 >= ticks && self.raw.raft.promotable() && self.is_idle() {
-            (self.raw.raft.election_elapsed, self.patience) =
-                (0, dice.next_in_range(2 * TICK_MS..6 * TICK_MS));
+            (self.raw.raft.election_elapsed, self.patience) = (0, dice.next_in_range(2 * TICK_MS..6 * TICK_MS));
             let _ = self.raw.campaign();
         }
     }
@@ -289,9 +285,7 @@ impl RaftEngine {
 
     /// Processes one Raft `Ready`: writes its entries and sends its messages. Returns false if there was nothing to do.
     pub fn process_ready(&mut self, journal: &mut Journal, now: u64, out: &mut Vec<Effect>) -> bool {
-        while let Some((_, round, messages)) =
-            self.unsynced.pop_front_if(|(sync, ..)| journal.is_synced(*sync))
-        {
+        while let Some((_, round, messages)) = self.unsynced.pop_front_if(|(sync, ..)| journal.is_synced(*sync)) {
             self.raw.on_persist_ready(round);
             self.send(messages, out);
         }
@@ -306,8 +300,7 @@ impl RaftEngine {
         if ready.must_sync() {
             let (state, written) = (self.raw.raft.hard_state(), &self.log().state);
             let is_vote = (state.term, state.vote) != (written.term, written.vote);
-            let locations =
-                journal.append_raft_record(StoredHardState::new(self.id(), &state), ready.entries(), out);
+            let locations = journal.append_raft_record(StoredHardState::new(self.id(), &state), ready.entries(), out);
             self.last_sync = journal.sync(now, out);
             if is_vote {
                 self.vote_sync = self.last_sync;
@@ -327,9 +320,7 @@ impl RaftEngine {
         if journal.is_synced(self.vote_sync) {
             self.send(ready.take_messages(), out);
         } else {
-            later.extend(
-                ready.take_messages().into_iter().filter(|m| m.msg_type != MessageType::MsgHeartbeat),
-            );
+            later.extend(ready.take_messages().into_iter().filter(|m| m.msg_type != MessageType::MsgHeartbeat));
         }
         self.committed.extend(ready.take_committed_entries());
         self.unsynced.push_back((self.last_sync, ready.number(), later));
@@ -363,10 +354,8 @@ impl RaftEngine {
 
     /// Sends entries that were read from disk to the replicas that wait for them. Returns the spans to read next.
     pub fn send_archived(&mut self, follows: impl Fn(NodeKey) -> bool) -> Vec<EntrySpan> {
-        let next_of =
-            |raw: &RawNode<Log>, id: ReplicaId| raw.raft.prs().get(id.0).map_or(0, |own| own.next_idx);
-        let is_behind =
-            |id: &ReplicaId| self.log().is_unloaded(next_of(&self.raw, *id)) && follows(id.node());
+        let next_of = |raw: &RawNode<Log>, id: ReplicaId| raw.raft.prs().get(id.0).map_or(0, |own| own.next_idx);
+        let is_behind = |id: &ReplicaId| self.log().is_unloaded(next_of(&self.raw, *id)) && follows(id.node());
         let mut wanted = Vec::new();
         for id in self.log().replicas.all().filter(is_behind).collect::<Vec<_>>() {
             let mut next = 0;
@@ -389,9 +378,7 @@ impl RaftEngine {
     pub fn restore_span(&mut self, span: &EntrySpan, records: &[Bytes]) {
         let (archive, mut entries) = (&self.log().archive, Vec::new());
         let mut next = span.entries.start.max(archive.base + 1);
-        for entry in
-            records.iter().filter_map(|record| RaftRecord::decode(record)).flat_map(|(turn, _)| turn.entries)
-        {
+        for entry in records.iter().filter_map(|record| RaftRecord::decode(record)).flat_map(|(turn, _)| turn.entries) {
             if next < span.entries.end && (entry.index, entry.term) == (next, archive.term(next)) {
                 entries.push(Entry::from(&entry));
                 next += 1;

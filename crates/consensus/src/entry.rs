@@ -75,8 +75,7 @@ impl<M: Machine> EntryApplier<'_, M> {
             rules: proposals.peek().and_then(Proposal::rules_version).unwrap_or(0),
             new_blobs: journal.next_blob_address(),
         };
-        let mut settled =
-            proposals.peek().filter(|first| first.number == 0).map_or(&[][..], |first| first.bytes.0);
+        let mut settled = proposals.peek().filter(|first| first.number == 0).map_or(&[][..], |first| first.bytes.0);
         if position.rules < machine.rules() {
             log.archive.withheld = entry.index;
         }
@@ -96,11 +95,7 @@ impl<M: Machine> EntryApplier<'_, M> {
     }
 
     /// Continues to apply an entry. Returns false if the work budget of the state machine ends first.
-    pub fn resume(
-        &mut self,
-        entry: &Entry,
-        ApplyProgress { position, steps, confirmed }: &mut ApplyProgress,
-    ) -> bool {
+    pub fn resume(&mut self, entry: &Entry, ApplyProgress { position, steps, confirmed }: &mut ApplyProgress) -> bool {
         let EntryApplier { machine, log, journal, out, .. } = self;
         let data = log.location(entry.index).data;
         position.new_blobs = journal.next_blob_address();
@@ -111,10 +106,8 @@ impl<M: Machine> EntryApplier<'_, M> {
                     if own.is_some() {
                         (position.own, *confirmed) = (Some(*node), *own);
                     }
-                    let proposal = JournaledBytes {
-                        bytes: &entry.data[bytes.clone()],
-                        address: data + bytes.start as u64,
-                    };
+                    let proposal =
+                        JournaledBytes { bytes: &entry.data[bytes.clone()], address: data + bytes.start as u64 };
                     machine.apply(*node, *seen, proposal, *position)
                 }
             };

@@ -88,11 +88,8 @@ impl Format1Converter {
         let replica = if self.is_damaged || (may_be_outdated && has_others) { ReplicaId(0) } else { replica };
         let (mut journal, mut loader, mut out) = (Journal::default(), machine.loader(), Vec::new());
         for piece in pieces {
-            M::load_format_1(
-                &mut loader,
-                JournaledBytes { bytes: &piece, address: journal.next_blob_address() },
-            )
-            .then_some(())?;
+            M::load_format_1(&mut loader, JournaledBytes { bytes: &piece, address: journal.next_blob_address() })
+                .then_some(())?;
             journal.append_blobs(piece, &mut out);
         }
         machine.install(loader);
@@ -103,8 +100,7 @@ impl Format1Converter {
             journal.append_raft_record(StoredHardState::new(replica, &log.state), some, &mut out);
         }
         let mut image = machine.image();
-        let pieces =
-            std::iter::from_fn(|| image.next_piece(&mut LiveBlobSet::default())).map(CheckpointStep::Piece);
+        let pieces = std::iter::from_fn(|| image.next_piece(&mut LiveBlobSet::default())).map(CheckpointStep::Piece);
         let end = CheckpointStep::End { before: 0, live: Vec::new() };
         let steps = [CheckpointStep::Begin(opening)].into_iter().chain(pieces).chain([end]);
         out.extend(steps.map(|step| Effect::Checkpoint(0, step)));

@@ -252,8 +252,7 @@ mod tests {
 
     #[test]
     fn the_status_of_an_earlier_version_has_applied_nothing() {
-        let Some(Frame::Status(status)) = codec::decode(&[crate::FORMAT, 0, 0, 7, 1, 0, 0, 0, 0, 0, 2, 9])
-        else {
+        let Some(Frame::Status(status)) = codec::decode(&[crate::FORMAT, 0, 0, 7, 1, 0, 0, 0, 0, 0, 2, 9]) else {
             panic!("a status")
         };
         assert_eq!((status.replica, status.last, status.applied), (ReplicaId(7), (2, 9), (0, 0)));

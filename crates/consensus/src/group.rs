@@ -139,8 +139,7 @@ pub struct Group<M: Machine, T> {
 impl<M: Machine, T> Group<M, T> {
     /// Starts with the contents of the journal. [`Group::set_nodes`] has to be called before the first turn.
     pub fn new(setup: Setup, recovery: Recovery<M>, now: Now) -> Group<M, T> {
-        let Recovery { machine, journal, stored, is_damaged, is_torn, is_copy, notes, salvaged, out } =
-            recovery;
+        let Recovery { machine, journal, stored, is_damaged, is_torn, is_copy, notes, salvaged, out } = recovery;
         let mut dice = SeededRng(setup.seed);
         let mut group = Group {
             setup,
@@ -206,8 +205,7 @@ impl<M: Machine, T> Group<M, T> {
         import.into_iter().for_each(|fork| self.set_aside_for_import(fork));
         self.clear_journal();
         self.journal.is_used = false;
-        let recovery =
-            Recovery { journal: self.journal, salvaged: self.proposals.salvaged, ..Recovery::new(empty, 0) };
+        let recovery = Recovery { journal: self.journal, salvaged: self.proposals.salvaged, ..Recovery::new(empty, 0) };
         (recovery, self.out)
     }
 
@@ -229,9 +227,7 @@ impl<M: Machine, T> Group<M, T> {
         self.peers.set(nodes, now.at);
         self.heard.retain(|node| self.peers.is_member(node));
         if let Some(engine) = &mut self.engine
-            && engine
-                .leader()
-                .is_some_and(|leader| self.peers.member_state(leader.node()) != MemberState::Running)
+            && engine.leader().is_some_and(|leader| self.peers.member_state(leader.node()) != MemberState::Running)
         {
             engine.forget_leader();
         }
@@ -255,9 +251,7 @@ impl<M: Machine, T> Group<M, T> {
     /// Drops the proposals of a node without a replica, as if they were applied.
     pub fn withdraw_proposals(&mut self) {
         if self.engine.is_none() {
-            self.proposals
-                .confirmed
-                .extend(self.proposals.waiting.drain(1..).filter_map(|waiting| waiting.tag));
+            self.proposals.confirmed.extend(self.proposals.waiting.drain(1..).filter_map(|waiting| waiting.tag));
         }
     }
 
@@ -307,16 +301,14 @@ impl<M: Machine, T> Group<M, T> {
                 {
                     self.told = None;
                 }
-                let is_downgraded =
-                    self.heard.progress_of(from).is_some_and(|heard| heard.rules > status.rules);
+                let is_downgraded = self.heard.progress_of(from).is_some_and(|heard| heard.rules > status.rules);
                 if let Some(engine) = self.engine.as_mut().filter(|_| is_downgraded) {
                     // The node gets a snapshot in place of entries whose rules it does not know.
                     engine.trim_archive(u64::MAX, 0);
                 }
                 self.heard.record_status(&status);
                 self.check_for_lost_entries(&status, now);
-                if let Some(engine) = self.engine.as_mut().filter(|engine| Some(engine.group) == status.group)
-                {
+                if let Some(engine) = self.engine.as_mut().filter(|engine| Some(engine.group) == status.group) {
                     engine.learn_commit(status.applied);
                     self.mark_history_used();
                 }
@@ -330,9 +322,7 @@ impl<M: Machine, T> Group<M, T> {
                     leadership.queue(proposal.with_bytes(proposal.bytes.into_owned(bytes)));
                 }
             }
-            Frame::Snapshot { index, number, part } => {
-                self.receive_snapshot_part(from, index, number, part, now)
-            }
+            Frame::Snapshot { index, number, part } => self.receive_snapshot_part(from, index, number, part, now),
             Frame::Received { index, parts } => self.snapshot_parts_confirmed(from, index, parts, now),
             Frame::Wanted(wanted) => self.serve_blob_request(from, wanted),
             Frame::Found { ticket, blobs } => self.receive_found_blobs(from, ticket, &blobs),
@@ -344,14 +334,9 @@ impl<M: Machine, T> Group<M, T> {
         let (Some(engine), Some(message)) = (&mut self.engine, message.to_message(frame)) else { return };
         let is_addressed = ReplicaId(message.from).node() == from && message.to == self.replica.0;
         // A follower ignores messages while its disk is stuck, so that entries do not pile up in memory.
-        let has_capacity =
-            engine.is_leader() || !(self.journal.is_stuck(now.at) || self.checkpoints.is_required());
+        let has_capacity = engine.is_leader() || !(self.journal.is_stuck(now.at) || self.checkpoints.is_required());
         // Wait for the first status of the sender, which may show that this replica must not vote.
-        if !is_addressed
-            || !has_capacity
-            || engine.would_overload(&message)
-            || self.peers.last_status(from).is_none()
-        {
+        if !is_addressed || !has_capacity || engine.would_overload(&message) || self.peers.last_status(from).is_none() {
             return;
         }
         if engine.is_contradicted_by(&message) {
@@ -399,8 +384,8 @@ impl<M: Machine, T> Group<M, T> {
     pub fn wake_at(&self, now: Now) -> Option<u64> {
         let has_round = self.engine.as_ref().is_some_and(|engine| engine.has_ready_work(&self.journal));
         let is_sending = |own: &Leadership<_>| own.snapshots.values().any(|one| one.has_work(&own.budget));
-        let has_work = (has_round && !self.checkpoints.is_required())
-            || self.leadership.as_ref().is_some_and(is_sending);
+        let has_work =
+            (has_round && !self.checkpoints.is_required()) || self.leadership.as_ref().is_some_and(is_sending);
         self.is_active(now).then_some(if has_work { now.at } else { self.tick_at })
     }
 
@@ -437,9 +422,7 @@ impl<M: Machine, T> Group<M, T> {
             let proposal = Proposal { node, run, number, seen: waiting.seen, bytes: Raw(&waiting.bytes) };
             match &mut self.leadership {
                 Some(leadership) => leadership.queue(proposal.with_bytes(waiting.bytes.clone())),
-                None => self
-                    .out
-                    .push(Effect::Send(leader, codec::encode(&Frame::Propose(engine.group, proposal)))),
+                None => self.out.push(Effect::Send(leader, codec::encode(&Frame::Propose(engine.group, proposal)))),
             }
         }
     }
@@ -471,8 +454,7 @@ impl<M: Machine, T> Group<M, T> {
         };
         let is_known = |(told, at): (Status, u64)| {
             // Send statuses more often while a node stops, because each step of a stop waits for them.
-            let is_awaited =
-                || self.is_stopping || self.peers.recent_statuses(now.at).any(|status| status.is_stopping);
+            let is_awaited = || self.is_stopping || self.peers.recent_statuses(now.at).any(|status| status.is_stopping);
             let is_recent = now.at < at + TICK_MS || (now.at < at + STATUS_MS && !is_awaited());
             let Status { last, applied, sync_ms, memory_free, settled, .. } = status;
             Status { last, applied, sync_ms, memory_free, settled, ..told } == status && is_recent

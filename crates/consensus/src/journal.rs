@@ -104,16 +104,7 @@ impl<'a> CheckpointHeader<'a> {
             log.located_entries_after(head.index).map(|(e, at)| (RaftEntry::from(e), *at)).unzip();
         let (turn, (lineage, notes, usage)) =
             (RaftRecord { state: StoredHardState::new(replica, &log.state), entries }, Default::default());
-        CheckpointHeader {
-            address,
-            head,
-            lineage,
-            notes,
-            archive: log.archive.clone(),
-            turn,
-            locations,
-            usage,
-        }
+        CheckpointHeader { address, head, lineage, notes, archive: log.archive.clone(), turn, locations, usage }
     }
 
     pub fn encode(&self) -> Vec<u8> {
@@ -234,8 +225,7 @@ impl Journal {
 
     /// The shortest and the longest time of the last syncs.
     pub fn sync_times(&self, now: u64) -> Option<(u64, u64)> {
-        let (shortest, longest) =
-            self.times.into_iter().min().flatten().zip(self.times.into_iter().max().flatten())?;
+        let (shortest, longest) = self.times.into_iter().min().flatten().zip(self.times.into_iter().max().flatten())?;
         (now < self.progress_at + TIMES_FRESH_MS).then_some((shortest, longest))
     }
 
@@ -251,8 +241,6 @@ impl Journal {
 
     pub fn is_stuck(&self, now: u64) -> bool {
         let last_end = if self.ended.is_some() { now } else { self.progress_at };
-        self.syncs
-            .front()
-            .is_some_and(|&(_, since)| now >= last_end.clamp(since, since + STUCK_MS) + STUCK_MS)
+        self.syncs.front().is_some_and(|&(_, since)| now >= last_end.clamp(since, since + STUCK_MS) + STUCK_MS)
     }
 }

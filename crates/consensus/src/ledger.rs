@@ -87,8 +87,7 @@ impl ProposalLedger {
 
     /// Adjusts the ledger so that this proposal is the next in the sequence of its node.
     pub fn expect_next<B>(&mut self, &Proposal { node, run, number, .. }: &Proposal<B>) {
-        self.origins
-            .extend(number.checked_sub(1).map(|number| (node, LastProposal { run, number, is_lost: false })));
+        self.origins.extend(number.checked_sub(1).map(|number| (node, LastProposal { run, number, is_lost: false })));
     }
 
     /// False if an earlier ledger has a later proposal of some node.

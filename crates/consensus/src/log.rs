@@ -29,8 +29,7 @@ impl Replicas {
         if self.voters == [id] {
             return;
         }
-        for (list, kind) in [(&mut self.voters, Change::Voter(id)), (&mut self.learners, Change::Learner(id))]
-        {
+        for (list, kind) in [(&mut self.voters, Change::Voter(id)), (&mut self.learners, Change::Learner(id))] {
             list.retain(|other| *other != id);
             list.extend((change == kind).then_some(id));
             list.sort_unstable();
@@ -74,8 +73,7 @@ impl Log {
     }
 
     pub fn new(archive: Archive, replicas: Replicas) -> Log {
-        let state =
-            HardState { term: archive.term(archive.last), commit: archive.last, ..HardState::default() };
+        let state = HardState { term: archive.term(archive.last), commit: archive.last, ..HardState::default() };
         Log { unloaded: archive.last, archive, replicas, state, ..Log::default() }
     }
 
@@ -98,11 +96,7 @@ impl Log {
     }
 
     /// Appends the entries and the hard state of a journal record. Returns false if they do not follow the earlier entries.
-    pub fn append_record(
-        &mut self,
-        turn: &RaftRecord<'_>,
-        locations: impl IntoIterator<Item = EntryLocation>,
-    ) -> bool {
+    pub fn append_record(&mut self, turn: &RaftRecord<'_>, locations: impl IntoIterator<Item = EntryLocation>) -> bool {
         let fits = turn.entries.iter().zip(locations).all(|(entry, at)| self.append(entry.into(), at));
         if fits {
             let StoredHardState { term, vote, commit, .. } = turn.state;
@@ -122,10 +116,7 @@ impl Log {
         self.located_entries_after(index).map(|(entry, _)| entry)
     }
 
-    pub fn located_entries_after(
-        &self,
-        index: u64,
-    ) -> impl DoubleEndedIterator<Item = &(Entry, EntryLocation)> {
+    pub fn located_entries_after(&self, index: u64) -> impl DoubleEndedIterator<Item = &(Entry, EntryLocation)> {
         self.entries.range((index.saturating_sub(self.unloaded) as usize).min(self.entries.len())..)
     }
 

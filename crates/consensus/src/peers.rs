@@ -127,8 +127,7 @@ impl Peers {
 
     /// The last entry of a group that all running nodes which follow that group are known to have applied.
     pub fn applied_by_running(&self, group: GroupId) -> u64 {
-        let following =
-            self.statuses_of_running().filter(|status| status.group == Some(group) && !status.is_stuck);
+        let following = self.statuses_of_running().filter(|status| status.group == Some(group) && !status.is_stuck);
         following.map(|status| status.applied.1).min().unwrap_or(u64::MAX)
     }
 
@@ -140,8 +139,7 @@ impl Peers {
     /// True if a replica of another node never returns.
     pub fn is_gone(&self, replica: ReplicaId, now: u64) -> bool {
         let node = replica.node();
-        self.member_state(node) == MemberState::Gone
-            || self.status(node, now).is_some_and(|s| s.replica != replica)
+        self.member_state(node) == MemberState::Gone || self.status(node, now).is_some_and(|s| s.replica != replica)
     }
 }
 
@@ -151,8 +149,6 @@ impl Peer {
     }
 
     fn recent_status(&self, now: u64) -> Option<&Status> {
-        self.status
-            .as_ref()
-            .filter(|_| self.standing == MemberState::Running && now < self.heard_at + FRESH_MS)
+        self.status.as_ref().filter(|_| self.standing == MemberState::Running && now < self.heard_at + FRESH_MS)
     }
 }

@@ -65,31 +65,21 @@ impl ReplicaSurvey {
 
     /// The number of other reliable voters in the rack of a replica.
     fn voters_in_same_rack(&self, id: ReplicaId) -> usize {
-        let rack_of =
-            |id: ReplicaId| self.racks.iter().find(|(other, _)| *other == id).map(|(_, rack)| *rack);
+        let rack_of = |id: ReplicaId| self.racks.iter().find(|(other, _)| *other == id).map(|(_, rack)| *rack);
         let Some(own) = rack_of(id) else { return 0 };
         let others = self.voters.iter().filter(|(health, other)| *other != id && *health < Health::Failing);
-        others
-            .map(|(_, other)| rack_of(*other))
-            .chain([self.leader_rack])
-            .filter(|it| *it == Some(own))
-            .count()
+        others.map(|(_, other)| rack_of(*other)).chain([self.leader_rack]).filter(|it| *it == Some(own)).count()
     }
 
     /// True if the voters would be spread better over the racks with this learner in place of one of them.
     fn improves_rack_spread(&self, learner: ReplicaId, wanted: usize) -> bool {
         let is_calm = self.count_voters(&[Health::Fit]) == wanted && self.voters.len() + 1 == wanted;
-        is_calm
-            && self
-                .voters
-                .iter()
-                .any(|(_, id)| self.voters_in_same_rack(*id) > self.voters_in_same_rack(learner))
+        is_calm && self.voters.iter().any(|(_, id)| self.voters_in_same_rack(*id) > self.voters_in_same_rack(learner))
     }
 
     /// Chooses the next membership change or leadership transfer. `wanted` is the target number of voters.
     pub fn next_step(&self, wanted: usize) -> Option<PlanStep> {
-        let find =
-            |list: &[(Health, ReplicaId)], health| list.iter().find(|(h, _)| *h == health).map(|r| r.1);
+        let find = |list: &[(Health, ReplicaId)], health| list.iter().find(|(h, _)| *h == health).map(|r| r.1);
         if self.leader != Health::Fit
             && let Some(successor) = find(&self.voters, Health::Fit)
         {
@@ -106,8 +96,7 @@ impl ReplicaSurvey {
         // Demote absent voters before a stopping voter, as each change needs a quorum. Demote no more than necessary: a
         // voter that returns helps at once if another voter has failed meanwhile.
         let has_too_many = self.voters.len() >= wanted || (self.are_stops_known && self.stop_costs_quorum());
-        let demoted =
-            self.voters.iter().max_by_key(|(health, id)| (*health, self.voters_in_same_rack(*id), *id));
+        let demoted = self.voters.iter().max_by_key(|(health, id)| (*health, self.voters_in_same_rack(*id), *id));
         let demoted = demoted.filter(|_| self.leader == Health::Fit && has_too_many);
         let change = (gone.map(Change::Remove))
             .or(self.joiner.map(Change::Learner))

@@ -46,8 +46,7 @@ pub(crate) struct Proposals<T> {
 
 impl<T> Proposals<T> {
     pub fn new(salvaged: Vec<Vec<u8>>) -> Proposals<T> {
-        let waiting =
-            [PendingProposal { tag: None, seen: 0, bytes: Bytes::new(), is_for_client: false }].into();
+        let waiting = [PendingProposal { tag: None, seen: 0, bytes: Bytes::new(), is_for_client: false }].into();
         Proposals {
             waiting,
             confirmed: Vec::new(),
@@ -76,12 +75,7 @@ impl<T> Proposals<T> {
             (self.sent, self.last_salvaged) = (0, self.applied + self.salvaged.len() as u64);
         }
         for bytes in self.salvaged.drain(..).rev() {
-            self.waiting.push_front(PendingProposal {
-                tag: None,
-                seen: 0,
-                bytes: bytes.into(),
-                is_for_client: true,
-            });
+            self.waiting.push_front(PendingProposal { tag: None, seen: 0, bytes: bytes.into(), is_for_client: true });
         }
     }
 

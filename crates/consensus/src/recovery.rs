@@ -5,9 +5,7 @@ use raft::eraftpb::{Entry, EntryType};
 
 use crate::entry::{self, EntryApplier};
 use crate::id::{GroupId, ReplicaId};
-use crate::journal::{
-    CheckpointHeader, EntryLocation, FORMAT, Journal, RECORD_HEADER_BYTES, RaftRecord, USED,
-};
+use crate::journal::{CheckpointHeader, EntryLocation, FORMAT, Journal, RECORD_HEADER_BYTES, RaftRecord, USED};
 use crate::ledger::{LogTime, ProposalLedger};
 use crate::lineage::{Lineage, Usage};
 use crate::log::Log;
@@ -111,11 +109,8 @@ impl<M: Machine> Recovery<M> {
             // Assume that clients have used this history, because the record that says so may be among the lost records.
             stored.lineage.usage = Usage::Served;
         }
-        let locations = turn.entries.iter().map(|e| EntryLocation {
-            record: address,
-            end,
-            data: written.address_of(e.data.0),
-        });
+        let locations =
+            turn.entries.iter().map(|e| EntryLocation { record: address, end, data: written.address_of(e.data.0) });
         if !stored.log.append_record(&turn, locations) {
             return self.is_damaged = true;
         }

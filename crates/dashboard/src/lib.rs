@@ -44,12 +44,9 @@ mod tests {
     fn every_file_that_a_page_names_exists() {
         let mut named = 0;
         for path in Pages::iter().filter(|path| !path.starts_with("vendor/")) {
-            let text =
-                String::from_utf8(file(&path).expect("a known type").bytes.into_owned()).expect("text");
+            let text = String::from_utf8(file(&path).expect("a known type").bytes.into_owned()).expect("text");
             let folder = path.rsplit_once('/').map_or("", |(folder, _)| folder);
-            for part in
-                text.split(['"', '\'']).filter(|part| part.starts_with("./") || part.starts_with("../"))
-            {
+            for part in text.split(['"', '\'']).filter(|part| part.starts_with("./") || part.starts_with("../")) {
                 let mut target: Vec<&str> = folder.split('/').filter(|step| !step.is_empty()).collect();
                 // The page is at `/`, and all other files are below `/static/`.
                 for step in part.trim_start_matches("./static/").split('/') {

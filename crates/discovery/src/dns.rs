@@ -67,9 +67,7 @@ impl Dns {
         let host = match (self.records, record) {
             (DnsRecords::A, RData::A(address)) => address.to_string(),
             (DnsRecords::Aaaa, RData::AAAA(address)) => address.to_string(),
-            (DnsRecords::Srv, RData::SRV(service)) => {
-                service.target.to_string().trim_end_matches('.').to_owned()
-            }
+            (DnsRecords::Srv, RData::SRV(service)) => service.target.to_string().trim_end_matches('.').to_owned(),
             _ => return None,
         };
         Some(format!("{}@{host}", self.app))

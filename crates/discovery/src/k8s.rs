@@ -207,8 +207,7 @@ impl ApiServer {
             ObjectKind::Slices => json_array(&document["items"]),
             ObjectKind::Endpoints => std::slice::from_ref(&document),
         };
-        let endpoints =
-            objects.iter().map(|object| (name_of(object), self.naming.endpoints(kind, object))).collect();
+        let endpoints = objects.iter().map(|object| (name_of(object), self.naming.endpoints(kind, object))).collect();
         Ok((endpoints, version))
     }
 
@@ -231,9 +230,7 @@ impl ApiServer {
                     "/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices?labelSelector=kubernetes.io/service-name%3D{service}{rest}"
                 ),
                 ObjectKind::Endpoints => {
-                    format!(
-                        "/api/v1/namespaces/{namespace}/endpoints?fieldSelector=metadata.name%3D{service}{rest}"
-                    )
+                    format!("/api/v1/namespaces/{namespace}/endpoints?fieldSelector=metadata.name%3D{service}{rest}")
                 }
             };
             let mut answer = match self.get(&path, WATCH_LIMIT).await {
@@ -279,8 +276,7 @@ impl ApiServer {
 
     async fn get(&self, path: &str, limit: Duration) -> Result<http::Response, String> {
         let authorities = Path::new(ACCOUNT).join("ca.crt");
-        let files =
-            ClientTls { cacertfile: authorities.exists().then_some(authorities), ..ClientTls::default() };
+        let files = ClientTls { cacertfile: authorities.exists().then_some(authorities), ..ClientTls::default() };
         let client = http::Client::new(&self.url, &files)?;
         let url = format!("{}{path}", self.url);
         let mut request = client.get(&url).timeout(limit).header("accept", "application/json");
@@ -311,13 +307,10 @@ impl ServiceNaming {
     fn node_names(&self, endpoints: &Endpoints) -> Vec<String> {
         let all = || endpoints.values().flatten();
         let is_preferred = |endpoint: &Endpoint| endpoint.ipv6 == self.ipv6;
-        let pods: BTreeSet<&str> = all()
-            .filter(|endpoint| is_preferred(endpoint))
-            .filter_map(|endpoint| endpoint.pod.as_deref())
-            .collect();
-        let has_better = |other: &Endpoint| {
-            !is_preferred(other) && other.pod.as_deref().is_some_and(|pod| pods.contains(pod))
-        };
+        let pods: BTreeSet<&str> =
+            all().filter(|endpoint| is_preferred(endpoint)).filter_map(|endpoint| endpoint.pod.as_deref()).collect();
+        let has_better =
+            |other: &Endpoint| !is_preferred(other) && other.pod.as_deref().is_some_and(|pod| pods.contains(pod));
         let mut nodes: Vec<String> =
             all().filter(|endpoint| !has_better(endpoint)).map(|endpoint| endpoint.node.clone()).collect();
         nodes.sort();
@@ -337,10 +330,7 @@ impl ServiceNaming {
             }
             ObjectKind::Endpoints => {
                 for subset in json_array(&object["subsets"]) {
-                    for one in json_array(&subset["addresses"])
-                        .iter()
-                        .chain(json_array(&subset["notReadyAddresses"]))
-                    {
+                    for one in json_array(&subset["addresses"]).iter().chain(json_array(&subset["notReadyAddresses"])) {
                         found.extend(self.endpoint(one["ip"].as_str().unwrap_or_default(), one));
                     }
                 }
@@ -404,8 +394,7 @@ mod tests {
     }
 
     fn names_of(naming: &ServiceNaming, kind: ObjectKind, objects: &[&Value]) -> Vec<String> {
-        let endpoints =
-            objects.iter().enumerate().map(|(n, object)| (n.to_string(), naming.endpoints(kind, object)));
+        let endpoints = objects.iter().enumerate().map(|(n, object)| (n.to_string(), naming.endpoints(kind, object)));
         naming.node_names(&endpoints.collect())
     }
 
@@ -458,16 +447,10 @@ mod tests {
                 (naming(AddressType::Dns, ""), &["emqx@172-17-0-3", "emqx@172-17-0-4"]),
                 (
                     naming(AddressType::Dns, "pod.cluster.local"),
-                    &[
-                        "emqx@172-17-0-3.default.pod.cluster.local",
-                        "emqx@172-17-0-4.default.pod.cluster.local",
-                    ],
+                    &["emqx@172-17-0-3.default.pod.cluster.local", "emqx@172-17-0-4.default.pod.cluster.local"],
                 ),
                 (naming(AddressType::Hostname, ""), &["emqx@emqx-0"]),
-                (
-                    naming(AddressType::Hostname, "svc.cluster.local"),
-                    &["emqx@emqx-0.mq.default.svc.cluster.local"],
-                ),
+                (naming(AddressType::Hostname, "svc.cluster.local"), &["emqx@emqx-0.mq.default.svc.cluster.local"]),
             ] {
                 assert_eq!(names_of(&naming, kind, &[object]), names);
             }

@@ -97,23 +97,13 @@ impl Strategy {
             Discovery::Manual => return None,
             Discovery::Static(config::StaticDiscovery { seeds }) => Strategy::Static(StaticSeeds::new(seeds)),
             Discovery::Mcast(config::McastDiscovery { addr, ports, iface, ttl, looped }) => {
-                let config = mcast::Config {
-                    group: *addr,
-                    ports: ports.clone(),
-                    iface: *iface,
-                    ttl: *ttl,
-                    looped: *looped,
-                };
-                let codec = datagram::Codec {
-                    node: own.clone(),
-                    cluster: settings.name.clone(),
-                    cookies: cookies.to_vec(),
-                };
+                let config =
+                    mcast::Config { group: *addr, ports: ports.clone(), iface: *iface, ttl: *ttl, looped: *looped };
+                let codec =
+                    datagram::Codec { node: own.clone(), cluster: settings.name.clone(), cookies: cookies.to_vec() };
                 Strategy::Mcast(Box::new(Mcast::new(config, codec)))
             }
-            Discovery::Dns(config::DnsDiscovery { name, app, records }) => {
-                Strategy::Dns(Dns::new(name, app, *records))
-            }
+            Discovery::Dns(config::DnsDiscovery { name, app, records }) => Strategy::Dns(Dns::new(name, app, *records)),
             Discovery::Etcd(config::EtcdDiscovery { servers, prefix, node_ttl, version, login, ssl }) => {
                 Strategy::Etcd(Box::new(Etcd::new(etcd::Config {
                     servers: servers.clone(),
@@ -296,8 +286,7 @@ impl<N: Node> Discoverer<N> {
             Err(why) => (Vec::new(), Some(why)),
         };
         // An empty DNS answer counts as complete: the DNS name may get its first record only when a node is ready.
-        let has_all_names =
-            error.is_none() || matches!(&self.strategy, Strategy::Dns(dns) if dns.is_without_records);
+        let has_all_names = error.is_none() || matches!(&self.strategy, Strategy::Dns(dns) if dns.is_without_records);
         let replies = self.identify_all(names, &here).await;
         let found: Vec<Candidate> = replies.iter().filter_map(round::candidate_from_reply).collect();
         self.dial_members(&found, &here);
@@ -305,14 +294,8 @@ impl<N: Node> Discoverer<N> {
             Some(cluster) => decide_replacement(cluster, &found),
             None => decide_join(here.rank, here.stays_out, &found),
         };
-        let mut round = RoundResult::new(
-            &here,
-            replies,
-            &decision,
-            self.strategy.describe_query(),
-            error,
-            self.strategy.remark(),
-        );
+        let mut round =
+            RoundResult::new(&here, replies, &decision, self.strategy.describe_query(), error, self.strategy.remark());
         if let Decision::Join(target) = decision {
             self.log_round(&round);
             tracing::info!(node = %target, "its cluster is older: this node joins it");

@@ -122,8 +122,7 @@ impl Mcast {
                     tracing::info!(group = %self.config.group, port, "in the multicast group");
                     let socket = Arc::new(socket);
                     let received = Arc::new(Mutex::new(HeardNodes::default()));
-                    let receiving =
-                        receive(socket.clone(), self.codec.clone(), received.clone(), self.config.group);
+                    let receiving = receive(socket.clone(), self.codec.clone(), received.clone(), self.config.group);
                     let receiving = tokio::task::spawn_local(receiving);
                     return Ok(JoinedGroup { socket, received, receiving });
                 }
@@ -181,9 +180,7 @@ fn join(socket: &Socket, config: &Config) -> io::Result<()> {
             socket.join_multicast_v6(&group, index)?;
             socket.set_multicast_if_v6(index)
         }
-        (IpAddr::V4(_), IpAddr::V6(_)) => {
-            Err(invalid_iface_error(&format!("{} is none of IPv4", config.iface)))
-        }
+        (IpAddr::V4(_), IpAddr::V6(_)) => Err(invalid_iface_error(&format!("{} is none of IPv4", config.iface))),
     }
 }
 

@@ -54,9 +54,7 @@ impl CandidateOutcome {
             Reply::Cluster(rank) if here.missed_by.is_some_and(|cluster| cluster != rank.cluster) => {
                 CandidateOutcome::OtherCluster
             }
-            Reply::Cluster(rank) if rank.standing.stays_out && here.missed_by.is_none() => {
-                CandidateOutcome::StaysOut
-            }
+            Reply::Cluster(rank) if rank.standing.stays_out && here.missed_by.is_none() => CandidateOutcome::StaysOut,
             Reply::Cluster(_) => match decision {
                 Decision::Join(target) if target.as_str() == name => CandidateOutcome::Joining,
                 Decision::Join(_) => CandidateOutcome::NotChosen,
@@ -71,9 +69,7 @@ impl fmt::Display for CandidateOutcome {
         match self {
             CandidateOutcome::Myself => f.write_str("this node"),
             CandidateOutcome::Member => f.write_str("a member of this cluster"),
-            CandidateOutcome::Younger => {
-                f.write_str("not joined: its cluster is younger, so it joins this one")
-            }
+            CandidateOutcome::Younger => f.write_str("not joined: its cluster is younger, so it joins this one"),
             CandidateOutcome::StaysOut => {
                 f.write_str("not joined: its discovery is off, or it waits to join its own cluster")
             }
@@ -190,10 +186,7 @@ impl RoundResult {
     /// Returns why this node is alone. Returns `None` if it is not alone, or if another node answers.
     pub fn alone_reason(&self) -> Option<AloneReason> {
         let is_alive = |outcome: &CandidateOutcome| {
-            !matches!(
-                outcome,
-                CandidateOutcome::Myself | CandidateOutcome::Silent(_) | CandidateOutcome::NoName
-            )
+            !matches!(outcome, CandidateOutcome::Myself | CandidateOutcome::Silent(_) | CandidateOutcome::NoName)
         };
         if !self.is_alone || self.outcomes.iter().any(|(_, outcome)| is_alive(outcome)) {
             None
@@ -260,16 +253,12 @@ mod tests {
     }
 
     fn cluster(born_at: u64) -> Rank {
-        Rank {
-            standing: cluster::RankFactors::default(),
-            cluster: cluster::ClusterId { born_at, id: NodeId([1; 16]) },
-        }
+        Rank { standing: cluster::RankFactors::default(), cluster: cluster::ClusterId { born_at, id: NodeId([1; 16]) } }
     }
 
     fn round(replies: &[(&str, Reply)], with: &[&str]) -> (RoundResult, Decision) {
         let running = std::iter::once(&"a@h").chain(with).map(|n| name(n)).collect();
-        let here =
-            NodeState { rank: cluster(5), missed_by: None, stays_out: false, running, stopped: Vec::new() };
+        let here = NodeState { rank: cluster(5), missed_by: None, stays_out: false, running, stopped: Vec::new() };
         let replies: Vec<_> = replies.iter().map(|(name, reply)| ((*name).to_owned(), *reply)).collect();
         let found: Vec<_> = replies.iter().filter_map(candidate_from_reply).collect();
         let decision = cluster::discovery::decide_join(here.rank, false, &found);
@@ -312,13 +301,10 @@ mod tests {
 
     #[test]
     fn a_round_is_incomplete_until_all_candidates_are_members() {
-        let (settled, _) = round(
-            &[("a@h", Reply::Myself), ("b@h", Reply::Member), ("c@h", Reply::Cluster(cluster(5)))],
-            &["b@h"],
-        );
+        let (settled, _) =
+            round(&[("a@h", Reply::Myself), ("b@h", Reply::Member), ("c@h", Reply::Cluster(cluster(5)))], &["b@h"]);
         assert!(!settled.is_incomplete() && settled.alone_reason().is_none());
-        let (missing, _) =
-            round(&[("b@h", Reply::Member), ("c@h", Reply::Silent(Cause::TimedOut))], &["b@h"]);
+        let (missing, _) = round(&[("b@h", Reply::Member), ("c@h", Reply::Silent(Cause::TimedOut))], &["b@h"]);
         assert!(missing.is_incomplete() && missing.alone_reason().is_none());
         let (younger, decision) = round(&[("c@h", Reply::Cluster(cluster(9)))], &["b@h"]);
         assert!(younger.is_incomplete() && decision == Decision::Wait);

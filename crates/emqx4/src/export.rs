@@ -14,17 +14,8 @@ use crate::{Data, OldAccount, User, lenient};
 pub(crate) const OWN: &str = "flockmq";
 
 /// Lists that are imported.
-const LISTS: [&str; 9] = [
-    "auth_mnesia",
-    "auth_username",
-    "auth_clientid",
-    "acl_mnesia",
-    "blacklist",
-    "apps",
-    "users",
-    "rules",
-    "resources",
-];
+const LISTS: [&str; 9] =
+    ["auth_mnesia", "auth_username", "auth_clientid", "acl_mnesia", "blacklist", "apps", "users", "rules", "resources"];
 
 /// Export lists that FlockMQ cannot import: the list's key, the kind of item, and the field with an item's name.
 const OTHERS: &[(&str, &str, &str)] =
@@ -77,9 +68,7 @@ impl Data {
         let parse = |text: &str| {
             let foreign = || foreign_file::explain(text.as_bytes(), ExpectedFormat::Export);
             match serde_json::from_str::<Value>(text.trim_start_matches('\u{feff}')) {
-                Ok(json) if json["version"].is_null() && json["file"].is_null() => {
-                    foreign().map_or(Ok(json), Err)
-                }
+                Ok(json) if json["version"].is_null() && json["file"].is_null() => foreign().map_or(Ok(json), Err),
                 Ok(json) => Ok(json),
                 Err(why) => Err(foreign().unwrap_or_else(|| format!("it is not JSON: {why}"))),
             }
@@ -106,16 +95,14 @@ impl Data {
         // file.
         let kind_of_all = export.get("auth.mnesia.as").and_then(Value::as_str).and_then(Kind::parse);
         let has_no_type = |row: &Value| row.get("type").is_none();
-        if kind_of_all.is_none() && ["auth_mnesia", "acl_mnesia"].into_iter().flat_map(rows).any(has_no_type)
-        {
+        if kind_of_all.is_none() && ["auth_mnesia", "acl_mnesia"].into_iter().flat_map(rows).any(has_no_type) {
             let remedy = "add \"auth.mnesia.as\": \"username\" to the file, or \"clientid\"";
             return Err(ExportError::Invalid(format!(
                 "it does not say whether its logins are user names or client ids: {remedy}"
             )));
         }
-        let settings = serde_json::from_value::<Option<_>>(own["settings"].clone()).map_err(|_| {
-            ExportError::Field("settings must be an object whose values are texts".to_owned())
-        })?;
+        let settings = serde_json::from_value::<Option<_>>(own["settings"].clone())
+            .map_err(|_| ExportError::Field("settings must be an object whose values are texts".to_owned()))?;
         let mut data = Data { settings: settings.unwrap_or_default(), ..Data::default() };
         data.rule_rows.rules.extend(rows("rules").cloned());
         data.rule_rows
@@ -128,9 +115,7 @@ impl Data {
         for row in ["auth_mnesia", "auth_username", "auth_clientid"].into_iter().flat_map(rows) {
             match parse_user(row, kind_of_all) {
                 Ok((holder, user)) => drop(data.users.insert(holder, user)),
-                Err(fault) => {
-                    data.record_entry_error(fault, &format!("user {}", name_of(row, login_field(row))))?
-                }
+                Err(fault) => data.record_entry_error(fault, &format!("user {}", name_of(row, login_field(row))))?,
             }
         }
         for row in rows("acl_mnesia").chain(own["restricted_rights"].as_array().into_iter().flatten()) {
@@ -142,9 +127,7 @@ impl Data {
         for row in rows("blacklist") {
             match parse_ban(row) {
                 Ok((who, ban)) => drop(data.bans.insert(who, ban)),
-                Err(fault) => {
-                    data.record_entry_error(fault, &format!("ban {}", row.get("who").unwrap_or(row)))?
-                }
+                Err(fault) => data.record_entry_error(fault, &format!("ban {}", row.get("who").unwrap_or(row)))?,
             }
         }
         for (list, kind, key, read) in [
@@ -159,25 +142,19 @@ impl Data {
             for row in rows(list) {
                 match read(row).and_then(|account| with_role(account, &own["roles"][list])) {
                     Ok((name, old)) => drop(data.accounts.insert((kind, name), old)),
-                    Err(fault) => {
-                        data.record_entry_error(fault, &format!("account {}", name_of(row, key)))?
-                    }
+                    Err(fault) => data.record_entry_error(fault, &format!("account {}", name_of(row, key)))?,
                 }
             }
         }
         for row in own["retained"].as_array().into_iter().flatten() {
             match parse_retained_message(row) {
                 Ok(message) => data.retained.push(message),
-                Err(fault) => {
-                    data.record_entry_error(fault, &format!("retained message {}", name_of(row, "topic")))?
-                }
+                Err(fault) => data.record_entry_error(fault, &format!("retained message {}", name_of(row, "topic")))?,
             }
         }
         for (list, kind, field) in OTHERS {
-            let names: Vec<String> = rows(list)
-                .filter(|row| !is_enabled_mqtt_subscriber(row))
-                .map(|row| name_of(row, field))
-                .collect();
+            let names: Vec<String> =
+                rows(list).filter(|row| !is_enabled_mqtt_subscriber(row)).map(|row| name_of(row, field)).collect();
             if !names.is_empty() {
                 data.others.entry((*kind).to_owned()).or_default().extend(names);
             }
@@ -204,9 +181,8 @@ fn is_enabled_mqtt_subscriber(module: &&Value) -> bool {
 
 fn check_lists(parent: &Value, names: &[&str]) -> Result<(), ExportError> {
     // Some encoders write an empty list as `{}`.
-    let is_list = |list: &Value| {
-        list.is_array() || list.is_null() || list.as_object().is_some_and(|list| list.is_empty())
-    };
+    let is_list =
+        |list: &Value| list.is_array() || list.is_null() || list.as_object().is_some_and(|list| list.is_empty());
     let other = names.iter().find(|name| !is_list(&parent[**name]));
     other.map_or(Ok(()), |name| Err(ExportError::Field(format!("the field {name} is no list"))))
 }
@@ -257,11 +233,7 @@ fn time_field(row: &Value, key: &'static str) -> EntryResult<Option<u64>> {
     lenient::optional_time(&row[key]).ok_or(FieldError::Fail(key))
 }
 
-fn parse_kind_and_name(
-    row: &Value,
-    key: &'static str,
-    kind_of_all: Option<Kind>,
-) -> EntryResult<(Kind, String)> {
+fn parse_kind_and_name(row: &Value, key: &'static str, kind_of_all: Option<Kind>) -> EntryResult<(Kind, String)> {
     match field(row, "type").map_or(kind_of_all, Kind::parse) {
         Some(kind @ (Kind::ClientId | Kind::Username)) => Ok((kind, name_field(row, key)?)),
         _ => Err(FieldError::Skip("type")),
@@ -375,19 +347,13 @@ fn parse_retained_message(row: &Value) -> EntryResult<Message> {
         return Err(FieldError::Skip("publisher"));
     }
     let message = MessageRef {
-        topic: field(row, "topic")
-            .filter(|name| topic::valid_name(name, None))
-            .ok_or(FieldError::Skip("topic"))?,
+        topic: field(row, "topic").filter(|name| topic::valid_name(name, None)).ok_or(FieldError::Skip("topic"))?,
         payload: &payload,
-        properties: Properties::check(&properties, on::PUBLISH)
-            .map_err(|_| FieldError::Skip("properties"))?,
+        properties: Properties::check(&properties, on::PUBLISH).map_err(|_| FieldError::Skip("properties"))?,
         qos: lenient::qos(&row["qos"]).and_then(QoS::from_bits).ok_or(FieldError::Skip("qos"))?,
         retain: true,
         created: Epoch(time_field(row, "created_at")?.ok_or(FieldError::Skip("created_at"))?),
-        expiry: time_field(row, "expiry")?
-            .map(u32::try_from)
-            .transpose()
-            .map_err(|_| FieldError::Fail("expiry"))?,
+        expiry: time_field(row, "expiry")?.map(u32::try_from).transpose().map_err(|_| FieldError::Fail("expiry"))?,
         publisher: &publisher,
     };
     Ok(message.to_message())

@@ -126,8 +126,7 @@ impl<'a> Reader<'a> {
             .iter()
             .rev()
             .try_fold(0_u64, |number, byte| number.checked_mul(256).map(|number| number | u64::from(*byte)));
-        let number =
-            size.and_then(|size| i64::try_from(size).ok()).map(|size| if is_negative { -size } else { size });
+        let number = size.and_then(|size| i64::try_from(size).ok()).map(|size| if is_negative { -size } else { size });
         Some(number.map_or_else(|| Term::Atom("#Big".to_owned()), Term::Integer))
     }
 

@@ -18,11 +18,7 @@ pub fn time(value: &Value) -> Option<u64> {
 
 /// Reads an optional time, such as the end of a ban. Returns `Some(None)` for `null`, `"undefined"` and `"infinity"`.
 pub fn optional_time(value: &Value) -> Option<Option<u64>> {
-    if value.is_null() || value == "undefined" || value == "infinity" {
-        Some(None)
-    } else {
-        time(value).map(Some)
-    }
+    if value.is_null() || value == "undefined" || value == "infinity" { Some(None) } else { time(value).map(Some) }
 }
 
 /// Reads the expiry time of an API application. Web forms send an empty string for "never", and 4.4 stores it.

@@ -81,9 +81,7 @@ impl Database {
     pub fn find_all(data: &Path) -> Vec<Database> {
         let entries = std::fs::read_dir(data.join("mnesia")).into_iter().flatten().flatten();
         let dirs = entries.map(|entry| entry.path()).chain([data.to_owned()]);
-        dirs.filter(|dir| Database::exists_in(dir))
-            .map(|dir| Database { dir, ..Database::default() })
-            .collect()
+        dirs.filter(|dir| Database::exists_in(dir)).map(|dir| Database { dir, ..Database::default() }).collect()
     }
 
     /// Returns whether EMQX 5 has written this database.
@@ -115,12 +113,7 @@ impl Database {
     }
 
     /// Reads a table. `read` converts a record. The result is in the order of the keys.
-    pub(crate) fn read<T: PartialEq>(
-        &mut self,
-        table: &str,
-        keys: TableKind,
-        read: impl Fn(&Term) -> T,
-    ) -> Vec<T> {
+    pub(crate) fn read<T: PartialEq>(&mut self, table: &str, keys: TableKind, read: impl Fn(&Term) -> T) -> Vec<T> {
         let mut rows = Rows { keys, read, rows: BTreeMap::new() };
         self.read_log_file(&format!("{table}.DCD"), |term| rows.write(&term));
         self.read_log_file(&format!("{table}.DCL"), |term| rows.apply_change(table, &term));
@@ -128,16 +121,14 @@ impl Database {
         let was_closed = dets::read(&dets, |term| rows.write(&term));
         self.record_file_problem(
             &dets,
-            was_closed.map(|closed| {
-                if closed { "" } else { "was not closed; its last changes may be missing" }.to_owned()
-            }),
+            was_closed
+                .map(|closed| if closed { "" } else { "was not closed; its last changes may be missing" }.to_owned()),
         );
         for log in ["PREVIOUS.LOG", "LATEST.LOG"] {
             self.read_log_file(log, |term| {
                 // {commit, Node, Decision, RamCopies, DiscCopies, DiscOnlyCopies, …}
                 if let Term::Tuple(parts) = &term
-                    && let [Term::Atom(commit), _, _, _, Term::List(disc), Term::List(disc_only), ..] =
-                        parts.as_slice()
+                    && let [Term::Atom(commit), _, _, _, Term::List(disc), Term::List(disc_only), ..] = parts.as_slice()
                     && commit == "commit"
                 {
                     disc.iter().chain(disc_only).for_each(|change| rows.apply_change(table, change));

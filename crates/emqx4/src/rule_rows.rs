@@ -23,15 +23,12 @@ impl RuleRows {
         for resource in self.resources.iter_mut().filter(|resource| resource["type"] == "web_hook") {
             let id = resource["id"].clone();
             let Some(config) = resource["config"].as_object_mut() else { continue };
-            for (_, limit) in
-                config.iter_mut().filter(|(name, limit)| name.ends_with("_timeout") && limit.is_u64())
-            {
+            for (_, limit) in config.iter_mut().filter(|(name, limit)| name.ends_with("_timeout") && limit.is_u64()) {
                 *limit = format!("{limit}s").into();
             }
             let method = config.shift_remove("method").unwrap_or_default();
             let mut headers = config.shift_remove("headers").filter(Value::is_object).unwrap_or_default();
-            headers["content-type"] =
-                config.shift_remove("content_type").unwrap_or("application/json".into());
+            headers["content-type"] = config.shift_remove("content_type").unwrap_or("application/json".into());
             for rule in &mut self.rules {
                 upgrade_actions(rule.get_mut("actions"), &id, &method, &headers);
             }
@@ -54,13 +51,11 @@ fn upgrade_actions(actions: Option<&mut Value>, resource: &Value, method: &Value
 /// Converts `{rule, Id, Topics, Sql, five parts of the parsed SQL, OnActionFailed, Actions, IsEnabled, CreatedAt,
 /// Description, State}` to JSON. Early releases have no `State`.
 pub(crate) fn rule_to_json(record: &[Term]) -> Option<Value> {
-    let [id, _, sql, _, _, _, _, _, on_failure, list, enabled, created_at, description, state @ ..] = record
-    else {
+    let [id, _, sql, _, _, _, _, _, on_failure, list, enabled, created_at, description, state @ ..] = record else {
         return None;
     };
     // EMQ X 4.4 disables a rule if its resource is down at start-up. Import such a rule as enabled.
-    let is_waiting =
-        state.first().and_then(term_to_json).is_some_and(|state| state == "refresh_failed_at_bootup");
+    let is_waiting = state.first().and_then(term_to_json).is_some_and(|state| state == "refresh_failed_at_bootup");
     Some(json!({
         "id": term_to_json(id)?,
         "rawsql": term_to_json(sql)?,
@@ -99,9 +94,7 @@ pub(crate) fn resource_to_json(record: &[Term]) -> Option<Value> {
 
 /// Converts a term that was made from JSON back to JSON. An object is a map or a list of pairs; `[{}]` is an empty object.
 fn term_to_json(term: &Term) -> Option<Value> {
-    let pair = |name: &Term, content: &Term| {
-        Some((term_to_json(name)?.as_str()?.to_owned(), term_to_json(content)?))
-    };
+    let pair = |name: &Term, content: &Term| Some((term_to_json(name)?.as_str()?.to_owned(), term_to_json(content)?));
     Some(match term {
         Term::Atom(word) if word == "undefined" || word == "null" => Value::Null,
         Term::Atom(word) => word.parse().map_or_else(|_| json!(word), Value::Bool),
@@ -139,7 +132,8 @@ mod tests {
         });
         let rows = Data::from_json(&export).unwrap().rule_rows;
         assert_eq!(rows.resources[0]["config"], json!({"url": "http://h", "request_timeout": "9s"}));
-        let args = json!({"$resource": "w", "method": "PUT", "headers": {"content-type": "application/json"}, "body": "${x}"});
+        let args =
+            json!({"$resource": "w", "method": "PUT", "headers": {"content-type": "application/json"}, "body": "${x}"});
         assert_eq!(rows.rules[0]["actions"][0]["args"], args);
     }
 }

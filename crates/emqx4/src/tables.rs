@@ -51,26 +51,23 @@ impl Database {
         }
         let bans = self.read("emqx_banned", TableKind::Unique, |record| decode_row(record, parse_ban));
         data.bans = data.keep_valid_rows("ban", bans).collect();
-        let applications =
-            self.read("mqtt_app", TableKind::Unique, |record| decode_row(record, parse_application));
+        let applications = self.read("mqtt_app", TableKind::Unique, |record| decode_row(record, parse_application));
         let users = self.read("mqtt_admin", TableKind::Unique, |record| decode_row(record, dashboard_user));
         let applications = data.keep_valid_rows("application", applications);
         data.accounts = applications.chain(data.keep_valid_rows("dashboard user", users)).collect();
-        let retained = self
-            .read("emqx_retainer", TableKind::Unique, |record| decode_row(record, parse_retained_message));
+        let retained =
+            self.read("emqx_retainer", TableKind::Unique, |record| decode_row(record, parse_retained_message));
         // Skip `$SYS` topics: the new node publishes its own messages there.
         let is_of_client = |message: &Message| !message.view().topic.starts_with("$SYS/");
         data.retained = data.keep_valid_rows("retained message", retained).filter(is_of_client).collect();
         data.retained.sort_by(|a, b| a.topic_bytes().cmp(b.topic_bytes()));
-        let delayed = self
-            .read("emqx_mod_delayed", TableKind::Unique, |record| decode_row(record, parse_delayed_message));
+        let delayed =
+            self.read("emqx_mod_delayed", TableKind::Unique, |record| decode_row(record, parse_delayed_message));
         data.delayed = data.keep_valid_rows("delayed message", delayed).collect();
-        let rules =
-            self.read("emqx_rule", TableKind::Unique, |record| decode_row(record, rule_rows::rule_to_json));
+        let rules = self.read("emqx_rule", TableKind::Unique, |record| decode_row(record, rule_rows::rule_to_json));
         data.rule_rows.rules = data.keep_valid_rows("rule", rules).collect();
-        let resources = self.read("emqx_resource", TableKind::Unique, |record| {
-            decode_row(record, rule_rows::resource_to_json)
-        });
+        let resources =
+            self.read("emqx_resource", TableKind::Unique, |record| decode_row(record, rule_rows::resource_to_json));
         data.rule_rows.resources = data.keep_valid_rows("resource", resources).collect();
         for table in self.tables().into_iter().filter(|table| !KNOWN.contains(&table.as_str())) {
             let names = self.read(&table, TableKind::Unique, record_key);
@@ -86,11 +83,7 @@ impl Database {
 
 impl Data {
     /// Returns the valid rows, and adds the keys of the other rows to `invalid`.
-    fn keep_valid_rows<T>(
-        &mut self,
-        kind: &str,
-        rows: Vec<DecodedRow<T>>,
-    ) -> impl Iterator<Item = T> + use<T> {
+    fn keep_valid_rows<T>(&mut self, kind: &str, rows: Vec<DecodedRow<T>>) -> impl Iterator<Item = T> + use<T> {
         let (valid, invalid): (Vec<_>, Vec<_>) = rows.into_iter().partition(Result::is_ok);
         self.invalid.extend(invalid.into_iter().filter_map(Result::err).map(|key| format!("{kind} {key}")));
         valid.into_iter().flatten()
@@ -281,9 +274,7 @@ fn write_property(key: &Term, value: &Term, out: &mut Vec<u8>) {
     let Term::Atom(key) = key else { return };
     let words = text(value).unwrap_or_default();
     match (key.as_str(), value) {
-        ("Payload-Format-Indicator", Term::Integer(format)) => {
-            Property::PayloadFormat(*format as u8).write(out)
-        }
+        ("Payload-Format-Indicator", Term::Integer(format)) => Property::PayloadFormat(*format as u8).write(out),
         ("Content-Type", _) => Property::ContentType(&words).write(out),
         ("Response-Topic", _) => Property::ResponseTopic(&words).write(out),
         ("Correlation-Data", Term::Binary(data)) => Property::CorrelationData(data).write(out),

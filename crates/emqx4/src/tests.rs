@@ -166,7 +166,8 @@ fn rules_and_resources_of_a_database_become_rows_of_an_export() {
         "id": "rule:1", "rawsql": "SELECT * FROM t", "enabled": true, "on_action_failed": "stop", "created_at": 7, "description": "all",
         "actions": [{"id": "a", "name": "data_to_webserver", "fallbacks": [fallback], "args": {"headers": {"k": "v"}}}],
     });
-    let resource = json!({"id": "w", "type": "web_hook", "config": {"verify": true}, "created_at": null, "description": "shop"});
+    let resource =
+        json!({"id": "w", "type": "web_hook", "config": {"verify": true}, "created_at": null, "description": "shop"});
     assert_eq!((rows.rules, rows.resources), (vec![rule], vec![resource]));
 }
 
@@ -178,10 +179,7 @@ fn a_database_is_read_with_its_last_transactions() {
     let data = database.read_all();
     assert!(database.damaged.is_empty() && database.unreadable.is_empty(), "{database:?}");
     assert_eq!(names(&data.users), [(Kind::ClientId, "joe"), (Kind::Username, "joe")]);
-    assert_eq!(
-        data.users[&(Kind::Username, "joe".to_owned())],
-        User { secret: b"salt5".to_vec(), created_at: 5 }
-    );
+    assert_eq!(data.users[&(Kind::Username, "joe".to_owned())], User { secret: b"salt5".to_vec(), created_at: 5 });
 
     let acl: Vec<String> = data
         .acl
@@ -217,10 +215,7 @@ fn a_database_is_read_with_its_last_transactions() {
         (Epoch(1_700_000_000_000), Some(3600), &b"pump"[..])
     );
     let properties: Vec<_> = message.properties.iter().collect();
-    assert_eq!(
-        properties,
-        [Property::User(("k", "v")), Property::User(("k", "w")), Property::ContentType("text")]
-    );
+    assert_eq!(properties, [Property::User(("k", "v")), Property::User(("k", "w")), Property::ContentType("text")]);
 
     assert_eq!((data.delayed.len(), data.delayed[0].due), (1, Epoch(1_700_000_060_000)));
     let others: Vec<_> = data.others.iter().map(|(kind, names)| format!("{kind}: {names:?}")).collect();
@@ -233,8 +228,7 @@ fn dets(term: &str) -> Vec<u8> {
     let (part, segment, object) = (312 + 4 * 256, 312 + 4 * 256 + 4 * 512, 312 + 4 * 256 + 4 * 512 + 8 * 256);
     let mut file = vec![0; object];
     let mut put = |at: usize, number: usize| file[at..at + 4].copy_from_slice(&(number as u32).to_be_bytes());
-    for (at, number) in [(4, 0x00AB_CDEF), (8, 1), (16, 9), (312 + 4 * 255, part), (part + 4 * 511, segment)]
-    {
+    for (at, number) in [(4, 0x00AB_CDEF), (8, 1), (16, 9), (312 + 4 * 255, part), (part + 4 * 511, segment)] {
         put(at, number);
     }
     let mut bytes = vec![131];
@@ -293,8 +287,7 @@ fn users_and_acl_rules_of_emqx_5_are_told_from_those_of_4_4() {
     }
     assert_eq!(found("5"), []);
     fs::write(new.join("emqx_acl.DCD"), log("{emqx_acl, 0, []}.")).unwrap();
-    fs::write(new.join("emqx_authn_mnesia.DCD"), log("{user_info, {global, joe}, hash, salt, false}."))
-        .unwrap();
+    fs::write(new.join("emqx_authn_mnesia.DCD"), log("{user_info, {global, joe}, hash, salt, false}.")).unwrap();
     assert_eq!(found("5"), [("emqx_authn_mnesia", "users for authentication"), ("emqx_acl", "ACL rules")]);
 }
 
@@ -310,13 +303,10 @@ fn exports_of_all_releases_are_read() {
     assert_eq!(names(&data.users), [(Kind::ClientId, "joe")]);
     assert_eq!(names(&data.bans), [(Kind::PeerHost, "10.0.0.1")]);
     assert_eq!(data.acl.len(), 3);
-    assert!(
-        data.acl[&(Kind::Username, "joe".to_owned(), "t".to_owned(), Action::Pub, Default::default())].allow
-    );
+    assert!(data.acl[&(Kind::Username, "joe".to_owned(), "t".to_owned(), Action::Pub, Default::default())].allow);
     assert_eq!(data.rule_rows.rules[0]["id"], "rule:1");
     assert_eq!(data.invalid, [r#"ban {"peerhost":7} (field who)"#]);
-    let admin =
-        data.accounts[&(AccountKind::Application, "admin".to_owned())].clone().into_account().unwrap();
+    let admin = data.accounts[&(AccountKind::Application, "admin".to_owned())].clone().into_account().unwrap();
     assert!(passwords::verify(&admin.hash, b"x") && !admin.enabled && admin.role == Role::Administrator);
 
     let old = r#"{"version": "4.2", "auth.mnesia.as": "username", "auth_clientid": [{"clientid": "c", "password": "c2FsdDE="}],
@@ -324,16 +314,12 @@ fn exports_of_all_releases_are_read() {
         "acl_mnesia": [{"login": "joe", "topic": "t", "action": "sub", "allow": true}]}"#;
     let data = Data::from_export(old).unwrap();
     assert_eq!(names(&data.users), [(Kind::ClientId, "c"), (Kind::Username, "joe")]);
-    assert!(
-        data.acl[&(Kind::Username, "joe".to_owned(), "t".to_owned(), Action::Sub, Default::default())].allow
-    );
+    assert!(data.acl[&(Kind::Username, "joe".to_owned(), "t".to_owned(), Action::Sub, Default::default())].allow);
     let without_kind = Data::from_export(&old.replace("auth.mnesia.as", "x")).unwrap_err().to_string();
     assert!(without_kind.ends_with(r#"add "auth.mnesia.as": "username" to the file, or "clientid""#));
     assert!(Data::from_export("{}").unwrap_err().to_string().contains("no version"));
     assert!(Data::from_export("[").unwrap_err().to_string().contains("not JSON"));
-    for (version, is_read) in
-        [("4.0", true), ("4.5", true), ("4.0.13", true), ("4.6", false), ("5.0.1", false)]
-    {
+    for (version, is_read) in [("4.0", true), ("4.5", true), ("4.0.13", true), ("4.6", false), ("5.0.1", false)] {
         let read = Data::from_export(&format!(r#"{{"version": "{version}"}}"#)).map(drop);
         assert_eq!(read, if is_read { Ok(()) } else { Err(ExportError::Version(version.to_owned())) });
     }
@@ -405,8 +391,7 @@ fn an_export_comes_back_as_it_was() {
     assert!(text.find("\"old\"") < text.find("\"new\""), "4.4 takes the last one for the newest: {text}");
 
     let data = Data::from_export(&text).unwrap();
-    let same =
-        import_legacy_hash(LegacyHash::Sha256, &data.users[&(Kind::Username, "joe".to_owned())].secret);
+    let same = import_legacy_hash(LegacyHash::Sha256, &data.users[&(Kind::Username, "joe".to_owned())].secret);
     assert_eq!(same, Some(joe.hash));
     assert_eq!(data.acl.values().map(|entry| entry.created_at).collect::<Vec<_>>(), [7, 8]);
     assert_eq!(data.bans[&(Kind::PeerHost, "10.0.0.1".to_owned())], ban);
@@ -434,10 +419,7 @@ fn damaged_files_cause_no_panic_and_only_their_damaged_entries_are_lost() {
     fs::write(&path, vec![0; whole.len()]).unwrap();
     let (_, database) = read();
     assert!(
-        database
-            .unreadable
-            .iter()
-            .eq([&format!("{} cannot be read: it is not a log file of Erlang", path.display())])
+        database.unreadable.iter().eq([&format!("{} cannot be read: it is not a log file of Erlang", path.display())])
     );
     // A wrong size must not reserve memory.
     let mut huge = whole.clone();

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use broker::Pressure;
-use broker::slots::Slots;
+use broker::collections::slots::Slots;
 use config::Zone;
 use mqtt::gateway::Control;
 use mqtt::packet::AckKind;
@@ -119,8 +119,7 @@ impl Pipes {
         end.send(&self.packet);
         self.logins.begin(session, peer.ip(), self.packet.len());
         let activity = SessionActivity::default();
-        let pipe =
-            Pipe { end, send_quota: 0, activity, is_full: false, awaits_capacity: false, is_paused: false };
+        let pipe = Pipe { end, send_quota: 0, activity, is_full: false, awaits_capacity: false, is_paused: false };
         self.pipes.replace(session.0 as usize, pipe);
         Ok(())
     }
@@ -207,8 +206,7 @@ impl Pipes {
         let pipe = &mut self.pipes[session.0 as usize];
         match packet {
             Packet::Connack(connack) => {
-                let limit =
-                    connack.properties.find(|p| if let Property::ReceiveMax(n) = p { Some(n) } else { None });
+                let limit = connack.properties.find(|p| if let Property::ReceiveMax(n) = p { Some(n) } else { None });
                 pipe.send_quota += i32::from(limit.unwrap_or(u16::MAX));
                 self.logins.end(session);
             }

@@ -96,12 +96,9 @@ impl ClusterRegistrationStore {
         if self.report_at <= Instant::now() {
             self.report_at = Instant::now() + REPORT_PAUSE;
             if is_full {
-                let message = "LwM2M registrations are not stored, as lwm2m.max_stored_bytes is reached or the disk is behind";
-                self.node.control.activate_alarm(
-                    FULL_ALARM,
-                    json!({ "limit": self.bytes_max }),
-                    message.into(),
-                );
+                let message =
+                    "LwM2M registrations are not stored, as lwm2m.max_stored_bytes is reached or the disk is behind";
+                self.node.control.activate_alarm(FULL_ALARM, json!({ "limit": self.bytes_max }), message.into());
             } else {
                 tracing::warn!(
                     endpoint = name_from_key(&record.key),
@@ -147,31 +144,22 @@ impl Store for ClusterRegistrationStore {
             return self.writes.push_back(None);
         }
         let value = record.as_ref().map(|&Record { left_ms, home, address, ref body, .. }| {
-            RegistrationRecord { expires_at: Clock::epoch().0.saturating_add(left_ms), home, address, body }
-                .encode()
+            RegistrationRecord { expires_at: Clock::epoch().0.saturating_add(left_ms), home, address, body }.encode()
         });
         let bytes = WRITE_BYTES + value.as_ref().map_or(0, Vec::len);
-        let done = self.node.control.ask(|reply| RecordCommand::WriteRegistration {
-            key: key.clone().into(),
-            value,
-            reply,
-        });
+        let done =
+            self.node.control.ask(|reply| RecordCommand::WriteRegistration { key: key.clone().into(), value, reply });
         let (latest, count) = self.unwritten.entry(key.clone()).or_default();
         (*latest, *count) = (record.map(|record| Record { written: u64::MAX, ..record }), *count + 1);
         self.unwritten_bytes += bytes;
-        self.writes.push_back(Some(UnfinishedWrite {
-            key,
-            bytes,
-            done,
-            deadline: Instant::now() + DISK_WAIT,
-        }));
+        self.writes.push_back(Some(UnfinishedWrite { key, bytes, done, deadline: Instant::now() + DISK_WAIT }));
     }
 
     fn poll_written(&mut self) -> bool {
         let has_ended = |write: &mut QueuedWrite| {
-            write.as_mut().is_none_or(|it| {
-                it.done.try_recv() != Err(TryRecvError::Empty) || it.deadline <= Instant::now()
-            })
+            write
+                .as_mut()
+                .is_none_or(|it| it.done.try_recv() != Err(TryRecvError::Empty) || it.deadline <= Instant::now())
         };
         let Some(write) = self.writes.pop_front_if(has_ended) else { return false };
         if let Some(UnfinishedWrite { key, bytes, .. }) = write {

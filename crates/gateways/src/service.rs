@@ -57,9 +57,7 @@ impl Gateways {
             };
             match self.start(kind, &setup).await {
                 Ok(thread) => drop(running.insert(kind, RunningGateway { setup, thread })),
-                Err(error) => {
-                    listeners.fail_gateway(kind, &format!("its gateway cannot start: {error}"), control)
-                }
+                Err(error) => listeners.fail_gateway(kind, &format!("its gateway cannot start: {error}"), control),
             }
         }
         if !running.contains_key(&Kind::Lwm2m) {
@@ -70,8 +68,7 @@ impl Gateways {
     /// Like [`Gateways::apply`], but the gateway `kind` also restarts if its LwM2M object files have changed.
     pub async fn reload(&self, kind: Kind) {
         let mut running = self.running.lock().await;
-        if let Some(RunningGateway { setup, thread: GatewayThread::Lwm2m(_, objects, _) }) =
-            running.get(&kind)
+        if let Some(RunningGateway { setup, thread: GatewayThread::Lwm2m(_, objects, _) }) = running.get(&kind)
             && let Options::Lwm2m(options) = &setup.options
             && read_objects(options).await.is_ok_and(|read| read != *objects)
             && let Some(outdated) = running.remove(&kind)
@@ -113,26 +110,18 @@ impl Gateways {
         (!ports.is_empty()).then_some(GatewaySetup { options, ports })
     }
 
-    async fn start(
-        &self,
-        kind: Kind,
-        GatewaySetup { options, ports }: &GatewaySetup,
-    ) -> io::Result<GatewayThread> {
+    async fn start(&self, kind: Kind, GatewaySetup { options, ports }: &GatewaySetup) -> io::Result<GatewayThread> {
         let (name, node) = (kind.listener_prefix(), self.node.clone());
         let (seed, now) = (Seed(platform::random::bytes()), node.shared.clock.now());
-        let sockets =
-            || ports.iter().map(|port| Ok((port.clone(), port.socket()?.into()))).collect::<io::Result<_>>();
+        let sockets = || ports.iter().map(|port| Ok((port.clone(), port.socket()?.into()))).collect::<io::Result<_>>();
         Ok(match options.clone() {
             Options::Sn(options) => {
                 let store =
-                    ClusterTopicStore::start(node.clone(), self.member_changes.clone(), options.idle_timeout)
-                        .await;
+                    ClusterTopicStore::start(node.clone(), self.member_changes.clone(), options.idle_timeout).await;
                 let machine = sn::Gateway::new(options, seed, now).with_store(Box::new(store));
                 GatewayThread::Sn(udp::start(name, node, sockets()?, machine)?)
             }
-            Options::Coap(_) => {
-                GatewayThread::Coap(udp::start(name, node, sockets()?, coap::Gateway::new(seed))?)
-            }
+            Options::Coap(_) => GatewayThread::Coap(udp::start(name, node, sockets()?, coap::Gateway::new(seed))?),
             Options::Lwm2m(options) => {
                 let objects = read_objects(&options).await?;
                 let bytes_max = options.max_stored_bytes;
@@ -181,8 +170,7 @@ struct GatewaySetup {
 
 impl PartialEq for GatewaySetup {
     fn eq(&self, other: &GatewaySetup) -> bool {
-        self.options == other.options
-            && self.ports.iter().map(Arc::as_ptr).eq(other.ports.iter().map(Arc::as_ptr))
+        self.options == other.options && self.ports.iter().map(Arc::as_ptr).eq(other.ports.iter().map(Arc::as_ptr))
     }
 }
 

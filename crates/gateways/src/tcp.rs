@@ -54,8 +54,7 @@ pub fn start(
     thread::start(name, node.clone(), first.clone(), |registry, pipes| {
         let mut ports = Vec::new();
         for listener in listeners {
-            let (mut socket, token) =
-                (ListenSocket::Tcp(listener.socket()?.into()), Token(WAKE.0 - 1 - ports.len()));
+            let (mut socket, token) = (ListenSocket::Tcp(listener.socket()?.into()), Token(WAKE.0 - 1 - ports.len()));
             listener.current_rules().set_socket_options(&socket);
             registry.register(&mut socket, token, Interest::READABLE)?;
             ports.push(ListeningPort { listener: listener.clone(), socket, token, accept_at: Some(Now(0)) });
@@ -166,9 +165,7 @@ impl TcpDriver {
         if !rules.allows_address(peer.ip()) {
             return Ok(());
         }
-        while self.unverified.count() as u64
-            >= rules.connections_max.clamp(UNVERIFIED_MAX.0, UNVERIFIED_MAX.1)
-        {
+        while self.unverified.count() as u64 >= rules.connections_max.clamp(UNVERIFIED_MAX.0, UNVERIFIED_MAX.1) {
             self.evict_unverified_client();
         }
         let key = self.clients.vacant_key();
@@ -264,8 +261,7 @@ impl TcpDriver {
         while let Some((HandshakeJob { key, serial, stream }, outcome)) =
             self.handshakes.as_mut().and_then(HandshakeThread::receive)
         {
-            let Some(client) = self.clients.get_mut(key).filter(|client| client.origin.serial == serial)
-            else {
+            let Some(client) = self.clients.get_mut(key).filter(|client| client.origin.serial == serial) else {
                 continue;
             };
             match outcome {

@@ -51,10 +51,7 @@ pub struct GatewayHandle<M> {
 
 impl<M> GatewayHandle<M> {
     /// Runs a query on the thread of the gateway; `None` if the thread has stopped.
-    pub async fn ask<T: Send + 'static>(
-        &self,
-        query: impl FnOnce(&mut M) -> T + Send + 'static,
-    ) -> Option<T> {
+    pub async fn ask<T: Send + 'static>(&self, query: impl FnOnce(&mut M) -> T + Send + 'static) -> Option<T> {
         let (reply, answer) = oneshot::channel();
         self.commands.send(Command::Ask(Box::new(move |machine| drop(reply.send(query(machine))))));
         tokio::select! {

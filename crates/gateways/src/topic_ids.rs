@@ -121,12 +121,8 @@ async fn remove_orphaned_records(node: Arc<Node>, interval: Duration, all_member
                 let lists = node.shared.access_control.lists();
                 let Some(record) = lists.topic_ids.record(&client_id) else { continue };
                 match earlier.remove(&client_id).filter(|(seen, _)| Arc::ptr_eq(seen, record)) {
-                    Some((_, since)) if since.elapsed() >= patience => {
-                        ended.push((TopicIds::key(&client_id), None))
-                    }
-                    suspect => {
-                        drop(suspects.insert(client_id, suspect.unwrap_or((record.clone(), Instant::now()))))
-                    }
+                    Some((_, since)) if since.elapsed() >= patience => ended.push((TopicIds::key(&client_id), None)),
+                    suspect => drop(suspects.insert(client_id, suspect.unwrap_or((record.clone(), Instant::now())))),
                 }
             }
             if let sessions @ 1.. = ended.len()
@@ -144,9 +140,8 @@ async fn next_orphans(node: &Node, last: &mut Arc<str>) -> Option<Vec<Arc<str>>>
         node.shared.access_control.lists().topic_ids.client_ids_after(last).take(SWEEP_STEP).collect();
     *last = ids.last()?.clone();
     let asked = ids.clone();
-    let answers = node
-        .query(move |view| asked.into_iter().filter(|id| view.knows_session(id)).collect::<Vec<_>>())
-        .await;
+    let answers =
+        node.query(move |view| asked.into_iter().filter(|id| view.knows_session(id)).collect::<Vec<_>>()).await;
     let alive: HashSet<&Arc<str>> = answers.iter().flatten().collect();
     ids.retain(|id| !alive.contains(id));
     (answers.len() == node.shared.shards).then_some(ids)

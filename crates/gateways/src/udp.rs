@@ -79,9 +79,7 @@ impl<M: Machine> UdpDriver<M> {
                 Err(error) => error.kind() == io::ErrorKind::Interrupted,
             };
             if let Some(secure) = &mut port.secure {
-                self.batch
-                    .datagrams()
-                    .for_each(|(path, datagram)| secure.server.receive(path, datagram, now.0));
+                self.batch.datagrams().for_each(|(path, datagram)| secure.server.receive(path, datagram, now.0));
                 self.read_decrypted(number, now);
                 continue;
             }
@@ -140,9 +138,7 @@ impl<M: Machine + Send + 'static> Driver for UdpDriver<M> {
             let session = news.session;
             news.deliver(&mut self.fx, |fx, event| {
                 match event {
-                    Event::Connected { .. } => {
-                        fx.dtls_listeners().for_each(|secure| secure.mark_in_use(session))
-                    }
+                    Event::Connected { .. } => fx.dtls_listeners().for_each(|secure| secure.mark_in_use(session)),
                     Event::Ended(_) => fx.detach(session, EvictionClass::Known),
                     _ => {}
                 }
@@ -216,9 +212,7 @@ impl ListeningPort {
     }
 
     fn flush(&mut self, now: Now) {
-        while let Some((path, datagram)) =
-            self.secure.as_mut().and_then(|secure| secure.server.next_datagram())
-        {
+        while let Some((path, datagram)) = self.secure.as_mut().and_then(|secure| secure.server.next_datagram()) {
             self.outbox.push(&self.socket, &path, &datagram);
         }
         self.outbox.flush(&self.socket);

@@ -40,8 +40,7 @@ pub struct Bridges {
 
 impl Bridges {
     pub(crate) fn new(node: &Arc<Node>, delivery: &Delivery) -> Bridges {
-        let services =
-            BridgeServices { node: node.clone(), delivery: delivery.clone(), counters: Arc::default() };
+        let services = BridgeServices { node: node.clone(), delivery: delivery.clone(), counters: Arc::default() };
         Bridges { services, all: Mutex::default(), invalid: Default::default() }
     }
 
@@ -49,8 +48,7 @@ impl Bridges {
     pub fn validate_settings(settings: &Settings) -> impl Iterator<Item = Result<BridgeSetup, String>> {
         let all = settings.bridges.iter().filter(|_| settings.modules.plugins.is_on(PLUGIN));
         all.map(|bridge| {
-            BridgeSetup::new(bridge, &settings.node.name)
-                .map_err(|why| format!("bridge.mqtt.{}: {why}", bridge.name))
+            BridgeSetup::new(bridge, &settings.node.name).map_err(|why| format!("bridge.mqtt.{}: {why}", bridge.name))
         })
     }
 
@@ -124,11 +122,7 @@ impl Bridges {
         // Releases the lock, so that other commands do not have to wait for the remote broker.
         drop(all);
         let Some(confirmation) = confirmation else { return Ok(true) };
-        confirmation
-            .await
-            .unwrap_or_else(|_| Err("the node stops".into()))
-            .map(|()| true)
-            .map_err(ChangeError::Failed)
+        confirmation.await.unwrap_or_else(|_| Err("the node stops".into())).map(|()| true).map_err(ChangeError::Failed)
     }
 
     pub(crate) fn counters(&self) -> Vec<(String, u64)> {

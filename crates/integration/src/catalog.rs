@@ -75,14 +75,9 @@ pub fn action_type(name: &str) -> Result<&'static ActionType, String> {
 pub const BEFORE_KNOWN: &str = "; there are ";
 
 fn unknown_type_error(what: &str, name: &str, known: impl Iterator<Item = &'static str>) -> String {
-    let features = [
-        ("kafka", cfg!(feature = "kafka")),
-        ("mongo", cfg!(feature = "mongo")),
-        ("rabbit", cfg!(feature = "rabbit")),
-    ];
-    if let Some((feature, _)) =
-        features.iter().find(|(feature, is_built)| !is_built && name.contains(feature))
-    {
+    let features =
+        [("kafka", cfg!(feature = "kafka")), ("mongo", cfg!(feature = "mongo")), ("rabbit", cfg!(feature = "rabbit"))];
+    if let Some((feature, _)) = features.iter().find(|(feature, is_built)| !is_built && name.contains(feature)) {
         return format!(
             "{name} needs the cargo feature {feature}, which this build lacks; that of `make release` has it"
         );
@@ -92,22 +87,14 @@ fn unknown_type_error(what: &str, name: &str, known: impl Iterator<Item = &'stat
 
 /// All parameters of an action, in the order of its form. A field of the action overrides a buffer field of the same name.
 pub fn fields_of(action: &ActionType) -> impl Iterator<Item = &'static Field> + use<> {
-    let (before, behind) =
-        if action.resource_types.is_empty() { Default::default() } else { (RESOURCE, BUFFER) };
+    let (before, behind) = if action.resource_types.is_empty() { Default::default() } else { (RESOURCE, BUFFER) };
     let own = action.fields;
-    before
-        .iter()
-        .chain(own)
-        .chain(behind.iter().filter(move |field| own.iter().all(|own| own.name != field.name)))
+    before.iter().chain(own).chain(behind.iter().filter(move |field| own.iter().all(|own| own.name != field.name)))
 }
 
-const RESOURCE: &[Field] = &[Field::new(
-    "$resource",
-    FieldKind::Text,
-    ["Resource", "资源"],
-    ["The id of the resource.", "资源的 ID。"],
-)
-.required()];
+const RESOURCE: &[Field] =
+    &[Field::new("$resource", FieldKind::Text, ["Resource", "资源"], ["The id of the resource.", "资源的 ID。"])
+        .required()];
 
 /// The buffer parameters, which every action with a resource has.
 #[rustfmt::skip]

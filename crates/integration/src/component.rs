@@ -49,8 +49,7 @@ pub enum Behaviour {
 }
 
 /// Compiles the templates of an action. The defaults are already filled into the parameters.
-pub type CompileActionFn =
-    fn(params: &Params, resource: &Params, &Environment) -> Result<Box<dyn Encoder>, String>;
+pub type CompileActionFn = fn(params: &Params, resource: &Params, &Environment) -> Result<Box<dyn Encoder>, String>;
 
 /// Turns a result of a rule into the data of a record. It runs on the shard threads.
 pub trait Encoder: Send + Sync {

@@ -63,8 +63,7 @@ impl Rule {
         let tests: [fn(&Action, &Action) -> bool; 5] = [
             |old, new| old.comparable_params() == new.comparable_params(),
             |old, new| {
-                old.params.is_at_least_once() == new.params.is_at_least_once()
-                    && old.resource() == new.resource()
+                old.params.is_at_least_once() == new.params.is_at_least_once() && old.resource() == new.resource()
             },
             |old, new| old.params.is_at_least_once() && new.params.is_at_least_once(),
             |old, new| old.resource() == new.resource(),
@@ -89,8 +88,7 @@ impl Rule {
 impl Action {
     /// The parameters with their defaults, and without the headers, whose secrets a request may have masked.
     fn comparable_params(&self) -> Option<Params> {
-        let mut all =
-            self.params.complete(catalog::fields_of(catalog::action_type(&self.name).ok()?)).ok()?;
+        let mut all = self.params.complete(catalog::fields_of(catalog::action_type(&self.name).ok()?)).ok()?;
         all.0.remove("headers");
         Some(all)
     }

@@ -31,7 +31,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use broker::replicated::BufferQuery;
+use broker::replica::BufferQuery;
 use futures_util::future::OptionFuture;
 use node::{Node, SinkBuffersHandle};
 use parking_lot::Mutex;
@@ -46,9 +46,7 @@ pub use gate::{FirstStamps, OrderingGate, StampTiming};
 pub use metrics::{Delays, QueueMetrics};
 use options::QueueSetup;
 pub use options::{OnFailure, QueueOptions, Storage};
-pub use pipeline::{
-    DELAY_BOUNDS_MS, DeadLetter, DeadLetterLimit, KeyOrdering, Outcome, Record, SinkLimits, order_key,
-};
+pub use pipeline::{DELAY_BOUNDS_MS, DeadLetter, DeadLetterLimit, KeyOrdering, Outcome, Record, SinkLimits, order_key};
 pub use queue::Queue;
 use queue::{Phase, SharedQueue};
 use replicated::task::ConsumerTask;
@@ -169,8 +167,7 @@ impl Delivery {
             }
             let alarms = || {
                 let queue = shared.clone();
-                Alarms::new(&shared.name, set_alarm.clone())
-                    .with_subject(move || queue.setup().options.subject.clone())
+                Alarms::new(&shared.name, set_alarm.clone()).with_subject(move || queue.setup().options.subject.clone())
             };
             let consumer = shared
                 .replicated
@@ -203,8 +200,7 @@ impl Delivery {
             .filter_map(|queue| {
                 let metrics = queue.metrics();
                 let is_unused = metrics.success + metrics.failed + metrics.queued + metrics.dead_letters == 0;
-                let is_of_sql =
-                    matches!(queue.setup().options.letter_limit, Some(DeadLetterLimit::KeepNewest(_)));
+                let is_of_sql = matches!(queue.setup().options.letter_limit, Some(DeadLetterLimit::KeepNewest(_)));
                 (!(is_of_sql && is_unused)).then(|| (queue.name.clone(), metrics))
             })
             .collect()
@@ -212,9 +208,7 @@ impl Delivery {
 
     /// The titles of the open queues that have an [`AlarmSubject`], by queue name.
     pub fn titles(&self) -> BTreeMap<String, String> {
-        let title = |queue: &Arc<SharedQueue>| {
-            Some((queue.name.clone(), queue.setup().options.subject.clone()?.title))
-        };
+        let title = |queue: &Arc<SharedQueue>| Some((queue.name.clone(), queue.setup().options.subject.clone()?.title));
         let queues = self.0.queues.lock().clone();
         queues.iter().filter(|queue| queue.is_open()).filter_map(title).collect()
     }

@@ -106,9 +106,7 @@ impl Engine {
             leftovers: Mutex::default(),
         });
         let was_wiped = engine.was_wiped.clone();
-        node.watch_events(move |event| {
-            _ = was_wiped.fetch_or(matches!(event, NodeEvent::Wiped), Ordering::Relaxed)
-        });
+        node.watch_events(move |event| _ = was_wiped.fetch_or(matches!(event, NodeEvent::Wiped), Ordering::Relaxed));
         tokio::task::spawn_local(engine.clone().run_maintenance());
         engine
     }
@@ -147,9 +145,7 @@ impl Engine {
         let keeps_failed_sql = self.rule(rule_id).is_some_and(|rule| rule.failed_sql.is_some());
         let is_gone = move |name: &str| {
             (name.strip_prefix(SQL_BUFFER) == Some(&id) && !keeps_failed_sql)
-                || name
-                    .rsplit_once('/')
-                    .is_some_and(|(rule, action)| rule == id && kept.iter().all(|id| id != action))
+                || name.rsplit_once('/').is_some_and(|(rule, action)| rule == id && kept.iter().all(|id| id != action))
         };
         let deleted = self.delivery.delete_replicated(is_gone).await;
         if let records @ 1.. =
@@ -175,12 +171,7 @@ impl Engine {
 
     /// The result of the last check of each resource.
     pub fn resource_statuses(&self) -> Vec<(String, ResourceStatus)> {
-        self.running
-            .lock()
-            .resources
-            .iter()
-            .map(|(id, resource)| (id.clone(), resource.health.last_status()))
-            .collect()
+        self.running.lock().resources.iter().map(|(id, resource)| (id.clone(), resource.health.last_status())).collect()
     }
 
     /// Answers a peer that polls a source. Includes the wanted topic filters if `known` differs from their current digest.
@@ -207,8 +198,7 @@ impl Engine {
             running.resources.get(id).map(|it| (it.definition.clone(), it.health.sink.clone()))
         };
         let previewer = Previewer { environment: self.environment(), resource: &resource };
-        let mut host =
-            EventHost { node: &self.node.name, client_id: "", memories: &mut KeyValueStores::new() };
+        let mut host = EventHost { node: &self.node.name, client_id: "", memories: &mut KeyValueStores::new() };
         statement.test_with(ctx, &mut host, |columns, results| previewer.preview_rule(rule, columns, results))
     }
 
@@ -270,9 +260,8 @@ impl Engine {
         }
         self.node.query(|_| ()).await;
         // Deletes the queues of the old rules. A queue that a new version of its action has taken over ignores the deletion.
-        let queues = retired
-            .iter()
-            .flat_map(|rule| rule.all_actions().flat_map(|action| &action.queue).chain(&rule.failed_sql));
+        let queues =
+            retired.iter().flat_map(|rule| rule.all_actions().flat_map(|action| &action.queue).chain(&rule.failed_sql));
         if removal == RemovalReason::ByOperator {
             return queues.for_each(|queue| queue.delete());
         }
@@ -286,19 +275,11 @@ impl Engine {
         let (mut before, mut changed) = (std::mem::take(&mut running.resources), BTreeSet::new());
         for new in resources {
             let is_same = |old: &Resource| (&old.type_name, &old.config) == (&new.type_name, &new.config);
-            let resource =
-                before.remove(&new.id).filter(|old| is_same(&old.definition)).unwrap_or_else(|| {
-                    changed.insert(new.id.clone());
-                    RunningResource::start(
-                        new.clone(),
-                        &self.environment(),
-                        &self.delivery,
-                        self.node.control.clone(),
-                    )
-                });
-            resource.start_or_stop_source(
-                self.node.settings().modules.plugins.is_on(PLUGIN).then_some(&self.sources),
-            );
+            let resource = before.remove(&new.id).filter(|old| is_same(&old.definition)).unwrap_or_else(|| {
+                changed.insert(new.id.clone());
+                RunningResource::start(new.clone(), &self.environment(), &self.delivery, self.node.control.clone())
+            });
+            resource.start_or_stop_source(self.node.settings().modules.plugins.is_on(PLUGIN).then_some(&self.sources));
             running.resources.insert(new.id, resource);
         }
         before.keys().filter_map(|id| self.sources.channel(id)).for_each(|channel| channel.mark_deleted());
@@ -330,8 +311,7 @@ impl Engine {
             if let Some(old) = before.get(&id) {
                 old.resolve_errors_of_changed(&new, changed);
             }
-            let rule =
-                same.unwrap_or_else(|| Arc::new(builder.build_rule(new, before.get(&id).map(|old| &**old))));
+            let rule = same.unwrap_or_else(|| Arc::new(builder.build_rule(new, before.get(&id).map(|old| &**old))));
             running.rules.insert(id, rule);
         }
         before.into_values().collect()
@@ -372,15 +352,8 @@ impl Engine {
     }
 
     fn repaired_resources(&self) -> Vec<String> {
-        let is_repaired = |it: &&RunningResource| {
-            !it.is_open && resource::open(&it.definition, &self.environment()).is_ok()
-        };
-        self.running
-            .lock()
-            .resources
-            .values()
-            .filter(is_repaired)
-            .map(|it| it.definition.id.clone())
-            .collect()
+        let is_repaired =
+            |it: &&RunningResource| !it.is_open && resource::open(&it.definition, &self.environment()).is_ok();
+        self.running.lock().resources.values().filter(is_repaired).map(|it| it.definition.id.clone()).collect()
     }
 }

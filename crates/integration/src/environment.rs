@@ -24,10 +24,7 @@ pub const CERTFILE: Field = Field::new(
     "certfile",
     FieldKind::File,
     ["Client certificate", "客户端证书"],
-    [
-        "The certificate of this node, if the server asks for one.",
-        "服务器要求客户端证书时，本节点出示的证书。",
-    ],
+    ["The certificate of this node, if the server asks for one.", "服务器要求客户端证书时，本节点出示的证书。"],
 )
 .default("");
 pub const KEYFILE: Field = Field::new(
@@ -96,8 +93,7 @@ impl Environment {
         };
         let path = self.uploads.join(name);
         let made = DirBuilder::new().recursive(true).mode(0o700).create(&self.uploads);
-        made.and_then(|()| std::fs::write(&path, content))
-            .map_err(|why| format!("{}: {why}", path.display()))?;
+        made.and_then(|()| std::fs::write(&path, content)).map_err(|why| format!("{}: {why}", path.display()))?;
         Ok(Some(path))
     }
 }

@@ -47,8 +47,7 @@ pub fn event_type(event: &Event<'_>) -> Option<EventType> {
         Event::Dropped { message: Some(_), reason, .. } if message_drop_reason(reason).is_some() => {
             EventType::MessageDropped
         }
-        Event::Dropped { client: Some(_), message: Some(_), reason, .. }
-        | Event::DroppedOnDisk { reason, .. } => {
+        Event::Dropped { client: Some(_), message: Some(_), reason, .. } | Event::DroppedOnDisk { reason, .. } => {
             columns::delivery_drop_reason(reason).map(|_| EventType::DeliveryDropped)?
         }
         Event::Connected { .. } => EventType::ClientConnected,

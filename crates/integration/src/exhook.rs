@@ -156,8 +156,7 @@ impl ExHook {
     /// Takes a server out of use until it is enabled, or the plugin is loaded again.
     pub async fn disable(self: &Arc<Self>, name: String) {
         self.run_change(|plugin| async move {
-            if let Some(member) = plugin.update_and_install(|state| plugin.remove_server(state, &name)).await
-            {
+            if let Some(member) = plugin.update_and_install(|state| plugin.remove_server(state, &name)).await {
                 plugin.unload(&member).await;
             }
         })
@@ -225,23 +224,14 @@ impl ExHook {
 
     /// Tries once to load the hooks of a server. A server that is down during a reload keeps its previous hooks.
     async fn open_server(&self, server: Arc<Server>) -> EnabledServer {
-        let hooks =
-            server.load(&self.requests.provider_loaded(self.node.uptime().await)).await.or_else(|| {
-                self.state
-                    .lock()
-                    .members
-                    .get(&server.name)
-                    .filter(|old| old.server.url == server.url)?
-                    .hooks
-                    .clone()
-            });
+        let hooks = server.load(&self.requests.provider_loaded(self.node.uptime().await)).await.or_else(|| {
+            self.state.lock().members.get(&server.name).filter(|old| old.server.url == server.url)?.hooks.clone()
+        });
         let options = QueueOptions {
             batch_size: 1,
             bytes_max: BUFFER_BYTES_MAX,
             // The queue counts the failure, and keeps no dead letter.
-            on_failure: Some(Arc::new(|_, why| {
-                tracing::debug!(why, "a hook server has missed a notification")
-            })),
+            on_failure: Some(Arc::new(|_, why| tracing::debug!(why, "a hook server has missed a notification"))),
             ..QueueOptions::default()
         };
         let queue = self.delivery.open(&format!("exhook:{}", server.name), options, server.clone());
@@ -321,10 +311,8 @@ impl ExHook {
             let _turn = self.changing.lock().await;
             // Installs only if the hooks have changed, because a new snapshot clears the ACL caches of all clients.
             if self.state.lock().members.get(&server.name).is_some_and(|member| member.hooks != hooks) {
-                self.update_and_install(|state| {
-                    state.members.get_mut(&server.name).map(|member| member.hooks = hooks)
-                })
-                .await;
+                self.update_and_install(|state| state.members.get_mut(&server.name).map(|member| member.hooks = hooks))
+                    .await;
             }
         }
     }
@@ -356,18 +344,13 @@ fn alarm_name(server: &str) -> String {
 fn status(server: &Server, member: Option<&EnabledServer>) -> HookServerStatus {
     let hooks = member.and_then(|member| member.hooks.as_ref()).map(|hooks| &hooks.0);
     let counts = Hook::ALL.iter().map(|hook| (hook, server.counts[*hook as usize].load(Ordering::Relaxed)));
-    let used =
-        counts.filter(|(hook, count)| *count > 0 || hooks.is_some_and(|hooks| hooks.contains_key(hook)));
+    let used = counts.filter(|(hook, count)| *count > 0 || hooks.is_some_and(|hooks| hooks.contains_key(hook)));
     HookServerStatus {
         name: server.name.clone(),
         url: server.url.clone(),
         enabled: member.is_some(),
         active: hooks.is_some(),
-        hooks: hooks
-            .into_iter()
-            .flatten()
-            .map(|(hook, topics)| (hook.name().into(), topics.clone()))
-            .collect(),
+        hooks: hooks.into_iter().flatten().map(|(hook, topics)| (hook.name().into(), topics.clone())).collect(),
         calls: used.map(|(hook, count)| (hook.name().into(), count)).collect(),
         error: member.and_then(|_| server.error()),
         notifications: member.map(|member| member.notifications.metrics()),

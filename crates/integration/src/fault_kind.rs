@@ -89,14 +89,8 @@ mod tests {
         for (error, kind) in [
             ("db:5432: Connection refused (os error 111)", Unreachable),
             ("db:5432: no connection in 5 s", Unreachable),
-            (
-                "db:5432: the server refuses the login: Passwort-Authentifizierung fehlgeschlagen",
-                LoginRefused,
-            ),
-            (
-                "Redis at a:1: no answer in 5 s; Redis at b:1: WRONGPASS invalid username-password pair",
-                LoginRefused,
-            ),
+            ("db:5432: the server refuses the login: Passwort-Authentifizierung fehlgeschlagen", LoginRefused),
+            ("Redis at a:1: no answer in 5 s; Redis at b:1: WRONGPASS invalid username-password pair", LoginRefused),
             ("db:8123 answers 403: Code: 516. DB::Exception: default: Authentication failed", LoginRefused),
             ("the broker has refused the connection: not_authorized (0x87)", LoginRefused),
             ("the broker has refused the subscription t: not_authorized (0x87)", Other),

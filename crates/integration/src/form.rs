@@ -86,9 +86,7 @@ impl Field {
         let (text, same) = (scalar_to_string(value), |is_valid: bool| is_valid.then(|| value.clone()));
         let text = text.as_deref();
         let (checked, expected) = match self.kind {
-            FieldKind::Text | FieldKind::LongText | FieldKind::Password => {
-                (text.map(Value::from), "a text".to_owned())
-            }
+            FieldKind::Text | FieldKind::LongText | FieldKind::Password => (text.map(Value::from), "a text".to_owned()),
             FieldKind::Number(min, max) => {
                 let number = text.and_then(|text| text.trim().parse::<u64>().ok());
                 let number = number.filter(|number| (min..=max).contains(number));
@@ -101,19 +99,15 @@ impl Field {
                 let checked = with_unit.or_else(|| same(text.and_then(parse_duration).is_some()));
                 (checked, "a time such as 5s, up to a year".into())
             }
-            FieldKind::Bytes => {
-                (same(text.and_then(parse_byte_size).is_some()), "a size such as 256MB".into())
-            }
+            FieldKind::Bytes => (same(text.and_then(parse_byte_size).is_some()), "a size such as 256MB".into()),
             FieldKind::Choice(words) => {
-                let word =
-                    words.iter().find(|word| text.is_some_and(|text| word.eq_ignore_ascii_case(text.trim())));
+                let word = words.iter().find(|word| text.is_some_and(|text| word.eq_ignore_ascii_case(text.trim())));
                 (word.map(|word| Value::from(*word)), format!("one of {}", words.join(", ")))
             }
             FieldKind::Suggested(examples) => (same(text.is_some()), format!("a value as in {examples}")),
             FieldKind::Object => {
-                let pair = |(name, value): (&String, &Value)| {
-                    Some((name.clone(), Value::from(scalar_to_string(value)?)))
-                };
+                let pair =
+                    |(name, value): (&String, &Value)| Some((name.clone(), Value::from(scalar_to_string(value)?)));
                 // Erlang writes an empty object as an empty array.
                 let empty = value.as_array().filter(|items| items.is_empty()).map(|_| Map::new());
                 let pairs = value.as_object().and_then(|pairs| pairs.iter().map(pair).collect());
@@ -157,12 +151,9 @@ impl Params {
     /// A field is missing or invalid. The error names the first such field.
     pub fn check<'a>(&mut self, fields: impl IntoIterator<Item = &'a Field>) -> Result<(), String> {
         for field in fields {
-            let takes_empty = matches!(
-                field.kind,
-                FieldKind::Text | FieldKind::LongText | FieldKind::Password | FieldKind::File
-            );
-            let given =
-                self.0.get(field.name).filter(|value| !value.is_null() && (takes_empty || *value != ""));
+            let takes_empty =
+                matches!(field.kind, FieldKind::Text | FieldKind::LongText | FieldKind::Password | FieldKind::File);
+            let given = self.0.get(field.name).filter(|value| !value.is_null() && (takes_empty || *value != ""));
             let value = match given {
                 Some(value) => Some(field.check(value)?),
                 None if field.is_required => return Err(format!("{} is missing", field.name)),
@@ -254,8 +245,7 @@ fn parse_duration(text: &str) -> Option<Duration> {
     if matches!(text.trim(), "0ms" | "0s" | "0m" | "0h") {
         return Some(Duration::ZERO);
     }
-    let time =
-        text.trim().parse().map(Duration::from_millis).or_else(|_| config::value::duration(text.trim()));
+    let time = text.trim().parse().map(Duration::from_millis).or_else(|_| config::value::duration(text.trim()));
     time.ok().filter(|time| time.as_secs() <= 366 * 86_400)
 }
 
@@ -298,12 +288,8 @@ mod tests {
     #[test]
     fn values_as_forms_send_them_get_their_types_and_defaults() {
         let params =
-            checked(json!({"url": "u", "pool": " 2", "tls": "true", "wait": "", "method": "put", "x": 1}))
-                .unwrap();
-        assert_eq!(
-            json!(params),
-            json!({"url": "u", "pool": 2, "tls": true, "wait": "5s", "method": "PUT", "x": 1})
-        );
+            checked(json!({"url": "u", "pool": " 2", "tls": "true", "wait": "", "method": "put", "x": 1})).unwrap();
+        assert_eq!(json!(params), json!({"url": "u", "pool": 2, "tls": true, "wait": "5s", "method": "PUT", "x": 1}));
         assert_eq!(params.complete(FIELDS).unwrap().bytes("size"), 1024);
     }
 

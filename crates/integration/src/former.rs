@@ -79,11 +79,7 @@ fn is_blank(value: &Value) -> bool {
 }
 
 /// Returns the parameters of an action with its legacy parameters applied, and a warning for each one that is skipped.
-pub(crate) fn apply_legacy_params(
-    kind: &ActionType,
-    own: &Params,
-    resource: &Params,
-) -> (Params, Vec<String>) {
+pub(crate) fn apply_legacy_params(kind: &ActionType, own: &Params, resource: &Params) -> (Params, Vec<String>) {
     let (mut params, warnings) = match kind.name {
         name if name == http::DATA_TO_WEBSERVER.name => http::former::merge_legacy_params(own, resource),
         _ => (own.clone(), Vec::new()),
@@ -112,8 +108,7 @@ pub fn upgrade_resource(mut resource: Resource) -> Resource {
     resource.type_name = mqtt_sources::MQTT_SUBSCRIBER.name.into();
     let config = &mut resource.config.0;
     config.entry("proto_ver").or_insert(json!("mqttv4"));
-    let single =
-        config.shift_remove("topic").map(|topic| json!({"topic": topic, "qos": config.shift_remove("qos")}));
+    let single = config.shift_remove("topic").map(|topic| json!({"topic": topic, "qos": config.shift_remove("qos")}));
     if let Value::Array(rows) = config.entry("subscription_opts").or_insert(json!([])) {
         rows.extend(single);
         for row in rows.iter_mut().filter(|row| row["topic"].is_string() && row["qos"].is_null()) {

@@ -69,8 +69,7 @@ fn action_warnings(kind: &ActionType, own: &Params, resource: &Params, selection
 pub fn for_resource(resource: &Resource) -> Vec<String> {
     let Ok(kind) = catalog::resource_type(&resource.type_name) else { return Vec::new() };
     let actions = ACTION_TYPES.iter().filter(|action| action.resource_types.contains(&kind.name));
-    let of_action: Vec<_> =
-        actions.flat_map(|action| catalog::fields_of(action)).map(|field| field.name).collect();
+    let of_action: Vec<_> = actions.flat_map(|action| catalog::fields_of(action)).map(|field| field.name).collect();
     let mut found = parameter_warnings(kind.name, kind.fields, &resource.config, ("action", &of_action));
     if kind.name == http::WEB_HOOK.name {
         found.extend(http::former::merge_legacy_params(&Params::default(), &resource.config).1);
@@ -111,12 +110,7 @@ pub fn ineffective_param_names<'a>(type_name: &'a str, params: &'a Params) -> im
 }
 
 /// Warns about parameters. `partner` is the resource of an action, or the reverse, with the names of its parameters.
-fn parameter_warnings(
-    type_name: &str,
-    fields: &[Field],
-    params: &Params,
-    partner: (&str, &[&str]),
-) -> Vec<String> {
+fn parameter_warnings(type_name: &str, fields: &[Field], params: &Params, partner: (&str, &[&str])) -> Vec<String> {
     let known: Vec<_> =
         fields.iter().map(|field| field.name).chain(former::supported_legacy_names(type_name)).collect();
     let mut found = Vec::new();
@@ -124,8 +118,7 @@ fn parameter_warnings(
         if found.len() >= WARNINGS_MAX {
             break;
         }
-        match (fields.iter().find(|field| field.name == name), former::param_support(type_name, name, value))
-        {
+        match (fields.iter().find(|field| field.name == name), former::param_support(type_name, name, value)) {
             (Some(field), _) => found.extend(value_warnings(field, params)),
             (None, ParamSupport::Works) => {}
             (None, ParamSupport::Ignored) => found.push(no_effect_warning(name)),
@@ -146,9 +139,7 @@ fn value_warnings(field: &Field, params: &Params) -> Vec<String> {
             params.rows(name).flat_map(of_row).map(|text| format!("{name}: {text}")).collect()
         }
         // Warns only below 1000: a user who writes `120` may mean seconds, but `5000` surely means milliseconds.
-        FieldKind::Duration
-            if text.trim().parse().is_ok_and(|number: u64| (100..1_000).contains(&number)) =>
-        {
+        FieldKind::Duration if text.trim().parse().is_ok_and(|number: u64| (100..1_000).contains(&number)) => {
             vec![format!("`{name}` has no unit, so it is {} milliseconds", text.trim())]
         }
         // These fields have no effect, and exist only for compatibility with exports of EMQ X 4.4.
@@ -164,11 +155,7 @@ fn value_warnings(field: &Field, params: &Params) -> Vec<String> {
 
 /// Returns the parameters that are not empty. Forms also send their empty fields.
 fn non_empty_params(params: &Params) -> impl Iterator<Item = (&str, &Value)> {
-    params
-        .0
-        .iter()
-        .filter(|(_, value)| !value.is_null() && *value != "")
-        .map(|(name, value)| (&**name, value))
+    params.0.iter().filter(|(_, value)| !value.is_null() && *value != "").map(|(name, value)| (&**name, value))
 }
 
 fn no_effect_warning(name: &str) -> String {

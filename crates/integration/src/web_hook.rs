@@ -67,8 +67,7 @@ impl WebHookSetup {
             Storage::Memory
         };
         let ttl = settings.request_ttl.filter(|ttl| !ttl.is_zero());
-        let options =
-            QueueOptions { storage, ttl, bytes_max: settings.buffer_bytes_max, ..QueueOptions::default() };
+        let options = QueueOptions { storage, ttl, bytes_max: settings.buffer_bytes_max, ..QueueOptions::default() };
         Ok(Some(WebHookSetup { bodies, sink: Arc::new(sink::open(settings)?), options }))
     }
 }
@@ -76,15 +75,9 @@ impl WebHookSetup {
 impl WebHook {
     /// Loads the plugin if it is enabled. With invalid settings it stays off, but the node still starts.
     pub(crate) fn start(node: &Arc<Node>, delivery: &Delivery) -> WebHook {
-        let hook = WebHook {
-            node: node.clone(),
-            delivery: delivery.clone(),
-            counts: Arc::default(),
-            state: Mutex::default(),
-        };
-        hook.update_error_alarm(
-            WebHookSetup::new(&node.settings().web_hook).and_then(|setup| hook.apply_setup(setup)),
-        );
+        let hook =
+            WebHook { node: node.clone(), delivery: delivery.clone(), counts: Arc::default(), state: Mutex::default() };
+        hook.update_error_alarm(WebHookSetup::new(&node.settings().web_hook).and_then(|setup| hook.apply_setup(setup)));
         hook
     }
 
@@ -113,10 +106,7 @@ impl WebHook {
 
     fn update_error_alarm(&self, outcome: Result<(), String>) {
         if let Err(why) = &outcome {
-            tracing::error!(
-                why,
-                "emqx_web_hook posts no events until its settings are corrected and it is reloaded"
-            );
+            tracing::error!(why, "emqx_web_hook posts no events until its settings are corrected and it is reloaded");
             self.node.control.update_alarm(
                 ALARM,
                 json!({ "error": why }),

@@ -175,10 +175,7 @@ mod tests {
             let mut bytes = Vec::new();
             control.encode(&mut bytes);
             let frame = crate::frame(&bytes, usize::MAX).unwrap().unwrap();
-            assert_eq!(
-                (frame.kind, frame.length, Control::decode(frame.body)),
-                (CONTROL, bytes.len(), Ok(control))
-            );
+            assert_eq!((frame.kind, frame.length, Control::decode(frame.body)), (CONTROL, bytes.len(), Ok(control)));
             assert!((0..frame.body.len()).all(|length| Control::decode(&frame.body[..length]).is_err()));
         }
     }

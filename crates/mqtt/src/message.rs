@@ -194,11 +194,7 @@ impl<'a> EncodedMessage<'a> {
                 return Err(InvalidMessage);
             }
         }
-        if topic::valid_name(message.topic, None) {
-            Ok(EncodedMessage { bytes, message })
-        } else {
-            Err(InvalidMessage)
-        }
+        if topic::valid_name(message.topic, None) { Ok(EncodedMessage { bytes, message }) } else { Err(InvalidMessage) }
     }
 
     /// Returns the parts of the message.
@@ -335,8 +331,7 @@ impl Message {
         let parts = header_bytes(self.0[0]);
         let properties = match self.0[0] & HAS_PROPERTIES {
             0 => 0,
-            _ => u32::from_be_bytes(self.0[parts - OPTIONAL_BYTES..parts].try_into().expect("four bytes"))
-                as usize,
+            _ => u32::from_be_bytes(self.0[parts - OPTIONAL_BYTES..parts].try_into().expect("four bytes")) as usize,
         };
         &self.0[parts + u16_at(&self.0, 7) + u16_at(&self.0, 9) + properties..]
     }
@@ -383,8 +378,7 @@ mod tests {
 
     #[test]
     fn absent_fields_take_no_bytes() {
-        for (expiry, properties, head) in [(None, 0, 11), (Some(60), 0, 15), (None, 9, 15), (Some(0), 9, 19)]
-        {
+        for (expiry, properties, head) in [(None, 0, 11), (Some(60), 0, 15), (None, 9, 15), (Some(0), 9, 19)] {
             let properties = Properties::trusted(&sample().properties.raw()[..properties]);
             let message = MessageRef { expiry, properties, ..sample() };
             let parts = "a/b".len() + "client".len() + properties.raw().len() + "payload".len();

@@ -1,9 +1,7 @@
 //! MQTT reason codes. For each code, a table gives the byte on the wire, the name in logs and metrics, the equivalent
 //! CONNACK return code of 3.x (§3.2.2.3 of 3.1.1), and the packets of 5.0 that may carry the code (§2.4).
 
-use crate::codec::property::on::{
-    AUTH, CONNACK, DISCONNECT, PUBACK, PUBCOMP, PUBREC, PUBREL, SUBACK, UNSUBACK,
-};
+use crate::codec::property::on::{AUTH, CONNACK, DISCONNECT, PUBACK, PUBCOMP, PUBREC, PUBREL, SUBACK, UNSUBACK};
 
 /// Packet flag for a DISCONNECT from a client. [`DISCONNECT`] is the flag for a DISCONNECT from the server.
 pub(crate) const CLIENT_DISCONNECT: u16 = 1;

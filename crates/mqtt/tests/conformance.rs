@@ -128,9 +128,7 @@ fn every_statement_has_a_test_or_a_reason() {
         fs::write(&target, page).unwrap();
         fs::write(&place, marks).unwrap();
     } else if fs::read_to_string(&target).unwrap_or_default() != page || marks != table {
-        faults.push(
-            "docs/dev/conformance.md is stale: UPDATE=1 cargo test -p flockmq-mqtt --test conformance".into(),
-        );
+        faults.push("docs/dev/conformance.md is stale: UPDATE=1 cargo test -p flockmq-mqtt --test conformance".into());
     }
     assert!(faults.is_empty(), "{}", faults.join("\n"));
 }

@@ -12,9 +12,7 @@ use config::Zone;
 use harness::{Random, fuzz, unhex};
 use mqtt::codec::PACKET_BYTES_MAX;
 use mqtt::packet::{Ack, AckKind, Connect, Publish};
-use mqtt::session::{
-    DeliveryOptions, DeliveryOutcome, EncodeCache, InflightState, OutputBuffer, Request, Session,
-};
+use mqtt::session::{DeliveryOptions, DeliveryOutcome, EncodeCache, InflightState, OutputBuffer, Request, Session};
 use mqtt::{Epoch, MessageRef, Now, Packet, Properties, QoS, Reason, Version, frame};
 
 const VERSIONS: [Version; 3] = [Version::V31, Version::V311, Version::V5];
@@ -206,11 +204,7 @@ fn a_session_behaves_like_its_model() {
 }
 
 fn open_session(inflight_max: u16) -> Session {
-    let zone = Zone {
-        max_inflight: Some(inflight_max),
-        max_awaiting_rel: Some(AWAITING_REL_MAX),
-        ..Zone::default()
-    };
+    let zone = Zone { max_inflight: Some(inflight_max), max_awaiting_rel: Some(AWAITING_REL_MAX), ..Zone::default() };
     let connect = Connect {
         version: Version::V5,
         clean_start: true,

@@ -100,9 +100,7 @@ impl Server {
 
     /// The PSK identity or the certificate of the device. Available until the association's last event has been handled.
     pub fn credential(&self, id: AssociationId) -> Option<Credential> {
-        self.associations
-            .get(id)
-            .map_or_else(|| self.output.ended.get(&id).cloned(), |it| it.engine.credential())
+        self.associations.get(id).map_or_else(|| self.output.ended.get(&id).cloned(), |it| it.engine.credential())
     }
 
     /// Sends close_notify to a device, and forgets its association.

@@ -57,11 +57,7 @@ impl FillBuffer {
     }
 
     /// Lets `read` fill up to `most` bytes. The bytes are zeroed first, but each byte at most once.
-    pub fn read_with(
-        &mut self,
-        most: usize,
-        read: impl FnOnce(&mut [u8]) -> io::Result<usize>,
-    ) -> io::Result<usize> {
+    pub fn read_with(&mut self, most: usize, read: impl FnOnce(&mut [u8]) -> io::Result<usize>) -> io::Result<usize> {
         let (from, to) = (self.filled, self.filled + most.min(self.remaining_len()));
         let cleared = self.cleared.clamp(from, to);
         self.storage_mut()[cleared..to].fill(MaybeUninit::new(0));

@@ -100,9 +100,8 @@ impl Endpoint {
             Some(tls) => tls.connect(tls.server_name(&self.host)?, tcp).await?,
             None => Box::new(tcp),
         };
-        let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(io))
-            .await
-            .map_err(|why| root_cause_text(&why))?;
+        let (sender, connection) =
+            http2::handshake(TokioExecutor::new(), TokioIo::new(io)).await.map_err(|why| root_cause_text(&why))?;
         let closed = self.closed.clone();
         // This task ends when the last sender is dropped.
         tokio::spawn(async move {
@@ -167,8 +166,7 @@ impl Channel {
             return Ok((open.clone(), false));
         }
         let in_use = Arc::new(());
-        let new =
-            Box::pin(self.endpoint.connect(Arc::downgrade(&in_use))).await.map_err(Failure::Unreached)?;
+        let new = Box::pin(self.endpoint.connect(Arc::downgrade(&in_use))).await.map_err(Failure::Unreached)?;
         Ok((shared.insert((new, in_use)).0.clone(), true))
     }
 
@@ -184,10 +182,7 @@ async fn send(mut sender: Sender, request: Request<Full<Bytes>>, bytes_max: usiz
     let answer = sender.send_request(request).await.map_err(|why| unreachable_failure(&why))?;
     // A refusal without a body has its status in the headers.
     let (early, http_status) = (parse_grpc_status(answer.headers()), answer.status());
-    let body = Limited::new(answer.into_body(), bytes_max)
-        .collect()
-        .await
-        .map_err(|why| unreachable_failure(&*why))?;
+    let body = Limited::new(answer.into_body(), bytes_max).collect().await.map_err(|why| unreachable_failure(&*why))?;
     match early.or_else(|| body.trailers().and_then(parse_grpc_status)) {
         Some((0, _)) => strip_message_prefix(&body.to_bytes()).map_err(|why| Failure::Unreached(why.into())),
         Some((code, words)) => Err(Failure::Refused(code, words)),

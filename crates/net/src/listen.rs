@@ -115,11 +115,7 @@ pub fn bind_unix(path: &Path, backlog: u32, shards: usize) -> io::Result<(Socket
 }
 
 /// Listens on a path, even if another process does. From then on clients reach the new socket.
-pub fn bind_unix_replacing(
-    path: &Path,
-    backlog: u32,
-    shards: usize,
-) -> io::Result<(SocketFile, Vec<ListenSocket>)> {
+pub fn bind_unix_replacing(path: &Path, backlog: u32, shards: usize) -> io::Result<(SocketFile, Vec<ListenSocket>)> {
     if path.as_os_str().len() > UNIX_PATH_BYTES_MAX {
         let why = format!("{} is too long: a path may have {UNIX_PATH_BYTES_MAX} bytes", path.display());
         return Err(io::Error::new(io::ErrorKind::InvalidInput, why));

@@ -8,10 +8,7 @@ pub fn total_length(pieces: &[IoSlice<'_>]) -> usize {
 }
 
 /// Returns the non-empty parts of `pieces` that lie in a byte range.
-pub fn slices_in_range<'a>(
-    pieces: &'a [IoSlice<'_>],
-    mut range: Range<usize>,
-) -> impl Iterator<Item = &'a [u8]> {
+pub fn slices_in_range<'a>(pieces: &'a [IoSlice<'_>], mut range: Range<usize>) -> impl Iterator<Item = &'a [u8]> {
     pieces.iter().filter_map(move |piece| {
         let part = piece.get(range.start..range.end.min(piece.len()));
         range = range.start.saturating_sub(piece.len())..range.end.saturating_sub(piece.len());
@@ -27,14 +24,8 @@ pub fn append(pieces: &[IoSlice<'_>], range: Range<usize>, to: &mut Vec<u8>) {
 
 /// Returns a range as one slice. It is copied into `scratch` only if it spans several pieces.
 #[inline]
-pub fn contiguous_range<'a>(
-    pieces: &'a [IoSlice<'_>],
-    range: Range<usize>,
-    scratch: &'a mut Vec<u8>,
-) -> &'a [u8] {
-    if let Some(whole) =
-        slices_in_range(pieces, range.clone()).next().filter(|part| part.len() == range.len())
-    {
+pub fn contiguous_range<'a>(pieces: &'a [IoSlice<'_>], range: Range<usize>, scratch: &'a mut Vec<u8>) -> &'a [u8] {
+    if let Some(whole) = slices_in_range(pieces, range.clone()).next().filter(|part| part.len() == range.len()) {
         return whole;
     }
     scratch.clear();

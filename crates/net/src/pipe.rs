@@ -41,8 +41,7 @@ pub struct Closed;
 
 pub fn pipe() -> (ClientEnd, ServerEnd) {
     let changed = Arc::new(Notify::new());
-    let state =
-        Arc::new(Mutex::new(State { client: ClientWaker::Task(changed.clone()), ..State::default() }));
+    let state = Arc::new(Mutex::new(State { client: ClientWaker::Task(changed.clone()), ..State::default() }));
     (ClientEnd(state.clone(), changed), ServerEnd(state))
 }
 
@@ -387,8 +386,7 @@ mod tests {
             assert_eq!(server.write(&[IoSlice::new(&burst), IoSlice::new(b"more")]).ok(), Some(expected));
             client
         };
-        let others: Vec<_> =
-            (0..RESERVE_BUFFERS / BACKLOG_BUFFERS_MAX).map(|_| filled(burst.len())).collect();
+        let others: Vec<_> = (0..RESERVE_BUFFERS / BACKLOG_BUFFERS_MAX).map(|_| filled(burst.len())).collect();
         drop((filled(OUTPUT_BYTES_MAX), others));
         let client = filled(burst.len());
         for (index, expected) in burst.chunks(OUTPUT_BYTES_MAX).enumerate() {

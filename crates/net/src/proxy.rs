@@ -64,9 +64,9 @@ impl Header {
         }
         if have[..common] == SIGNATURE[..common] {
             return match have.get(..HEAD_BYTES) {
-                None => Ok(MissingBytes::Bytes(
-                    if common < FIRST_BYTES { FIRST_BYTES } else { HEAD_BYTES } - have.len(),
-                )),
+                None => {
+                    Ok(MissingBytes::Bytes(if common < FIRST_BYTES { FIRST_BYTES } else { HEAD_BYTES } - have.len()))
+                }
                 Some(head) => {
                     let whole = HEAD_BYTES + usize::from(u16::from_be_bytes([head[14], head[15]]));
                     if whole > HEADER_BYTES_MAX {
@@ -101,9 +101,8 @@ enum MissingBytes {
 /// Peeks at the socket and returns the number of bytes up to the line end, or all available bytes if there is none.
 fn peek_line_length(socket: &Socket, most: usize) -> io::Result<usize> {
     let mut waiting = [0; LINE_BYTES_MAX];
-    let (_, count) = rustix::io::retry_on_intr(|| {
-        rustix::net::recv(socket, &mut waiting[..most], rustix::net::RecvFlags::PEEK)
-    })?;
+    let (_, count) =
+        rustix::io::retry_on_intr(|| rustix::net::recv(socket, &mut waiting[..most], rustix::net::RecvFlags::PEEK))?;
     let waiting = &waiting[..count.min(most)];
     match waiting.iter().position(|byte| *byte == b'\n') {
         _ if waiting.is_empty() => Err(io::ErrorKind::UnexpectedEof.into()),
@@ -326,9 +325,7 @@ mod tests {
     fn a_header_that_is_too_long_or_invalid_is_refused_early() {
         let endless = [&b"PROXY UNKNOWN "[..], &[b'x'; 200]].concat();
         let huge = v2(0x21, 0x11, &[0; 5000]);
-        for bytes in
-            [&endless[..], &huge, b"\x10\x0c\0\x04MQTT", b"PROXX TCP4 1.1.1.1", b"\r\n\r\n\0\r\nQUIX\n"]
-        {
+        for bytes in [&endless[..], &huge, b"\x10\x0c\0\x04MQTT", b"PROXX TCP4 1.1.1.1", b"\r\n\r\n\0\r\nQUIX\n"] {
             let error = through_a_socket(&[bytes]).0.expect_err("no header");
             assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{bytes:?}");
         }

@@ -52,10 +52,8 @@ pub fn bind(address: SocketAddr, recbuf: Option<usize>, sndbuf: Option<usize>) -
 fn enable_socket_option(socket: &UdpSocket, level: i32, option: i32) -> io::Result<()> {
     let on = 1_i32;
     // SAFETY: the kernel reads the 4 bytes of `on` during the call.
-    check_syscall_result(unsafe {
-        libc::setsockopt(socket.as_raw_fd(), level, option, (&raw const on).cast(), 4)
-    })
-    .map(drop)
+    check_syscall_result(unsafe { libc::setsockopt(socket.as_raw_fd(), level, option, (&raw const on).cast(), 4) })
+        .map(drop)
 }
 
 fn check_syscall_result(result: i32) -> io::Result<usize> {
@@ -80,8 +78,7 @@ impl ReceiveBatch {
     pub fn receive(&mut self, socket: &UdpSocket) -> io::Result<usize> {
         self.received.clear();
         // SAFETY: these structures consist of integers and raw pointers.
-        let mut parts: [(libc::sockaddr_in6, libc::iovec, ControlMessageBuffer); BATCH_MAX] =
-            unsafe { zeroed() };
+        let mut parts: [(libc::sockaddr_in6, libc::iovec, ControlMessageBuffer); BATCH_MAX] = unsafe { zeroed() };
         let mut headers: [libc::mmsghdr; BATCH_MAX] = unsafe { zeroed() };
         let slots = self.slots.chunks_exact_mut(SLOT_BYTES);
         for ((header, (name, piece, control)), slot) in headers.iter_mut().zip(&mut parts).zip(slots) {
@@ -98,8 +95,7 @@ impl ReceiveBatch {
         })?;
         for header in &headers[..count] {
             // SAFETY: the kernel has filled this header, and its buffers still exist.
-            let (remote, local) =
-                unsafe { (remote_address(&header.msg_hdr), local_address(&header.msg_hdr)) };
+            let (remote, local) = unsafe { (remote_address(&header.msg_hdr), local_address(&header.msg_hdr)) };
             self.received.push((Path { remote, local }, header.msg_len as usize));
         }
         Ok(count)
@@ -114,9 +110,8 @@ impl ReceiveBatch {
 /// # Safety
 /// The name of the header is a `sockaddr_in6`, in which the kernel has written an address of IPv4 or IPv6.
 unsafe fn remote_address(header: &libc::msghdr) -> SocketAddr {
-    let (v4, v6) = unsafe {
-        (*header.msg_name.cast::<libc::sockaddr_in>(), *header.msg_name.cast::<libc::sockaddr_in6>())
-    };
+    let (v4, v6) =
+        unsafe { (*header.msg_name.cast::<libc::sockaddr_in>(), *header.msg_name.cast::<libc::sockaddr_in6>()) };
     let (ip, port) = (Ipv6Addr::from(v6.sin6_addr.s6_addr), u16::from_be(v6.sin6_port));
     match ip.to_ipv4_mapped() {
         _ if i32::from(v4.sin_family) == libc::AF_INET => (ipv4(v4.sin_addr), port).into(),
@@ -141,8 +136,7 @@ unsafe fn local_address(header: &libc::msghdr) -> Option<IpAddr> {
                     return Some(ipv4(data.cast::<libc::in_pktinfo>().read_unaligned().ipi_spec_dst).into());
                 }
                 (libc::IPPROTO_IPV6, libc::IPV6_PKTINFO) => {
-                    let ip =
-                        Ipv6Addr::from(data.cast::<libc::in6_pktinfo>().read_unaligned().ipi6_addr.s6_addr);
+                    let ip = Ipv6Addr::from(data.cast::<libc::in6_pktinfo>().read_unaligned().ipi6_addr.s6_addr);
                     if !ip.is_multicast() && ip.to_ipv4_mapped().is_none() {
                         return Some(ip.into());
                     }
@@ -198,9 +192,7 @@ impl Outbox {
         while !self.is_empty() {
             let count = match self.send_batch(socket, &self.bytes[sent_bytes..]) {
                 Ok(count) => count,
-                Err(error)
-                    if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) =>
-                {
+                Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {
                     break;
                 }
                 // The error is about the first datagram, whose address may have no route.
@@ -239,29 +231,20 @@ impl Outbox {
                     set_control_message(header, control, (libc::IPPROTO_IP, libc::IP_PKTINFO), info);
                 }
                 Some(IpAddr::V6(ip)) => {
-                    let info = libc::in6_pktinfo {
-                        ipi6_addr: libc::in6_addr { s6_addr: ip.octets() },
-                        ipi6_ifindex: 0,
-                    };
+                    let info =
+                        libc::in6_pktinfo { ipi6_addr: libc::in6_addr { s6_addr: ip.octets() }, ipi6_ifindex: 0 };
                     set_control_message(header, control, (libc::IPPROTO_IPV6, libc::IPV6_PKTINFO), info);
                 }
             }
         }
         let count = self.datagrams.len().min(BATCH_MAX);
         // SAFETY: the first `count` headers point to buffers of the stated lengths, which the kernel only reads.
-        check_syscall_result(unsafe {
-            libc::sendmmsg(socket.as_raw_fd(), headers.as_mut_ptr(), count as _, 0)
-        })
+        check_syscall_result(unsafe { libc::sendmmsg(socket.as_raw_fd(), headers.as_mut_ptr(), count as _, 0) })
     }
 }
 
 /// Adds one control message (`cmsg`) with the given level and type to a message header.
-fn set_control_message<T>(
-    header: &mut libc::msghdr,
-    control: &mut ControlMessageBuffer,
-    kind: (i32, i32),
-    data: T,
-) {
+fn set_control_message<T>(header: &mut libc::msghdr, control: &mut ControlMessageBuffer, kind: (i32, i32), data: T) {
     const { assert!(2 * size_of::<libc::cmsghdr>() + size_of::<T>() <= size_of::<ControlMessageBuffer>()) };
     let message = control.as_mut_ptr().cast::<libc::cmsghdr>();
     // SAFETY: `control` is aligned for the message, and large enough.
@@ -269,21 +252,18 @@ fn set_control_message<T>(
         ((*message).cmsg_level, (*message).cmsg_type) = kind;
         (*message).cmsg_len = libc::CMSG_LEN(size_of::<T>() as _) as _;
         libc::CMSG_DATA(message).cast::<T>().write_unaligned(data);
-        (header.msg_controllen, header.msg_control) =
-            (libc::CMSG_SPACE(size_of::<T>() as _) as _, message.cast());
+        (header.msg_controllen, header.msg_control) = (libc::CMSG_SPACE(size_of::<T>() as _) as _, message.cast());
     }
 }
 
 /// Sends a datagram to the socket's own port in each IPv4 network that the socket is bound to.
 pub fn broadcast(socket: &UdpSocket, datagram: &[u8]) -> io::Result<()> {
     let bound = socket.local_addr()?;
-    let networks = broadcast_networks()?
-        .into_iter()
-        .filter(|(own, _)| bound.ip().is_unspecified() || bound.ip() == *own);
+    let networks =
+        broadcast_networks()?.into_iter().filter(|(own, _)| bound.ip().is_unspecified() || bound.ip() == *own);
     // Allow broadcasts only for these datagrams, so that an answer to a forged address is never broadcast.
     socket.set_broadcast(true)?;
-    let errors: Vec<_> =
-        networks.filter_map(|(_, all)| socket.send_to(datagram, (all, bound.port())).err()).collect();
+    let errors: Vec<_> = networks.filter_map(|(_, all)| socket.send_to(datagram, (all, bound.port())).err()).collect();
     socket.set_broadcast(false)?;
     errors.into_iter().next().map_or(Ok(()), Err)
 }
@@ -302,9 +282,8 @@ fn broadcast_networks() -> io::Result<Vec<(Ipv4Addr, Ipv4Addr)>> {
         for interface in std::iter::successors(first.as_ref(), |interface| interface.ifa_next.as_ref()) {
             // An address that was added without `brd` names no broadcast address, but its network has one.
             let network = address(interface.ifa_addr).zip(address(interface.ifa_netmask));
-            let network = network.filter(|(_, mask)| {
-                interface.ifa_flags & wanted == wanted && mask.to_bits().count_zeros() > 1
-            });
+            let network =
+                network.filter(|(_, mask)| interface.ifa_flags & wanted == wanted && mask.to_bits().count_zeros() > 1);
             networks.extend(network.map(|(own, mask)| (own, own | !mask)));
         }
         libc::freeifaddrs(first);
@@ -332,11 +311,8 @@ mod tests {
     #[test]
     fn whole_datagrams_are_answered_from_the_address_that_they_went_to() {
         let has_ipv6 = UdpSocket::bind("[::1]:0").is_ok();
-        let cases = [
-            ("0.0.0.0:0", "127.0.0.1", "127.0.0.9"),
-            ("[::]:0", "127.0.0.1", "127.0.0.9"),
-            ("[::]:0", "::1", "::1"),
-        ];
+        let cases =
+            [("0.0.0.0:0", "127.0.0.1", "127.0.0.9"), ("[::]:0", "127.0.0.1", "127.0.0.9"), ("[::]:0", "::1", "::1")];
         for (bound, from, to) in cases.into_iter().take(if has_ipv6 { 3 } else { 1 }) {
             let server = bind(bound.parse().unwrap(), None, None).unwrap();
             let device = UdpSocket::bind((from, 0)).unwrap();
@@ -372,10 +348,7 @@ mod tests {
     #[test]
     fn each_network_has_its_broadcast_address_and_loopback_has_none() {
         for (own, all) in broadcast_networks().unwrap() {
-            assert!(
-                !own.is_loopback() && own & all == own && all.to_bits().trailing_ones() >= 2,
-                "{own} {all}"
-            );
+            assert!(!own.is_loopback() && own & all == own && all.to_bits().trailing_ones() >= 2, "{own} {all}");
         }
     }
 }

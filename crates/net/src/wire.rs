@@ -33,10 +33,7 @@ impl Wire {
     }
 
     /// Creates the TLS server side of a link between nodes.
-    pub fn accept_link_tls(
-        socket: impl Into<Socket>,
-        config: Arc<ServerConfig>,
-    ) -> Result<Wire, rustls::Error> {
+    pub fn accept_link_tls(socket: impl Into<Socket>, config: Arc<ServerConfig>) -> Result<Wire, rustls::Error> {
         Ok(Wire::Link(Box::new(LinkTls::new(socket.into(), ServerConnection::new(config)?.into()))))
     }
 

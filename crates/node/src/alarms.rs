@@ -104,9 +104,7 @@ impl Alarms {
 
     /// Activates an alarm, unless one of that name is active.
     pub fn activate(&mut self, name: &str, details: Value, message: String) {
-        if self.active.contains_key(name)
-            || (self.active.len() >= ACTIVE_MAX && problem_kind_of(name).is_none())
-        {
+        if self.active.contains_key(name) || (self.active.len() >= ACTIVE_MAX && problem_kind_of(name).is_none()) {
             return;
         }
         if self.settings.actions.log {
@@ -130,8 +128,7 @@ impl Alarms {
     /// Records an event that needs no operator action in the alarm history, without logging or publishing it.
     pub fn add_to_history(&mut self, name: &str, details: Value, message: String) {
         let at = self.unique_activation_time();
-        let alarm =
-            Alarm { name: name.to_owned(), details, message, activated_at: at, deactivated_at: Some(at) };
+        let alarm = Alarm { name: name.to_owned(), details, message, activated_at: at, deactivated_at: Some(at) };
         self.records.put(&alarm);
         self.past.push_back(alarm);
         self.prune_history();
@@ -184,16 +181,14 @@ impl Alarms {
     /// Sets the alarm about listeners that are closed because of a fault. Each fault is a listener id and a reason. An empty
     /// list deactivates the alarm.
     pub fn set_listener_faults(&mut self, faults: &[(String, String)]) {
-        let (of_mqtt, of_gateways): (Vec<_>, Vec<_>) =
-            faults.iter().partition(|(id, _)| id.starts_with("mqtt:"));
+        let (of_mqtt, of_gateways): (Vec<_>, Vec<_>) = faults.iter().partition(|(id, _)| id.starts_with("mqtt:"));
         for (name, faults) in [("listener_closed", of_mqtt), ("listener_closed/gateways", of_gateways)] {
             self.deactivate(name);
             if faults.is_empty() {
                 continue;
             }
             let details = faults.iter().map(|(id, why)| (id.clone(), why.clone().into()));
-            let sentences: Vec<String> =
-                faults.iter().map(|(id, why)| format!("{id} is closed: {why}")).collect();
+            let sentences: Vec<String> = faults.iter().map(|(id, why)| format!("{id} is closed: {why}")).collect();
             self.activate(name, Value::Object(details.collect()), sentences.join("; "));
         }
     }
@@ -219,8 +214,7 @@ impl Alarms {
     /// Deletes the deactivated alarms that exceed the configured history size or age.
     fn prune_history(&mut self) {
         let config::Alarms { size_limit, validity_period, .. } = self.settings;
-        let oldest =
-            now_micros().saturating_sub(u64::try_from(validity_period.as_micros()).unwrap_or(u64::MAX));
+        let oldest = now_micros().saturating_sub(u64::try_from(validity_period.as_micros()).unwrap_or(u64::MAX));
         let records = &self.records;
         self.past.retain(|alarm| {
             let is_kept = alarm.deactivated_at.is_some_and(|at| at > oldest);
@@ -292,11 +286,7 @@ mod tests {
     use super::*;
 
     /// Runs `work` with the alarms in `dir`, and ends when its records are on disk.
-    fn with_alarms<T>(
-        dir: &std::path::Path,
-        settings: config::Alarms,
-        work: impl FnOnce(&mut Alarms) -> T,
-    ) -> T {
+    fn with_alarms<T>(dir: &std::path::Path, settings: config::Alarms, work: impl FnOnce(&mut Alarms) -> T) -> T {
         let store = Store::open(dir).expect("opens");
         let disk = platform::disk::start(store.clone()).expect("starts");
         let result = work(&mut Alarms::open(&store, disk.disk(), settings).expect("reads"));
@@ -314,9 +304,7 @@ mod tests {
         let reports = Rc::new(RefCell::new(Vec::new()));
         let sink = reports.clone();
         with_alarms(dir.path(), config::Alarms::default(), |alarms| {
-            alarms.on_change(Box::new(move |alarm| {
-                sink.borrow_mut().push((alarm.topic_suffix(), alarm.to_json()))
-            }));
+            alarms.on_change(Box::new(move |alarm| sink.borrow_mut().push((alarm.topic_suffix(), alarm.to_json()))));
             alarms.deactivate("partition");
             for node in ["a@h", "b@h"] {
                 let message = format!("Partition occurs at node {node}");
@@ -328,10 +316,7 @@ mod tests {
         let reports = reports.borrow();
         assert_eq!(reports.iter().map(|(word, _)| *word).collect::<Vec<_>>(), ["activate", "deactivate"]);
         assert_eq!(reports[0].1["details"]["occurred"], "a@h");
-        assert_eq!(
-            (&reports[0].1["activated"], &reports[0].1["deactivate_at"]),
-            (&json!(true), &json!("infinity"))
-        );
+        assert_eq!((&reports[0].1["activated"], &reports[0].1["deactivate_at"]), (&json!(true), &json!("infinity")));
         assert!(reports[1].1["deactivate_at"].as_u64() >= reports[0].1["activate_at"].as_u64());
     }
 
@@ -346,10 +331,7 @@ mod tests {
             alarms.activate("sessions_no_quorum", json!({}), String::new());
             assert_eq!(alarms.problems().kinds()[0].alarm, "sessions_no_quorum");
             assert!(of_clients.iter().all(|name| alarms.deactivate(name)));
-            assert_eq!(
-                names(alarms.history()),
-                ["conn_congestion/999", "conn_congestion/998", "node_down/a@h"]
-            );
+            assert_eq!(names(alarms.history()), ["conn_congestion/999", "conn_congestion/998", "node_down/a@h"]);
         });
     }
 

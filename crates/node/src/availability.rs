@@ -39,11 +39,8 @@ impl ServiceState {
 
     /// The reason code for new clients, if they are refused.
     pub(crate) fn refusal_reason(&self) -> Option<Reason> {
-        let reason = if self.phase == LifecyclePhase::Stopping {
-            Reason::ServerUnavailable
-        } else {
-            Reason::UseAnotherServer
-        };
+        let reason =
+            if self.phase == LifecyclePhase::Stopping { Reason::ServerUnavailable } else { Reason::UseAnotherServer };
         matches!(self.availability, Availability::Refusing { .. }).then_some(reason)
     }
 

@@ -100,13 +100,7 @@ impl DelayedStore {
 
     /// Stores a message until it is due. `then` is called when the message is on disk, and synced if the Raft log has a
     /// copy. Returns `false` if the store is full.
-    pub fn write(
-        self: &Arc<Self>,
-        message: &MessageRef<'_>,
-        due: Epoch,
-        stamp: Stamp,
-        then: Callback,
-    ) -> bool {
+    pub fn write(self: &Arc<Self>, message: &MessageRef<'_>, due: Epoch, stamp: Stamp, then: Callback) -> bool {
         let one_more = |count| (count < self.messages_max.load(Ordering::Relaxed)).then_some(count + 1);
         if self.count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).is_err() {
             return false;
@@ -229,8 +223,7 @@ impl DelayedStore {
         let mut bytes = 0;
         for record in self.store.scan_from(&self.space, &from.to_be_bytes())? {
             let (key, value) = record?;
-            let key =
-                Key::from_be_bytes((*key).try_into().expect("every key of this space was made by `write`"));
+            let key = Key::from_be_bytes((*key).try_into().expect("every key of this space was made by `write`"));
             if due_time(key) > now || batch.keys.len() == BATCH_MAX || bytes >= BATCH_BYTES_MAX {
                 return Ok(key);
             }
@@ -300,8 +293,7 @@ mod tests {
             let then = Box::new(move || {
                 let _ = done.send(());
             });
-            let is_accepted =
-                delayed.write(&message(topic), Epoch(due), Stamp { time: stamps, node: 0 }, then);
+            let is_accepted = delayed.write(&message(topic), Epoch(due), Stamp { time: stamps, node: 0 }, then);
             stored.await.is_ok() && is_accepted
         };
         for (topic, due) in [("c", 300), ("a", 100), ("b", 100), ("d", 400)] {
@@ -335,10 +327,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let store = Store::open(dir.path()).expect("opens");
         let thread = platform::disk::start(store.clone()).expect("starts");
-        let delayed = DelayedStore {
-            has_copies: true,
-            ..DelayedStore::open(&store, thread.disk(), None).expect("opens")
-        };
+        let delayed =
+            DelayedStore { has_copies: true, ..DelayedStore::open(&store, thread.disk(), None).expect("opens") };
         let (delayed, (done, stored)) = (Arc::new(delayed), std::sync::mpsc::channel());
         for n in 1..=3 {
             let (disk, done) = (thread.disk(), done.clone());

@@ -98,34 +98,21 @@ pub enum ProbeError {
 /// Makes diagnostic connections to the cluster ports of other nodes. The server implements this trait.
 pub trait Probe: Send + Sync + 'static {
     /// Performs the handshake with a node of this name, and closes the connection.
-    fn handshake(
-        &self,
-        address: SocketAddr,
-        name: &str,
-    ) -> impl Future<Output = Result<PeerInfo, ProbeError>> + Send;
+    fn handshake(&self, address: SocketAddr, name: &str) -> impl Future<Output = Result<PeerInfo, ProbeError>> + Send;
 
     /// Asks the node to connect to this one. The error is the other node's description of its failure.
-    fn connect_back(
-        &self,
-        address: SocketAddr,
-        name: &str,
-    ) -> impl Future<Output = Result<(), String>> + Send;
+    fn connect_back(&self, address: SocketAddr, name: &str) -> impl Future<Output = Result<(), String>> + Send;
 }
 
 /// Examines the connection to each target, and the name of this node. Takes up to 10 s.
-pub async fn diagnose_connections<P: Probe>(
-    own: LocalNode,
-    probe: Arc<P>,
-    targets: Vec<String>,
-) -> Vec<Finding> {
+pub async fn diagnose_connections<P: Probe>(own: LocalNode, probe: Arc<P>, targets: Vec<String>) -> Vec<Finding> {
     let own = Arc::new(own);
     let mut running = JoinSet::new();
     for (at, target) in targets.iter().cloned().enumerate() {
         let (own, probe) = (Arc::clone(&own), Arc::clone(&probe));
         running.spawn(async move {
             let mut report = Report::new(&target);
-            if timeout(EXAMINATION_TIMEOUT, examine_node(&own, &*probe, &target, &mut report)).await.is_err()
-            {
+            if timeout(EXAMINATION_TIMEOUT, examine_node(&own, &*probe, &target, &mut report)).await.is_err() {
                 report.add_failed(
                     "time",
                     "the examination was not through in time",
@@ -298,12 +285,7 @@ async fn port_in_other_mode(own: &LocalNode, target: &str, addresses: &[IpAddr])
 }
 
 /// Reports all steps of the handshake. Returns false if one failed.
-fn report_handshake(
-    own: &LocalNode,
-    target: &str,
-    answer: &Result<PeerInfo, ProbeError>,
-    report: &mut Report,
-) -> bool {
+fn report_handshake(own: &LocalNode, target: &str, answer: &Result<PeerInfo, ProbeError>, report: &mut Report) -> bool {
     let failed_at = match answer {
         Ok(_) => usize::MAX,
         Err(ProbeError::Silent | ProbeError::NotANode(_)) => 0,
@@ -402,17 +384,9 @@ fn report_certificate(report: &mut Report, check: &str, until_ms: u64) {
     let now_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
     let day = platform::format::local_time(until_ms);
     match until_ms.checked_sub(now_ms) {
-        None => report.add_failed(
-            check,
-            format!("it ended {day}"),
-            "renew it; a new file is read without a restart",
-        ),
+        None => report.add_failed(check, format!("it ended {day}"), "renew it; a new file is read without a restart"),
         Some(left) if left < CERTIFICATE_LEFT_MIN_MS => {
-            report.add_failed(
-                check,
-                format!("it ends {day}"),
-                "renew it; a new file is read without a restart",
-            );
+            report.add_failed(check, format!("it ends {day}"), "renew it; a new file is read without a restart");
         }
         Some(_) => report.add_passed(check, format!("valid until {day}")),
     }

@@ -88,12 +88,7 @@ struct DropEpisodes(BTreeMap<DropReason, DropEpisode>);
 
 impl DropEpisodes {
     /// Collects the drops since the last call, and updates their alarms. Returns the current time.
-    async fn collect(
-        &mut self,
-        node: &NodeDrops,
-        shards: &[ShardHandle],
-        control: &ControlHandle,
-    ) -> Instant {
+    async fn collect(&mut self, node: &NodeDrops, shards: &[ShardHandle], control: &ControlHandle) -> Instant {
         let mut drops = std::mem::take(&mut *node.pending.lock());
         for shard in shards {
             drops.merge(&shard.ask(ShardCommand::TakeDrops).await.unwrap_or_default());
@@ -103,8 +98,7 @@ impl DropEpisodes {
             let all = self.add(reason, tally, now);
             let (total, last_at) = (node.stats_for(reason).total + tally.total(), Some(Clock::epoch().0));
             node.records.lock().insert(reason, DropRecord { total, last_at, last_episode: all.clone() });
-            let (list, name) =
-                if reason.is_counted_by_node() { ("nodes", "node") } else { ("clients", "clientid") };
+            let (list, name) = if reason.is_counted_by_node() { ("nodes", "node") } else { ("clients", "clientid") };
             let worst: Vec<_> =
                 all.top_clients().iter().map(|(id, count)| json!({ name: id, "count": count })).collect();
             let details = json!({ "reason": reason.short_name(), "count": all.total(), list: worst });
@@ -115,12 +109,8 @@ impl DropEpisodes {
 
     /// Adds drops to the current episode of their reason. Returns the counts of the whole episode.
     fn add(&mut self, reason: DropReason, tally: &DropTally, now: Instant) -> &DropTally {
-        let begin = || DropEpisode {
-            all: DropTally::default(),
-            unlogged: DropTally::default(),
-            last_at: now,
-            log_at: now,
-        };
+        let begin =
+            || DropEpisode { all: DropTally::default(), unlogged: DropTally::default(), last_at: now, log_at: now };
         let episode = self.0.entry(reason).or_insert_with(begin);
         episode.all.merge(tally);
         episode.unlogged.merge(tally);

@@ -13,9 +13,7 @@ pub async fn sweep_expired_records(control: ControlHandle) {
         while control.ask(RecordCommand::ExpireRetained).await.unwrap_or(false) {}
         control.tell(RecordCommand::ExpireBans);
         let mut after = None;
-        while let Ok(last @ Some(_)) =
-            control.ask(|reply| RecordCommand::ExpireRegistrations { after, reply }).await
-        {
+        while let Ok(last @ Some(_)) = control.ask(|reply| RecordCommand::ExpireRegistrations { after, reply }).await {
             after = last;
         }
     }

@@ -52,11 +52,7 @@ pub async fn run(node: &Node, limit: Duration, show: &dyn Fn(Occupancy)) -> Opti
     if clients > 0 || sessions > 0 {
         tracing::warn!(target: NOTICE, clients, sessions, time = ?began.elapsed(), "the node has handed over");
     }
-    let cause = if is_late {
-        Some("node.stop_timeout is too short")
-    } else {
-        handoff_failure_reason(&hand_over.peers)
-    };
+    let cause = if is_late { Some("node.stop_timeout is too short") } else { handoff_failure_reason(&hand_over.peers) };
     report_remaining_sessions(node, cause).await
 }
 
@@ -90,8 +86,7 @@ impl ShutdownHandoff<'_> {
 
     async fn evict_all_clients(&mut self, time: Duration) {
         let began = Instant::now();
-        let rate =
-            CLIENTS_A_SECOND.max(self.report_occupancy().await.connections as f64 / time.as_secs_f64());
+        let rate = CLIENTS_A_SECOND.max(self.report_occupancy().await.connections as f64 / time.as_secs_f64());
         while self.report_occupancy().await.connections > 0 {
             sleep(PAUSE).await;
             let due = (rate * began.elapsed().as_secs_f64()) as usize;
@@ -120,10 +115,7 @@ impl ShutdownHandoff<'_> {
             self.evict_clients(usize::MAX).await;
             let recipients = self.peers.iter().filter(|peer| peer.handoff_status == HandoffStatus::Recipient);
             let recipients: Vec<_> = recipients.map(|peer| peer.destination).collect();
-            self.node
-                .shards
-                .iter()
-                .for_each(|shard| shard.tell(ClientCommand::PassOnWills(recipients.clone())));
+            self.node.shards.iter().for_each(|shard| shard.tell(ClientCommand::PassOnWills(recipients.clone())));
             self.node.push_sessions(SESSIONS_A_PUSH, &recipients, &mut self.moves).await;
             rounds += 1;
             sleep(PAUSE).await;
@@ -150,11 +142,7 @@ async fn refuse_clients(node: &Node) {
 }
 
 async fn staying_peers(node: &Node) -> Vec<PeerHandoffStatus> {
-    node.handoff_statuses()
-        .await
-        .into_iter()
-        .filter(|peer| peer.handoff_status != HandoffStatus::Stopping)
-        .collect()
+    node.handoff_statuses().await.into_iter().filter(|peer| peer.handoff_status != HandoffStatus::Stopping).collect()
 }
 
 /// Waits until no session is in transit, and the peers have the last messages about those that have left.
@@ -198,11 +186,7 @@ async fn report_remaining_sessions(node: &Node, cause: Option<&str>) -> Option<S
             tracing::warn!(sessions, "sessions in memory end with this node: no other node can take them")
         }
         Some(cause) => {
-            tracing::error!(
-                sessions,
-                cause,
-                "sessions in memory could not move to another node, and are lost"
-            );
+            tracing::error!(sessions, cause, "sessions in memory could not move to another node, and are lost");
             return Some(format!("sessions in memory are lost ({sessions}): {cause}"));
         }
     }

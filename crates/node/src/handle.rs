@@ -22,9 +22,7 @@ use crate::events::NodeEvent;
 use crate::listeners::Listeners;
 use crate::settings::LiveSettings;
 use crate::shard::SharedNodeState;
-use crate::shard::message::{
-    ClientCommand, Reply, ShardCommand, ShardHandle, ShardMessage, home_shard_index,
-};
+use crate::shard::message::{ClientCommand, Reply, ShardCommand, ShardHandle, ShardMessage, home_shard_index};
 use crate::shard::view::ShardView;
 use crate::status::ClusterStatus;
 
@@ -177,11 +175,7 @@ impl Node {
     }
 
     /// Sends a command to the home shard of a client id. `None` if the shard is stopping.
-    pub async fn ask_home<T>(
-        &self,
-        client: &str,
-        command: impl FnOnce(Reply<T>) -> ClientCommand,
-    ) -> Option<T> {
+    pub async fn ask_home<T>(&self, client: &str, command: impl FnOnce(Reply<T>) -> ClientCommand) -> Option<T> {
         self.home_shard(client).ask(command).await.ok()
     }
 

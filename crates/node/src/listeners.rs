@@ -71,11 +71,9 @@ impl Listeners {
         for from in settings.all_listeners() {
             match ListenerEntry::bind(settings, from, &quotas, shards) {
                 Ok(one) => all.push(one),
-                Err(why) => wrong.push(format!(
-                    "Failed to start {} listener on {}: {why}",
-                    from.full_name(),
-                    from.address
-                )),
+                Err(why) => {
+                    wrong.push(format!("Failed to start {} listener on {}: {why}", from.full_name(), from.address))
+                }
             }
         }
         let of_mqtt = all.iter().filter(|entry| entry.gateway.is_none());
@@ -136,8 +134,7 @@ impl Listeners {
     pub fn bind_gateways(&self, control: &ControlHandle) {
         for entry in self.entries().filter(|entry| entry.is_running()) {
             if let Some(Err(why)) = entry.gateway.as_ref().map(|port| port.bind()) {
-                *entry.state.lock() =
-                    entry.state_after_error(describe_bind_error(&why, &entry.listener.address));
+                *entry.state.lock() = entry.state_after_error(describe_bind_error(&why, &entry.listener.address));
                 control.tell(AlarmCommand::ListenerFaults(self.faults()));
             }
         }
@@ -145,9 +142,7 @@ impl Listeners {
 
     /// Closes the listeners of a gateway that cannot start, until they are restarted.
     pub fn fail_gateway(&self, kind: Kind, why: &str, control: &ControlHandle) {
-        for entry in
-            self.entries().filter(|entry| entry.gateway.as_ref().is_some_and(|port| port.kind == kind))
-        {
+        for entry in self.entries().filter(|entry| entry.gateway.as_ref().is_some_and(|port| port.kind == kind)) {
             *entry.state.lock() = ListenerState::BadFiles(why.to_owned());
         }
         control.tell(AlarmCommand::ListenerFaults(self.faults()));
@@ -170,18 +165,12 @@ impl Listeners {
     }
 
     /// Closes the listening sockets of a listener. Existing connections stay open.
-    pub async fn stop(
-        &self,
-        id: &str,
-        shards: &[ShardHandle],
-    ) -> Result<Arc<Listener>, ListenerControlError> {
+    pub async fn stop(&self, id: &str, shards: &[ShardHandle]) -> Result<Arc<Listener>, ListenerControlError> {
         let _changing = self.changing.lock().await;
         let entry = self.find(id)?;
         if let Some(port) = &entry.gateway {
             let plugin = port.kind.plugin();
-            return Err(ListenerControlError::Failed(format!(
-                "it closes with `emqx_ctl plugins unload {plugin}`"
-            )));
+            return Err(ListenerControlError::Failed(format!("it closes with `emqx_ctl plugins unload {plugin}`")));
         }
         // A listener that is closed by a fault can also be stopped, so that it does not reopen automatically.
         if matches!(*entry.state.lock(), ListenerState::Stopped) {
@@ -193,11 +182,7 @@ impl Listeners {
     }
 
     /// Opens a listener that was stopped.
-    pub async fn start(
-        &self,
-        id: &str,
-        shards: &[ShardHandle],
-    ) -> Result<Arc<Listener>, ListenerControlError> {
+    pub async fn start(&self, id: &str, shards: &[ShardHandle]) -> Result<Arc<Listener>, ListenerControlError> {
         let _changing = self.changing.lock().await;
         let entry = self.find(id)?;
         if entry.is_running() {
@@ -210,11 +195,7 @@ impl Listeners {
 
     /// Reloads the certificates of a listener and replaces its sockets, or opens it if it was stopped. The new sockets are bound
     /// before the old ones are closed, so that the port is always open.
-    pub async fn restart(
-        &self,
-        id: &str,
-        shards: &[ShardHandle],
-    ) -> Result<Arc<Listener>, ListenerControlError> {
+    pub async fn restart(&self, id: &str, shards: &[ShardHandle]) -> Result<Arc<Listener>, ListenerControlError> {
         let _changing = self.changing.lock().await;
         let entry = self.find(id)?;
         self.reopen(&entry, shards).await.map_err(ListenerControlError::Failed)?;

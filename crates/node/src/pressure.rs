@@ -100,15 +100,11 @@ impl MemoryGauge {
     fn with_control_groups(groups: &CgroupChain, total: u64, limit: MemoryLimit) -> MemoryGauge {
         let tightest = groups.lowest_limit(total);
         let of_group = |share| {
-            tightest.map(|(group, limit): (&Cgroup, u64)| {
-                MemoryMeter::new(Some(group.clone()), limit / 100 * share)
-            })
+            tightest.map(|(group, limit): (&Cgroup, u64)| MemoryMeter::new(Some(group.clone()), limit / 100 * share))
         };
         let meters = match limit {
             MemoryLimit::Off => Vec::new(),
-            MemoryLimit::Bytes(bytes) => {
-                [MemoryMeter::new(None, bytes)].into_iter().chain(of_group(100)).collect()
-            }
+            MemoryLimit::Bytes(bytes) => [MemoryMeter::new(None, bytes)].into_iter().chain(of_group(100)).collect(),
             MemoryLimit::Share => {
                 let of_host = || (total > 0).then(|| MemoryMeter::new(None, total / 100 * SHARE));
                 of_group(SHARE).or_else(of_host).into_iter().collect()
@@ -152,8 +148,7 @@ impl MemoryGauge {
     /// Returns the use and limit to report: those of the configured limit, unless only the control group is near its limit.
     fn used_and_limit(&self) -> Option<(u64, u64)> {
         let meters = self.meters.load();
-        let meter =
-            meters.iter().find(|meter| meter.used() >= meter.first_level_threshold()).or(meters.first())?;
+        let meter = meters.iter().find(|meter| meter.used() >= meter.first_level_threshold()).or(meters.first())?;
         Some((meter.used(), meter.limit))
     }
 
@@ -175,11 +170,7 @@ impl MemoryGauge {
     /// Returns the bytes that are left until new clients are refused.
     pub fn bytes_until_refusal(&self) -> u64 {
         let meters = self.meters.load();
-        meters
-            .iter()
-            .map(|meter| meter.first_level_threshold().saturating_sub(meter.used()))
-            .min()
-            .unwrap_or(u64::MAX)
+        meters.iter().map(|meter| meter.first_level_threshold().saturating_sub(meter.used())).min().unwrap_or(u64::MAX)
     }
 
     /// Returns whether the node can use `bytes` more memory and still admit new clients.
@@ -221,12 +212,10 @@ impl MemoryGauge {
     /// skipped.
     fn next_check_delay(&self) -> Duration {
         let meters = self.meters.load();
-        let capacity = |meter: &MemoryMeter| {
-            meter.first_level_threshold().saturating_sub(meter.used()).max(meter.limit / 20)
-        };
+        let capacity =
+            |meter: &MemoryMeter| meter.first_level_threshold().saturating_sub(meter.used()).max(meter.limit / 20);
         let capacity = meters.iter().map(capacity).min().unwrap_or(u64::MAX);
-        Duration::from_nanos(capacity)
-            .clamp(CHECK_MIN, if self.is_near_limit() { CHECK_OFTEN } else { CHECK_SELDOM })
+        Duration::from_nanos(capacity).clamp(CHECK_MIN, if self.is_near_limit() { CHECK_OFTEN } else { CHECK_SELDOM })
     }
 }
 
@@ -242,11 +231,7 @@ fn pressure_level(used: u64, limit: u64, before: Pressure) -> Pressure {
 /// Monitors memory use until the future is dropped: evicts clients, and returns freed memory to the system.
 pub async fn monitor_memory(gauge: Arc<MemoryGauge>, shards: Vec<ShardHandle>, control: ControlHandle) {
     if let Some((used, limit)) = gauge.used_and_limit().filter(|_| gauge.pressure() > Pressure::None) {
-        tracing::error!(
-            limit,
-            used,
-            "node.max_memory, or the limit of the container, is less than an idle node needs"
-        );
+        tracing::error!(limit, used, "node.max_memory, or the limit of the container, is less than an idle node needs");
         control.tell(AlarmCommand::MemoryShortage(Some((used, limit))));
     }
     let (mut evicted_at, mut released_at) = (tokio::time::Instant::now(), tokio::time::Instant::now());
@@ -365,8 +350,7 @@ mod tests {
     #[test]
     fn memory_has_settled_once_it_is_constant_after_a_change() {
         let mut trend = MemoryTrend::default();
-        let uses =
-            [(100, false), (150, false), (150, true), (120, false), (120, true), (120, false), (121, false)];
+        let uses = [(100, false), (150, false), (150, true), (120, false), (120, true), (120, false), (121, false)];
         for (used, expected) in uses.into_iter().chain([(121, false), (300, false), (300, true)]) {
             assert_eq!(trend.has_settled(used), expected, "{used}");
         }
@@ -378,8 +362,7 @@ mod tests {
 
     #[test]
     fn a_shortage_ends_with_its_data_however_much_of_the_program_is_mapped() {
-        let gauge =
-            MemoryGauge::with_control_groups(&CgroupChain::default(), 0, MemoryLimit::Bytes(100_000_000));
+        let gauge = MemoryGauge::with_control_groups(&CgroupChain::default(), 0, MemoryLimit::Bytes(100_000_000));
         assert_eq!(gauge.update_pressure(megabytes(12, 20)).1, Pressure::None);
         assert_eq!(gauge.update_pressure(megabytes(41, 50)).1, Pressure::Refuse);
         assert_eq!(gauge.update_pressure(megabytes(41, 70)).1, Pressure::Refuse);
@@ -389,8 +372,7 @@ mod tests {
 
     #[test]
     fn the_limit_of_replicated_queues_ends_at_a_lower_use_than_it_begins() {
-        let gauge =
-            MemoryGauge::with_control_groups(&CgroupChain::default(), 0, MemoryLimit::Bytes(100_000_000));
+        let gauge = MemoryGauge::with_control_groups(&CgroupChain::default(), 0, MemoryLimit::Bytes(100_000_000));
         for (data, is_limited) in [(10, false), (69, false), (70, true), (67, true), (66, false)] {
             gauge.update_pressure(megabytes(data, 0));
             assert_eq!(gauge.replicated_queues_max(), is_limited.then_some(10_000_000), "{data} MB");
@@ -419,14 +401,12 @@ mod tests {
             (MemoryLimit::Off, 500, None, Pressure::None),
         ];
         for (setting, charge, limit, step) in cases {
-            let gauge =
-                MemoryGauge::with_control_groups(&container(root.path(), charge), 8_000_000_000, setting);
+            let gauge = MemoryGauge::with_control_groups(&container(root.path(), charge), 8_000_000_000, setting);
             gauge.update_pressure(megabytes(30, 20));
             let found = (gauge.limit().map(|bytes| bytes / 1_000_000), gauge.pressure());
             assert_eq!(found, (limit, step), "{setting:?} {charge}");
         }
-        let host =
-            MemoryGauge::with_control_groups(&CgroupChain::default(), 1_000_000_000, MemoryLimit::Share);
+        let host = MemoryGauge::with_control_groups(&CgroupChain::default(), 1_000_000_000, MemoryLimit::Share);
         host.update_pressure(megabytes(30, 20));
         assert_eq!((host.limit(), host.used()), (Some(800_000_000), 50_000_000));
     }

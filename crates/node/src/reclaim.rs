@@ -67,11 +67,8 @@ pub async fn run(gauge: Arc<MemoryGauge>, control: ControlHandle) {
             }
             sample = rest;
         } else if shrunk_at.elapsed() >= RELEASE_EVERY {
-            shrunk_at = shrink(if sample.is_quiet_since(last) {
-                BufferPoolPolicy::Free
-            } else {
-                BufferPoolPolicy::Keep
-            });
+            shrunk_at =
+                shrink(if sample.is_quiet_since(last) { BufferPoolPolicy::Free } else { BufferPoolPolicy::Keep });
         }
     }
 }

@@ -29,10 +29,7 @@ impl Node {
     ///
     /// # Errors
     /// Returns a message for each setting that cannot be applied.
-    pub async fn prepare_settings(
-        self: &Arc<Self>,
-        after: Arc<Settings>,
-    ) -> Result<PreparedSettings, Vec<String>> {
+    pub async fn prepare_settings(self: &Arc<Self>, after: Arc<Settings>) -> Result<PreparedSettings, Vec<String>> {
         let (before, mut faults) = (self.settings(), Vec::new());
         let (mut listeners, mut log) = (None, None);
         if before.node.max_memory != after.node.max_memory {
@@ -43,8 +40,7 @@ impl Node {
             || before.zones != after.zones
             || before.access.flapping != after.access.flapping
         {
-            let prepared =
-                ListenerChange::prepare(self.listeners.clone(), after.clone(), self.shards.clone());
+            let prepared = ListenerChange::prepare(self.listeners.clone(), after.clone(), self.shards.clone());
             listeners = prepared.await.map_err(|more| faults.extend(more)).ok();
         }
         if before.log != after.log {

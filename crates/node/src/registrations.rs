@@ -80,23 +80,15 @@ impl Registrations {
     }
 
     /// The records whose keys begin with these bytes.
-    pub fn with_prefix<'a>(
-        &'a self,
-        prefix: &[u8],
-    ) -> impl Iterator<Item = (&'a str, u64, RegistrationRecord<'a>)> {
+    pub fn with_prefix<'a>(&'a self, prefix: &[u8]) -> impl Iterator<Item = (&'a str, u64, RegistrationRecord<'a>)> {
         let later = self.records.range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded));
         later.take_while(move |(key, _)| key.starts_with(prefix)).filter_map(decode_record)
     }
 
     /// Iterates over the records whose device address has this hash.
-    pub fn with_address_hash(
-        &self,
-        address: u32,
-    ) -> impl Iterator<Item = (&str, u64, RegistrationRecord<'_>)> {
+    pub fn with_address_hash(&self, address: u32) -> impl Iterator<Item = (&str, u64, RegistrationRecord<'_>)> {
         let starts = self.by_address.range((address, [0; 8])..=(address, [u8::MAX; 8]));
-        starts
-            .flat_map(|(_, start)| self.with_prefix(start))
-            .filter(move |(.., entry)| entry.address == address)
+        starts.flat_map(|(_, start)| self.with_prefix(start)).filter(move |(.., entry)| entry.address == address)
     }
 
     pub fn find(&self, key: &str) -> Option<(&str, u64, RegistrationRecord<'_>)> {
@@ -119,8 +111,7 @@ impl Registrations {
     fn replace(&mut self, key: &[u8], new: Option<StampedValue>) -> Option<Stamp> {
         let bytes = |value: &[u8]| RECORD_BYTES + key.len() + value.len();
         let address = |value: &[u8]| {
-            Some((RegistrationRecord::decode(value)?.address, *key.first_chunk()?))
-                .filter(|(address, _)| *address != 0)
+            Some((RegistrationRecord::decode(value)?.address, *key.first_chunk()?)).filter(|(address, _)| *address != 0)
         };
         let old = self.records.remove(key).and_then(|(stamp, value)| Some((stamp, value?)));
         if let Some((_, value)) = &old {
@@ -158,11 +149,7 @@ pub struct RegistrationStore {
 
 impl RegistrationStore {
     /// Loads the records from disk and calls `seen` with the stamp of each.
-    pub fn open(
-        store: &Store,
-        disk: Disk,
-        mut seen: impl FnMut(Stamp),
-    ) -> Result<RegistrationStore, StoreError> {
+    pub fn open(store: &Store, disk: Disk, mut seen: impl FnMut(Stamp)) -> Result<RegistrationStore, StoreError> {
         let mut this = RegistrationStore {
             shared: Arc::default(),
             removed: Tombstones::default(),
@@ -183,10 +170,8 @@ impl RegistrationStore {
 
     /// Marks a store that has just been created, before it is opened.
     pub fn mark_as_new(store: &Store) -> Result<(), StoreError> {
-        let (space, value) = (
-            space(store)?,
-            encode_for_disk(NEW_INSTALLATION_STAMP, Some(&RegistrationRecord::MARK.encode())),
-        );
+        let (space, value) =
+            (space(store)?, encode_for_disk(NEW_INSTALLATION_STAMP, Some(&RegistrationRecord::MARK.encode())));
         store.write(Durability::System, |batch| batch.put(&space, NEW_INSTALLATION.as_bytes(), &value))
     }
 
@@ -203,10 +188,8 @@ impl RegistrationStore {
     /// Deletes all records, on disk too. A joining node then gets the new-installation marker from its cluster, if that has
     /// one.
     pub(crate) fn wipe(&mut self) {
-        let old = std::mem::replace(
-            &mut *self.shared.write(),
-            Registrations { is_awaited: true, ..Default::default() },
-        );
+        let old =
+            std::mem::replace(&mut *self.shared.write(), Registrations { is_awaited: true, ..Default::default() });
         self.was_new_installation = old.find(NEW_INSTALLATION).is_some();
         (self.removed, self.buckets) = Default::default();
         old.records.into_keys().for_each(|key| self.write(Change::Remove { key }));

@@ -12,15 +12,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::replicated::{
-    BufferAnswer, BufferQuery, DelayedCopyAnswer, DelayedCopyQuery, Replica, ReplicaOutput, RequestBatch,
-    Sessions,
+use broker::replica::{
+    BufferAnswer, BufferQuery, DelayedCopyAnswer, DelayedCopyQuery, Replica, ReplicaOutput, RequestBatch, Sessions,
 };
 use cluster::NodeId;
 use config::{SessionDurability, Settings, Zones};
-use consensus::{
-    Bytes, Capacity, Effect, Event, Fork, MemberState, NodeKey, Now, Rack, Recovery, Setup, Uptime,
-};
+use consensus::{Bytes, Capacity, Effect, Event, Fork, MemberState, NodeKey, Now, Rack, Recovery, Setup, Uptime};
 use discovery::DiscoveryHandle;
 use tokio::sync::oneshot;
 
@@ -54,10 +51,7 @@ pub async fn poll_replica_until_true(shards: &[ShardHandle], query: impl Fn(Repl
 }
 
 /// Sends a query to the replica and waits for the answer. Returns `None` if the node stops.
-pub async fn ask_replica<T>(
-    shards: &[ShardHandle],
-    query: impl FnOnce(Reply<T>) -> ReplicaMessage,
-) -> Option<T> {
+pub async fn ask_replica<T>(shards: &[ShardHandle], query: impl FnOnce(Reply<T>) -> ReplicaMessage) -> Option<T> {
     let (reply, answer) = oneshot::channel();
     shards[0].sender.send(ShardMessage::Replica(query(reply)));
     answer.await.ok()
@@ -105,8 +99,7 @@ impl ReplicaHost {
             recovery: Some(recovery),
             early: Vec::new(),
             is_wanted: is_replication_enabled(all),
-            discovery: (all.cluster.discovery.is_automatic() && is_replication_enabled(all))
-                .then_some(discovery),
+            discovery: (all.cluster.discovery.is_automatic() && is_replication_enabled(all)).then_some(discovery),
             voters: all.broker.session_replicas,
             rack: all.node.rack.as_deref().filter(|name| !name.is_empty()).map(Rack::from_name),
             alone_after: all.broker.session_alone_after,
@@ -130,8 +123,7 @@ impl ReplicaHost {
     pub fn routes(&self) -> Option<Routes> {
         let (routes, view) = self.running.as_ref().map(|(replica, view)| (replica.routes(), view.clone()))?;
         Some(Box::new(routes.map(move |(filter, node)| {
-            let other =
-                view.others.iter().find(|other| other.key == node && other.standing == MemberState::Running);
+            let other = view.others.iter().find(|other| other.key == node && other.standing == MemberState::Running);
             (filter, other.map_or(&view.name, |other| &other.name).clone())
         })))
     }
@@ -215,8 +207,7 @@ impl ReplicaHost {
         };
         let running = self.running.take().map(|(replica, _)| replica);
         let Some(mut replica) = running.or(self.recovery.take().map(start)) else { return };
-        replica
-            .set_nodes(&view.others.iter().map(|other| (other.key, other.standing)).collect::<Vec<_>>(), now);
+        replica.set_nodes(&view.others.iter().map(|other| (other.key, other.standing)).collect::<Vec<_>>(), now);
         replica.set_old_member(view.others.iter().any(|other| other.is_old));
         self.early.drain(..).for_each(|batch| replica.submit(batch, now));
         (self.running, self.wake_at) = (Some((replica, view)), Some(0));

@@ -40,13 +40,8 @@ impl RetainedStore {
         mut seen: impl FnMut(Stamp),
     ) -> Result<Arc<RwLock<RetainedStore>>, StoreError> {
         let (space, retained) = (store.space(NAME)?, Retained::new(rules));
-        let mut this = RetainedStore {
-            retained,
-            count: Arc::default(),
-            disk: disk.clone(),
-            space: space.clone(),
-            clock,
-        };
+        let mut this =
+            RetainedStore { retained, count: Arc::default(), disk: disk.clone(), space: space.clone(), clock };
         for record in store.scan(&space)? {
             let (key, value) = record?;
             this.restore(&key, &value);

@@ -58,11 +58,7 @@ impl SessionLogs {
     ///
     /// # Errors
     /// Fails if the store cannot be read.
-    pub fn open(
-        store: &Store,
-        disk: Disk,
-        shards: usize,
-    ) -> Result<(SessionLogs, Vec<StoredSession>), StoreError> {
+    pub fn open(store: &Store, disk: Disk, shards: usize) -> Result<(SessionLogs, Vec<StoredSession>), StoreError> {
         let space = store.space("sessions")?;
         let (mut old, mut last) = (Vec::new(), 0);
         let mut logs: BTreeMap<(u64, u16), StoredSessions> = BTreeMap::new();

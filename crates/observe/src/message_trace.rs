@@ -149,18 +149,8 @@ pub struct MessageTracer {
 impl Observer for MessageTracer {
     fn selector(&self) -> Selector {
         use EventKind::*;
-        let kinds = [
-            Published,
-            RuleRan,
-            Delayed,
-            Arrived,
-            Matched,
-            Forwarded,
-            Queued,
-            Delivered,
-            Acknowledged,
-            Dropped,
-        ];
+        let kinds =
+            [Published, RuleRan, Delayed, Arrived, Matched, Forwarded, Queued, Delivered, Acknowledged, Dropped];
         Selector::new(&kinds, self.scope.clone())
     }
 
@@ -209,26 +199,19 @@ impl MessageTracer {
         let (reports, waiting) = sync_channel(WAITING_MAX);
         let trace = Arc::new(MessageTrace::default());
         let collecting = trace.clone();
-        std::thread::Builder::new()
-            .name("message-trace".to_owned())
-            .spawn(move || collecting.collect(&waiting))?;
+        std::thread::Builder::new().name("message-trace".to_owned()).spawn(move || collecting.collect(&waiting))?;
         Ok((MessageTracer { scope, until, rule, reports, lost: trace.lost.clone(), current: (0, 0) }, trace))
     }
 
     /// The trace steps for an event. The first event of a message also names its publisher, and the ACL rule that decided.
     fn steps_for_event(&self, event: &Event<'_>, message: &MessageRef<'_>) -> Vec<ReportedStep> {
         let publisher = publisher_client_id(message);
-        let received = || {
-            new_step("received", publisher, format!("{} has published it", publisher.unwrap_or("this node")))
-        };
+        let received =
+            || new_step("received", publisher, format!("{} has published it", publisher.unwrap_or("this node")));
         let verdict = |word, client: Profile<'_>| {
             let operation = Operation::Publish { qos: message.qos, retain: message.retain };
             let rule = |who| format!("{word}: {}", (self.rule)(&who, operation, message.topic));
-            new_step(
-                word,
-                publisher,
-                client.subject().map_or("its zone has no access control".to_owned(), rule),
-            )
+            new_step(word, publisher, client.subject().map_or("its zone has no access control".to_owned(), rule))
         };
         let mut steps = match *event {
             Event::Published { client: Some(client), .. } => vec![received(), verdict("allowed", client)],
@@ -256,11 +239,9 @@ fn describe_event(event: &Event<'_>) -> Option<ReportedStep> {
         Event::RuleRan { text, .. } => new_step("rule", None, truncate_text(text)),
         Event::Delayed { .. } => new_step("queued", None, "it waits for the time of its publication"),
         Event::Arrived { from, .. } => of_peer("received", from, &format!("{CAME_FROM}{{}}")),
-        Event::Matched { filter, targets, .. } => new_step(
-            "matched",
-            None,
-            format!("{} matches, with {targets} subscribers here", truncate_text(filter)),
-        ),
+        Event::Matched { filter, targets, .. } => {
+            new_step("matched", None, format!("{} matches, with {targets} subscribers here", truncate_text(filter)))
+        }
         Event::Forwarded { to, .. } => match to {
             NextHop::RaftLog => new_step("forwarded", None, "it is handed to the replicated sessions"),
             NextHop::Peer(key) => of_peer("forwarded", key, "it goes to {}"),
@@ -295,9 +276,7 @@ fn describe_drop(
     let refused = |why| new_step("dropped", None, format!("nobody gets it: {why}"));
     Some(match reason {
         DropReason::NoSubscribers => new_step("no_subscribers", None, "no client subscribes to its topic"),
-        DropReason::Expired => {
-            new_step("expired", Some(client), format!("it expired before {client} could take it"))
-        }
+        DropReason::Expired => new_step("expired", Some(client), format!("it expired before {client} could take it")),
         DropReason::NoLocal => missed("its subscription leaves out own messages"),
         DropReason::SlowReader => missed("it reads too slowly for messages of QoS 0"),
         DropReason::Offline => missed("it is not connected, and its queue takes no messages of QoS 0"),
@@ -354,10 +333,7 @@ mod tests {
     use crate::tests::{self, client, delivered, profile, published, report, unwanted};
 
     fn message(topic: &'static str, publisher: &'static str, created: u64) -> MessageRef<'static> {
-        MessageRef {
-            publisher: publisher.as_bytes(),
-            ..tests::message(topic, mqtt::QoS::AtLeastOnce, created)
-        }
+        MessageRef { publisher: publisher.as_bytes(), ..tests::message(topic, mqtt::QoS::AtLeastOnce, created) }
     }
 
     fn start(scope: SelectorScope, until: u64) -> (MessageTracer, Arc<MessageTrace>) {

@@ -51,9 +51,7 @@ impl Metrics {
     /// All metrics in the order of the reference page.
     pub async fn all(&self) -> Vec<Metric> {
         let mut all = self.collect().await.metrics(&mut self.peaks.lock());
-        all.extend(
-            self.sources.lock().iter().flat_map(|source| source()).filter(|metric| !metric.values.is_empty()),
-        );
+        all.extend(self.sources.lock().iter().flat_map(|source| source()).filter(|metric| !metric.values.is_empty()));
         all
     }
 

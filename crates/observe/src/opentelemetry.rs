@@ -123,9 +123,8 @@ fn data_points(values: &Values, base: &Value) -> Vec<Value> {
                 .collect();
         }
         Values::Series(all) => {
-            let attributes = |labels: &[(&str, String)]| {
-                labels.iter().map(|(label, text)| attribute(label, &**text)).collect()
-            };
+            let attributes =
+                |labels: &[(&str, String)]| labels.iter().map(|(label, text)| attribute(label, &**text)).collect();
             return all.iter().flat_map(|(labels, values)| labelled(values, attributes(labels))).collect();
         }
     }
@@ -135,10 +134,8 @@ fn data_points(values: &Values, base: &Value) -> Vec<Value> {
 /// Converts metrics to OTLP JSON. Counters are cumulative since `start`.
 fn metrics_to_otlp(metrics: &[Metric], start: &str, now: &str) -> Vec<Value> {
     let one = |metric: &Metric| {
-        let points = data_points(
-            &metric.values,
-            &json!({"startTimeUnixNano": start, "timeUnixNano": now, "attributes": []}),
-        );
+        let points =
+            data_points(&metric.values, &json!({"startTimeUnixNano": start, "timeUnixNano": now, "attributes": []}));
         let data = match metric.kind {
             Kind::Histogram => {
                 json!({"histogram": {"dataPoints": points, "aggregationTemporality": CUMULATIVE}})
@@ -202,15 +199,13 @@ fn spans_for_message(message: &TracedMessage, steps: &[TracedStep], is_first: bo
             "status": fault.map_or(json!({}), |step| json!({"code": STATUS_ERROR, "message": step.text})),
         })
     };
-    let is_delivery = |step: &&TracedStep| {
-        step.client.is_some() && !["received", "allowed", "denied"].contains(&&*step.step)
-    };
+    let is_delivery =
+        |step: &&TracedStep| step.client.is_some() && !["received", "allowed", "denied"].contains(&&*step.step);
     let (deliveries, own): (Vec<_>, Vec<_>) = steps.iter().partition(is_delivery);
     let mut spans = Vec::new();
     let mut parent = root.to_owned();
     if !own.is_empty() {
-        let (kind, verb, above) =
-            if is_root { (KIND_SERVER, "publish", "") } else { (KIND_INTERNAL, "forward", root) };
+        let (kind, verb, above) = if is_root { (KIND_SERVER, "publish", "") } else { (KIND_INTERNAL, "forward", root) };
         spans.push(span(&span_id, above, format!("{verb} {topic}"), kind, &own));
         parent = span_id;
     }
@@ -242,13 +237,7 @@ mod tests {
     use super::*;
 
     fn step(at: f64, word: &str, client: Option<&str>, text: &str) -> TracedStep {
-        TracedStep {
-            at,
-            node: "a".into(),
-            step: word.into(),
-            client: client.map(str::to_owned),
-            text: text.into(),
-        }
+        TracedStep { at, node: "a".into(), step: word.into(), client: client.map(str::to_owned), text: text.into() }
     }
 
     fn message(steps: Vec<TracedStep>) -> TracedMessage {
@@ -266,10 +255,7 @@ mod tests {
         ]);
         let (spans, sent) = new_spans(std::slice::from_ref(&here), &HashMap::new(), 2_000.0);
         assert_eq!((spans.len(), sent[0].1), (2, 3));
-        assert_eq!(
-            (&spans[0]["spanId"], &spans[0]["parentSpanId"]),
-            (&json!("0123456789abcdef"), &json!(""))
-        );
+        assert_eq!((&spans[0]["spanId"], &spans[0]["parentSpanId"]), (&json!("0123456789abcdef"), &json!("")));
         assert_eq!(spans[1]["parentSpanId"], "0123456789abcdef");
         assert_eq!(
             (&spans[1]["startTimeUnixNano"], &spans[1]["endTimeUnixNano"]),
@@ -282,10 +268,7 @@ mod tests {
         ]);
         let (spans, _) = new_spans(std::slice::from_ref(&there), &HashMap::new(), 2_000.0);
         assert_eq!(spans[0]["parentSpanId"], "0123456789abcdef");
-        assert_eq!(
-            (&spans[1]["parentSpanId"], &spans[1]["status"]["code"]),
-            (&spans[0]["spanId"], &json!(2))
-        );
+        assert_eq!((&spans[1]["parentSpanId"], &spans[1]["status"]["code"]), (&spans[0]["spanId"], &json!(2)));
         assert!(new_spans(&[there], &HashMap::new(), 500.0).0.is_empty(), "more steps may come");
     }
 }

@@ -46,10 +46,9 @@ impl TraceTarget {
         match kind {
             "clientid" if !name.is_empty() => Ok(TraceTarget::Client(name.to_owned())),
             "topic" if mqtt::topic::valid_filter(name, None) => Ok(TraceTarget::Topic(name.to_owned())),
-            "ip_address" => name
-                .parse()
-                .map(TraceTarget::Address)
-                .map_err(|_| format!("{name} is no address of a client")),
+            "ip_address" => {
+                name.parse().map(TraceTarget::Address).map_err(|_| format!("{name} is no address of a client"))
+            }
             "clientid" | "topic" => Err(format!("\"{name}\" is no {kind}")),
             _ => Err(format!("{kind} cannot be traced; there are clientid, topic and ip_address")),
         }
@@ -70,9 +69,7 @@ impl TraceTarget {
         let matches = |topic: &str| topic == traced || mqtt::topic::matches(traced, topic);
         match packet {
             Some(Packet::Publish(publish)) => matches(publish.topic),
-            Some(Packet::Subscribe(subscribe)) => {
-                subscribe.filters().any(|subscription| matches(subscription.filter))
-            }
+            Some(Packet::Subscribe(subscribe)) => subscribe.filters().any(|subscription| matches(subscription.filter)),
             Some(Packet::Unsubscribe(unsubscribe)) => unsubscribe.filters().any(matches),
             _ => false,
         }
@@ -82,9 +79,7 @@ impl TraceTarget {
 impl fmt::Display for TraceTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            TraceTarget::Client(name) | TraceTarget::Topic(name) | TraceTarget::AddressStart(name) => {
-                f.write_str(name)
-            }
+            TraceTarget::Client(name) | TraceTarget::Topic(name) | TraceTarget::AddressStart(name) => f.write_str(name),
             TraceTarget::Address(address) => address.fmt(f),
         }
     }
@@ -146,9 +141,7 @@ impl Observer for Trace {
                 return Selector::new(&[PacketsReceived, PacketsSent], SelectorScope::All);
             }
             TraceTarget::Client(id) => SelectorScope::Client(id),
-            TraceTarget::Address(address) => {
-                SelectorScope::Addresses(Arc::new(move |ip| ip == address.to_canonical()))
-            }
+            TraceTarget::Address(address) => SelectorScope::Addresses(Arc::new(move |ip| ip == address.to_canonical())),
             TraceTarget::AddressStart(start) => {
                 SelectorScope::Addresses(Arc::new(move |ip| ip.to_string().starts_with(&start)))
             }
@@ -161,16 +154,12 @@ impl Observer for Trace {
             Event::PacketsReceived { client, version, gateway, bytes } => {
                 self.write_packets("RECV", &client, version, gateway, bytes)
             }
-            Event::PacketsSent { client, version, bytes } => {
-                self.write_packets("SEND", &client, version, None, bytes)
-            }
+            Event::PacketsSent { client, version, bytes } => self.write_packets("SEND", &client, version, None, bytes),
             Event::Denied { client, operation, topic } => {
                 let operation = if operation.is_publish() { "publish" } else { "subscribe" };
                 self.write(Level::Info, &client.identity(), &format!("[ACL] may not {operation} to {topic}"));
             }
-            Event::Closed { client, counter } => {
-                self.write(Level::Info, &client, &format!("[CONN] closed: {counter}"))
-            }
+            Event::Closed { client, counter } => self.write(Level::Info, &client, &format!("[CONN] closed: {counter}")),
             _ => {}
         }
     }

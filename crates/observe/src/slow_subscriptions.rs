@@ -141,16 +141,10 @@ mod tests {
         let mut ranking = ranking(false);
         let mut deliver = |client, now| {
             ranking.handle_delivery(client, &message("t", QoS::AtLeastOnce, 0), 1, Epoch(now));
-            let mut slow: Vec<_> = ranking
-                .slow_subscriptions(Epoch(now))
-                .into_iter()
-                .map(|slow| (slow.timespan, slow.client))
-                .collect();
+            let mut slow: Vec<_> =
+                ranking.slow_subscriptions(Epoch(now)).into_iter().map(|slow| (slow.timespan, slow.client)).collect();
             slow.sort();
-            slow.iter()
-                .map(|(timespan, client)| format!("{client} {timespan}"))
-                .collect::<Vec<_>>()
-                .join(", ")
+            slow.iter().map(|(timespan, client)| format!("{client} {timespan}")).collect::<Vec<_>>().join(", ")
         };
         assert_eq!(deliver("fast", 499), "");
         assert_eq!(deliver("a", 500), "a 500");
@@ -168,11 +162,8 @@ mod tests {
         {
             ranking.record_latency(client, &message(topic, QoS::AtLeastOnce, 0), Epoch(now));
         }
-        let mut slow: Vec<_> = ranking
-            .slow_subscriptions(Epoch(930))
-            .into_iter()
-            .map(|slow| (slow.client, slow.timespan))
-            .collect();
+        let mut slow: Vec<_> =
+            ranking.slow_subscriptions(Epoch(930)).into_iter().map(|slow| (slow.client, slow.timespan)).collect();
         slow.sort();
         assert_eq!(slow, [("a".into(), 930), ("b".into(), 600)]);
     }

@@ -29,13 +29,7 @@ pub fn published<'a>(message: &'a MessageRef<'a>) -> Event<'a> {
 }
 
 pub fn unwanted<'a>(message: &'a MessageRef<'a>) -> Event<'a> {
-    Event::Dropped {
-        client: None,
-        message: Some(message),
-        peer: None,
-        reason: DropReason::NoSubscribers,
-        count: 1,
-    }
+    Event::Dropped { client: None, message: Some(message), peer: None, reason: DropReason::NoSubscribers, count: 1 }
 }
 
 pub fn message(topic: &'static str, qos: QoS, created: u64) -> MessageRef<'static> {

@@ -68,15 +68,7 @@ impl RecordEvidence {
         history: DeliveryCounters,
     ) -> Box<RecordEvidence> {
         let (failures, confirmed, is_proven) = Default::default();
-        Box::new(RecordEvidence {
-            number,
-            since: sent,
-            history,
-            failed_at: now,
-            failures,
-            confirmed,
-            is_proven,
-        })
+        Box::new(RecordEvidence { number, since: sent, history, failed_at: now, failures, confirmed, is_proven })
     }
 }
 
@@ -144,9 +136,7 @@ impl BadRecordDetector {
         };
 
         let earlier = suspicion.take().filter(|it| {
-            it.number == number
-                && health.is_reliable_since(it.history)
-                && !health.has_failed_probe_since(it.failed_at)
+            it.number == number && health.is_reliable_since(it.history) && !health.has_failed_probe_since(it.failed_at)
         });
         let sign = earlier.as_ref().map_or(HealthEvidence::None, |it| sign_since(it.failed_at));
         let recent_sign = sign_since(Now(sent.0.saturating_sub(MOMENT_MS)));
@@ -162,8 +152,7 @@ impl BadRecordDetector {
         if !evidence.is_proven {
             stall.add_failing_key(key, bad_before as usize + 1 + failure.waiting);
         }
-        let sign_min =
-            if stall.looks_like_outage() { HealthEvidence::Writes } else { HealthEvidence::Answers };
+        let sign_min = if stall.looks_like_outage() { HealthEvidence::Writes } else { HealthEvidence::Answers };
         // A lock or a standby may stop blocking while later records are tried, and then a good record would be judged bad.
         let may_scan = failure.waiting > 0 && !(is_blocked && stall.is_slow);
         let is_scan_due = may_scan && now >= stall.scan_at;

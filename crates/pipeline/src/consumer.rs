@@ -14,9 +14,8 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::Arc;
 
-use broker::replicated::{
-    Buffer, BufferAnswer, BufferCursor, BufferPoll, BufferQuery, BufferReadResult, BufferRecordId,
-    BufferStatus,
+use broker::replica::{
+    Buffer, BufferAnswer, BufferCursor, BufferPoll, BufferQuery, BufferReadResult, BufferRecordId, BufferStatus,
 };
 use mqtt::{Epoch, Now};
 
@@ -210,16 +209,9 @@ impl Consumer {
         }
     }
 
-    pub fn handle_answer(
-        &mut self,
-        query: u64,
-        answer: BufferAnswer,
-        time: Time,
-        out: &mut Vec<ConsumerEffect>,
-    ) {
+    pub fn handle_answer(&mut self, query: u64, answer: BufferAnswer, time: Time, out: &mut Vec<ConsumerEffect>) {
         if self.poll.take_if(|(poll, _)| *poll == query).is_some() {
-            let reading =
-                if let BufferAnswer::Read(reading) = answer { reading } else { BufferReadResult::default() };
+            let reading = if let BufferAnswer::Read(reading) = answer { reading } else { BufferReadResult::default() };
             self.status = reading.status;
             if reading.is_sequel {
                 self.take_records(reading, time, out);
@@ -240,13 +232,7 @@ impl Consumer {
     }
 
     /// Ends an attempt, see [`Pipeline::complete`].
-    pub fn complete(
-        &mut self,
-        batch: Batch,
-        outcomes: Vec<Outcome>,
-        time: Time,
-        out: &mut Vec<ConsumerEffect>,
-    ) {
+    pub fn complete(&mut self, batch: Batch, outcomes: Vec<Outcome>, time: Time, out: &mut Vec<ConsumerEffect>) {
         self.attempts -= 1;
         self.drive_pipeline(time, out, |pipeline, effects| pipeline.complete(batch, outcomes, time, effects));
         self.end_rewind(time, out);
@@ -306,8 +292,7 @@ impl Consumer {
             out.push(ConsumerEffect::AdmitKeys);
         }
         if let Some(query) = self.overflow.next_query(self.status, self.options.letter_limit) {
-            self.overflow.query =
-                Some(self.send_query(BufferQuery::DeadLetters(self.buffer.clone(), query), out));
+            self.overflow.query = Some(self.send_query(BufferQuery::DeadLetters(self.buffer.clone(), query), out));
         }
     }
 
@@ -345,17 +330,14 @@ impl Consumer {
     }
 
     fn begin_poll(&mut self, now: Now, out: &mut Vec<ConsumerEffect>) {
-        let room = Some(self.pipeline.free_window_bytes())
-            .filter(|room| *room >= self.options.read_bytes_min)
-            .unwrap_or(0);
+        let room =
+            Some(self.pipeline.free_window_bytes()).filter(|room| *room >= self.options.read_bytes_min).unwrap_or(0);
         if self.poll.map_or(now >= self.poll_at, |(_, asked)| asked == 0 && room > 0) {
             // If the consumer holds no records, read from the head of the buffer, so that no record is left behind the
             // cursor.
             let cursor = self.cursor.filter(|_| self.marks.len() + self.unconfirmed_count() > 0);
-            let (bytes_max, letter_bytes_max) =
-                (self.options.bytes_max, self.options.letter_limit.refusal_threshold());
-            let poll =
-                BufferPoll { cursor, room, bytes_max, letter_bytes_max, reaches_sink: self.check.result };
+            let (bytes_max, letter_bytes_max) = (self.options.bytes_max, self.options.letter_limit.refusal_threshold());
+            let poll = BufferPoll { cursor, room, bytes_max, letter_bytes_max, reaches_sink: self.check.result };
             self.poll = Some((self.send_query(BufferQuery::Poll(self.buffer.clone(), poll), out), room));
         }
     }
@@ -368,13 +350,9 @@ impl Consumer {
                 self.marks.range(mark.position..).next().is_none(),
                 "a cursor reads each record once and in order"
             );
-            if let Some(record) =
-                stored.and_then(|(created, bytes)| format::decode(created, time.epoch, &bytes))
-            {
+            if let Some(record) = stored.and_then(|(created, bytes)| format::decode(created, time.epoch, &bytes)) {
                 self.marks.insert(mark.position, mark);
-                self.drive_pipeline(time, out, |pipeline, effects| {
-                    pipeline.push(mark.position, record, time, effects)
-                });
+                self.drive_pipeline(time, out, |pipeline, effects| pipeline.push(mark.position, record, time, effects));
             } else {
                 self.count_drops(1, "no disk has an intact copy");
                 self.finished.marks.push(mark);
@@ -402,8 +380,7 @@ impl Consumer {
     fn begin_report(&mut self, out: &mut Vec<ConsumerEffect>) {
         let PendingReport { marks, letters, .. } = take(&mut self.finished);
         let count = marks.len();
-        self.report =
-            Some((self.send_query(BufferQuery::Finish(self.buffer.clone(), marks, letters), out), count));
+        self.report = Some((self.send_query(BufferQuery::Finish(self.buffer.clone(), marks, letters), out), count));
     }
 
     fn begin_rewind(&mut self, next: Option<BufferReadResult>, time: Time, out: &mut Vec<ConsumerEffect>) {

@@ -21,14 +21,9 @@ pub fn encode_header(key: u64, data: &[u8], fallback: &[u8]) -> [u8; 17] {
     head
 }
 
-pub(crate) fn encode_letter(
-    Record { key, data, fallback, .. }: &Record,
-    time: Epoch,
-    error: &str,
-) -> Vec<u8> {
+pub(crate) fn encode_letter(Record { key, data, fallback, .. }: &Record, time: Epoch, error: &str) -> Vec<u8> {
     let error: String = error.chars().take(ERROR_MAX).collect();
-    [&encode_header(*key, data, fallback)[..], data, fallback, &time.0.to_be_bytes(), error.as_bytes()]
-        .concat()
+    [&encode_header(*key, data, fallback)[..], data, fallback, &time.0.to_be_bytes(), error.as_bytes()].concat()
 }
 
 /// Decodes a record. It also accepts a dead letter that is being resent, whose time to live then starts again.
@@ -56,14 +51,10 @@ pub(crate) fn decode_order_key(bytes: &[u8]) -> Option<u64> {
 
 fn decode_with_rest(created: Epoch, bytes: &[u8]) -> Option<(Record, &[u8])> {
     let (key, rest) = bytes.strip_prefix(&[FORMAT])?.split_first_chunk()?;
-    let [data, fallback] =
-        rest.as_chunks().0.first_chunk::<2>()?.map(|length| u32::from_be_bytes(length) as usize);
+    let [data, fallback] = rest.as_chunks().0.first_chunk::<2>()?.map(|length| u32::from_be_bytes(length) as usize);
     let (data, rest) = rest[8..].split_at_checked(data)?;
     let (fallback, rest) = rest.split_at_checked(fallback)?;
-    Some((
-        Record { key: u64::from_be_bytes(*key), created, data: data.into(), fallback: fallback.into() },
-        rest,
-    ))
+    Some((Record { key: u64::from_be_bytes(*key), created, data: data.into(), fallback: fallback.into() }, rest))
 }
 
 #[cfg(test)]

@@ -160,14 +160,12 @@ impl ReceiverHealth {
     }
 
     fn trusts_probes(&self, now: Now) -> bool {
-        self.suspect_since().is_none_or(|since| now.since(since) < FIRST_WAVE_MS)
-            && !self.has_long_failure_streak(now)
+        self.suspect_since().is_none_or(|since| now.since(since) < FIRST_WAVE_MS) && !self.has_long_failure_streak(now)
     }
 
     /// True if the receiver has only answered its probes for a long time, and the failures look like an outage.
     fn has_long_failure_streak(&self, now: Now) -> bool {
-        let is_long =
-            |stall: &FailureStreak| stall.looks_like_outage() && now.since(stall.since) >= FIRST_WAVE_MS;
+        let is_long = |stall: &FailureStreak| stall.looks_like_outage() && now.since(stall.since) >= FIRST_WAVE_MS;
         !self.probes.has_written && self.stall.as_ref().is_some_and(is_long)
     }
 
@@ -189,10 +187,7 @@ impl ReceiverHealth {
 
     /// The time since which the receiver has passed its probes but accepted no record, although many keys were tried.
     pub fn suspect_since(&self) -> Option<Now> {
-        self.drought
-            .as_ref()
-            .filter(|it| it.keys >= DOUBT_KEYS && it.records >= DOUBT_RECORDS)
-            .map(|it| it.since)
+        self.drought.as_ref().filter(|it| it.keys >= DOUBT_KEYS && it.records >= DOUBT_RECORDS).map(|it| it.since)
     }
 
     /// Requests a probe after a failure, at least `interval_ms` after the last probe. A delivery in the meantime cancels it.
@@ -247,7 +242,6 @@ impl ReceiverHealth {
     /// False if the receiver, not the records, has often caused the failures since the counters were `before`.
     pub fn is_reliable_since(&self, before: DeliveryCounters) -> bool {
         let DeliveryCounters { delivered, recovered, outages } = self.history;
-        outages == before.outages
-            && (recovered - before.recovered) * RELIABLE_FROM <= delivered - before.delivered
+        outages == before.outages && (recovered - before.recovered) * RELIABLE_FROM <= delivered - before.delivered
     }
 }

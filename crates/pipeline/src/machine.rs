@@ -124,16 +124,14 @@ impl Pipeline {
 
     pub fn set_limits(&mut self, limits: SinkLimits) {
         self.limits.batch_max = limits.batch_max;
-        self.next_limits =
-            Some(SinkLimits { lanes: limits.lanes.max(1), ..limits }).filter(|new| *new != self.limits);
+        self.next_limits = Some(SinkLimits { lanes: limits.lanes.max(1), ..limits }).filter(|new| *new != self.limits);
     }
 
     /// Adds a record. `number` must be higher than the numbers of all records in the pipeline.
     pub fn push(&mut self, number: u64, record: Record, time: Time, out: &mut Effects) {
         self.count += 1;
         self.weight += record.memory_bytes();
-        if matches!(self.options.capacity, Capacity::Buffer(max) if record.memory_bytes() + STREAM_BYTES > max)
-        {
+        if matches!(self.options.capacity, Capacity::Buffer(max) if record.memory_bytes() + STREAM_BYTES > max) {
             return self.drop_record(number, record, "the record is larger than the buffer", out);
         }
         if let Some(record) = self.turns.hold_or_pass(number, record) {
@@ -154,9 +152,7 @@ impl Pipeline {
             match stream.phase {
                 Phase::Empty if goes_alone => stream.phase = Phase::Retrying(time.now),
                 Phase::Empty => stream.phase = Phase::Fresh(next_batch_due(stream, size, batch_ms, time)),
-                Phase::Fresh(at) if has_full_batch(stream, size) => {
-                    stream.phase = Phase::Fresh(at.min(time.now))
-                }
+                Phase::Fresh(at) if has_full_batch(stream, size) => stream.phase = Phase::Fresh(at.min(time.now)),
                 _ => {}
             }
         });
@@ -223,8 +219,7 @@ impl Pipeline {
         let (number, record) = self.turns.take_trial(now)?;
         let lane = if self.limits.order == KeyOrdering::ByLane { self.limits.lane_of(&record) } else { 0 };
         let (stream, oldest) = (self.limits.stream_of(&record), record.created);
-        self.flights
-            .insert(lane, InflightBatch { stream, numbers: Vec::new(), sent: now, oldest, is_retry: false });
+        self.flights.insert(lane, InflightBatch { stream, numbers: Vec::new(), sent: now, oldest, is_retry: false });
         self.trial = Some(number);
         Some(Batch { lane, slot: lane, records: vec![record] })
     }
@@ -232,13 +227,9 @@ impl Pipeline {
     /// The time for the next `advance`. Waits for a stuck buffer are not covered: drivers advance each second if they have
     /// records.
     pub fn wake_at(&self, time: Time) -> Option<Now> {
-        let expiry =
-            self.options.ttl_ms.and_then(|ttl_ms| Some(time.time_at_age(&self.oldest_waiting()?.1, ttl_ms)));
+        let expiry = self.options.ttl_ms.and_then(|ttl_ms| Some(time.time_at_age(&self.oldest_waiting()?.1, ttl_ms)));
         let overdue = self.held_ms_max().and_then(|ms| Some(time.time_at_age(&self.turns.oldest()?.1, ms)));
-        [expiry, overdue, self.probe_at(), self.next_batch(time.now).map(|(due, _)| due)]
-            .into_iter()
-            .flatten()
-            .min()
+        [expiry, overdue, self.probe_at(), self.next_batch(time.now).map(|(due, _)| due)].into_iter().flatten().min()
     }
 
     fn batch_size(&self) -> usize {
@@ -266,8 +257,7 @@ impl Pipeline {
         }
         let (first_at, retry_at) = (self.health.earliest_first_attempt_at(), self.health.earliest_retry_at());
         let candidates = [(fresh, first_at), (retry, retry_at), (parked, retry_at)].into_iter();
-        let timed = candidates
-            .filter_map(|(next, allowed)| next.map(|(due, id)| (due.max(allowed).max(now), due, id)));
+        let timed = candidates.filter_map(|(next, allowed)| next.map(|(due, id)| (due.max(allowed).max(now), due, id)));
         timed.min().map(|(at, _, id)| (at, id))
     }
 
@@ -306,14 +296,7 @@ impl Pipeline {
             is_retry
         });
         if order == KeyOrdering::ByKey && !is_retry && !self.health.is_down() {
-            while self
-                .streams
-                .fresh
-                .first()
-                .copied()
-                .and_then(|(_, id)| self.streams.edit(id, &mut take))
-                .is_some()
-            {}
+            while self.streams.fresh.first().copied().and_then(|(_, id)| self.streams.edit(id, &mut take)).is_some() {}
         }
         self.launch_batch(first, numbers, records, is_retry, time)
     }
@@ -328,8 +311,7 @@ impl Pipeline {
         time: Time,
     ) -> Batch {
         let free_slot = |from| {
-            (from..).zip(self.flights.range(from..)).take_while(|(free, (busy, _))| free == *busy).count()
-                + from
+            (from..).zip(self.flights.range(from..)).take_while(|(free, (busy, _))| free == *busy).count() + from
         };
         let (lane, slot) = match (self.limits.order, first) {
             (KeyOrdering::ByLane, StreamId::Main(lane)) => (lane as usize, lane as usize),
@@ -359,9 +341,8 @@ impl Pipeline {
             && let Some((number, record)) = self.pop_oldest()
         {
             let last_error = self.stats.last_error.clone();
-            let cause = last_error
-                .as_ref()
-                .map_or(SKIPPED.into(), |error| format!("{SKIPPED}; the last error was: {error}"));
+            let cause =
+                last_error.as_ref().map_or(SKIPPED.into(), |error| format!("{SKIPPED}; the last error was: {error}"));
             self.finish_record(number, &record, out);
             self.reject(record, cause, time, out);
             self.stats.last_error = last_error;
@@ -413,13 +394,8 @@ impl Pipeline {
     }
 
     fn pop_oldest(&mut self) -> Option<(u64, Record)> {
-        let is_held =
-            |(held, _): &(u64, Record)| self.streams.oldest().is_none_or(|(number, _)| held < number);
-        if self.turns.oldest().is_some_and(is_held) {
-            self.turns.pop_oldest()
-        } else {
-            self.streams.pop_oldest()
-        }
+        let is_held = |(held, _): &(u64, Record)| self.streams.oldest().is_none_or(|(number, _)| held < number);
+        if self.turns.oldest().is_some_and(is_held) { self.turns.pop_oldest() } else { self.streams.pop_oldest() }
     }
 
     fn drop_record(&mut self, number: u64, record: Record, cause: &'static str, out: &mut Effects) {
@@ -468,10 +444,7 @@ impl Pipeline {
     /// total.
     pub fn free_window_bytes(&self) -> u64 {
         let bytes = self.options.capacity.bytes();
-        bytes
-            .saturating_add(self.streams.stuck_bytes)
-            .min(bytes.saturating_mul(3))
-            .saturating_sub(self.bytes())
+        bytes.saturating_add(self.streams.stuck_bytes).min(bytes.saturating_mul(3)).saturating_sub(self.bytes())
     }
 
     /// Maximum number of bytes that a record takes in the buffer or read window.
@@ -506,7 +479,6 @@ fn has_full_batch(stream: &Stream, batch_size: usize) -> bool {
 
 /// The time at which a stream's next batch is due. If the wall clock was set back, the batch is due immediately.
 fn next_batch_due(stream: &Stream, batch_size: usize, batch_ms: u64, time: Time) -> Now {
-    let first =
-        stream.first().filter(|first| !has_full_batch(stream, batch_size) && first.created <= time.epoch);
+    let first = stream.first().filter(|first| !has_full_batch(stream, batch_size) && first.created <= time.epoch);
     first.map_or(time.now, |first| time.time_at_age(first, batch_ms))
 }

@@ -1,6 +1,6 @@
 //! Enforces the size limit on the dead letters of a buffer in the Raft log (ADR 0067).
 
-use broker::replicated::{BufferAnswer, BufferRecordId, BufferStatus, DeadLetterQuery};
+use broker::replica::{BufferAnswer, BufferRecordId, BufferStatus, DeadLetterQuery};
 
 use crate::format;
 
@@ -50,9 +50,7 @@ impl DeadLetterOverflow {
         let bytes = limit.refusal_threshold();
         let basis = status.first_letter.filter(|_| status.letter_bytes >= bytes).map(|first| (first, bytes));
         basis != self.basis
-            && std::mem::replace(self, DeadLetterOverflow { basis, ..DeadLetterOverflow::default() })
-                .basis
-                .is_some()
+            && std::mem::replace(self, DeadLetterOverflow { basis, ..DeadLetterOverflow::default() }).basis.is_some()
     }
 
     pub fn next_query(&mut self, status: BufferStatus, limit: DeadLetterLimit) -> Option<DeadLetterQuery> {

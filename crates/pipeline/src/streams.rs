@@ -122,8 +122,7 @@ impl Streams {
         batch_size: usize,
         must_park: impl Fn(u64) -> bool,
     ) -> Vec<(u64, Record)> {
-        let (keys, mut staying, mut leaving) =
-            (std::mem::take(&mut self.parked_keys), Vec::new(), Vec::new());
+        let (keys, mut staying, mut leaving) = (std::mem::take(&mut self.parked_keys), Vec::new(), Vec::new());
         self.edit(lane, |stream| {
             while staying.len() < stream.batch_max.unwrap_or(batch_size)
                 && let Some((number, record)) = stream.pop()

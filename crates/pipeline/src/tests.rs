@@ -33,12 +33,7 @@ impl Rig {
 
     fn push(&mut self, key: u64, data: &str) {
         self.pushed += 1;
-        self.machine.push(
-            self.pushed,
-            Record::new(key, Epoch(self.now), data.as_bytes()),
-            self.time(),
-            &mut self.out,
-        );
+        self.machine.push(self.pushed, Record::new(key, Epoch(self.now), data.as_bytes()), self.time(), &mut self.out);
     }
 
     /// Runs for some milliseconds with a sink that answers at once. A probe has no data. Returns the data of each other batch.
@@ -48,8 +43,7 @@ impl Rig {
             self.now = self.now.max(at.0);
             self.machine.advance(self.time(), &mut self.out);
             for batch in std::mem::take(&mut self.out.batches) {
-                let text: String =
-                    batch.records.iter().map(|record| str::from_utf8(&record.data).unwrap()).collect();
+                let text: String = batch.records.iter().map(|record| str::from_utf8(&record.data).unwrap()).collect();
                 let outcomes = vec![answer(&text); batch.records.len().max(1)];
                 sent.extend((!batch.is_probe()).then_some(text));
                 self.machine.complete(batch, outcomes, self.time(), &mut self.out);
@@ -81,9 +75,7 @@ fn a_batch_leaves_by_its_size_its_bytes_or_its_time() {
 #[test]
 fn a_batch_by_key_has_one_record_of_each_key() {
     let mut rig = Rig::new(KeyOrdering::ByKey, OPTIONS);
-    [(1, "a"), (1, "b"), (2, "X"), (1, "c"), (2, "Y")]
-        .into_iter()
-        .for_each(|(key, data)| rig.push(key, data));
+    [(1, "a"), (1, "b"), (2, "X"), (1, "c"), (2, "Y")].into_iter().for_each(|(key, data)| rig.push(key, data));
     assert_eq!(rig.run(10, accept), ["aX", "bY", "c"]);
 }
 
@@ -91,9 +83,8 @@ fn a_batch_by_key_has_one_record_of_each_key() {
 fn a_rejected_batch_is_halved_until_the_bad_record_is_alone() {
     let mut rig = Rig::new(KeyOrdering::ByLane, OPTIONS);
     "a ! c d e f g h".split(' ').for_each(|data| rig.push(1, data));
-    let sent = rig.run(10, |batch| {
-        if batch.contains('!') { Outcome::BatchRejected("23505".into()) } else { Outcome::Delivered }
-    });
+    let sent = rig
+        .run(10, |batch| if batch.contains('!') { Outcome::BatchRejected("23505".into()) } else { Outcome::Delivered });
     assert_eq!(sent[..4], ["a!cdefgh", "a!cd", "a!", "a"]);
     assert_eq!((rig.machine.stats.delivered, &*rig.machine.dead_letters()[0].record.data), (7, &b"!"[..]));
     assert_eq!(rig.out.finished, Vec::from_iter(1..=8));
@@ -154,8 +145,7 @@ fn a_full_buffer_drops_its_oldest_records_but_none_for_one_that_can_never_fit() 
 #[test]
 fn dead_letters_are_limited_by_number_and_by_their_share_of_the_memory() {
     for (capacity, kept) in [(1 << 30, 1_000), (40_000, 58)] {
-        let mut rig =
-            Rig::new(KeyOrdering::ByKey, Options { capacity: Capacity::Buffer(capacity), ..OPTIONS });
+        let mut rig = Rig::new(KeyOrdering::ByKey, Options { capacity: Capacity::Buffer(capacity), ..OPTIONS });
         for _ in 0..1_100 {
             rig.push(1, "x");
             rig.run(10, |_| Outcome::Rejected("400".into()));
@@ -212,9 +202,7 @@ impl Rig {
 #[test]
 fn records_with_stamps_go_in_their_turn_and_by_their_stamps() {
     let mut rig = taking_turns(OPTIONS.capacity);
-    [(1, "20"), (1, "10"), (1, "30"), (1, "behind"), (5, "free")]
-        .iter()
-        .for_each(|(key, data)| rig.push(*key, data));
+    [(1, "20"), (1, "10"), (1, "30"), (1, "behind"), (5, "free")].iter().for_each(|(key, data)| rig.push(*key, data));
     assert_eq!(rig.tick(1, &Outcome::Delivered), ["free"]);
     assert_eq!(Vec::from_iter(rig.machine.turns.held_keys(0)), [(1, 30)]);
     assert!(!rig.machine.turns.allow_release_until(1, 9));
@@ -293,11 +281,7 @@ fn a_buffer_that_works_off_a_backlog_has_a_minute() {
 fn a_held_record_goes_before_it_expires() {
     for ttl_ms in [300, 5_000, 25_000, 45_000] {
         let mut rig = taking_turns(OPTIONS.capacity);
-        rig.machine.configure(
-            Options { batch_size: 1, ttl_ms: Some(ttl_ms), ..OPTIONS },
-            rig.time(),
-            &mut rig.out,
-        );
+        rig.machine.configure(Options { batch_size: 1, ttl_ms: Some(ttl_ms), ..OPTIONS }, rig.time(), &mut rig.out);
         [(1, "10"), (5, "20")].iter().for_each(|(key, data)| rig.push(*key, data));
         assert_eq!(rig.tick(45, &Outcome::Delivered), ["10", "20"], "{ttl_ms}");
         assert_eq!((rig.machine.stats.dropped, rig.machine.turns.take_overdue_count()), (0, 2));
@@ -312,15 +296,12 @@ fn reconnect(rounds: u64, events: u64) -> (Vec<u64>, u64) {
         for stamp in (round * events..(round + 1) * events).filter(|_| round < rounds) {
             rigs[stamp as usize % 2].push(1, &stamp.to_string());
         }
-        let limits =
-            [1, 0].map(|other| rigs[other].machine.turns.first_unfinished_stamp(1).unwrap_or(u64::MAX));
+        let limits = [1, 0].map(|other| rigs[other].machine.turns.first_unfinished_stamp(1).unwrap_or(u64::MAX));
         for (rig, limit) in rigs.iter_mut().zip(limits) {
             backlog = backlog.max(rig.machine.queued());
             rig.machine.turns.allow_release_until(1, limit);
             rig.machine.advance(rig.time(), &mut rig.out);
-            arrived.extend(
-                rig.run_with_started(100, &Outcome::Delivered).iter().map(|it| it.parse::<u64>().unwrap()),
-            );
+            arrived.extend(rig.run_with_started(100, &Outcome::Delivered).iter().map(|it| it.parse::<u64>().unwrap()));
         }
     }
     let overdue: u64 = rigs.iter_mut().map(|rig| rig.machine.turns.take_overdue_count()).sum();

@@ -258,8 +258,7 @@ impl CrossBufferOrder {
         let Some(&(oldest, _)) = self.oldest() else { return self.wait = None };
         self.wait.take_if(|wait| wait.oldest != oldest);
         let (answers, trial_at) = (traffic.answers, now.plus(TRIAL_MS));
-        let new =
-            OldestRecordWait { oldest, since: now, answers, trial_at, is_delivered: false, working: None };
+        let new = OldestRecordWait { oldest, since: now, answers, trial_at, is_delivered: false, working: None };
         let wait = self.wait.get_or_insert(new);
         if std::mem::replace(&mut wait.answers, answers) != answers && now.since(wait.since) >= LATE_MS {
             self.record_answer(now);
@@ -296,8 +295,7 @@ impl CrossBufferOrder {
         let is_delivered = *outcome == Outcome::Delivered;
         let is_answer = is_delivered || matches!(outcome, Outcome::Rejected(_) | Outcome::BatchRejected(_));
         // If earlier records of its key are unfinished in this pipeline, the record must be sent again after them.
-        let is_first =
-            |place: &OrderPosition| self.unfinished.range((place.0, 0, 0)..*place).next().is_none();
+        let is_first = |place: &OrderPosition| self.unfinished.range((place.0, 0, 0)..*place).next().is_none();
         let is_final = is_delivered && self.by_age.get(&number).is_some_and(is_first);
         self.overdue_count += u64::from(is_delivered);
         if let Some(wait) = self.wait.as_mut().filter(|wait| is_answer && wait.oldest == number) {

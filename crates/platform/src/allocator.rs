@@ -10,8 +10,7 @@ use std::alloc::{GlobalAlloc, Layout};
 use std::time::Duration;
 
 use libmimalloc_sys::{
-    mi_collect, mi_free, mi_malloc, mi_malloc_aligned, mi_realloc, mi_realloc_aligned, mi_zalloc,
-    mi_zalloc_aligned,
+    mi_collect, mi_free, mi_malloc, mi_malloc_aligned, mi_realloc, mi_realloc_aligned, mi_zalloc, mi_zalloc_aligned,
 };
 
 pub use gaps::release_gaps;
@@ -44,10 +43,8 @@ unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         let (block, align) = (block.cast(), layout.align());
-        unsafe {
-            if align <= ALIGNED { mi_realloc(block, size) } else { mi_realloc_aligned(block, size, align) }
-        }
-        .cast()
+        unsafe { if align <= ALIGNED { mi_realloc(block, size) } else { mi_realloc_aligned(block, size, align) } }
+            .cast()
     }
 }
 

@@ -35,9 +35,7 @@ impl CgroupChain {
             let (controllers, path) = (parts.next()?, parts.next()?);
             let (files, root) = match controllers {
                 "" => (CgroupVersion::V2, root.to_owned()),
-                list if list.split(',').any(|one| one == "memory") => {
-                    (CgroupVersion::V1, root.join("memory"))
-                }
+                list if list.split(',').any(|one| one == "memory") => (CgroupVersion::V1, root.join("memory")),
                 _ => return None,
             };
             // In a container the path may be that of the host, which does not exist here. The root always exists.
@@ -111,10 +109,7 @@ mod tests {
             CgroupVersion::V1 => [
                 ("memory.limit_in_bytes", format!("{limit}\n")),
                 ("memory.usage_in_bytes", format!("{charge}\n")),
-                (
-                    "memory.stat",
-                    format!("inactive_file 7\ntotal_inactive_file {cache}\ntotal_active_file 0\n"),
-                ),
+                ("memory.stat", format!("inactive_file 7\ntotal_inactive_file {cache}\ntotal_active_file 0\n")),
             ],
             CgroupVersion::V2 => [
                 ("memory.max", format!("{limit}\n")),
@@ -130,8 +125,7 @@ mod tests {
         let limit = (512 * MIB).to_string();
         let unlimited = (i64::MAX as u64 / 4096 * 4096).to_string();
         // The existing groups, the list of the process, and the expected limit and use in MiB.
-        type Case<'a> =
-            (&'a str, &'a [(&'a str, CgroupVersion, &'a str, [u64; 2])], &'a str, Option<[u64; 2]>);
+        type Case<'a> = (&'a str, &'a [(&'a str, CgroupVersion, &'a str, [u64; 2])], &'a str, Option<[u64; 2]>);
         let cases: [Case<'_>; 9] = [
             ("a container", &[("", CgroupVersion::V2, &limit, [400, 100])], "0::/\n", Some([512, 300])),
             (
@@ -142,10 +136,7 @@ mod tests {
             ),
             (
                 "a service with a lower limit than its slice",
-                &[
-                    ("a", CgroupVersion::V2, "900000000", [700, 0]),
-                    ("a/b", CgroupVersion::V2, &limit, [200, 50]),
-                ],
+                &[("a", CgroupVersion::V2, "900000000", [700, 0]), ("a/b", CgroupVersion::V2, &limit, [200, 50])],
                 "0::/a/b\n",
                 Some([512, 150]),
             ),
@@ -165,12 +156,7 @@ mod tests {
                 Some([512, 300]),
             ),
             ("no limit", &[("", CgroupVersion::V2, "max", [400, 100])], "0::/\n", None),
-            (
-                "no limit of version 1",
-                &[("memory", CgroupVersion::V1, &unlimited, [4, 1])],
-                "4:memory:/\n",
-                None,
-            ),
+            ("no limit of version 1", &[("memory", CgroupVersion::V1, &unlimited, [4, 1])], "4:memory:/\n", None),
             ("no files", &[], "0::/system.slice/emqx.service\n", None),
             ("no list", &[("", CgroupVersion::V2, &limit, [400, 100])], "", None),
         ];

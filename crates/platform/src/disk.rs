@@ -91,8 +91,7 @@ pub fn start(store: Store) -> std::io::Result<DiskThread> {
     let status = Arc::new(DiskThreadState::default());
     let (jobs, inbox) = inbox::inbox(Box::new(status.clone()));
     let disk = Disk { jobs, status: status.clone() };
-    let thread =
-        std::thread::Builder::new().name("disk".into()).spawn(move || run(&store, &inbox, &status))?;
+    let thread = std::thread::Builder::new().name("disk".into()).spawn(move || run(&store, &inbox, &status))?;
     Ok(DiskThread { disk, thread })
 }
 
@@ -322,8 +321,7 @@ impl UnsyncedWrites {
     fn copy_checkpoint_records(&mut self, store: &Store) {
         let Some(mut log) = self.log.take() else { return };
         log.copy_next_records(|space, records| {
-            let put =
-                |(key, value)| Write { space: space.clone(), change: Change::Put { key, value }, done: None };
+            let put = |(key, value)| Write { space: space.clone(), change: Change::Put { key, value }, done: None };
             let writes: Vec<Write> = records.into_iter().map(put).collect();
             try_commit(store, &writes).inspect_err(|_| self.may_be_lost = true)?;
             self.add(writes);
@@ -362,8 +360,7 @@ fn run(store: &Store, inbox: &Inbox<DiskJob>, status: &DiskThreadState) {
         }
         let mut batch = Batch::default();
         batch.take_queued_jobs(inbox, &mut jobs, &mut unsynced.log, status);
-        let is_idle =
-            batch.writes.is_empty() && !unsynced.log.as_ref().is_some_and(RetainedLog::has_changes_to_append);
+        let is_idle = batch.writes.is_empty() && !unsynced.log.as_ref().is_some_and(RetainedLog::has_changes_to_append);
         if is_idle || commit(store, &mut batch, &mut unsynced, inbox, status) {
             store_has_caches |= !is_idle;
             unsynced.add(batch.writes);
@@ -527,8 +524,7 @@ mod tests {
         let mut batch = Batch { writes, ..Batch::default() };
         assert_eq!(batch.compact(), 2 + 1 + 2);
         try_commit(&store, &batch.writes).expect("writes");
-        let stored =
-            |space| store.scan(space).expect("scans").map(|r| r.expect("a record").1).collect::<Vec<_>>();
+        let stored = |space| store.scan(space).expect("scans").map(|r| r.expect("a record").1).collect::<Vec<_>>();
         assert_eq!((stored(&one), stored(&other)), (vec![[4].into()], vec![[2].into()]));
     }
 
@@ -561,9 +557,7 @@ mod tests {
         }
         let (sender, receiver) = std::sync::mpsc::channel();
         let (reader, of) = (store.clone(), space.clone());
-        disk.sync(Box::new(move || {
-            sender.send(reader.scan(&of).expect("scans").count()).expect("the test waits")
-        }));
+        disk.sync(Box::new(move || sender.send(reader.scan(&of).expect("scans").count()).expect("the test waits")));
         assert_eq!(receiver.recv_timeout(Duration::from_secs(10)), Ok(100));
         thread.stop();
     }

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 /// Upper bounds of the buckets, in seconds. The last bucket has no bound.
-pub const BOUNDS: [f64; 12] =
-    [0.0001, 0.000_25, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0];
+pub const BOUNDS: [f64; 12] = [0.0001, 0.000_25, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0];
 
 /// The number of observed durations in each bucket, and the sum of all durations.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -72,9 +72,8 @@ pub fn total_memory() -> u64 {
 pub fn memory_in_use() -> (u64, u64) {
     let text = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let line = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
-    let bytes = |name| {
-        line(name).split_whitespace().next().and_then(|word| word.parse::<u64>().ok()).unwrap_or(0) * 1024
-    };
+    let bytes =
+        |name| line(name).split_whitespace().next().and_then(|word| word.parse::<u64>().ok()).unwrap_or(0) * 1024;
     let total = bytes("MemTotal:");
     (total, total.saturating_sub(bytes("MemAvailable:")))
 }
@@ -90,8 +89,7 @@ impl ProcessorTime {
     /// Reads the first line of `/proc/stat`: user, nice, system, idle, iowait and so on.
     fn parse(text: &str) -> ProcessorTime {
         let line = text.lines().next().unwrap_or_default();
-        let times: Vec<u64> =
-            line.split_whitespace().skip(1).take(8).filter_map(|word| word.parse().ok()).collect();
+        let times: Vec<u64> = line.split_whitespace().skip(1).take(8).filter_map(|word| word.parse().ok()).collect();
         let (all, idle) = (times.iter().sum(), times.iter().skip(3).take(2).sum::<u64>());
         ProcessorTime { busy: all - idle, all }
     }
@@ -169,11 +167,7 @@ pub fn check_client_descriptor<T: AsRawFd>(new: T) -> io::Result<T> {
         let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX);
         FIRST_RESERVED.store(limit - (limit / RESERVED_SHARE).min(RESERVED_MAX), Ordering::Relaxed);
     }
-    if number >= FIRST_RESERVED.load(Ordering::Relaxed) {
-        Err(rustix::io::Errno::MFILE.into())
-    } else {
-        Ok(new)
-    }
+    if number >= FIRST_RESERVED.load(Ordering::Relaxed) { Err(rustix::io::Errno::MFILE.into()) } else { Ok(new) }
 }
 
 #[cfg(test)]
@@ -223,10 +217,7 @@ mod tests {
     #[test]
     fn the_time_of_this_process_is_that_in_both_modes() {
         let text = "7 (a) b) S 1 7 7 0 -1 4194304 100 0 0 0 150 50 9 9 20 0 5 0 100 1000 10";
-        assert_eq!(
-            parse_process_cpu_time(text),
-            Duration::from_secs(200 / rustix::param::clock_ticks_per_second())
-        );
+        assert_eq!(parse_process_cpu_time(text), Duration::from_secs(200 / rustix::param::clock_ticks_per_second()));
     }
 
     #[test]

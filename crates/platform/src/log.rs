@@ -188,13 +188,10 @@ pub fn start(settings: &Log) -> io::Result<Guard> {
     let PreparedLog { sinks, format } = PreparedLog::open(settings)?;
     *FORMAT.write() = format;
     let (sender, receiver) = sync_channel(settings.queue_max);
-    let layer =
-        LineQueueLayer { queue: sender.clone(), bursts: LineRateLimiter::default(), began: Instant::now() };
-    tracing::subscriber::set_global_default(tracing_subscriber::registry().with(layer))
-        .map_err(io::Error::other)?;
+    let layer = LineQueueLayer { queue: sender.clone(), bursts: LineRateLimiter::default(), began: Instant::now() };
+    tracing::subscriber::set_global_default(tracing_subscriber::registry().with(layer)).map_err(io::Error::other)?;
     set_level(settings.level);
-    let writer =
-        std::thread::Builder::new().name("log".to_owned()).spawn(move || write_lines(&receiver, sinks))?;
+    let writer = std::thread::Builder::new().name("log".to_owned()).spawn(move || write_lines(&receiver, sinks))?;
     *RUNNING.lock() = Some((sender, writer));
     Ok(Guard(()))
 }
@@ -377,8 +374,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for LineQueueLayer {
 
 /// Creates a directory for logs. The error has its path.
 pub fn make_dir(dir: &Path) -> io::Result<()> {
-    std::fs::create_dir_all(dir)
-        .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", dir.display())))
+    std::fs::create_dir_all(dir).map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", dir.display())))
 }
 
 /// True if the disk has no space for a file or its content.

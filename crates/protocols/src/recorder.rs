@@ -108,26 +108,11 @@ impl Sessions for Recorder {
 
     fn request(&mut self, session: SessionId, request: Request<'_>) {
         let call = match request {
-            Request::Publish(mqtt::packet::Publish {
-                packet_id,
-                topic,
-                payload,
-                qos,
-                retain,
-                properties,
-                ..
-            }) => {
+            Request::Publish(mqtt::packet::Publish { packet_id, topic, payload, qos, retain, properties, .. }) => {
                 assert!(mqtt::topic::valid_name(topic, None), "{topic:?} would end the session");
                 assert!(qos == QoS::AtMostOnce || packet_id != 0, "0 is no packet id");
                 let properties = properties.raw().into();
-                Call::Publish {
-                    packet_id,
-                    topic: topic.into(),
-                    payload: payload.into(),
-                    qos,
-                    retain,
-                    properties,
-                }
+                Call::Publish { packet_id, topic: topic.into(), payload: payload.into(), qos, retain, properties }
             }
             Request::Ack { kind, packet_id } => Call::Ack { kind, packet_id },
             Request::Subscribe { packet_id, filter, options, subscription_id } => {
@@ -135,16 +120,12 @@ impl Sessions for Recorder {
                 assert!(packet_id != 0, "0 is no packet id");
                 Call::Subscribe { packet_id, filter: filter.into(), qos: options.qos, subscription_id }
             }
-            Request::Unsubscribe { packet_id, filter } => {
-                Call::Unsubscribe { packet_id, filter: filter.into() }
-            }
+            Request::Unsubscribe { packet_id, filter } => Call::Unsubscribe { packet_id, filter: filter.into() },
             Request::Authorize { packet_id, topic, access } => {
                 Call::Authorize { packet_id, topic: topic.into(), access }
             }
             Request::Ping => Call::Ping,
-            Request::SetWill(will) => {
-                Call::SetWill(will.map(|will| (will.topic.into(), will.payload.into())))
-            }
+            Request::SetWill(will) => Call::SetWill(will.map(|will| (will.topic.into(), will.payload.into()))),
             Request::Moved(address) => Call::Moved(address),
             Request::Dropped { topic, loss, .. } => Call::Dropped { topic: topic.into(), loss },
         };

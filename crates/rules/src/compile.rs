@@ -25,8 +25,7 @@ const PATTERNS_MAX: usize = 256;
 
 /// Compiles a query. `columns` are the columns of the events that its `FROM` clause names.
 pub(crate) fn compile(query: &Query, columns: &[Column], warnings: &mut Warnings) -> Program {
-    let mut compiler =
-        Compiler { columns, warnings, slots: Vec::new(), slot_count: 0, decoded: None, patterns: 0 };
+    let mut compiler = Compiler { columns, warnings, slots: Vec::new(), slot_count: 0, decoded: None, patterns: 0 };
     match &query.each {
         None => compiler.compile_select(query),
         Some(each) => compiler.compile_foreach(query, each),
@@ -72,9 +71,7 @@ impl Compiler<'_, '_> {
             Some(Field::Value { alias: Some(alias), .. }) => alias.segments.is_empty().then_some(alias.name),
             _ => Some("item"),
         };
-        scope
-            .aliases
-            .extend(name.map(|name| (name.to_owned(), Binding::without_changes(ValueSource::Slot(element)))));
+        scope.aliases.extend(name.map(|name| (name.to_owned(), Binding::without_changes(ValueSource::Slot(element)))));
         let incase = self.compile_filter(each.condition.as_ref(), &mut scope);
         let result = if each.fields.is_empty() { scope } else { self.compile_fields(&each.fields, scope).0 };
         Program { filter, each: Some((array, incase)), output: self.compile_output(result, element) }
@@ -91,10 +88,8 @@ impl Compiler<'_, '_> {
             let value = self.compile_value(node, &mut input);
             last = self.store_in_slot(value);
             let made_up = format!("_v_{}", index + 1);
-            let unnamed = Path {
-                name: node.constant().and_then(Value::as_str).unwrap_or(&made_up),
-                segments: Vec::new(),
-            };
+            let unnamed =
+                Path { name: node.constant().and_then(Value::as_str).unwrap_or(&made_up), segments: Vec::new() };
             let target = alias.as_ref().or(node.path()).unwrap_or(&unnamed);
             if alias.is_some() && target.name == PAYLOAD && !target.segments.is_empty() {
                 // Writing into a payload that is not JSON fails, even if nothing reads the change.
@@ -117,9 +112,8 @@ impl Compiler<'_, '_> {
         let Scope { has_columns, columns: mut bindings, aliases } = result;
         // EMQ X 4.4 emits a partly written column twice. JSON parsers keep the second, the whole column, so only that is
         // kept.
-        bindings.extend(
-            aliases.into_iter().filter(|(name, it)| !(has_columns && it.is_partial && self.is_column(name))),
-        );
+        bindings
+            .extend(aliases.into_iter().filter(|(name, it)| !(has_columns && it.is_partial && self.is_column(name))));
         let mut members = Vec::<OutputMember>::new();
         for (name, mut binding) in bindings.into_iter().rev() {
             let source = self.apply_changes(&name, &mut binding);
@@ -151,8 +145,7 @@ impl Compiler<'_, '_> {
     fn write_path(&mut self, path: &Path, value: ValueSource, scope: &mut Scope) {
         let route = self.compile_route(&path.segments, scope, Compiler::read_name);
         let base = scope.original_source(path.name);
-        let is_column =
-            scope.has_columns && self.is_column(path.name) && !scope.aliases.contains_key(path.name);
+        let is_column = scope.has_columns && self.is_column(path.name) && !scope.aliases.contains_key(path.name);
         let bindings = if is_column { &mut scope.columns } else { &mut scope.aliases };
         let binding = bindings
             .entry(path.name.to_owned())
@@ -240,8 +233,7 @@ impl Compiler<'_, '_> {
                 }
                 _ => Expr::Source(source),
             };
-            binding.base =
-                self.store_in_slot(Expr::Update { base: base.into(), changes: take(&mut binding.changes) });
+            binding.base = self.store_in_slot(Expr::Update { base: base.into(), changes: take(&mut binding.changes) });
         }
         binding.base.clone()
     }
@@ -273,9 +265,7 @@ impl Compiler<'_, '_> {
         match &node.kind {
             ExprKind::Constant(value) => Expr::Constant(value.clone()),
             ExprKind::Path(path) => self.read_path(path, scope),
-            ExprKind::Slice(path, first, last) => {
-                Expr::Slice(self.read_path(path, scope).into(), *first, *last)
-            }
+            ExprKind::Slice(path, first, last) => Expr::Slice(self.read_path(path, scope).into(), *first, *last),
             ExprKind::Range(first, last) => Expr::Range(*first, *last),
             ExprKind::Array(items) => Expr::Array(self.compile_values(items, scope)),
             ExprKind::Negate(inner) => Expr::Negate(self.compile_value(inner, scope).into()),
@@ -283,9 +273,7 @@ impl Compiler<'_, '_> {
                 let first = self.compile_value(first, scope).into();
                 Expr::Arithmetic(
                     first,
-                    rest.iter()
-                        .map(|(operator, node)| (*operator, self.compile_value(node, scope)))
-                        .collect(),
+                    rest.iter().map(|(operator, node)| (*operator, self.compile_value(node, scope))).collect(),
                 )
             }
             ExprKind::Compare(Comparison::Reserved, _) => {
@@ -314,16 +302,12 @@ impl Compiler<'_, '_> {
         let function = functions::find(name, nodes.len())?;
         let (mut arguments, mut pattern) = (self.compile_values(nodes, scope), None);
         match function.needs {
-            Preparation::Column(column) => arguments
-                .insert(0, Expr::Source(self.resolve_column(column.name(), &DynamicPath::default(), scope))),
+            Preparation::Column(column) => {
+                arguments.insert(0, Expr::Source(self.resolve_column(column.name(), &DynamicPath::default(), scope)))
+            }
             Preparation::Pattern if self.patterns < PATTERNS_MAX => {
                 self.patterns += 1;
-                pattern = nodes[1]
-                    .constant()
-                    .and_then(Value::as_bytes)
-                    .map(Pattern::new)
-                    .transpose()?
-                    .map(Box::new);
+                pattern = nodes[1].constant().and_then(Value::as_bytes).map(Pattern::new).transpose()?.map(Box::new);
             }
             _ => {}
         }
@@ -340,9 +324,7 @@ impl Compiler<'_, '_> {
         match &case.subject {
             None => Expr::Case {
                 branches: branches
-                    .map(|(when, then)| {
-                        (self.compile_condition(when, scope), self.compile_value(then, scope))
-                    })
+                    .map(|(when, then)| (self.compile_condition(when, scope), self.compile_value(then, scope)))
                     .collect(),
                 otherwise,
             },

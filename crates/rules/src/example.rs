@@ -17,19 +17,16 @@ impl<'a> Example<'a> {
             let value = match column {
                 Column::Id => format!("{:016X}{:016X}", now.as_micros(), host.random()).into(),
                 Column::Node => host.node_name().to_owned().into(),
-                Column::Timestamp
-                | Column::PublishReceivedAt
-                | Column::ConnectedAt
-                | Column::DisconnectedAt => (now.as_millis() as u64).into(),
+                Column::Timestamp | Column::PublishReceivedAt | Column::ConnectedAt | Column::DisconnectedAt => {
+                    (now.as_millis() as u64).into()
+                }
                 _ => example_value(event, column),
             };
             (column.name().as_bytes().into(), value)
         });
         Example {
             event,
-            columns: defaults
-                .chain(given.iter().map(|(name, value)| (name.into(), value.as_borrowed())))
-                .collect(),
+            columns: defaults.chain(given.iter().map(|(name, value)| (name.into(), value.as_borrowed()))).collect(),
         }
     }
 }
@@ -50,11 +47,8 @@ impl EventType {
         let mut columns = Vec::new();
         for &column in self.columns() {
             match (self, column) {
-                (_, Column::Headers | Column::ReceiveMaximum)
-                | (EventType::DeliveryDropped, Column::PubProps) => {}
-                (EventType::ClientConnack, Column::ConnProps) => {
-                    columns.extend([Column::ConnectedAt, column])
-                }
+                (_, Column::Headers | Column::ReceiveMaximum) | (EventType::DeliveryDropped, Column::PubProps) => {}
+                (EventType::ClientConnack, Column::ConnProps) => columns.extend([Column::ConnectedAt, column]),
                 _ => columns.push(column),
             }
         }
@@ -64,22 +58,11 @@ impl EventType {
     /// An object of the columns that a form offers for a test: `test_columns` of `GET /rule_events`.
     pub fn test_columns(self) -> Value<'static> {
         use Column::{
-            Action, ClientId, FromClientId, FromUsername, Payload, PeerName, Qos, Reason, ReasonCode, Result,
-            Topic, Username,
-        };
-        let offered = [
-            ClientId,
+            Action, ClientId, FromClientId, FromUsername, Payload, PeerName, Qos, Reason, ReasonCode, Result, Topic,
             Username,
-            FromClientId,
-            FromUsername,
-            Topic,
-            Qos,
-            Payload,
-            Reason,
-            ReasonCode,
-            Action,
-            Result,
-        ];
+        };
+        let offered =
+            [ClientId, Username, FromClientId, FromUsername, Topic, Qos, Payload, Reason, ReasonCode, Action, Result];
         let columns = offered.into_iter().filter(|column| self.has(*column));
         let columns = columns.chain((self == EventType::ClientConnected).then_some(PeerName));
         Value::object(columns.map(|column| match (self, column) {
@@ -138,7 +121,5 @@ fn example_value(event: EventType, column: Column) -> Value<'static> {
 fn example_properties<const N: usize>(own: [(&'static str, Value<'static>); N]) -> Value<'static> {
     let member = |key: &'static str, value: &'static str| Value::object([(key, value.into())]);
     let pairs = Value::array([member("key", "foo"), member("value", "bar")]);
-    Value::object(
-        own.into_iter().chain([("User-Property", member("foo", "bar")), ("User-Property-Pairs", pairs)]),
-    )
+    Value::object(own.into_iter().chain([("User-Property", member("foo", "bar")), ("User-Property-Pairs", pairs)]))
 }

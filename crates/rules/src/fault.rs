@@ -55,8 +55,7 @@ impl Budget {
 
     #[inline]
     pub(crate) fn spend_steps(&mut self, steps: usize) -> Result<(), Fault> {
-        self.steps =
-            self.steps.checked_sub(steps).ok_or_else(|| Fault::new("the limit of steps is exceeded"))?;
+        self.steps = self.steps.checked_sub(steps).ok_or_else(|| Fault::new("the limit of steps is exceeded"))?;
         Ok(())
     }
 

@@ -39,8 +39,7 @@ pub fn signatures() -> impl Iterator<Item = &'static str> {
 
 /// Finds a function by its name and its number of arguments.
 pub(crate) fn find(name: &str, arguments: usize) -> Result<&'static Function, Fault> {
-    let similar =
-        GROUPS.iter().flat_map(|(_, functions)| *functions).filter(|it| it.name().eq_ignore_ascii_case(name));
+    let similar = GROUPS.iter().flat_map(|(_, functions)| *functions).filter(|it| it.name().eq_ignore_ascii_case(name));
     similar.clone().find(|it| it.name() == name && it.accepts_argument_count(arguments)).ok_or_else(|| {
         match similar.map(|it| it.signature).collect::<Vec<_>>().join(" or ").as_str() {
             "" => Fault::new(format!("there is no function `{name}`")),

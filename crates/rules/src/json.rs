@@ -87,9 +87,9 @@ impl<'t, 'n> Json<'t, 'n> {
             [b'f', ..] => Value::Bool(false),
             [b'n', ..] => Value::Null,
             [b'[', ..] => Value::Array(self.children().map(Json::convert).collect::<Result<_, _>>()?),
-            [b'{', ..] => Value::Object(
-                self.children().map(|it| Ok((it.key(), it.convert()?))).collect::<Result<_, Fault>>()?,
-            ),
+            [b'{', ..] => {
+                Value::Object(self.children().map(|it| Ok((it.key(), it.convert()?))).collect::<Result<_, Fault>>()?)
+            }
             digits => return number::parse_literal(digits),
         })
     }

@@ -55,11 +55,7 @@ pub(crate) fn descend<'v, 'a, 'p>(
 }
 
 /// Returns a copy of the value at a path. The caller must charge the copy to the budget.
-pub(crate) fn get<'a>(
-    value: &Value<'a>,
-    path: &[PathSegment],
-    budget: &mut Budget,
-) -> Result<Value<'a>, Fault> {
+pub(crate) fn get<'a>(value: &Value<'a>, path: &[PathSegment], budget: &mut Budget) -> Result<Value<'a>, Fault> {
     match descend(value, path) {
         (Value::Text(Cow::Borrowed(text)), rest @ [_, ..]) => get_in_text(text, rest, budget),
         (Value::Text(text), rest @ [_, ..]) => get_in_text(text, rest, budget).map(Value::into_owned),

@@ -36,12 +36,7 @@ impl Pattern {
         Ok(Search::new(&self.code, text).next_match(budget)?.is_some())
     }
 
-    pub(crate) fn replace_all(
-        &self,
-        text: &[u8],
-        replacement: &[u8],
-        budget: &mut Budget,
-    ) -> Result<Vec<u8>, Fault> {
+    pub(crate) fn replace_all(&self, text: &[u8], replacement: &[u8], budget: &mut Budget) -> Result<Vec<u8>, Fault> {
         let (mut search, mut out, mut copied) = (Search::new(&self.code, text), Vec::new(), 0);
         while let Some(found) = search.next_match(budget)? {
             out.extend_from_slice(&text[copied..found.start]);
@@ -65,8 +60,9 @@ impl Pattern {
 fn next_replacement_piece<'t>(replacement: &'t [u8], search: &Search<'t>) -> Option<(&'t [u8], &'t [u8])> {
     let (group, rest) = match replacement {
         [b'&', rest @ ..] => (0, rest),
-        [b'\\', b'g', b'{', rest @ ..] => parse::parse_leading_number(rest)
-            .and_then(|(group, rest)| Some((group, rest.strip_prefix(b"}")?)))?,
+        [b'\\', b'g', b'{', rest @ ..] => {
+            parse::parse_leading_number(rest).and_then(|(group, rest)| Some((group, rest.strip_prefix(b"}")?)))?
+        }
         [b'\\', b'g', rest @ ..] => parse::parse_leading_number(rest)?,
         [b'\\', b'1'..=b'9', ..] => parse::parse_leading_number(&replacement[1..])?,
         [b'\\', _, ..] => return replacement[1..].split_at_checked(1),

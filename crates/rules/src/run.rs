@@ -118,15 +118,11 @@ impl<'r> Evaluator<'r, '_, '_> {
     fn eval_condition(&mut self, condition: &'r Condition) -> Result<Option<bool>, Fault> {
         match condition {
             Condition::Value(Expr::Compare(operator, sides)) => self.compare(*operator, sides).map(Some),
-            Condition::Value(expr) => {
-                Ok(if let Value::Bool(it) = self.eval_expr(expr)? { Some(it) } else { None })
-            }
+            Condition::Value(expr) => Ok(if let Value::Bool(it) = self.eval_expr(expr)? { Some(it) } else { None }),
             Condition::Not(expr) => Ok(Some(matches!(self.eval_expr(expr)?, Value::Bool(false)))),
             Condition::In(expr, list) => {
                 let value = self.eval_expr(expr)?;
-                list.iter()
-                    .try_fold(false, |found, item| Ok(found | (self.eval_expr(item)? == value)))
-                    .map(Some)
+                list.iter().try_fold(false, |found, item| Ok(found | (self.eval_expr(item)? == value))).map(Some)
             }
             Condition::And(terms) | Condition::Or(terms) => {
                 let undecided = matches!(condition, Condition::And(_));
@@ -144,10 +140,7 @@ impl<'r> Evaluator<'r, '_, '_> {
 
     fn compare(&mut self, operator: Comparison, sides: &'r [Expr; 2]) -> Result<bool, Fault> {
         match sides {
-            [
-                Expr::Source(ValueSource::Slot(slot)),
-                Expr::Constant(right @ (Value::Int(_) | Value::Float(_))),
-            ] => {
+            [Expr::Source(ValueSource::Slot(slot)), Expr::Constant(right @ (Value::Int(_) | Value::Float(_)))] => {
                 self.budget.spend_steps(1)?;
                 self.slots[*slot].charge(&mut self.budget)?;
                 operator.apply(&self.slots[*slot], right)
@@ -169,9 +162,7 @@ impl<'r> Evaluator<'r, '_, '_> {
             } if route.variables.is_empty() => self.input.read_payload(&route.steps, &mut self.budget),
             Expr::ReadPayload { source, decoded, route } => self.read_payload(source, decoded, route),
             Expr::Update { base, changes } => self.eval_update(base, changes),
-            Expr::Slice(array, first, last) => {
-                self.eval_expr(array).and_then(|array| slice(&array, *first, *last))
-            }
+            Expr::Slice(array, first, last) => self.eval_expr(array).and_then(|array| slice(&array, *first, *last)),
             Expr::Range(first, last) => range(*first, *last, &self.budget),
             Expr::Array(items) => {
                 items.iter().map(|item| self.eval_expr(item)).collect::<Result<_, _>>().map(Value::Array)
@@ -231,20 +222,13 @@ impl<'r> Evaluator<'r, '_, '_> {
         let steps = self.resolve_path(route)?;
         match source {
             ValueSource::Slot(slot) => path::get(&self.slots[*slot], &steps, &mut self.budget),
-            _ if *source == PAYLOAD && self.input.has_json() => {
-                self.input.read_payload(&steps, &mut self.budget)
-            }
+            _ if *source == PAYLOAD && self.input.has_json() => self.input.read_payload(&steps, &mut self.budget),
             _ => path::get(&self.copy_and_charge(source)?, &steps, &mut self.budget),
         }
     }
 
     #[inline(never)]
-    fn read_payload(
-        &mut self,
-        source: &ValueSource,
-        decoded: &ValueSource,
-        route: &'r DynamicPath,
-    ) -> EvalResult<'r> {
+    fn read_payload(&mut self, source: &ValueSource, decoded: &ValueSource, route: &'r DynamicPath) -> EvalResult<'r> {
         let is_text = |source: &ValueSource| match source {
             ValueSource::Slot(slot) => self.slots[*slot].as_bytes().is_some(),
             _ => self.read_source(source).as_bytes().is_some(),
@@ -264,11 +248,7 @@ impl<'r> Evaluator<'r, '_, '_> {
     }
 
     #[inline(never)]
-    fn eval_update(
-        &mut self,
-        base: &'r Expr,
-        changes: &'r [(Arc<DynamicPath>, ValueSource)],
-    ) -> EvalResult<'r> {
+    fn eval_update(&mut self, base: &'r Expr, changes: &'r [(Arc<DynamicPath>, ValueSource)]) -> EvalResult<'r> {
         let mut value = self.eval_expr(base)?;
         for (route, source) in changes {
             let part = self.copy_and_charge(source)?;
@@ -293,12 +273,7 @@ impl<'r> Evaluator<'r, '_, '_> {
     }
 
     #[inline(never)]
-    fn call(
-        &mut self,
-        function: &Function,
-        arguments: &'r [Expr],
-        pattern: Option<&Pattern>,
-    ) -> EvalResult<'r> {
+    fn call(&mut self, function: &Function, arguments: &'r [Expr], pattern: Option<&Pattern>) -> EvalResult<'r> {
         let mut values = SmallVec::<[Value; 6]>::new();
         for argument in arguments {
             values.push(self.eval_expr(argument)?);
@@ -317,12 +292,7 @@ impl<'r> Evaluator<'r, '_, '_> {
     }
 
     #[inline(never)]
-    fn eval_switch(
-        &mut self,
-        subject: &'r Expr,
-        branches: &'r [(Expr, Expr)],
-        otherwise: &'r Expr,
-    ) -> EvalResult<'r> {
+    fn eval_switch(&mut self, subject: &'r Expr, branches: &'r [(Expr, Expr)], otherwise: &'r Expr) -> EvalResult<'r> {
         let subject = self.eval_expr(subject)?;
         for (when, then) in branches {
             if self.eval_expr(when)? == subject {
@@ -349,7 +319,6 @@ fn slice<'r>(array: &Value<'r>, first: i64, last: i64) -> EvalResult<'r> {
     if first == 0 || last == 0 {
         return Err(Fault::new("arrays count from 1"));
     }
-    let [first, last] =
-        [first, last].map(|index| if index < 0 { index + items.len() as i64 + 1 } else { index });
+    let [first, last] = [first, last].map(|index| if index < 0 { index + items.len() as i64 + 1 } else { index });
     functions::sublist(items, first, last.saturating_sub(first).saturating_add(1))
 }

@@ -78,8 +78,7 @@ impl Statement {
         host: &mut dyn Host,
         inspect: impl FnOnce(&Object<'_>, &[Value<'_>]) -> T,
     ) -> Result<Option<(String, T)>, Fault> {
-        let ctx =
-            json::parse(ctx.as_bytes(), &mut Budget::new(0)).map_err(|fault| fault.prefixed_with("ctx"))?;
+        let ctx = json::parse(ctx.as_bytes(), &mut Budget::new(0)).map_err(|fault| fault.prefixed_with("ctx"))?;
         let Value::Object(given) = &ctx else { return Err(ctx.type_error("an object").prefixed_with("ctx")) };
         let topic = ctx.get("topic").and_then(Value::as_str).unwrap_or_default();
         if !self.topics.iter().any(|filter| filter.starts_with(EVENTS) || filter_matches(filter, topic)) {
@@ -99,12 +98,9 @@ impl Statement {
 
 /// Returns the columns that at least one of the selected events has.
 fn columns_of(topics: &[String]) -> Vec<Column> {
-    let selects = |topic: &str, event: EventType| {
-        EventType::from_topic(topic) == event || filter_matches(topic, event.topic())
-    };
-    let events: Vec<_> = EventType::ALL
-        .into_iter()
-        .filter(|event| topics.iter().any(|topic| selects(topic, *event)))
-        .collect();
+    let selects =
+        |topic: &str, event: EventType| EventType::from_topic(topic) == event || filter_matches(topic, event.topic());
+    let events: Vec<_> =
+        EventType::ALL.into_iter().filter(|event| topics.iter().any(|topic| selects(topic, *event))).collect();
     Column::ALL.into_iter().filter(|column| events.iter().any(|event| event.has(*column))).collect()
 }

@@ -77,8 +77,7 @@ enum Encoding {
 impl Template {
     /// Parses a template. Fails if its constant text is invalid for the part of the request that `escape` names.
     pub fn new(text: &str, escape: Escape) -> Result<Template, String> {
-        let constant =
-            |text: &str| if escape == Escape::UrlPath { encode_url_constant(text) } else { text.to_owned() };
+        let constant = |text: &str| if escape == Escape::UrlPath { encode_url_constant(text) } else { text.to_owned() };
         let (mut placeholders, mut rest) = (Vec::new(), text);
         while let Some((before, name, after)) = split_placeholder(rest) {
             let encoding = match (escape, name) {
@@ -175,10 +174,7 @@ impl Template {
             placeholder.encoding.write(&*value?, out);
             if self.has_lines {
                 // Line breaks in strings are already escaped, so any that remain are white space in a JSON value.
-                out[at..]
-                    .iter_mut()
-                    .filter(|byte| matches!(byte, b'\n' | b'\r'))
-                    .for_each(|byte| *byte = b' ');
+                out[at..].iter_mut().filter(|byte| matches!(byte, b'\n' | b'\r')).for_each(|byte| *byte = b' ');
             }
             // The longest value does not count for the size limit, so that a payload of any size can be forwarded.
             longest = longest.max(out.len() - at);
@@ -220,9 +216,7 @@ impl Template {
             Escape::HeaderName if text.is_empty() || !text.iter().all(is_http_token_byte) => {
                 Err("a header name is not a token")
             }
-            Escape::HeaderName if is_framing_header(text) => {
-                Err("a header that frames the request cannot be set")
-            }
+            Escape::HeaderName if is_framing_header(text) => Err("a header that frames the request cannot be set"),
             Escape::HeaderValue if text.iter().any(|byte| byte.is_ascii_control() && *byte != b'\t') => {
                 Err("a header value has a control character")
             }
@@ -230,8 +224,7 @@ impl Template {
                 Err("the topic is empty, too long or not UTF-8, or has a wildcard or a control character")
             }
             Escape::Topic
-                if text.starts_with(b"$")
-                    && self.placeholders.first().is_some_and(|it| it.before.is_empty()) =>
+                if text.starts_with(b"$") && self.placeholders.first().is_some_and(|it| it.before.is_empty()) =>
             {
                 Err("a value would begin the topic with \"$\"")
             }
@@ -307,8 +300,7 @@ fn split_json_values(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
         rest = rest.trim_ascii_start();
         let (mut depth, mut in_string, mut is_escaped) = (0_usize, false, false);
         let end = rest.iter().enumerate().position(|(at, byte)| {
-            let is_end =
-                !in_string && depth == 0 && (*byte == b'\n' || (*byte == b'{' && at > 0 && rest[0] == b'{'));
+            let is_end = !in_string && depth == 0 && (*byte == b'\n' || (*byte == b'{' && at > 0 && rest[0] == b'{'));
             in_string ^= *byte == b'"' && !is_escaped;
             is_escaped = *byte == b'\\' && !is_escaped;
             match byte {

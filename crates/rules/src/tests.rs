@@ -58,9 +58,7 @@ fn check(table: &str, outcome_of: impl Fn(&str) -> String) {
     for line in table.trim().lines() {
         let (input, expected) = line.trim().split_once(" => ").unwrap();
         let found = outcome_of(input);
-        if !expected
-            .strip_prefix('!')
-            .map_or(found == expected, |part| found.starts_with('!') && found.contains(part))
+        if !expected.strip_prefix('!').map_or(found == expected, |part| found.starts_with('!') && found.contains(part))
         {
             wrong.push(format!("{}\n    found {found:.300}", line.trim()));
         }

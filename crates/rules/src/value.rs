@@ -79,10 +79,7 @@ impl<'a> Value<'a> {
             Value::Date(it) => Value::Date(it),
             Value::Array(items) => Value::array(items.into_iter().map(Value::into_owned)),
             Value::Object(Object(members)) => Value::Object(Object(
-                members
-                    .into_iter()
-                    .map(|(key, value)| (key.into_owned().into(), value.into_owned()))
-                    .collect(),
+                members.into_iter().map(|(key, value)| (key.into_owned().into(), value.into_owned())).collect(),
             )),
         }
     }

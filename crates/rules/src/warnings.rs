@@ -19,8 +19,7 @@ pub(crate) struct Warnings<'s> {
 impl<'s> Warnings<'s> {
     /// Searches the syntax tree for likely mistakes. `columns` are the columns of the events in `FROM`.
     pub(crate) fn from_query(sql: &'s str, query: &Query<'s>, columns: &[Column]) -> Warnings<'s> {
-        let names =
-            columns.iter().map(|column| column.name()).chain(["metadata"]).map(|name| (name, Origin::Other));
+        let names = columns.iter().map(|column| column.name()).chain(["metadata"]).map(|name| (name, Origin::Other));
         let mut lint = Linter {
             warnings: Warnings { sql, found: Vec::new() },
             names: names.collect(),
@@ -72,13 +71,8 @@ impl<'s> Linter<'s> {
             (Some(each), Some((Field::Value { node, alias }, others))) => {
                 self.check_fields(others);
                 self.check_node(node);
-                if others.is_empty()
-                    && node.path().is_some_and(|it| it.name == "payload" && it.segments.is_empty())
-                {
-                    self.warnings.add(
-                        node.at,
-                        "the payload is a text and has no elements; write json_decode(payload)",
-                    );
+                if others.is_empty() && node.path().is_some_and(|it| it.name == "payload" && it.segments.is_empty()) {
+                    self.warnings.add(node.at, "the payload is a text and has no elements; write json_decode(payload)");
                 }
                 self.names.insert(alias.as_ref().map_or("item", |alias| alias.name), self.origin(node));
                 self.check_nodes(query.condition.iter().chain(&each.condition));
@@ -90,10 +84,8 @@ impl<'s> Linter<'s> {
             }
         }
         if let (Some(at), false) = (self.null_traps.first(), self.checks_numbers) {
-            self.warnings.add(
-                *at,
-                "this is also true for JSON null, which is greater than every number; is_num(x) excludes it",
-            );
+            self.warnings
+                .add(*at, "this is also true for JSON null, which is greater than every number; is_num(x) excludes it");
         }
     }
 
@@ -154,8 +146,7 @@ impl<'s> Linter<'s> {
             Comparison::Less | Comparison::LessOrEqual => (&sides[1], &sides[0]),
             _ => return,
         };
-        let is_number =
-            lesser.constant().is_some_and(Value::is_number) || matches!(lesser.kind, ExprKind::Negate(_));
+        let is_number = lesser.constant().is_some_and(Value::is_number) || matches!(lesser.kind, ExprKind::Negate(_));
         if is_number && self.origin(greater) == Origin::Json {
             self.null_traps.push(sides[0].at);
         }
@@ -163,7 +154,10 @@ impl<'s> Linter<'s> {
             .iter()
             .find(|side| side.constant().and_then(Value::as_str).is_some_and(|it| it.parse::<f64>().is_ok()))
         {
-            self.warnings.add(side.at, "two texts are compared by their bytes, so '15' is less than '9'; write the number without quotes");
+            self.warnings.add(
+                side.at,
+                "two texts are compared by their bytes, so '15' is less than '9'; write the number without quotes",
+            );
         }
     }
 
@@ -192,12 +186,8 @@ impl<'s> Linter<'s> {
 
     fn origin(&self, node: &ExprNode) -> Origin {
         match node.path() {
-            Some(path) if path.segments.is_empty() => {
-                self.names.get(path.name).copied().unwrap_or(Origin::Other)
-            }
-            Some(path) if matches!(Column::from_name(path.name), None | Some(Column::Payload)) => {
-                Origin::Json
-            }
+            Some(path) if path.segments.is_empty() => self.names.get(path.name).copied().unwrap_or(Origin::Other),
+            Some(path) if matches!(Column::from_name(path.name), None | Some(Column::Payload)) => Origin::Json,
             _ => Origin::Other,
         }
     }

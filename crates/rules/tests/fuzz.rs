@@ -13,15 +13,14 @@ mod patterns;
 
 use harness::{Random, fuzz};
 use host::TestHost;
-use rules::{
-    Column, Columns, Escape, EventType, Fault, Host, Input, Memory, MemoryScope, Statement, Template, Value,
-};
+use rules::{Column, Columns, Escape, EventType, Fault, Host, Input, Memory, MemoryScope, Statement, Template, Value};
 
 /// Number of random inputs in an ordinary test run.
 const RUNS: u64 = 5000;
 const PAYLOAD: &str =
     r#"{"a": [1, -2.5e3, {"b": null}], "s": "x\u00e9\ud83c\udf21\n°", "j": "{\"k\": [true]}", "i": 2}"#;
-const NAMES: &str = "x y item topic payload payload.a payload.s payload.j.k payload.a[i] payload.a[-1].b x.k x[0] x[-0] x[y] y[1].k";
+const NAMES: &str =
+    "x y item topic payload payload.a payload.s payload.j.k payload.a[i] payload.a[-1].b x.k x[0] x[-0] x[y] y[1].k";
 const CONSTANTS: &str = r"0 1 -1 7 64 300 9223372036854775807 -9223372036854775808 99999999999999999999 0.0 -0.5 1.7e308 5.0e-324 true
     '' 'é' 'a.b' [] [1..3] [x,y] x[2..-1] 'nanosecond' 'bits' 'float' 'both' '%N%::z' '~*.*e' '~-9.3g' '~p~w' hexstr2bin('FF00')";
 
@@ -62,12 +61,9 @@ fn compile_and_run(sql: &str) {
 
 /// Returns the examples of the reference, so that a new function is fuzzed too.
 fn examples() -> Vec<&'static str> {
-    let rows = include_str!("../../../docs/reference/rule-sql.md")
-        .lines()
-        .map(|row| row.split(" | ").collect::<Vec<_>>());
-    rows.filter(|cells| cells.len() == 4)
-        .filter_map(|cells| cells[2].strip_prefix('`')?.strip_suffix('`'))
-        .collect()
+    let rows =
+        include_str!("../../../docs/reference/rule-sql.md").lines().map(|row| row.split(" | ").collect::<Vec<_>>());
+    rows.filter(|cells| cells.len() == 4).filter_map(|cells| cells[2].strip_prefix('`')?.strip_suffix('`')).collect()
 }
 
 fn word(random: &mut Random, words: &'static str) -> &'static str {
@@ -105,12 +101,9 @@ fn statement(random: &mut Random, examples: &[&str]) -> String {
         fields.collect::<Vec<_>>().join(", ")
     };
     let head = match random.below(3) {
-        0 => format!(
-            "FOREACH {}, payload.a DO {} INCASE {} != []",
-            fields(random),
-            fields(random),
-            word(random, NAMES)
-        ),
+        0 => {
+            format!("FOREACH {}, payload.a DO {} INCASE {} != []", fields(random), fields(random), word(random, NAMES))
+        }
         _ => format!("SELECT {}", fields(random)),
     };
     format!("{head} FROM \"t/#\" WHERE NOT {} = []", word(random, NAMES))
@@ -147,9 +140,8 @@ fn functions_that_parse_take_any_bytes() {
         ("int(payload)", b"-12.5e+3"),
         ("substr(payload, 1, 2)", "e\u{301}🇩🇪\r\n".as_bytes()),
     ];
-    let calls = calls.map(|(call, sample)| {
-        (Statement::compile(&format!("SELECT {call} AS v FROM t")).unwrap(), [sample.to_vec()])
-    });
+    let calls = calls
+        .map(|(call, sample)| (Statement::compile(&format!("SELECT {call} AS v FROM t")).unwrap(), [sample.to_vec()]));
     fuzz("rule functions", RUNS, |random| {
         let (statement, samples) = &calls[random.below(calls.len())];
         let bytes = random.bytes(samples, b"\\()[]{}*?~.-0");
@@ -159,8 +151,7 @@ fn functions_that_parse_take_any_bytes() {
 
 #[test]
 fn json_is_read_as_serde_reads_it_and_templates_keep_their_structure() {
-    let statement =
-        Statement::compile("SELECT json_decode(payload) AS v, payload.a[-1].b AS b FROM t").unwrap();
+    let statement = Statement::compile("SELECT json_decode(payload) AS v, payload.a[-1].b AS b FROM t").unwrap();
     let template = Template::new(r#"["<${p}>", ${p}, ${p.a}, {${p}: 1}]"#, Escape::Body).unwrap();
     let samples = [PAYLOAD.into(), br#"{"a": "${p}", "b": ${p.a}0}"#.into(), br#""\"""#.into()];
     let parse = |text: &[u8]| serde_json::from_slice::<serde_json::Value>(text);
@@ -176,9 +167,6 @@ fn json_is_read_as_serde_reads_it_and_templates_keep_their_structure() {
             assert_eq!(body.as_array().unwrap().len(), 4);
             assert_eq!(body[0], format!("<{}>", String::from_utf8_lossy(&bytes)));
         }
-        drop(
-            Template::new(&String::from_utf8_lossy(&bytes), escape)
-                .and_then(|it| it.render(&result, &mut out)),
-        );
+        drop(Template::new(&String::from_utf8_lossy(&bytes), escape).and_then(|it| it.render(&result, &mut out)));
     });
 }

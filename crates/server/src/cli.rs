@@ -112,8 +112,7 @@ fn fail_unknown_command(command: &str) -> ExitCode {
 
 fn run_command(install: &Installation, node: RunNodeFn, command: &str, rest: &[String]) -> ExitCode {
     // These commands report all faults of the configuration. The others need only the name of the node.
-    let reads_all =
-        ["start", "restart", "reboot", "console", "foreground", "check_conf", "import-4.4", serve::SERVE];
+    let reads_all = ["start", "restart", "reboot", "console", "foreground", "check_conf", "import-4.4", serve::SERVE];
     if !reads_all.contains(&command)
         && let Err(why) = config::validate_node_name(&install.node_name)
     {
@@ -135,10 +134,9 @@ fn run_command(install: &Installation, node: RunNodeFn, command: &str, rest: &[S
             Some(pid) => succeed(&pid.to_string()),
             None => fail(&install.not_responding_message()),
         },
-        "ping" => fail(
-            &ctl::permission_error(&install.controlled_node())
-                .unwrap_or_else(|| install.not_responding_message()),
-        ),
+        "ping" => {
+            fail(&ctl::permission_error(&install.controlled_node()).unwrap_or_else(|| install.not_responding_message()))
+        }
         "ctl" => run_ctl(install, rest),
         "check_conf" => check_conf(install),
         "import-4.4" => import::import(install, rest),
@@ -151,12 +149,10 @@ fn run_command(install: &Installation, node: RunNodeFn, command: &str, rest: &[S
             print(&format!("Missing version argument\nUsage: emqx {command} {{version}}"));
             ExitCode::FAILURE
         }
-        "upgrade" | "downgrade" | "install" | "unpack" | "uninstall" => fail(
-            "There are no release packages: put the new program in the place of bin/emqx and restart the node",
-        ),
-        "attach" | "remote_console" | "eval" | "rpc" | "rpcterms"
-            if !ctl::ping(&install.controlled_node()) =>
-        {
+        "upgrade" | "downgrade" | "install" | "unpack" | "uninstall" => {
+            fail("There are no release packages: put the new program in the place of bin/emqx and restart the node")
+        }
+        "attach" | "remote_console" | "eval" | "rpc" | "rpcterms" if !ctl::ping(&install.controlled_node()) => {
             fail("Node is not running!")
         }
         "attach" | "remote_console" | "eval" | "rpc" | "rpcterms" | "escript" | "ertspath" => {
@@ -200,8 +196,7 @@ fn check_conf(install: &Installation) -> ExitCode {
             let mut lines = vec![texts::conf_is_ok(&settings)];
             if let count @ 1.. = settings.layers.cluster.len() {
                 let file = settings.node.data_dir.join(config::cluster_values::FILE);
-                lines
-                    .push(format!("Values of the cluster win over the files: {count} in {}", file.display()));
+                lines.push(format!("Values of the cluster win over the files: {count} in {}", file.display()));
             }
             lines.extend(found.login);
             let exposures = settings.exposures().into_iter().map(|exposure| exposure.text).collect();
@@ -210,8 +205,7 @@ fn check_conf(install: &Installation) -> ExitCode {
             lines.extend(texts::settings_without_effect(&settings, |key| settings.is_relevant(key)));
             print(&lines.join("\n"));
             // The node would start, but without some of the listeners or keys.
-            let missing =
-                [texts::closed_listeners_message(&found.closed), found.skipped_keys.join("\n")].join("\n");
+            let missing = [texts::closed_listeners_message(&found.closed), found.skipped_keys.join("\n")].join("\n");
             if missing.trim().is_empty() { ExitCode::SUCCESS } else { fail(missing.trim()) }
         }
         Err(problems) => fail(&problems),
@@ -223,21 +217,16 @@ fn check_conf(install: &Installation) -> ExitCode {
 /// # Errors
 /// All faults that would keep the node from starting.
 fn load_and_check_settings(install: &Installation) -> Result<(Settings, StartCheckResults), String> {
-    let settings =
-        config::load(&install.root, &install.environment).map_err(|problems| problems.to_string())?;
+    let settings = config::load(&install.root, &install.environment).map_err(|problems| problems.to_string())?;
     let warnings = settings.warnings.clone();
-    match crate::run::emqx5::check(&settings)
-        .and_then(|of_5| Ok((of_5, crate::run::check_start_files(&settings)?)))
-    {
+    match crate::run::emqx5::check(&settings).and_then(|of_5| Ok((of_5, crate::run::check_start_files(&settings)?))) {
         Ok((of_5, found)) => {
             let of_5 = of_5.iter().map(|line| format!("{line} for EMQX 5, and the node does not apply that"));
             let warnings = [warnings, of_5.collect(), found.warnings].concat();
             Ok((settings, StartCheckResults { warnings, ..found }))
         }
         // Show the warnings too, because the cause may be a setting with a warning, such as a value in quotes.
-        Err(why) => {
-            Err([warnings, vec![why], Vec::from_iter(settings.recovery_advice())].concat().join("\n"))
-        }
+        Err(why) => Err([warnings, vec![why], Vec::from_iter(settings.recovery_advice())].concat().join("\n")),
     }
 }
 

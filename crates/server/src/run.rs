@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use broker::routes::Destination;
+use broker::routing::routes::Destination;
 use broker::{ShardConfig, StoredSession};
 use tokio::sync::oneshot;
 use tokio::task::{self, spawn_local};
@@ -58,8 +58,7 @@ pub fn run(settings: Settings, ready: StartupReporter) -> Result<(), StartError>
         .enable_all()
         .build()
         .map_err(|e| StartError(format!("The control thread cannot start: {e}")))?;
-    stop::spawn_watchdog()
-        .map_err(|e| StartError(format!("The thread that limits a stop cannot start: {e}")))?;
+    stop::spawn_watchdog().map_err(|e| StartError(format!("The thread that limits a stop cannot start: {e}")))?;
     let local = task::LocalSet::new();
     let ended = local.block_on(&runtime, serve(settings, ready));
     drop(local);
@@ -125,27 +124,18 @@ type FirstDiscoveryRound = Option<oneshot::Receiver<()>>;
 
 impl RunningNode {
     /// Starts all threads and tasks. Clients cannot connect yet.
-    fn start(
-        prepared: PreparedNode,
-        settings: &Settings,
-    ) -> Result<(RunningNode, FirstDiscoveryRound), StartError> {
+    fn start(prepared: PreparedNode, settings: &Settings) -> Result<(RunningNode, FirstDiscoveryRound), StartError> {
         let PreparedNode { name, peers, registration, listeners, store, disk, .. } = prepared;
         let PreparedNode { shared, unstarted, shards, mut control, inbox, bell, discovery, .. } = prepared;
         let dialer = control.dialer();
         let shard_threads = start_shards(unstarted, prepared.replica, settings, &shared, &shards)?;
-        let node =
-            Arc::new(Node::new(settings, shared.clone(), shards.clone(), listeners.clone(), &mut control));
+        let node = Arc::new(Node::new(settings, shared.clone(), shards.clone(), listeners.clone(), &mut control));
         let metrics = Arc::new(Metrics::new(node.clone()));
         let integration = Integration::start(&node).map_err(StartError)?;
         add_plugin_counters(&metrics, integration.clone());
         let gateways = Gateways::new(node.clone());
-        let admin = admin::Service::start(
-            &node,
-            metrics.clone(),
-            integration.clone(),
-            gateways.clone(),
-            discovery.clone(),
-        )?;
+        let admin =
+            admin::Service::start(&node, metrics.clone(), integration.clone(), gateways.clone(), discovery.clone())?;
         let accepting_peers = accept_peers(peers, &dialer, &shared, &discovery)?;
         if let Some(registration) = registration {
             // epmd frees the node's name when this connection ends, so the connection stays open until the process ends.
@@ -157,11 +147,7 @@ impl RunningNode {
         let mut background = vec![
             spawn_local(node::expiry::sweep_expired_records(handle.clone())),
             spawn_local(node::pressure::monitor_memory(memory.clone(), shards.clone(), handle.clone())),
-            spawn_local(node::drop_alarms::run_drop_alarms(
-                node.drops.clone(),
-                shards.clone(),
-                handle.clone(),
-            )),
+            spawn_local(node::drop_alarms::run_drop_alarms(node.drops.clone(), shards.clone(), handle.clone())),
             spawn_local(observe::alarms::watch(node.clone(), store)),
             spawn_local(observe::sys::start(&node, metrics.clone())),
             spawn_local(observe::push_gateway::run(node.clone(), metrics.clone())),
@@ -236,9 +222,7 @@ impl RunningNode {
                 Ok(CatchUpProgress::Connecting) if Instant::now() < connect_until => {}
                 Ok(CatchUpProgress::Copying) if began.elapsed() < COPY_LIMIT => {}
                 Ok(CatchUpProgress::Copying) => {
-                    return tracing::warn!(
-                        "the routes of a member are still missing: clients are let in without them"
-                    );
+                    return tracing::warn!("the routes of a member are still missing: clients are let in without them");
                 }
                 _ => return,
             }
@@ -279,15 +263,12 @@ impl RunningNode {
         let listeners = &self.node.listeners;
         let all = listeners.clone();
         let refresh = move |pace| crl::refresh_crls_periodically(all.clone(), pace, has_all_crls);
-        self.background
-            .push(spawn_local(self.node.clone().run_with_settings(|settings| settings.revocation, refresh)));
+        self.background.push(spawn_local(self.node.clone().run_with_settings(|settings| settings.revocation, refresh)));
         if self.node.shared.stores_sessions {
-            self.background
-                .push(spawn_local(node::downtime::record_last_run(settings.node.data_dir.clone())));
+            self.background.push(spawn_local(node::downtime::record_last_run(settings.node.data_dir.clone())));
         }
         listeners.open(&self.node.shards, ready).await;
-        let upkeep =
-            listeners.clone().run_background_tasks(self.node.shards.clone(), self.node.control.clone());
+        let upkeep = listeners.clone().run_background_tasks(self.node.shards.clone(), self.node.control.clone());
         self.background.push(spawn_local(upkeep));
         let SharedNodeState { delayed, clock, .. } = &*self.node.shared;
         self.background.push(spawn_local(delayed::scheduler::run(self.node.clone())));
@@ -297,10 +278,8 @@ impl RunningNode {
             clock: clock.clone(),
         };
         self.background.push(spawn_local(keeper.run(self.node.live_settings())));
-        self.background.push(spawn_local(node::reclaim::run(
-            self.node.shared.memory.clone(),
-            self.node.control.clone(),
-        )));
+        self.background
+            .push(spawn_local(node::reclaim::run(self.node.shared.memory.clone(), self.node.control.clone())));
         self.admin.create_configured_applications();
         self.node.set_phase(LifecyclePhase::Running);
         self.gateways.apply().await;
@@ -357,7 +336,6 @@ fn accept_peers(
 mod tests;
 
 fn add_plugin_counters(metrics: &Metrics, integration: Arc<Integration>) {
-    let metric =
-        |(name, count)| Metric::new(name, Kind::Counter, "Events of a plugin.", Values::One(count as f64));
+    let metric = |(name, count)| Metric::new(name, Kind::Counter, "Events of a plugin.", Values::One(count as f64));
     metrics.add_source(move || integration.counters().into_iter().map(metric).collect());
 }

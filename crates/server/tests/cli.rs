@@ -28,21 +28,12 @@ fn main() -> ExitCode {
             "a_node_in_the_background_keeps_no_file_of_its_caller_open",
             a_node_in_the_background_keeps_no_file_of_its_caller_open,
         ),
-        (
-            "root_starts_a_node_as_the_user_that_ran_it_before",
-            root_starts_a_node_as_the_user_that_ran_it_before,
-        ),
+        ("root_starts_a_node_as_the_user_that_ran_it_before", root_starts_a_node_as_the_user_that_ran_it_before),
         ("a_full_disk_behind_the_output_does_not_matter", a_full_disk_behind_the_output_does_not_matter),
-        (
-            "a_stop_waits_for_the_process_up_to_its_time_limit",
-            a_stop_waits_for_the_process_up_to_its_time_limit,
-        ),
+        ("a_stop_waits_for_the_process_up_to_its_time_limit", a_stop_waits_for_the_process_up_to_its_time_limit),
         ("a_panic_that_ends_the_node_is_in_its_log", a_panic_that_ends_the_node_is_in_its_log),
         ("commands_work_without_a_running_node", commands_work_without_a_running_node),
-        (
-            "check_conf_reports_files_and_settings_without_effect",
-            check_conf_reports_files_and_settings_without_effect,
-        ),
+        ("check_conf_reports_files_and_settings_without_effect", check_conf_reports_files_and_settings_without_effect),
         ("a_node_starts_in_a_directory_with_a_long_path", a_node_starts_in_a_directory_with_a_long_path),
         ("a_program_alone_in_a_directory_runs", a_program_alone_in_a_directory_runs),
         ("a_node_reports_its_state_to_systemd", a_node_reports_its_state_to_systemd),
@@ -71,11 +62,10 @@ fn node(settings: Settings, ready: StartupReporter) -> Result<(), StartError> {
         let _abort_on_panic = platform::abort_on_panic::AbortOnPanic;
         panic!("the panic of this test");
     }
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime can be made");
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime can be made");
     runtime.block_on(async {
-        let mut ended = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())
-            .expect("signals can be caught");
+        let mut ended =
+            tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate()).expect("signals can be caught");
         let status = format!("{{\"node\":\"{}\"}}", settings.node.name);
         let router = axum::Router::new().route("/status", axum::routing::get(|| async { status }));
         let socket = settings.node.data_dir.join("ctl.sock");
@@ -95,9 +85,8 @@ fn node(settings: Settings, ready: StartupReporter) -> Result<(), StartError> {
 /// Binds the socket by a path relative to the working directory, because a long absolute path is not valid. The command line has
 /// made the root of the installation the working directory.
 fn bind(socket: &Path) -> tokio::net::UnixListener {
-    let short = socket
-        .strip_prefix(std::env::current_dir().expect("a working directory"))
-        .expect("data is under the root");
+    let short =
+        socket.strip_prefix(std::env::current_dir().expect("a working directory")).expect("data is under the root");
     tokio::net::UnixListener::bind(short).expect("the socket can be bound")
 }
 
@@ -113,8 +102,7 @@ impl Installation {
         for part in ["bin", "etc"] {
             fs::create_dir_all(root.join(part)).expect("a directory can be made");
         }
-        fs::copy(std::env::current_exe().expect("a program"), root.join("bin/emqx"))
-            .expect("a program can be copied");
+        fs::copy(std::env::current_exe().expect("a program"), root.join("bin/emqx")).expect("a program can be copied");
         std::os::unix::fs::symlink("emqx", root.join("bin/emqx_ctl")).expect("a link can be made");
         fs::write(root.join("etc/emqx.conf"), conf).expect("a file can be written");
         Self { _dir: dir, root }
@@ -145,8 +133,7 @@ fn texts(output: Output) -> (i32, String, String) {
     (output.status.code().unwrap_or(-1), text(output.stdout), text(output.stderr))
 }
 
-const CONF: &str =
-    "node.name = emqx@127.0.0.1\nnode.cookie = secret\nnode.data_dir = data\nlog.level = info\n";
+const CONF: &str = "node.name = emqx@127.0.0.1\nnode.cookie = secret\nnode.data_dir = data\nlog.level = info\n";
 
 /// A start has not waited for its time-out of 150 s. Only the quiet machine of `make soak` can show the 3 s that it may take.
 #[track_caller]
@@ -163,10 +150,7 @@ fn a_node_starts_answers_and_stops() {
     assert_eq!(install.run(&["stop"]), (1, String::new(), refused.to_owned()));
     assert_eq!(install.run(&["pid"]), (1, String::new(), refused.to_owned()));
     let began = Instant::now();
-    assert_eq!(
-        install.run(&["start"]),
-        (0, format!("FlockMQ {version} is started successfully!\n"), String::new())
-    );
+    assert_eq!(install.run(&["start"]), (0, format!("FlockMQ {version} is started successfully!\n"), String::new()));
     was_quick(began);
     assert_eq!(install.run(&["ping"]), (0, "pong\n".into(), String::new()));
     let (code, pid, _) = install.run(&["pid"]);
@@ -199,8 +183,7 @@ fn a_node_starts_answers_and_stops() {
     );
     assert_ne!(install.run(&["pid"]).1, pid);
     // A running node can be found and stopped even if its configuration is invalid by now.
-    fs::write(install.root.join("etc/emqx.conf"), "cluster.autoheal = perhaps\n")
-        .expect("a file can be written");
+    fs::write(install.root.join("etc/emqx.conf"), "cluster.autoheal = perhaps\n").expect("a file can be written");
     assert_eq!(install.run(&["restart"]).0, 1);
     assert_eq!(install.run(&["ping"]).0, 0);
     assert_eq!(install.run(&["stop"]), (0, "ok\n".into(), String::new()));
@@ -223,10 +206,7 @@ fn a_start_that_fails_says_why_at_once() {
     let err = failing(CONF, &[("EMQX_NODE_NAME", "fail@127.0.0.1")]);
     assert_eq!(err, "port 4370 is in use\n");
     let err = failing("cluster.bogus = 1\ncluster.autoheal = true\n", &[]);
-    assert!(
-        err.contains("tried to set cluster.bogus") && err.contains("acceptable values are: on, off"),
-        "{err}"
-    );
+    assert!(err.contains("tried to set cluster.bogus") && err.contains("acceptable values are: on, off"), "{err}");
     let err = failing(CONF, &[("EMQX_NODE_NAME", "em!qx@127.0.0.1")]);
     assert!(err.contains("Invalid node name, should be of format '^[0-9A-Za-z_-]+$'."), "{err}");
     let err = failing(&format!("{CONF}log.dir = /proc/none\n"), &[]);
@@ -257,10 +237,7 @@ fn a_node_in_the_foreground_prints_its_start_on_the_console() {
         assert!(n > 0, "{heard}");
         heard.push_str(&String::from_utf8_lossy(&piece[..n]));
     }
-    assert!(
-        heard.starts_with("Starting emqx on node emqx@127.0.0.1\nStart mqtt:tcp:external listener on "),
-        "{heard}"
-    );
+    assert!(heard.starts_with("Starting emqx on node emqx@127.0.0.1\nStart mqtt:tcp:external listener on "), "{heard}");
     assert_eq!(install.run(&["stop"]).0, 0);
     assert!(child.wait().expect("the process ends").success());
     let mut err = String::new();
@@ -281,8 +258,7 @@ fn a_node_in_the_background_logs_to_its_files() {
 fn a_node_in_the_background_keeps_no_file_of_its_caller_open() {
     let install = Installation::new("", CONF);
     let lock = install.root.join("lock of a script");
-    let script =
-        format!("exec 9>'{}'; exec '{}' start", lock.display(), install.root.join("bin/emqx").display());
+    let script = format!("exec 9>'{}'; exec '{}' start", lock.display(), install.root.join("bin/emqx").display());
     let output = Command::new("sh").args(["-c", &script]).output().expect("there is a shell");
     assert_eq!(texts(output).0, 0);
     let (_, pid, _) = install.run(&["pid"]);
@@ -378,10 +354,9 @@ fn commands_work_without_a_running_node() {
         (1, "Missing version argument\nUsage: emqx upgrade {version}\n".into(), String::new())
     );
     assert_eq!(install.run(&["attach"]), (1, String::new(), "Node is not running!\n".into()));
-    for output in [
-        install.command("emqx_ctl", &["status"]).output(),
-        install.command("emqx", &["ctl", "status"]).output(),
-    ] {
+    for output in
+        [install.command("emqx_ctl", &["status"]).output(), install.command("emqx", &["ctl", "status"]).output()]
+    {
         let (code, _, err) = texts(output.expect("the program can be run"));
         assert_eq!(code, 1);
         assert!(err.starts_with("Node 'emqx@127.0.0.1' not responding to pings."), "{err}");
@@ -396,10 +371,7 @@ fn check_conf_reports_files_and_settings_without_effect() {
     let first = format!("{}/etc/emqx.conf(include etc/more.conf) is ok\n", install.root.display());
     assert_eq!(code, 0);
     assert!(out.starts_with(&first), "{out}");
-    assert!(
-        out.contains("No effect here: node.async_threads: there is no Erlang virtual machine here."),
-        "{out}"
-    );
+    assert!(out.contains("No effect here: node.async_threads: there is no Erlang virtual machine here."), "{out}");
     assert!(out.contains("rpc.mode"), "{out}");
     assert!(!out.contains("secret"), "{out}");
 }
@@ -414,8 +386,7 @@ fn a_node_starts_in_a_directory_with_a_long_path() {
 fn a_program_alone_in_a_directory_runs() {
     let dir = tempfile::tempdir().expect("a directory can be made");
     let root = fs::canonicalize(dir.path()).expect("it is there");
-    fs::copy(std::env::current_exe().expect("a program"), root.join("emqx"))
-        .expect("a program can be copied");
+    fs::copy(std::env::current_exe().expect("a program"), root.join("emqx")).expect("a program can be copied");
     let run = |program: &Path, words: &[&str]| {
         texts(Command::new(program).args(words).current_dir("/").output().expect("the program can be run"))
     };
@@ -455,10 +426,7 @@ fn a_node_reports_its_state_to_systemd() {
     let manager = std::os::unix::net::UnixDatagram::bind(&path).expect("a socket can be bound");
     manager.set_read_timeout(Some(Duration::from_secs(10))).expect("a socket has a time limit");
     let mut node = install.command("emqx", &["foreground"]);
-    let node = node
-        .env("NOTIFY_SOCKET", &path)
-        .stdout(std::process::Stdio::null())
-        .stderr(std::process::Stdio::null());
+    let node = node.env("NOTIFY_SOCKET", &path).stdout(std::process::Stdio::null()).stderr(std::process::Stdio::null());
     let mut node = node.spawn().expect("the program can be run");
     let mut message = [0; 64];
     let length = manager.recv(&mut message).expect("a message comes");

@@ -58,8 +58,7 @@ fn configurations() {
 fn terms() {
     let sample = "{allow, {user, \"dashboard\"}, subscribe, [\"$SYS/#\", {eq, \"a\"}]}.\n{deny, all}. % end\n[{'a b', 1.5}, <<\"x\">>].\n";
     fuzz("terms", 20_000, |random| {
-        let _ =
-            config::erlang_term::parse(&String::from_utf8_lossy(&random.bytes(&[sample.into()], SPECIAL)));
+        let _ = config::erlang_term::parse(&String::from_utf8_lossy(&random.bytes(&[sample.into()], SPECIAL)));
     });
 }
 
@@ -79,8 +78,7 @@ fn handshakes() {
     // All bytes that a valid peer sends, with its proof.
     let (mut sent, mut back, mut out) = (Vec::new(), Vec::new(), Vec::new());
     let seeks = NodeName::parse("n2@127.0.0.1").unwrap();
-    let mut peer =
-        Handshake::dial(local(1), seeks, ConnectionPurpose::Probe, [1; 32], Now::new(0, 0), &mut sent);
+    let mut peer = Handshake::dial(local(1), seeks, ConnectionPurpose::Probe, [1; 32], Now::new(0, 0), &mut sent);
     let mut side = accept();
     side.receive(&sent, &mut back);
     peer.receive(&back, &mut out);

@@ -52,11 +52,9 @@ fn parse(mut args: impl Iterator<Item = String>) -> Option<Options> {
 
 /// The first seed of each kind of run, and the number of its seeds.
 fn all_kinds(count: u64) -> Vec<(u64, u64)> {
-    let quorum =
-        [sim::QUORUM, sim::QUORUM_BURSTS, sim::QUORUM_STORIES, sim::QUORUM_PAIRS, sim::QUORUM_CROWDS];
+    let quorum = [sim::QUORUM, sim::QUORUM_BURSTS, sim::QUORUM_STORIES, sim::QUORUM_PAIRS, sim::QUORUM_CROWDS];
     let quorum = quorum.into_iter().flat_map(|first| [(first, count), (first + sim::WITH_SINK, count)]);
-    let others =
-        [sim::EXCLUSIVE, sim::EVACUATIONS, sim::STORED, sim::OPERATIONS].map(|first| (first, count / 4));
+    let others = [sim::EXCLUSIVE, sim::EVACUATIONS, sim::STORED, sim::OPERATIONS].map(|first| (first, count / 4));
     quorum.chain([(0, count), (sim::DELIVERY, 10 * count)]).chain(others).collect()
 }
 

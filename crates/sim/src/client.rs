@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use mqtt::codec::frame;
 use mqtt::packet::{
-    Ack, AckKind, Connect, Disconnect, Packet, Publish, Subscribe, SubscribeFilter, SubscriptionOptions,
-    Unsubscribe, Will,
+    Ack, AckKind, Connect, Disconnect, Packet, Publish, Subscribe, SubscribeFilter, SubscriptionOptions, Unsubscribe,
+    Will,
 };
 use mqtt::{Properties, Property, QoS, Reason, Version};
 
@@ -251,13 +251,7 @@ impl Client {
         events
     }
 
-    fn process(
-        &mut self,
-        packet: Packet<'_>,
-        events: &mut Vec<ClientEvent>,
-        out: &mut Vec<u8>,
-        acks: &mut Vec<u8>,
-    ) {
+    fn process(&mut self, packet: Packet<'_>, events: &mut Vec<ClientEvent>, out: &mut Vec<u8>, acks: &mut Vec<u8>) {
         let version = self.version;
         match packet {
             Packet::Connack(connack) if connack.reason.is_error() => {
@@ -327,13 +321,7 @@ impl Client {
         }
     }
 
-    fn acknowledged(
-        &mut self,
-        answer: &Ack<'_>,
-        events: &mut Vec<ClientEvent>,
-        out: &mut Vec<u8>,
-        acks: &mut Vec<u8>,
-    ) {
+    fn acknowledged(&mut self, answer: &Ack<'_>, events: &mut Vec<ClientEvent>, out: &mut Vec<u8>, acks: &mut Vec<u8>) {
         let id = answer.packet_id;
         if answer.kind == AckKind::Pubrel {
             self.received.remove(&id);

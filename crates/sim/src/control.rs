@@ -4,16 +4,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker::Ticket;
-use broker::exclusive::{Effect, ExclusiveClaims, RoundId};
-use broker::holders::Holders;
-use broker::registry::AbsenceReason;
-use broker::replicated::Notices;
+use broker::replica::Notices;
 use broker::retained::Retained;
-use broker::routes::{Change, Destination, GroupCount, Interest};
+use broker::routing::exclusive::{Effect, ExclusiveClaims, RoundId};
+use broker::routing::routes::{Change, Destination, GroupCount, Interest};
+use broker::sessions::handoff::holders::Holders;
+use broker::sessions::handoff::registry::AbsenceReason;
 use cluster::replica::{BucketDigests, HybridClock, Origin};
 use cluster::{
-    Cause, CommandId, DialId, DownReason, Effects, Event, Incarnation, LinkId, MapId, NodeId, NodeName,
-    Outcome, Records, RequestId, Stamp, TableId, VisitEntries, VisitRecords, WipeReason,
+    Cause, CommandId, DialId, DownReason, Effects, Event, Incarnation, LinkId, MapId, NodeId, NodeName, Outcome,
+    Records, RequestId, Stamp, TableId, VisitEntries, VisitRecords, WipeReason,
 };
 
 use crate::shard_io::TracedBytes;
@@ -28,7 +28,7 @@ pub const CLIENTS: TableId = TableId(3);
 pub const EXCLUSIVE: TableId = TableId(4);
 /// Shared filters with members whose sessions outlive their connections.
 pub const LASTING_GROUPS: TableId = TableId(5);
-/// See [`broker::holders`].
+/// See [`broker::sessions::handoff::holders`].
 pub const HOLDERS: TableId = TableId(6);
 /// All tables.
 pub const TABLES: [TableId; 6] = [ROUTES, GROUPS, CLIENTS, EXCLUSIVE, LASTING_GROUPS, HOLDERS];
@@ -285,11 +285,7 @@ impl Control {
                 }
             }
             LASTING_GROUPS => {
-                self.interest.apply(&Change::Persistent {
-                    destination,
-                    key: text.into(),
-                    on: value.is_some(),
-                });
+                self.interest.apply(&Change::Persistent { destination, key: text.into(), on: value.is_some() });
             }
             GROUPS => self.interest.apply(&Change::Members {
                 destination,
@@ -298,12 +294,7 @@ impl Control {
             }),
             HOLDERS => self.holders.update_peer_entry(destination, key, value, mqtt::Now(self.now.at)),
             EXCLUSIVE => {
-                self.exclusive.update_peer_claim(
-                    destination,
-                    &text.into(),
-                    value,
-                    &mut self.exclusive_effects,
-                );
+                self.exclusive.update_peer_claim(destination, &text.into(), value, &mut self.exclusive_effects);
             }
             _ => {
                 let shard = home_shard(&text, self.shards);
@@ -388,8 +379,7 @@ impl Effects for Control {
     }
 
     fn node_down(&mut self, node: NodeId, how: DownReason) {
-        let absence =
-            if how == DownReason::Silent { AbsenceReason::OutOfReach } else { AbsenceReason::Ended };
+        let absence = if how == DownReason::Silent { AbsenceReason::OutOfReach } else { AbsenceReason::Ended };
         assert!(self.serving.remove(&node).is_some(), "only a node that serves is masked");
         let destination = Destination::peer(self.slot(node));
         self.interest.apply(&match absence {
@@ -397,10 +387,8 @@ impl Effects for Control {
             AbsenceReason::Ended => Change::Mask { destination },
         });
         if absence == AbsenceReason::OutOfReach {
-            let tables =
-                [ROUTES, LASTING_GROUPS].into_iter().filter_map(|table| self.peer_tables.get(&(node, table)));
-            let filters: Vec<_> =
-                tables.flatten().map(|(key, _)| String::from_utf8_lossy(key).into()).collect();
+            let tables = [ROUTES, LASTING_GROUPS].into_iter().filter_map(|table| self.peer_tables.get(&(node, table)));
+            let filters: Vec<_> = tables.flatten().map(|(key, _)| String::from_utf8_lossy(key).into()).collect();
             self.holders.begin_absence(destination, filters.iter(), mqtt::Now(self.now.at));
         }
         self.exclusive.mark_unreachable(destination);
@@ -420,10 +408,7 @@ impl Effects for Control {
     }
 
     fn node_up(&mut self, node: NodeId, incarnation: Incarnation) {
-        assert!(
-            self.serving.insert(node, incarnation).is_none(),
-            "only a node that does not serve is unmasked"
-        );
+        assert!(self.serving.insert(node, incarnation).is_none(), "only a node that does not serve is unmasked");
         let destination = Destination::peer(self.slot(node));
         self.interest.apply(&Change::Unmask { destination });
         self.holders.end_absence(destination);

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker::delayed::{Key, due_time, key};
-use broker::replicated::{DelayedCopyAnswer, DelayedCopyQuery, DelayedSyncTasks, INHERIT_MS, Replica};
+use broker::replica::{DelayedCopyAnswer, DelayedCopyQuery, DelayedSyncTasks, INHERIT_MS, Replica};
 use broker::{Effects, Shard};
 use consensus::Now;
 use mqtt::{Epoch, Message};
@@ -95,8 +95,7 @@ impl DelayedTasks {
     pub fn step(&mut self, node: &mut Node<'_, impl Effects>) -> bool {
         self.answers.extend(node.replica.take_copy_answers());
         let (answers, is_due) = (std::mem::take(&mut self.answers), node.now.at >= self.wake_at);
-        let is_confirmed =
-            |(batch, _): &mut (Option<u64>, _)| batch.is_none_or(|n| node.shard.is_batch_committed(n));
+        let is_confirmed = |(batch, _): &mut (Option<u64>, _)| batch.is_none_or(|n| node.shard.is_batch_committed(n));
         let confirmed: Vec<_> = self.published.extract_if(.., is_confirmed).collect();
         let has_work = is_due || !answers.is_empty() || !confirmed.is_empty();
         answers.into_iter().for_each(|(number, answer)| self.answered(number, answer, node));
@@ -114,9 +113,7 @@ impl DelayedTasks {
 
     fn answered(&mut self, number: u64, answer: DelayedCopyAnswer, node: &mut Node<'_, impl Effects>) {
         match (self.waiting.remove(&number), answer) {
-            (Some(Then::PassFence), _) => {
-                (self.barrier_since, self.fence_passed_at) = (None, Some(node.now.at))
-            }
+            (Some(Then::PassFence), _) => (self.barrier_since, self.fence_passed_at) = (None, Some(node.now.at)),
             (Some(Then::Load(keys)), DelayedCopyAnswer::Applied) => {
                 self.send(DelayedCopyQuery::Load(keys), Then::Store, node)
             }
@@ -154,10 +151,8 @@ impl DelayedTasks {
             self.send(DelayedCopyQuery::Remove(stale), Then::Nothing, node);
         }
         if let Some((owner, old)) = orphans {
-            let new: Vec<_> = old
-                .iter()
-                .map(|old| key(Epoch(due_time(*old).0.max(node.now.unix)), node.fx.next_stamp()))
-                .collect();
+            let new: Vec<_> =
+                old.iter().map(|old| key(Epoch(due_time(*old).0.max(node.now.unix)), node.fx.next_stamp())).collect();
             self.send(
                 DelayedCopyQuery::Inherit(owner, old.into_iter().zip(new.clone()).collect()),
                 Then::Load(new),
@@ -182,8 +177,7 @@ impl DelayedTasks {
         let all = node.store.0.keys().copied().take_while(|key| due_time(*key).0 <= now.unix);
         let keys: Vec<_> = all.filter(|key| !is_published(key)).collect();
         let Some(first) = keys.first().filter(|_| now.at >= self.publishes_from) else { return };
-        if now.unix - due_time(*first).0 >= MARGIN_MS
-            && self.fence_passed_at.is_none_or(|at| now.at - at >= MARGIN_MS)
+        if now.unix - due_time(*first).0 >= MARGIN_MS && self.fence_passed_at.is_none_or(|at| now.at - at >= MARGIN_MS)
         {
             if self.barrier_since.is_none() {
                 self.send(DelayedCopyQuery::Barrier, Then::PassFence, node);

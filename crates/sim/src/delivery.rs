@@ -8,9 +8,7 @@ mod receiver;
 use std::collections::BTreeMap;
 
 use mqtt::{Epoch, Now};
-use pipeline::{
-    BUFFER_FULL, Batch, Capacity, Effects, KeyOrdering, Options, Outcome, Pipeline, SinkLimits, Time,
-};
+use pipeline::{BUFFER_FULL, Batch, Capacity, Effects, KeyOrdering, Options, Outcome, Pipeline, SinkLimits, Time};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -83,11 +81,8 @@ impl Run {
             ttl_ms: pick(&mut rng, [None, None, Some(8_000)]),
             keeps_dead_letters: false,
         };
-        let limits = SinkLimits {
-            lanes: 8,
-            batch_max: 100,
-            order: pick(&mut rng, [KeyOrdering::ByKey, KeyOrdering::ByLane]),
-        };
+        let limits =
+            SinkLimits { lanes: 8, batch_max: 100, order: pick(&mut rng, [KeyOrdering::ByKey, KeyOrdering::ByLane]) };
         let keys = pick(&mut rng, [1, 3, 40, 5_000]);
         Run {
             now: 0,
@@ -113,13 +108,10 @@ impl Run {
 
     /// Goes to the next event.
     fn step(&mut self) {
-        let (wake_at, answer_at) =
-            (self.machine.wake_at(self.time()), self.attempts.keys().next().map(|key| key.0));
+        let (wake_at, answer_at) = (self.machine.wake_at(self.time()), self.attempts.keys().next().map(|key| key.0));
         assert!(wake_at.is_none_or(|at| at.0 > self.now), "the machine has left work that is due");
-        self.now = [wake_at.map(|at| at.0), answer_at, self.fault_at]
-            .into_iter()
-            .flatten()
-            .fold(self.publish_at, u64::min);
+        self.now =
+            [wake_at.map(|at| at.0), answer_at, self.fault_at].into_iter().flatten().fold(self.publish_at, u64::min);
         let time = self.time();
         if answer_at == Some(self.now)
             && let Some((_, (batch, outcomes))) = self.attempts.pop_first()
@@ -167,10 +159,7 @@ impl Run {
                 self.attempts.insert((self.now + took, batch.slot), (batch, vec![outcome]));
                 continue;
             }
-            assert!(
-                batch.records.len() <= self.options.batch_size.min(self.limits.batch_max),
-                "a batch is too large"
-            );
+            assert!(batch.records.len() <= self.options.batch_size.min(self.limits.batch_max), "a batch is too large");
             assert!(
                 batch.lane < self.limits.lanes && self.attempts.keys().all(|key| key.1 != batch.slot),
                 "a lane is not free"

@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use broker::EvictionOptions;
-use broker::routes::Destination;
+use broker::routing::routes::Destination;
 use rand::RngExt;
 
 use crate::seeds::{EVACUATIONS, STORED};
@@ -24,8 +24,7 @@ pub fn play(world: &mut World, chaos: u64) {
 
 /// One shard may evict a client, and goes on with its push or begins the next one.
 fn step(world: &mut World) {
-    let (host, shard) =
-        (world.rng.random_range(0..world.hosts.len()), world.rng.random_range(0..world.shards));
+    let (host, shard) = (world.rng.random_range(0..world.hosts.len()), world.rng.random_range(0..world.shards));
     let evictions = usize::from(world.rng.random_ratio(1, 30));
     let Some((process, now)) = world.process(host) else { return };
     let peers: Vec<_> = process.control.serving.keys().copied().collect();

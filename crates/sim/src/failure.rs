@@ -33,10 +33,7 @@ impl std::fmt::Display for Failure {
 }
 
 /// Plays a run in a new world. A run that fails is played a second time, in a world that keeps a trace.
-pub(crate) fn watch<T>(
-    new_world: impl Fn(bool) -> World,
-    play: impl Fn(&mut World) -> T,
-) -> Result<T, Box<Failure>> {
+pub(crate) fn watch<T>(new_world: impl Fn(bool) -> World, play: impl Fn(&mut World) -> T) -> Result<T, Box<Failure>> {
     play_once(new_world(false), &play).map_err(|first| match play_once(new_world(true), &play) {
         Err(failure) => failure,
         Ok(_) => {
@@ -51,20 +48,12 @@ fn play_once<T>(mut world: World, play: impl Fn(&mut World) -> T) -> Result<T, B
             Some(violation) => violation,
             None => return Ok(result),
         },
-        Err(panic) => {
-            panic.downcast::<Violation>().map_or_else(|other| of_panic(&*other), |violation| *violation)
-        }
+        Err(panic) => panic.downcast::<Violation>().map_or_else(|other| of_panic(&*other), |violation| *violation),
     };
-    Err(Box::new(Failure {
-        seed: world.seed,
-        violation,
-        at: world.now,
-        trace: world.trace.unwrap_or_default().into(),
-    }))
+    Err(Box::new(Failure { seed: world.seed, violation, at: world.now, trace: world.trace.unwrap_or_default().into() }))
 }
 
 fn of_panic(panic: &(dyn std::any::Any + Send)) -> Violation {
-    let text =
-        panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
+    let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
     Violation { check: "panic", what: text.unwrap_or("without a message").to_owned() }
 }

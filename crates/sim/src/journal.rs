@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use broker::replicated::{Sessions, SurvivingQueues};
+use broker::replica::{Sessions, SurvivingQueues};
 use consensus::{Blob, Bytes, CheckpointStep, Effect, Fork, JournalRead, RECORD_HEADER_BYTES, Recovery};
 use rand::RngExt;
 use rand::rngs::StdRng;
@@ -34,8 +34,7 @@ impl Journal {
         self.synced = self.records.last_key_value().map_or(self.collected, |(_, end)| *end);
         let mut recovery = Recovery::new(Sessions::new(shards, seed), self.synced);
         if !self.checkpoint.is_empty() {
-            let first =
-                recovery.load_checkpoint(self.checkpoint.iter().cloned()).expect("the checkpoint is intact");
+            let first = recovery.load_checkpoint(self.checkpoint.iter().cloned()).expect("the checkpoint is intact");
             for (address, end) in self.records.range(first..) {
                 recovery.replay_record(*address, &self.bytes[contents(*address, *end)]);
             }
@@ -87,8 +86,7 @@ impl Journal {
         }
         let proposals = drafts.map(|draft| {
             let all = old.read(&JournalRead::Bytes(draft.blobs.iter().map(Blob::range).collect()));
-            let intact =
-                draft.blobs.iter().zip(all).map(|(blob, bytes)| blob.matches(&bytes).then_some(bytes));
+            let intact = draft.blobs.iter().zip(all).map(|(blob, bytes)| blob.matches(&bytes).then_some(bytes));
             (draft.finish)(intact.collect())
         });
         proposals.collect()
@@ -120,8 +118,7 @@ impl Journal {
             CheckpointStep::Piece(piece) => self.unfinished.push(piece),
             CheckpointStep::End { before, live } => {
                 self.checkpoint = std::mem::take(&mut self.unfinished);
-                (self.records, self.collected) =
-                    (self.records.split_off(&before), self.collected.max(before));
+                (self.records, self.collected) = (self.records.split_off(&before), self.collected.max(before));
                 let ends = live.iter().map(|extent| extent.start.min(before)).chain([before]);
                 [0].into_iter()
                     .chain(live.iter().map(|extent| extent.end))

@@ -108,14 +108,7 @@ impl Network {
     }
 
     /// Sends a segment to end `to` of a stream. Returns `None` if a cut holds it back.
-    pub fn send(
-        &mut self,
-        stream: u64,
-        to: usize,
-        segment: Segment,
-        now: u64,
-        rng: &mut StdRng,
-    ) -> Option<InFlight> {
+    pub fn send(&mut self, stream: u64, to: usize, segment: Segment, now: u64, rng: &mut StdRng) -> Option<InFlight> {
         let delay = self.delay(rng);
         let known = self.streams.get_mut(&stream)?;
         let direction = (known.ends[1 - to].host, known.ends[to].host);

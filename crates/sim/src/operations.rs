@@ -133,10 +133,7 @@ impl Operations {
 
     fn rejoin(&mut self, world: &mut World) {
         let host = world.rng.random_range(0..self.doomed);
-        if world.clients[self.quitter].conn.is_none()
-            && self.stopping.is_none()
-            && world.rng.random_ratio(1, 20)
-        {
+        if world.clients[self.quitter].conn.is_none() && self.stopping.is_none() && world.rng.random_ratio(1, 20) {
             world.connect(self.quitter, host, true);
         }
         subscribe_once(world, self.quitter, GROUP);
@@ -183,9 +180,7 @@ fn join(world: &mut World, host: usize, is_persistent: bool, filter: Option<&str
 
 /// Subscribes a filter if the client is connected and its session lacks it.
 fn subscribe_once(world: &mut World, client: usize, filter: &str) {
-    if world.clients[client].is_connected()
-        && !world.oracle.sessions[client].subscriptions.contains_key(filter)
-    {
+    if world.clients[client].is_connected() && !world.oracle.sessions[client].subscriptions.contains_key(filter) {
         traffic::subscribe_to(world, client, vec![(filter.to_owned(), QoS::AtLeastOnce)]);
     }
 }

@@ -373,7 +373,7 @@ impl Session {
         self.subscriptions.iter().filter(move |(filter, subscription)| {
             subscription.since.is_some()
                 && !subscription.ending
-                && broker::routes::split_shared_filter(filter).is_none()
+                && broker::routing::routes::split_shared_filter(filter).is_none()
                 && mqtt::topic::matches(filter, topic)
         })
     }

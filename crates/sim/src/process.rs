@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use broker::access::AllowAll;
-use broker::exclusive::RoundId;
-use broker::replicated::Replica;
-use broker::routes::Destination;
+use broker::replica::Replica;
+use broker::routing::exclusive::RoundId;
+use broker::routing::routes::Destination;
 use broker::{Settings, Shard, ShardConfig, StoredSessions};
 use cluster::{Identity, Incarnation, Node, NodeId, NodeName, Now, Setup, Stamp, TableId};
 use rand::RngExt;
@@ -196,12 +196,9 @@ impl Process {
         let shards = shards.chain(self.replicated.as_ref().and_then(|replicated| replicated.wake_at()));
         let out = self.workers.iter().flat_map(|w| &w.io.lanes_out);
         let acks = out.clone().filter(|(_, l)| l.stream.is_some()).filter_map(|(_, l)| l.lane.wake_at());
-        let serves = |peer, slot| {
-            self.control.serving.contains_key(peer) && self.control.slots.get(peer) == Some(slot)
-        };
-        let dials = out
-            .filter(|(slot, l)| l.stream.is_none() && !l.dialling && serves(&l.peer, slot))
-            .map(|(_, l)| l.retry_at);
+        let serves = |peer, slot| self.control.serving.contains_key(peer) && self.control.slots.get(peer) == Some(slot);
+        let dials =
+            out.filter(|(slot, l)| l.stream.is_none() && !l.dialling && serves(&l.peer, slot)).map(|(_, l)| l.retry_at);
         let ins = self.workers.iter().flat_map(|w| w.io.lanes_in.values());
         let ins = ins.filter(|l| l.stream.is_some()).filter_map(|l| l.lane.wake_at());
         let rounds = self.control.rounds.values().map(|round| round.deadline);

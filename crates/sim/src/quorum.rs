@@ -170,10 +170,8 @@ impl Run<'_> {
         self.run_until("all replicas have no message left", |run| check::replicas::is_at_rest(run.world));
         self.judge(check::replicas::are_equal(self.world));
         self.judge(self.checks.queue_limit.holds(&self.history, self.plan.queue_limit, &self.troubles));
-        let limited =
-            self.history.acknowledged().filter(|(_, message)| Audience::Limited.wants(&message.topic));
-        self.history.counts.overflows =
-            limited.filter(|(_, message)| message.receivers.is_empty()).count() as u64;
+        let limited = self.history.acknowledged().filter(|(_, message)| Audience::Limited.wants(&message.topic));
+        self.history.counts.overflows = limited.filter(|(_, message)| message.receivers.is_empty()).count() as u64;
         self.run_until_it_holds(|run| check::replicas::nodes_agree(run.world));
         self.run_for(check::presence::SETTLE_MS);
         self.judge(check::presence::is_online(self.world, &self.online_topics(), &self.troubles));
@@ -208,8 +206,7 @@ impl Run<'_> {
                 continue;
             }
             self.world.now = next;
-            match self.timers.first_entry().filter(|entry| entry.key().0 <= next).map(|entry| entry.remove())
-            {
+            match self.timers.first_entry().filter(|entry| entry.key().0 <= next).map(|entry| entry.remove()) {
                 Some(timer) => self.take_timer(timer),
                 None => return,
             }

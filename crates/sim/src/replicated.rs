@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use broker::replicated::{BufferQuery, Replica, ReplicaOutput, RequestBatch, Sessions};
-use broker::routes::Change;
+use broker::replica::{BufferQuery, Replica, ReplicaOutput, RequestBatch, Sessions};
+use broker::routing::routes::Change;
 use broker::{SessionDurability, Settings};
 use cluster::{NodeId, Now};
 use consensus::{Capacity, JournalRead, Machine, MemberState, NodeKey, Rack, Recovery, Setup, Uptime};
@@ -40,11 +40,7 @@ pub struct Replication {
 
 impl Replication {
     pub fn of_shard(self) -> Settings {
-        Settings {
-            delayed: true,
-            replicates: self.durability == SessionDurability::Quorum,
-            ..Settings::default()
-        }
+        Settings { delayed: true, replicates: self.durability == SessionDurability::Quorum, ..Settings::default() }
     }
 
     /// False for the release with the first rules, and for sessions in memory.
@@ -123,13 +119,7 @@ pub enum StopStep {
 }
 
 impl Replicated {
-    pub fn new(
-        settings: Replication,
-        journal: &mut Journal,
-        shards: usize,
-        now: Now,
-        rng: &mut StdRng,
-    ) -> Replicated {
+    pub fn new(settings: Replication, journal: &mut Journal, shards: usize, now: Now, rng: &mut StdRng) -> Replicated {
         let seed = rng.random();
         let mut recovery = journal.recover(shards, seed);
         for (old, fork) in &mut journal.set_aside {
@@ -184,8 +174,7 @@ impl Replicated {
                 seed,
                 is_wanted: self.settings.durability == SessionDurability::Quorum,
                 voters: 3,
-                rack: [None, Some("a"), Some("a"), Some("b")][usize::from(view.own.0[0] % 4)]
-                    .map(Rack::from_name),
+                rack: [None, Some("a"), Some("a"), Some("b")][usize::from(view.own.0[0] % 4)].map(Rack::from_name),
                 // Short logs make many checkpoints and snapshots.
                 log_bytes: [2_000, 20_000, 1 << 20][(seed >> 8) as usize % 3],
                 slice: self.settings.slice,
@@ -198,10 +187,7 @@ impl Replicated {
         }
         let (early, others) = (std::mem::take(&mut self.early), view.others.iter());
         let Some(replica) = self.replica_mut() else { return };
-        replica.set_nodes(
-            &others.map(|(id, standing)| (NodeKey::from_uuid(id.0), *standing)).collect::<Vec<_>>(),
-            now,
-        );
+        replica.set_nodes(&others.map(|(id, standing)| (NodeKey::from_uuid(id.0), *standing)).collect::<Vec<_>>(), now);
         early.into_iter().for_each(|batch| replica.submit(batch, now));
     }
 
@@ -216,9 +202,7 @@ impl Replicated {
         let memory_free = self.settings.memory_max.map_or(u64::MAX, free).min(self.capacity.memory_free);
         let memory_reserve = self.settings.memory_max.unwrap_or(0) * (REFUSING_FROM - SHORT_FROM) / 200;
         replica.set_capacity(Capacity { backlog_max, memory_free, memory_reserve, ..self.capacity });
-        frames
-            .into_iter()
-            .for_each(|(from, frame)| replica.receive(NodeKey::from_uuid(from.0), &frame.into(), now));
+        frames.into_iter().for_each(|(from, frame)| replica.receive(NodeKey::from_uuid(from.0), &frame.into(), now));
         self.output = Some(replica.turn(now));
         self.turn_at = replica.wake_at(now).map(|at| at.max(now.at + 1));
         self.memory_peak = self.memory_peak.max(replica.sessions().size().image);
@@ -240,8 +224,7 @@ impl Replicated {
     pub fn wake_at(&self) -> Option<u64> {
         let output = self.output.is_some().then_some(0);
         let delayed = self.replica.is_some().then_some(self.delayed.wake_at);
-        let on_shard =
-            [self.turn_at, output, delayed].into_iter().flatten().map(|at| at.max(self.busy_until));
+        let on_shard = [self.turn_at, output, delayed].into_iter().flatten().map(|at| at.max(self.busy_until));
         on_shard.chain(self.sink_task.as_ref().and_then(|task| task.wake_at)).min()
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker::replicated::{Buffer, Records};
+use broker::replica::{Buffer, Records};
 use broker::{DropReason, Event, EventKind, Selection, Selector, SelectorScope, Shard};
 
 const ROOTS: [&str; 2] = ["t/", "r/"];
@@ -55,16 +55,11 @@ impl Rule {
     pub fn observe(&mut self, event: &Event<'_>) {
         let Event::Published { message, .. } = event else { return };
         let Some(buffer) = &self.buffer else { return self.unrecorded.push(message.payload.to_vec()) };
-        let client: u64 =
-            message.topic.split('/').nth(1).and_then(|level| level.parse().ok()).expect("a publisher");
+        let client: u64 = message.topic.split('/').nth(1).and_then(|level| level.parse().ok()).expect("a publisher");
         self.last_id = self.last_id.wrapping_add(1);
         let row = [&self.last_id.to_be_bytes(), &client.to_be_bytes(), message.payload].concat();
         self.records.trigger = event.into();
-        self.records.push(
-            buffer,
-            message.created,
-            &[&pipeline::format::encode_header(client, &row, &[]), &row],
-        );
+        self.records.push(buffer, message.created, &[&pipeline::format::encode_header(client, &row, &[]), &row]);
     }
 
     /// The reason why the buffer cannot take the record of a message to this topic.

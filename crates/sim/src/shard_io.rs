@@ -5,12 +5,11 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker::holders::HolderChange;
 use broker::retained::RetainedSearch;
-use broker::routes::{Destination, GroupCount, Interest};
+use broker::routing::routes::{Destination, GroupCount, Interest};
+use broker::sessions::handoff::holders::HolderChange;
 use broker::{
-    Completion, ConnId, ConnectionEndCause, Effects, Event, InterestChange, RouteSyncScope, Stamp, Ticket,
-    delayed,
+    Completion, ConnId, ConnectionEndCause, Effects, Event, InterestChange, RouteSyncScope, Stamp, Ticket, delayed,
 };
 use cluster::bus::lane::{FrameSink, KIND_MIN, Lane, Limits};
 use cluster::{Incarnation, NodeId, Now, Origin, Records};
@@ -261,12 +260,7 @@ impl Effects for ShardEffects<'_> {
         self.io.to_control.push(ControlMessage::Handoff { peer, bytes: TracedBytes(bytes.to_vec()) });
     }
 
-    fn retain(
-        &mut self,
-        message: &Message,
-        at: Option<Stamp>,
-        ticket: Ticket,
-    ) -> (Completion, Option<Stamp>) {
+    fn retain(&mut self, message: &Message, at: Option<Stamp>, ticket: Ticket) -> (Completion, Option<Stamp>) {
         let view = message.view();
         let (key, value) = (view.topic.as_bytes(), (!view.payload.is_empty()).then_some(message.as_bytes()));
         match at {
@@ -309,7 +303,7 @@ impl Effects for ShardEffects<'_> {
         self.io.rule.iter_mut().for_each(|rule| rule.observe(&event));
     }
 
-    fn drain_records(&mut self, take: impl FnMut(&mut broker::replicated::Records)) {
+    fn drain_records(&mut self, take: impl FnMut(&mut broker::replica::Records)) {
         self.io.rule.iter_mut().map(|rule| &mut rule.records).for_each(take);
     }
 }

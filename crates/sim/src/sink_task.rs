@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::Arc;
 
-use broker::replicated::{Buffer, BufferAnswer, BufferQuery, DeadLetterQuery};
+use broker::replica::{Buffer, BufferAnswer, BufferQuery, DeadLetterQuery};
 use pipeline::{
-    Batch, Capacity, Consumer, ConsumerEffect, ConsumerOptions, KeyOrdering, Options, Outcome, Pipeline,
-    SinkLimits, Time,
+    Batch, Capacity, Consumer, ConsumerEffect, ConsumerOptions, KeyOrdering, Options, Outcome, Pipeline, SinkLimits,
+    Time,
 };
 
 use crate::rule::Row;

@@ -57,10 +57,8 @@ fn traffic_between_the_living_goes_on_while_hosts_die_nodes_stop_and_consumers_s
 /// deliveries, or missed a session on both sides of a cut; clients that repeated messages of an ended session in another one.
 #[test]
 fn seeds_that_once_failed_pass() {
-    let of_the_broker =
-        [246, 726, 1309, 1467, 2575, 2797, 26_650, 27_778, 34_565, 73_966, 86_076, 86_785, 94_509];
-    let of_the_simulation =
-        [424, 3018, 7205, 8138, 16_464, 20_856, 39_379, 60_493, 63_688, 65_168, 66_060, 99_829];
+    let of_the_broker = [246, 726, 1309, 1467, 2575, 2797, 26_650, 27_778, 34_565, 73_966, 86_076, 86_785, 94_509];
+    let of_the_simulation = [424, 3018, 7205, 8138, 16_464, 20_856, 39_379, 60_493, 63_688, 65_168, 66_060, 99_829];
     let with_more = [EXCLUSIVE + 525, EXCLUSIVE + 739, STORED + 1069];
     for seed in of_the_broker.into_iter().chain(of_the_simulation).chain(with_more) {
         seeds(seed..seed + 1);

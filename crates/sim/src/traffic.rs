@@ -11,8 +11,7 @@ use crate::oracle::{Acceptance, Receipt};
 use crate::world::World;
 
 /// Topics. The last level is the QoS: `t/0`, `t/1`, `t/2`.
-const TOPICS: [&str; 11] =
-    ["t/0", "t/1", "t/2", "u/a/0", "u/a/1", "u/b/2", "r/a/1", "r/b/1", "r/c/2", "s/0", "s/1"];
+const TOPICS: [&str; 11] = ["t/0", "t/1", "t/2", "u/a/0", "u/a/1", "u/b/2", "r/a/1", "r/b/1", "r/c/2", "s/0", "s/1"];
 /// Filters of plain subscriptions.
 const FILTERS: [&str; 9] = ["t/0", "t/1", "t/2", "t/+", "t/#", "u/+/1", "u/#", "r/#", "w/#"];
 /// Filters of shared subscriptions.
@@ -217,9 +216,8 @@ pub fn node_receives(world: &mut World, host: usize, message: u64, attempt: u64)
         let must_be_routed = session.matching(&topic).any(|(_, subscription)| {
             let since = subscription.since.unwrap_or(now);
             let is_local = session.host == host && session.connected_at <= since;
-            let is_known = is_settled
-                && world.in_same_cluster(host, session.host)
-                && now.saturating_sub(since) > ROUTE_TIME;
+            let is_known =
+                is_settled && world.in_same_cluster(host, session.host) && now.saturating_sub(since) > ROUTE_TIME;
             subscription.qos_min > QoS::AtMostOnce && (is_local || is_known)
         });
         let is_routed = session.matching(&topic).any(|(_, known)| known.qos_min > QoS::AtMostOnce)
@@ -241,10 +239,8 @@ fn routes(world: &World, host: usize, topic: &str) -> Vec<(NodeId, Incarnation)>
     if let Some(process) = &world.hosts[host].process {
         process.control.interest.matches(topic, |_, share| {
             if share.group.is_none()
-                && let Some(peer) = process
-                    .control
-                    .peer_in(share.destination.number())
-                    .filter(|_| share.destination.is_peer())
+                && let Some(peer) =
+                    process.control.peer_in(share.destination.number()).filter(|_| share.destination.is_peer())
             {
                 peers.extend(process.control.serving.get(&peer).map(|run| (peer, *run)));
             }

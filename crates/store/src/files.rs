@@ -57,10 +57,7 @@ impl Seek for LenientFile {
 pub fn is_damage(error: &io::Error) -> bool {
     // EIO and EUCLEAN (a damaged file system) have no `ErrorKind`.
     matches!(error.raw_os_error(), Some(5 | 117))
-        || matches!(
-            error.kind(),
-            io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData
-        )
+        || matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData)
 }
 
 /// The checksum that the engine stores for a file.

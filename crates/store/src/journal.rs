@@ -74,11 +74,7 @@ pub struct JournalScan {
 
 /// Scans a journal file, and calls `visit` with each intact batch. On entry `sequence` is the number of the last intact
 /// batch before this file; on return it is the number of the last intact batch in it.
-pub fn scan(
-    path: &Path,
-    sequence: &mut Option<u64>,
-    mut visit: impl FnMut(Batch),
-) -> io::Result<JournalScan> {
+pub fn scan(path: &Path, sequence: &mut Option<u64>, mut visit: impl FnMut(Batch)) -> io::Result<JournalScan> {
     let mut input = BufReader::with_capacity(1 << 16, LenientFile::open(path)?);
     let end_of_data = end_of_data(&mut input)?;
     let (mut scan, mut at) = (JournalScan { spaces: Some(Vec::new()), ..JournalScan::default() }, 0);
@@ -147,9 +143,7 @@ fn find_next_intact_batch(
     sequence: Option<u64>,
 ) -> io::Result<u64> {
     let can_follow = |at: u64, next: u64| {
-        sequence.is_none_or(|last| {
-            next > last && next - last <= SEQUENCE_SLACK + (at - damaged) / BATCH_BYTES_MIN
-        })
+        sequence.is_none_or(|last| next > last && next - last <= SEQUENCE_SLACK + (at - damaged) / BATCH_BYTES_MIN)
     };
     // Length of a start entry and the tag of the next entry.
     const HEAD: usize = 14;

@@ -178,10 +178,7 @@ impl Store {
     }
 
     /// All records of a space in the order of their keys.
-    pub fn scan(
-        &self,
-        space: &Space,
-    ) -> Result<impl Iterator<Item = Result<Record, StoreError>> + use<>, StoreError> {
+    pub fn scan(&self, space: &Space) -> Result<impl Iterator<Item = Result<Record, StoreError>> + use<>, StoreError> {
         self.scan_from(space, b"")
     }
 

@@ -83,8 +83,7 @@ pub fn repair(path: &Path, scope: CheckScope) -> Result<Option<Damage>, StoreErr
         return Ok(None);
     }
     let name = |number: u64| names.get(&number).cloned();
-    let mut spaces: Option<Vec<String>> =
-        findings.spaces.and_then(|spaces| spaces.into_iter().map(name).collect());
+    let mut spaces: Option<Vec<String>> = findings.spaces.and_then(|spaces| spaces.into_iter().map(name).collect());
     if let Some(spaces) = &mut spaces {
         spaces.sort();
         spaces.dedup();
@@ -202,8 +201,7 @@ fn damaged_spaces(store: &Path) -> io::Result<Vec<(u64, Vec<PathBuf>)>> {
         // Without the names the engine would treat all spaces as deleted.
         if number == NAMES && files.tables.is_empty() && files.damaged.is_empty() {
             let has_tables = |number: &u64| {
-                tree::check_files(&self::space_folder(store, *number))
-                    .is_ok_and(|files| !files.tables.is_empty())
+                tree::check_files(&self::space_folder(store, *number)).is_ok_and(|files| !files.tables.is_empty())
             };
             if spaces.iter().any(has_tables) {
                 files.damaged.push(folder);

@@ -97,8 +97,7 @@ impl Segments {
 
     /// Returns whether the segment is full, so that the caller should sync before it appends more records.
     pub fn is_full(&self) -> bool {
-        self.open.as_ref().map_or(self.unsynced.bytes() as u64, |open| self.end - open.entry.start)
-            >= self.file_bytes
+        self.open.as_ref().map_or(self.unsynced.bytes() as u64, |open| self.end - open.entry.start) >= self.file_bytes
     }
 
     /// Reduces the segment size on a small disk, because space is reclaimed only by deleting whole files.
@@ -123,9 +122,8 @@ impl Segments {
     /// Writes the records that are not in the file yet. `address` is the address of the first unsynced record.
     fn write_unwritten(&mut self, address: u64) -> io::Result<()> {
         self.has_new_names |= self.open.is_none();
-        let create = || {
-            self.catalog.create_segment(address, self.salt).map(|(file, entry)| ActiveSegment { file, entry })
-        };
+        let create =
+            || self.catalog.create_segment(address, self.salt).map(|(file, entry)| ActiveSegment { file, entry });
         let open = self.open.take().map_or_else(create, Ok)?;
         let (offset, open) = (address - open.entry.start, self.open.insert(open));
         for (at, piece) in self.unsynced.pieces(self.written) {

@@ -69,11 +69,7 @@ impl Spool {
             end: segments.iter().map(|segment| segment.numbers.end).fold(read_to, u64::max),
             cursor: 0,
             read_to,
-            unfinished: segments
-                .iter()
-                .flat_map(|segment| listed.range(segment.numbers.clone()))
-                .copied()
-                .collect(),
+            unfinished: segments.iter().flat_map(|segment| listed.range(segment.numbers.clone())).copied().collect(),
             is_synced: segments.is_empty(),
             segments: segments.into(),
             damaged,
@@ -223,8 +219,7 @@ impl Spool {
 
     /// Returns the number of records that [`Spool::read`] has not returned yet.
     pub fn unread_count(&self) -> u64 {
-        let new =
-            |segment: &Segment| segment.numbers.end.saturating_sub(segment.numbers.start.max(self.read_to));
+        let new = |segment: &Segment| segment.numbers.end.saturating_sub(segment.numbers.start.max(self.read_to));
         self.unfinished.range(self.cursor..).count() as u64 + self.segments.iter().map(new).sum::<u64>()
     }
 

@@ -103,10 +103,7 @@ pub fn the_first_packet_is_a_connack_and_a_refusal_is_the_last(at: &Places) {
     at.known("refused");
     let publish = "30 * 'refused' \"x\"";
     Wire::bare(to).send(&format!("10 * 'MQTT' 04 00 003c '' | {publish}")).gets("20 02 00 02").ends();
-    Wire::bare(to)
-        .send(&format!("10 * 'MQTT' 05 02 003c {{15 'x'}} 'r' | {publish}"))
-        .gets("20 * 00 8c {}")
-        .ends();
+    Wire::bare(to).send(&format!("10 * 'MQTT' 05 02 003c {{15 'x'}} 'r' | {publish}")).gets("20 * 00 8c {}").ends();
     hears.silent();
 }
 
@@ -128,10 +125,8 @@ pub fn client_ids_of_23_characters_are_accepted(at: &Places) {
 /// [MQTT-3.1.3-6] [MQTT-3.1.3-7] [MQTT-3.2.2-16], [MQTT-3.1.3-6] (3.1.1)
 pub fn a_client_without_a_client_id_gets_a_unique_one(at: &Places) {
     // These clients do not take over from each other, and have subscriptions of their own.
-    let mut all: Vec<Wire> = [at.publisher, at.subscriber, at.publisher]
-        .iter()
-        .map(|node| Wire::greet(node.mqtt(), V311, "", ""))
-        .collect();
+    let mut all: Vec<Wire> =
+        [at.publisher, at.subscriber, at.publisher].iter().map(|node| Wire::greet(node.mqtt(), V311, "", "")).collect();
     for (n, wire) in all.iter_mut().enumerate() {
         wire.gets("20 02 00 00").send(&format!("82 * 0001 'own/{n}' 00")).gets("90 * 0001 00");
     }

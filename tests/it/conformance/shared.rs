@@ -10,9 +10,7 @@ pub fn a_member_of_a_group_gets_no_more_than_the_qos_it_was_granted(at: &Places)
     for granted in 0..3u16 {
         let (group, topic) = (format!("$share/g{granted}/sq/{granted}"), format!("sq/{granted}"));
         let mut member = at.s5("sq s");
-        member
-            .send(&format!("82 * 0001 {{}} '{group}' 0{granted}"))
-            .gets(&format!("90 * 0001 {{}} 0{granted}"));
+        member.send(&format!("82 * 0001 {{}} '{group}' 0{granted}")).gets(&format!("90 * 0001 {{}} 0{granted}"));
         at.known(&topic);
         publisher.send(&format!("30 * '{topic}'")).alive();
         publisher.send(&format!("32 * '{topic}' 0001")).gets("40 * 0001");

@@ -107,9 +107,7 @@ pub fn one_subscribe_with_many_filters_makes_many_subscriptions(at: &Places) {
 /// DISCONNECT. [MQTT-3.8.4-1], [MQTT-3.8.4-1] (3.1.1)
 pub fn packets_sent_without_waiting_are_answered_in_order(at: &Places) {
     let mut wire = at.s3("breath");
-    wire.send(
-        "82 * 0001 'br/a' 01 | 30 * 'br/a' \"x\" | c0 * | 82 * 0002 'br/b' 00 | a2 * 0003 'br/a' | c0 *",
-    );
+    wire.send("82 * 0001 'br/a' 01 | 30 * 'br/a' \"x\" | c0 * | 82 * 0002 'br/b' 00 | a2 * 0003 'br/a' | c0 *");
     wire.gets("90 * 0001 01 | 30 * 'br/a' \"x\" | d0 00 | 90 * 0002 00 | b0 02 0003 | d0 00");
     wire.send("82 * 0004 'br/d' 00 | 82 * 0005 'br/b' 01 | 82 * 0006 'br/e' 02 | c0 *");
     wire.gets("90 * 0004 00 | 90 * 0005 01 | 90 * 0006 02 | d0 00");

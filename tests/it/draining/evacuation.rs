@@ -36,8 +36,7 @@ fn the_checks_turn_first_without_a_login_and_clients_still_come() {
         let stream = std::net::TcpStream::connect(("127.0.0.1", node.port(API))).unwrap();
         exchange_with(stream, "Accept: */*", &format!("GET {path}"), "").status
     };
-    let paths =
-        ["/api/v4/load_rebalance/availability_check", "/ready", "/status", "/api/v4/load_rebalance/status"];
+    let paths = ["/api/v4/load_rebalance/availability_check", "/ready", "/status", "/api/v4/load_rebalance/status"];
     assert_eq!(paths.map(anonymous), [200, 200, 200, 401]);
     let mut early = node.client("early");
     leave_sessions(node, 1);
@@ -59,10 +58,7 @@ fn the_checks_turn_first_without_a_login_and_clients_still_come() {
             ctl(asked, &format!("node-status {}", node.name)).ok(),
             format!("Rebalance type: evacuation\n{lines}")
         );
-        assert_eq!(
-            ctl(asked, "status").ok(),
-            format!("{:-<68}\nNode '{}': evacuation\n{lines}", "", node.name)
-        );
+        assert_eq!(ctl(asked, "status").ok(), format!("{:-<68}\nNode '{}': evacuation\n{lines}", "", node.name));
     }
     assert_eq!(
         get(node, "node_eviction/status"),
@@ -84,8 +80,7 @@ fn clients_leave_at_the_rate_with_the_reference_and_new_ones_are_refused() {
     let node = &cluster_in("memory", 1)[0];
     let (clients, mut old) = (devices(node, "device", 9), node.connect("old").level(Level::V311).open());
     let began = Instant::now();
-    let options =
-        ["--wait-health-check=1", "--conn-evict-rate", "5", "--redirect-to", "a:1883 b:1883", "--evacuation"];
+    let options = ["--wait-health-check=1", "--conn-evict-rate", "5", "--redirect-to", "a:1883 b:1883", "--evacuation"];
     node.ctl(&[&["rebalance", "start"], &options[..]].concat()).ok();
     reaches(node, "waiting_takeover");
     assert!(began.elapsed() >= Duration::from_millis(2_900), "the wait takes 1 s, and ten clients 2 s");

@@ -61,9 +61,7 @@ fn sessions_move_between_the_named_nodes_and_the_donor_serves_again() {
     assert!(!alarms(coordinator).contains("rebalance_failed"));
     serves(donor);
     publisher.ping();
-    (0..12).for_each(|number| {
-        assert_eq!(resumed(recipient, &format!("absent-{number}")).message().text(), "queued")
-    });
+    (0..12).for_each(|number| assert_eq!(resumed(recipient, &format!("absent-{number}")).message().text(), "queued"));
 }
 
 #[test]
@@ -75,10 +73,8 @@ fn all_nodes_show_a_rebalance_and_a_donor_can_stop_it() {
     assert_eq!((checks(donor), checks(coordinator)), ([503; 3], [200; 3]));
     donor.client("late").close();
     for node in &nodes {
-        let heading = format!(
-            "Node '{}': rebalance coordinator\nRebalance state: wait_health_check\n",
-            coordinator.name
-        );
+        let heading =
+            format!("Node '{}': rebalance coordinator\nRebalance state: wait_health_check\n", coordinator.name);
         ctl(node, "status").has(&heading).has(&format!("Donor nodes: ['{}']", donor.name)).ok();
         assert_eq!(ctl(node, "start").fails(), "Rebalance start error: already_started");
     }

@@ -12,31 +12,19 @@ fn only_an_administrator_evacuates_a_node_from_any_node_and_the_audit_has_the_op
     let line = |action: &str| format!("POST /api/v4/load_rebalance/{}/{action}", node.name);
     let post = |action: &str, body: &str| send(asked, API, "admin:public", &line(action), body).json();
     let refusal = |message: &str| json!({"code": 400, "message": message});
-    request(
-        asked,
-        "POST",
-        "/api/v4/users",
-        r#"{"username":"night","password":"shift-123","role":"operator"}"#,
-    );
+    request(asked, "POST", "/api/v4/users", r#"{"username":"night","password":"shift-123","role":"operator"}"#);
     let as_operator = |line: &str| send(asked, DASHBOARD, "night:shift-123", line, "").status;
     assert_eq!(as_operator("GET /api/v4/load_rebalance/global_status"), 200);
-    assert_eq!(
-        ["start", "stop", "evacuation/start", "evacuation/stop"].map(|it| as_operator(&line(it))),
-        [403; 4]
-    );
+    assert_eq!(["start", "stop", "evacuation/start", "evacuation/stop"].map(|it| as_operator(&line(it))), [403; 4]);
 
     assert_eq!(post("start", ""), refusal("nothing_to_balance"));
     assert_eq!(post("start", r#"{"speed":1}"#), refusal("invalid speed: a rebalance has no such option"));
     assert_eq!(post("evacuation/start", "[")["code"], 400);
-    let body =
-        json!({"wait_health_check": 600, "conn_evict_rate": 7, "migrate_to": [asked.name]}).to_string();
+    let body = json!({"wait_health_check": 600, "conn_evict_rate": 7, "migrate_to": [asked.name]}).to_string();
     assert_eq!(post("evacuation/start", &body), json!({"code": 0, "data": []}));
     assert_eq!(post("evacuation/start", "{}"), refusal("already_started"));
     let entry = get(asked, "load_rebalance/global_status")["evacuations"][0].take();
-    assert_eq!(
-        json!([entry["node"], entry["connection_eviction_rate"], entry["status"]]),
-        json!([node.name, 7, null])
-    );
+    assert_eq!(json!([entry["node"], entry["connection_eviction_rate"], entry["status"]]), json!([node.name, 7, null]));
     assert_eq!(post("stop", ""), refusal("not_started"));
     assert_eq!(post("evacuation/stop", ""), json!({"code": 0, "data": []}));
     assert_eq!(get(asked, "load_rebalance/global_status"), json!({"evacuations": [], "rebalances": []}));

@@ -10,11 +10,7 @@ use crate::client::{Level, Packet};
 fn read(client: &mut Client, next: &mut u32) {
     while let Packet::Publish(message) = client.packet() {
         let Ok(number) = message.text().parse::<u32>() else { return };
-        assert!(
-            number == *next || (message.dup && number < *next),
-            "{}: {number} in place of {next}",
-            client.id
-        );
+        assert!(number == *next || (message.dup && number < *next), "{}: {number} in place of {next}", client.id);
         *next = (*next).max(number + 1);
     }
 }
@@ -88,10 +84,7 @@ fn publishes_only_the_wills_of_clients_that_stay_away(mode: &str) {
     ];
     let began = Instant::now();
     evacuate(node, "--wait-health-check 1 --wait-takeover 4");
-    assert_eq!(
-        evicted.map(|mut client| client.ended()),
-        [Some(USE_ANOTHER_SERVER), Some(USE_ANOTHER_SERVER), None]
-    );
+    assert_eq!(evicted.map(|mut client| client.ended()), [Some(USE_ANOTHER_SERVER), Some(USE_ANOTHER_SERVER), None]);
     let back = returning(other);
     // On a slow machine the clients come back too late, and then their wills are due.
     let is_late = began.elapsed() > Duration::from_secs(3);

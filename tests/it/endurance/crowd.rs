@@ -69,8 +69,7 @@ impl Crowd {
         let (stop, ticks) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
         let (stopping, ticked) = (stop.clone(), ticks.clone());
         let thread = std::thread::spawn(move || {
-            let kinds: Vec<Kind> =
-                MIX.iter().flat_map(|(kind, count)| std::iter::repeat_n(*kind, *count)).collect();
+            let kinds: Vec<Kind> = MIX.iter().flat_map(|(kind, count)| std::iter::repeat_n(*kind, *count)).collect();
             // Without `in_step` the kinds are mixed, which spreads their actions over the tick.
             let kinds = (0..kinds.len()).map(|n| kinds[if in_step { n } else { n * 617 % kinds.len() }]);
             let new = |(number, kind)| Hostile { number, kind, stream: None, age: 0 };
@@ -134,15 +133,13 @@ impl Hostile {
         let hello = |id: &str| bytes(&format!("10 * 'MQTT' 05 02 0000 {{}} '{id}'"));
         match self.kind {
             Kind::Drip => {
-                let whole =
-                    bytes(&format!("10 * 'MQTT' 05 02 003c {{26 'key' '{}'}} 'drip'", "v".repeat(100)));
+                let whole = bytes(&format!("10 * 'MQTT' 05 02 003c {{26 'key' '{}'}} 'drip'", "v".repeat(100)));
                 vec![whole[age % whole.len()]]
             }
             Kind::HalfOpen => vec![],
             Kind::Garbage => {
-                let byte = |n: usize| {
-                    (n.wrapping_mul(2_654_435_761).wrapping_add(age * 40_503 + number * 97) >> 7) as u8
-                };
+                let byte =
+                    |n: usize| (n.wrapping_mul(2_654_435_761).wrapping_add(age * 40_503 + number * 97) >> 7) as u8;
                 (0..200).map(byte).collect()
             }
             Kind::Storm => match age % 2 {

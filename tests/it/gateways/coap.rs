@@ -15,8 +15,7 @@ pub fn request(line: &str, payload: &[u8]) -> Vec<u8> {
     static ID: AtomicU16 = AtomicU16::new(0);
     let (method, uri) = line.split_once(' ').unwrap();
     let (path, query) = uri.split_once('?').unwrap();
-    let code =
-        ["OBSERVE", "GET", "POST", "PUT", "DELETE"].iter().position(|name| *name == method).unwrap() as u8;
+    let code = ["OBSERVE", "GET", "POST", "PUT", "DELETE"].iter().position(|name| *name == method).unwrap() as u8;
     let mut datagram = [[0x40, code.max(1)], ID.fetch_add(1, Ordering::Relaxed).to_be_bytes()].concat();
     let options = (code == 0).then_some((6, "")).into_iter().chain(path.split('/').map(|word| (11, word)));
     let mut last = 0;

@@ -118,12 +118,7 @@ fn rules_web_hooks_presence_traces_and_metrics_know_the_protocol() {
         [("$events/client_connected", "${proto_name} ${proto_ver}"), ("t", "${headers.protocol} ${qos}")]
     {
         let sql = format!("SELECT * FROM \"{from}\" WHERE clientid = 'd'");
-        rule(
-            &node,
-            &sql,
-            "republish",
-            json!({"target_topic": "seen", "target_qos": 0, "payload_tmpl": text}),
-        );
+        rule(&node, &sql, "republish", json!({"target_topic": "seen", "target_qos": 0, "payload_tmpl": text}));
     }
     let file = node.root.join("d.log");
     node.ctl(&["trace", "start", "client", "d", file.to_str().unwrap()]).ok();
@@ -216,8 +211,7 @@ fn back_ends_and_bans_go_by_the_present_address_of_a_device() {
 fn a_back_end_that_is_loaded_later_judges_a_new_will() {
     let node = started("emqx_sn", "");
     let mut watcher = web_logins::observer(&node);
-    let devices =
-        [("denied", 403, 3), ("allowed", 200, 0)].map(|case| (sn_connect(&node, case.0, CLEAN), case));
+    let devices = [("denied", 403, 3), ("allowed", 200, 0)].map(|case| (sn_connect(&node, case.0, CLEAN), case));
     let service = back_end(&node);
     for (device, (id, status, code)) in devices {
         service.answer_with(status);
@@ -245,21 +239,10 @@ fn a_message_is_confirmed_after_its_review_and_its_sync_action() {
     rule(&node, "SELECT * FROM \"t\"", "data_to_clickhouse", params);
     for id in 1..=5 {
         assert_eq!(put(&node, id, 't', "row"), CHANGED);
-        assert_eq!(
-            database.accepted().iter().filter(|body| body.contains("row +a")).count(),
-            usize::from(id)
-        );
+        assert_eq!(database.accepted().iter().filter(|body| body.contains("row +a")).count(), usize::from(id));
     }
-    hook_servers::got(
-        &node,
-        "OnClientConnect",
-        json!({"conninfo": {"proto_name": "CoAP", "proto_ver": "1"}}),
-    );
-    hook_servers::got(
-        &node,
-        "OnMessagePublish",
-        json!({"message": {"qos": null, "headers": {"protocol": "coap"}}}),
-    );
+    hook_servers::got(&node, "OnClientConnect", json!({"conninfo": {"proto_name": "CoAP", "proto_ver": "1"}}));
+    hook_servers::got(&node, "OnMessagePublish", json!({"message": {"qos": null, "headers": {"protocol": "coap"}}}));
 }
 
 #[test]
@@ -268,7 +251,8 @@ fn a_message_is_refused_if_its_record_finds_no_capacity() {
     let sink = Receiver::start();
     sink.answer_with(503);
     data(&node, "POST resources", json!({"id": "web", "type": "web_hook", "config": {"url": sink.url}}));
-    let params = json!({"$resource": "web", "delivery": "at_least_once", "body": "${payload}", "max_buffer_bytes": "64KB"});
+    let params =
+        json!({"$resource": "web", "delivery": "at_least_once", "body": "${payload}", "max_buffer_bytes": "64KB"});
     rule(&node, "SELECT * FROM \"t\" WHERE qos = 0", "data_to_webserver", params);
     node.client("large").publish("t", &"x".repeat(70_000), 0);
     becomes(json!(1), || get(&node, "rules")[0]["actions"][0]["metrics"][0]["queued"].take());
@@ -320,9 +304,7 @@ fn an_evacuation_moves_the_session_of_a_device_and_a_stop_tells_it() {
     });
     let device = sn_connect(&nodes[0], "d", PERSISTENT);
     assert_eq!(sn_subscribe(&device), 0);
-    nodes[0]
-        .ctl(&["rebalance", "start", "--evacuation", "--wait-health-check", "1", "--wait-takeover", "1"])
-        .ok();
+    nodes[0].ctl(&["rebalance", "start", "--evacuation", "--wait-health-check", "1", "--wait-takeover", "1"]).ok();
     assert_eq!(device.receive(), DISCONNECT);
     assert_eq!(device.ask(&sn_packet(&[4, CLEAN, 1, 0, 60], "late")), [3, 5, 1]);
     becomes(json!([nodes[1].name]), || column(&get(&nodes[1], "clients?proto_name=MQTT-SN"), "node"));

@@ -33,10 +33,7 @@ fn bans_the_acl_lists_and_kicks_apply() {
     node.ctl(&["acl", "add", "_all", "lwm2m/mute/#", "pub", "deny"]).ok();
     let (mut application, device) = (node.client("application"), Device::new(&node));
     application.subscribe("lwm2m/+/up/#", 0);
-    assert_eq!(
-        ["thief", "deaf", "mute", "+", "d"].map(|name| register(&device, name)),
-        [403, 403, 403, 400, 201]
-    );
+    assert_eq!(["thief", "deaf", "mute", "+", "d"].map(|name| register(&device, name)), [403, 403, 403, 400, 201]);
     assert!(application.message().line().starts_with("lwm2m/d/up/resp "));
 
     assert_eq!(device.ask(b"\x4f\x02\0\x01\xff"), b"\x70\0\0\x01");

@@ -103,8 +103,5 @@ fn a_reload_reads_new_object_files_and_names_a_broken_one() {
     node.logs("1-cut.xml");
     let _device = answering(&node, "a", ("read", "/3303/0/5700"), "21.5");
     assert_eq!(get(&node, "lwm2m_channels")["data"][0]["objectList"]["/3303/0"], "Temperature");
-    assert_eq!(
-        get(&node, "lookup_cmd/a?msgType=read&path=/3303/0/5700")["data"]["content"][0]["value"],
-        21.5
-    );
+    assert_eq!(get(&node, "lookup_cmd/a?msgType=read&path=/3303/0/5700")["data"]["content"][0]["value"], 21.5);
 }

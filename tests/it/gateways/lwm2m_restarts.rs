@@ -113,8 +113,7 @@ fn a_registration_and_its_observation_survive_a_crash_and_a_stop() {
 #[test]
 fn another_node_stands_in_for_a_lost_one_and_gives_silent_devices_back() {
     let mut nodes = cluster_with(2, |node| enable(node, PLUGIN, ""));
-    let [eager, waiting, silent] =
-        ["eager", "waiting", "silent"].map(|name| Meter::registered(name, &nodes[0]));
+    let [eager, waiting, silent] = ["eager", "waiting", "silent"].map(|name| Meter::registered(name, &nodes[0]));
     let token = eager.await_command(&nodes[0], "observe");
     // The other node gets the records in their order, and a later one shows that they have arrived.
     let last = Meter::registered("last", &nodes[0]);

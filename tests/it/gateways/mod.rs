@@ -35,8 +35,7 @@ pub fn configure(node: &Node, plugin: &str, lines: &str) {
         "stomp" => format!("stomp.listener = {plain}"),
         name => format!("{name}.bind.udp.1 = {plain}\n{name}.bind.dtls.1 = {dtls}"),
     };
-    let shipped =
-        fs::read_to_string(format!("{}/release/etc/plugins/{plugin}.conf", env!("CARGO_MANIFEST_DIR")));
+    let shipped = fs::read_to_string(format!("{}/release/etc/plugins/{plugin}.conf", env!("CARGO_MANIFEST_DIR")));
     crate::plugins::configure(node, plugin, &format!("{}{ports}\n{lines}\n", shipped.unwrap()));
 }
 

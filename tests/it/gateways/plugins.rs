@@ -21,12 +21,7 @@ fn get(node: &Node, path: &str) -> Value {
 }
 
 fn listener(node: &Node, protocol: &str) -> Option<Value> {
-    get(node, "listeners")[0]["listeners"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .find(|it| it["protocol"] == protocol)
-        .cloned()
+    get(node, "listeners")[0]["listeners"].as_array().unwrap().iter().find(|it| it["protocol"] == protocol).cloned()
 }
 
 /// Does not bind the port to find out: a process that another test starts just then would keep it for a moment.
@@ -64,12 +59,9 @@ fn answers_coap_ping(node: &Node) {
 fn a_gateway_has_its_port_and_its_thread_only_while_it_is_loaded() {
     let mut node = Node::new();
     node.start();
-    for (plugin, name) in [
-        ("emqx_sn", "mqttsn:udp"),
-        ("emqx_stomp", "stomp:tcp"),
-        ("emqx_coap", "coap:udp"),
-        ("emqx_lwm2m", "lwm2m:udp"),
-    ] {
+    for (plugin, name) in
+        [("emqx_sn", "mqttsn:udp"), ("emqx_stomp", "stomp:tcp"), ("emqx_coap", "coap:udp"), ("emqx_lwm2m", "lwm2m:udp")]
+    {
         let (thread, _) = name.split_once(':').unwrap();
         assert!(listener(&node, name).is_none() && !has_thread(&node, thread));
         configure(&node, plugin, "");
@@ -89,9 +81,7 @@ fn a_gateway_has_its_port_and_its_thread_only_while_it_is_loaded() {
         until("its thread ends", || !has_thread(&node, thread));
     }
     change(&node, "load", "emqx_exproto").has("emqx_exproto is not available").fails();
-    node.ctl(&["conf", "set", "plugins.enabled", "emqx_exproto"])
-        .has("emqx_exproto is not available")
-        .fails();
+    node.ctl(&["conf", "set", "plugins.enabled", "emqx_exproto"]).has("emqx_exproto is not available").fails();
 }
 
 #[test]
@@ -171,11 +161,8 @@ fn a_dtls_listener_opens_when_its_certificate_arrives() {
     assert_eq!(listener(&node, "coap:dtls").unwrap()["running"], false);
     answers_coap_ping(&node);
     let pair = Authority::new(&node.root, "authority").issue("gateway", &["localhost"]);
-    fs::write(
-        node.root.join("etc/both.pem"),
-        [pair.cert(), pair.key()].map(|file| fs::read(file).unwrap()).concat(),
-    )
-    .unwrap();
+    fs::write(node.root.join("etc/both.pem"), [pair.cert(), pair.key()].map(|file| fs::read(file).unwrap()).concat())
+        .unwrap();
     until("it opens", || is_bound(dtls_address(&node)) && !has_alarm(&node, ALARM));
     assert!(get(&node, "certificates").to_string().contains("coap:dtls"));
 }

@@ -184,9 +184,7 @@ fn a_sleeper_wakes_up_at_another_node_and_a_forgotten_device_is_told_so() {
     sensor.send(b"\x12\x22\0\x01ab").gets(b"\x13\x20\0\0\0\x01\0").send(b"\x18\x10\0").gets(DISCONNECT);
     // The records of a node reach the others in their order.
     nodes[2].ctl(&["banned", "add", "clientid", "marker"]).ok();
-    until("the record of the sleep has arrived", || {
-        nodes[0].ctl(&["banned", "list"]).ok().contains("marker")
-    });
+    until("the record of the sleep has arrived", || nodes[0].ctl(&["banned", "list"]).ok().contains("marker"));
     nodes[0].client("application").publish("ab", "kept", 1);
     nodes[2].stop();
 

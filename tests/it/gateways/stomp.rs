@@ -60,12 +60,9 @@ impl Application {
 #[test]
 fn logins_bans_lists_kicks_and_the_limit_of_connections_apply() {
     let node = started(PLUGIN, "stomp.allow_anonymous = false\nstomp.listener.max_connections = 1");
-    let get = |path: &str| {
-        send(&node, API, "admin:public", &format!("GET /api/v4/{path}"), "").json()["data"].take()
-    };
-    let refused = |headers: &str, cause: &str| {
-        Application::sending(&node, &format!("CONNECT|{headers}|@")).ends_with(cause)
-    };
+    let get = |path: &str| send(&node, API, "admin:public", &format!("GET /api/v4/{path}"), "").json()["data"].take();
+    let refused =
+        |headers: &str, cause: &str| Application::sending(&node, &format!("CONNECT|{headers}|@")).ends_with(cause);
     let is_empty = || {
         get("listeners")[0]["listeners"]
             .as_array()
@@ -103,10 +100,7 @@ fn forbidden_malformed_and_cut_frames_publish_nothing() {
     for (frames, cause) in [
         ("SEND|destination:t/secret||x@", "Not Authorized"),
         ("SUBSCRIBE|id:1|destination:t/secret||@", "Not Authorized"),
-        (
-            &format!("{transaction}SEND|destination:t/secret|transaction:T||x@COMMIT|transaction:T||@"),
-            "Not Authorized",
-        ),
+        (&format!("{transaction}SEND|destination:t/secret|transaction:T||x@COMMIT|transaction:T||@"), "Not Authorized"),
         (&format!("SEND|destination:t/a||{}@", "x".repeat(20_000)), "stomp.frame.max_body_length"),
         ("SEND|destination:t/a|content-length:1||xx@", "content-length bytes"),
     ] {
@@ -132,9 +126,7 @@ fn headers_cross_nodes_and_a_group_gets_unacknowledged_messages_back() {
     }
     other.confirmed(subscribe);
     nodes[0].routes("jobs", &nodes[1]);
-    worker
-        .send("ACK|id:3||@NACK|id:1||@BEGIN|transaction:T||@ACK|id:4|transaction:T||@")
-        .confirmed("DISCONNECT");
+    worker.send("ACK|id:3||@NACK|id:1||@BEGIN|transaction:T||@ACK|id:4|transaction:T||@").confirmed("DISCONNECT");
     other.expect("|job:2|");
     other.expect("|job:4|");
 }
@@ -151,10 +143,7 @@ fn each_subscription_gets_one_copy_of_retained_and_new_messages() {
         let mut copies = [(); 3].map(|()| application.frame());
         copies.sort();
         for (id, copy) in (1..).zip(copies) {
-            assert!(
-                copy.starts_with(&format!("MESSAGE|subscription:{id}|")) && copy.ends_with(body),
-                "{copy}"
-            );
+            assert!(copy.starts_with(&format!("MESSAGE|subscription:{id}|")) && copy.ends_with(body), "{copy}");
         }
     }
     application.send("DISCONNECT|receipt:r||@").ends_with("RECEIPT");
@@ -165,8 +154,7 @@ fn a_burst_reaches_a_client_that_reads_late_and_never_acknowledges() {
     let node = started(PLUGIN, "stomp.publish_qos = 1\nstomp.frame.max_body_length = 100000");
     let mut reader = Application::connected(&node, "");
     reader.confirmed("SUBSCRIBE|id:1|destination:t|ack:client");
-    let (mut writer, body) =
-        (Application::sending(&node, "CONNECT||@"), [vec![b'x'; 50_000], vec![0]].concat());
+    let (mut writer, body) = (Application::sending(&node, "CONNECT||@"), [vec![b'x'; 50_000], vec![0]].concat());
     for number in 0..400 {
         writer.send(&format!("SEND|destination:t|n:{number}||")).0.get_mut().write_all(&body).unwrap();
     }
@@ -195,8 +183,7 @@ fn the_jobs_of_a_persistent_worker_survive_its_node_and_are_closed_to_other_user
         producer.publish("jobs", job, 1);
         worker.expect(&format!("||{job}@"));
     }
-    Application::sending(&nodes[0], "CONNECT|client-id:worker|clean-session:true||@")
-        .ends_with("another owner");
+    Application::sending(&nodes[0], "CONNECT|client-id:worker|clean-session:true||@").ends_with("another owner");
     nodes[2].kill();
     nodes[0].sees(&[&nodes[0], &nodes[1]], &[&nodes[2]]);
 
@@ -205,9 +192,6 @@ fn the_jobs_of_a_persistent_worker_survive_its_node_and_are_closed_to_other_user
     worker.send(&format!("{}||@", subscribe.replace("id:1", "id:new")));
     for job in ["a", "b", "c"] {
         let frame = worker.frame();
-        assert!(
-            frame.starts_with("MESSAGE|subscription:new|") && frame.ends_with(&format!("||{job}@")),
-            "{frame}"
-        );
+        assert!(frame.starts_with("MESSAGE|subscription:new|") && frame.ends_with(&format!("||{job}@")), "{frame}");
     }
 }

@@ -80,19 +80,14 @@ fn a_change_with_a_fault_or_a_dry_run_leaves_everything_as_it_was() {
 fn listeners_exchange_their_ports_and_move_to_a_unix_socket() {
     let node = started("");
     let mut early = [Wire::v3(at(&node, 0), "tcp"), Wire::on(Web::upgrade(connected(&node, 3))).login("ws")];
-    reload(
-        &node,
-        &format!("listener.tcp.external = {}\nlistener.ws.external = {}", at(&node, 3), at(&node, 0)),
-    );
+    reload(&node, &format!("listener.tcp.external = {}\nlistener.ws.external = {}", at(&node, 3), at(&node, 0)));
     Wire::v3(at(&node, 3), "late").bye();
     Wire::on(Web::upgrade(connected(&node, 0))).login("late").alive();
     set(&node, "listener.ws.external.mqtt_path", "/other");
     assert_eq!(Web::upgrade_with(connected(&node, 0), &[]).err(), Some(404));
 
     let path = node.root.join("s");
-    for line in
-        [format!("listener.tcp.external = {}", path.display()), "listener.tcp.external.backlog = 9".into()]
-    {
+    for line in [format!("listener.tcp.external = {}", path.display()), "listener.tcp.external.backlog = 9".into()] {
         reload(&node, &line);
         Wire::on(UnixStream::connect(&path).unwrap()).login("late").bye();
     }
@@ -131,10 +126,7 @@ fn a_new_tls_listener_follows_its_settings_its_revocation_lists_and_its_files() 
     let authority = Authority::new(&node.root.join("etc"), "root");
     let (own, clients) = (authority.issue("server", &["localhost"]), numbered(&authority));
     let address = at(&node, 6);
-    reload(
-        &node,
-        &format!("{key} = {address}\n{key}.certfile = {}\n{key}.keyfile = {}", own.cert(), own.key()),
-    );
+    reload(&node, &format!("{key} = {address}\n{key}.certfile = {}\n{key}.keyfile = {}", own.cert(), own.key()));
     let mut early = Wire::on(over_tls(&node, 6, &clients[1])).login("early");
 
     let (socket, list) = (TcpListener::bind("127.0.0.1:0").unwrap(), node.root.join("list.pem"));

@@ -45,10 +45,7 @@ fn alarms_take_new_thresholds_intervals_and_actions() {
     let node = started("alarm.actions = log\nos_mon.mem_check_interval = 1h");
     let mut watcher = node.client("watcher");
     watcher.subscribe("$SYS/brokers/+/alarms/activate", 0);
-    reload(
-        &node,
-        "alarm.actions = publish\nos_mon.mem_check_interval = 1s\nos_mon.sysmem_high_watermark = 0%",
-    );
+    reload(&node, "alarm.actions = publish\nos_mon.mem_check_interval = 1s\nos_mon.sysmem_high_watermark = 0%");
     while !watcher.message().text().contains(NAME) {}
     set(&node, "os_mon.sysmem_high_watermark", "100%");
     until("the alarm ends", || !has_alarm(&node, NAME));
@@ -73,8 +70,7 @@ fn a_higher_memory_limit_admits_clients_and_one_below_the_use_is_refused() {
 
 #[test]
 fn sys_topics_retained_messages_and_shared_groups_follow_their_settings() {
-    let node =
-        started("node.shards = 1\nbroker.sys_heartbeat = 1h\nbroker.shared_subscription_strategy = sticky");
+    let node = started("node.shards = 1\nbroker.sys_heartbeat = 1h\nbroker.shared_subscription_strategy = sticky");
     let mut source = node.client("source");
     set(&node, "retainer.max_payload_size", "1");
     for topic in ["a", "long"] {

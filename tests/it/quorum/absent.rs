@@ -24,17 +24,10 @@ fn a_selection_of_absent_sessions_ends_after_a_dry_run() {
         assert_eq!(listed(&nodes[0], &["--sort", "bytes", "--limit", "1"]), ["app-full"]);
         assert!(listed(&nodes[0], &["--absent", "1h"]).is_empty());
 
-        let typo = send(
-            &nodes[0],
-            API,
-            "admin:public",
-            "POST /api/v4/sessions/end?clientd=x",
-            r#"{"dry_run":false}"#,
-        );
+        let typo = send(&nodes[0], API, "admin:public", "POST /api/v4/sessions/end?clientd=x", r#"{"dry_run":false}"#);
         assert!(typo.json()["message"].as_str().unwrap().contains("unknown filter clientd"));
         for (query, body) in [("?_like_clientid=", "{}"), ("?_limit=1", "{}"), ("", r#"{"clientid":"x"}"#)] {
-            let answer =
-                send(&nodes[0], API, "admin:public", &format!("POST /api/v4/sessions/end{query}"), body);
+            let answer = send(&nodes[0], API, "admin:public", &format!("POST /api/v4/sessions/end{query}"), body);
             assert_ne!(answer.json()["code"], 0, "{query} {body}");
         }
         let end = |yes: &[&str]| nodes[0].ctl(&[&["sessions", "end", "--clientid", "app-"], yes].concat());
@@ -58,9 +51,7 @@ fn a_lowered_limit_and_expiry_reach_absent_sessions_at_once_and_after_a_restart(
         let leave = |node: &Node| node.connect("zone-expiry").level(Level::V311).keep().open().close();
         leave(node);
         node.ctl(&["conf", "set", "zone.external.max_mqueue_len", "2"]).ok();
-        until("the session has the limit", || {
-            node.json(&["clients", "show", "own-expiry"])["max_mqueue"] == 2
-        });
+        until("the session has the limit", || node.json(&["clients", "show", "own-expiry"])["max_mqueue"] == 2);
         publish(node, 1..=5);
         node.ctl(&["conf", "set", "zone.external.session_expiry_interval", "1s"]).has("end at once").ok();
         until("one session ends", || listed(node, &[]) == ["own-expiry"]);

@@ -13,14 +13,8 @@ use crate::rules::{api, becomes, column, data, get};
 
 /// A rule that posts `CLIENT PAYLOAD ID`, with further parameters.
 pub(super) fn rule(mut params: Value) -> Value {
-    let usual = [
-        ("$resource", "web"),
-        ("delivery", "at_least_once"),
-        ("body", "${clientid} ${payload} ${record_id}"),
-    ];
-    usual
-        .into_iter()
-        .for_each(|(name, value)| _ = params.as_object_mut().unwrap().entry(name).or_insert(value.into()));
+    let usual = [("$resource", "web"), ("delivery", "at_least_once"), ("body", "${clientid} ${payload} ${record_id}")];
+    usual.into_iter().for_each(|(name, value)| _ = params.as_object_mut().unwrap().entry(name).or_insert(value.into()));
     json!({"id": "r", "rawsql": "SELECT * FROM \"t\" WHERE payload != 'other'", "actions": [{"name": "data_to_webserver", "params": params}]})
 }
 
@@ -34,10 +28,7 @@ pub(super) fn posting(node: &Node, status: u16, params: Value) -> Arc<Receiver> 
 }
 
 fn metrics(node: &Node) -> Vec<Value> {
-    api(node, "GET rules/r", Value::Null)["data"]["actions"][0]["metrics"]
-        .as_array()
-        .cloned()
-        .unwrap_or_default()
+    api(node, "GET rules/r", Value::Null)["data"]["actions"][0]["metrics"].as_array().cloned().unwrap_or_default()
 }
 
 pub(super) fn total(node: &Node, name: &str) -> Value {
@@ -47,8 +38,7 @@ pub(super) fn total(node: &Node, name: &str) -> Value {
 /// The payloads of a client that the receiver has taken, once for each id.
 pub(super) fn taken(receiver: &Receiver, client: &str) -> Value {
     let mut seen = std::collections::BTreeSet::new();
-    let bodies =
-        receiver.accepted().into_iter().filter(|body| body.starts_with(client) && seen.insert(body.clone()));
+    let bodies = receiver.accepted().into_iter().filter(|body| body.starts_with(client) && seen.insert(body.clone()));
     bodies.map(|body| Value::from(body.split(' ').nth(1))).collect()
 }
 
@@ -111,10 +101,7 @@ fn a_buffer_that_stays_full_refuses_messages_and_goes_with_its_rule() {
     old.send_publish("copied", b"2", 1, true, vec![]);
     assert_eq!(client.publish_burst("t", 3..=7), [0x97; 5]);
     assert_eq!(old.ended(), None);
-    assert_ne!(
-        api(node, "POST mqtt/publish", json!({"topic": "copied", "payload": "8", "qos": 1}))["code"],
-        0
-    );
+    assert_ne!(api(node, "POST mqtt/publish", json!({"topic": "copied", "payload": "8", "qos": 1}))["code"], 0);
     until("an alarm says why", || has_alarm(node, "messages_refused/buffer_full"));
     assert!(node.retained().iter().all(|line| !line.contains("copied")));
     data(node, "DELETE rules/r", Value::Null);
@@ -133,10 +120,7 @@ fn dead_letters_outlive_a_crash_and_are_sent_again_after_a_correction() {
     node.start();
     becomes(json!(2), || total(node, "dead_letters"));
     let letters = get(node, "rules/r/dead_letters").to_string();
-    assert!(
-        ["422", "device 1", "control character", "lines"].iter().all(|text| letters.contains(text)),
-        "{letters}"
-    );
+    assert!(["422", "device 1", "control character", "lines"].iter().all(|text| letters.contains(text)), "{letters}");
     receiver.answer_with(200);
     data(node, "PUT rules/r", rule(json!({})));
     assert_eq!(data(node, "POST rules/r/dead_letters/resend", Value::Null)["count"], 2);
@@ -207,11 +191,7 @@ fn a_node_that_joins_runs_the_rule_for_its_first_client() {
     // Many rules take a while to start.
     for number in 0..20 {
         let words = Vec::from_iter((0..500).map(|word| format!("payload.a{word} as a{word}"))).join(", ");
-        data(
-            &first[0],
-            "POST rules",
-            json!({"rawsql": format!("SELECT {words} FROM \"u/{number}\""), "actions": []}),
-        );
+        data(&first[0], "POST rules", json!({"rawsql": format!("SELECT {words} FROM \"u/{number}\""), "actions": []}));
     }
     replicating(&second);
     second.start();
@@ -269,9 +249,7 @@ fn a_node_that_reaches_the_sink_takes_over_from_one_that_does_not() {
     });
     set_web_hook(&nodes[1], &receiver.url);
     change(&nodes[1], "load", "emqx_web_hook").ok();
-    crate::node::until_within(Duration::from_secs(60), "the second one sends", || {
-        !receiver.accepted().is_empty()
-    });
+    crate::node::until_within(Duration::from_secs(60), "the second one sends", || !receiver.accepted().is_empty());
 }
 
 #[test]
@@ -284,19 +262,11 @@ fn the_web_hook_and_a_bridge_send_what_a_dead_node_has_acknowledged() {
     let mut nodes = quorum_with(3, |node| {
         set_web_hook(node, &receiver.url);
         let address = format!("address = {}", far.mqtt());
-        let lines = [
-            &address,
-            "forwards = t",
-            "start_type = auto",
-            "delivery = at_least_once",
-            "reconnect_interval = 200ms",
-        ];
+        let lines =
+            [&address, "forwards = t", "start_type = auto", "delivery = at_least_once", "reconnect_interval = 200ms"];
         configure(node, "emqx_bridge_mqtt", &lines.map(|line| format!("bridge.mqtt.far.{line}\n")).concat());
-        std::fs::write(
-            node.root.join("data/loaded_plugins"),
-            "{emqx_web_hook, true}.\n{emqx_bridge_mqtt, true}.\n",
-        )
-        .unwrap();
+        std::fs::write(node.root.join("data/loaded_plugins"), "{emqx_web_hook, true}.\n{emqx_bridge_mqtt, true}.\n")
+            .unwrap();
     });
     publish(&nodes[0], 1..=10);
     nodes[0].kill();
@@ -307,8 +277,7 @@ fn the_web_hook_and_a_bridge_send_what_a_dead_node_has_acknowledged() {
         first_copies.extend(next.filter(|text| !first_copies.contains(text)));
         json!(first_copies)
     });
-    (1..=10)
-        .for_each(|number| receiver.gets(&["200 POST", &format!(r#""payload":"{number}""#), "record_id"]));
+    (1..=10).for_each(|number| receiver.gets(&["200 POST", &format!(r#""payload":"{number}""#), "record_id"]));
 }
 
 #[test]

@@ -19,8 +19,7 @@ fn a_node_whose_log_has_a_burst_of_broadcasts_starts_within_its_memory() {
         assert_eq!(publisher.publish_burst("t", first..=first + 99), [0; 100]);
     }
     let threads = std::fs::read_dir(format!("/proc/{}/task", node.pid())).unwrap().flatten();
-    let names: Vec<_> =
-        threads.filter_map(|it| std::fs::read_to_string(it.path().join("comm")).ok()).collect();
+    let names: Vec<_> = threads.filter_map(|it| std::fs::read_to_string(it.path().join("comm")).ok()).collect();
     assert!(names.iter().any(|name| name.trim() == "replica"), "{names:?}");
     // The first start reads the log, and the second one a checkpoint.
     for end in [Node::kill, Node::stop] {

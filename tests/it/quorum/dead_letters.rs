@@ -40,12 +40,9 @@ fn holds_up_only_the_bad_device(node: &Node, buffer: &str, mend: impl Fn()) {
 #[test]
 fn the_full_dead_letters_of_an_action_hold_up_only_their_keys() {
     let node = &patient(1)[0];
-    let receiver =
-        posting(node, 422, json!({"max_dead_letter_bytes": "64KB", "order_key": "of ${clientid}"}));
+    let receiver = posting(node, 422, json!({"max_dead_letter_bytes": "64KB", "order_key": "of ${clientid}"}));
     let action = get(node, "rules/r")["actions"][0]["id"].take();
-    holds_up_only_the_bad_device(node, &format!("r/{}", action.as_str().unwrap()), || {
-        receiver.answer_with(200)
-    });
+    holds_up_only_the_bad_device(node, &format!("r/{}", action.as_str().unwrap()), || receiver.answer_with(200));
 }
 
 #[test]
@@ -62,13 +59,8 @@ fn the_full_dead_letters_of_a_bridge_hold_up_only_their_clients() {
     let node = &patient(1)[0];
     let _broker = mosquitto(node, "max_packet_size 1000");
     let address = format!("address = 127.0.0.1:{}", node.port(6));
-    let lines = [
-        &address,
-        "proto_ver = mqttv5",
-        "forwards = t",
-        "delivery = at_least_once",
-        "queue.max_total_size = 64KB",
-    ];
+    let lines =
+        [&address, "proto_ver = mqttv5", "forwards = t", "delivery = at_least_once", "queue.max_total_size = 64KB"];
     configure(node, "emqx_bridge_mqtt", &lines.map(|line| format!("bridge.mqtt.far.{line}\n")).concat());
     change(node, "load", "emqx_bridge_mqtt").ok();
     holds_up_only_the_bad_device(node, "bridge:far", || ());
@@ -134,11 +126,7 @@ fn a_message_on_which_the_sql_fails_outlives_a_crash_and_runs_the_corrected_rule
 
     node.ctl(&["buffers", "dead-letters", "sql:r", "resend"]).has("resent: 3").ok();
     becomes(json!([6, 5, 4]), || letters("id"));
-    set_statement(
-        node,
-        "SELECT clientid, substr(payload, 2) as payload FROM \"t\" WHERE payload != 'skip'",
-        json!({}),
-    );
+    set_statement(node, "SELECT clientid, substr(payload, 2) as payload FROM \"t\" WHERE payload != 'skip'", json!({}));
     assert_eq!(data(node, "POST rules/r/dead_letters/resend", Value::Null)["count"], 3);
     becomes(numbers(1..=2), || taken(&receiver, "device"));
     becomes(json!(0), || replica(node)["queued"].clone());

@@ -17,9 +17,7 @@ pub fn publish_large(node: &Node, numbers: RangeInclusive<u32>) {
 }
 
 pub fn gets_large(client: &mut Client, numbers: impl Iterator<Item = u32>) {
-    numbers.for_each(|number| {
-        assert!(client.message().payload == payload(number).as_bytes(), "message {number}")
-    });
+    numbers.for_each(|number| assert!(client.message().payload == payload(number).as_bytes(), "message {number}"));
 }
 
 fn files(node: &Node) -> impl Iterator<Item = PathBuf> {
@@ -133,9 +131,7 @@ fn a_new_copy_keeps_to_its_rate_and_shows_its_progress() {
     let began = std::time::Instant::now();
     std::thread::scope(|scope| {
         scope.spawn(|| _ = new[0].start());
-        until("the progress is shown", || {
-            others[0].ctl(&["durable", "status"]).out.contains("of a new copy of 19.")
-        });
+        until("the progress is shown", || others[0].ctl(&["durable", "status"]).out.contains("of a new copy of 19."));
     });
     is_healthy(&nodes);
     assert!(began.elapsed().as_secs() >= 5, "only 8 MB come at once");

@@ -55,11 +55,8 @@ fn a_damaged_or_missing_journal_is_fetched_from_the_others() {
     let mut nodes = quorum(3);
     absent(&nodes[0], "device", "t", 1);
     publish(&nodes[0], 1..=50);
-    let damages: [fn(&mut Vec<u8>); 3] = [
-        |bytes| bytes.iter_mut().skip(2_000).take(1).for_each(|byte| *byte ^= 4),
-        |bytes| bytes[30] ^= 1,
-        Vec::clear,
-    ];
+    let damages: [fn(&mut Vec<u8>); 3] =
+        [|bytes| bytes.iter_mut().skip(2_000).take(1).for_each(|byte| *byte ^= 4), |bytes| bytes[30] ^= 1, Vec::clear];
     for (n, damage) in damages.into_iter().enumerate() {
         nodes[n].kill();
         for file in fs::read_dir(nodes[n].root.join("data/replica")).expect("a journal").flatten() {
@@ -87,9 +84,7 @@ fn an_absent_node_and_an_absent_client_do_not_keep_the_log() {
         busy.message();
     }
     let files = || fs::read_dir(nodes[0].root.join("data/replica")).expect("a journal").flatten();
-    until("the journal is short", || {
-        files().flat_map(|file| file.metadata()).map(|m| m.len()).sum::<u64>() < 32 << 20
-    });
+    until("the journal is short", || files().flat_map(|file| file.metadata()).map(|m| m.len()).sum::<u64>() < 32 << 20);
     nodes[2].start();
     is_healthy(&nodes);
     nodes[2].kill();
@@ -118,10 +113,7 @@ fn a_disk_that_hangs_for_seven_seconds_refuses_neither_a_client_nor_the_api() {
             let early = if mode == "quorum" { Some(publisher.packet()) } else { None };
             let rest = publisher.packet_within(Duration::from_secs(if early.is_some() { 2 } else { 7 }));
             fs::remove_file(&switch).expect("removed");
-            assert!(
-                early.is_none_or(|packet| packet == Packet::Pingresp) && rest.is_none(),
-                "{mode}: {rest:?}"
-            );
+            assert!(early.is_none_or(|packet| packet == Packet::Pingresp) && rest.is_none(), "{mode}: {rest:?}");
             assert_eq!(post.join().expect("no panic").json()["code"], 0, "{mode}");
         });
         assert!(matches!(publisher.packet(), Packet::Puback { code: 0, .. }), "{mode}");

@@ -10,10 +10,7 @@ fn an_alarm_says_that_a_full_queue_refuses_publishers() {
     })[0];
     absent(node, "device", "t", 1);
     let (mut publisher, payload) = (node.client("publisher"), "x".repeat(10_000));
-    assert_eq!(
-        (1..=30).take_while(|_| publisher.publish_with("t", &payload, 1, false, vec![]) == 0).count(),
-        11
-    );
+    assert_eq!((1..=30).take_while(|_| publisher.publish_with("t", &payload, 1, false, vec![]) == 0).count(), 11);
     until("an alarm says why", || has_alarm(node, "messages_refused/subscriber_full"));
 }
 

@@ -58,10 +58,7 @@ fn the_sessions_go_on_when_a_majority_that_was_cleaned_away_is_replaced() {
 #[test]
 fn a_journal_of_format_1_opens() {
     let mut node = Node::new();
-    copy_folder(
-        &Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/quorum/format-1"),
-        &node.root.join("data"),
-    );
+    copy_folder(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/quorum/format-1"), &node.root.join("data"));
     node.start();
     gets(&node, &mut resumed(&node, "device"), 1..=4);
 }

@@ -6,19 +6,15 @@ use crate::disk::with_failing_syncs;
 
 fn has_all_once(nodes: &[Node], id: &str, numbers: RangeInclusive<u32>) {
     let mut client = resumed(&nodes[0], id);
-    let mut got: Vec<u32> =
-        numbers.clone().map(|_| client.message().text().parse().expect("a number")).collect();
+    let mut got: Vec<u32> = numbers.clone().map(|_| client.message().text().parse().expect("a number")).collect();
     got.sort_unstable();
     assert_eq!(got, Vec::from_iter(numbers));
 }
 
 fn are_merged(nodes: &[Node], queued: u64) {
     is_healthy(nodes);
-    let has_import =
-        |node: &Node| node.root.join("data/replica.import").read_dir().is_ok_and(|all| all.count() > 0);
-    until("all is imported", || {
-        nodes.iter().all(|node| !has_import(node) && replica(node)["queued"] == queued)
-    });
+    let has_import = |node: &Node| node.root.join("data/replica.import").read_dir().is_ok_and(|all| all.count() > 0);
+    until("all is imported", || nodes.iter().all(|node| !has_import(node) && replica(node)["queued"] == queued));
 }
 
 #[test]

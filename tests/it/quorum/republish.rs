@@ -11,10 +11,7 @@ use crate::rules::api;
 fn the_original_is_acknowledged_when_its_copy_is_on_a_quorum() {
     let nodes = quorum_with(2, |node| node.set("mqtt.session_quorum_wait", "60s"));
     let action = json!({"name": "republish", "params": {"target_topic": "t", "target_qos": 1}});
-    assert_eq!(
-        api(&nodes[0], "POST rules", json!({"rawsql": "SELECT * FROM raw", "actions": [action]}))["code"],
-        0
-    );
+    assert_eq!(api(&nodes[0], "POST rules", json!({"rawsql": "SELECT * FROM raw", "actions": [action]}))["code"], 0);
     absent(&nodes[0], "archive", "t", 1);
     let mut publisher = nodes[0].client("publisher");
     publisher.publish("raw", "1", 1);

@@ -60,8 +60,7 @@ fn messages_that_a_volume_snapshot_has_hidden_come_when_their_last_node_returns(
     is_healthy(&nodes);
     until("all nodes have all messages", || nodes.iter().all(|node| replica(node)["queued"] == 110));
     let mut client = resumed(&nodes[1], "device");
-    let mut numbers: Vec<u32> =
-        (0..110).map(|_| client.message().text().parse().expect("a number")).collect();
+    let mut numbers: Vec<u32> = (0..110).map(|_| client.message().text().parse().expect("a number")).collect();
     numbers.sort_unstable();
     assert!(numbers.into_iter().eq(1..=110));
 }
@@ -87,9 +86,7 @@ fn a_new_node_acknowledges_nothing_while_its_seeds_are_silent() {
     let node = beside_silent(seed);
     crate::live::reload(&node, "mqtt.session_quorum_wait = 10m");
     seed.signal("CONT");
-    until("the node has joined", || {
-        replica(&node)["role"] == "voter" && replica(&node)["is_waiting"] == false
-    });
+    until("the node has joined", || replica(&node)["role"] == "voter" && replica(&node)["is_waiting"] == false);
     publish(&node, 1..=3);
     gets(&node, &mut resumed(seed, "device"), 1..=3);
 }

@@ -33,10 +33,7 @@ fn publishers_are_refused_before_addresses_fill_the_memory_and_a_consumer_gets_i
     });
     let mut live = nodes[0].client("live");
     live.subscribe("live", 1);
-    assert_eq!(
-        publisher.publish_with(&format!("$delayed/1/{}", filters[0]), "refused", 1, false, vec![]),
-        0x97
-    );
+    assert_eq!(publisher.publish_with(&format!("$delayed/1/{}", filters[0]), "refused", 1, false, vec![]), 0x97);
     // A will and a message of QoS 0 are never refused.
     nodes[0].connect("dying").will("$delayed/1/t", "held", 1, false).open().reset();
     publisher.publish("$delayed/2/live", "passes", 0);
@@ -74,8 +71,7 @@ fn a_node_that_is_short_of_memory_admits_the_consumer_of_a_queue_in_memory() {
     let (mut publisher, payload) = (node.client("publisher"), "x".repeat(100_000));
     let mut taken = 0;
     until("memory is full", || {
-        let more =
-            (0..5).take_while(|_| publisher.publish_with("t", &payload, 1, false, vec![]) == 0).count();
+        let more = (0..5).take_while(|_| publisher.publish_with("t", &payload, 1, false, vec![]) == 0).count();
         taken += more;
         more < 5
     });

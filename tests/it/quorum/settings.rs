@@ -41,8 +41,7 @@ fn one_zone_may_replicate_its_sessions_while_another_does_not() {
     sessions_of_4_4(&node);
     node.set("zone.external.session_durability", "quorum");
     node.start();
-    let internal =
-        |node: &Node| Connect::new(([127, 0, 0, 1], node.port(1)).into(), "internal").expiry(600).open();
+    let internal = |node: &Node| Connect::new(([127, 0, 0, 1], node.port(1)).into(), "internal").expiry(600).open();
     internal(&node).subscribe("t", 1);
     absent(&node, "external", "t", 1);
     publish(&node, 1..=5);

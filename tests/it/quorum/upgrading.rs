@@ -9,13 +9,7 @@ fn upgraded(written_with: &str, durability: &str) -> Node {
     let mut node = Node::new();
     let archive = format!("{}/tests/it/quorum/9598d99/{written_with}.tar.gz", env!("CARGO_MANIFEST_DIR"));
     let mut tar = Command::new("tar");
-    assert!(
-        tar.args(["--no-same-owner", "-xf", &archive, "-C"])
-            .arg(&node.root)
-            .status()
-            .expect("tar runs")
-            .success()
-    );
+    assert!(tar.args(["--no-same-owner", "-xf", &archive, "-C"]).arg(&node.root).status().expect("tar runs").success());
     node.set("mqtt.session_durability", durability);
     crate::delayed::switch_on(&node);
     node.start();
@@ -40,11 +34,7 @@ fn sessions_on_disk_open_whole_and_survive_the_next_crash() {
         node.kill();
         node.start();
         for id in ["device", "member"] {
-            assert_eq!(
-                resumed(&node, id).lines_until("6"),
-                ["t 1", "t 2", "t 3", "t 4", "t 5"],
-                "{written_with}"
-            );
+            assert_eq!(resumed(&node, id).lines_until("6"), ["t 1", "t 2", "t 3", "t 4", "t 5"], "{written_with}");
         }
     }
 }

@@ -18,9 +18,7 @@ fn with_will(nodes: &[Node], id: &str) -> Client {
 pub fn is_in_journal(node: &Node, text: &str) {
     until("the journal has the copy", || {
         let files = node.root.join("data/replica").read_dir().into_iter().flatten().flatten();
-        files
-            .filter_map(|file| std::fs::read(file.path()).ok())
-            .any(|all| String::from_utf8_lossy(&all).contains(text))
+        files.filter_map(|file| std::fs::read(file.path()).ok()).any(|all| String::from_utf8_lossy(&all).contains(text))
     });
 }
 
@@ -32,8 +30,7 @@ fn watcher(node: &Node, filter: &str) -> Client {
 
 /// The sorted topics of so many messages, behind which no other one comes.
 fn topics(client: &mut Client, count: usize) -> Vec<String> {
-    let mut all: Vec<_> =
-        (0..count).map(|_| client.message_within(3 * QUIET).expect("a message").topic).collect();
+    let mut all: Vec<_> = (0..count).map(|_| client.message_within(3 * QUIET).expect("a message").topic).collect();
     all.extend(client.message_within(Duration::from_secs(1)).map(|message| message.topic));
     all.sort();
     all

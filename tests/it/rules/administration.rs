@@ -12,8 +12,7 @@ use crate::node::Node;
 /// Runs `emqx_ctl` with the words of a shell line, in which single quotes make one word.
 fn ctl(node: &Node, line: &str) -> crate::node::CommandOutput {
     let parts = line.split('\'').enumerate();
-    let words =
-        parts.flat_map(|(at, part)| if at % 2 == 1 { vec![part] } else { part.split_whitespace().collect() });
+    let words = parts.flat_map(|(at, part)| if at % 2 == 1 { vec![part] } else { part.split_whitespace().collect() });
     node.ctl(&words.collect::<Vec<_>>())
 }
 
@@ -81,11 +80,7 @@ fn bad_input_is_refused_with_its_cause_and_lists_have_filters() {
         ("PUT rules/pumps", json!({"on_action_failed": "panic"}), "continue or stop"),
         ("PUT rules/pumps", action(json!({"name": "fax"})), "there is no action"),
         ("PUT rules/pumps", action(republish_to("out/+")), "target_topic"),
-        (
-            "PUT rules/pumps",
-            action(json!({"name": "data_to_webserver", "params": {"$resource": "lost"}})),
-            "lost",
-        ),
+        ("PUT rules/pumps", action(json!({"name": "data_to_webserver", "params": {"$resource": "lost"}})), "lost"),
         ("POST resources", json!({"type": "bridge_rpc"}), "use bridge_mqtt"),
         ("POST resources", json!({"type": "web_hook", "config": 1}), "config must be"),
     ] {
@@ -120,11 +115,7 @@ fn a_statement_is_tested_on_given_and_on_live_events() {
         assert!(with(number).body.contains(&format!(r#""data":{{"n":{number}}}"#)), "{}", with(number).body);
     }
     assert_eq!([&with("0").json()["code"], &with("?").json()["code"]], [404, 400]);
-    let trap = api(
-        &node,
-        "POST rules",
-        json!({"test": true, "rawsql": "SELECT * FROM t WHERE clientid = \"pump\""}),
-    );
+    let trap = api(&node, "POST rules", json!({"test": true, "rawsql": "SELECT * FROM t WHERE clientid = \"pump\""}));
     assert!(trap["warnings"][0].is_string(), "{trap}");
 
     let mut client = node.client("pump");
@@ -142,20 +133,15 @@ fn a_statement_is_tested_on_given_and_on_live_events() {
 #[test]
 fn secrets_reach_only_their_receiver_and_dead_letters_are_sent_again() {
     let (node, receiver, stranger) = (started(), Receiver::start(), Receiver::start());
-    let config =
-        |to: &Receiver, password: &str| json!({"url": to.url.replace("//", &format!("//joe:{password}@"))});
-    let resource = data(
-        &node,
-        "POST resources",
-        json!({"id": "shop", "type": "web_hook", "config": config(&receiver, "sesame")}),
-    );
+    let config = |to: &Receiver, password: &str| json!({"url": to.url.replace("//", &format!("//joe:{password}@"))});
+    let resource =
+        data(&node, "POST resources", json!({"id": "shop", "type": "web_hook", "config": config(&receiver, "sesame")}));
     data(&node, "PUT resources/shop", resource.clone());
     data(&node, "POST resources?test=true", resource.clone());
     assert_eq!(api(&node, "PUT resources/shop", json!({"config": config(&stranger, "******")}))["code"], 400);
     let params = json!({"$resource": "shop", "headers": {"x-api-key": "sesame"}, "body": "${payload}"});
     let actions = json!([{"name": "data_to_webserver", "params": params}]);
-    let rule =
-        data(&node, "POST rules", json!({"id": "orders", "rawsql": "SELECT * FROM t", "actions": actions}));
+    let rule = data(&node, "POST rules", json!({"id": "orders", "rawsql": "SELECT * FROM t", "actions": actions}));
     assert_eq!(data(&node, "PUT rules/orders", rule.clone())["actions"][0]["id"], rule["actions"][0]["id"]);
 
     receiver.answer_with(422);
@@ -177,8 +163,7 @@ fn secrets_reach_only_their_receiver_and_dead_letters_are_sent_again() {
     ];
     let metrics = send(&node, API, "", "GET /metrics", "").body;
     let audit = fs::read_to_string(node.root.join("log/audit.log")).unwrap_or_default();
-    let shown = json!([resource, rule, views.map(|path| get(&node, path)), node.console(), audit, metrics])
-        .to_string();
+    let shown = json!([resource, rule, views.map(|path| get(&node, path)), node.console(), audit, metrics]).to_string();
     assert!(!shown.contains("sesame"), "{shown}");
     for line in [
         "emqx_rule_matched{rule=\"orders\"} 2",
@@ -197,8 +182,7 @@ fn secrets_reach_only_their_receiver_and_dead_letters_are_sent_again() {
 fn a_rule_whose_resource_is_down_is_enabled_and_buffers() {
     // The ports of a node that does not run are reserved and closed.
     let (node, absent) = (started(), Node::new());
-    let resource =
-        json!({"id": "shop", "type": "web_hook", "config": {"url": format!("http://{}", absent.mqtt())}});
+    let resource = json!({"id": "shop", "type": "web_hook", "config": {"url": format!("http://{}", absent.mqtt())}});
     let test = api(&node, "POST resources?test=true", resource.clone());
     assert!(test["code"] == 500 && test["cause"].is_string(), "{test}");
     data(&node, "POST resources", resource);

@@ -49,11 +49,7 @@ fn refused_with(node: &Node, id: &str, status: u16, delivery: &str) -> std::sync
     data(node, "POST resources", json!({"id": id, "type": "web_hook", "config": config}));
     let params = json!({"$resource": id, "delivery": delivery, "body": "${payload}"});
     let actions = json!([{"name": "data_to_webserver", "params": params}]);
-    data(
-        node,
-        "POST rules",
-        json!({"id": id, "rawsql": format!("SELECT * FROM \"{id}\""), "actions": actions}),
-    );
+    data(node, "POST rules", json!({"id": id, "rawsql": format!("SELECT * FROM \"{id}\""), "actions": actions}));
     receiver
 }
 
@@ -67,8 +63,8 @@ fn the_answer_500_makes_a_dead_letter_and_those_that_concern_all_records_make_no
         device.publish(&id, "reading", 1);
         (id, receiver)
     });
-    let [outage, unknown] = [("outage", 500), ("unknown", 404)]
-        .map(|(id, status)| refused_with(&node, id, status, "best_effort"));
+    let [outage, unknown] =
+        [("outage", 500), ("unknown", 404)].map(|(id, status)| refused_with(&node, id, status, "best_effort"));
     for mut client in ["a", "b"].map(|id| node.client(id)) {
         (0..5).for_each(|_| client.publish("outage", "reading", 1));
     }

@@ -56,19 +56,13 @@ impl Site {
     #[track_caller]
     fn gets(&self, clients: &[Client], numbers: Range<u32>) {
         let bodies = Value::from_iter(numbers.map(|number| number.to_string()));
-        becomes(
-            clients.iter().map(|client| (format!("/in/{}", client.id), bodies.clone())).collect(),
-            || {
-                let mut by_path = BTreeMap::<_, Vec<_>>::new();
-                for request in self.accepted() {
-                    by_path
-                        .entry(request["uri"].as_str().unwrap().to_owned())
-                        .or_default()
-                        .push(request["body"].clone());
-                }
-                json!(by_path)
-            },
-        );
+        becomes(clients.iter().map(|client| (format!("/in/{}", client.id), bodies.clone())).collect(), || {
+            let mut by_path = BTreeMap::<_, Vec<_>>::new();
+            for request in self.accepted() {
+                by_path.entry(request["uri"].as_str().unwrap().to_owned()).or_default().push(request["body"].clone());
+            }
+            json!(by_path)
+        });
     }
 }
 
@@ -181,11 +175,8 @@ fn fallbacks_get_expired_and_rejected_records() {
     let site = Site::new();
     for ttl in ["100ms", "0"] {
         let _nginx = (ttl == "0").then(|| site.start(""));
-        let node = forwarding(
-            site.config(),
-            json!({"request_ttl": ttl, "buffer_mode": "disk"}),
-            &[republish_to("failed")],
-        );
+        let node =
+            forwarding(site.config(), json!({"request_ttl": ttl, "buffer_mode": "disk"}), &[republish_to("failed")]);
         let mut client = node.client("bad");
         client.subscribe("failed", 1).publish("t", "reading", 1);
         until_counted(&node, "failed");
@@ -200,13 +191,9 @@ fn a_disk_buffer_survives_a_kill_and_a_stop_and_gives_its_space_back() {
     let mut node = forwarding(site.config(), json!({"buffer_mode": "disk"}), &[]);
     let buffers = node.root.join("data/buffers");
     let stored = || {
-        let files = buffers
-            .read_dir()
-            .into_iter()
-            .flatten()
-            .flat_map(|buffer| buffer.unwrap().path().read_dir().unwrap());
-        let bytes: Vec<u8> =
-            files.flat_map(|file| std::fs::read(file.unwrap().path()).unwrap_or_default()).collect();
+        let files =
+            buffers.read_dir().into_iter().flatten().flat_map(|buffer| buffer.unwrap().path().read_dir().unwrap());
+        let bytes: Vec<u8> = files.flat_map(|file| std::fs::read(file.unwrap().path()).unwrap_or_default()).collect();
         json!(String::from_utf8_lossy(&bytes).matches("content-length").count())
     };
     publish(&mut clients(&node, 3), 0..10);
@@ -240,8 +227,5 @@ fn the_texts_of_a_device_change_neither_path_nor_headers_nor_the_structure_of_th
     becomes(json!(["/in/a%2Fb%3Fc%3D1%23d%20e%25"]), || column(&site.accepted().into(), "uri"));
     let request = &site.accepted()[0];
     assert_eq!(request["note"], text);
-    assert_eq!(
-        request["body"].as_str().unwrap().parse::<Value>().unwrap(),
-        json!({"text": text, "value": text})
-    );
+    assert_eq!(request["body"].as_str().unwrap().parse::<Value>().unwrap(), json!({"text": text, "value": text}));
 }

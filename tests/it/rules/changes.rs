@@ -11,11 +11,8 @@ use crate::node::{Node, cluster, until};
 use crate::quorum::is_healthy;
 
 /// The rules of the first test: their names, and the parameters that choose their buffers.
-const BUFFERS: [(&str, &str, &str); 3] = [
-    ("memory", "buffer_mode", "memory"),
-    ("disk", "buffer_mode", "disk"),
-    ("log", "delivery", "at_least_once"),
-];
+const BUFFERS: [(&str, &str, &str); 3] =
+    [("memory", "buffer_mode", "memory"), ("disk", "buffer_mode", "disk"), ("log", "delivery", "at_least_once")];
 
 /// Publishes until it is told to stop. Returns the records that the acknowledged messages have caused.
 fn publish(node: &Node, is_done: &AtomicBool) -> Vec<String> {
@@ -40,20 +37,11 @@ fn each_kind_of_buffer_keeps_its_records_on_all_nodes_while_the_resource_changes
     is_healthy(&nodes);
     let receivers = [Receiver::start(), Receiver::start(), Receiver::start()];
     receivers[0].answer_with(503);
-    data(
-        &nodes[0],
-        "POST resources",
-        json!({"id": "web", "type": "web_hook", "config": {"url": receivers[0].url}}),
-    );
+    data(&nodes[0], "POST resources", json!({"id": "web", "type": "web_hook", "config": {"url": receivers[0].url}}));
     for (rule, name, value) in BUFFERS {
-        let params =
-            json!({"$resource": "web", "body": format!("{rule} ${{clientid}} ${{payload}}"), name: value});
+        let params = json!({"$resource": "web", "body": format!("{rule} ${{clientid}} ${{payload}}"), name: value});
         let actions = json!([{"name": "data_to_webserver", "params": params}]);
-        data(
-            &nodes[0],
-            "POST rules",
-            json!({"id": rule, "rawsql": "SELECT * FROM \"t\"", "actions": actions}),
-        );
+        data(&nodes[0], "POST rules", json!({"id": rule, "rawsql": "SELECT * FROM \"t\"", "actions": actions}));
     }
     let is_done = &AtomicBool::new(false);
     let gets_from_all = |receiver: &Receiver| {
@@ -63,9 +51,7 @@ fn each_kind_of_buffer_keeps_its_records_on_all_nodes_while_the_resource_changes
     };
     let acknowledged: BTreeSet<String> = std::thread::scope(|scope| {
         let publishers = Vec::from_iter(nodes.iter().map(|node| scope.spawn(move || publish(node, is_done))));
-        until("records wait in each buffer", || {
-            BUFFERS.iter().all(|(rule, ..)| has_retried(&nodes[0], rule))
-        });
+        until("records wait in each buffer", || BUFFERS.iter().all(|(rule, ..)| has_retried(&nodes[0], rule)));
         let config = json!({"url": receivers[1].url, "pool_size": 2}).to_string();
         nodes[1].ctl(&["resources", "update", "web", "-c", &config]).ok();
         gets_from_all(&receivers[1]);
@@ -106,8 +92,7 @@ fn a_change_that_an_action_cannot_follow_is_refused_with_the_cause() {
     let config = |version| json!({"address": format!("127.0.0.1:{}", node.port(6)), "proto_ver": version});
     data(&node, "POST resources", json!({"id": "far", "type": "bridge_mqtt", "config": config("mqttv5")}));
     let mut action = republish_to("copy");
-    action["fallbacks"] =
-        json!([{"name": "data_to_mqtt_broker", "params": {"$resource": "far", "linked": true}}]);
+    action["fallbacks"] = json!([{"name": "data_to_mqtt_broker", "params": {"$resource": "far", "linked": true}}]);
     data(&node, "POST rules", json!({"id": "r", "rawsql": "SELECT * FROM \"t\"", "actions": [action]}));
 
     let cause = "rule r: data_to_mqtt_broker: linked needs a resource with proto_ver mqttv5";

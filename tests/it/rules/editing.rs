@@ -50,18 +50,14 @@ fn a_test_shows_the_record_of_each_sink_without_secrets_and_a_closed_port_is_unr
     let (node, absent) = (started(), Node::new());
     let rows = sinks(&absent.mqtt().to_string());
     for kind in get(&node, "actions").as_array().unwrap().iter().filter(|kind| kind["types"] != json!([])) {
-        let row =
-            rows.as_array().unwrap().iter().find(|row| row[2] == kind["name"]).expect("each sink has a row");
+        let row = rows.as_array().unwrap().iter().find(|row| row[2] == kind["name"]).expect("each sink has a row");
         data(&node, "POST resources", json!({"id": row[0], "type": row[0], "config": row[1]}));
         let mut action = json!({"name": row[2], "params": row[3]});
         action["params"]["$resource"] = row[0].clone();
         let answer = test(&node, SQL, r#"{"celsius": 251}"#, json!([action]));
         let sent = answer["actions"][0]["sends"][0].to_string();
         let has = |text: &Value| sent.contains(text.as_str().unwrap());
-        assert!(
-            row[4].as_array().unwrap().iter().all(has) && !answer.to_string().contains("sesame"),
-            "{answer}"
-        );
+        assert!(row[4].as_array().unwrap().iter().all(has) && !answer.to_string().contains("sesame"), "{answer}");
     }
     assert_eq!(get(&node, "buffers"), json!([]));
     assert!(!node.root.join("data/files/archive").exists());
@@ -72,11 +68,8 @@ fn a_test_shows_the_record_of_each_sink_without_secrets_and_a_closed_port_is_unr
                 && status["last_error_at"].is_u64()
         };
         let all = get(&node, "resources?status=nodes");
-        let others = all
-            .as_array()
-            .unwrap()
-            .iter()
-            .filter(|it| it["id"] != "backend_file" && !is_named(&it["status"][0]));
+        let others =
+            all.as_array().unwrap().iter().filter(|it| it["id"] != "backend_file" && !is_named(&it["status"][0]));
         others.cloned().collect()
     });
 }
@@ -88,19 +81,16 @@ fn a_test_shows_each_result_and_the_errors_of_actions_and_publishes_nothing() {
     watcher.subscribe("alerts/#", 1);
     let alert = json!({"name": "republish", "fallbacks": [{"name": "inspect"}],
         "params": {"target_topic": "alerts/${item}", "target_qos": -1, "payload_tmpl": "${item}"}});
-    let actions = json!([alert, {"name": "data_to_webserver", "params": {"$resource": "none"}}, {"name": "do_nothing"}]);
-    let answer =
-        test(&node, "FOREACH payload.all DO item FROM \"ovens/+\"", r##"{"all": ["a", "#"]}"##, actions);
+    let actions =
+        json!([alert, {"name": "data_to_webserver", "params": {"$resource": "none"}}, {"name": "do_nothing"}]);
+    let answer = test(&node, "FOREACH payload.all DO item FROM \"ovens/+\"", r##"{"all": ["a", "#"]}"##, actions);
     let [alert, invalid, nothing] = &answer["actions"].as_array().unwrap()[..] else { panic!("{answer}") };
     assert_eq!(
         alert["sends"][0],
         json!({"target": "alerts/a", "payload": "a", "details": {"qos": 1, "retain": false}})
     );
     assert!(alert["sends"][1]["error"].is_string(), "{answer}");
-    assert_eq!(
-        column(&alert["fallbacks"][0]["sends"], "payload"),
-        json!([r#"{"item":"a"}"#, r##"{"item":"#"}"##])
-    );
+    assert_eq!(column(&alert["fallbacks"][0]["sends"], "payload"), json!([r#"{"item":"a"}"#, r##"{"item":"#"}"##]));
     assert_eq!((&invalid["error"], &nothing["sends"]), (&json!("Resource none Not Found"), &json!([])));
     node.client("marker").publish("alerts/end", "end", 1);
     assert_eq!(watcher.message().text(), "end");
@@ -115,11 +105,7 @@ fn errors_have_a_time_and_end_with_their_cause_and_alarms_have_the_names_of_the_
     let (node, receiver) = (started(), Receiver::start());
     data(&node, "POST resources", json!({"id": "shop", "type": "web_hook", "config": {"url": receiver.url}}));
     let action = |id: &str| json!({"id": id, "name": "data_to_webserver", "params": {"$resource": "shop"}});
-    let rule = data(
-        &node,
-        "POST rules",
-        json!({"id": "hot", "rawsql": SQL, "actions": [action("store"), action("")]}),
-    );
+    let rule = data(&node, "POST rules", json!({"id": "hot", "rawsql": SQL, "actions": [action("store"), action("")]}));
     let states = |name: &str| {
         let rule = get(&node, "rules/hot");
         json!([&rule, &rule["actions"][0]].map(|owner| &owner["metrics"][0][name]))
@@ -134,10 +120,7 @@ fn errors_have_a_time_and_end_with_their_cause_and_alarms_have_the_names_of_the_
     for (at, name) in ["store", "2"].into_iter().enumerate() {
         let alarm = format!("dead_letters/hot/{}", rule["actions"][at]["id"].as_str().unwrap());
         becomes(
-            json!([
-                format!("action {name} (Data to Web Server, shop) of rule hot has 1 dead letters"),
-                "hot"
-            ]),
+            json!([format!("action {name} (Data to Web Server, shop) of rule hot has 1 dead letters"), "hot"]),
             || {
                 let all = get(&node, "alarms/activated")[0]["alarms"].take();
                 let found = all.as_array().unwrap().iter().find(|it| it["name"] == alarm);
@@ -175,11 +158,7 @@ fn a_broker_that_refuses_the_login_is_not_unreachable() {
         becomes(json!("login_refused"), || get(&node, &format!("resource_status/{kind}"))["fault"].take());
         becomes(json!(format!("Resource {kind}({kind}) refuses the login")), || {
             let all = get(&node, "alarms/activated")[0]["alarms"].take();
-            let found = all
-                .as_array()
-                .unwrap()
-                .iter()
-                .find(|it| it["name"] == format!("resource/{kind}/{kind}/down"));
+            let found = all.as_array().unwrap().iter().find(|it| it["name"] == format!("resource/{kind}/{kind}/down"));
             found.map_or(all.clone(), |it| it["message"].clone())
         });
     }

@@ -10,8 +10,7 @@ use crate::client::Client;
 use crate::node::{Node, cluster, until};
 
 const DEVICES: usize = 12;
-const MODES: [(&str, &str); 3] =
-    [("buffer_mode", "memory"), ("buffer_mode", "disk"), ("delivery", "at_least_once")];
+const MODES: [(&str, &str); 3] = [("buffer_mode", "memory"), ("buffer_mode", "disk"), ("delivery", "at_least_once")];
 
 /// Creates a receiver, and a rule for each event that posts `CLIENT connected` or `CLIENT disconnected` with this parameter.
 fn online_table(node: &Node, id: &str, modes: [(&str, &str); 2]) -> Arc<Receiver> {
@@ -22,11 +21,7 @@ fn online_table(node: &Node, id: &str, modes: [(&str, &str); 2]) -> Arc<Receiver
         let params = json!({"$resource": id, "body": format!("${{clientid}} {event}"), name: value});
         let rawsql = format!("SELECT clientid FROM \"$events/client_{event}\"");
         let actions = [json!({"name": "data_to_webserver", "params": params})];
-        data(
-            node,
-            "POST rules",
-            json!({"id": format!("{id}-{event}"), "rawsql": rawsql, "actions": actions}),
-        );
+        data(node, "POST rules", json!({"id": format!("{id}-{event}"), "rawsql": rawsql, "actions": actions}));
     }
     receiver
 }
@@ -40,11 +35,7 @@ fn tables(node: &Node) -> Vec<Arc<Receiver>> {
 /// Every other device has a persistent session.
 fn connect_all(node: &Node) -> Vec<Client> {
     let connect = |n| {
-        if n % 2 == 0 {
-            node.client(&format!("d{n}"))
-        } else {
-            node.connect(&format!("d{n}")).expiry(600).open()
-        }
+        if n % 2 == 0 { node.client(&format!("d{n}")) } else { node.connect(&format!("d{n}")).expiry(600).open() }
     };
     (0..DEVICES).map(connect).collect()
 }
@@ -86,9 +77,7 @@ fn take_over(nodes: &[Node]) {
         let metrics = get(&nodes[0], &format!("rules/{rule}"))["actions"][0]["metrics"].take();
         json!(metrics.as_array().unwrap().iter().filter_map(|it| it["success"].as_u64()).sum::<u64>())
     };
-    becomes(json!([5 * DEVICES, 4 * DEVICES]), || {
-        json!(["table0-connected", "table0-disconnected"].map(successes))
-    });
+    becomes(json!([5 * DEVICES, 4 * DEVICES]), || json!(["table0-connected", "table0-disconnected"].map(successes)));
 }
 
 #[test]

@@ -9,9 +9,7 @@ use super::{api, data, get, started};
 fn has(warnings: &Value, parts: &[&str]) {
     let all = warnings.as_array().unwrap_or_else(|| panic!("no warnings about {parts:?}"));
     assert_eq!(all.len(), parts.len(), "{warnings}");
-    all.iter()
-        .zip(parts)
-        .for_each(|(text, part)| assert!(text.as_str().unwrap().contains(part), "{warnings}"));
+    all.iter().zip(parts).for_each(|(text, part)| assert!(text.as_str().unwrap().contains(part), "{warnings}"));
 }
 
 #[test]
@@ -19,10 +17,7 @@ fn a_web_hook_as_4_2_takes_it_sends_its_parts_and_keeps_its_lines() {
     let (node, web) = (started(), Receiver::start());
     let config = json!({"url": web.url, "method": "PUT", "headers": {"token": "letmein"}, "content_type": "application/x-ndjson", "request_timeout": 60});
     let resource = data(&node, "POST resources", json!({"id": "web", "type": "web_hook", "config": config}));
-    assert_eq!(
-        [&resource["config"]["request_timeout"], &resource["warnings"]],
-        [&json!("60s"), &Value::Null]
-    );
+    assert_eq!([&resource["config"]["request_timeout"], &resource["warnings"]], [&json!("60s"), &Value::Null]);
     assert!(!resource.to_string().contains("letmein"), "{resource}");
     let params = json!({"$resource": "web", "payload_tmpl": "{\"index\": {}}\n{\"note\": \"${payload}\"}\n"});
     let rule = json!({"rawsql": "SELECT payload FROM t", "actions": [{"name": "data_to_webserver", "params": params}]});
@@ -49,11 +44,8 @@ fn answers_and_commands_name_input_without_an_effect() {
     let params = json!({"$resource": "web", "delivey": "at_least_once"});
     let actions = json!([{"name": "data_to_webserver", "params": params, "fallbacks": [fallback]}]);
     let rule = json!({"id": "r", "rawsql": "SELECT topic FROM t", "actions": actions, "enable": false});
-    let expected = [
-        "action 1 (data_to_webserver): `delivey`",
-        "action 1.1 (republish): payload_tmpl: `${payload}`",
-        "`enabled`?",
-    ];
+    let expected =
+        ["action 1 (data_to_webserver): `delivey`", "action 1.1 (republish): payload_tmpl: `${payload}`", "`enabled`?"];
     has(&api(&node, "POST rules?test=true", rule.clone())["warnings"], &expected);
     has(&data(&node, "POST rules", rule)["warnings"], &expected);
     has(&data(&node, "PUT rules/r", get(&node, "rules/r"))["warnings"], &expected[..2]);
@@ -84,10 +76,7 @@ fn a_method_of_the_action_wins_over_that_of_its_resource_with_a_warning() {
         json!({"name": "data_to_webserver", "params": params})
     });
     let rule = json!({"id": "r", "rawsql": "SELECT * FROM t", "actions": actions});
-    has(
-        &data(&node, "POST rules", rule)["warnings"],
-        &["action 1 (data_to_webserver): `method` has no effect"],
-    );
+    has(&data(&node, "POST rules", rule)["warnings"], &["action 1 (data_to_webserver): `method` has no effect"]);
     data(&node, "PUT rules/r", get(&node, "rules/r"));
     node.client("oven").publish("t", "x", 1);
     ["POST /own ", "PUT /taken "].into_iter().for_each(|line| web.gets(&[line]));

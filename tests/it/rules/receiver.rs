@@ -68,11 +68,7 @@ impl Receiver {
             // With this answer it passes for a ClickHouse server.
             let body = if request.ends_with("SELECT 1") { "1" } else { "" };
             let pause = if request.contains("ask for a pause") { "retry-after: 3000\r\n" } else { "" };
-            write!(
-                stream.get_mut(),
-                "HTTP/1.1 {status} X\r\n{pause}content-length: {}\r\n\r\n{body}",
-                body.len()
-            )?;
+            write!(stream.get_mut(), "HTTP/1.1 {status} X\r\n{pause}content-length: {}\r\n\r\n{body}", body.len())?;
         }
     }
 }

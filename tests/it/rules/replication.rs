@@ -14,8 +14,7 @@ fn copies(node: &Node) -> Value {
     client.publish("t", &mark, 1);
     client.publish("out/end", &mark, 1);
     let own = std::iter::repeat_with(|| client.message()).filter(|message| message.text() == mark);
-    let mut topics: Vec<_> =
-        own.map(|message| message.topic).take_while(|topic| topic != "out/end").collect();
+    let mut topics: Vec<_> = own.map(|message| message.topic).take_while(|topic| topic != "out/end").collect();
     topics.sort();
     json!(topics)
 }
@@ -65,16 +64,14 @@ fn a_join_and_a_leave_report_the_records_that_they_drop() {
     receiver.answer_with(503);
     let queue = |node: &Node, id: &str, mode: &str| {
         data(node, "POST resources", json!({"id": id, "type": "web_hook", "config": {"url": receiver.url}}));
-        let actions =
-            json!([{"name": "data_to_webserver", "params": {"$resource": id, "buffer_mode": mode}}]);
+        let actions = json!([{"name": "data_to_webserver", "params": {"$resource": id, "buffer_mode": mode}}]);
         data(node, "POST rules", json!({"id": id, "rawsql": "SELECT * FROM t", "actions": actions}));
         let mut device = node.client("device");
         (0..3).for_each(|_| device.publish("t", id, 1));
         let line = format!("', title='action 1 (Data to Web Server, {id}) of rule {id}')");
         until("the records wait", || {
             let list = node.ctl(&["buffers", "list"]).ok().to_owned();
-            list.lines()
-                .any(|it| it.contains("queued=3") && it.contains("last_error_at='") && it.ends_with(&line))
+            list.lines().any(|it| it.contains("queued=3") && it.contains("last_error_at='") && it.ends_with(&line))
         });
     };
     queue(&b, "alone", "memory");

@@ -18,19 +18,14 @@ fn a_device_whose_messages_cost_much_time_lets_the_others_have_their_turn() {
     node.set("node.shards", "1");
     let params = json!({"target_topic": "single", "target_qos": 0, "payload_tmpl": ""});
     let actions = json!([{"name": "republish", "params": params}]);
-    data(
-        node.start(),
-        "POST rules",
-        json!({"rawsql": "FOREACH payload.readings FROM \"t\"", "actions": actions}),
-    );
+    data(node.start(), "POST rules", json!({"rawsql": "FOREACH payload.readings FROM \"t\"", "actions": actions}));
     let (mut device, mut other) = (node.client("device"), node.client("other"));
     other.subscribe("t", 0);
     let costly = format!("{{\"readings\":[{}1]}}", "1,".repeat(1_500));
     (0..8).for_each(|_| _ = device.send_publish("t", costly.as_bytes(), 0, false, vec![]));
     other.message_within(6 * LIMIT).expect("the first message");
     other.publish("t", "own", 0);
-    let before =
-        std::iter::from_fn(|| other.message_within(6 * LIMIT)).take_while(|it| it.text() != "own").count();
+    let before = std::iter::from_fn(|| other.message_within(6 * LIMIT)).take_while(|it| it.text() != "own").count();
     assert!(before < 6, "{before} further messages were handled first");
 }
 
@@ -40,11 +35,7 @@ fn a_failed_action_runs_its_fallbacks_and_may_stop_the_others() {
     let mut first = republish_to("out/${to}");
     first["fallbacks"] = json!([republish_to("out/fallback")]);
     let sql = "SELECT payload.to AS to FROM t WHERE to != 'nobody'";
-    data(
-        &node,
-        "POST rules",
-        json!({"id": "r", "rawsql": sql, "actions": [first, republish_to("out/second")]}),
-    );
+    data(&node, "POST rules", json!({"id": "r", "rawsql": sql, "actions": [first, republish_to("out/second")]}));
     let mut client = node.client("c");
     client.subscribe("out/#", 1);
     let mut check = |payload: &str, topics: &[&str]| {

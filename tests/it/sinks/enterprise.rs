@@ -66,10 +66,9 @@ fn an_export_loads_and_names_what_stays_behind() {
         .has(r#"Not imported: rules: pulsar (there is no action "data_to_pulsar")"#)
         .has("Not imported: settings: emqx")
         .ok();
-    for (list, expected) in [
-        ("resources", ["cache", "module:pull", "series", "table"]),
-        ("rules", ["cache", "echo", "series", "table"]),
-    ] {
+    for (list, expected) in
+        [("resources", ["cache", "module:pull", "series", "table"]), ("rules", ["cache", "echo", "series", "table"])]
+    {
         let mut ids: Vec<String> = serde_json::from_value(column(&get(&node, list), "id")).unwrap();
         ids.sort();
         assert_eq!(ids, expected);

@@ -34,8 +34,7 @@ impl Example {
     #[track_caller]
     pub fn code(&self, language: &str) -> String {
         let blocks = self.0.split("```").skip(1).step_by(2);
-        let code: String =
-            blocks.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n')).collect();
+        let code: String = blocks.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n')).collect();
         assert!(!code.is_empty(), "the example has no block of {language}");
         code
     }

@@ -38,11 +38,7 @@ fn pass(mut client: TcpStream, port: u16) -> io::Result<()> {
 
 /// The resource reaches its server through a [`relay`], and the action sends the payload. A lone record that hangs is given up.
 #[track_caller]
-pub fn gives_up_a_hanging_record(
-    node: &Node,
-    (kind, config): (&str, Value),
-    (action, mut params): (&str, Value),
-) {
+pub fn gives_up_a_hanging_record(node: &Node, (kind, config): (&str, Value), (action, mut params): (&str, Value)) {
     data(node, "POST resources", json!({"id": "hang", "type": kind, "config": config}));
     params["$resource"] = "hang".into();
     let actions = json!([{"name": action, "params": params}]);

@@ -40,8 +40,7 @@ impl Server {
             https-private-key = "key.pem""#
         );
         std::fs::write(dir.join("influxdb.conf"), settings).unwrap();
-        let process =
-            Process::start("influxd", &["-config", "influxdb.conf"], dir, "influxd").listening(port);
+        let process = Process::start("influxd", &["-config", "influxdb.conf"], dir, "influxd").listening(port);
         let server = Server { process, port, scheme };
         server.query("CREATE USER root WITH PASSWORD 'root' WITH ALL PRIVILEGES");
         server.query(&Example::of("influxdb").code("sql"));
@@ -64,8 +63,7 @@ impl Server {
     }
 
     fn readings(&self) -> Vec<Reading> {
-        let reading =
-            |row: &Value| (row[1].as_str().unwrap().to_owned(), row[2].as_u64().unwrap_or(0) as u32);
+        let reading = |row: &Value| (row[1].as_str().unwrap().to_owned(), row[2].as_u64().unwrap_or(0) as u32);
         self.query("SELECT clientid, celsius FROM readings").iter().map(reading).collect()
     }
 }
@@ -147,11 +145,7 @@ fn points_keep_their_names_and_times_over_tls() {
 fn add_rule(node: &Node, topic: &str, select: &str, mut params: Value) {
     params["$resource"] = json!("db");
     let actions = json!([{"name": "data_to_influxdb", "params": params}]);
-    data(
-        node,
-        "POST rules",
-        json!({"id": topic, "rawsql": format!("{select} FROM \"{topic}\""), "actions": actions}),
-    );
+    data(node, "POST rules", json!({"id": topic, "rawsql": format!("{select} FROM \"{topic}\""), "actions": actions}));
 }
 
 #[test]

@@ -53,8 +53,7 @@ impl Kafka {
     fn kcat(&self, arguments: &str, input: &str) -> String {
         let mut command = Command::new("kcat");
         command.args(["-b", &self.file("mock"), "-q", "-m", "60"]).args(arguments.split(' '));
-        let mut kcat =
-            command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("`make test` installs kcat");
+        let mut kcat = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("`make test` installs kcat");
         kcat.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
         let output = kcat.wait_with_output().unwrap();
         assert!(output.status.success(), "kcat {arguments}");
@@ -68,16 +67,12 @@ impl Kafka {
     }
 
     fn values(&self) -> Vec<Value> {
-        self.read("readings")
-            .iter()
-            .map(|record| record["payload"].as_str().unwrap().parse().unwrap())
-            .collect()
+        self.read("readings").iter().map(|record| record["payload"].as_str().unwrap().parse().unwrap()).collect()
     }
 
     fn readings(&self) -> Vec<Reading> {
-        let reading = |value: &Value| {
-            (value["clientid"].as_str().unwrap().into(), value["celsius"].as_u64().unwrap() as u32)
-        };
+        let reading =
+            |value: &Value| (value["clientid"].as_str().unwrap().into(), value["celsius"].as_u64().unwrap() as u32);
         self.values().iter().map(reading).collect()
     }
 
@@ -96,11 +91,7 @@ fn forward(node: &Node, name: &str, config: Value, params: Value) {
     data(node, "POST resources", json!({"id": name, "type": "bridge_kafka", "config": config}));
     let params = with(&json!({"$resource": name, "topic": name, "payload_tmpl": "${payload}"}), params);
     let actions = [json!({"name": "data_to_kafka", "params": params})];
-    data(
-        node,
-        "POST rules",
-        json!({"id": name, "rawsql": format!("SELECT * FROM \"{name}\""), "actions": actions}),
-    );
+    data(node, "POST rules", json!({"id": name, "rawsql": format!("SELECT * FROM \"{name}\""), "actions": actions}));
 }
 
 fn has_kafka_threads(node: &Node) -> bool {
@@ -119,8 +110,7 @@ fn the_example_survives_an_outage_a_hang_and_a_refusal() {
     story.outage(&mut kafka, |kafka| kafka.process.freeze(), |kafka| kafka.process.thaw());
 
     kafka.begin("limit");
-    let letter =
-        story.refusal(&kafka, &json!({"celsius": 1, "note": "x".repeat(11_000)}).to_string(), "too large");
+    let letter = story.refusal(&kafka, &json!({"celsius": 1, "note": "x".repeat(11_000)}).to_string(), "too large");
     assert_eq!(letter["target"], "readings");
     kafka.end("limit");
     story.resend(&kafka);
@@ -189,10 +179,7 @@ fn compressions_acknowledgements_partitions_and_headers_arrive_as_set() {
         becomes((0..4).map(|partition| json!([partition, null, ["from", "ann"], payload])).collect(), || {
             let mut records = kafka.read(name);
             records.sort_by_key(|record| record["partition"].as_u64());
-            records
-                .iter()
-                .map(|it| json!([it["partition"], it["key"], it["headers"], it["payload"]]))
-                .collect()
+            records.iter().map(|it| json!([it["partition"], it["key"], it["headers"], it["payload"]])).collect()
         });
         assert!(kafka.process.output().contains(&format!("{name} {request}")), "{}", kafka.process.output());
     }
@@ -202,9 +189,8 @@ fn compressions_acknowledgements_partitions_and_headers_arrive_as_set() {
     keys.iter().for_each(|key| client.publish("keys", key, 1));
     kafka.kcat("-P -t java -K : -X topic.partitioner=murmur2", &(keys.join(":x\n") + ":x\n"));
     becomes(json!(20), || metric(&node, "keys", "success"));
-    let places = |topic| {
-        BTreeSet::from_iter(kafka.read(topic).iter().map(|it| format!("{} {}", it["key"], it["partition"])))
-    };
+    let places =
+        |topic| BTreeSet::from_iter(kafka.read(topic).iter().map(|it| format!("{} {}", it["key"], it["partition"])));
     assert_eq!(places("keys"), places("java"));
 }
 
@@ -231,12 +217,7 @@ fn an_acknowledged_record_survives_the_death_of_the_node_and_has_its_id() {
     node.set("mqtt.session_durability", "quorum");
     node.set("mqtt.session_quorum_wait", "30s");
     node.start();
-    forward(
-        &node,
-        "t",
-        kafka.config(json!({})),
-        json!({"delivery": "at_least_once", "payload_tmpl": "${record_id}"}),
-    );
+    forward(&node, "t", kafka.config(json!({})), json!({"delivery": "at_least_once", "payload_tmpl": "${record_id}"}));
     kafka.begin("down");
     node.client("ann").publish("t", "x", 1);
     node.kill();
@@ -249,8 +230,7 @@ fn an_acknowledged_record_survives_the_death_of_the_node_and_has_its_id() {
 
 #[test]
 fn tls_and_each_login_work_and_their_failures_are_named() {
-    let (by_password, by_certificate, node) =
-        (Kafka::start(&["tls", "sasl"]), Kafka::start(&["tls"]), started());
+    let (by_password, by_certificate, node) = (Kafka::start(&["tls", "sasl"]), Kafka::start(&["tls"]), started());
     let mut client = node.client("ann");
     let mut works = |name: &str, config: Value| {
         forward(&node, name, config, json!({}));
@@ -285,8 +265,8 @@ fn tls_and_each_login_work_and_their_failures_are_named() {
     works("unverified", with(&login, json!({"cacertfile": "", "verify": false})));
 
     // The certificate of this broker has another name.
-    let mutual = by_certificate
-        .config(with(&tls, json!({"certfile": upload("server.pem"), "keyfile": upload("key.pem")})));
+    let mutual =
+        by_certificate.config(with(&tls, json!({"certfile": upload("server.pem"), "keyfile": upload("key.pem")})));
     fails(mutual.clone(), "certificate verify failed");
     works("mutual", with(&mutual, json!({"server_name_indication": "disable"})));
 }
@@ -299,10 +279,7 @@ fn nodes_share_the_partitions_of_a_source_and_one_takes_over_from_a_dead_one() {
     nodes[1].routes("commands/+", &nodes[0]);
     let mut exchange = |value: &str| {
         (0..4).for_each(|partition| {
-            drop(
-                kafka
-                    .kcat(&format!("-P -t commands -K : -p {partition}"), &format!("d{partition}:{value}\n")),
-            )
+            drop(kafka.kcat(&format!("-P -t commands -K : -p {partition}"), &format!("d{partition}:{value}\n")))
         });
         let mut missing = BTreeSet::from_iter((0..4).map(|partition| format!("commands/d{partition}")));
         while !missing.is_empty() {

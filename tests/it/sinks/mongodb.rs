@@ -39,8 +39,7 @@ fn run_example(node: &Node, kind: &str, mut config: Value) {
 
 /// While it is on, inserts are written and then fail.
 fn fail_write_concern(server: &Server, mode: &str) {
-    let failure =
-        doc! { "failCommands": ["insert"], "writeConcernError": { "code": 64, "errmsg": "too slow" } };
+    let failure = doc! { "failCommands": ["insert"], "writeConcernError": { "code": 64, "errmsg": "too slow" } };
     wait(server.run("admin", doc! { "configureFailPoint": "failCommand", "mode": mode, "data": failure }));
 }
 
@@ -122,20 +121,16 @@ fn records_wait_for_a_majority_and_follow_the_primary() {
 #[test]
 #[ignore = "make test-sinks"]
 fn a_sharded_collection_gets_each_reading_once() {
-    let (Some(mut shard), Some(mongos)) = (Server::new("--configsvr --replSet rs"), conda::program("mongos"))
-    else {
+    let (Some(mut shard), Some(mongos)) = (Server::new("--configsvr --replSet rs"), conda::program("mongos")) else {
         return;
     };
     wait(shard.initiate(&[address(&shard)]));
     let (node, dir, port) = (started(), tempfile::tempdir().unwrap(), free_port());
-    let options =
-        format!("--configdb rs/{} --bind_ip 127.0.0.1 --port {port} --nounixsocket", address(&shard));
-    let _router =
-        Process::start(&mongos, &Vec::from_iter(options.split(' ')), dir.path(), "mongos").listening(port);
+    let options = format!("--configdb rs/{} --bind_ip 127.0.0.1 --port {port} --nounixsocket", address(&shard));
+    let _router = Process::start(&mongos, &Vec::from_iter(options.split(' ')), dir.path(), "mongos").listening(port);
     let administer = |command| {
         wait(async {
-            let client =
-                ::mongodb::Client::with_uri_str(format!("mongodb://127.0.0.1:{port}")).await.unwrap();
+            let client = ::mongodb::Client::with_uri_str(format!("mongodb://127.0.0.1:{port}")).await.unwrap();
             client.database("admin").run_command(command).await.unwrap();
         })
     };

@@ -19,9 +19,8 @@ fn lines_below(path: &Path) -> String {
 }
 
 fn readings(lines: &str) -> Vec<Reading> {
-    let reading = |line: Value| {
-        (line["clientid"].as_str().unwrap().to_owned(), line["celsius"].as_u64().unwrap() as u32)
-    };
+    let reading =
+        |line: Value| (line["clientid"].as_str().unwrap().to_owned(), line["celsius"].as_u64().unwrap() as u32);
     lines.lines().map(|line| reading(line.parse().unwrap())).collect()
 }
 
@@ -38,11 +37,7 @@ fn the_example_for_files_stores_each_reading() {
     // A link to a disk that is not mounted yet.
     let disk = node.root.join("disk");
     fs::create_dir(node.root.join("data/files")).unwrap();
-    story.outage(
-        &mut dir,
-        |dir| std::os::unix::fs::symlink(&disk, dir).unwrap(),
-        |_| fs::create_dir(&disk).unwrap(),
-    );
+    story.outage(&mut dir, |dir| std::os::unix::fs::symlink(&disk, dir).unwrap(), |_| fs::create_dir(&disk).unwrap());
     fs::write(dir.join("readings/faulty"), "").unwrap();
     story.refusal(&dir, r#"{"celsius": 1, "note": ""}"#, "cannot be a folder");
     fs::remove_file(dir.join("readings/faulty")).unwrap();
@@ -68,17 +63,10 @@ impl Seaweed {
              -volume.max=30 -volume.minFreeSpace=1MiB -filer.port={filer_port} -filer.localSocket=filer.sock -s3 -s3.port={port} \
              -s3.port.iceberg=0 -s3.localSocket=s3.sock -s3.cert.file=server.pem -s3.key.file=key.pem"
         );
-        command
-            .args(arguments.split(' '))
-            .envs([("AWS_ACCESS_KEY_ID", "KEY_ID"), ("AWS_SECRET_ACCESS_KEY", "SECRET")]);
-        for name in [
-            "master.port",
-            "master.port.grpc",
-            "volume.port",
-            "volume.port.grpc",
-            "filer.port.grpc",
-            "s3.port.grpc",
-        ] {
+        command.args(arguments.split(' ')).envs([("AWS_ACCESS_KEY_ID", "KEY_ID"), ("AWS_SECRET_ACCESS_KEY", "SECRET")]);
+        for name in
+            ["master.port", "master.port.grpc", "volume.port", "volume.port.grpc", "filer.port.grpc", "s3.port.grpc"]
+        {
             command.arg(format!("-{name}={}", free_port()));
         }
         let server = Seaweed {
@@ -135,10 +123,7 @@ fn the_example_for_s3_stores_each_reading() {
     Example::of("s3")
         .with("5000", "20")
         .with(r#""key": "readings""#, r#""key": "readings/${clientid}/note=${note}""#)
-        .with(
-            "https://s3.eu-west-1.amazonaws.com",
-            &format!(r#"{url}", "cacertfile": "{}"#, authority.display()),
-        )
+        .with("https://s3.eu-west-1.amazonaws.com", &format!(r#"{url}", "cacertfile": "{}"#, authority.display()))
         .run(&node);
     let mut story = Story::new(&node, |s3: &Seaweed| readings(&s3.lines_below("/buckets/iot/readings")));
     story.in_order(&s3);
@@ -183,8 +168,7 @@ impl Minio {
 
     fn request(&self, target: &str, options: &[&str]) -> Option<Vec<u8>> {
         let url = format!("http://127.0.0.1:{}/iot{target}", self.port);
-        let output =
-            Command::new("curl").args(["-sf", "--noproxy", "*", &url]).args(options).output().unwrap();
+        let output = Command::new("curl").args(["-sf", "--noproxy", "*", &url]).args(options).output().unwrap();
         output.status.success().then_some(output.stdout)
     }
 
@@ -192,9 +176,7 @@ impl Minio {
         let list = String::from_utf8(self.request("?encoding-type=url", &[]).unwrap_or_default()).unwrap();
         let keys = list.split("<Key>").skip(1).map(|rest| rest.split_once('<').unwrap().0);
         let objects = keys.map(|key| self.request(&format!("/{key}"), &[]).expect(key));
-        objects
-            .map(|object| std::io::read_to_string(flate2::read::GzDecoder::new(&*object)).unwrap())
-            .collect()
+        objects.map(|object| std::io::read_to_string(flate2::read::GzDecoder::new(&*object)).unwrap()).collect()
     }
 }
 
@@ -205,11 +187,9 @@ fn minio_takes_the_example_for_s3() {
     let node = started();
     let mut s3 = Minio::start(&program, &node.root);
     let url = format!("http://127.0.0.1:{}", s3.port);
-    for (bucket, secret, error) in
-        [("iot", "wrong", "SignatureDoesNotMatch"), ("other", Minio::SECRET, "NoSuchBucket")]
+    for (bucket, secret, error) in [("iot", "wrong", "SignatureDoesNotMatch"), ("other", Minio::SECRET, "NoSuchBucket")]
     {
-        let config =
-            json!({"url": url, "bucket": bucket, "access_key_id": "KEY_ID", "secret_access_key": secret});
+        let config = json!({"url": url, "bucket": bucket, "access_key_id": "KEY_ID", "secret_access_key": secret});
         wait_for(error, || resource_error(&node, "backend_s3", &config).expect(error).contains(error));
     }
     Example::of("s3")

@@ -34,8 +34,7 @@ struct Server {
 
 impl Server {
     fn new() -> Server {
-        let (dir, [port, tls_port, epmd_port]) =
-            (tempfile::tempdir().unwrap(), [(); 3].map(|()| free_port()));
+        let (dir, [port, tls_port, epmd_port]) = (tempfile::tempdir().unwrap(), [(); 3].map(|()| free_port()));
         let authority = Authority::new(dir.path(), "ca");
         let pair = authority.issue("rabbit", &["localhost"]);
         let settings = format!(
@@ -96,10 +95,8 @@ fn command(program: &str, dir: &Path, epmd_port: u16) -> Command {
     command.envs(files.map(|(key, name)| (format!("RABBITMQ_{key}"), dir.join(name))));
     command.env("HOME", dir).env("RABBITMQ_NODENAME", "rabbit@localhost");
     command.env("ERL_EPMD_PORT", epmd_port.to_string()).env("ERL_EPMD_ADDRESS", "127.0.0.1");
-    command.env(
-        "ERL_FLAGS",
-        "+S 1 +sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {127,0,0,1}",
-    );
+    command
+        .env("ERL_FLAGS", "+S 1 +sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {127,0,0,1}");
     command
 }
 
@@ -116,9 +113,7 @@ fn output(command: &mut Command) -> String {
 fn client_threads(node: &Node) -> usize {
     let threads = std::fs::read_dir(format!("/proc/{}/task", node.pid())).unwrap().flatten();
     threads
-        .filter(|it| {
-            std::fs::read_to_string(it.path().join("comm")).is_ok_and(|name| name.starts_with("lapin"))
-        })
+        .filter(|it| std::fs::read_to_string(it.path().join("comm")).is_ok_and(|name| name.starts_with("lapin")))
         .count()
 }
 
@@ -145,9 +140,7 @@ fn the_example_delivers_only_what_a_queue_has_taken() {
         server.messages().iter().map(|it| it["note"].as_str().unwrap().to_owned()).collect()
     });
 
-    server.change(
-        "for id in 'oven', 'boiler', 'fridge': channel.queue_bind('readings', 'sensors', 'readings.' + id)",
-    );
+    server.change("for id in 'oven', 'boiler', 'fridge': channel.queue_bind('readings', 'sensors', 'readings.' + id)");
     server.change(&BIND.replace("bind", "unbind"));
     story.refusal(&server, r#"{"celsius": 1}"#, r#"no queue for "readings.faulty""#);
     server.change(BIND);

@@ -61,9 +61,7 @@ impl Server {
 
     fn sets(&self) -> Vec<(String, u32)> {
         let of = |id: &'static str| {
-            self.payloads(id)
-                .into_iter()
-                .map(move |it| (id.to_owned(), it["celsius"].as_u64().unwrap() as u32))
+            self.payloads(id).into_iter().map(move |it| (id.to_owned(), it["celsius"].as_u64().unwrap() as u32))
         };
         CLIENTS.into_iter().flat_map(of).collect()
     }
@@ -85,14 +83,9 @@ fn push_to_lists(node: &Node, kind: &str, mut config: Value) {
     // All clients share their batches.
     config["pool_size"] = 1.into();
     data(node, "POST resources", json!({"id": "redis", "type": kind, "config": config}));
-    let params =
-        json!({"$resource": "redis", "cmd": "RPUSH ${clientid} ${payload.celsius}", "batch_time": 50});
+    let params = json!({"$resource": "redis", "cmd": "RPUSH ${clientid} ${payload.celsius}", "batch_time": 50});
     let actions = json!([{"name": "data_to_redis", "params": params}]);
-    data(
-        node,
-        "POST rules",
-        json!({"id": "readings", "rawsql": r#"SELECT * FROM "sensors/+""#, "actions": actions}),
-    );
+    data(node, "POST rules", json!({"id": "readings", "rawsql": r#"SELECT * FROM "sensors/+""#, "actions": actions}));
 }
 
 #[test]
@@ -146,11 +139,7 @@ fn an_unknown_error_or_a_time_out_makes_a_dead_letter_and_a_missing_privilege_or
         ("paused", "paused", "RPUSH list ${payload}"),
     ] {
         let actions = json!([{"name": "data_to_redis", "params": {"$resource": resource, "cmd": cmd}}]);
-        data(
-            &node,
-            "POST rules",
-            json!({"id": id, "rawsql": format!("SELECT * FROM {id}"), "actions": actions}),
-        );
+        data(&node, "POST rules", json!({"id": id, "rawsql": format!("SELECT * FROM {id}"), "actions": actions}));
         node.client("device").publish(id, "ODD reading", 1);
     }
     let config = json!({"server": relay(server.port), "request_timeout": "5s"});
@@ -166,9 +155,8 @@ fn a_resource_checks_certificate_login_and_database() {
     certificates(files.path());
     let [ca, cert, key, other] =
         ["ca", "server", "key", "self"].map(|name| format!("{}/{name}.pem", files.path().display()));
-    let server = Server::new(&format!(
-        "--tls-port {port} --tls-cert-file {cert} --tls-key-file {key} --tls-ca-cert-file {ca}"
-    ));
+    let server =
+        Server::new(&format!("--tls-port {port} --tls-cert-file {cert} --tls-key-file {key} --tls-ca-cert-file {ca}"));
     server.ok("CONFIG SET requirepass secret");
     let good = json!({"server": format!("localhost:{port}"), "password": "secret", "database": 3, "request_timeout": "30s",
         "ssl": true, "verify": true, "cacertfile": ca, "certfile": cert, "keyfile": key});
@@ -216,23 +204,19 @@ fn records_wait_for_a_replica_and_follow_the_sentinels() {
 #[test]
 fn a_key_gets_each_command_once_and_in_order_while_its_slot_migrates() {
     let (node, buses) = (started(), [free_port(), free_port()]);
-    let [first, second] =
-        buses.map(|bus| Server::new(&format!("--cluster-enabled yes --cluster-port {bus}")));
+    let [first, second] = buses.map(|bus| Server::new(&format!("--cluster-enabled yes --cluster-port {bus}")));
     first.ok("CLUSTER SET-CONFIG-EPOCH 1");
     second.ok("CLUSTER SET-CONFIG-EPOCH 2");
     first.ok("CLUSTER ADDSLOTSRANGE 1 16383");
     second.ok("CLUSTER ADDSLOTS 0");
     first.ok(&format!("CLUSTER MEET 127.0.0.1 {} {}", second.port, buses[1]));
-    wait_for("the cluster", || {
-        [&first, &second].iter().all(|it| it.run("CLUSTER INFO").contains("cluster_state:ok"))
-    });
+    wait_for("the cluster", || [&first, &second].iter().all(|it| it.run("CLUSTER INFO").contains("cluster_state:ok")));
     let servers = format!("127.0.0.1:{},{}", free_port(), second.address());
     push_to_lists(&node, "backend_redis_cluster", json!({"servers": servers, "request_timeout": "30s"}));
     let mut story = Story::new(&node, Server::lists);
     story.in_order(&first);
 
-    let (slot, [from, to]) =
-        (first.run("CLUSTER KEYSLOT oven"), [&first, &second].map(|it| it.run("CLUSTER MYID")));
+    let (slot, [from, to]) = (first.run("CLUSTER KEYSLOT oven"), [&first, &second].map(|it| it.run("CLUSTER MYID")));
     second.ok(&format!("CLUSTER SETSLOT {slot} IMPORTING {from}"));
     first.ok(&format!("CLUSTER SETSLOT {slot} MIGRATING {to}"));
     first.ok(&format!("MIGRATE 127.0.0.1 {} oven 0 30000", second.port));

@@ -61,11 +61,7 @@ impl<'a> Resource<'a> {
     fn ends(&self, id: &str, expected: [usize; 2]) {
         becomes(json!(expected), || {
             let counts = json!(["success", "failed"].map(|name| metric(self.node, id, name)));
-            if counts == json!(expected) {
-                counts
-            } else {
-                json!([id, counts, metric(self.node, id, "last_error")])
-            }
+            if counts == json!(expected) { counts } else { json!([id, counts, metric(self.node, id, "last_error")]) }
         });
     }
 
@@ -103,8 +99,7 @@ impl<'a> Resource<'a> {
             item[format!("c{at}")] = value.clone();
         }
         run(&format!("create table cases ({}) {engine}", columns.join(", ")));
-        let sql =
-            format!("-- it's ${{nothing}}\ninsert into cases /* ; */ values ({});\n", values.join(", "));
+        let sql = format!("-- it's ${{nothing}}\ninsert into cases /* ; */ values ({});\n", values.join(", "));
         self.write("cases", &sql, vec![item; 7].into(), 0);
         let row = Vec::from_iter(cases.iter().map(|case| case.3)).join("|");
         assert_eq!(Vec::from_iter(run("select * from cases").replace('\t', "|").lines()), [&row; 7]);
@@ -112,10 +107,7 @@ impl<'a> Resource<'a> {
 
     /// Writes 70,000 parameters to the table `wide`.
     fn write_wide_rows(&self, run: impl Fn(&str) -> String) {
-        run(&format!(
-            "create table wide ({})",
-            Vec::from_iter((0..700).map(|at| format!("c{at} int"))).join(",")
-        ));
+        run(&format!("create table wide ({})", Vec::from_iter((0..700).map(|at| format!("c{at} int"))).join(",")));
         self.write(
             "wide",
             &format!("insert into wide values ({})", ["${item}"; 700].join(",")),
@@ -148,16 +140,9 @@ impl<'a> Resource<'a> {
     }
 
     /// Commits wait for a standby until `release` is called. `sessions` counts those of the node, which may have 3.
-    fn write_without_the_standby(
-        &self,
-        run: impl Fn(&str) -> String,
-        sessions: &str,
-        release: impl FnOnce(),
-    ) {
+    fn write_without_the_standby(&self, run: impl Fn(&str) -> String, sessions: &str, release: impl FnOnce()) {
         self.rule("waits", "insert into waits values (${item})");
-        (0..12).for_each(|number| {
-            self.node.client(&format!("d{number}")).publish("waits", &format!("[{number}]"), 1)
-        });
+        (0..12).for_each(|number| self.node.client(&format!("d{number}")).publish("waits", &format!("[{number}]"), 1));
         self.fails("waits", "synchronous standby");
         let retried = || metric(self.node, "waits", "retried").as_u64().unwrap();
         let before = retried();
@@ -211,17 +196,14 @@ impl<'a> Resource<'a> {
     /// Sends one row through a new resource with the default time limit.
     fn write_with_time_limit(&self, kind: &str, config: Value, id: &str, sql: &str) {
         let config = with(config, json!({"request_timeout": "5s"}));
-        let resource =
-            data(self.node, "POST resources", json!({"type": kind, "config": config}))["id"].take();
+        let resource = data(self.node, "POST resources", json!({"type": kind, "config": config}))["id"].take();
         Resource { id: resource, ..*self }.rule(id, sql);
         self.publish(id, json!([1]));
     }
 
     /// Two lanes update the rows of `counts` in opposite orders. The procedure `meet` waits until both have locked their first.
     fn write_into_a_deadlock(&self, run: impl Fn(&str) -> String, error: &str) {
-        run(
-            "create table counts (k int primary key, n int); insert into counts values (1, 0), (2, 0), (3, 0)",
-        );
+        run("create table counts (k int primary key, n int); insert into counts values (1, 0), (2, 0), (3, 0)");
         self.rule("deadlock", "call meet(${item})");
         self.node.client("a").publish("deadlock", "[1, 2, 3]", 1);
         self.node.client("b").publish("deadlock", "[2, 1, 3]", 1);
@@ -238,9 +220,8 @@ fn readings(lines: &str) -> Vec<Reading> {
 
 /// Reads a text in hexadecimal digits from each line.
 fn from_hex(lines: &str) -> Vec<String> {
-    let bytes = |line: &str| {
-        (0..line.len()).step_by(2).map(|at| u8::from_str_radix(&line[at..at + 2], 16).unwrap()).collect()
-    };
+    let bytes =
+        |line: &str| (0..line.len()).step_by(2).map(|at| u8::from_str_radix(&line[at..at + 2], 16).unwrap()).collect();
     lines.lines().map(|line| String::from_utf8(bytes(line)).unwrap()).collect()
 }
 

@@ -76,9 +76,7 @@ impl<'a, S> Story<'a, S> {
     #[track_caller]
     pub fn resend(&self, server: &S) {
         data(self.node, &format!("POST {RULE}/dead_letters/resend"), Value::Null);
-        self.until("a reading of `faulty`", true, || {
-            (self.stored)(server).iter().any(|(id, _)| id == "faulty")
-        });
+        self.until("a reading of `faulty`", true, || (self.stored)(server).iter().any(|(id, _)| id == "faulty"));
         self.until("the waiting records", 0, || self.count("queued") + self.count("dead_letters"));
     }
 

@@ -27,9 +27,8 @@ fn a_node_without_resources_has_no_thread_of_a_driver() {
     node.client("device").publish("t", "1", 1);
     // All drivers run on the thread `sinks`. The libraries of Kafka and RabbitMQ start further ones.
     let of_drivers = || {
-        let is_of_driver = |name: &String| {
-            ["sinks", "rdk:", "producer", "kafka", "lapin"].iter().any(|it| name.starts_with(it))
-        };
+        let is_of_driver =
+            |name: &String| ["sinks", "rdk:", "producer", "kafka", "lapin"].iter().any(|it| name.starts_with(it));
         Vec::from_iter(threads(&node).into_iter().filter(is_of_driver))
     };
     assert_eq!(of_drivers(), [""; 0]);
@@ -59,8 +58,7 @@ fn each_node_shows_and_repairs_the_buffers_of_the_cluster() {
     change(busy, "load", "emqx_web_hook").ok();
     data(busy, "POST resources", json!({"id": "web", "type": "web_hook", "config": {"url": web.url}}));
     let action = json!({"name": "data_to_webserver", "params": {"$resource": "web", "path": "/rule"}});
-    let rule =
-        data(busy, "POST rules", json!({"id": "a/b", "rawsql": "SELECT * FROM \"t\"", "actions": [action]}));
+    let rule = data(busy, "POST rules", json!({"id": "a/b", "rawsql": "SELECT * FROM \"t\"", "actions": [action]}));
     let buffers = ["web_hook", &format!("a/b/{}", rule["actions"][0]["id"].as_str().unwrap())];
 
     web.answer_with(503);
@@ -70,10 +68,7 @@ fn each_node_shows_and_repairs_the_buffers_of_the_cluster() {
         other.ctl(&["buffers", "list"]).has(&format!("name='{buffer}', node='{}', queued=1,", busy.name));
         let metrics = send(busy, API, "admin:public", "GET /metrics", "").body;
         for (name, value) in [("failing", 1), ("queued", 1), ("max_bytes", 256 << 20)] {
-            assert!(
-                metrics.contains(&format!("emqx_buffer_{name}{{buffer=\"{buffer}\"}} {value}\n")),
-                "{metrics}"
-            );
+            assert!(metrics.contains(&format!("emqx_buffer_{name}{{buffer=\"{buffer}\"}} {value}\n")), "{metrics}");
         }
     }
 

@@ -33,8 +33,7 @@ impl Accounts {
     /// The accounts of a kind, sorted by name.
     pub fn list(&self, kind: AccountKind) -> Vec<(String, Account)> {
         let lists = self.node.shared.access_control.lists();
-        let mut all: Vec<_> =
-            lists.accounts(kind).map(|(name, account)| (name.to_owned(), account.clone())).collect();
+        let mut all: Vec<_> = lists.accounts(kind).map(|(name, account)| (name.to_owned(), account.clone())).collect();
         let first = self.first_accounts.read().for_kind(kind).clone();
         if !all.iter().any(|(name, _)| *name == first.0) {
             all.push(first);
@@ -51,22 +50,14 @@ impl Accounts {
 
     /// Writes an account, or removes it.
     pub async fn write(&self, kind: AccountKind, name: &str, account: Option<Account>) -> Result<()> {
-        records::write(&self.node, vec![(Account::key(kind, name), account.map(|account| json!(account)))])
-            .await
+        records::write(&self.node, vec![(Account::key(kind, name), account.map(|account| json!(account)))]).await
     }
 
     /// Replaces a password hash of EMQ X 4.4 with a stronger hash of the same password. An account of the configuration
     /// keeps its hash.
     pub async fn renew_hash(&self, kind: AccountKind, name: &str, hash: &str, password: &str) {
-        let stored = || {
-            self.node
-                .shared
-                .access_control
-                .lists()
-                .account(kind, name)
-                .cloned()
-                .filter(|known| known.hash == hash)
-        };
+        let stored =
+            || self.node.shared.access_control.lists().account(kind, name).cloned().filter(|known| known.hash == hash);
         if stored().is_none() {
             return;
         }
@@ -103,9 +94,9 @@ impl Accounts {
         let Some(file) = &settings.management.bootstrap_apps_file else { return };
         // Reject a password file of Mosquitto: it has the same form, and its hashes would become secrets of administrators.
         let read = text_file::read(file, None).map_err(|error| error.to_string());
-        let text = match read.and_then(|text| {
-            foreign_file::explain(text.as_bytes(), ExpectedFormat::Accounts).map_or(Ok(text), Err)
-        }) {
+        let text = match read
+            .and_then(|text| foreign_file::explain(text.as_bytes(), ExpectedFormat::Accounts).map_or(Ok(text), Err))
+        {
             Ok(text) => text,
             Err(error) => {
                 tracing::error!(file = %file.display(), %error, "management.bootstrap_apps_file cannot be read");

@@ -26,8 +26,7 @@ pub fn exists(node: &Node, kind: Kind, name: &str) -> bool {
 }
 
 pub async fn write(node: &Node, kind: Kind, name: &str, secret: Secret) -> Result<()> {
-    let has_keys =
-        node.shared.access_control.lists().user(kind, name).is_some_and(|user| user.scram.is_some());
+    let has_keys = node.shared.access_control.lists().user(kind, name).is_some_and(|user| user.scram.is_some());
     let secret = match secret {
         Secret::Password(password) if has_keys => Secret::Scram(password),
         secret => secret,
@@ -67,8 +66,7 @@ pub async fn create_configured(node: &Node) {
             continue;
         };
         let (user_name, record) = (name.clone(), json!(user).to_string().into_bytes());
-        let created =
-            node.control.ask(|reply| RecordCommand::CreateUser { kind, name: user_name, record, reply });
+        let created = node.control.ask(|reply| RecordCommand::CreateUser { kind, name: user_name, record, reply });
         if created.await.unwrap_or(false) {
             tracing::info!(name, "created a user of the configuration");
         }

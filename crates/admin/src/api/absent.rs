@@ -74,22 +74,17 @@ async fn end(admin: &Admin, request: Request) -> Result<Answer> {
 fn check_selection(request: &Request) -> Result<()> {
     request.check_filters(&FILTERS)?;
     let refuse = |text: String| Err(Refusal::bad_parameter(text));
-    if let Some(name) =
-        ["_page", "_limit", "_sort", "_order"].into_iter().find(|name| request.query(name).is_some())
-    {
+    if let Some(name) = ["_page", "_limit", "_sort", "_order"].into_iter().find(|name| request.query(name).is_some()) {
         return refuse(format!("{name} selects nothing here: all sessions that match the filters would end"));
     }
     if let Some(name) = FILTERS.into_iter().find(|name| request.query(name) == Some("")) {
         return refuse(format!("the filter {name} is empty"));
     }
     let fields = request.body::<BTreeMap<String, serde_json::Value>>()?;
-    let is_filter = |(name, value): &(&String, &serde_json::Value)| {
-        request.query(name).is_some_and(|text| *value == text)
-    };
+    let is_filter =
+        |(name, value): &(&String, &serde_json::Value)| request.query(name).is_some_and(|text| *value == text);
     match fields.iter().find(|field| field.0 != "dry_run" && !is_filter(field)) {
-        Some((name, _)) => {
-            refuse(format!("the body has only dry_run; filters such as {name} belong into the query"))
-        }
+        Some((name, _)) => refuse(format!("the body has only dry_run; filters such as {name} belong into the query")),
         None => Ok(()),
     }
 }
@@ -124,10 +119,7 @@ async fn end_absent_in_shard(
             let mut found = BTreeMap::<Arc<str>, _>::new();
             let next = view.visit_clients(from, |client| {
                 if !client.connected && filter.matches(client) {
-                    found.insert(
-                        client.identity.client_id.into(),
-                        (client.mqueue_len as u64, client.mqueue_bytes),
-                    );
+                    found.insert(client.identity.client_id.into(), (client.mqueue_len as u64, client.mqueue_bytes));
                 }
             });
             (found, next)
@@ -141,13 +133,7 @@ async fn end_absent_in_shard(
         }
         for id in ids {
             let (messages, bytes) = found[&id];
-            all.add(Ended {
-                sessions: 1,
-                messages,
-                bytes,
-                examples: vec![id.to_string()],
-                ..Ended::default()
-            });
+            all.add(Ended { sessions: 1, messages, bytes, examples: vec![id.to_string()], ..Ended::default() });
         }
     }
     Some(())

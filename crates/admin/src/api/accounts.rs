@@ -106,8 +106,7 @@ fn or_undefined(text: Option<String>) -> String {
 }
 
 fn parse_expiry(expired: &Value) -> Result<Option<u64>> {
-    lenient::application_expiry(expired)
-        .ok_or_else(|| Refusal::bad_parameter("expired must be seconds since 1970"))
+    lenient::application_expiry(expired).ok_or_else(|| Refusal::bad_parameter("expired must be seconds since 1970"))
 }
 
 async fn applications(admin: &Admin, _: Request) -> Result<Answer> {
@@ -252,8 +251,7 @@ fn random_secret() -> String {
 
 fn validate_password(password: &str) -> Result<()> {
     let has = |kind: fn(&char) -> bool| usize::from(password.chars().any(|c| kind(&c)));
-    let kinds =
-        has(char::is_ascii_alphabetic) + has(char::is_ascii_digit) + has(|c| !c.is_ascii_alphanumeric());
+    let kinds = has(char::is_ascii_alphabetic) + has(char::is_ascii_digit) + has(|c| !c.is_ascii_alphanumeric());
     if !(8..=64).contains(&password.len()) {
         return Err(Refusal::emqx4_message("The password length: 8-64"));
     }

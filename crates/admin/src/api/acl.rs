@@ -14,8 +14,8 @@ use crate::rest::client_index::{ClientSelector, ListItemKind, select_clients};
 use crate::rest::paging::ListRange;
 use crate::rest::schema::OneOrMore;
 use crate::rest::{
-    Answer, Code, Done, Endpoint, Listing, Page, Refusal, Request, Result, Scope, endpoint_table, query,
-    query_table, request,
+    Answer, Code, Done, Endpoint, Listing, Page, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
+    request,
 };
 use crate::state::Admin;
 
@@ -145,10 +145,7 @@ impl GrantedRule {
             Some(_) => format!("{name} => <<{value}>>"),
             None => format!("{name} => {value}"),
         };
-        Refusal::emqx4_message(format!(
-            "{{add,#{{{}}}}}",
-            self.fields.iter().map(pair).collect::<Vec<_>>().join(",")
-        ))
+        Refusal::emqx4_message(format!("{{add,#{{{}}}}}", self.fields.iter().map(pair).collect::<Vec<_>>().join(",")))
     }
 }
 
@@ -189,11 +186,8 @@ async fn rules(admin: &Admin, request: Request) -> Result<Answer> {
     let name = request.optional_path_part("name");
     let is_list_of_4_4 = request.needs_emqx4_format() && kind.is_some() && name.is_none();
     let is_paged = request.has_paging();
-    let mut page = if is_list_of_4_4 && is_paged {
-        request.page_with_default_limit(CLASSIC_LIMIT)?
-    } else {
-        request.page()?
-    };
+    let mut page =
+        if is_list_of_4_4 && is_paged { request.page_with_default_limit(CLASSIC_LIMIT)? } else { request.page()? };
     let node = &admin.node;
     let lists = node.shared.access_control.lists();
     let matches = |(of, who, _): &(Kind, &str, &AclEntry)| {
@@ -215,8 +209,7 @@ async fn rules(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 /// Query parameters that filter the rules. The `_like_` parameters match a substring of a name.
-const FILTERS: [&str; 7] =
-    ["clientid", "username", "topic", "action", "access", "_like_clientid", "_like_username"];
+const FILTERS: [&str; 7] = ["clientid", "username", "topic", "action", "access", "_like_clientid", "_like_username"];
 
 fn matches_filters(rule: &Value, request: &Request) -> bool {
     FILTERS.iter().all(|filter| {
@@ -241,9 +234,7 @@ async fn grant(admin: &Admin, request: Request) -> Result<Answer> {
         return match outcome {
             Ok(()) if request.needs_emqx4_format() => Answer::data(&granted),
             Ok(()) => Answer::ok(),
-            Err(_) if request.needs_emqx4_format() && invalid_field(&item).is_some() => {
-                Err(granted.into_refusal())
-            }
+            Err(_) if request.needs_emqx4_format() && invalid_field(&item).is_some() => Err(granted.into_refusal()),
             Err(refusal) => Err(refusal),
         };
     };
@@ -273,8 +264,7 @@ async fn add_one_rule(node: &Node, item: &Value) -> Result<()> {
     let allow = rule.access == "allow";
     let (kind, name) = rule.subject();
     // The newest rule decides. So the added rule must be newer than the others, even if another node's clock is ahead.
-    let newest =
-        node.shared.access_control.lists().acl_of_holder(kind, name).next().map_or(0, |rule| rule.created_at);
+    let newest = node.shared.access_control.lists().acl_of_holder(kind, name).next().map_or(0, |rule| rule.created_at);
     let created_at = Clock::epoch().0.max(newest.saturating_add(1));
     let records = rule.action.single_actions().iter().map(|action| {
         let (topic, only) = (rule.topic.clone(), rule.only.clone());
@@ -312,8 +302,7 @@ async fn clear_cache(admin: &Admin, request: Request) -> Result<Answer> {
 
 async fn local_acl_cache(node: &Node, clientid: &str) -> Option<Vec<CachedDecision>> {
     let id = clientid.to_owned();
-    let answers =
-        node.home_shard(clientid).query(move |view| view.shard.acl_cache(&id, view.now)).await.ok()?;
+    let answers = node.home_shard(clientid).query(move |view| view.shard.acl_cache(&id, view.now)).await.ok()?;
     let Some(answers) = answers else { return is_client_listed(node, clientid).await.then(Vec::new) };
     let now = Clock::epoch().0;
     let decision = |answer: CachedAnswer| CachedDecision {
@@ -339,8 +328,5 @@ async fn clear_local_acl_cache(node: &Node, clientid: Option<String>) -> bool {
 /// True if this node lists the client. That includes an offline client with a replicated session, which no shard has.
 async fn is_client_listed(node: &Node, clientid: &str) -> bool {
     let first = ListRange { skip: 0, limit: 1, bytes: usize::MAX };
-    select_clients(node, ClientSelector::ClientId(clientid.to_owned()), ListItemKind::Clients, first)
-        .await
-        .count
-        > 0
+    select_clients(node, ClientSelector::ClientId(clientid.to_owned()), ListItemKind::Clients, first).await.count > 0
 }

@@ -9,9 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::rest::query::{self, REPLY_BYTES_MAX};
-use crate::rest::{
-    Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query_table,
-};
+use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query_table};
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
@@ -87,10 +85,8 @@ async fn list(admin: &Admin, which: AlarmFilter, request: Request) -> Result<Ans
     let all = query::try_all(admin, Scope::Cluster, query::TIMEOUT, ListAlarms(which)).await?;
     let rows = all.into_iter().map(|(node, reply)| {
         // On the HTTP ports the error is always `nodedown`, as in EMQ X 4.4.
-        let error = reply
-            .as_ref()
-            .err()
-            .map(|cause| if request.needs_emqx4_format() { "nodedown" } else { cause.word() });
+        let error =
+            reply.as_ref().err().map(|cause| if request.needs_emqx4_format() { "nodedown" } else { cause.word() });
         NodeAlarms { node, alarms: reply.unwrap_or_default(), error: error.map(str::to_owned) }
     });
     Answer::data(&rows.collect::<Vec<_>>())
@@ -99,10 +95,7 @@ async fn list(admin: &Admin, which: AlarmFilter, request: Request) -> Result<Ans
 async fn deactivate(admin: &Admin, request: Request) -> Result<Answer> {
     let DeactivateBody { name, node } = request.body()?;
     let unknown = Refusal::new(Code::Unnumbered, "not_found", format!("there is no alarm {name}"));
-    Answer::ok_if(
-        query::ask_one(admin, request.scope_of_node(node.as_deref()), Deactivate(name)).await?,
-        unknown,
-    )
+    Answer::ok_if(query::ask_one(admin, request.scope_of_node(node.as_deref()), Deactivate(name)).await?, unknown)
 }
 
 async fn clear_past(admin: &Admin, request: Request) -> Result<Answer> {

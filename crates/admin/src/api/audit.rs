@@ -33,13 +33,7 @@ pub(crate) fn is_change(method: &Method, path: &str) -> bool {
 }
 
 /// Writes a request and its result to the audit log. Returns the answer unchanged.
-pub(crate) async fn record(
-    admin: &Admin,
-    author: Author,
-    method: &Method,
-    path: &str,
-    answer: Response,
-) -> Response {
+pub(crate) async fn record(admin: &Admin, author: Author, method: &Method, path: &str, answer: Response) -> Response {
     #[derive(Deserialize)]
     struct AnswerCode {
         code: Value,
@@ -49,8 +43,7 @@ pub(crate) async fn record(
     let body = to_bytes(body, usize::MAX).await.unwrap_or_default();
     let code = serde_json::from_slice::<AnswerCode>(&body).ok().and_then(|coded| coded.code.as_u64());
     let is_of_settings = path.starts_with("/api/v4/settings") || path.ends_with("/settings/reload");
-    let of_settings =
-        is_of_settings.then(|| Details::from_settings_answer(&serde_json::from_slice(&body).ok()?));
+    let of_settings = is_of_settings.then(|| Details::from_settings_answer(&serde_json::from_slice(&body).ok()?));
     let change = Change {
         at: Clock::epoch().0,
         node: admin.node.name.clone(),

@@ -47,9 +47,7 @@ async fn back_ends(admin: &Admin, request: Request) -> Result<Answer> {
 fn local_back_ends(admin: &Admin) -> NodeBackEnds {
     let (sources, settings) = (admin.node.shared.access_control.sources(), admin.node.settings());
     let (mut authentication, mut acl) = (sources.login_status(), sources.acl_status());
-    if let Some(error) =
-        admin.integration.exhook.status().into_iter().flatten().find_map(|server| server.error)
-    {
+    if let Some(error) = admin.integration.exhook.status().into_iter().flatten().find_map(|server| server.error) {
         for hook in authentication.iter_mut().chain(&mut acl).filter(|source| source.name == HOOK_SOURCE) {
             (hook.state, hook.error) = (SourceState::Down, Some(error.clone()));
         }
@@ -65,8 +63,7 @@ fn local_back_ends(admin: &Admin) -> NodeBackEnds {
         acl: if zone.enable_acl { sources_used_by_zone(&zone.acl_sources, &acl) } else { Vec::new() },
         allows_unmatched: !zone.enable_acl || zone.acl_nomatch == Verdict::Allow,
     };
-    let used =
-        settings.zones.values().filter(|zone| settings.listeners.iter().any(|it| it.zone.name == zone.name));
+    let used = settings.zones.values().filter(|zone| settings.listeners.iter().any(|it| it.zone.name == zone.name));
     let zones = used.map(|zone| of_zone(zone)).collect();
     NodeBackEnds { node: admin.node.name.clone(), authentication, acl, zones }
 }

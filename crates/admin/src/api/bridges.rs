@@ -7,9 +7,7 @@ use integration::sinks::mqtt::echoes::EchoClaim;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::rest::{
-    Answer, Code, Done, Endpoint, Refusal, Request, Result, endpoint_table, query, query_table,
-};
+use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, endpoint_table, query, query_table};
 use crate::state::Admin;
 
 /// Time limit for a change of a bridge, which may have to wait for the remote broker.
@@ -75,8 +73,7 @@ async fn delete(admin: &Admin, of_topic: fn(String) -> BridgeChange, request: Re
 async fn change(admin: &Admin, change: BridgeChange, request: Request) -> Result<Answer> {
     let name = request.path_part("name");
     let mut outcomes =
-        query::try_all(admin, request.single_node_scope(), CHANGE_LIMIT, ChangeBridge(name.clone(), change))
-            .await?;
+        query::try_all(admin, request.single_node_scope(), CHANGE_LIMIT, ChangeBridge(name.clone(), change)).await?;
     let (node, outcome) = outcomes.pop().ok_or_else(Refusal::stopping)?;
     match outcome.map_err(|_| Refusal::node_down(&node))? {
         Ok(is_new) => Answer::ok_if(

@@ -5,9 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::rest::paging::{self, ListRange, ListSlice};
-use crate::rest::{
-    Answer, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
-};
+use crate::rest::{Answer, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query, query_table};
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
@@ -44,8 +42,7 @@ async fn show(admin: &Admin, request: Request) -> Result<Answer> {
 
 /// Returns the named buffer of each running node that has it. Fails if no running node has it.
 pub(super) async fn find_buffer(admin: &Admin, name: &str) -> Result<Vec<NodeBuffer>> {
-    let found: Vec<_> =
-        query::ask_cluster(admin, Find(name.to_owned())).await?.into_iter().flatten().collect();
+    let found: Vec<_> = query::ask_cluster(admin, Find(name.to_owned())).await?.into_iter().flatten().collect();
     if found.is_empty() { Err(Refusal::not_found(format!("there is no buffer {name}"))) } else { Ok(found) }
 }
 

@@ -18,8 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::rest::client_index::{ClientSelector, ListItemKind, STEP, select_clients};
 use crate::rest::paging::{self, ListRange, ListSlice};
 use crate::rest::{
-    Answer, Done, Endpoint, Listing, Page, Refusal, Request, Result, Scope, endpoint_table, query,
-    query_table, silent,
+    Answer, Done, Endpoint, Listing, Page, Refusal, Request, Result, Scope, endpoint_table, query, query_table, silent,
 };
 use crate::state::Admin;
 use filter::{ClientFilter, FILTERS, TEXT_VERSION};
@@ -153,18 +152,14 @@ pub struct ClientCounts {
 async fn clients(admin: &Admin, request: Request) -> Result<Answer> {
     let (scope, page) = (request.scope(), request.page()?);
     let (id, username) = (request.optional_path_part("clientid"), request.optional_path_part("username"));
-    let filter =
-        if id.is_none() && username.is_none() { ClientFilter::from_request(&request)? } else { None };
+    let filter = if id.is_none() && username.is_none() { ClientFilter::from_request(&request)? } else { None };
     let mut listing = match (&filter, SortOrder::from_request(&request)?) {
-        (_, Some(order)) => {
-            collect_sorted_page(admin, scope, page, filter.clone().unwrap_or_default(), order).await?
-        }
+        (_, Some(order)) => collect_sorted_page(admin, scope, page, filter.clone().unwrap_or_default(), order).await?,
         (Some(filter), None) => {
             paging::collect_page(admin, scope, page, |part| FilterClients(filter.clone(), part)).await?
         }
         (None, None) => {
-            paging::collect_page(admin, scope, page, |part| ListClients(id.clone(), username.clone(), part))
-                .await?
+            paging::collect_page(admin, scope, page, |part| ListClients(id.clone(), username.clone(), part)).await?
         }
     };
     for client in &mut listing.items {
@@ -201,9 +196,8 @@ async fn collect_sorted_page(
 ) -> Result<Listing<Client>> {
     let depth = page.skip().saturating_add(page.limit);
     if depth > DEPTH_MAX {
-        let text = format!(
-            "with _sort, _page times _limit must be at most {DEPTH_MAX}; use a filter or the other _order"
-        );
+        let text =
+            format!("with _sort, _page times _limit must be at most {DEPTH_MAX}; use a filter or the other _order");
         return Err(Refusal::bad_parameter(text));
     }
     let is_cluster = scope == Scope::Cluster;
@@ -211,9 +205,7 @@ async fn collect_sorted_page(
     let (mut ranks, mut count) = (Vec::new(), 0);
     for node in &nodes {
         let query = |part| RankClients(filter.clone(), order, part);
-        match paging::collect_page(admin, Scope::Node(node.clone()), Page { page: 1, limit: depth }, query)
-            .await
-        {
+        match paging::collect_page(admin, Scope::Node(node.clone()), Page { page: 1, limit: depth }, query).await {
             Ok(first) => {
                 count += first.count;
                 ranks.extend(first.items.into_iter().map(|rank| (rank, node)));
@@ -228,8 +220,7 @@ async fn collect_sorted_page(
     let wanted: Vec<_> = ranks.into_iter().skip(page.skip()).map(|(rank, node)| (node, rank.id)).collect();
     let mut found = HashMap::new();
     for node in &nodes {
-        let ids: Vec<_> =
-            wanted.iter().filter(|(owner, _)| *owner == node).map(|(_, id)| id.clone()).collect();
+        let ids: Vec<_> = wanted.iter().filter(|(owner, _)| *owner == node).map(|(_, id)| id.clone()).collect();
         match clients_by_id(admin, node, &ids).await {
             Ok(clients) => found.extend(clients.into_iter().map(|one| ((node, one.clientid.clone()), one))),
             Err(_) if is_cluster => silent::record_nodes([node.clone()]),
@@ -253,18 +244,13 @@ async fn clients_by_id(admin: &Admin, node: &str, ids: &[String]) -> Result<Vec<
 
 async fn kick(admin: &Admin, request: Request) -> Result<Answer> {
     let id = request.path_part("clientid");
-    Answer::ok_if(
-        query::change_client(admin, request.scope(), Kick(id.clone())).await?,
-        Refusal::no_client(&id),
-    )
+    Answer::ok_if(query::change_client(admin, request.scope(), Kick(id.clone())).await?, Refusal::no_client(&id))
 }
 
 fn select_by_id_or_username(id: Option<String>, username: Option<String>) -> ClientSelector {
     match (id, username) {
         (Some(id), _) => ClientSelector::ClientId(id),
-        (None, Some(name)) => {
-            ClientSelector::Matching(Arc::new(move |client| client.identity.username == Some(&name)))
-        }
+        (None, Some(name)) => ClientSelector::Matching(Arc::new(move |client| client.identity.username == Some(&name))),
         (None, None) => ClientSelector::All,
     }
 }
@@ -315,15 +301,9 @@ fn with_zone_limits(mut info: broker::ClientInfo, zones: &config::Zones) -> brok
     info
 }
 
-fn client_json(
-    node: &str,
-    info: broker::ClientInfo,
-    traffic: SocketTraffic,
-    denials: Option<Denials>,
-) -> Client {
+fn client_json(node: &str, info: broker::ClientInfo, traffic: SocketTraffic, denials: Option<Denials>) -> Client {
     let (received, sent) = (info.messages_in, info.messages_out);
-    let ([recv_qos0, recv_qos1, recv_qos2], [send_qos0, send_qos1, send_qos2]) =
-        (received.by_qos, sent.by_qos);
+    let ([recv_qos0, recv_qos1, recv_qos2], [send_qos0, send_qos1, send_qos2]) = (received.by_qos, sent.by_qos);
     let (number, proto_ver_text) = match info.protocol.version {
         ProtocolVersion::Number(number) => (number, None),
         ProtocolVersion::Text(text) => (TEXT_VERSION, Some(text.as_str().to_owned())),

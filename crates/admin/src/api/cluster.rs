@@ -87,12 +87,7 @@ impl ClusterChange {
     }
 
     fn ignored() -> ClusterChange {
-        ClusterChange {
-            result: "ignored".into(),
-            status: None,
-            untold_nodes: Vec::new(),
-            dropped_records: None,
-        }
+        ClusterChange { result: "ignored".into(), status: None, untold_nodes: Vec::new(), dropped_records: None }
     }
 }
 
@@ -166,8 +161,7 @@ fn full_node_name(word: &str, own_name: &str) -> String {
 }
 
 async fn status(admin: &Admin, request: Request) -> Result<Answer> {
-    let problems =
-        if request.query("problems") == Some("false") { None } else { Some(problems(admin).await) };
+    let problems = if request.query("problems") == Some("false") { None } else { Some(problems(admin).await) };
     let healthy = problems.as_ref().map(Vec::is_empty);
     Answer::data(&ClusterReport { status: admin.node.cluster_status().await, healthy, problems })
 }
@@ -221,8 +215,7 @@ async fn leave(admin: &Admin, _: Request) -> Result<Answer> {
     let former = cluster_id(node).await;
     let handed_over = async {
         replica::poll_replica_until_true(&node.shards, ReplicaMessage::HasImported).await;
-        replica::poll_replica_until_true(&node.shards, |reply| ReplicaMessage::SetStopping(true, reply))
-            .await;
+        replica::poll_replica_until_true(&node.shards, |reply| ReplicaMessage::SetStopping(true, reply)).await;
     };
     let is_handed_over = tokio::time::timeout(HAND_OVER_LIMIT, handed_over).await.is_ok();
     let outcome = if is_handed_over { Some(run_command(node, Command::Leave).await) } else { None };
@@ -274,11 +267,7 @@ async fn switch_discovery(admin: &Admin, request: Request) -> Result<Answer> {
 async fn discovery_state(admin: &Admin, answer: Option<DiscoveryAnswer>) -> Result<Answer> {
     let switch = admin.node.control.ask(ControlCommand::DiscoverySwitch).await.unwrap_or_default();
     let (is_on, strategy) = (switch == cluster::DiscoveryMode::On, discovery_strategy(&admin.node));
-    Answer::data(&Discovery {
-        enabled: is_on && strategy != "manual",
-        strategy,
-        answer: answer.filter(|_| is_on),
-    })
+    Answer::data(&Discovery { enabled: is_on && strategy != "manual", strategy, answer: answer.filter(|_| is_on) })
 }
 
 async fn doctor(admin: &Admin, request: Request) -> Result<Answer> {
@@ -296,11 +285,7 @@ async fn run_command(node: &Node, command: Command) -> Outcome {
     outcome.await.unwrap_or(Outcome::Failed(Cause::Closed))
 }
 
-async fn change_membership(
-    node: &Node,
-    target: NodeName,
-    command: fn(NodeName) -> Command,
-) -> Result<ClusterChange> {
+async fn change_membership(node: &Node, target: NodeName, command: fn(NodeName) -> Command) -> Result<ClusterChange> {
     let former = cluster_id(node).await;
     match run_command(node, command(target.clone())).await {
         Outcome::Done => Ok(wait_for_membership_change(node, former).await),
@@ -317,10 +302,8 @@ async fn wait_for_membership_change(node: &Node, former: ClusterId) -> ClusterCh
     let deadline = tokio::time::Instant::now() + SETTLE_TIMEOUT;
     loop {
         let status = node.cluster_status().await;
-        let notices =
-            node.control.ask(|reply| ControlCommand::PendingLeaveNotices { cluster: former, reply });
-        let untold_nodes: Vec<_> =
-            notices.await.unwrap_or_default().iter().map(NodeName::to_string).collect();
+        let notices = node.control.ask(|reply| ControlCommand::PendingLeaveNotices { cluster: former, reply });
+        let untold_nodes: Vec<_> = notices.await.unwrap_or_default().iter().map(NodeName::to_string).collect();
         let is_settled = status.stopped_nodes.is_empty() && untold_nodes.is_empty();
         if is_settled || tokio::time::Instant::now() >= deadline {
             return ClusterChange::done(status, untold_nodes);
@@ -344,12 +327,7 @@ fn membership_refusal(cause: Cause, other: Option<&str>) -> Refusal {
         Cause::JoinInProgress => format!("{node} is joining another node; try again when it has ended"),
         Cause::NodeNotInCluster => format!("{node} is not in a cluster with others"),
         Cause::NoCapacity => return node_failure(other),
-        Cause::NodeDown
-        | Cause::NotAPeer
-        | Cause::TimedOut
-        | Cause::Myself
-        | Cause::Closed
-        | Cause::NotSupported => {
+        Cause::NodeDown | Cause::NotAPeer | Cause::TimedOut | Cause::Myself | Cause::Closed | Cause::NotSupported => {
             (code, error) = (Code::RpcFailed, Cause::NodeDown.word());
             format!("{node} cannot be reached, or does not run")
         }
@@ -381,12 +359,7 @@ mod tests {
         for (cause, other, word, message) in [
             (Cause::BadCookie, Some("a@h"), "bad_cookie", "a@h has another cookie (node.cookie)"),
             (Cause::TimedOut, Some("a@h"), "node_down", "a@h cannot be reached, or does not run"),
-            (
-                Cause::NodeNotInCluster,
-                None,
-                "node_not_in_cluster",
-                "this node is not in a cluster with others",
-            ),
+            (Cause::NodeNotInCluster, None, "node_not_in_cluster", "this node is not in a cluster with others"),
         ] {
             let refused = membership_refusal(cause, other);
             assert_eq!((&*refused.error, refused.node.as_deref(), &*refused.message), (word, other, message));

@@ -25,9 +25,7 @@ use crate::access::records;
 use crate::rest::archive::stream_archive;
 use crate::rest::refusal::run_blocking;
 use crate::rest::schema::Archive;
-use crate::rest::{
-    Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
-};
+use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table};
 use crate::state::Admin;
 
 /// Maximum number of traces, including stopped ones.
@@ -157,9 +155,8 @@ fn cluster_traces(admin: &Admin) -> BTreeMap<String, ClusterTrace> {
 
 /// Writes traces, and deletes those without a value. Returns once the running nodes have applied the changes.
 async fn write_traces(admin: &Admin, changes: Vec<(String, Option<ClusterTrace>)>) -> Result<()> {
-    let record = |(name, trace): (String, Option<ClusterTrace>)| {
-        (ClusterTrace::key(&name), trace.map(|trace| json!(trace)))
-    };
+    let record =
+        |(name, trace): (String, Option<ClusterTrace>)| (ClusterTrace::key(&name), trace.map(|trace| json!(trace)));
     records::write(&admin.node, changes.into_iter().map(record).collect()).await?;
     query::ask_cluster(admin, Apply).await.map(drop)
 }
@@ -209,9 +206,7 @@ async fn start(admin: &Admin, request: Request) -> Result<Answer> {
         return Err(refusal("DUPLICATE_CONDITION", format!("{other}Duplication Condition")));
     }
     if known.len() >= TRACES_MAX {
-        return Err(incorrect_params(format!(
-            "there are {TRACES_MAX} traces: delete those that are not needed"
-        )));
+        return Err(incorrect_params(format!("there are {TRACES_MAX} traces: delete those that are not needed")));
     }
     write_traces(admin, vec![(name, Some(trace))]).await?;
     Answer::ok()
@@ -265,9 +260,7 @@ fn parse_new_trace(fields: &NewTrace, now: u64) -> Result<(String, ClusterTrace)
 
 /// True if the text may be an IP address or a prefix of one, such as `10.0.0`.
 fn is_address_prefix(text: &str) -> bool {
-    !text.is_empty()
-        && text.len() <= 39
-        && text.bytes().all(|b| b.is_ascii_hexdigit() || b == b'.' || b == b':')
+    !text.is_empty() && text.len() <= 39 && text.bytes().all(|b| b.is_ascii_hexdigit() || b == b'.' || b == b':')
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
@@ -306,9 +299,7 @@ async fn log(admin: &Admin, request: Request) -> Result<Answer> {
     find_trace(admin, &name)?;
     let number = |field: &str, default: u64| match request.query(field) {
         None => Ok(default),
-        Some(text) => {
-            text.parse().map_err(|_| incorrect_params(format!("{field} must be a number, not {text}")))
-        }
+        Some(text) => text.parse().map_err(|_| incorrect_params(format!("{field} must be a number, not {text}"))),
     };
     let (position, bytes) = (number("position", 0)?, number("bytes", 1000)?);
     let scope = request.scope_of_node(request.query("node"));
@@ -389,8 +380,7 @@ fn open_cluster_trace(admin: &Admin, name: &str, trace: &ClusterTrace) -> Option
         kind => TraceTarget::parse(kind, &trace.subject),
     };
     let path = trace_dir(admin).join(file_name(name, trace));
-    let opened =
-        subject.and_then(|subject| Trace::open(subject, Level::All, &path).map_err(|e| e.to_string()));
+    let opened = subject.and_then(|subject| Trace::open(subject, Level::All, &path).map_err(|e| e.to_string()));
     match opened {
         Ok(trace) => Some(admin.node.add_observer(trace)),
         Err(why) => {
@@ -419,9 +409,10 @@ fn file_name(name: &str, trace: &ClusterTrace) -> String {
 /// Deletes files of traces that do not exist any more.
 fn delete_stale_trace_files(dir: &Path, known: &BTreeSet<String>) {
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
-        let is_stale = entry.file_name().to_str().is_some_and(|name| {
-            name.starts_with("trace_") && name.ends_with(".log") && !known.contains(name)
-        });
+        let is_stale = entry
+            .file_name()
+            .to_str()
+            .is_some_and(|name| name.starts_with("trace_") && name.ends_with(".log") && !known.contains(name));
         if is_stale && let Err(error) = fs::remove_file(entry.path()) {
             tracing::warn!(file = %entry.path().display(), %error, "the file of a deleted trace remains");
         }
@@ -489,8 +480,8 @@ mod tests {
     #[test]
     fn faults_have_the_words_and_messages_of_4_4() {
         let refused = |body: Value| {
-            let refusal = parse_new_trace(&NewTrace::deserialize(body).expect("an object"), now_secs())
-                .expect_err("a fault");
+            let refusal =
+                parse_new_trace(&NewTrace::deserialize(body).expect("an object"), now_secs()).expect_err("a fault");
             (refusal.error, refusal.message)
         };
         let trace = |changes: Value| {

@@ -45,19 +45,14 @@ async fn local_report(admin: &Admin) -> NodeLoadReport {
         load: admin.donor.load().await,
         is_open: unavailable_reason(&admin.node).is_none(),
         as_donor: admin.donor.progress(),
-        as_coordinator: admin
-            .rebalance
-            .borrow()
-            .as_ref()
-            .map(|(_, it)| it.donor_instructions(Instant::now()).progress),
+        as_coordinator: admin.rebalance.borrow().as_ref().map(|(_, it)| it.donor_instructions(Instant::now()).progress),
     }
 }
 
 /// Collects the load reports of all nodes that answer. Nodes of an earlier release are not asked: they would never reply.
 pub(super) async fn collect_load_reports(admin: &Admin) -> Vec<(String, NodeLoadReport)> {
     let brokers = query::ask_scope(admin, Scope::Cluster, ReadBroker).await.unwrap_or_default();
-    let nodes: Vec<String> =
-        brokers.into_iter().filter(|(_, it)| it.can_drain).map(|(node, _)| node).collect();
+    let nodes: Vec<String> = brokers.into_iter().filter(|(_, it)| it.can_drain).map(|(node, _)| node).collect();
     let replies = query_nodes(admin, &nodes, ReadReport).await;
     nodes.into_iter().zip(replies).filter_map(|(node, report)| Some((node, report?))).collect()
 }
@@ -85,8 +80,7 @@ pub(super) async fn check_nodes(admin: &Admin, field: &str, nodes: &[String]) ->
 pub(super) async fn start(admin: &Admin, options: RebalanceOptions) -> Result<(), String> {
     let is_named = |node: &String| options.nodes.is_empty() || options.nodes.contains(node);
     let reports = collect_load_reports(admin).await;
-    let mut others =
-        reports.iter().filter_map(|(_, report)| report.as_coordinator.as_ref()?.rebalance.as_ref());
+    let mut others = reports.iter().filter_map(|(_, report)| report.as_coordinator.as_ref()?.rebalance.as_ref());
     if others.any(|sides| sides.donors.iter().chain(&sides.recipients).any(is_named)) {
         return Err(ALREADY_STARTED.into());
     }
@@ -140,9 +134,7 @@ async fn run_round(admin: &Admin) {
     };
     let Some((id, nodes, donors, order)) = admin.rebalance.borrow().as_ref().map(plan) else { return };
     let load = |(node, reply): (&String, Option<Option<Load>>)| {
-        reply
-            .ok_or_else(|| format!("{node} does not answer"))?
-            .ok_or_else(|| format!("{node} no longer takes part"))
+        reply.ok_or_else(|| format!("{node} does not answer"))?.ok_or_else(|| format!("{node} no longer takes part"))
     };
     let loads: Result<Vec<Load>, String> =
         nodes.iter().zip(query_nodes(admin, &nodes, Round(id, order)).await).map(load).collect();

@@ -13,9 +13,7 @@ use serde_json::{Map, Value, json};
 use super::rules::ApplyRules;
 use super::settings::changes::{self, Requester};
 use crate::rest::schema::Unwrapped;
-use crate::rest::{
-    Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
-};
+use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table};
 use crate::state::Admin;
 use crate::transfer::exports::Export;
 use crate::transfer::{Failure, ImportSource, Imported, Progress, Transfer};
@@ -109,19 +107,14 @@ async fn read(admin: &Admin, request: Request) -> Result<Answer> {
 async fn upload(admin: &Admin, request: Request) -> Result<Answer> {
     let UploadBody { file, filename } = request.body()?;
     let Some(file) = file else { return Err(Refusal::emqx4_message("missing_required_params")) };
-    admin
-        .transfer
-        .spawn(move |transfer| transfer.store(filename.as_deref(), &file))
-        .await
-        .map_err(refusal)?;
+    admin.transfer.spawn(move |transfer| transfer.store(filename.as_deref(), &file)).await.map_err(refusal)?;
     Answer::data(&Stored { node: admin.node.name.clone() })
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     let filename = request.path_part("file");
-    let delete = move |transfer: &Transfer| {
-        transfer.exports.delete(&filename).map_err(|error| Failure::new("failed", error))
-    };
+    let delete =
+        move |transfer: &Transfer| transfer.exports.delete(&filename).map_err(|error| Failure::new("failed", error));
     Answer::ok_if(admin.transfer.spawn(delete).await.map_err(refusal)?, Refusal::emqx4_message("not_found"))
 }
 
@@ -155,8 +148,7 @@ async fn import(admin: &Admin, request: Request) -> Result<Answer> {
     let imported = match (request.scope_of_node(on.as_deref()), source) {
         (Scope::Node(node), ImportSource::File { filename, env, .. }) => {
             let reply = query::send(&admin.node, &node, IMPORT_TIMEOUT, &ImportFile(filename, env)).await;
-            let silent =
-                Refusal::new(Code::Unnumbered, "no_existent_node", format!("{node} does not answer"));
+            let silent = Refusal::new(Code::Unnumbered, "no_existent_node", format!("{node} does not answer"));
             reply.and_then(|reply| reply.ok()).ok_or(silent)?
         }
         (_, source) => import_here(admin, source, Requester::from_request(&request)).await,
@@ -206,7 +198,5 @@ fn refusal(failure: Failure) -> Refusal {
     };
     // The HTTP ports show only a one-word error, as in 4.4, so the explanation is added in the field `cause`.
     let cause = ["import_failed", "foreign_file"].contains(&error.as_str()).then(|| message.clone());
-    cause
-        .into_iter()
-        .fold(Refusal::new(code, error, message), |refusal, cause| refusal.with_field("cause", cause))
+    cause.into_iter().fold(Refusal::new(code, error, message), |refusal, cause| refusal.with_field("cause", cause))
 }

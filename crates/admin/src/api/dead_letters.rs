@@ -104,16 +104,14 @@ impl DeadLetterOwner {
             }
             DeadLetterOwner::Rule => (Scope::Cluster, rules::find_rule(admin, request).await?.id),
             DeadLetterOwner::WebHook => (Scope::Cluster, WEB_HOOK.to_owned()),
-            DeadLetterOwner::Bridge => (
-                request.single_node_scope(),
-                format!("bridge:{}", bridges::find_bridge(admin, request).await?.name),
-            ),
+            DeadLetterOwner::Bridge => {
+                (request.single_node_scope(), format!("bridge:{}", bridges::find_bridge(admin, request).await?.name))
+            }
         })
     }
 
     fn answer(self, replies: Vec<(String, ChangedCount)>) -> Result<Answer> {
-        let count =
-            replies.into_iter().map(|(_, count)| count).sum::<ChangedCount>().map_err(Refusal::no_quorum)?;
+        let count = replies.into_iter().map(|(_, count)| count).sum::<ChangedCount>().map_err(Refusal::no_quorum)?;
         match self {
             DeadLetterOwner::Buffer | DeadLetterOwner::Rule => Answer::data(&DeadLetterCount { count }),
             DeadLetterOwner::WebHook | DeadLetterOwner::Bridge => Answer::ok(),
@@ -124,10 +122,9 @@ impl DeadLetterOwner {
 async fn list(admin: &Admin, holder: DeadLetterOwner, request: Request) -> Result<Answer> {
     let ((nodes, name), page) = (holder.resolve_request(admin, &request).await?, request.page()?);
     match holder {
-        DeadLetterOwner::Rule => Answer::list(
-            &paging::collect_page(admin, nodes, page, |part| List(name.clone(), part)).await?,
-            page,
-        ),
+        DeadLetterOwner::Rule => {
+            Answer::list(&paging::collect_page(admin, nodes, page, |part| List(name.clone(), part)).await?, page)
+        }
         DeadLetterOwner::WebHook => {
             Answer::cluster_list(&paging::collect_page(admin, nodes, page, ListOfWebHook).await?, page)
         }
@@ -169,10 +166,7 @@ async fn skip(admin: &Admin, holder: DeadLetterOwner, request: Request) -> Resul
 /// Among the queues of a rule or buffer, returns the queue whose first record is the oldest, and the age of that record.
 async fn queue_with_oldest_record(admin: &Admin, name: &str, is_rule: bool) -> Option<(u64, Queue)> {
     let queues = if is_rule { queues_of_rule(admin, name) } else { queues_by_name(admin, name).await };
-    queues
-        .into_iter()
-        .filter_map(|(_, queue)| Some((queue.head_age_ms()?, queue)))
-        .max_by_key(|(age_ms, _)| *age_ms)
+    queues.into_iter().filter_map(|(_, queue)| Some((queue.head_age_ms()?, queue))).max_by_key(|(age_ms, _)| *age_ms)
 }
 
 fn queues_of_rule(admin: &Admin, rule: &str) -> Queues {
@@ -191,12 +185,9 @@ async fn queues_by_name(admin: &Admin, name: &str) -> Queues {
         None => web_hook.queue().filter(|_| name == WEB_HOOK),
     };
     // The ids of the rule and of the action may both contain slashes.
-    let of_action = |(at, _): (usize, _)| {
-        engine.queues(&name[..at]).into_iter().find(|(action, _)| *action == name[at + 1..])
-    };
-    Vec::from_iter(
-        name.match_indices('/').find_map(of_action).or(of_plugin.map(|queue| (String::new(), queue))),
-    )
+    let of_action =
+        |(at, _): (usize, _)| engine.queues(&name[..at]).into_iter().find(|(action, _)| *action == name[at + 1..]);
+    Vec::from_iter(name.match_indices('/').find_map(of_action).or(of_plugin.map(|queue| (String::new(), queue))))
 }
 
 async fn change_each_queue(queues: Queues, change: impl AsyncFn(&Queue) -> ChangedCount) -> ChangedCount {
@@ -217,9 +208,8 @@ async fn local_dead_letters(
     for (action, queue) in &queues {
         // If an earlier queue has returned only some of its dead letters, take none here: the next query continues in that
         // queue.
-        let (skip, limit) = (part.skip + page.len())
-            .checked_sub(count)
-            .map_or((0, 0), |skip| (skip, part.limit - page.len()));
+        let (skip, limit) =
+            (part.skip + page.len()).checked_sub(count).map_or((0, 0), |skip| (skip, part.limit - page.len()));
         let (letters, all) = queue.dead_letters(skip, limit).await;
         page.extend(letters.into_iter().map(|letter| (letter, action, queue)));
         count += all;

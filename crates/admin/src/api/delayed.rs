@@ -1,6 +1,6 @@
 //! Delayed messages, which wait for their publish time.
 
-use broker::replicated::DelayedCopyQuery;
+use broker::replica::DelayedCopyQuery;
 use node::Node;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -82,8 +82,7 @@ async fn delete_local_delayed(node: &Node, key: &str) -> bool {
     let is_deleted = matches!(deleted.await, Ok(Ok(true)));
     if is_deleted {
         // The timeout is ignored: without a quorum, the copy of the message in the Raft log is removed later.
-        let removed =
-            node::delayed::copies::query_replica(&node.shards[0], DelayedCopyQuery::Remove(vec![key]));
+        let removed = node::delayed::copies::query_replica(&node.shards[0], DelayedCopyQuery::Remove(vec![key]));
         let _ = tokio::time::timeout(node::delayed::LOG_LIMIT, removed).await;
     }
     is_deleted

@@ -33,8 +33,7 @@ pub(super) async fn examine(admin: &Admin, target: Option<String>) -> Vec<Findin
         protocol: VERSION_MIN..=VERSION_MAX,
         certificate_until_ms: bus.certificate().map(|certificate| certificate.not_after),
     };
-    let mut findings =
-        doctor::diagnose_connections(node, Arc::new(admin.node.dialer.clone()), targets.clone()).await;
+    let mut findings = doctor::diagnose_connections(node, Arc::new(admin.node.dialer.clone()), targets.clone()).await;
     findings.extend(missing_lanes(admin, &targets).await);
     findings.extend(duplicate_nodes(admin, targets).await);
     findings.extend(discovery_finding(admin).await);
@@ -52,19 +51,13 @@ async fn access_warnings(admin: &Admin) -> Vec<Finding> {
     let mut all: BTreeSet<_> = own.collect();
     for (node, alarms) in active_alarms(admin, ALARMS_LIMIT).await {
         let is_warning = |name: &str| {
-            name == "access_settings_ignored"
-                || (name.starts_with(exposures::ALARM) && node != admin.node.name)
+            name == "access_settings_ignored" || (name.starts_with(exposures::ALARM) && node != admin.node.name)
         };
         let alarms = alarms.into_iter().flatten().filter(|alarm| is_warning(&alarm.name));
         all.extend(alarms.map(|alarm| (node.clone(), alarm.name, alarm.message)));
     }
-    let finding = |(node, check, found)| Finding {
-        node,
-        check,
-        result: Verdict::Warning,
-        found,
-        advice: String::new(),
-    };
+    let finding =
+        |(node, check, found)| Finding { node, check, result: Verdict::Warning, found, advice: String::new() };
     all.into_iter().map(finding).collect()
 }
 

@@ -91,9 +91,7 @@ async fn availability(admin: &Admin, _: Request) -> Result<Answer> {
 async fn status(admin: &Admin, request: Request) -> Result<Answer> {
     let report = ask_node(admin, &request, query::TIMEOUT, ReadReport).await?;
     unwrapped_json(match report.and_then(|report| report.as_donor) {
-        Some(progress) => {
-            Status::Enabled { process: progress.process_name().into(), progress: progress.into() }
-        }
+        Some(progress) => Status::Enabled { process: progress.process_name().into(), progress: progress.into() },
         None => Status::Disabled,
     })
 }
@@ -111,9 +109,7 @@ async fn global_status(admin: &Admin, _: Request) -> Result<Answer> {
 async fn eviction_status(admin: &Admin, _: Request) -> Result<Answer> {
     let load = admin.donor.load().await;
     let stats = EvictionStats { connections: load.connections, sessions: load.sessions() };
-    unwrapped_json(
-        admin.donor.progress().map_or(EvictionStatus::Disabled, |_| EvictionStatus::Enabled { stats }),
-    )
+    unwrapped_json(admin.donor.progress().map_or(EvictionStatus::Disabled, |_| EvictionStatus::Enabled { stats }))
 }
 
 async fn start<Q: Query<Reply = StartStopResult>>(
@@ -124,17 +120,11 @@ async fn start<Q: Query<Reply = StartStopResult>>(
     change(admin, query(request.body().map_err(bad_request)?), request).await
 }
 
-async fn change(
-    admin: &Admin,
-    query: impl Query<Reply = StartStopResult>,
-    request: Request,
-) -> Result<Answer> {
+async fn change(admin: &Admin, query: impl Query<Reply = StartStopResult>, request: Request) -> Result<Answer> {
     let reply = ask_node(admin, &request, CHANGE_LIMIT, query).await?;
-    let changed =
-        reply.unwrap_or_else(|| Err(format!("{} runs an earlier release", request.path_part("node"))));
+    let changed = reply.unwrap_or_else(|| Err(format!("{} runs an earlier release", request.path_part("node"))));
     changed.map_err(|message| {
-        let word =
-            [ALREADY_STARTED, NOT_STARTED, NOTHING_TO_BALANCE].into_iter().find(|word| *word == message);
+        let word = [ALREADY_STARTED, NOT_STARTED, NOTHING_TO_BALANCE].into_iter().find(|word| *word == message);
         let other = if message.starts_with("invalid ") { "bad_parameter" } else { "failed" };
         Refusal::new(Code::BadRequest, word.unwrap_or(other), message)
     })?;
@@ -142,12 +132,7 @@ async fn change(
 }
 
 /// Queries the node that the request path names. `None` if that node runs an earlier release.
-async fn ask_node<Q: Query>(
-    admin: &Admin,
-    request: &Request,
-    limit: Duration,
-    query: Q,
-) -> Result<Option<Q::Reply>> {
+async fn ask_node<Q: Query>(admin: &Admin, request: &Request, limit: Duration, query: Q) -> Result<Option<Q::Reply>> {
     if !query::ask_one(admin, request.single_node_scope(), ReadBroker).await.map_err(bad_request)?.can_drain {
         return Ok(None);
     }
@@ -203,9 +188,7 @@ async fn stop_rebalance(admin: &Admin) -> StartStopResult {
 
 fn check_idle(admin: &Admin) -> StartStopResult {
     match admin.node.phase() {
-        _ if admin.donor.progress().is_some() || admin.rebalance.borrow().is_some() => {
-            Err(ALREADY_STARTED.into())
-        }
+        _ if admin.donor.progress().is_some() || admin.rebalance.borrow().is_some() => Err(ALREADY_STARTED.into()),
         LifecyclePhase::Starting => Err("the node has not finished its start".into()),
         LifecyclePhase::Stopping => Err("the node stops".into()),
         LifecyclePhase::Running => Ok(()),

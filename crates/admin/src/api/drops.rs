@@ -58,8 +58,7 @@ async fn local_drops(admin: &Admin) -> Vec<DropCount> {
         let record = admin.node.drops.stats_for(reason);
         let worst = record.last_episode.top_clients().into_iter();
         let worst = worst.map(|(name, count)| DropShare { name: name.to_owned(), count }).collect();
-        let (clients, peers) =
-            if reason.is_counted_by_node() { (Vec::new(), worst) } else { (worst, Vec::new()) };
+        let (clients, peers) = if reason.is_counted_by_node() { (Vec::new(), worst) } else { (worst, Vec::new()) };
         DropCount {
             reason: reason.short_name().to_owned(),
             text: reason.text().to_owned(),

@@ -72,9 +72,7 @@ async fn replicate_local_sessions(node: &Node) -> (usize, bool) {
 }
 
 async fn found(admin: &Admin, _: Request) -> Result<Answer> {
-    Answer::data(&Founding {
-        founded: query::ask_cluster(admin, Found).await.is_ok_and(|all| all.contains(&true)),
-    })
+    Answer::data(&Founding { founded: query::ask_cluster(admin, Found).await.is_ok_and(|all| all.contains(&true)) })
 }
 
 async fn stored_sessions(node: &Node) -> StoredSessions {

@@ -79,9 +79,8 @@ pub struct StepJson {
 impl ClientAttempt {
     fn from_request(request: &Request) -> Result<ClientAttempt> {
         let text = |name: &str| request.query(name).filter(|text| !text.is_empty()).map(str::to_owned);
-        let missing = |name: &str| {
-            Refusal::new(Code::MissingParameter, "missing_parameter", format!("missing field `{name}`"))
-        };
+        let missing =
+            |name: &str| Refusal::new(Code::MissingParameter, "missing_parameter", format!("missing field `{name}`"));
         let action = match request.query("action").ok_or_else(|| missing("action"))? {
             "connect" => AttemptedAction::Connect,
             "publish" => AttemptedAction::Publish,
@@ -92,9 +91,8 @@ impl ClientAttempt {
         if topic.is_none() && action != AttemptedAction::Connect {
             return Err(missing("topic"));
         }
-        let address = |text: String| {
-            text.parse().map_err(|_| Refusal::bad_parameter(format!("{text} is not an IP address")))
-        };
+        let address =
+            |text: String| text.parse().map_err(|_| Refusal::bad_parameter(format!("{text} is not an IP address")));
         let qos = request.query_number("qos")?.unwrap_or(0);
         let qos = u8::try_from(qos).ok().filter(|qos| QoS::from_bits(*qos).is_some());
         Ok(ClientAttempt {
@@ -115,8 +113,7 @@ async fn explain(admin: &Admin, request: Request) -> Result<Answer> {
     let (mut attempt, mut scope) = (ClientAttempt::from_request(&request)?, Scope::ThisNode);
     if let Some(id) = &attempt.clientid {
         let query = |part| ListClients(Some(id.clone()), None, part);
-        let mut found =
-            paging::collect_page(admin, Scope::Cluster, Page { page: 1, limit: 1 }, query).await?;
+        let mut found = paging::collect_page(admin, Scope::Cluster, Page { page: 1, limit: 1 }, query).await?;
         if let Some(client) = found.items.pop() {
             attempt.username = attempt.username.or(client.username);
             attempt.ip_address = attempt.ip_address.or(client.ip_address.parse().ok());
@@ -172,10 +169,8 @@ fn explain_connect(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> Ve
         steps.push(deny_step(DecisionSource::Node, "The node has not finished joining its cluster."));
     }
     if matches!(node.availability(), node::Availability::Refusing { .. }) {
-        steps.push(deny_step(
-            DecisionSource::Node,
-            "The node gives its clients to other nodes, and takes no new ones.",
-        ));
+        steps
+            .push(deny_step(DecisionSource::Node, "The node gives its clients to other nodes, and takes no new ones."));
     }
     if node.shared.memory.pressure() >= Pressure::Admission {
         steps.push(deny_step(DecisionSource::Node, "The node is short of memory, and takes no new clients."));
@@ -318,8 +313,7 @@ mod tests {
     #[tokio::test]
     async fn an_attempt_needs_an_action_and_its_topic() {
         let attempt = async |query: &str| {
-            ClientAttempt::from_request(&crate::tests::request(query).await)
-                .map_err(|refusal| refusal.code as u16)
+            ClientAttempt::from_request(&crate::tests::request(query).await).map_err(|refusal| refusal.code as u16)
         };
         for (query, code) in [
             ("", 107),

@@ -42,22 +42,16 @@ pub struct Problem {
 /// Answers the readiness check of a load balancer. Takes up to half a second.
 async fn ready(admin: &Admin, request: Request) -> Result<Answer> {
     let node = &admin.node;
-    let unready =
-        |why: &str| Ok(Answer::Text(StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")));
+    let unready = |why: &str| Ok(Answer::Text(StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")));
     let is_open = |id: &str| node.listeners.all_with_status().any(|(it, is_open)| is_open && *it.id == id);
     if !request.query("listener").is_none_or(is_open) {
         return unready("no listener of that name is open");
     }
     let rows = node.problems.kinds();
-    let text =
-        rows.iter().map(|row| format!("{} ({})", row.summary, row.alarm)).collect::<Vec<_>>().join("; ");
+    let text = rows.iter().map(|row| format!("{} ({})", row.summary, row.alarm)).collect::<Vec<_>>().join("; ");
     if let Some(reason) = unavailable_reason(node) {
         let is_donor = admin.donor.progress().is_some();
-        return unready(&if is_donor && !rows.is_empty() {
-            format!("{reason}; {text}")
-        } else {
-            reason.into()
-        });
+        return unready(&if is_donor && !rows.is_empty() { format!("{reason}; {text}") } else { reason.into() });
     }
     match rows.first().map(|row| row.impact) {
         None => Ok(Answer::Text(StatusCode::OK, "ready\n".into())),
@@ -80,8 +74,7 @@ pub(super) async fn problems(admin: &Admin) -> Vec<Problem> {
         impact: Impact::AtRisk,
     };
     let stopped = admin.node.cluster_status().await.stopped_nodes;
-    let mut all: Vec<Problem> =
-        stopped.into_iter().map(|node| unknown(node, "is down or out of reach")).collect();
+    let mut all: Vec<Problem> = stopped.into_iter().map(|node| unknown(node, "is down or out of reach")).collect();
     for (node, alarms) in active_alarms(admin, ALARMS_LIMIT).await {
         let Some(alarms) = alarms else {
             all.push(unknown(node, "does not answer"));
@@ -108,8 +101,7 @@ async fn is_other_member_healthier(admin: &Admin) -> bool {
     if let Some((_, is_better)) = last.filter(|(at, _)| at.elapsed() < COMPARISON_AGE_MAX) {
         return is_better;
     }
-    let found =
-        tokio::time::timeout(COMPARISON_LIMIT + COMPARISON_LIMIT / 4, compare_with_members(admin)).await;
+    let found = tokio::time::timeout(COMPARISON_LIMIT + COMPARISON_LIMIT / 4, compare_with_members(admin)).await;
     last.insert((Instant::now(), found == Ok(Some(true)))).1
 }
 
@@ -123,8 +115,7 @@ async fn compare_with_members(admin: &Admin) -> Option<bool> {
     });
     let alarms_of = |node: &str| alarms.iter().find(|(name, _)| name == node)?.1.as_deref();
     let own = alarms_of(&admin.node.name)?;
-    let is_better =
-        |other| worst_unshared_impact(own, other) > worst_unshared_impact(other, own).max(Impact::Loss);
+    let is_better = |other| worst_unshared_impact(own, other) > worst_unshared_impact(other, own).max(Impact::Loss);
     Some(open.filter_map(|(node, _)| alarms_of(&node)).any(is_better))
 }
 

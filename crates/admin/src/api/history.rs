@@ -43,8 +43,7 @@ async fn history(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn local_history(node: &Node, client: &str) -> Vec<ClientEventJson> {
-    let events =
-        node.ask_home(client, |reply| ClientCommand::History { client: client.to_owned(), reply }).await;
+    let events = node.ask_home(client, |reply| ClientCommand::History { client: client.to_owned(), reply }).await;
     events.into_iter().flatten().map(|event| event_json(event, &node.name)).collect()
 }
 
@@ -66,42 +65,28 @@ fn event_json(event: PastEvent, node: &str) -> ClientEventJson {
 /// Returns a sentence that explains why a connection has ended.
 fn disconnect_reason_text(cause: ConnectionEndCause) -> String {
     let text = match cause {
-        ConnectionEndCause::Normal
-        | ConnectionEndCause::Gateway(_, EndReason::Normal | EndReason::Unwanted) => {
+        ConnectionEndCause::Normal | ConnectionEndCause::Gateway(_, EndReason::Normal | EndReason::Unwanted) => {
             "The client disconnected."
         }
         ConnectionEndCause::Lost | ConnectionEndCause::Gateway(_, EndReason::Lost) => {
             "The connection was closed or lost, without a DISCONNECT of the client."
         }
-        ConnectionEndCause::KeepAlive
-        | ConnectionEndCause::Gateway(_, EndReason::TimedOut | EndReason::Overslept) => {
+        ConnectionEndCause::KeepAlive | ConnectionEndCause::Gateway(_, EndReason::TimedOut | EndReason::Overslept) => {
             "The client was silent for longer than its keep-alive allows."
         }
-        ConnectionEndCause::TakenOver | ConnectionEndCause::Discarded => {
-            "Another connection uses the same client id."
-        }
+        ConnectionEndCause::TakenOver | ConnectionEndCause::Discarded => "Another connection uses the same client id.",
         ConnectionEndCause::Kicked => "An operator or a ban ended the session.",
-        ConnectionEndCause::Overfull => {
-            "More messages waited for the client than force_shutdown_policy allows."
-        }
-        ConnectionEndCause::Overload => {
-            "The node was short of memory, and most of it was used for this client."
-        }
-        ConnectionEndCause::NoQuorum => {
-            "The node could not reach a quorum of disks for a persistent session."
-        }
+        ConnectionEndCause::Overfull => "More messages waited for the client than force_shutdown_policy allows.",
+        ConnectionEndCause::Overload => "The node was short of memory, and most of it was used for this client.",
+        ConnectionEndCause::NoQuorum => "The node could not reach a quorum of disks for a persistent session.",
         ConnectionEndCause::Adopted => "Its session moved from memory to the disks of the cluster.",
         ConnectionEndCause::ListenerRemoved | ConnectionEndCause::Gateway(_, EndReason::Shutdown) => {
             "Its listener was removed."
         }
         ConnectionEndCause::Evacuated => "An evacuation or a rebalance sent the client to another node.",
         ConnectionEndCause::Stopping => "The node stopped, or joined or left a cluster.",
-        ConnectionEndCause::Refused(Reason::PacketTooLarge) => {
-            "The client sent a packet above max_packet_size."
-        }
-        ConnectionEndCause::Refused(Reason::NotAuthorized) => {
-            "The client did something that the rules do not allow."
-        }
+        ConnectionEndCause::Refused(Reason::PacketTooLarge) => "The client sent a packet above max_packet_size.",
+        ConnectionEndCause::Refused(Reason::NotAuthorized) => "The client did something that the rules do not allow.",
         ConnectionEndCause::Refused(_) | ConnectionEndCause::Gateway(_, EndReason::ProtocolError) => {
             return format!("The broker ended the connection: {}.", cause.name());
         }

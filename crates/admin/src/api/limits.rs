@@ -8,9 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::rest::{
-    Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
-};
+use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table};
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
@@ -81,8 +79,7 @@ async fn set_keepalive(admin: &Admin, request: Request) -> Result<Answer> {
         return Err(Refusal::new(Code::MissingParameter, "params_not_found", "the interval is missing"));
     };
     let seconds = interval.as_i64().or_else(|| interval.as_str()?.parse().ok());
-    let seconds =
-        seconds.ok_or_else(|| Refusal::bad_parameter("the interval must be a number of seconds"))?;
+    let seconds = seconds.ok_or_else(|| Refusal::bad_parameter("the interval must be a number of seconds"))?;
     let Ok(seconds) = u16::try_from(seconds) else {
         let message = "mqtt3.1.1 specification: keepalive must between 0~65535";
         return Err(Refusal::new(Code::Unknown, "bad_keepalive", message));
@@ -99,8 +96,7 @@ async fn change_limits(admin: &Admin, request: Request, limits: ClientLimits) ->
 
 async fn change_local_limits(node: &Node, id: &str, limits: &ClientLimits) -> bool {
     let Ok(limits) = parse(limits) else { return false };
-    node.ask_home(id, |reply| ClientCommand::Limit { client: id.to_owned(), limits, reply }).await
-        == Some(true)
+    node.ask_home(id, |reply| ClientCommand::Limit { client: id.to_owned(), limits, reply }).await == Some(true)
 }
 
 fn parse(limits: &ClientLimits) -> std::result::Result<ClientLimitOverride, String> {

@@ -12,9 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::http::ports::HttpPort;
-use crate::rest::{
-    Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
-};
+use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table};
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
@@ -90,14 +88,8 @@ async fn listeners(admin: &Admin, request: Request) -> Result<Answer> {
     let scope = request.scope();
     let mut all = query::ask_scope(admin, scope.clone(), ListListeners).await?;
     if request.needs_emqx4_format() {
-        let all = all
-            .into_iter()
-            .map(|(node, list)| (node, list.iter().map(emqx4_listener_json).collect::<Value>()));
-        return Answer::by_node(
-            &scope,
-            all.collect(),
-            |(node, list)| json!({"node": node, "listeners": list}),
-        );
+        let all = all.into_iter().map(|(node, list)| (node, list.iter().map(emqx4_listener_json).collect::<Value>()));
+        return Answer::by_node(&scope, all.collect(), |(node, list)| json!({"node": node, "listeners": list}));
     }
     // The Unix socket leaves out the HTTP listeners, because `emqx_ctl listeners` shows only the ports for clients.
     all.iter_mut().for_each(|(_, list)| list.retain(|one| !one.protocol.starts_with("http")));
@@ -143,13 +135,11 @@ async fn restart_everywhere(admin: &Admin, request: Request) -> Result<Answer> {
         let text = "\"http_listener_restart_unsupported\"".to_owned();
         return Ok(Answer::Text(StatusCode::FORBIDDEN, text));
     }
-    let has_it =
-        |(_, list): &(_, Vec<ListenerJson>)| list.iter().any(|listener| listener.identifier == identifier);
+    let has_it = |(_, list): &(_, Vec<ListenerJson>)| list.iter().any(|listener| listener.identifier == identifier);
     let (with, without): (Vec<_>, Vec<_>) =
         query::ask_scope(admin, Scope::Cluster, ListListeners).await?.into_iter().partition(has_it);
     if with.is_empty() {
-        let error =
-            |(node, _): &(String, _)| format!("{{'{node}',{{error,{}}}}}", no_such_listener(&identifier));
+        let error = |(node, _): &(String, _)| format!("{{'{node}',{{error,{}}}}}", no_such_listener(&identifier));
         let errors = without.iter().map(error).collect::<Vec<_>>().join(",");
         return Err(Refusal::emqx4_message(format!("{{restart,[{errors}]}}")));
     }
@@ -173,8 +163,7 @@ async fn change_listener_on_node(
     id: &str,
     change: ListenerChange,
 ) -> Result<ListenerJson> {
-    let changed =
-        query::ask_one(admin, Scope::Node(node.clone()), ChangeListener(id.to_owned(), change)).await?;
+    let changed = query::ask_one(admin, Scope::Node(node.clone()), ChangeListener(id.to_owned(), change)).await?;
     changed.map_err(|error| Refusal { node: Some(node), ..refusal(id, change, error) })
 }
 
@@ -182,10 +171,8 @@ async fn reload_certificates(admin: &Admin, request: Request) -> Result<Answer> 
     for (node, answer) in query::try_all(admin, request.scope(), query::TIMEOUT, ReloadCertificates).await? {
         let faults = answer.map_err(|_| Refusal::node_down(&node))?;
         if !faults.is_empty() {
-            let message = format!(
-                "{node}: {}. What was in use stays in use; correct that and try again",
-                faults.join("; ")
-            );
+            let message =
+                format!("{node}: {}. What was in use stays in use; correct that and try again", faults.join("; "));
             return Err(Refusal { node: Some(node), ..Refusal::new(Code::Unknown, "failed", message) });
         }
     }
@@ -197,8 +184,7 @@ fn refusal(identifier: &str, change: ListenerChange, error: ListenerControlError
     match error {
         ListenerControlError::Unknown => Refusal::not_found(format!("No such listener {identifier}")),
         ListenerControlError::Already => {
-            let state =
-                if change == ListenerChange::Stop { "it is stopped already" } else { "it runs already" };
+            let state = if change == ListenerChange::Stop { "it is stopped already" } else { "it runs already" };
             let message = format!("Failed to {verb} {identifier} listener: {state}");
             Refusal::new(Code::Unknown, "already", message)
         }
@@ -212,16 +198,11 @@ fn refusal(identifier: &str, change: ListenerChange, error: ListenerControlError
 }
 
 fn local_listeners(admin: &Admin) -> Vec<ListenerJson> {
-    let of_clients =
-        admin.node.listeners.all_with_status().map(|(listener, runs)| listener_json(&listener, runs));
+    let of_clients = admin.node.listeners.all_with_status().map(|(listener, runs)| listener_json(&listener, runs));
     of_clients.chain(admin.http_ports.list().iter().map(|port| http_port_json(port))).collect()
 }
 
-async fn change_local_listener(
-    admin: &Admin,
-    identifier: &str,
-    change: ListenerChange,
-) -> ListenerChangeResult {
+async fn change_local_listener(admin: &Admin, identifier: &str, change: ListenerChange) -> ListenerChangeResult {
     let before = admin.node.listeners.faults();
     let changed = match change {
         ListenerChange::Start => admin.node.listeners.start(identifier, &admin.node.shards).await,
@@ -236,9 +217,8 @@ async fn change_local_listener(
         let alarm = format!("listener_stopped/{identifier}");
         // Stopping the internal listener raises no alarm, because no load balancer sends clients to it.
         if change == ListenerChange::Stop && !listener.id.ends_with(":internal") {
-            let message = format!(
-                "An operator has stopped {identifier}: `emqx_ctl listeners start {identifier}` opens it"
-            );
+            let message =
+                format!("An operator has stopped {identifier}: `emqx_ctl listeners start {identifier}` opens it");
             admin.node.control.activate_alarm(&alarm, json!({ "listener": identifier }), message);
         } else {
             admin.node.control.deactivate_alarm(&alarm);
@@ -253,11 +233,7 @@ fn http_port_json(HttpPort { listener, connections, is_open, .. }: &HttpPort) ->
         identifier: name.clone(),
         name: None,
         protocol: name.clone(),
-        listen_on: if address.ip().is_unspecified() {
-            address.port().to_string()
-        } else {
-            address.to_string()
-        },
+        listen_on: if address.ip().is_unspecified() { address.port().to_string() } else { address.to_string() },
         running: is_open.load(Ordering::Relaxed),
         acceptors: 1,
         max_conns: listener.connections_max as u64,
@@ -276,11 +252,7 @@ fn listener_json(listener: &Listener, running: bool) -> ListenerJson {
         acceptors: listener.acceptors,
         max_conns: listener.connections_max,
         current_conns: listener.open_connection_count(),
-        shutdown_count: listener
-            .closed_counts_by_cause()
-            .into_iter()
-            .map(|(k, v)| (k.to_owned(), v))
-            .collect(),
+        shutdown_count: listener.closed_counts_by_cause().into_iter().map(|(k, v)| (k.to_owned(), v)).collect(),
     }
 }
 

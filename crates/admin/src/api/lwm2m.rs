@@ -91,9 +91,8 @@ struct UplinkData {
 async fn channels(admin: &Admin, request: Request) -> Result<Answer> {
     let (mut channels, mut next) = (Vec::new(), Some(0));
     while let Some(first) = next {
-        let part = query::ask_one(admin, request.single_node_scope(), ListChannels(first))
-            .await?
-            .ok_or_else(not_loaded)?;
+        let part =
+            query::ask_one(admin, request.single_node_scope(), ListChannels(first)).await?.ok_or_else(not_loaded)?;
         channels.extend(part.channels);
         next = part.next.filter(|next| *next > first);
     }
@@ -147,18 +146,12 @@ fn object_name<'a>(path: &str, objects: &'a Objects) -> Option<&'a str> {
     objects.name(*Path::parse(path)?.ids().first()?)
 }
 
-async fn local_answer(
-    admin: &Admin,
-    endpoint: String,
-    msg_type: String,
-    path: String,
-) -> Option<Vec<Lwm2mAnswer>> {
+async fn local_answer(admin: &Admin, endpoint: String, msg_type: String, path: String) -> Option<Vec<Lwm2mAnswer>> {
     let find = move |gateway: &mut Gateway| {
         let uplink = gateway.last_answer(&endpoint, &msg_type, &path)?;
         let UplinkData { code, code_msg, mut content } = serde_json::from_slice::<Uplink>(&uplink).ok()?.data;
         if msg_type == "discover" {
-            content =
-                content.map(|links| describe_discovered_links(&links, gateway.objects()).unwrap_or(links));
+            content = content.map(|links| describe_discovered_links(&links, gateway.objects()).unwrap_or(links));
         }
         Some(Lwm2mAnswer { imei: endpoint.clone(), msg_type: endpoint, code, code_msg, path, content })
     };

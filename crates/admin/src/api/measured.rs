@@ -10,9 +10,7 @@ use serde_json::{Map, Value, json};
 
 use crate::access::records;
 use crate::measurements::{SlowSubscription, TopicMetrics};
-use crate::rest::{
-    Answer, Code, Done, Endpoint, Refusal, Request, Result, endpoint_table, query, query_table,
-};
+use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, endpoint_table, query, query_table};
 use crate::state::Admin;
 
 /// Maximum number of topics that have topic metrics.

@@ -5,18 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use node::control::node_key;
-use observe::message_trace::{
-    DecidingRule, MESSAGES_MAX, MessageTracer, ReportedMessage, ReportedStep, now_us,
-};
+use observe::message_trace::{DecidingRule, MESSAGES_MAX, MessageTracer, ReportedMessage, ReportedStep, now_us};
 use observe::traced_message::{TracedMessage, TracedStep};
 use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::rest::query::{self, REPLY_BYTES_MAX};
-use crate::rest::{
-    Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query_table,
-};
+use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query_table};
 use crate::state::Admin;
 use crate::traces::{LastMessageTrace, Wanted};
 
@@ -137,16 +133,11 @@ async fn set_local_trace(admin: &Admin, wanted: Option<Wanted>) -> Result<()> {
                 (None, client) => broker::SelectorScope::Client(client.clone().unwrap_or_default()),
             };
             let access = admin.node.shared.access_control.clone();
-            let rule: DecidingRule =
-                Arc::new(move |who, operation, topic| access.deciding_rule(who, operation, topic));
+            let rule: DecidingRule = Arc::new(move |who, operation, topic| access.deciding_rule(who, operation, topic));
             let (tracer, trace) = MessageTracer::start(scope, until, rule)
                 .map_err(|error| Refusal::new(Code::Unknown, "failed", error.to_string()))?;
-            traces.messages = Some(LastMessageTrace {
-                wanted,
-                until,
-                tracer: Some(admin.node.add_observer(tracer)),
-                trace,
-            });
+            traces.messages =
+                Some(LastMessageTrace { wanted, until, tracer: Some(admin.node.add_observer(tracer)), trace });
         }
     }
     Ok(())

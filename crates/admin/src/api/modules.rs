@@ -14,9 +14,7 @@ use crate::plugins::switches;
 use crate::plugins::table::{Plugin, ROWS};
 use crate::rest::refusal::run_blocking;
 use crate::rest::schema::OptionalData;
-use crate::rest::{
-    Answer, Code, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
-};
+use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table};
 use crate::state::Admin;
 
 /// The `result` of a change that takes effect at the next start of the node.
@@ -105,8 +103,7 @@ async fn change(admin: &Admin, list: ModuleList, request: Request) -> Result<Ans
         return Err(Refusal::not_found(format!("{word} is none of load, unload, reload")));
     };
     let query = ChangeModule(list, request.path_part("name"), change);
-    let answer =
-        combine_change_results(query::try_all(admin, scope(&request), CHANGE_LIMIT, query).await?, &request)?;
+    let answer = combine_change_results(query::try_all(admin, scope(&request), CHANGE_LIMIT, query).await?, &request)?;
     let warnings = match change {
         ModuleChange::Unload => Vec::new(),
         // Ignore an error: the change is already made, even if its node has stopped since then.
@@ -153,25 +150,19 @@ async fn local_warnings(node: &Node, name: String) -> Vec<String> {
 }
 
 /// Combines the results of a change on several nodes.
-fn combine_change_results(
-    results: Vec<(String, query::Outcome<ChangeModule>)>,
-    request: &Request,
-) -> Result<Answer> {
+fn combine_change_results(results: Vec<(String, query::Outcome<ChangeModule>)>, request: &Request) -> Result<Answer> {
     let (mut is_changed, mut is_later, mut refusal) = (false, false, None);
     for (name, changed) in results {
         // A node that does not answer may still accept an old secret, so a missing answer is a failure.
-        let silent =
-            |_| ModuleChangeResult::refused("nodedown", format!("{name} has not confirmed the change"));
+        let silent = |_| ModuleChangeResult::refused("nodedown", format!("{name} has not confirmed the change"));
         match changed.unwrap_or_else(silent) {
             ModuleChangeResult::Now => is_changed = true,
             ModuleChangeResult::AtNextStart => (is_changed, is_later) = (true, true),
             // A node that was in the wanted state must not hide the failure of another one.
-            ModuleChangeResult::Refused { error, .. } if refusal.is_some() && error.ends_with("_started") => {
-            }
+            ModuleChangeResult::Refused { error, .. } if refusal.is_some() && error.ends_with("_started") => {}
             ModuleChangeResult::Refused { error, message } => {
                 // On the HTTP ports an answer has only the `error` text, and a single word does not tell what to fix.
-                let needs_reason =
-                    request.needs_emqx4_format() && (error.ends_with("failed") || error == "bad_rules");
+                let needs_reason = request.needs_emqx4_format() && (error.ends_with("failed") || error == "bad_rules");
                 let error = if needs_reason { format!("{error} on {name}: {message}") } else { error };
                 refusal = Some(Refusal { node: Some(name), ..Refusal::new(Code::Unknown, error, message) });
             }
@@ -186,21 +177,13 @@ fn combine_change_results(
     if is_later { Answer::data(&Later { result: NEXT_START }) } else { Answer::ok() }
 }
 
-async fn change_local_module(
-    admin: &Admin,
-    list: ModuleList,
-    name: &str,
-    change: ModuleChange,
-) -> ModuleChangeResult {
+async fn change_local_module(admin: &Admin, list: ModuleList, name: &str, change: ModuleChange) -> ModuleChangeResult {
     match ROWS.iter().position(|row| row.list() == list && row.name == name) {
         Some(row) => admin.plugins.change(row, change).await,
-        None if name == auth::LUA_PLUGIN => ModuleChangeResult::refused(
-            "not_supported",
-            format!("FlockMQ has no {name}. {}", auth::LUA_REPLACEMENT),
-        ),
-        None if name == "emqx_exproto" => {
-            ModuleChangeResult::refused("not_supported", config::EXPROTO_REFUSAL)
+        None if name == auth::LUA_PLUGIN => {
+            ModuleChangeResult::refused("not_supported", format!("FlockMQ has no {name}. {}", auth::LUA_REPLACEMENT))
         }
+        None if name == "emqx_exproto" => ModuleChangeResult::refused("not_supported", config::EXPROTO_REFUSAL),
         None => ModuleChangeResult::refused("not_found", format!("FlockMQ has no {name}")),
     }
 }
@@ -211,11 +194,9 @@ mod tests {
 
     #[tokio::test]
     async fn the_answer_says_if_an_earlier_release_changes_only_at_its_next_start() {
-        let results = [ModuleChangeResult::Now, ModuleChangeResult::AtNextStart]
-            .map(|result| ("e@h".into(), Ok(result)));
+        let results =
+            [ModuleChangeResult::Now, ModuleChangeResult::AtNextStart].map(|result| ("e@h".into(), Ok(result)));
         let answer = combine_change_results(results.into(), &crate::tests::request("").await);
-        assert!(
-            matches!(answer, Ok(Answer::Json(json)) if json == br#"{"code":0,"data":{"result":"next_start"}}"#)
-        );
+        assert!(matches!(answer, Ok(Answer::Json(json)) if json == br#"{"code":0,"data":{"result":"next_start"}}"#));
     }
 }

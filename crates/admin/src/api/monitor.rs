@@ -15,9 +15,7 @@ use crate::load_history::file::HistoryFile;
 use crate::load_history::sampler::Sampler;
 use crate::load_history::{NODES_MAX, NodeMonitor, SPAN_MS_MAX, TICK_MS, Timeline};
 use crate::rest::schema::OfCluster;
-use crate::rest::{
-    Answer, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table, silent,
-};
+use crate::rest::{Answer, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table, silent};
 use crate::state::Admin;
 
 /// Interval between two comparisons of the load history with that of a peer.
@@ -42,9 +40,7 @@ fn now_ms() -> u64 {
 }
 
 async fn monitor(admin: &Admin, request: Request) -> Result<Answer> {
-    let all =
-        query::ask_scope(admin, request.scope(), ReadSteps(request.query_number("since")?.unwrap_or(0)))
-            .await?;
+    let all = query::ask_scope(admin, request.scope(), ReadSteps(request.query_number("since")?.unwrap_or(0))).await?;
     Answer::of_cluster(&all.into_iter().map(|(_, monitor)| monitor).collect::<Vec<_>>())
 }
 
@@ -180,8 +176,7 @@ async fn fetch_longer_timelines(admin: &Admin, peer: &str, counts: BTreeMap<Stri
     let own = admin.load.lock().tick_counts(now_ms());
     for (node, count) in counts.into_iter().take(NODES_MAX) {
         if count > own.get(&node).copied().unwrap_or(0) && NodeName::parse(&node).is_ok() {
-            let copy =
-                query::send(&admin.node, peer, query::TIMEOUT, &ReadTimeline(node.clone())).await?.ok()?;
+            let copy = query::send(&admin.node, peer, query::TIMEOUT, &ReadTimeline(node.clone())).await?.ok()?;
             admin.load.lock().merge(&node, &copy);
         }
     }

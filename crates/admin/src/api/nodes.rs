@@ -12,9 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::rest::schema::Text;
-use crate::rest::{
-    Answer, Code, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
-};
+use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table};
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
@@ -166,8 +164,7 @@ async fn nodes(admin: &Admin, request: Request) -> Result<Answer> {
         return Answer::data(&running.next());
     }
     let stopped = admin.node.cluster_status().await.stopped_nodes.into_iter();
-    let stopped =
-        stopped.map(|node| NodeInfo::Stopped { name: node.clone(), node, node_status: "Stopped".into() });
+    let stopped = stopped.map(|node| NodeInfo::Stopped { name: node.clone(), node, node_status: "Stopped".into() });
     Answer::data(&running.chain(stopped).collect::<Vec<_>>())
 }
 
@@ -196,11 +193,7 @@ async fn vm(admin: &Admin, _: Request) -> Result<Answer> {
     let threads = admin.node.shards.len() as u64 + 2;
     Answer::data(&Vm {
         load: map(&[("load1", json!(load[0])), ("load5", json!(load[1])), ("load15", json!(load[2]))]),
-        memory: map(&[
-            ("total", json!(used)),
-            ("virtual", json!(virtual_size)),
-            ("host", json!(host::total_memory())),
-        ]),
+        memory: map(&[("total", json!(used)), ("virtual", json!(virtual_size)), ("host", json!(host::total_memory()))]),
         process: map(&[("limit", json!(threads)), ("count", json!(threads))]),
         io: map(&[("max_fds", json!(max)), ("active_fds", json!(open))]),
         ports: map(&[("count", json!(open)), ("limit", json!(max))]),
@@ -257,10 +250,7 @@ pub(super) fn unavailable_reason(node: &Node) -> Option<&'static str> {
             Some("the node has not finished joining its cluster")
         }
         LifecyclePhase::Running
-            if !node
-                .listeners
-                .all_with_status()
-                .any(|(it, is_open)| is_open && it.endpoint.gateway.is_none()) =>
+            if !node.listeners.all_with_status().any(|(it, is_open)| is_open && it.endpoint.gateway.is_none()) =>
         {
             Some("all listeners are closed")
         }

@@ -32,12 +32,7 @@ async fn index(_: &Admin, _: Request) -> Result<Answer> {
     let rows = endpoints().filter_map(|row| {
         let path = row.path.strip_prefix("/api/v4").filter(|path| !path.is_empty())?;
         let path = path.replace('{', ":").replace('}', "");
-        Some(IndexRow {
-            name: endpoint_name(row)?,
-            path,
-            method: row.method.to_string(),
-            descr: row.description,
-        })
+        Some(IndexRow { name: endpoint_name(row)?, path, method: row.method.to_string(), descr: row.description })
     });
     Answer::data(&rows.collect::<Vec<_>>())
 }
@@ -100,24 +95,26 @@ fn build_document(port: Option<auth::AccountKind>) -> Value {
     let mut paths = json!({});
     for EndpointGroup(tag, rows, _) in TOPICS {
         for row in rows.iter().filter(|row| port.is_none_or(|kind| has_path(kind, row.path))) {
-            paths[row.path][row.method.as_str().to_ascii_lowercase()] =
-                operation(tag, row, &mut answers, &mut bodies);
+            paths[row.path][row.method.as_str().to_ascii_lowercase()] = operation(tag, row, &mut answers, &mut bodies);
         }
     }
     let mut schemas = answers.take_definitions(true);
-    schemas.insert("Refusal".to_owned(), json!({
-        "type": "object",
-        "description": "A refused request. Few refusals have a number; those of traces have a word in its place.",
-        "required": ["message"],
-        "properties": {
-            "code": {"type": ["integer", "string"]},
-            "message": {"type": "string"},
-            "line": {"type": "integer", "description": "Of a syntax error in a rule, from 1."},
-            "column": {"type": "integer"},
-            "warnings": {"type": "array", "items": {"type": "string"}, "description": "Of a tested statement."},
-            "cause": {"type": "string", "description": "Of a failed test of a resource."},
-        },
-    }));
+    schemas.insert(
+        "Refusal".to_owned(),
+        json!({
+            "type": "object",
+            "description": "A refused request. Few refusals have a number; those of traces have a word in its place.",
+            "required": ["message"],
+            "properties": {
+                "code": {"type": ["integer", "string"]},
+                "message": {"type": "string"},
+                "line": {"type": "integer", "description": "Of a syntax error in a rule, from 1."},
+                "column": {"type": "integer"},
+                "warnings": {"type": "array", "items": {"type": "string"}, "description": "Of a tested statement."},
+                "cause": {"type": "string", "description": "Of a failed test of a resource."},
+            },
+        }),
+    );
     json!({
         "openapi": "3.1.0",
         "info": {
@@ -136,23 +133,16 @@ fn build_document(port: Option<auth::AccountKind>) -> Value {
 }
 
 /// Returns the OpenAPI operation object of one endpoint.
-fn operation(
-    tag: &str,
-    row: &Endpoint,
-    answers: &mut SchemaGenerator,
-    bodies: &mut SchemaGenerator,
-) -> Value {
+fn operation(tag: &str, row: &Endpoint, answers: &mut SchemaGenerator, bodies: &mut SchemaGenerator) -> Value {
     let parts = row.path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
-    let mut parameters: Vec<Value> = parts
-        .map(|name| json!({"name": name, "in": "path", "required": true, "schema": {"type": "string"}}))
-        .collect();
+    let mut parameters: Vec<Value> =
+        parts.map(|name| json!({"name": name, "in": "path", "required": true, "schema": {"type": "string"}})).collect();
     let pages: &[&str] = if row.types.has_pages { &["_page", "_limit"] } else { &[] };
     let of_query = |(names, schema): (&[&'static str], Value)| {
         let parameter = |name| json!({"name": name, "in": "query", "schema": schema});
         names.iter().map(parameter).collect::<Vec<_>>()
     };
-    let queries =
-        [(pages, json!({"type": "integer", "minimum": 0})), (row.types.query, json!({"type": "string"}))];
+    let queries = [(pages, json!({"type": "integer", "minimum": 0})), (row.types.query, json!({"type": "string"}))];
     parameters.extend(queries.into_iter().flat_map(of_query));
     let response = json!({"description": "The answer.", "content": (row.types.content)(answers)});
     let mut operation = json!({
@@ -170,8 +160,7 @@ fn operation(
         operation["responses"]["401"] = json!({"$ref": "#/components/responses/Unauthorized"});
     }
     if let Some(body) = row.types.body {
-        operation["requestBody"] =
-            json!({"required": true, "content": {"application/json": {"schema": body(bodies)}}});
+        operation["requestBody"] = json!({"required": true, "content": {"application/json": {"schema": body(bodies)}}});
     }
     operation
 }

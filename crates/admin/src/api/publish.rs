@@ -108,8 +108,7 @@ impl PublishJson {
             Some(Value::String(text)) => text.into_bytes(),
             Some(other) => other.to_string().into_bytes(),
         };
-        let (properties, expiry) =
-            encode_properties(optional_object_fields(&self.properties)?, &self.user_properties)?;
+        let (properties, expiry) = encode_properties(optional_object_fields(&self.properties)?, &self.user_properties)?;
         let message = |topic| MessageRef {
             topic,
             payload: &payload,
@@ -120,8 +119,7 @@ impl PublishJson {
             expiry,
             publisher: publisher.as_bytes(),
         };
-        let valid =
-            topics.split(',').filter(|name| name.len() <= TEXT_BYTES_MAX && topic::valid_name(name, None));
+        let valid = topics.split(',').filter(|name| name.len() <= TEXT_BYTES_MAX && topic::valid_name(name, None));
         let messages: Vec<Message> = valid.map(|topic| message(topic).to_message()).collect();
         if messages.is_empty() {
             return Err(Refusal::new(Code::BadTopic, "bad_topic", "there is no valid topic name"));
@@ -246,8 +244,7 @@ async fn publish_all(admin: &Admin, messages: Vec<Message>) -> Result<()> {
         let text = "the node has not joined its cluster yet, and has published nothing; use another node";
         return Err(Refusal::new(Code::Unknown, "not_joined", text));
     }
-    let publisher =
-        messages.first().map(|first| String::from_utf8_lossy(first.view().publisher).into_owned());
+    let publisher = messages.first().map(|first| String::from_utf8_lossy(first.view().publisher).into_owned());
     let count = messages.len() as u64;
     let refused = |reason, word, text| {
         node.drops.add(publisher.as_deref().unwrap_or_default(), reason, count);
@@ -257,11 +254,7 @@ async fn publish_all(admin: &Admin, messages: Vec<Message>) -> Result<()> {
     let text = "the node is busy and has published nothing; try again";
     let receipt = published.map_err(|Busy| refused(DropReason::Busy, "busy", text))?;
     let text = "no quorum of disks has confirmed the messages, or the disk of this node fails; they may still arrive";
-    if receipt.confirmed_in_time(node).await {
-        Ok(())
-    } else {
-        Err(refused(DropReason::NoQuorum, "no_quorum", text))
-    }
+    if receipt.confirmed_in_time(node).await { Ok(()) } else { Err(refused(DropReason::NoQuorum, "no_quorum", text)) }
 }
 
 #[cfg(test)]
@@ -278,8 +271,7 @@ mod tests {
             format!("{topic} {payload} {} {retain} {expiry:?} {publisher}", qos as u8)
         };
         assert_eq!(last(json!({"topic": "a"})), "a  0 false None ");
-        let properties =
-            json!({"message_expiry_interval": 9, "user_properties": {"a": 1}, "content_type": "t"});
+        let properties = json!({"message_expiry_interval": 9, "user_properties": {"a": 1}, "content_type": "t"});
         let whole = json!({"topics": "a/+,b,c", "payload": {"x": 1}, "qos": 1, "retain": true, "clientid": "app", "properties": properties});
         assert_eq!(last(whole), r#"c {"x":1} 1 true Some(9) app"#);
         let encoded = json!({"topic": "a", "payload": "aGk=", "encoding": "base64", "retain": "true"});

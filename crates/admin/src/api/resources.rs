@@ -18,9 +18,7 @@ use super::rules::{ApplyRules, already_exists, body_fields, is_test, not_found, 
 use crate::ctl::term::json_term;
 use crate::rest::answer::OfNode;
 use crate::rest::schema::{OptionalData, WithWarnings};
-use crate::rest::{
-    Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
-};
+use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table};
 use crate::rule_engine::fields::Fields;
 use crate::rule_engine::secrets;
 use crate::rule_engine::store::Tables;
@@ -118,12 +116,7 @@ async fn create(admin: &Admin, request: Request) -> Result<Answer> {
     Answer::data(&ResourceView { warnings, ..ResourceView::new(resource, None) })
 }
 
-async fn test_connection(
-    admin: &Admin,
-    request: &Request,
-    resource: &Resource,
-    warnings: &[String],
-) -> Result<Answer> {
+async fn test_connection(admin: &Admin, request: &Request, resource: &Resource, warnings: &[String]) -> Result<Answer> {
     let Err(cause) = admin.integration.engine.test_resource(resource).await else {
         return Answer::ok_with_warnings(warnings);
     };
@@ -191,19 +184,16 @@ fn refuse_if_used(tables: &Tables, id: &str) -> Result<()> {
     if users.is_empty() {
         return Ok(());
     }
-    let message =
-        format!("Found rules {} depends on this resource, disable them first", json_term(&json!(users)));
+    let message = format!("Found rules {} depends on this resource, disable them first", json_term(&json!(users)));
     Err(Refusal::new(Code::BadRequest, "dependent_rules_exists", message))
 }
 
 async fn list(admin: &Admin, request: Request) -> Result<Answer> {
     let mut all = admin.rules.lock().await?.resources.all();
     all.sort_by_key(|resource| resource.created_at);
-    let replies =
-        if all.is_empty() { Vec::new() } else { query::ask_scope(admin, Scope::Cluster, Statuses).await? };
+    let replies = if all.is_empty() { Vec::new() } else { query::ask_scope(admin, Scope::Cluster, Statuses).await? };
     let view = |resource: Resource| {
-        let mut by_node =
-            replies.iter().filter_map(|(node, all)| Some(OfNode::new(node, all.get(&resource.id)?)));
+        let mut by_node = replies.iter().filter_map(|(node, all)| Some(OfNode::new(node, all.get(&resource.id)?)));
         let status = match request.query("status") {
             Some("nodes") => ResourceHealth::ByNode(by_node.collect()),
             _ => ResourceHealth::IsAliveEverywhere(by_node.all(|status| status.item.is_alive)),
@@ -244,20 +234,13 @@ async fn show(admin: &Admin, request: Request) -> Result<Answer> {
 async fn status(admin: &Admin, request: Request) -> Result<Answer> {
     let id = request.path_part("id");
     Answer::data(
-        &admin
-            .integration
-            .engine
-            .resource_status(&id)
-            .await
-            .ok_or_else(|| unknown_id_refusal("Resource", &id))?,
+        &admin.integration.engine.resource_status(&id).await.ok_or_else(|| unknown_id_refusal("Resource", &id))?,
     )
 }
 
 async fn reconnect(admin: &Admin, request: Request) -> Result<Answer> {
     let id = request.path_part("id");
-    for (node, outcome) in
-        query::try_all(admin, Scope::Cluster, RECONNECT_TIMEOUT, Reconnect(id.clone())).await?
-    {
+    for (node, outcome) in query::try_all(admin, Scope::Cluster, RECONNECT_TIMEOUT, Reconnect(id.clone())).await? {
         let cause = match outcome {
             Ok(status) => status.ok_or_else(|| unknown_id_refusal("Resource", &id))?.last_error,
             Err(cause) => Some(cause.to_string()),

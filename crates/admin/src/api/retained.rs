@@ -61,8 +61,7 @@ async fn retainer(admin: &Admin, _: Request) -> Result<Answer> {
 
 async fn topics(admin: &Admin, request: Request) -> Result<Answer> {
     let (node, page) = (&admin.node, request.page()?);
-    let Some(filter) = request.query("_match_topic").or(request.query("topic").filter(|it| !it.is_empty()))
-    else {
+    let Some(filter) = request.query("_match_topic").or(request.query("topic").filter(|it| !it.is_empty())) else {
         let items = topics_from(node, page.skip(), page.limit).await;
         let count = node.shared.retained.read().len();
         return Answer::list(&Listing { items, count }, page);

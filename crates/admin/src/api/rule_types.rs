@@ -67,9 +67,7 @@ fn to_translations([en, zh]: Label) -> Translations {
 }
 
 async fn actions(_: &Admin, request: Request) -> Result<Answer> {
-    let fits = |row: &&ActionType| {
-        request.query("for").is_none_or(|event| ["$any", event].contains(&row.for_events))
-    };
+    let fits = |row: &&ActionType| request.query("for").is_none_or(|event| ["$any", event].contains(&row.for_events));
     let mut all: Vec<_> = ACTION_TYPES.iter().copied().filter(fits).map(action_form).collect();
     all.sort_by_key(|form| form.name);
     Answer::data(&all)
@@ -88,15 +86,10 @@ async fn resource_type(_: &Admin, request: Request) -> Result<Answer> {
 }
 
 /// Answers with the found type. On the HTTP ports an unknown name gives HTTP 404 like an unknown path, as in 4.4.
-fn answer_or_not_found(
-    request: &Request,
-    found: std::result::Result<impl Serialize, String>,
-) -> Result<Answer> {
+fn answer_or_not_found(request: &Request, found: std::result::Result<impl Serialize, String>) -> Result<Answer> {
     match found {
         Ok(form) => Answer::data(&form),
-        Err(_) if request.needs_emqx4_format() => {
-            Ok(Answer::Text(StatusCode::NOT_FOUND, "Not found.".into()))
-        }
+        Err(_) if request.needs_emqx4_format() => Ok(Answer::Text(StatusCode::NOT_FOUND, "Not found.".into())),
         Err(why) => Err(Refusal::new(Code::NotFound, "not_found", why)),
     }
 }
@@ -135,17 +128,9 @@ fn action_form(row: &ActionType) -> ActionForm {
     }
 }
 
-fn resource_form(
-    &ResourceType { name, provider, title, description, fields, .. }: &ResourceType,
-) -> ResourceForm {
+fn resource_form(&ResourceType { name, provider, title, description, fields, .. }: &ResourceType) -> ResourceForm {
     let params = fields.iter().zip(1..).map(field_form).collect();
-    ResourceForm {
-        name,
-        provider,
-        title: to_translations(title),
-        description: to_translations(description),
-        params,
-    }
+    ResourceForm { name, provider, title: to_translations(title), description: to_translations(description), params }
 }
 
 fn field_form((field, order): (&Field, usize)) -> (&'static str, Value) {
@@ -207,11 +192,8 @@ name their subject. The buffers include those of web hooks and bridges.
 ";
 
     fn section(heading: &str, text: &str, fields: &[Field]) -> String {
-        let head = if fields.is_empty() {
-            ""
-        } else {
-            "\n| parameter | value | default | meaning |\n|---|---|---|---|\n"
-        };
+        let head =
+            if fields.is_empty() { "" } else { "\n| parameter | value | default | meaning |\n|---|---|---|---|\n" };
         format!("\n## {heading}\n\n{text}\n{head}{}", fields.iter().map(row).collect::<String>())
     }
 
@@ -248,22 +230,14 @@ name their subject. The buffers include those of web hooks and bridges.
             }
             page += &section(&format!("Action `{}`", row.name), &text, row.fields);
         }
-        page += &section(
-            "Buffer of an action",
-            "Each action with a resource also has these parameters.",
-            catalog::BUFFER,
-        );
+        page +=
+            &section("Buffer of an action", "Each action with a resource also has these parameters.", catalog::BUFFER);
         for row in RESOURCE_TYPES {
             page += &section(&format!("Resource `{}`", row.name), row.description[0], row.fields);
         }
         page += METRICS;
         for metric in Snapshot::default().metrics() {
-            page += &format!(
-                "| `{}` | {} | {} |\n",
-                metric.prometheus_name(),
-                metric.prometheus_type(),
-                metric.help
-            );
+            page += &format!("| `{}` | {} | {} |\n", metric.prometheus_name(), metric.prometheus_type(), metric.help);
         }
         check_reference_page("rule-actions.md", &page);
     }

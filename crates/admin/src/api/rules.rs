@@ -18,8 +18,7 @@ use serde_json::{Map, Value};
 use tokio::task::JoinSet;
 
 use crate::rest::{
-    Answer, Code, Done, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query,
-    query_table,
+    Answer, Code, Done, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
 };
 use crate::rule_engine::fields::Fields;
 use crate::rule_engine::import::inherit_action_ids;
@@ -78,16 +77,13 @@ async fn create(admin: &Admin, request: Request) -> Result<Answer> {
     if is_test(&request, &fields)? {
         let mut warnings = draft_warnings(admin, &fields).await?;
         // Invalid actions only cause a warning: they do not fail the test of the SQL statement.
-        let draft =
-            fields.apply_to_rule(Rule::default()).map_err(|why| warnings.push(why)).unwrap_or_default();
+        let draft = fields.apply_to_rule(Rule::default()).map_err(|why| warnings.push(why)).unwrap_or_default();
         return trial::run(admin, Rule { rawsql: required_sql(&fields)?, ..draft }, request, warnings).await;
     }
     fields.require(&["rawsql", "actions"]).map_err(Refusal::bad_arguments)?;
     let tables = admin.rules.lock().await?;
-    let id = tables
-        .rules
-        .choose_unused_id(fields.text("id").map_err(Refusal::bad_arguments)?)
-        .ok_or_else(already_exists)?;
+    let id =
+        tables.rules.choose_unused_id(fields.text("id").map_err(Refusal::bad_arguments)?).ok_or_else(already_exists)?;
     // Rules run and are listed in the order of `created_at`, so two rules created in one millisecond need different times.
     let now = Clock::epoch().0;
     let times = tables.rules.by_id.values().map(|rule| rule.created_at).filter(|time| *time < now + 1_000);
@@ -113,12 +109,9 @@ async fn update(admin: &Admin, request: Request) -> Result<Answer> {
     let id = fields.text("id").map_err(Refusal::bad_arguments)?.unwrap_or_else(|| request.path_part("id"));
     let tables = admin.rules.lock().await?;
     let earlier = tables.rules.by_id.get(&id).ok_or_else(|| unknown_id_refusal("Rule", &id))?;
-    let rule = check_and_save_rule(
-        admin,
-        &tables,
-        fields.apply_to_rule(earlier.clone()).map_err(Refusal::bad_arguments)?,
-    )
-    .await?;
+    let rule =
+        check_and_save_rule(admin, &tables, fields.apply_to_rule(earlier.clone()).map_err(Refusal::bad_arguments)?)
+            .await?;
     if let Some(why) = view::disabled_rule_warning(&rule).filter(|_| earlier.enabled) {
         tracing::warn!(rule = id, why, "a rule with at_least_once is switched off");
     }
@@ -130,10 +123,7 @@ async fn update(admin: &Admin, request: Request) -> Result<Answer> {
 
 /// Waits until all running nodes have the same rules, or until the query for their digests fails.
 pub(crate) async fn wait_for_same_rules(admin: &Admin) {
-    while query::ask_cluster(admin, RulesDigest)
-        .await
-        .is_ok_and(|all| all.windows(2).any(|pair| pair[0] != pair[1]))
-    {
+    while query::ask_cluster(admin, RulesDigest).await.is_ok_and(|all| all.windows(2).any(|pair| pair[0] != pair[1])) {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -160,14 +150,8 @@ pub(crate) async fn admit_clients_after_joins(admin: Arc<Admin>) {
 /// Deletes a rule's buffers in the Raft log whose actions were removed. All running nodes have stopped writing to them.
 async fn delete_former_buffers(admin: &Admin, id: &str) -> Result<()> {
     let tables = admin.rules.lock().await?;
-    let kept = tables
-        .rules
-        .by_id
-        .get(id)
-        .into_iter()
-        .flat_map(Rule::all_actions)
-        .map(|action| action.id.clone())
-        .collect();
+    let kept =
+        tables.rules.by_id.get(id).into_iter().flat_map(Rule::all_actions).map(|action| action.id.clone()).collect();
     admin.integration.engine.delete_buffers(id, kept).await.map_err(Refusal::no_quorum)
 }
 
@@ -178,10 +162,8 @@ async fn check_and_save_rule(admin: &Admin, tables: &Tables, mut rule: Rule) -> 
     // Compare with the masked rule: the request may repeat parameters from an answer, in which secrets are masked.
     inherit_action_ids(&mut rule, earlier.cloned().map(secrets::hide_in_rule).as_ref());
     // An inherited action id is only a guess. A guess must not decide which action's acknowledged records are deleted.
-    let removed = earlier
-        .into_iter()
-        .flat_map(Rule::all_actions)
-        .filter(|old| rule.all_actions().all(|new| new.id != old.id));
+    let removed =
+        earlier.into_iter().flat_map(Rule::all_actions).filter(|old| rule.all_actions().all(|new| new.id != old.id));
     for old in removed.filter(|old| old.params.is_at_least_once()) {
         if rule.all_actions().any(|new| new.name == old.name && !named.contains(&new.id)) {
             return Err(Refusal::bad_arguments(format!(
@@ -192,8 +174,7 @@ async fn check_and_save_rule(admin: &Admin, tables: &Tables, mut rule: Rule) -> 
     }
     secrets::restore_in_rule(&mut rule, earlier).map_err(Refusal::bad_arguments)?;
     // A rule that has lost its resource can still be disabled.
-    if rule.enabled || earlier.is_none_or(|old| (&old.rawsql, &old.actions) != (&rule.rawsql, &rule.actions))
-    {
+    if rule.enabled || earlier.is_none_or(|old| (&old.rawsql, &old.actions) != (&rule.rawsql, &rule.actions)) {
         let resources = tables.resources.used_by(&rule);
         engine::check_rule(&mut rule, &resources, &admin.integration.engine.environment()).map_err(
             |why| match why {
@@ -292,9 +273,8 @@ async fn answer_with_rule(admin: &Admin, rule: Rule, warnings: Vec<String>) -> R
 
 /// Returns the rules with the counters of all running nodes. Each node applies the latest rules before it replies.
 async fn rule_views_with_counters(admin: &Admin, rules: Vec<Rule>) -> Result<Vec<RuleView>> {
-    let mut parts = rules
-        .chunks(RULES_IN_QUERY)
-        .map(|part| RuleStatuses(part.iter().map(|rule| rule.id.clone()).collect()));
+    let mut parts =
+        rules.chunks(RULES_IN_QUERY).map(|part| RuleStatuses(part.iter().map(|rule| rule.id.clone()).collect()));
     let Some(first) = parts.next() else { return Ok(Vec::new()) };
     let rest: Vec<_> = parts.collect();
     // Only nodes that answer the first query get further ones, so an unresponsive node causes only one timeout.
@@ -325,8 +305,7 @@ pub(super) fn body_fields(body: &Value) -> Result<Fields<'_>> {
 }
 
 pub(super) fn is_test(request: &Request, fields: &Fields<'_>) -> Result<bool> {
-    Ok(request.query("test") == Some("true")
-        || fields.flag("test").map_err(Refusal::bad_arguments)? == Some(true))
+    Ok(request.query("test") == Some("true") || fields.flag("test").map_err(Refusal::bad_arguments)? == Some(true))
 }
 
 fn required_sql(fields: &Fields<'_>) -> Result<String> {

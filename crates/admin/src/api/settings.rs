@@ -96,11 +96,7 @@ pub struct PendingSetting {
 }
 
 async fn pending(admin: &Admin, request: Request) -> Result<Answer> {
-    Answer::data(
-        &query::ask_one(admin, request.single_node_scope(), ListPending)
-            .await?
-            .ok_or_else(Refusal::stopping)?,
-    )
+    Answer::data(&query::ask_one(admin, request.single_node_scope(), ListPending).await?.ok_or_else(Refusal::stopping)?)
 }
 
 async fn settings(admin: &Admin, request: Request) -> Result<Answer> {
@@ -125,9 +121,7 @@ fn compare_with_files(values: &Values, root: &Path) -> PendingSettings {
         source: source_name(in_files.origin),
     };
     let location = |problem: Problem| match problem.origin {
-        None => {
-            problem.key.or_else(|| syntax_error_location(&problem.text)).unwrap_or_else(|| "etc".to_owned())
-        }
+        None => problem.key.or_else(|| syntax_error_location(&problem.text)).unwrap_or_else(|| "etc".to_owned()),
         origin => source_name(origin),
     };
     let (edits, errors) = match config::load(root, &Environment::from_process()) {

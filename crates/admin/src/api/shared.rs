@@ -52,14 +52,10 @@ async fn shared(admin: &Admin, request: Request) -> Result<Answer> {
     let (node, page) = (&admin.node, request.page()?);
     let mut keys = node.control.ask(ControlCommand::SharedGroups).await.unwrap_or_default();
     keys.extend(
-        node.query(|view| view.replica.map(|replica| replica.shared_groups()))
-            .await
-            .into_iter()
-            .flatten()
-            .flatten(),
+        node.query(|view| view.replica.map(|replica| replica.shared_groups())).await.into_iter().flatten().flatten(),
     );
     let split = |key: &Arc<str>| {
-        broker::routes::split_shared_filter(key)
+        broker::routing::routes::split_shared_filter(key)
             .map(|(group, filter)| (group.to_owned(), filter.to_owned(), key.to_string()))
     };
     // The set removes duplicates, because several nodes may have members of the same group.
@@ -98,9 +94,8 @@ async fn local_members(node: &Node, groups: Vec<String>) -> Vec<Vec<Member>> {
         let limit = MEMBERS_MAX.min(left);
         let mut of_keys = vec![Vec::new(); keys.len()];
         let groups = keys.clone();
-        let asked = node.query(move |view| {
-            groups.iter().map(|group| view.group_members(group, limit)).collect::<Vec<_>>()
-        });
+        let asked =
+            node.query(move |view| groups.iter().map(|group| view.group_members(group, limit)).collect::<Vec<_>>());
         for of_shard in asked.await {
             of_keys.iter_mut().zip(of_shard).for_each(|(all, members)| all.extend(members));
         }

@@ -17,8 +17,7 @@ use serde_json::Value;
 use crate::rest::client_index::{ClientSelector, ListItemKind, STEP, select_clients};
 use crate::rest::paging::{self, ListRange, ListSlice};
 use crate::rest::{
-    Answer, Code, Done, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query,
-    query_table, silent,
+    Answer, Code, Done, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query, query_table, silent,
 };
 use crate::state::Admin;
 use filter::{FILTERS, SubscriptionFilter};
@@ -66,11 +65,7 @@ impl Subscription {
 
     /// Returns the topic as EMQ X 4.4 lists it: `$queue/t` becomes `$share/$queue/t`.
     pub(super) fn emqx4_topic(&self) -> Cow<'_, str> {
-        if self.topic.starts_with("$queue/") {
-            format!("$share/{}", self.topic).into()
-        } else {
-            Cow::from(&self.topic)
-        }
+        if self.topic.starts_with("$queue/") { format!("$share/{}", self.topic).into() } else { Cow::from(&self.topic) }
     }
 }
 
@@ -110,11 +105,9 @@ impl SubscribeBody {
     /// Returns the valid topic filters, and skips invalid ones. As in 4.4, `topic` of a subscribe request may also be a
     /// list.
     fn filters(&self, change: SubscriptionChange, request: &Request) -> Result<Vec<&str>> {
-        let is_list =
-            self.topic.is_none() || (change == SubscriptionChange::Subscribe && request.needs_emqx4_format());
+        let is_list = self.topic.is_none() || (change == SubscriptionChange::Subscribe && request.needs_emqx4_format());
         let all = self.topic_text().split(|c| is_list && c == ',');
-        let valid: Vec<_> =
-            all.filter(|filter| mqtt::topic::ParsedFilter::parse(filter, None).is_some()).collect();
+        let valid: Vec<_> = all.filter(|filter| mqtt::topic::ParsedFilter::parse(filter, None).is_some()).collect();
         if valid.is_empty() {
             return Err(Refusal::new(Code::BadTopic, "bad_topic", "that is not a topic filter"));
         }
@@ -130,18 +123,13 @@ impl SubscribeBody {
 async fn subscriptions(admin: &Admin, request: Request) -> Result<Answer> {
     let page = request.page()?;
     let query = SubscriptionFilter::from_request(&request)?;
-    let is_counted =
-        !request.needs_emqx4_format() || query.as_ref().is_none_or(SubscriptionFilter::is_by_topic);
+    let is_counted = !request.needs_emqx4_format() || query.as_ref().is_none_or(SubscriptionFilter::is_by_topic);
     let mut listing = match (request.optional_path_part("clientid"), query) {
         (None, Some(filter)) => {
-            paging::collect_page(admin, request.scope(), page, |part| {
-                FilterSubscriptions(filter.clone(), part)
-            })
-            .await?
+            paging::collect_page(admin, request.scope(), page, |part| FilterSubscriptions(filter.clone(), part)).await?
         }
         (id, _) => {
-            paging::collect_page(admin, request.scope(), page, |part| ListSubscriptions(id.clone(), part))
-                .await?
+            paging::collect_page(admin, request.scope(), page, |part| ListSubscriptions(id.clone(), part)).await?
         }
     };
     if request.needs_emqx4_format() {
@@ -221,7 +209,7 @@ async fn routes(admin: &Admin, request: Request) -> Result<Answer> {
     let listing = tokio::task::spawn_blocking(move || {
         let replicated: BTreeSet<_> = replicated.into_iter().flatten().flatten().collect();
         // As in 4.4, the route of a shared group is listed under the group's topic filter, without `$share`.
-        let plain = |filter| broker::routes::split_shared_filter(filter).map_or(filter, |(_, plain)| plain);
+        let plain = |filter| broker::routing::routes::split_shared_filter(filter).map_or(filter, |(_, plain)| plain);
         let mut routes: Vec<(&str, &str, &str)> = all
             .iter()
             .map(|(filter, node)| (&**filter, node.as_ref().map_or(&*own_name, |name| name.as_str())))
@@ -232,9 +220,7 @@ async fn routes(admin: &Admin, request: Request) -> Result<Answer> {
             .collect();
         routes.sort_unstable();
         routes.dedup();
-        page.cut_from(
-            routes.into_iter().map(|(topic, node, _)| Route { topic: topic.into(), node: node.into() }),
-        )
+        page.cut_from(routes.into_iter().map(|(topic, node, _)| Route { topic: topic.into(), node: node.into() }))
     });
     Answer::list(&listing.await.map_err(|_| Refusal::node_down(&node.name))?, page)
 }
@@ -251,11 +237,7 @@ async fn local_subscriptions(node: &Node, id: Option<String>, part: ListRange) -
 }
 
 /// Filters the subscriptions of this node, one batch of clients at a time, so that no shard is blocked for long.
-async fn matching_subscriptions(
-    node: &Node,
-    query: &SubscriptionFilter,
-    part: ListRange,
-) -> ListSlice<Subscription> {
+async fn matching_subscriptions(node: &Node, query: &SubscriptionFilter, part: ListRange) -> ListSlice<Subscription> {
     let all = ListRange { skip: 0, limit: usize::MAX, bytes: usize::MAX };
     let chosen = query.clientid.clone().map_or(ClientSelector::All, ClientSelector::ClientId);
     let all = select_clients(node, chosen, ListItemKind::Subscriptions, all).await;

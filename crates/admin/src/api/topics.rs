@@ -4,10 +4,10 @@ use serde_json::Value;
 
 use super::{
     absent, accounts, acl, alarms, audit, back_ends, bans, bridges, buffers, certificates, clients, cluster,
-    cluster_traces, coordinator, dashboard_sessions, data, dead_letters, delayed, draining, drops, durable,
-    explain, health, history, hook_servers, limits, links, listeners, log, lwm2m, measured, message_trace,
-    metrics, modules, monitor, nodes, openapi, publish, resources, retained, rule_types, rules, settings,
-    shared, subscriptions, telemetry, traces, users, web_hook,
+    cluster_traces, coordinator, dashboard_sessions, data, dead_letters, delayed, draining, drops, durable, explain,
+    health, history, hook_servers, limits, links, listeners, log, lwm2m, measured, message_trace, metrics, modules,
+    monitor, nodes, openapi, publish, resources, retained, rule_types, rules, settings, shared, subscriptions,
+    telemetry, traces, users, web_hook,
 };
 use crate::rest::Endpoint;
 use crate::rest::query::{self, Responder};

@@ -33,9 +33,7 @@ fn all_levels() -> String {
 }
 
 async fn traces(admin: &Admin, _: Request) -> Result<Answer> {
-    Answer::data(
-        &admin.traces.lock().await.own.iter().map(|(trace, _)| trace_json(trace)).collect::<Vec<_>>(),
-    )
+    Answer::data(&admin.traces.lock().await.own.iter().map(|(trace, _)| trace_json(trace)).collect::<Vec<_>>())
 }
 
 async fn start(admin: &Admin, request: Request) -> Result<Answer> {
@@ -53,8 +51,8 @@ async fn start(admin: &Admin, request: Request) -> Result<Answer> {
     if traces.own.len() == TRACES_MAX {
         return Err(refusal("failed", format!("there are {TRACES_MAX} traces, and no more at a time")));
     }
-    let trace = Trace::open(subject, level, Path::new(&wanted.file))
-        .map_err(|error| refusal("failed", error.to_string()))?;
+    let trace =
+        Trace::open(subject, level, Path::new(&wanted.file)).map_err(|error| refusal("failed", error.to_string()))?;
     let json = trace_json(&trace);
     traces.own.push((trace.clone(), admin.node.add_observer(trace)));
     Answer::data(&json)

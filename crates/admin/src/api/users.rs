@@ -12,9 +12,7 @@ use serde_json::{Map, Value, json};
 use crate::access::records;
 use crate::access::users::{self, Secret};
 use crate::rest::schema::{OneOrMore, OptionalData, OrNothing};
-use crate::rest::{
-    Answer, Code, Done, Endpoint, Listing, Page, Refusal, Request, Result, endpoint_table, request,
-};
+use crate::rest::{Answer, Code, Done, Endpoint, Listing, Page, Refusal, Request, Result, endpoint_table, request};
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
@@ -142,8 +140,7 @@ async fn add(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
     };
     let mut results = Map::new();
     for item in items {
-        let name =
-            name_field(kind, &item["username"], &item["clientid"]).as_str().unwrap_or("undefined").to_owned();
+        let name = name_field(kind, &item["username"], &item["clientid"]).as_str().unwrap_or("undefined").to_owned();
         let result = match add_one(admin, kind, item).await {
             Ok(()) => "ok".to_owned(),
             Err(refusal) if request.needs_emqx4_format() => format!("{{error,{}}}", refusal.error),

@@ -121,8 +121,7 @@ impl AuditFile {
     fn rotate(&self) {
         for number in (1..self.count_max).rev() {
             // Errors are ignored: some of the numbered files may not exist yet.
-            let _ =
-                fs::rename(rotated_file_path(&self.path, number - 1), rotated_file_path(&self.path, number));
+            let _ = fs::rename(rotated_file_path(&self.path, number - 1), rotated_file_path(&self.path, number));
         }
         if self.count_max <= 1 {
             let _ = fs::remove_file(&self.path);

@@ -58,8 +58,7 @@ fn lookup(call: &mut CommandCall<'_>) -> Outcome {
 }
 
 fn insert(call: &mut CommandCall<'_>) -> Outcome {
-    let body =
-        json!({"app_id": call.arg(0), "name": call.arg(1), "desc": "Application user", "status": true});
+    let body = json!({"app_id": call.arg(0), "name": call.arg(1), "desc": "Application user", "status": true});
     let made: Value = call.api.send(Method::POST, "/api/v4/apps", Some(body)).map_err(with_text_of_4_4)?;
     let text = format!("AppSecret: {}\n", made["secret"].as_str().unwrap_or_default());
     call.print(&made, text)
@@ -105,12 +104,7 @@ fn delete_user(call: &mut CommandCall<'_>) -> Outcome {
 }
 
 /// Sends a request that changes the account that the first argument names.
-fn send_account_change(
-    call: &mut CommandCall<'_>,
-    method: Method,
-    topic: &str,
-    body: Option<Value>,
-) -> Outcome {
+fn send_account_change(call: &mut CommandCall<'_>, method: Method, topic: &str, body: Option<Value>) -> Outcome {
     let path = format!("/api/v4/{topic}/{}", percent_encode(&call.arg(0)));
     let done: Done = call.api.send(method, &path, body).map_err(with_text_of_4_4)?;
     call.print(&done, "ok\n")

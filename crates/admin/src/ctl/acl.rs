@@ -100,8 +100,7 @@ fn explain(call: &mut CommandCall<'_>, action: &str) -> Outcome {
     let (client, topic) = (percent_encode(&call.arg(0)), percent_encode(&call.arg(1)));
     let Restriction { qos, retain } = parse_restriction(call, 2)?;
     let (qos, retain) = (qos.last().unwrap_or(&0), retain.unwrap_or(false));
-    let path =
-        format!("/api/v4/explain?action={action}&clientid={client}&topic={topic}&qos={qos}&retain={retain}");
+    let path = format!("/api/v4/explain?action={action}&clientid={client}&topic={topic}&qos={qos}&retain={retain}");
     let explained: Explanation = call.api.get(&path)?;
     let mut text = format!("{}: {}\n", explained.result, printable(&explained.reason));
     for step in &explained.steps {

@@ -99,21 +99,13 @@ impl ApiClient {
     }
 
     /// Gets a list with items from all running nodes. Also returns the names of the members that did not answer.
-    pub fn get_of_cluster<T: DeserializeOwned>(
-        &mut self,
-        path: &str,
-    ) -> Result<(Vec<T>, Vec<String>), Failure> {
+    pub fn get_of_cluster<T: DeserializeOwned>(&mut self, path: &str) -> Result<(Vec<T>, Vec<String>), Failure> {
         let answer = self.request::<Vec<T>>(&Method::GET, path, None)?;
         Ok((answer.data, answer.meta.silent))
     }
 
     /// Requests a change. Returns the data of the answer.
-    pub fn send<T: DeserializeOwned>(
-        &mut self,
-        method: Method,
-        path: &str,
-        body: Option<Value>,
-    ) -> Result<T, Failure> {
+    pub fn send<T: DeserializeOwned>(&mut self, method: Method, path: &str, body: Option<Value>) -> Result<T, Failure> {
         Ok(self.request::<T>(&method, path, body)?.data)
     }
 
@@ -152,21 +144,15 @@ impl ApiClient {
     ) -> Result<Envelope<T>, Failure> {
         let answer = self.send_with_retry(method, path, body)?;
         if method != Method::GET {
-            self.warnings.extend(
-                serde_json::from_slice(&answer).into_iter().flat_map(|it: AnswerWarnings| it.warnings),
-            );
+            self.warnings
+                .extend(serde_json::from_slice(&answer).into_iter().flat_map(|it: AnswerWarnings| it.warnings));
         }
         let envelope: Envelope<T> = decode(&answer)?;
         self.silent.extend(envelope.meta.silent.iter().cloned());
         Ok(envelope)
     }
 
-    fn send_with_retry(
-        &mut self,
-        method: &Method,
-        path: &str,
-        body: Option<Value>,
-    ) -> Result<Bytes, Failure> {
+    fn send_with_retry(&mut self, method: &Method, path: &str, body: Option<Value>) -> Result<Bytes, Failure> {
         let body = body.map(|json| json.to_string()).unwrap_or_default();
         let is_reused = self.connection.is_some();
         match self.send_once(method, path, &body) {
@@ -220,14 +206,12 @@ fn connect(node: &ControlledNode) -> Result<(Runtime, SendRequest<Full<Bytes>>),
         std::io::ErrorKind::PermissionDenied => Failure::Denied(node.data_dir.join(socket::SOCKET_NAME)),
         _ => Failure::NotRunning,
     })?;
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| broken(&error))?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| broken(&error))?;
     let sender = runtime.block_on(async {
         stream.set_nonblocking(true).map_err(|error| broken(&error))?;
         let stream = tokio::net::UnixStream::from_std(stream).map_err(|error| broken(&error))?;
-        let (sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-            .await
-            .map_err(|error| broken(&error))?;
+        let (sender, connection) =
+            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(|error| broken(&error))?;
         tokio::spawn(async move {
             // A connection error is ignored here: the request in progress fails and reports it.
             let _ = connection.await;

@@ -21,8 +21,7 @@ pub(super) const COMMANDS: &[Command] = command_table! {
 };
 
 fn list(call: &mut CommandCall<'_>) -> Outcome {
-    let time =
-        |at: Option<u64>| at.map_or_else(|| "infinity".to_owned(), |at| local_time(at.saturating_mul(1_000)));
+    let time = |at: Option<u64>| at.map_or_else(|| "infinity".to_owned(), |at| local_time(at.saturating_mul(1_000)));
     call.print_list("/api/v4/banned", |ban: &Banned| {
         format!(
             "Banned({}={}, by={}, reason={}, at={}, until={})\n",

@@ -73,20 +73,14 @@ fn show(call: &mut CommandCall<'_>) -> Outcome {
 
 fn forwards(call: &mut CommandCall<'_>) -> Outcome {
     let all = find(call)?.forwards;
-    call.print(
-        &all,
-        all.iter().map(|filter| format!("topic:   {}\n", printable(filter))).collect::<Vec<_>>().concat(),
-    )
+    call.print(&all, all.iter().map(|filter| format!("topic:   {}\n", printable(filter))).collect::<Vec<_>>().concat())
 }
 
 fn subscriptions(call: &mut CommandCall<'_>) -> Outcome {
     let all = find(call)?.subscriptions;
     call.print(
         &all,
-        all.iter()
-            .map(|it| format!("topic: {}, qos: {}\n", printable(&it.topic), it.qos))
-            .collect::<Vec<_>>()
-            .concat(),
+        all.iter().map(|it| format!("topic: {}, qos: {}\n", printable(&it.topic), it.qos)).collect::<Vec<_>>().concat(),
     )
 }
 
@@ -99,8 +93,7 @@ fn dead_letters(call: &mut CommandCall<'_>) -> Outcome {
 }
 
 fn start_or_stop(call: &mut CommandCall<'_>, verb: &str) -> Outcome {
-    match call.api.send::<Value>(Method::PUT, &bridge_path(call, &format!("/{}", verb.to_lowercase())), None)
-    {
+    match call.api.send::<Value>(Method::PUT, &bridge_path(call, &format!("/{}", verb.to_lowercase())), None) {
         Err(Failure::Refused(it)) if it.error == "already_started" => {
             call.print(&json!({"result": it.error}), "Bridge already started.\n")
         }
@@ -123,21 +116,16 @@ fn add(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
 }
 
 fn delete(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
-    let done = call.api.send(
-        Method::DELETE,
-        &bridge_path(call, &format!("/{kind}s/{}", percent_encode(&call.arg(1)))),
-        None,
-    );
+    let done =
+        call.api.send(Method::DELETE, &bridge_path(call, &format!("/{kind}s/{}", percent_encode(&call.arg(1)))), None);
     print_change_result(call, &format!("Del-{kind}"), done)
 }
 
 fn print_change_result(call: &mut CommandCall<'_>, change: &str, done: Result<Value, Failure>) -> Outcome {
     match done {
-        Err(Failure::Refused(it)) => Err(Failure::message(
-            &it.error,
-            &it.message,
-            format!("{change} failed reason: {}.\n", it.message),
-        )),
+        Err(Failure::Refused(it)) => {
+            Err(Failure::message(&it.error, &it.message, format!("{change} failed reason: {}.\n", it.message)))
+        }
         done => call.print(&done?, format!("{change} topic successfully.\n")),
     }
 }

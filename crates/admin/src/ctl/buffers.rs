@@ -21,17 +21,8 @@ pub(super) const COMMANDS: &[Command] = command_table! {
 };
 
 fn buffer_line(NodeBuffer { node, name, title, metrics }: &NodeBuffer) -> String {
-    let QueueMetrics {
-        queued,
-        queued_bytes,
-        oldest_ms,
-        is_failing,
-        success,
-        dropped,
-        dead_letters,
-        delay,
-        ..
-    } = metrics;
+    let QueueMetrics { queued, queued_bytes, oldest_ms, is_failing, success, dropped, dead_letters, delay, .. } =
+        metrics;
     let error_at = metrics.errors.last_error_at.map(|at| format!(", last_error_at='{}'", local_time(at)));
     let title = title.as_deref().map(|title| format!(", title='{}'", printable(title)));
     format!(

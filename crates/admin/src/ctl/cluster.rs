@@ -46,15 +46,12 @@ fn join(call: &mut CommandCall<'_>) -> Outcome {
 }
 
 /// Formats the progress of a join; `None` while the node has received no data.
-fn join_progress(
-    &JoinProgress { retained, session_bytes, session_bytes_total }: &JoinProgress,
-) -> Option<String> {
+fn join_progress(&JoinProgress { retained, session_bytes, session_bytes_total }: &JoinProgress) -> Option<String> {
     let total = session_bytes_total.map(|bytes| format!(" of {}", format::size(bytes))).unwrap_or_default();
     let sessions =
         session_bytes.map(|bytes| format!(", and {}{total} of the replicated sessions", format::size(bytes)));
-    (retained > 0 || sessions.is_some()).then(|| {
-        format!("joining: this node has {retained} retained messages{}", sessions.unwrap_or_default())
-    })
+    (retained > 0 || sessions.is_some())
+        .then(|| format!("joining: this node has {retained} retained messages{}", sessions.unwrap_or_default()))
 }
 
 fn leave(call: &mut CommandCall<'_>) -> Outcome {
@@ -87,16 +84,11 @@ fn print_change(
     let change = answer.map_err(|failure| with_cause(failed, failure))?;
     match &change.status {
         Some(status) => {
-            let mut text = format!(
-                "{done}\n{}{}",
-                cluster_status(status),
-                unconfirmed_leave_warning(&change.untold_nodes)
-            );
+            let mut text =
+                format!("{done}\n{}{}", cluster_status(status), unconfirmed_leave_warning(&change.untold_nodes));
             if let Some(count) = change.dropped_records {
-                let _ = writeln!(
-                    text,
-                    "Records of rules that were dropped, as their receivers did not take them: {count}"
-                );
+                let _ =
+                    writeln!(text, "Records of rules that were dropped, as their receivers did not take them: {count}");
             }
             call.print(&change, text)
         }
@@ -168,11 +160,7 @@ fn plan_text(plan: &JoinPlan) -> String {
         plan.sessions, plan.retained, plan.delayed
     );
     if plan.records > 0 {
-        let _ = writeln!(
-            text,
-            "  drop {} records of rules, unless their receivers take them in 5 s",
-            plan.records
-        );
+        let _ = writeln!(text, "  drop {} records of rules, unless their receivers take them in 5 s", plan.records);
     }
     let _ = writeln!(text, "  keep a copy of what is removed under {}", plan.backup);
     text

@@ -56,9 +56,7 @@ fn parse_key_value_pairs(mut words: &[&str]) -> Option<Map<String, Value>> {
     loop {
         let (key, value, rest) = match words {
             [key, "=", value, rest @ ..] => (*key, *value, rest),
-            [key, value]
-                if all.is_empty() && !key.contains('=') && *value != "=" && !value.starts_with("--") =>
-            {
+            [key, value] if all.is_empty() && !key.contains('=') && *value != "=" && !value.starts_with("--") => {
                 (*key, *value, &[][..])
             }
             [pair, rest @ ..] => pair.split_once('=').map(|(key, value)| (key, value, rest))?,
@@ -73,8 +71,7 @@ fn unset_or_remove(call: &mut CommandCall<'_>, field: &str) -> Outcome {
     let dry_run = take_flag(call, "--dry-run");
     // Also accept a listener name as `emqx_ctl listeners` shows it, such as `mqtt:tcp:external`.
     let key = |word: &&str| {
-        word.strip_prefix("mqtt:")
-            .map_or((*word).to_owned(), |rest| format!("listener.{}", rest.replacen(':', ".", 1)))
+        word.strip_prefix("mqtt:").map_or((*word).to_owned(), |rest| format!("listener.{}", rest.replacen(':', ".", 1)))
     };
     let names: Vec<String> = call.args.iter().map(key).collect();
     send_and_print_report(call, Method::PUT, PATH, json!({field: names, "dry_run": dry_run}))
@@ -86,12 +83,7 @@ fn reload(call: &mut CommandCall<'_>) -> Outcome {
     if !call.args.is_empty() {
         return Err(usage_error("the options are --all and --dry-run"));
     }
-    send_and_print_report(
-        call,
-        Method::POST,
-        &format!("/api/v4/{scope}settings/reload"),
-        json!({"dry_run": dry_run}),
-    )
+    send_and_print_report(call, Method::POST, &format!("/api/v4/{scope}settings/reload"), json!({"dry_run": dry_run}))
 }
 
 fn undo(call: &mut CommandCall<'_>) -> Outcome {
@@ -118,10 +110,7 @@ fn send_and_print_report(call: &mut CommandCall<'_>, method: Method, path: &str,
     let mut lines: Vec<String> = changes.iter().map(|change| change_line(change, nodes)).collect();
     lines.extend(warnings.iter().map(|line| format!("WARNING: {line}")));
     if !needs_restart.is_empty() {
-        lines.push(format!(
-            "A restart is needed for: {}",
-            Vec::from_iter(needs_restart.iter().cloned()).join(", ")
-        ));
+        lines.push(format!("A restart is needed for: {}", Vec::from_iter(needs_restart.iter().cloned()).join(", ")));
     }
     if !away.is_empty() {
         let later = if id.is_some() { " They get the change when they are back." } else { "" };
@@ -140,12 +129,8 @@ fn send_and_print_report(call: &mut CommandCall<'_>, method: Method, path: &str,
 fn change_line(change: &ChangedSetting, all_nodes: &[String]) -> String {
     let effect = match (change.effect, change.by.as_deref().unwrap_or_default()) {
         // Opening, moving or closing a listener takes effect at once, so it needs no remark.
-        (SettingEffect::Live, _) if object_prefix(&change.name) == Some(change.name.as_str()) => {
-            String::new()
-        }
-        (SettingEffect::Live, _) if change.applies == "new_connections" => {
-            " (for new connections)".to_owned()
-        }
+        (SettingEffect::Live, _) if object_prefix(&change.name) == Some(change.name.as_str()) => String::new(),
+        (SettingEffect::Live, _) if change.applies == "new_connections" => " (for new connections)".to_owned(),
         (SettingEffect::Live, _) if change.applies.starts_with("unless") => {
             " (for some clients when they reconnect)".to_owned()
         }
@@ -157,14 +142,8 @@ fn change_line(change: &ChangedSetting, all_nodes: &[String]) -> String {
         }
         (SettingEffect::Shadowed, variable) => format!(" (NOT IN EFFECT: the variable {variable} wins)"),
     };
-    let nodes =
-        if change.nodes == all_nodes { String::new() } else { format!(" on {}", change.nodes.join(", ")) };
-    format!(
-        "{}: {} -> {}{effect}{nodes}",
-        change.name,
-        display_value(&change.old),
-        display_value(&change.new)
-    )
+    let nodes = if change.nodes == all_nodes { String::new() } else { format!(" on {}", change.nodes.join(", ")) };
+    format!("{}: {} -> {}{effect}{nodes}", change.name, display_value(&change.old), display_value(&change.new))
 }
 
 fn history(call: &mut CommandCall<'_>) -> Outcome {
@@ -175,9 +154,7 @@ fn history(call: &mut CommandCall<'_>) -> Outcome {
         let undone = if *is_undone { ", undone" } else { "" };
         lines.push(format!("{id} {} by {account} on {node}{undoes}{undone}", local_time(*at)));
         lines.extend(
-            changes
-                .iter()
-                .map(|it| format!("  {}: {} -> {}", it.name, display_value(&it.old), display_value(&it.new))),
+            changes.iter().map(|it| format!("  {}: {} -> {}", it.name, display_value(&it.old), display_value(&it.new))),
         );
     }
     call.print(&all, printable_lines(lines))
@@ -185,8 +162,7 @@ fn history(call: &mut CommandCall<'_>) -> Outcome {
 
 /// Returns the settings whose keys begin with the argument.
 fn fetch_settings(call: &mut CommandCall<'_>) -> Result<ClusterSettings, Failure> {
-    let all: ClusterSettings =
-        call.api.get(&format!("{PATH}/cluster?prefix={}", percent_encode(&call.arg(0))))?;
+    let all: ClusterSettings = call.api.get(&format!("{PATH}/cluster?prefix={}", percent_encode(&call.arg(0))))?;
     if !all.older.is_empty() {
         writeln!(call.err, "Nodes of an older release are not compared: {}.", all.older.join(", "))?;
     }
@@ -220,27 +196,20 @@ fn cluster_values(call: &mut CommandCall<'_>) -> Outcome {
     let all = fetch_settings(call)?.values;
     call.print(
         &all,
-        printable_lines(
-            all.iter().map(|(key, value)| format!("{key} = {}", display_value(&Some(value.clone())))),
-        ),
+        printable_lines(all.iter().map(|(key, value)| format!("{key} = {}", display_value(&Some(value.clone()))))),
     )
 }
 
 fn get(call: &mut CommandCall<'_>) -> Outcome {
     let key = call.arg(0);
-    let found = fetch_settings(call)?
-        .settings
-        .into_iter()
-        .find(|it| it.setting.name == key)
-        .ok_or_else(|| not_found(&key))?;
+    let found =
+        fetch_settings(call)?.settings.into_iter().find(|it| it.setting.name == key).ok_or_else(|| not_found(&key))?;
     call.print(&found, printable_lines(found.setting.value.clone()))
 }
 
 fn setting_lines(ComparedSetting { setting, agree, nodes }: &ComparedSetting) -> Vec<String> {
-    let other =
-        |how: &str, it: &SourcedValue| format!("; {how} {} of {}", display_value(&it.value), it.source);
-    let later =
-        |it: &Option<SourcedValue>| it.as_ref().map(|it| other("after a restart", it)).unwrap_or_default();
+    let other = |how: &str, it: &SourcedValue| format!("; {how} {} of {}", display_value(&it.value), it.source);
+    let later = |it: &Option<SourcedValue>| it.as_ref().map(|it| other("after a restart", it)).unwrap_or_default();
     let mut line = format!(
         "{} = {}  # {}{}",
         setting.name,
@@ -251,9 +220,9 @@ fn setting_lines(ComparedSetting { setting, agree, nodes }: &ComparedSetting) ->
     line.extend(setting.shadowed.iter().map(|it| other("hides", it)));
     line.extend((!setting.has_effect).then_some("; no effect"));
     line.extend((!agree).then_some("; THE NODES DIFFER"));
-    let of_nodes = nodes.iter().map(|it| {
-        format!("  {}: {}  # {}{}", it.node, display_value(&it.value), it.source, later(&it.after_restart))
-    });
+    let of_nodes = nodes
+        .iter()
+        .map(|it| format!("  {}: {}  # {}{}", it.node, display_value(&it.value), it.source, later(&it.after_restart)));
     std::iter::once(line).chain(of_nodes).collect()
 }
 

@@ -29,8 +29,7 @@ fn export(call: &mut CommandCall<'_>, query: &str) -> Outcome {
         }
         other => other,
     };
-    let file: ExportFile =
-        run_job_with_progress(call, &format!("/api/v4/data/export{query}"), None).map_err(failed)?;
+    let file: ExportFile = run_job_with_progress(call, &format!("/api/v4/data/export{query}"), None).map_err(failed)?;
     let path = call.api.data_dir().join("backup").join(&file.filename);
     let text = format!("The emqx data has been successfully exported to {}.\n", path.display());
     call.print(&file, text)
@@ -40,11 +39,10 @@ fn import(call: &mut CommandCall<'_>) -> Outcome {
     let file = call.arg(0);
     let mut body = json!({"filename": file, "path": std::path::absolute(&file).unwrap_or_default()});
     if let Some(env) = call.args.get(1) {
-        body["env"] =
-            serde_json::from_str::<serde_json::Map<_, _>>(env).map(Value::Object).map_err(|why| {
-                let text = format!("The emqx data import failed: --env is not a JSON object: {why}\n");
-                Failure::message("bad_parameter", "--env is not a JSON object", text)
-            })?;
+        body["env"] = serde_json::from_str::<serde_json::Map<_, _>>(env).map(Value::Object).map_err(|why| {
+            let text = format!("The emqx data import failed: --env is not a JSON object: {why}\n");
+            Failure::message("bad_parameter", "--env is not a JSON object", text)
+        })?;
     }
     let failed = |failure| match failure {
         Failure::Refused(refused) => {

@@ -40,20 +40,16 @@ fn start(call: &mut CommandCall<'_>) -> Outcome {
 fn start_evacuation(call: &mut CommandCall<'_>) -> Outcome {
     call.args.retain(|word| *word != "--evacuation");
     let fields = parse_option_fields(&call.args)?;
-    post(call, "evacuation/start", Some(fields), "Rebalance(evacuation) started\n").map_err(|failure| {
-        match failure {
-            Failure::Refused(refused) if refused.error == ALREADY_STARTED => {
-                failure_with_text(ALREADY_STARTED, "Rebalance is already enabled")
-            }
-            other => start_failure(other),
+    post(call, "evacuation/start", Some(fields), "Rebalance(evacuation) started\n").map_err(|failure| match failure {
+        Failure::Refused(refused) if refused.error == ALREADY_STARTED => {
+            failure_with_text(ALREADY_STARTED, "Rebalance is already enabled")
         }
+        other => start_failure(other),
     })
 }
 
 fn stop(call: &mut CommandCall<'_>) -> Outcome {
-    for (path, text) in
-        [("evacuation/stop", "Rebalance(evacuation) stopped\n"), ("stop", "Rebalance stopped\n")]
-    {
+    for (path, text) in [("evacuation/stop", "Rebalance(evacuation) stopped\n"), ("stop", "Rebalance stopped\n")] {
         match post(call, path, None, text) {
             Err(Failure::Refused(refused)) if refused.error == NOT_STARTED => {}
             outcome => return outcome,
@@ -73,8 +69,7 @@ fn parse_option_fields(words: &[&str]) -> Result<OptionFields, Failure> {
     let (mut words, mut fields) = (words.iter().copied(), OptionFields::new());
     while let Some(word) = words.next() {
         let option = word.strip_prefix("--");
-        let option =
-            option.ok_or_else(|| invalid(format!("{word} is no option; a list with spaces needs quotes")))?;
+        let option = option.ok_or_else(|| invalid(format!("{word} is no option; a list with spaces needs quotes")))?;
         let with_next = || Some((option, words.next().filter(|value| !value.starts_with("--"))?));
         let pair = option.split_once('=').or_else(with_next);
         let (name, value) = pair.ok_or_else(|| invalid(format!("{word} is unknown, or needs a value")))?;
@@ -148,8 +143,7 @@ fn progress_text(progress: &Progress) -> String {
     if let Some(sides) = sides {
         lines.push(format!("Disconnected session goal: {}", sides.disconnected_session_goal));
         lines.push(format!("Current average donor node connection count: {}", sides.donor_conn_avg));
-        lines
-            .push(format!("Current average donor node disconnected session count: {}", sides.donor_sess_avg));
+        lines.push(format!("Current average donor node disconnected session count: {}", sides.donor_sess_avg));
     } else {
         lines.push(format!("Session goal: {}", progress.session_goal));
         lines.push(format!("Session recipient nodes: {}", atom_list(&progress.session_recipients)));
@@ -170,10 +164,7 @@ fn wait(call: &mut CommandCall<'_>) -> Outcome {
         return wait_for_evacuation(call);
     }
     let coordinator = global_status(call)?.rebalances.pop().and_then(|progress| progress.node);
-    wait_for_rebalance(
-        call,
-        &coordinator.ok_or_else(|| failure_with_text(NOT_STARTED, "Rebalance disabled"))?,
-    )
+    wait_for_rebalance(call, &coordinator.ok_or_else(|| failure_with_text(NOT_STARTED, "Rebalance disabled"))?)
 }
 
 fn own_evacuation(call: &mut CommandCall<'_>) -> Result<Option<Progress>, Failure> {
@@ -191,8 +182,7 @@ fn wait_for_evacuation(call: &mut CommandCall<'_>) -> Outcome {
                 return call.print(&progress, "The node is empty\n");
             }
             ("prohibiting", Stats { unmoved_sessions: count @ 1.., .. }) => {
-                let message =
-                    format!("{count} sessions could not move; `emqx_ctl alarms list` has the cause");
+                let message = format!("{count} sessions could not move; `emqx_ctl alarms list` has the cause");
                 return Err(failure_with_text("sessions_not_moved", &message));
             }
             _ => print_progress_and_sleep(call, &progress, &mut shown)?,
@@ -219,9 +209,8 @@ fn wait_for_rebalance(call: &mut CommandCall<'_>, coordinator: &str) -> Outcome 
 fn print_progress_and_sleep(call: &mut CommandCall<'_>, progress: &Progress, shown: &mut String) -> Outcome {
     let Stats { current_connected, current_disconnected_sessions, .. } = progress.stats;
     let state = printable(&progress.state);
-    let line = format!(
-        "{state}: {current_connected} clients, {current_disconnected_sessions} sessions without a client"
-    );
+    let line =
+        format!("{state}: {current_connected} clients, {current_disconnected_sessions} sessions without a client");
     if line != *shown && !call.json {
         let rest = progress.seconds_left.map(|seconds| format!(", {seconds} s left"));
         writeln!(call.err, "{line}{}", rest.unwrap_or_default())?;

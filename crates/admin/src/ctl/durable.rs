@@ -28,11 +28,8 @@ const OLD_RULES: &str = "Off until all members run this release: max_mqueue_byte
 fn status(call: &mut CommandCall<'_>) -> Outcome {
     let (nodes, silent) = call.api.get_of_cluster::<NodeDurable>("/api/v4/durable_sessions")?;
 
-    let mut text: String = most_current_replica(&nodes)
-        .map(quorum_summary)
-        .into_iter()
-        .chain(nodes.iter().map(node_line))
-        .collect();
+    let mut text: String =
+        most_current_replica(&nodes).map(quorum_summary).into_iter().chain(nodes.iter().map(node_line)).collect();
     text.extend(silent.iter().map(|node| format!("{node}: does not answer\n")));
     text.extend(most_current_replica(&nodes).map(queues_text));
     call.print(&json!({"nodes": nodes, "silent": silent}), text)
@@ -48,8 +45,7 @@ fn adopt(call: &mut CommandCall<'_>) -> Outcome {
                 silent.join(", ")
             ),
             Adoption { left: 0, has_quorum: true, .. } => {
-                return call
-                    .print(&state, "All persistent sessions are replicated. The nodes may restart.\n");
+                return call.print(&state, "All persistent sessions are replicated. The nodes may restart.\n");
             }
             _ if progress_at.elapsed() < ADOPT_PATIENCE => {
                 if state.left < fewest {
@@ -62,9 +58,7 @@ fn adopt(call: &mut CommandCall<'_>) -> Outcome {
                 std::thread::sleep(ADOPT_PAUSE);
                 continue;
             }
-            Adoption { has_quorum: false, .. } => {
-                "The nodes have no quorum: see `emqx_ctl durable status`.".into()
-            }
+            Adoption { has_quorum: false, .. } => "The nodes have no quorum: see `emqx_ctl durable status`.".into(),
             Adoption { left, .. } => format!(
                 "Not replicated: {}. A session moves only if its unacknowledged messages and its largest queued one have at most 12 MB.",
                 count_with_noun(*left, "session")
@@ -88,8 +82,7 @@ pub(super) fn force_leave_loss_warning(call: &mut CommandCall<'_>) -> Option<Str
     let (nodes, _) = call.api.get_of_cluster::<NodeDurable>("/api/v4/durable_sessions").ok()?;
     let best = most_current_replica(&nodes)
         .filter(|best| !best.has_quorum && best.generation > 0 && !best.unheard.is_empty())?;
-    let others: Vec<&str> =
-        best.unheard.iter().map(String::as_str).filter(|node| *node != call.arg(0)).collect();
+    let others: Vec<&str> = best.unheard.iter().map(String::as_str).filter(|node| *node != call.arg(0)).collect();
     let next = match others.join(", ") {
         none if none.is_empty() => "had no quorum, and go on now".to_owned(),
         others => format!("have no quorum. They go on when each of these nodes is back or removed: {others}"),
@@ -115,9 +108,8 @@ fn node_line(NodeDurable { node, sessions: stored }: &NodeDurable) -> String {
         many => format!("{many} clients wait for the disk, the first for {} ms", stored.waiting_ms),
     };
     let has_local = stored.replica.is_none() || stored.sessions > 0;
-    let local = has_local.then(|| {
-        format!("{} on disk ({})", count_with_noun(stored.sessions, "session"), size(stored.log_bytes))
-    });
+    let local = has_local
+        .then(|| format!("{} on disk ({})", count_with_noun(stored.sessions, "session"), size(stored.log_bytes)));
     let parts: Vec<String> = stored
         .replica
         .iter()
@@ -147,9 +139,9 @@ fn quorum_summary(replica: &ReplicaStatus) -> String {
                 "{contents}\nLeader: {leader} (generation {generation}, term {term})\nVoters: {voters}\n{alone}{old}"
             )
         }
-        _ => format!(
-            "{contents}\nNO QUORUM: they are refused, and so are messages for them{waits}\nVoters: {voters}\n"
-        ),
+        _ => {
+            format!("{contents}\nNO QUORUM: they are refused, and so are messages for them{waits}\nVoters: {voters}\n")
+        }
     }
 }
 
@@ -165,12 +157,7 @@ fn replica_text(replica: &ReplicaStatus) -> String {
             format!("has no room for a new copy of {}", size(*bytes))
         }
         ReplicaStatus { snapshot_bytes: Some(bytes), snapshot_total_bytes: Some(total @ 1..), .. } => {
-            format!(
-                "has got {} of a new copy of {} ({} %)",
-                size(*bytes),
-                size(*total),
-                (bytes * 100 / total).min(100)
-            )
+            format!("has got {} of a new copy of {} ({} %)", size(*bytes), size(*total), (bytes * 100 / total).min(100))
         }
         ReplicaStatus { snapshot_bytes: Some(bytes), .. } => {
             format!("has got {} of a new copy", size(*bytes))
@@ -229,15 +216,10 @@ mod tests {
     #[test]
     fn queues_show_their_limits_and_no_control_characters() {
         let name = "a\nb".to_owned();
-        let one =
-            QueueStatus { name, messages: 2, bytes: 3072, bytes_max: 4096, refuses: true, age_ms: 61_000 };
+        let one = QueueStatus { name, messages: 2, bytes: 3072, bytes_max: 4096, refuses: true, age_ms: 61_000 };
         let largest_queues = vec![one.clone(), QueueStatus { bytes_max: 0, ..one.clone() }];
-        let replica = ReplicaStatus {
-            queued_bytes: 6144,
-            largest_queues,
-            oldest_queue: Some(one),
-            ..Default::default()
-        };
+        let replica =
+            ReplicaStatus { queued_bytes: 6144, largest_queues, oldest_queue: Some(one), ..Default::default() };
         let lines = [
             "Queued: 6.00K",
             r"Oldest message: 1 minutes, 1 seconds, for a\nb",
@@ -257,12 +239,8 @@ mod tests {
         let old: ReplicaStatus = serde_json::from_value(old).unwrap();
         assert_eq!(replica_text(&old), "learner, has got 1.00K of a new copy, journal 0.00K");
         let import = Some(ImportProgress { done: 1, total: 5 });
-        let new =
-            ReplicaStatus { snapshot_total_bytes: Some(4096), disk_free_bytes: Some(2048), import, ..old };
+        let new = ReplicaStatus { snapshot_total_bytes: Some(4096), disk_free_bytes: Some(2048), import, ..old };
         assert_eq!(replica_text(&new), "learner, has got 1.00K of a new copy of 4.00K (25 %), journal 0.00K");
-        assert_eq!(
-            Vec::from_iter(disk_and_import_texts(&new)),
-            ["2.00K free", "has imported 1 of 5 messages"]
-        );
+        assert_eq!(Vec::from_iter(disk_and_import_texts(&new)), ["2.00K free", "has imported 1 of 5 messages"]);
     }
 }

@@ -25,11 +25,8 @@ fn list(call: &mut CommandCall<'_>) -> Outcome {
     let listeners: Vec<ListenerJson> = call.api.get("/api/v4/nodes/self/listeners")?;
     let mut text = String::new();
     for listener in &listeners {
-        let shutdown_count: Vec<String> = listener
-            .shutdown_count
-            .iter()
-            .map(|(reason, count)| format!("{{{},{count}}}", atom(reason)))
-            .collect();
+        let shutdown_count: Vec<String> =
+            listener.shutdown_count.iter().map(|(reason, count)| format!("{{{},{count}}}", atom(reason))).collect();
         let _ = writeln!(text, "{}", listener.identifier);
         for (key, value) in [
             ("listen_on", listener.listen_on.clone()),

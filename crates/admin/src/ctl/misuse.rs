@@ -14,23 +14,17 @@ pub(super) fn unknown_first_word(word: &str, commands: impl Iterator<Item = &'st
 
 /// Explains at which word a command line stops matching any command. Quotes no argument, because it may be a password.
 pub(super) fn explain_mismatch(words: &[&str], commands: impl Iterator<Item = &'static Command>) -> String {
-    let patterns: Vec<Vec<&str>> =
-        commands.map(|command| command.words.split_whitespace().collect()).collect();
+    let patterns: Vec<Vec<&str>> = commands.map(|command| command.words.split_whitespace().collect()).collect();
     let is_argument = |word: &str| word.starts_with(['<', '[']);
     let fitting = |pattern: &[&str]| {
-        pattern
-            .iter()
-            .zip(words)
-            .take_while(|(expected, word)| expected == word || is_argument(expected))
-            .count()
+        pattern.iter().zip(words).take_while(|(expected, word)| expected == word || is_argument(expected)).count()
     };
     let Some(best) = patterns.iter().rev().max_by_key(|pattern| fitting(pattern)) else {
         return String::new();
     };
     let count = fitting(best);
     let start = best[..count].join(" ");
-    let next =
-        patterns.iter().filter(|pattern| fitting(pattern) == count).filter_map(|pattern| pattern.get(count));
+    let next = patterns.iter().filter(|pattern| fitting(pattern) == count).filter_map(|pattern| pattern.get(count));
     let mut next = next.copied().peekable();
     match words.get(count) {
         None if next.peek().is_some() => format!("`{start}` is incomplete"),

@@ -123,13 +123,7 @@ pub fn permission_error(node: &ControlledNode) -> Option<String> {
     }
 }
 
-fn run_command(
-    words: &[&str],
-    node: &ControlledNode,
-    json: bool,
-    out: &mut dyn Write,
-    err: &mut dyn Write,
-) -> Outcome {
+fn run_command(words: &[&str], node: &ControlledNode, json: bool, out: &mut dyn Write, err: &mut dyn Write) -> Outcome {
     let is_help = |word: &str| ["help", "--help", "-h"].contains(&word);
     let is_topic = |word: &str| commands().any(|command| command.first_word() == word);
     let first = match words {

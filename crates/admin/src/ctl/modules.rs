@@ -55,18 +55,13 @@ fn change(call: &mut CommandCall<'_>, list: ModuleList, change: ModuleChange) ->
     };
     match call.api.send::<Done>(Method::PUT, &path, None) {
         Ok(answer) => {
-            let later =
-                if answer.result == NEXT_START { "It counts from the next start of the node.\n" } else { "" };
+            let later = if answer.result == NEXT_START { "It counts from the next start of the node.\n" } else { "" };
             call.print(&answer, format!("{noun} {name} {done} successfully.\n{later}"))
         }
         Err(Failure::Refused(Refused { error, message, .. })) => {
             // These errors are printed as one word, as in EMQ X 4.4. Other errors need their full message.
             let is_word = ["already_started", "not_started", "not_found"].contains(&&*error);
-            let why = if is_word && change != ModuleChange::Reload {
-                printable(&error)
-            } else {
-                printable(&message)
-            };
+            let why = if is_word && change != ModuleChange::Reload { printable(&error) } else { printable(&message) };
             Err(Failure::message(&error, &message, format!("{verb} {name} error: {why}.\n")))
         }
         Err(failure) => Err(failure),

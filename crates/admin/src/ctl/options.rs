@@ -33,33 +33,24 @@ pub(super) fn invalid_options(why: &str) -> Failure {
 }
 
 /// Parses the arguments and options of a command into the JSON body of its request.
-pub(super) fn parse(
-    words: &[&str],
-    arguments: &[Parameter],
-    options: &[Parameter],
-) -> Result<Value, Failure> {
+pub(super) fn parse(words: &[&str], arguments: &[Parameter], options: &[Parameter]) -> Result<Value, Failure> {
     let invalid = |why: String| invalid_options(&why);
     let (mut words, mut arguments, mut body) = (words.iter().copied(), arguments.iter(), json!({}));
     while let Some(word) = words.next() {
-        let (parameter, text) =
-            if let Some(option) = options.iter().find(|it| [it.short, it.long].contains(&word)) {
-                (option, words.next().ok_or_else(|| invalid(format!("{word} needs a value")))?)
-            } else if let Some(found) =
-                options.iter().find_map(|option| Some((option, option.attached_value(word)?)))
-            {
-                found
-            } else {
-                let known = options.iter().map(|option| option.short).collect::<Vec<_>>().join(", ");
-                let unknown =
-                    || invalid(format!("an unknown option or too many arguments; the options are {known}"));
-                (arguments.next().ok_or_else(unknown)?, word)
-            };
+        let (parameter, text) = if let Some(option) = options.iter().find(|it| [it.short, it.long].contains(&word)) {
+            (option, words.next().ok_or_else(|| invalid(format!("{word} needs a value")))?)
+        } else if let Some(found) = options.iter().find_map(|option| Some((option, option.attached_value(word)?))) {
+            found
+        } else {
+            let known = options.iter().map(|option| option.short).collect::<Vec<_>>().join(", ");
+            let unknown = || invalid(format!("an unknown option or too many arguments; the options are {known}"));
+            (arguments.next().ok_or_else(unknown)?, word)
+        };
         if body.get(parameter.field).is_some() {
             return Err(invalid(format!("{} is given twice", parameter.field)));
         }
         let value = if parameter.is_json { text.parse() } else { Ok(json!(text)) };
-        body[parameter.field] =
-            value.map_err(|why| invalid(format!("{} is not JSON: {why}", parameter.field)))?;
+        body[parameter.field] = value.map_err(|why| invalid(format!("{} is not JSON: {why}", parameter.field)))?;
     }
     arguments.next().map_or(Ok(body), |missing| Err(invalid(format!("{} is missing", missing.field))))
 }
@@ -76,10 +67,6 @@ mod tests {
         for line in ["a -c {}", "-c{} a", "--config {} a", "a --config={}"] {
             assert_eq!(body(line), Some(json!({"id": "a", "config": {}})), "{line}");
         }
-        assert!(
-            ["a -c", "a -c {", "a b", "a -x 1", "-c {}", "a -c {} -c {}"]
-                .iter()
-                .all(|line| body(line).is_none())
-        );
+        assert!(["a -c", "a -c {", "a b", "a -x 1", "-c {}", "a -c {} -c {}"].iter().all(|line| body(line).is_none()));
     }
 }

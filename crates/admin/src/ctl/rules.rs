@@ -67,8 +67,7 @@ fn show(call: &mut CommandCall<'_>, collection: &str, line: fn(&Value) -> String
 
 fn create_rule(call: &mut CommandCall<'_>) -> Outcome {
     let body = parse(&call.args, &[SQL, ACTIONS], &[ID, ENABLED, ON_FAILURE, DESCRIPTION])?;
-    let rule =
-        call.api.send(Method::POST, "/api/v4/rules", Some(body)).map_err(refusal_formatter(INVALID))?;
+    let rule = call.api.send(Method::POST, "/api/v4/rules", Some(body)).map_err(refusal_formatter(INVALID))?;
     print_saved(call, "Rule", &rule, "created")
 }
 
@@ -128,10 +127,8 @@ fn list_resources(call: &mut CommandCall<'_>) -> Outcome {
 fn update_resource(call: &mut CommandCall<'_>) -> Outcome {
     let body = parse(&call.args, &[ID], &[CONFIG, DESCRIPTION])?;
     let path = item_path("resources", body["id"].as_str().unwrap_or_default());
-    let done: Value = call
-        .api
-        .send(Method::PUT, &path, Some(body))
-        .map_err(refusal_formatter("Resource update failed: "))?;
+    let done: Value =
+        call.api.send(Method::PUT, &path, Some(body)).map_err(refusal_formatter("Resource update failed: "))?;
     call.print(&done, "Resource update successfully\n")
 }
 
@@ -159,17 +156,8 @@ fn refusal_formatter(prefix: &str) -> impl Fn(Failure) -> Failure {
 }
 
 fn rule_line(rule: &Value) -> String {
-    let counters = [
-        "exception",
-        "failed",
-        "matched",
-        "no_result",
-        "node",
-        "passed",
-        "speed",
-        "speed_last5m",
-        "speed_max",
-    ];
+    let counters =
+        ["exception", "failed", "matched", "no_result", "node", "passed", "speed", "speed_last5m", "speed_max"];
     format!(
         "rule({}, for='{}', {}, actions={}, {}, metrics={}, {})\n",
         quoted_fields(rule, &["id"]),
@@ -187,9 +175,8 @@ fn actions_json(actions: &Value) -> String {
     let action = |action: &Value| {
         let mut params: Vec<_> = action["params"].as_object().cloned().into_iter().flatten().collect();
         params.sort_by(|a, b| b.0.cmp(&a.0));
-        let counters = |of: &Value| {
-            Value::from_iter(["taken", "success", "node", "failed"].map(|name| (name, of[name].clone())))
-        };
+        let counters =
+            |of: &Value| Value::from_iter(["taken", "success", "node", "failed"].map(|name| (name, of[name].clone())));
         json!({
             "params": Value::from_iter(params),
             "name": action["name"],
@@ -202,10 +189,8 @@ fn actions_json(actions: &Value) -> String {
 }
 
 fn resource_line(resource: &Value) -> String {
-    let (config, status) =
-        (json_term(&resource["config"]), node_rows_term(&resource["status"], &["is_alive", "node"]));
-    let (names, description) =
-        (quoted_fields(resource, &["id", "type"]), quoted_fields(resource, &["description"]));
+    let (config, status) = (json_term(&resource["config"]), node_rows_term(&resource["status"], &["is_alive", "node"]));
+    let (names, description) = (quoted_fields(resource, &["id", "type"]), quoted_fields(resource, &["description"]));
     format!("resource({names}, config={config}, status={status}, {description})\n")
 }
 
@@ -233,9 +218,8 @@ fn title_and_description(row: &Value) -> String {
 /// Formats the fields `names` of each node's row as an Erlang map with atom keys.
 fn node_rows_term(rows: &Value, names: &[&str]) -> String {
     let map = |row: &Value| {
-        let pair = |name: &&str| {
-            format!("{name} => {}", row[name].as_str().map_or_else(|| row[name].to_string(), atom))
-        };
+        let pair =
+            |name: &&str| format!("{name} => {}", row[name].as_str().map_or_else(|| row[name].to_string(), atom));
         format!("#{{{}}}", names.iter().map(pair).collect::<Vec<_>>().join(","))
     };
     format!("[{}]", items(rows).map(map).collect::<Vec<_>>().join(","))
@@ -243,11 +227,7 @@ fn node_rows_term(rows: &Value, names: &[&str]) -> String {
 
 /// Formats the fields `names` of an object as `a='1', b='2'`.
 fn quoted_fields(object: &Value, names: &[&str]) -> String {
-    names
-        .iter()
-        .map(|name| format!("{name}='{}'", printable_value(&object[name])))
-        .collect::<Vec<_>>()
-        .join(", ")
+    names.iter().map(|name| format!("{name}='{}'", printable_value(&object[name]))).collect::<Vec<_>>().join(", ")
 }
 
 fn printable_value(value: &Value) -> String {

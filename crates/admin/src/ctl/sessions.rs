@@ -64,10 +64,8 @@ fn list(call: &mut CommandCall<'_>) -> Outcome {
 
 fn end(call: &mut CommandCall<'_>) -> Outcome {
     let (yes, words): (Vec<&str>, Vec<&str>) = call.args.iter().partition(|word| **word == "--yes");
-    let path = format!(
-        "/api/v4/sessions/end?{}",
-        filter_query_string(&options::parse(&words, &[], &OPTIONS[..FILTERS])?)?
-    );
+    let path =
+        format!("/api/v4/sessions/end?{}", filter_query_string(&options::parse(&words, &[], &OPTIONS[..FILTERS])?)?);
     let ended: Ended = call.api.send(Method::POST, &path, Some(json!({"dry_run": yes.is_empty()})))?;
     let Ended { dry_run, sessions, messages, bytes, examples, unfinished } = &ended;
     let verb = if *dry_run { "Nothing has been changed. --yes would delete" } else { "Deleted" };
@@ -100,10 +98,7 @@ fn filter_query_string(given: &Value) -> Result<String, Failure> {
             _ if text.is_empty() => return Err(invalid("the value is empty".into())),
             "absent" => {
                 let now = platform::Clock::epoch().0 / 1_000;
-                (
-                    "_lte_disconnected_at",
-                    now.saturating_sub(duration(text).map_err(invalid)?.as_secs()).to_string(),
-                )
+                ("_lte_disconnected_at", now.saturating_sub(duration(text).map_err(invalid)?.as_secs()).to_string())
             }
             "messages" => ("_gte_mqueue_len", parse_number("--messages", text)?.to_string()),
             "bytes" => ("_gte_mqueue_bytes", byte_size(text).map_err(invalid)?.to_string()),

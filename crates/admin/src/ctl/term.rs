@@ -15,11 +15,7 @@ pub fn atom(name: &str) -> String {
 
 /// Formats a text as an Erlang binary: `<<"text">>`.
 pub(crate) fn erlang_binary(text: &str) -> String {
-    if text.is_empty() {
-        "<<>>".to_owned()
-    } else {
-        format!("<<\"{}\">>", printable(text).replace('"', "\\\""))
-    }
+    if text.is_empty() { "<<>>".to_owned() } else { format!("<<\"{}\">>", printable(text).replace('"', "\\\"")) }
 }
 
 /// Formats JSON as the term that Erlang decodes it to.
@@ -28,10 +24,8 @@ pub(crate) fn json_term(value: &Value) -> String {
         Value::String(text) => erlang_binary(text),
         Value::Array(items) => format!("[{}]", items.iter().map(json_term).collect::<Vec<_>>().join(",")),
         Value::Object(pairs) => {
-            let mut pairs: Vec<_> = pairs
-                .iter()
-                .map(|(name, value)| format!("{} => {}", erlang_binary(name), json_term(value)))
-                .collect();
+            let mut pairs: Vec<_> =
+                pairs.iter().map(|(name, value)| format!("{} => {}", erlang_binary(name), json_term(value))).collect();
             pairs.sort_unstable();
             format!("#{{{}}}", pairs.join(","))
         }
@@ -55,10 +49,7 @@ pub(super) fn cluster_status(status: &ClusterStatus) -> String {
     let running = sorted(&status.running_nodes);
     match status.stopped_nodes.as_slice() {
         [] => format!("Cluster status: [{{running_nodes,{running}}}]\n"),
-        stopped => format!(
-            "Cluster status: [{{running_nodes,{running}}},\n {{stopped_nodes,{}}}]\n",
-            sorted(stopped)
-        ),
+        stopped => format!("Cluster status: [{{running_nodes,{running}}},\n {{stopped_nodes,{}}}]\n", sorted(stopped)),
     }
 }
 

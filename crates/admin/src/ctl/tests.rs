@@ -27,12 +27,7 @@ fn canned_answer(answers: &str, request: &str) -> String {
         Some((start, end)) => request.starts_with(start) && request.ends_with(end),
         None => line == request,
     };
-    answers
-        .lines()
-        .skip_while(|line| !fits(line))
-        .nth(1)
-        .unwrap_or_else(|| panic!("no answer to {request}"))
-        .to_owned()
+    answers.lines().skip_while(|line| !fits(line)).nth(1).unwrap_or_else(|| panic!("no answer to {request}")).to_owned()
 }
 
 fn node_in(data_dir: &Path) -> ControlledNode {
@@ -150,10 +145,7 @@ fn json_documents_have_the_fields_of_the_rest_api() {
     assert_eq!((&list[0]["clientid"], &list[0]["subscriptions_cnt"]), (&json!("c1"), &json!(1)));
     assert_eq!(list[1]["clientid"], "gone\nline");
     let (_, found) = harness.run_json("cluster doctor emqx@s3.emqx.io");
-    assert_eq!(
-        (&found["checks"][1]["result"], &found["error"]),
-        (&json!("wrong"), &json!("something_is_wrong"))
-    );
+    assert_eq!((&found["checks"][1]["result"], &found["error"]), (&json!("wrong"), &json!("something_is_wrong")));
     let status = harness.run("cluster status").1;
     let two = "Cluster status: [{running_nodes,['emqx@s1.emqx.io','emqx@s2.emqx.io']},\n {stopped_nodes,['emqx@s3.emqx.io']}]\n";
     assert_eq!(status, two);
@@ -271,8 +263,7 @@ fn broken_connections_and_invalid_answers_are_reported_on_stderr() {
         ("HTTP/1.1 200 OK\r\ncontent-length: 90\r\n\r\n{", "the node ended the conversation"),
     ] {
         let data_dir = TempDir::new().expect("a directory");
-        let listener =
-            std::os::unix::net::UnixListener::bind(data_dir.path().join(SOCKET_NAME)).expect("a socket");
+        let listener = std::os::unix::net::UnixListener::bind(data_dir.path().join(SOCKET_NAME)).expect("a socket");
         let node = std::thread::spawn(move || {
             let (mut stream, _) = listener.accept().expect("a caller");
             let mut request = [0; 4096];
@@ -288,8 +279,7 @@ fn broken_connections_and_invalid_answers_are_reported_on_stderr() {
 
 #[test]
 fn long_lists_are_requested_page_by_page() {
-    let one: Value =
-        serde_json::from_str(&canned_answer(ANSWERS, "GET /api/v4/nodes/self/clients/c1")).expect("JSON");
+    let one: Value = serde_json::from_str(&canned_answer(ANSWERS, "GET /api/v4/nodes/self/clients/c1")).expect("JSON");
     let client = one["data"][0].to_string();
     let request = |page| format!("GET /api/v4/nodes/self/clients?_page={page}&_limit=5000");
     let harness = Harness::new(move |wanted| {
@@ -311,8 +301,7 @@ fn long_lists_are_requested_page_by_page() {
 #[test]
 fn a_list_continues_after_the_node_has_closed_the_idle_connection() {
     let data_dir = TempDir::new().expect("a directory");
-    let listener =
-        std::os::unix::net::UnixListener::bind(data_dir.path().join(SOCKET_NAME)).expect("a socket");
+    let listener = std::os::unix::net::UnixListener::bind(data_dir.path().join(SOCKET_NAME)).expect("a socket");
     let node = std::thread::spawn(move || {
         for (topic, more) in [("a", true), ("b", false)] {
             let (mut stream, _) = listener.accept().expect("a caller");
@@ -352,17 +341,13 @@ fn clients_with_ids_like_flags_can_be_kicked_and_banned() {
     assert_eq!(harness.run_json("clients kick --json").1, json!({"result": "ok"}));
     let requests = harness.requests.lock().clone();
     assert_eq!([&requests[0], &requests[2]], ["DELETE /api/v4/clients/--c", "DELETE /api/v4/clients/--json"]);
-    assert!(
-        harness.run("cluster join --force").1.starts_with("cluster join <Node> "),
-        "a flag is not a node"
-    );
+    assert!(harness.run("cluster join --force").1.starts_with("cluster join <Node> "), "a flag is not a node");
 }
 
 #[test]
 fn the_data_directory_may_have_a_path_of_any_length() {
     let deep = format!("{}/{}", "d".repeat(200), "e".repeat(200));
-    let harness =
-        Harness::in_directory(&deep, |_| canned_answer(ANSWERS, "GET /api/v4/cluster?problems=false"));
+    let harness = Harness::in_directory(&deep, |_| canned_answer(ANSWERS, "GET /api/v4/cluster?problems=false"));
     assert!(ping(&harness.node));
     assert_eq!(harness.run("cluster status").1, STATUS_LINE);
 }

@@ -71,8 +71,7 @@ fn list_cluster_traces(call: &mut CommandCall<'_>) -> Outcome {
     let traces: Vec<ClusterTraceJson> = call.api.get("/api/v4/trace")?;
     let line = |trace: &ClusterTraceJson| {
         let subject = trace.subject.get(&trace.kind).map(|subject| printable(subject)).unwrap_or_default();
-        let sizes: Vec<_> =
-            trace.log_size.iter().map(|(node, size)| format!("{} => {size}", atom(node))).collect();
+        let sizes: Vec<_> = trace.log_size.iter().map(|(node, size)| format!("{} => {size}", atom(node))).collect();
         let ClusterTraceJson { name, kind, status, .. } = trace;
         format!("Trace({name}: {kind}={subject}, {status}, LogSize:#{{{}}})\n", sizes.join(","))
     };
@@ -87,20 +86,19 @@ fn start_cluster_trace(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
     let seconds = match call.args.get(2) {
         None => SECONDS_DEFAULT,
         Some(text) => {
-            text.parse().ok().filter(|seconds| (1..=u64::from(u32::MAX)).contains(seconds)).ok_or_else(
-                || {
-                    let message = format!("{text} is no number of seconds");
-                    Failure::message("bad_parameter", &message, format!("[error] {}\n", printable(&message)))
-                },
-            )?
+            text.parse().ok().filter(|seconds| (1..=u64::from(u32::MAX)).contains(seconds)).ok_or_else(|| {
+                let message = format!("{text} is no number of seconds");
+                Failure::message("bad_parameter", &message, format!("[error] {}\n", printable(&message)))
+            })?
         }
     };
     let end_at = rfc3339(platform::Clock::epoch().0 / 1000 + seconds);
     let body = json!({"name": name, "type": kind, kind: subject, "end_at": end_at});
     let (name, subject) = (printable(&name), printable(&subject));
-    let done: Done = call.api.send(Method::POST, "/api/v4/trace", Some(body)).map_err(|failure| {
-        format_trace_failure(failure, &format!("Cluster_trace {name} {kind}={subject} "), &name)
-    })?;
+    let done: Done = call
+        .api
+        .send(Method::POST, "/api/v4/trace", Some(body))
+        .map_err(|failure| format_trace_failure(failure, &format!("Cluster_trace {name} {kind}={subject} "), &name))?;
     call.print(&done, format!("Cluster_trace {kind} {subject} {name} successfully\n"))
 }
 

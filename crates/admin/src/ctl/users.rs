@@ -88,9 +88,8 @@ pub(super) fn send_access_change(
 /// Imports users and ACL rules from a file of 4.4's `emqx_ctl data export`.
 fn import(call: &mut CommandCall<'_>) -> Outcome {
     let file = call.arg(0);
-    let error = |reason: String| {
-        Failure::message("bad_file", &reason, format!("Error: {file} cannot be imported: {reason}\n"))
-    };
+    let error =
+        |reason: String| Failure::message("bad_file", &reason, format!("Error: {file} cannot be imported: {reason}\n"));
     let text = text_file::read(Path::new(&file), None).map_err(|why| error(why.to_string()))?;
     let data = Data::from_export(&text).map_err(|why| error(why.to_string()))?;
     if !data.invalid.is_empty() {
@@ -117,8 +116,5 @@ fn import(call: &mut CommandCall<'_>) -> Outcome {
     }
     let rules = rules.len();
     let document = json!({"users": users, "users_known_already": known, "rights": rules});
-    call.print(
-        &document,
-        format!("Imported {users} users ({known} were here already) and {rules} ACL rules.\n"),
-    )
+    call.print(&document, format!("Imported {users} users ({known} were here already) and {rules} ACL rules.\n"))
 }

@@ -55,12 +55,7 @@ impl Donor {
         let stored = file.read();
         let donor = Donor { node, duty: Mutex::default(), has_begun: Notify::new(), file: Mutex::new(file) };
         if let Some(options) = stored {
-            donor.start_if_idle(DonorDuty::evacuation(
-                options,
-                Stage::Connections,
-                Load::default(),
-                Vec::new(),
-            ));
+            donor.start_if_idle(DonorDuty::evacuation(options, Stage::Connections, Load::default(), Vec::new()));
         }
         donor
     }
@@ -95,9 +90,7 @@ impl Donor {
     pub async fn stop_evacuation(self: &Arc<Self>) -> io::Result<bool> {
         self.change_with_file(|donor, file| {
             file.remove()?;
-            Ok(donor.end_if("the evacuation was stopped", |duty| {
-                matches!(duty.origin, DutyOrigin::Evacuation(_))
-            }))
+            Ok(donor.end_if("the evacuation was stopped", |duty| matches!(duty.origin, DutyOrigin::Evacuation(_))))
         })
         .await
     }
@@ -105,11 +98,7 @@ impl Donor {
     /// Makes the node a donor of a rebalance. Returns `false` if it is a donor already.
     pub async fn join_rebalance(&self, id: u64, order: DonorInstructions) -> bool {
         let load = self.load().await;
-        self.start_if_idle(DonorDuty::new(
-            DutyOrigin::Rebalance { id, renewed_at: Instant::now() },
-            order,
-            load,
-        ))
+        self.start_if_idle(DonorDuty::new(DutyOrigin::Rebalance { id, renewed_at: Instant::now() }, order, load))
     }
 
     /// Takes new instructions from the coordinator, and renews the lease. Returns `false` if the node is no donor of `id`.
@@ -176,9 +165,10 @@ impl Donor {
             {
                 self.end_if("the coordinator of the rebalance is down", |duty| duty.belongs_to_rebalance(id));
             }
-            self.end_if("the coordinator of the rebalance is silent", |duty| {
-                matches!(duty.origin, DutyOrigin::Rebalance { renewed_at, .. } if renewed_at.elapsed() >= LEASE)
-            });
+            self.end_if(
+                "the coordinator of the rebalance is silent",
+                |duty| matches!(duty.origin, DutyOrigin::Rebalance { renewed_at, .. } if renewed_at.elapsed() >= LEASE),
+            );
             if self.node.phase() == LifecyclePhase::Running {
                 let load = self.load().await;
                 self.update_duty(|duty| duty.as_mut().map(|duty| duty.advance(load)));
@@ -193,9 +183,7 @@ impl Donor {
         loop {
             if self.rebalance().is_none() {
                 let available = self.node.session_recipients().await;
-                if let Some(DonorDuty { origin: DutyOrigin::Evacuation(evacuation), .. }) =
-                    &mut *self.duty.lock()
-                {
+                if let Some(DonorDuty { origin: DutyOrigin::Evacuation(evacuation), .. }) = &mut *self.duty.lock() {
                     evacuation.set_recipients(available);
                 }
             }
@@ -326,8 +314,7 @@ impl DonorDuty {
 
     fn apply_instructions(&mut self, order: DonorInstructions) {
         let before = std::mem::replace(&mut self.order, order).progress;
-        if self.order.progress.session_recipients.iter().any(|node| !before.session_recipients.contains(node))
-        {
+        if self.order.progress.session_recipients.iter().any(|node| !before.session_recipients.contains(node)) {
             self.backoff = Backoff::default();
         }
         if before.state != self.order.progress.state {

@@ -144,13 +144,10 @@ fn parse_factor(value: &Value) -> ParseResult<f64> {
 }
 
 fn parse_server_reference(value: &Value) -> ParseResult<Option<String>> {
-    let is_valid = |text: &&str| {
-        text.len() <= REFERENCE_BYTES_MAX && text.bytes().all(|byte| matches!(byte, b' '..=b'~'))
-    };
+    let is_valid =
+        |text: &&str| text.len() <= REFERENCE_BYTES_MAX && text.bytes().all(|byte| matches!(byte, b' '..=b'~'));
     let text = value.as_str().map(str::trim).filter(is_valid).ok_or_else(|| {
-        format!(
-            "it must be one line of at most {REFERENCE_BYTES_MAX} ASCII characters, such as \"a:1883 b:1883\""
-        )
+        format!("it must be one line of at most {REFERENCE_BYTES_MAX} ASCII characters, such as \"a:1883 b:1883\"")
     })?;
     Ok((!text.is_empty()).then(|| text.to_owned()))
 }

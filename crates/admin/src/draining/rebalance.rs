@@ -79,8 +79,7 @@ impl Rebalance {
         let busy = || donors.iter().filter(|load| count(**load) > self.keep);
         let is_busy = busy().next().is_some();
         let is_stuck = is_busy && busy().all(|load| load.is_stuck);
-        let is_even =
-            if stage < Stage::Takeover { self.has_even_connections() } else { self.has_even_sessions() };
+        let is_even = if stage < Stage::Takeover { self.has_even_connections() } else { self.has_even_sessions() };
         self.stages.advance(if is_even || is_stuck { 0 } else { sum_over_loads(donors, count) }, now);
 
         let pause = RECONNECT_PAUSE.min(Duration::from_secs(self.options.timing.wait_takeover.into()));
@@ -98,8 +97,7 @@ impl Rebalance {
         let (donors, recipients) = self.loads.split_at(self.donor_count);
         let rounded = |loads, count| average(loads, count).round() as u64;
         let (stage, mut order) = (self.stages.stage(), self.stages.base_instructions(STATES, now));
-        order.keep_connections =
-            (stage == Stage::Connections && !self.has_even_connections()).then_some(self.keep);
+        order.keep_connections = (stage == Stage::Connections && !self.has_even_connections()).then_some(self.keep);
         order.keep_absent = (stage == Stage::Sessions && !self.has_even_sessions()).then_some(self.keep);
         let progress = &mut order.progress;
         progress.connection_goal = rounded(recipients, CONNECTIONS);
@@ -127,11 +125,7 @@ impl Rebalance {
     }
 
     fn has_even_connections(&self) -> bool {
-        self.is_within_thresholds(
-            CONNECTIONS,
-            self.options.abs_conn_threshold,
-            self.options.rel_conn_threshold,
-        )
+        self.is_within_thresholds(CONNECTIONS, self.options.abs_conn_threshold, self.options.rel_conn_threshold)
     }
 
     fn has_even_sessions(&self) -> bool {

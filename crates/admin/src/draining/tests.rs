@@ -47,11 +47,7 @@ fn an_evacuation_passes_its_states_in_order_and_ends_without_progress() {
     ] {
         evacuation.advance(load, at(second));
         let order = evacuation.donor_instructions(at(second));
-        assert_eq!(
-            (&*order.progress.state, (order.keep_connections, order.keep_absent)),
-            (state, keep),
-            "{second}"
-        );
+        assert_eq!((&*order.progress.state, (order.keep_connections, order.keep_absent)), (state, keep), "{second}");
         assert_eq!(order.refuses_clients, second >= 60);
     }
 }
@@ -104,8 +100,7 @@ fn a_rate_is_spread_over_the_second_and_a_stall_counts_as_one_second() {
     let tick = Duration::from_secs(1) / 64;
     for rate in [1, 7, 500, 100_000] {
         let mut pacer = Pacer::new(at(0));
-        let batches: Vec<u64> =
-            (1..=64).map(|number| pacer.take_due_count(rate, at(0) + tick * number)).collect();
+        let batches: Vec<u64> = (1..=64).map(|number| pacer.take_due_count(rate, at(0) + tick * number)).collect();
         assert_eq!(batches.iter().sum::<u64>(), u64::from(rate));
         assert_eq!(batches.into_iter().max(), Some(rate.div_ceil(64).into()));
         assert_eq!(pacer.take_due_count(rate, at(60)), u64::from(rate));
@@ -142,10 +137,8 @@ fn an_invalid_option_is_named() {
     });
     for (name, values) in invalid.as_object().unwrap() {
         for fields in values.as_array().unwrap().iter().map(|value| json!({name: value})) {
-            let errors = [
-                parse::<EvacuationOptions>(&fields).unwrap_err(),
-                parse::<RebalanceOptions>(&fields).unwrap_err(),
-            ];
+            let errors =
+                [parse::<EvacuationOptions>(&fields).unwrap_err(), parse::<RebalanceOptions>(&fields).unwrap_err()];
             assert!(errors.iter().all(|error| error.starts_with(&format!("invalid {name}: "))), "{errors:?}");
         }
     }

@@ -62,9 +62,7 @@ impl IntoResponse for AuthFailure {
         match self {
             AuthFailure::Unknown => unauthorized("UNAUTHORIZED"),
             AuthFailure::KnownPassword(advice) => unauthorized(&advice),
-            AuthFailure::Paused(seconds) => {
-                too_many_requests("Too many wrong passwords from this address.", seconds)
-            }
+            AuthFailure::Paused(seconds) => too_many_requests("Too many wrong passwords from this address.", seconds),
         }
     }
 }
@@ -89,13 +87,7 @@ impl Authenticator {
     }
 
     /// Checks name and password. `is_local` is true for a request that was made on the host of the node.
-    async fn login(
-        &self,
-        name: &str,
-        password: &str,
-        peer: IpAddr,
-        is_local: bool,
-    ) -> Result<Principal, AuthFailure> {
+    async fn login(&self, name: &str, password: &str, peer: IpAddr, is_local: bool) -> Result<Principal, AuthFailure> {
         let account = self
             .admin
             .accounts
@@ -135,9 +127,7 @@ impl Authenticator {
         let key = cookie::session_key(headers).filter(|_| self.kind == AccountKind::User)?;
         let name = dashboard_sessions::session_user(&self.admin, key).await?;
         let account = self.admin.accounts.find(self.kind, &name)?;
-        account
-            .may_log_in(platform::Clock::epoch().0 / 1_000)
-            .then_some(Principal { name, role: account.role })
+        account.may_log_in(platform::Clock::epoch().0 / 1_000).then_some(Principal { name, role: account.role })
     }
 
     /// Returns the account that makes a request.
@@ -158,11 +148,7 @@ impl Authenticator {
     /// Counts a request that needs no login. Returns `false` if there were too many from this address.
     fn check_rate_limit(&self, path: &str, address: IpAddr) -> bool {
         let now = Instant::now();
-        if is_page(path) {
-            self.file_rate.lock().allows(address, now)
-        } else {
-            self.rate.lock().allows(address, now)
-        }
+        if is_page(path) { self.file_rate.lock().allows(address, now) } else { self.rate.lock().allows(address, now) }
     }
 
     fn default_password_advice(&self, name: &str) -> String {
@@ -170,9 +156,7 @@ impl Authenticator {
             AccountKind::Application => format!("emqx_ctl mgmt secret {name} NEW"),
             AccountKind::User => format!("emqx_ctl admins passwd {name} NEW"),
         };
-        format!(
-            "The password `{KNOWN_PASSWORD}` counts only on the host of the node. Set another one there: {command}"
-        )
+        format!("The password `{KNOWN_PASSWORD}` counts only on the host of the node. Set another one there: {command}")
     }
 }
 
@@ -215,10 +199,7 @@ pub(super) async fn authorize_request(
     };
     let from = client_address_text(peer, request.headers());
     let response = if principal.role < needed_role(&method, &path, &principal.name) {
-        let text = format!(
-            "The account {} has the role {:?}, which may not do this.",
-            principal.name, principal.role
-        );
+        let text = format!("The account {} has the role {:?}, which may not do this.", principal.name, principal.role);
         (StatusCode::FORBIDDEN, text).into_response()
     } else {
         request.extensions_mut().insert(AccountName(principal.name.clone()));
@@ -246,10 +227,7 @@ pub(super) struct LoginJson {
 }
 
 /// `GET /api/v4/auth`: the account of a browser that has logged in.
-pub(super) async fn current_login(
-    State(authenticator): State<Arc<Authenticator>>,
-    headers: HeaderMap,
-) -> Response {
+pub(super) async fn current_login(State(authenticator): State<Arc<Authenticator>>, headers: HeaderMap) -> Response {
     let principal = authenticator.principal_from_cookie(&headers).await;
     let data = principal.map(|principal| json!({"username": principal.name, "role": principal.role}));
     Json(json!({"code": 0, "data": data})).into_response()
@@ -279,10 +257,7 @@ pub(super) async fn check_login(
     let Ok(given) = serde_json::from_slice::<LoginJson>(&body) else {
         return (StatusCode::BAD_REQUEST, "Bad Request").into_response();
     };
-    match authenticator
-        .login(&given.username, &given.password, peer.address.ip(), is_local(peer, &headers))
-        .await
-    {
+    match authenticator.login(&given.username, &given.password, peer.address.ip(), is_local(peer, &headers)).await {
         Ok(principal) => {
             let key = cookie::new_key();
             dashboard_sessions::start(&authenticator.admin, &key, &principal.name).await;
@@ -320,9 +295,8 @@ fn needed_role(method: &Method, path: &str, name: &str) -> Role {
         topic = rest;
     }
     let is_about = |words: &[&str]| {
-        let matches = |word: &&str| {
-            topic.strip_prefix(*word).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-        };
+        let matches =
+            |word: &&str| topic.strip_prefix(*word).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
         words.iter().any(matches)
     };
     if topic.strip_prefix("change_pwd/") == Some(name) {
@@ -331,9 +305,7 @@ fn needed_role(method: &Method, path: &str, name: &str) -> Role {
     // The operator role may handle dead letters and reset the counters of a rule, but may not change where data is sent.
     let is_upkeep = matches!(
         topic.split('/').collect::<Vec<_>>()[..],
-        ["web_hook", "dead_letters", ..]
-            | ["rules" | "bridges", _, "dead_letters", ..]
-            | ["rules", _, "reset_metrics"]
+        ["web_hook", "dead_letters", ..] | ["rules" | "bridges", _, "dead_letters", ..] | ["rules", _, "reset_metrics"]
     ) && !topic.contains("//");
     match *method {
         // These reads need an administrator. That includes `cluster/doctor`, which connects to any node that the request
@@ -358,9 +330,8 @@ fn is_local(peer: Peer, headers: &HeaderMap) -> bool {
     let name = without_port(host);
     let is_plain = name == "localhost" || host.parse::<IpAddr>().is_ok() || name.parse::<IpAddr>().is_ok();
     // A proxy that adds no header is detected by the `Origin` header of the page.
-    let is_page_here = cross_site::origin(headers).is_none_or(|origin| {
-        origin == host || ["localhost", "127.0.0.1", "::1"].contains(&without_port(origin))
-    });
+    let is_page_here = cross_site::origin(headers)
+        .is_none_or(|origin| origin == host || ["localhost", "127.0.0.1", "::1"].contains(&without_port(origin)));
     peer.is_this_host && !is_forwarded && is_plain && is_page_here
 }
 
@@ -418,10 +389,7 @@ mod tests {
         assert_eq!(role(Method::DELETE, "/api/v4/web_hook/dead_letters"), Role::Operator);
         assert_eq!(role(Method::POST, "/api/v4/nodes/n/bridges/b/dead_letters/resend"), Role::Operator);
         assert_eq!(role(Method::PUT, "/api/v4/nodes/n/bridges/dead_letters/stop"), Role::Administrator);
-        assert_eq!(
-            role(Method::DELETE, "/api/v4/nodes/n/bridges/b/forwards/dead_letters"),
-            Role::Administrator
-        );
+        assert_eq!(role(Method::DELETE, "/api/v4/nodes/n/bridges/b/forwards/dead_letters"), Role::Administrator);
         assert_eq!(role(Method::DELETE, "/api/v4/rules/dead_letters"), Role::Administrator);
         assert_eq!(role(Method::GET, "/api/v4/audit"), Role::Administrator);
         assert_eq!(role(Method::GET, "/api/v4/data/file/x"), Role::Administrator);
@@ -436,15 +404,11 @@ mod tests {
 
     #[test]
     fn only_requests_that_were_made_on_the_host_are_local() {
-        let peer = Peer {
-            address: "127.0.0.1:5".parse().expect("an address"),
-            is_this_host: true,
-            is_encrypted: false,
-        };
+        let peer =
+            Peer { address: "127.0.0.1:5".parse().expect("an address"), is_this_host: true, is_encrypted: false };
         let is_local_with = |pairs: &[(&'static str, &'static str)]| {
-            let pairs = pairs
-                .iter()
-                .map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)));
+            let pairs =
+                pairs.iter().map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)));
             is_local(peer, &pairs.collect())
         };
         assert!(is_local_with(&[("host", "localhost:8081")]) && is_local_with(&[("host", "[::1]:8081")]));

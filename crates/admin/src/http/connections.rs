@@ -76,8 +76,7 @@ pub async fn serve(
         };
         let acceptor = limits.tls.as_ref().map(|tls| TlsAcceptor::from(tls.borrow().clone()));
         let own = stream.local_addr().map(|own| own.ip());
-        let is_this_host =
-            address.ip().to_canonical().is_loopback() || own.is_ok_and(|own| own == address.ip());
+        let is_this_host = address.ip().to_canonical().is_loopback() || own.is_ok_and(|own| own == address.ip());
         let peer = Peer { address, is_this_host, is_encrypted: acceptor.is_some() };
         let router = router.clone();
         let closed = closed.clone();
@@ -86,17 +85,15 @@ pub async fn serve(
             let _ = stream.set_nodelay(true);
             match acceptor {
                 None => serve_connection(stream, peer, router, closed).await,
-                Some(acceptor) => {
-                    match tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await {
-                        Ok(Ok(stream)) => serve_connection(stream, peer, router, closed).await,
-                        Ok(Err(error)) => {
-                            tracing::debug!(%error, peer = %address, "HTTP port: no TLS handshake")
-                        }
-                        Err(_) => {
-                            tracing::debug!(peer = %address, "HTTP port: the TLS handshake took too long")
-                        }
+                Some(acceptor) => match tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await {
+                    Ok(Ok(stream)) => serve_connection(stream, peer, router, closed).await,
+                    Ok(Err(error)) => {
+                        tracing::debug!(%error, peer = %address, "HTTP port: no TLS handshake")
                     }
-                }
+                    Err(_) => {
+                        tracing::debug!(peer = %address, "HTTP port: the TLS handshake took too long")
+                    }
+                },
             }
             drop((permit, counted));
         });
@@ -134,8 +131,7 @@ async fn serve_connection(
         let answer = router.clone().call(request);
         async move { Ok::<_, Infallible>(answer.await.unwrap_or_else(|never| match never {})) }
     });
-    let mut connection =
-        std::pin::pin!(limited_http1_builder().serve_connection(TokioIo::new(stream), service));
+    let mut connection = std::pin::pin!(limited_http1_builder().serve_connection(TokioIo::new(stream), service));
     let ended = tokio::select! {
         ended = &mut connection => ended,
         _ = closed.changed() => {
@@ -153,8 +149,7 @@ fn without_empty_segments(uri: &Uri) -> Option<Uri> {
     if !path.contains("//") && (path.len() == 1 || !path.ends_with('/')) {
         return None;
     }
-    let mut wanted: String =
-        path.split('/').filter(|part| !part.is_empty()).map(|part| format!("/{part}")).collect();
+    let mut wanted: String = path.split('/').filter(|part| !part.is_empty()).map(|part| format!("/{part}")).collect();
     if wanted.is_empty() {
         wanted.push('/');
     }

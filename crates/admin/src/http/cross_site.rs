@@ -18,9 +18,8 @@ pub(super) fn may_be_forged(method: &Method, headers: &HeaderMap) -> bool {
         return !["same-origin", "none"].contains(&site);
     }
     let Some(origin) = origin(headers) else { return false };
-    let mut hosts = ["host", "x-forwarded-host"]
-        .into_iter()
-        .filter_map(|name| header_text(headers, name)?.split(',').next());
+    let mut hosts =
+        ["host", "x-forwarded-host"].into_iter().filter_map(|name| header_text(headers, name)?.split(',').next());
     !hosts.any(|host| host.eq_ignore_ascii_case(origin)) && !needs_cors_preflight(method, headers)
 }
 
@@ -33,8 +32,7 @@ fn needs_cors_preflight(method: &Method, headers: &HeaderMap) -> bool {
     let media_type = header_text(headers, "content-type").and_then(|value| value.split(';').next());
     let is_json = media_type.is_some_and(|name| name.trim().eq_ignore_ascii_case("application/json"));
     // Only the dashboard uses the cookie, and it always sends `X-Requested-With`.
-    let relies_on_cookie =
-        super::cookie::session_key(headers).is_some() && !headers.contains_key("authorization");
+    let relies_on_cookie = super::cookie::session_key(headers).is_some() && !headers.contains_key("authorization");
     headers.contains_key("x-requested-with") || (!relies_on_cookie && (is_json || method != Method::POST))
 }
 
@@ -51,9 +49,8 @@ mod tests {
     #[test]
     fn requests_that_a_browser_sends_for_other_sites_are_recognised() {
         let is_foreign = |pairs: &[(&'static str, &'static str)]| {
-            let pairs = pairs
-                .iter()
-                .map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)));
+            let pairs =
+                pairs.iter().map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)));
             may_be_forged(&Method::POST, &pairs.collect())
         };
         assert!(!is_foreign(&[("host", "a:8081")]), "a program");

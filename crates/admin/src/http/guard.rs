@@ -78,8 +78,7 @@ impl LoginThrottle {
                 return;
             }
             if self.failures.len() >= ENTRIES_MAX {
-                let oldest =
-                    self.failures.iter().min_by_key(|(_, failures)| failures.last).map(|(key, _)| *key);
+                let oldest = self.failures.iter().min_by_key(|(_, failures)| failures.last).map(|(key, _)| *key);
                 oldest.map(|oldest| self.failures.remove(&oldest));
             }
             self.failures.insert(key, Failures { count: 1, last: now });
@@ -135,10 +134,7 @@ mod tests {
         }
         assert_eq!((guard.remaining_backoff(&right, start), guard.is_verified(&right)), (PAUSE_MAX, false));
         guard.record_success(&right, start);
-        assert_eq!(
-            (guard.remaining_backoff(&right, start), guard.is_verified(&right)),
-            (Duration::ZERO, true)
-        );
+        assert_eq!((guard.remaining_backoff(&right, start), guard.is_verified(&right)), (Duration::ZERO, true));
     }
 
     #[test]
@@ -150,8 +146,7 @@ mod tests {
             (guard.remaining_backoff(&stale, start), guard.remaining_backoff(&right, start)),
             (PAUSE_MAX, Duration::ZERO)
         );
-        (0..FREE_NAMES)
-            .for_each(|name| guard.record_failure(&attempt("10.0.0.1", &name.to_string(), 1), start));
+        (0..FREE_NAMES).for_each(|name| guard.record_failure(&attempt("10.0.0.1", &name.to_string(), 1), start));
         assert_eq!(guard.remaining_backoff(&right, start), Duration::from_secs(2));
     }
 

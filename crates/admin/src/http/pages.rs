@@ -24,8 +24,7 @@ pub(super) async fn page(uri: Uri, headers: HeaderMap) -> Response {
     let Some(file) = dashboard::file(path) else { return not_found().await };
     let tag = format!("\"{}\"", file.tag);
     let is_known = headers.get(header::IF_NONE_MATCH).is_some_and(|known| known.as_bytes() == tag.as_bytes());
-    let mut response =
-        if is_known { StatusCode::NOT_MODIFIED.into_response() } else { file.bytes.into_response() };
+    let mut response = if is_known { StatusCode::NOT_MODIFIED.into_response() } else { file.bytes.into_response() };
     let mut set = |name: HeaderName, value: HeaderValue| drop(response.headers_mut().insert(name, value));
     set(header::CONTENT_TYPE, HeaderValue::from_static(file.content_type));
     set(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));

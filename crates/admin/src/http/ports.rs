@@ -50,8 +50,7 @@ impl HttpPort {
 
     fn update_certificate_info(&self) {
         let HttpListener { name, tls, .. } = &self.listener;
-        if let Some(certificate) =
-            tls.as_ref().and_then(|tls| installation::read_certificate_info(name, &tls.certfile))
+        if let Some(certificate) = tls.as_ref().and_then(|tls| installation::read_certificate_info(name, &tls.certfile))
         {
             *self.certificate.lock() = Some(certificate);
         }
@@ -99,9 +98,10 @@ impl HttpPorts {
     pub fn check(&self, kind: AccountKind, listeners: &[HttpListener]) -> Result<(), String> {
         for listener in listeners.iter().filter(|listener| account_kind(listener) == kind) {
             let HttpListener { name, address, .. } = listener;
-            let is_own = self.served.lock().iter().any(|(old, _)| {
-                account_kind(&old.listener) == kind && old.listener.address.port() == address.port()
-            });
+            let is_own =
+                self.served.lock().iter().any(|(old, _)| {
+                    account_kind(&old.listener) == kind && old.listener.address.port() == address.port()
+                });
             if let Err(error) = bind(&HttpPort::new(listener.clone()))
                 && !(is_own && error.kind() == io::ErrorKind::AddrInUse)
             {
@@ -117,14 +117,8 @@ impl HttpPorts {
     /// Replaces the ports for one kind of account. A port with unchanged settings stays open, unless it must reload
     /// certificates.
     /// Requests that are in progress get their answers.
-    pub async fn replace(
-        &self,
-        kind: AccountKind,
-        listeners: &[HttpListener],
-        router: impl Fn(AccountKind) -> Router,
-    ) {
-        let stays =
-            |old: &HttpListener| account_kind(old) != kind || (old.tls.is_none() && listeners.contains(old));
+    pub async fn replace(&self, kind: AccountKind, listeners: &[HttpListener], router: impl Fn(AccountKind) -> Router) {
+        let stays = |old: &HttpListener| account_kind(old) != kind || (old.tls.is_none() && listeners.contains(old));
         let closed: Vec<_> = self.served.lock().extract_if(.., |(port, _)| !stays(&port.listener)).collect();
         for (port, task) in closed {
             task.abort();

@@ -38,14 +38,11 @@ pub fn for_port(admin: &Arc<Admin>, kind: AccountKind) -> Router {
     let authenticator = Arc::new(Authenticator::new(admin.clone(), kind));
     let mut router = routes(admin, |path| has_path(kind, path));
     if for_users {
-        let login = post(authentication::check_login)
-            .get(authentication::current_login)
-            .delete(authentication::end_login);
+        let login =
+            post(authentication::check_login).get(authentication::current_login).delete(authentication::end_login);
         let login = login.layer(DefaultBodyLimit::max(LOGIN_BYTES_MAX)).with_state(authenticator.clone());
-        router = router
-            .route("/api/v4/auth", login)
-            .route("/", get(pages::page))
-            .route("/static/{*path}", get(pages::page));
+        router =
+            router.route("/api/v4/auth", login).route("/", get(pages::page)).route("/static/{*path}", get(pages::page));
     }
     router
         .fallback(pages::not_found)
@@ -64,11 +61,7 @@ pub fn for_socket(admin: &Arc<Admin>) -> Router {
 }
 
 /// Middleware that writes change requests on the Unix socket to the audit log.
-async fn audit_socket_request(
-    State(admin): State<Arc<Admin>>,
-    mut request: HttpRequest,
-    next: Next,
-) -> Response {
+async fn audit_socket_request(State(admin): State<Arc<Admin>>, mut request: HttpRequest, next: Next) -> Response {
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
     let account = request.extensions().get::<HostUser>().map(HostUser::name).unwrap_or_default();
     request.extensions_mut().insert(AccountName(account.clone()));
@@ -85,12 +78,9 @@ fn routes(admin: &Arc<Admin>, is_here: impl Fn(&str) -> bool) -> Router {
     let mut router = Router::new();
     for endpoint in endpoints().filter(|endpoint| is_here(endpoint.path)) {
         let respond = move |State(admin), http| respond(endpoint, admin, http);
-        let method =
-            MethodFilter::try_from(endpoint.method.clone()).expect("the tables hold standard methods");
+        let method = MethodFilter::try_from(endpoint.method.clone()).expect("the tables hold standard methods");
         let mut route = on(method, respond);
-        if ["/api/v4/data/", "/api/v4/rules", "/api/v4/resources"]
-            .iter()
-            .any(|start| endpoint.path.starts_with(start))
+        if ["/api/v4/data/", "/api/v4/rules", "/api/v4/resources"].iter().any(|start| endpoint.path.starts_with(start))
         {
             // Exports, rules and uploaded files may be as large on the Unix socket as on the HTTP ports.
             route = route.layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
@@ -104,8 +94,7 @@ async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, http: HttpRequest) -> R
     let is_classic = request::needs_emqx4_format(&http);
     // Deleting a missing object succeeds in 4.4. That does not apply to the ACL cache and the limits of a client.
     let is_of_client = |word: &&str| http.uri().path().ends_with(*word);
-    let is_delete =
-        http.method() == Method::DELETE && !["/acl_cache", "/ratelimit", "/quota"].iter().any(is_of_client);
+    let is_delete = http.method() == Method::DELETE && !["/acl_cache", "/ratelimit", "/quota"].iter().any(is_of_client);
     let is_change = audit::is_change(http.method(), http.uri().path());
     let row_limit = admin.node.settings().management.row_limit;
     let request = match Request::read(http, admin.node.name.clone(), row_limit).await {

@@ -16,11 +16,7 @@ use crate::state::Admin;
 const WARNINGS_MAX: usize = 20;
 
 /// Calls the handler of an endpoint, and applies the common list parameters that the handler does not support.
-pub(super) async fn call_handler(
-    endpoint: &Endpoint,
-    admin: &Arc<Admin>,
-    mut request: Request,
-) -> Result<Answer> {
+pub(super) async fn call_handler(endpoint: &Endpoint, admin: &Arc<Admin>, mut request: Request) -> Result<Answer> {
     let Some(known) = filters(endpoint) else { return (endpoint.handler)(admin, request).await };
     // A DELETE refuses unknown filters, so that it cannot delete too much. Caches are exempt: clearing them does no harm.
     if endpoint.method == Method::DELETE && !endpoint.path.ends_with("cache") {
@@ -68,9 +64,7 @@ impl ListPostFilter {
             match name.as_str() {
                 // Ignore empty values, because a web form also sends the fields that were left empty.
                 "page" | "limit" | "node" | "topic" if fields.is_some() && value.is_empty() => {}
-                "page" | "limit" if fields.is_some() => {
-                    selection.add_paging(endpoint, request, &name, &value)
-                }
+                "page" | "limit" if fields.is_some() => selection.add_paging(endpoint, request, &name, &value),
                 "node" if is_field => selection.add_node_filter(endpoint, admin, request, &value).await,
                 "node" if fields.is_some() && has_per_node_path(endpoint) => request.set_node(value),
                 "topic" if is_field => selection.fields.push((name, value)),
@@ -87,9 +81,7 @@ impl ListPostFilter {
     fn add_paging(&mut self, endpoint: &Endpoint, request: &mut Request, name: &str, value: &str) {
         let own_name = format!("_{name}");
         match value.parse::<u64>() {
-            _ if request.query(&own_name).is_some() => {
-                self.warn(format!("{name} is ignored beside {own_name}"))
-            }
+            _ if request.query(&own_name).is_some() => self.warn(format!("{name} is ignored beside {own_name}")),
             Ok(number) if number > 0 || name == "page" => {
                 request.set_query(&own_name, number);
                 self.is_cut = !endpoint.types.has_pages;
@@ -98,13 +90,7 @@ impl ListPostFilter {
         }
     }
 
-    async fn add_node_filter(
-        &mut self,
-        endpoint: &Endpoint,
-        admin: &Admin,
-        request: &mut Request,
-        name: &str,
-    ) {
+    async fn add_node_filter(&mut self, endpoint: &Endpoint, admin: &Admin, request: &mut Request, name: &str) {
         let name = match request.scope_of_node(Some(name)) {
             Scope::Node(other) => other,
             _ => admin.node.name.clone(),

@@ -66,8 +66,7 @@ impl Sessions {
 
     /// Returns the owner of a valid session, and resets its idle timeout.
     pub fn find(&mut self, id: &Digest, now: Instant) -> Option<SessionOwner> {
-        let session =
-            self.sessions.get_mut(id).filter(|session| now < session.idle_at.min(session.ends_at))?;
+        let session = self.sessions.get_mut(id).filter(|session| now < session.idle_at.min(session.ends_at))?;
         let owner = session.owner.clone()?;
         session.idle_at = now + IDLE_MAX;
         Some(owner)
@@ -105,8 +104,7 @@ impl Sessions {
             let oldest = self.sessions.iter().min_by_key(|(_, session)| session.idle_at).map(|(id, _)| *id);
             oldest.map(|oldest| self.sessions.remove(&oldest));
         }
-        self.sessions
-            .insert(id, Session { owner: copy.owner, idle_at, ends_at, exchange_at: now + EXCHANGE_EVERY });
+        self.sessions.insert(id, Session { owner: copy.owner, idle_at, ends_at, exchange_at: now + EXCHANGE_EVERY });
     }
 }
 
@@ -138,8 +136,7 @@ mod tests {
         assert!(sessions.find(&ID, start + IDLE_MAX * 2).is_none());
         let (mut sessions, start) = started();
         let steps = u32::try_from(AGE_MAX.as_secs() / 60).expect("some thousands");
-        let open =
-            (1..=steps).filter(|step| sessions.find(&ID, start + Duration::from_secs(60) * *step).is_some());
+        let open = (1..=steps).filter(|step| sessions.find(&ID, start + Duration::from_secs(60) * *step).is_some());
         assert_eq!(open.count(), steps as usize - 1);
     }
 

@@ -154,10 +154,7 @@ pub fn connect(data_dir: &Path) -> io::Result<StdStream> {
 
 /// Calls `operation` with a path of the socket that is short enough for a socket address. A long path is replaced by one through
 /// a descriptor of the directory.
-fn with_short_socket_path<T>(
-    directory: &Path,
-    operation: impl FnOnce(&Path) -> io::Result<T>,
-) -> io::Result<T> {
+fn with_short_socket_path<T>(directory: &Path, operation: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
     let path = directory.join(SOCKET_NAME);
     if path.as_os_str().as_bytes().len() <= ADDRESS_BYTES_MAX {
         return operation(&path);

@@ -40,8 +40,7 @@ impl HistoryFile {
 
     /// Writes the changes of the history.
     pub fn save(&mut self, history: &Mutex<LoadHistory>) {
-        let is_long =
-            fs::metadata(&self.path).is_ok_and(|file| file.len() > 2 * self.compact_bytes + SLACK_BYTES);
+        let is_long = fs::metadata(&self.path).is_ok_and(|file| file.len() > 2 * self.compact_bytes + SLACK_BYTES);
         let mut history = history.lock();
         let written = match std::mem::replace(&mut history.unsaved, UnsavedChanges::Ticks(Vec::new())) {
             UnsavedChanges::Ticks(ticks) if !is_long && !self.has_failed => {
@@ -61,20 +60,14 @@ impl HistoryFile {
     }
 
     fn append(&self, ticks: Vec<(String, Timeline)>) -> io::Result<()> {
-        File::options()
-            .append(true)
-            .create(true)
-            .mode(0o600)
-            .open(&self.path)?
-            .write_all(&encode_json_lines(ticks)?)
+        File::options().append(true).create(true).mode(0o600).open(&self.path)?.write_all(&encode_json_lines(ticks)?)
     }
 
     fn replace(&mut self, all: impl IntoIterator<Item = (String, Timeline)>) -> io::Result<()> {
         let bytes = encode_json_lines(all)?;
         self.compact_bytes = bytes.len() as u64;
         // On failure, delete the temporary file, so that it does not use up the last space of a full disk.
-        write_atomically(&self.path, &bytes)
-            .inspect_err(|_| drop(fs::remove_file(self.path.with_extension("new"))))
+        write_atomically(&self.path, &bytes).inspect_err(|_| drop(fs::remove_file(self.path.with_extension("new"))))
     }
 }
 

@@ -32,8 +32,7 @@ impl Sampler {
             traffic.bytes_sent,
             stats.client_connected,
         ];
-        let before =
-            std::mem::replace(self, Sampler { at, processor, counts, delivery: snapshot.latency.clone() });
+        let before = std::mem::replace(self, Sampler { at, processor, counts, delivery: snapshot.latency.clone() });
         let seconds = (at - before.at).as_secs_f32().max(0.001);
         let [received, sent, dropped, undelivered, bytes_in, bytes_out, connects] =
             std::array::from_fn(|index| counts[index].saturating_sub(before.counts[index]) as f32 / seconds);

@@ -32,8 +32,7 @@ fn rates_are_per_second_and_a_pause_has_no_values() {
         let mut snapshot = Snapshot::default();
         (snapshot.stats.messages_received, snapshot.traffic.bytes_sent) = (messages, 10 * messages);
         snapshot.latency.observe(Duration::from_millis(2), messages);
-        let values =
-            sampler.sample(&snapshot, Duration::from_secs(worked), start + Duration::from_secs(10) * tick);
+        let values = sampler.sample(&snapshot, Duration::from_secs(worked), start + Duration::from_secs(10) * tick);
         history.add_own_sample(values, at(tick) + 100);
     }
     let all = history.own_samples_since(0, at(5));
@@ -54,16 +53,12 @@ fn older_steps_are_longer_and_a_week_has_a_fixed_size() {
     assert_eq!(history.read(None, 0, at(100))[0].step, TICK_MS, "a short history has all details");
     let now = WEEK.span() + 1_007;
     run(&mut history, 101..=now, 7.0);
-    for (hours, step, count) in
-        [(1, 10_000, 360), (6, 300_000, 73), (24, 300_000, 288), (168, 1_800_000, 336)]
-    {
+    for (hours, step, count) in [(1, 10_000, 360), (6, 300_000, 73), (24, 300_000, 288), (168, 1_800_000, 336)] {
         let read = history.read(None, at(now) - hours * 3_600_000, at(now + 1) - 6_000).remove(0);
         assert_eq!((read.step, &read.series["sent"]), (step, &vec![Some(7.0); count]));
     }
     assert!(history.nodes["a"].bytes() < 75_000);
-    assert!(
-        serde_json::to_vec(&history.timeline("a")).unwrap().len() < crate::rest::query::REPLY_BYTES_MAX / 2
-    );
+    assert!(serde_json::to_vec(&history.timeline("a")).unwrap().len() < crate::rest::query::REPLY_BYTES_MAX / 2);
 }
 
 #[test]
@@ -72,8 +67,7 @@ fn a_node_and_its_replacement_add_up_and_the_dead_one_stays_for_a_week() {
     history.add_peer_samples("old", &node("old", 1..=45, 100.0).own_samples_since(0, at(45)), at(180));
     let later = 6 * DAY.span();
     run(&mut history, later..=later, 1.0);
-    let first =
-        |name: &str| history.read(None, 0, at(later)).iter().map(|it| it.series[name][0]).collect::<Vec<_>>();
+    let first = |name: &str| history.read(None, 0, at(later)).iter().map(|it| it.series[name][0]).collect::<Vec<_>>();
     assert_eq!(first("connections"), [Some(75.0), Some(25.0)]);
     assert_eq!(first("delivery_ms_p99"), [Some(100.0); 2]);
     assert_eq!(history.read(Some("old"), 0, at(later))[0].series["memory"], [Some(100.0)]);
@@ -99,8 +93,7 @@ fn the_answers_of_an_earlier_release_count_once_and_the_peers_have_a_limit() {
     let copy = history.read(Some("b"), 0, at(6)).remove(0);
     assert_eq!(copy.series["cpu"], [Some(1.0), Some(2.0), Some(3.0), None, None, Some(4.0)]);
     assert_eq!((history.tick_counts(at(6))["b"], copy.series["sessions"][0]), (4, None));
-    (1..NODES_MAX)
-        .for_each(|n| history.add_peer_samples(&n.to_string(), &answer(u64::MAX, &[f64::MAX]), at(7)));
+    (1..NODES_MAX).for_each(|n| history.add_peer_samples(&n.to_string(), &answer(u64::MAX, &[f64::MAX]), at(7)));
     assert!(history.nodes.len() == NODES_MAX && !history.nodes.contains_key("b"));
     assert_eq!(history.read(None, 0, at(7)).len(), 1);
 }

@@ -109,8 +109,7 @@ impl Timeline {
             step.ticks = step.ticks.saturating_add(1);
             for (series, (all, value)) in step.values.iter_mut().zip(values).enumerate() {
                 if value >= 0.0 {
-                    *all =
-                        if keeps_peak(series) { all.max(value) } else { all.max(0.0) + value }.min(VALUE_MAX);
+                    *all = if keeps_peak(series) { all.max(value) } else { all.max(0.0) + value }.min(VALUE_MAX);
                 }
             }
         }
@@ -126,10 +125,7 @@ impl Timeline {
             for theirs in &other.0[resolution.ring] {
                 let own = self.bucket_or_insert(resolution, theirs.number);
                 if theirs.ticks > own.ticks {
-                    *own = TimeBucket {
-                        values: theirs.values.map(|value| value.clamp(NONE, VALUE_MAX)),
-                        ..*theirs
-                    };
+                    *own = TimeBucket { values: theirs.values.map(|value| value.clamp(NONE, VALUE_MAX)), ..*theirs };
                 }
             }
         }
@@ -184,9 +180,8 @@ impl Timeline {
                 AveragingPeriod::OfStep => passed.max(step.ticks.into()) as f32,
                 AveragingPeriod::OfUptime => f32::from(step.ticks.max(1)),
             };
-            all[(step.number - before - 1) as usize] = std::array::from_fn(|series| {
-                step.values[series] / if keeps_peak(series) { 1.0 } else { ticks }
-            });
+            all[(step.number - before - 1) as usize] =
+                std::array::from_fn(|series| step.values[series] / if keeps_peak(series) { 1.0 } else { ticks });
         }
         Some((last.saturating_mul(resolution.ticks), all))
     }

@@ -11,10 +11,7 @@ use super::{PluginChange, Plugins, PreparedChange};
 use crate::access::users;
 use crate::state::Admin;
 
-pub(super) fn prepare_back_end<'a>(
-    Plugins { admin, .. }: &'a Plugins,
-    change: &'a PluginChange,
-) -> PreparedChange<'a> {
+pub(super) fn prepare_back_end<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a PluginChange) -> PreparedChange<'a> {
     let name = change.name.trim_start_matches("emqx_auth_");
     let own = change.after.back_ends.all.iter().filter(|source| source.name == name);
     let opened = own.map(auth::open_back_end).collect::<Result<_, _>>()?;
@@ -51,10 +48,7 @@ pub(super) fn prepare_hook_servers<'a>(
     }))
 }
 
-pub(super) fn prepare_acl_file<'a>(
-    Plugins { admin, .. }: &'a Plugins,
-    change: &'a PluginChange,
-) -> PreparedChange<'a> {
+pub(super) fn prepare_acl_file<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a PluginChange) -> PreparedChange<'a> {
     let is_on = change.after.modules.acl_internal;
     if is_on && change.after.access.acl_file.is_none() {
         return Err("no acl_file is set".to_owned());
@@ -69,8 +63,7 @@ pub(super) fn prepare_acl_file<'a>(
 }
 
 fn auth_sources_for_change(admin: &Admin, change: &PluginChange) -> Result<Sources, String> {
-    let with_same_back_ends =
-        || admin.node.shared.access_control.prepare_back_ends(&change.after, Vec::new());
+    let with_same_back_ends = || admin.node.shared.access_control.prepare_back_ends(&change.after, Vec::new());
     change.sources.clone().map_or_else(with_same_back_ends, Ok)
 }
 
@@ -86,8 +79,7 @@ pub(super) fn prepare_pre_shared_keys<'a>(
     change: &'a PluginChange,
 ) -> PreparedChange<'a> {
     let listeners = change.after.all_listeners();
-    let keyed: Vec<_> =
-        listeners.filter_map(|it| Some((it.full_name(), it.tls.as_ref()?.psk.clone()?))).collect();
+    let keyed: Vec<_> = listeners.filter_map(|it| Some((it.full_name(), it.tls.as_ref()?.psk.clone()?))).collect();
     for (_, psk) in &keyed {
         if psk.is_loaded && !psk.file.exists() {
             return Err(format!("{} does not exist", psk.file.display()));

@@ -13,28 +13,19 @@ pub(super) fn prepare_nothing<'a>(_: &'a Plugins, _: &'a PluginChange) -> Prepar
     Ok(Box::pin(async {}))
 }
 
-pub(super) fn prepare_retainer<'a>(
-    Plugins { admin, .. }: &'a Plugins,
-    change: &'a PluginChange,
-) -> PreparedChange<'a> {
+pub(super) fn prepare_retainer<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a PluginChange) -> PreparedChange<'a> {
     Ok(Box::pin(async move {
         admin.node.shared.retained.write().set_rules(change.after.retainer.clone());
         configure_shards(admin, change).await;
     }))
 }
 
-pub(super) fn prepare_bridges<'a>(
-    Plugins { admin, .. }: &'a Plugins,
-    change: &'a PluginChange,
-) -> PreparedChange<'a> {
+pub(super) fn prepare_bridges<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a PluginChange) -> PreparedChange<'a> {
     let setups = integration::bridge::Bridges::validate_settings(&change.after).collect::<Result<_, _>>()?;
     Ok(Box::pin(admin.integration.bridges.apply(setups)))
 }
 
-pub(super) fn prepare_delayed<'a>(
-    Plugins { admin, .. }: &'a Plugins,
-    change: &'a PluginChange,
-) -> PreparedChange<'a> {
+pub(super) fn prepare_delayed<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a PluginChange) -> PreparedChange<'a> {
     Ok(Box::pin(async move {
         admin.node.shared.delayed.set_limit(change.after.modules.max_delayed_messages);
         configure_shards(admin, change).await;
@@ -46,18 +37,12 @@ async fn configure_shards(admin: &Admin, change: &PluginChange) {
     admin.node.ask_all(|reply| ShardCommand::Configure { settings: settings.clone(), reply }).await;
 }
 
-pub(super) fn prepare_web_hook<'a>(
-    Plugins { admin, .. }: &'a Plugins,
-    change: &'a PluginChange,
-) -> PreparedChange<'a> {
+pub(super) fn prepare_web_hook<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a PluginChange) -> PreparedChange<'a> {
     let setup = integration::web_hook::WebHookSetup::new(&change.after.web_hook)?;
     Ok(Box::pin(admin.integration.web_hook.apply(setup)))
 }
 
-pub(super) fn prepare_measurements<'a>(
-    Plugins { admin, .. }: &'a Plugins,
-    _: &'a PluginChange,
-) -> PreparedChange<'a> {
+pub(super) fn prepare_measurements<'a>(Plugins { admin, .. }: &'a Plugins, _: &'a PluginChange) -> PreparedChange<'a> {
     Ok(Box::pin(async { admin.measurements.update_observers() }))
 }
 
@@ -77,17 +62,11 @@ pub(super) fn prepare_auto_subscribe<'a>(
     Ok(Box::pin(async { admin.integration.subscriber.apply(observer) }))
 }
 
-pub(super) fn prepare_rule_engine<'a>(
-    Plugins { admin, .. }: &'a Plugins,
-    _: &'a PluginChange,
-) -> PreparedChange<'a> {
+pub(super) fn prepare_rule_engine<'a>(Plugins { admin, .. }: &'a Plugins, _: &'a PluginChange) -> PreparedChange<'a> {
     Ok(Box::pin(admin.rules.apply_settings()))
 }
 
-pub(super) fn prepare_traces<'a>(
-    Plugins { admin, .. }: &'a Plugins,
-    _: &'a PluginChange,
-) -> PreparedChange<'a> {
+pub(super) fn prepare_traces<'a>(Plugins { admin, .. }: &'a Plugins, _: &'a PluginChange) -> PreparedChange<'a> {
     Ok(Box::pin(cluster_traces::update_trace_files(admin)))
 }
 
@@ -107,10 +86,7 @@ pub(super) fn prepare_management<'a>(
     let settings = &change.after.management;
     admin.http_ports.check(AccountKind::Application, &settings.listeners)?;
     Ok(Box::pin(async move {
-        admin
-            .http_ports
-            .replace(AccountKind::Application, &settings.listeners, |kind| router(admin, kind))
-            .await;
+        admin.http_ports.replace(AccountKind::Application, &settings.listeners, |kind| router(admin, kind)).await;
         if change.after.modules.plugins.is_on(change.name) {
             admin.accounts.create_bootstrap_apps().await;
         }

@@ -8,10 +8,7 @@ use node::listeners::ListenerControlError;
 use super::{PluginChange, Plugins, PreparedChange};
 use crate::state::Admin;
 
-pub(super) fn prepare<'a>(
-    Plugins { admin, .. }: &'a Plugins,
-    change: &'a PluginChange,
-) -> PreparedChange<'a> {
+pub(super) fn prepare<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a PluginChange) -> PreparedChange<'a> {
     let Some(gateway) = change.after.gateways.iter().find(|it| it.kind.plugin() == change.name) else {
         return Ok(Box::pin(admin.gateways.apply()));
     };
@@ -25,10 +22,7 @@ pub(super) fn prepare<'a>(
 }
 
 /// Binds the ports and reads the certificates for a load, unload or reload of a gateway. `None` for other plugins.
-pub(super) async fn prepare_ports(
-    admin: &Admin,
-    change: &PluginChange,
-) -> Result<Option<PreparedSettings>, String> {
+pub(super) async fn prepare_ports(admin: &Admin, change: &PluginChange) -> Result<Option<PreparedSettings>, String> {
     let Some(kind) = Kind::from_plugin_name(change.name) else { return Ok(None) };
     let node = &admin.node;
     let is_unchanged = |new: &&config::Listener| change.before.all_listeners().any(|old| old == *new);

@@ -91,9 +91,7 @@ pub enum ModuleChange {
 
 impl ModuleChange {
     pub fn parse(word: &str) -> Option<ModuleChange> {
-        [ModuleChange::Load, ModuleChange::Unload, ModuleChange::Reload]
-            .into_iter()
-            .find(|c| c.word() == word)
+        [ModuleChange::Load, ModuleChange::Unload, ModuleChange::Reload].into_iter().find(|c| c.word() == word)
     }
 
     /// Returns the verb for this change in REST paths and on the command line.

@@ -29,8 +29,7 @@ impl Plugins {
                 Ok(report)
             }
             SettingsJob::Check(edits) => {
-                let check =
-                    |values| self.reconfigure(Section::None, apply_edits(values, &edits), ApplyMode::DryRun);
+                let check = |values| self.reconfigure(Section::None, apply_edits(values, &edits), ApplyMode::DryRun);
                 match check(wanted).await {
                     // A value that this node cannot apply must not block all other changes.
                     Err(_) if !faults.is_empty() => check(applied).await,
@@ -54,11 +53,7 @@ impl Plugins {
         let history = History::of_node(node);
         let missing = edits_between(&self.applied_cluster_values(), &history.values());
         let apply = |edits: &Edits| {
-            self.reconfigure(
-                Section::None,
-                apply_edits(self.applied_cluster_values(), edits),
-                ApplyMode::Apply,
-            )
+            self.reconfigure(Section::None, apply_edits(self.applied_cluster_values(), edits), ApplyMode::Apply)
         };
         let (mut keys, mut faults) = (Vec::new(), Faults::new());
         if !missing.is_empty() && apply(&missing).await.is_err() {
@@ -72,8 +67,7 @@ impl Plugins {
         let was_behind = self.is_behind.replace(!faults.is_empty());
         if !faults.is_empty() {
             let reason = fault_lines(&faults).join("; ");
-            let text =
-                format!("This node cannot apply the cluster's values of {}: {reason}", keys.join(", "));
+            let text = format!("This node cannot apply the cluster's values of {}: {reason}", keys.join(", "));
             node.control.update_alarm(ALARM, json!({"settings": keys, "reason": reason}), text);
         } else if was_behind {
             node.control.deactivate_alarm(ALARM);
@@ -91,23 +85,16 @@ impl Plugins {
 
         let of_node = admin.node.prepare_settings(after.clone()).await;
         let of_node = of_node.map_err(|faults| faults.into_iter().map(Fault::from).collect::<Faults>())?;
-        let (sources, of_rules) =
-            self.prepare_sources(&after, &keys, section).await.map_err(Fault::single)?;
-        let change = |name| PluginChange {
-            name,
-            before: before.clone(),
-            after: after.clone(),
-            sources: sources.clone(),
-        };
+        let (sources, of_rules) = self.prepare_sources(&after, &keys, section).await.map_err(Fault::single)?;
+        let change =
+            |name| PluginChange { name, before: before.clone(), after: after.clone(), sources: sources.clone() };
         let concerned = ROWS.iter().filter(|row| is_plugin_affected(row, &before, &after, &keys));
         let changes: Vec<_> = concerned.map(|row| (row.prepare, change(row.name))).collect();
         let commits = changes.iter().map(|(prepare, change)| prepare(self, change));
         let commits = commits.collect::<Result<Vec<_>, _>>().map_err(Fault::single)?;
 
-        let has_new_acl =
-            of_rules.is_some() || keys.iter().any(|key| key.contains("acl") || key.ends_with(".zone"));
-        let report =
-            Report::new(&before, &after, after.differences(&before).into_iter().chain(of_rules).collect());
+        let has_new_acl = of_rules.is_some() || keys.iter().any(|key| key.contains("acl") || key.ends_with(".zone"));
+        let report = Report::new(&before, &after, after.differences(&before).into_iter().chain(of_rules).collect());
         if mode == ApplyMode::DryRun {
             return Ok(report);
         }
@@ -148,9 +135,8 @@ impl Plugins {
         let access = self.admin.node.shared.access_control.clone();
         let has_changed = |prefix: &str| keys.iter().any(|key| key.starts_with(prefix));
         let open = &self.admin.node.settings().back_ends.all;
-        let is_new = |name: &str| {
-            open.iter().all(|source| source.name != name) || has_changed(&format!("auth.{name}."))
-        };
+        let is_new =
+            |name: &str| open.iter().all(|source| source.name != name) || has_changed(&format!("auth.{name}."));
         let changed = after.back_ends.all.iter().filter(|source| is_new(source.name));
         let opened = changed.map(auth::open_back_end).collect::<Result<_, _>>()?;
         let mut sources = access.prepare_back_ends(after, opened)?;
@@ -161,25 +147,18 @@ impl Plugins {
             let count = |sources: &Sources| Some(format!("{} rules", sources.file_rules().len()));
             if read.file_rules() != sources.file_rules() {
                 let (old, new) = (count(&sources), count(&read));
-                of_rules = Some(Difference {
-                    key: "acl_file".to_owned(),
-                    old,
-                    new,
-                    consequence: ChangeEffect::Live,
-                });
+                of_rules = Some(Difference { key: "acl_file".to_owned(), old, new, consequence: ChangeEffect::Live });
                 sources.take_file_rules(read);
             }
         }
-        let differ =
-            of_rules.is_some() || ["auth", "acl_order", "exhook.", "plugins."].into_iter().any(has_changed);
+        let differ = of_rules.is_some() || ["auth", "acl_order", "exhook.", "plugins."].into_iter().any(has_changed);
         Ok((differ.then_some(sources), of_rules))
     }
 }
 
 /// True if a change of settings affects the plugin. False for authentication back ends, which change with the sources.
 fn is_plugin_affected(plugin: &Plugin, before: &Settings, after: &Settings, keys: &BTreeSet<String>) -> bool {
-    let [was_on, is_on] =
-        [before, after].map(|settings| switches(plugin.list(), settings).is_on(plugin.name));
+    let [was_on, is_on] = [before, after].map(|settings| switches(plugin.list(), settings).is_on(plugin.name));
     BACK_ENDS.iter().all(|row| row.plugin != plugin.name)
         && (was_on != is_on || (is_on && keys.iter().any(|key| plugin.section.has(key))))
 }

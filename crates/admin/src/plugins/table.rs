@@ -25,8 +25,7 @@ type PrepareFn = for<'a> fn(&'a Plugins, &'a PluginChange) -> PreparedChange<'a>
 
 /// All plugins sorted by name, followed by all modules sorted by name.
 pub static ROWS: LazyLock<Vec<Plugin>> = LazyLock::new(|| {
-    let back_ends =
-        BACK_ENDS.iter().map(|row| plugin(row.plugin, "auth", row.description, access::prepare_back_end));
+    let back_ends = BACK_ENDS.iter().map(|row| plugin(row.plugin, "auth", row.description, access::prepare_back_end));
     let mut all: Vec<Plugin> = back_ends.chain(OTHERS.iter().copied()).collect();
     all.sort_by_key(|plugin| (plugin.kind.is_none(), plugin.name));
     all
@@ -58,21 +57,11 @@ const OTHERS: &[Plugin] = &[
     module("emqx_mod_trace", "EMQ X Trace Module", Section::None, features::prepare_traces),
 ];
 
-const fn plugin(
-    name: &'static str,
-    kind: &'static str,
-    description: &'static str,
-    prepare: PrepareFn,
-) -> Plugin {
+const fn plugin(name: &'static str, kind: &'static str, description: &'static str, prepare: PrepareFn) -> Plugin {
     Plugin { name, description, kind: Some(kind), section: Section::Plugin(name), prepare }
 }
 
-const fn module(
-    name: &'static str,
-    description: &'static str,
-    section: Section,
-    prepare: PrepareFn,
-) -> Plugin {
+const fn module(name: &'static str, description: &'static str, section: Section, prepare: PrepareFn) -> Plugin {
     Plugin { name, description, kind: None, section, prepare }
 }
 

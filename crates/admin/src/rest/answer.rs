@@ -170,9 +170,9 @@ impl Answer {
     }
 
     fn from_envelope<T: Serialize, M: Serialize>(envelope: &Envelope<'_, T, M>) -> Result<Answer> {
-        serde_json::to_vec(envelope).map(Answer::Json).map_err(|error| {
-            Refusal::new(Code::Unknown, "failed", format!("the answer cannot be written: {error}"))
-        })
+        serde_json::to_vec(envelope)
+            .map(Answer::Json)
+            .map_err(|error| Refusal::new(Code::Unknown, "failed", format!("the answer cannot be written: {error}")))
     }
 }
 
@@ -184,8 +184,7 @@ impl IntoResponse for Answer {
             Answer::Text(status, text) => (status, text).into_response(),
             Answer::Archive(name, body) => {
                 let disposition = format!("attachment; filename=\"{name}\"");
-                let headers =
-                    [(CONTENT_TYPE, "application/zip"), (CONTENT_DISPOSITION, disposition.as_str())];
+                let headers = [(CONTENT_TYPE, "application/zip"), (CONTENT_DISPOSITION, disposition.as_str())];
                 (headers, body).into_response()
             }
         }

@@ -93,9 +93,8 @@ struct ChunkWriter {
 
 impl Write for ChunkWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let sent = async {
-            tokio::time::timeout(SEND_TIMEOUT, self.pieces.send(Ok(Bytes::copy_from_slice(bytes)))).await
-        };
+        let sent =
+            async { tokio::time::timeout(SEND_TIMEOUT, self.pieces.send(Ok(Bytes::copy_from_slice(bytes)))).await };
         match self.runtime.block_on(sent) {
             Ok(Ok(())) => Ok(bytes.len()),
             _ => Err(io::Error::new(io::ErrorKind::BrokenPipe, "the client does not read it")),

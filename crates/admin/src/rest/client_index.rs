@@ -67,10 +67,8 @@ pub async fn select_clients(
     }
     let index = build_client_index(node, chosen).await;
     let selected = tokio::task::spawn_blocking(move || {
-        let mut index: Index = index
-            .into_iter()
-            .map(|(id, subscriptions)| (id, items.count_for_client(subscriptions)))
-            .collect();
+        let mut index: Index =
+            index.into_iter().map(|(id, subscriptions)| (id, items.count_for_client(subscriptions))).collect();
         if items == ListItemKind::Clients {
             sort_range(&mut index, part.skip, part.limit);
         } else {
@@ -167,8 +165,7 @@ mod tests {
 
     #[test]
     fn a_part_may_begin_and_end_within_the_items_of_a_client() {
-        let index: Index =
-            [("a", 2), ("b", 0), ("c", 3), ("d", 1)].map(|(id, items)| (id.into(), items)).into();
+        let index: Index = [("a", 2), ("b", 0), ("c", 3), ("d", 1)].map(|(id, items)| (id.into(), items)).into();
         for (skip, limit, ids, skip_in_first) in [
             (0, 0, "", 0),
             (0, 1, "a", 0),
@@ -179,11 +176,7 @@ mod tests {
             (6, 5, "", 0),
         ] {
             let selected = select_range(&index, skip, limit);
-            assert_eq!(
-                (selected.ids.concat(), selected.skip),
-                (ids.to_owned(), skip_in_first),
-                "{skip} {limit}"
-            );
+            assert_eq!((selected.ids.concat(), selected.skip), (ids.to_owned(), skip_in_first), "{skip} {limit}");
             assert_eq!(selected.count, 6);
         }
     }

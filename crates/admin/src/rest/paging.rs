@@ -59,15 +59,14 @@ pub async fn collect_page<T, Q: Query<Reply = ListSlice<T>>>(
         loop {
             let skip = (page.skip() + listing.items.len()).saturating_sub(listing.count);
             let part = ListRange { skip, limit: page.limit - listing.items.len(), bytes };
-            let ListSlice { items, count } =
-                match query::ask_one(admin, Scope::Node(node.clone()), query(part)).await {
-                    Err(_) if is_cluster => {
-                        listing.items.truncate(before);
-                        silent::record_nodes([node]);
-                        break;
-                    }
-                    reply => reply?,
-                };
+            let ListSlice { items, count } = match query::ask_one(admin, Scope::Node(node.clone()), query(part)).await {
+                Err(_) if is_cluster => {
+                    listing.items.truncate(before);
+                    silent::record_nodes([node]);
+                    break;
+                }
+                reply => reply?,
+            };
             let is_complete = items.is_empty() || skip + items.len() >= count || items.len() == part.limit;
             listing.items.extend(items);
             if is_complete {

@@ -71,9 +71,7 @@ impl Responder {
         Responder {
             name: Q::NAME,
             reply: |admin, fields| {
-                Box::pin(
-                    async move { serde_json::to_vec(&Q::deserialize(fields).ok()?.reply(admin).await).ok() },
-                )
+                Box::pin(async move { serde_json::to_vec(&Q::deserialize(fields).ok()?.reply(admin).await).ok() })
             },
             #[cfg(test)]
             round_trip: |fields| encode(&Q::deserialize(fields).expect(Q::NAME)),
@@ -109,11 +107,7 @@ pub fn send<Q: Query>(
     let body = encode(query);
     let ask = |name| node.control.ask(|reply| ControlCommand::AskMember { name, body, limit, reply });
     let sent = NodeName::parse(to).ok().map(ask);
-    async move {
-        Some(
-            sent?.await.ok()?.and_then(|body| serde_json::from_slice(&body).map_err(|_| Cause::NotSupported)),
-        )
-    }
+    async move { Some(sent?.await.ok()?.and_then(|body| serde_json::from_slice(&body).map_err(|_| Cause::NotSupported))) }
 }
 
 /// Returns the names of the running nodes in a scope. Records stopped members as missing from the current answer.
@@ -209,8 +203,7 @@ pub async fn find_client<Q: Query>(
     query: Q,
     has_client: impl Fn(&Q::Reply) -> bool,
 ) -> Result<Option<Q::Reply>> {
-    let mut silent =
-        if scope == Scope::Cluster { admin.node.cluster_status().await.stopped_nodes } else { Vec::new() };
+    let mut silent = if scope == Scope::Cluster { admin.node.cluster_status().await.stopped_nodes } else { Vec::new() };
     for (node, outcome) in try_all(admin, scope, TIMEOUT, query).await? {
         match outcome {
             Ok(reply) if has_client(&reply) => return Ok(Some(reply)),

@@ -66,18 +66,12 @@ pub(crate) struct Request {
 
 impl Request {
     /// Reads an HTTP request. If it is malformed, the error is the response to send.
-    pub async fn read(
-        http: HttpRequest,
-        own_name: String,
-        row_limit: usize,
-    ) -> std::result::Result<Request, Response> {
+    pub async fn read(http: HttpRequest, own_name: String, row_limit: usize) -> std::result::Result<Request, Response> {
         let port = http.extensions().get::<HttpPortMarker>().map(|HttpPortMarker(kind)| *kind);
         let AccountName(account) = http.extensions().get().cloned().unwrap_or_default();
         let (mut parts, body) = http.into_parts();
-        let bad =
-            |text: String| http_error(StatusCode::BAD_REQUEST, Code::BadParameter, "bad_request", &text);
-        let Path(path) =
-            Path::from_request_parts(&mut parts, &()).await.map_err(|error| bad(error.body_text()))?;
+        let bad = |text: String| http_error(StatusCode::BAD_REQUEST, Code::BadParameter, "bad_request", &text);
+        let Path(path) = Path::from_request_parts(&mut parts, &()).await.map_err(|error| bad(error.body_text()))?;
         let path = unescape_dot_segments(path, parts.uri.path());
         let Query::<Vec<(String, String)>>(query) =
             Query::from_request_parts(&mut parts, &()).await.map_err(|error| bad(error.body_text()))?;
@@ -144,8 +138,7 @@ impl Request {
 
     /// Returns the sorted names of the query parameters that are not in `known`, except those in `NO_FILTERS`.
     pub fn unknown_filters(&self, known: &[&str]) -> Vec<String> {
-        let is_unknown =
-            |name: &&String| !known.contains(&name.as_str()) && !NO_FILTERS.contains(&name.as_str());
+        let is_unknown = |name: &&String| !known.contains(&name.as_str()) && !NO_FILTERS.contains(&name.as_str());
         let mut names: Vec<String> = self.query.keys().filter(is_unknown).cloned().collect();
         names.sort();
         names
@@ -179,8 +172,7 @@ impl Request {
 
     /// Returns `_page` and `_limit` of the query string, with `limit` as the default for `_limit`.
     pub fn page_with_default_limit(&self, limit: usize) -> Result<Page> {
-        let is_negative =
-            self.query("_page").and_then(|text| text.parse().ok()).is_some_and(i64::is_negative);
+        let is_negative = self.query("_page").and_then(|text| text.parse().ok()).is_some_and(i64::is_negative);
         let page = if is_negative { 0 } else { self.query_usize_or("_page", 1)? };
         let limit = self.query_usize_or("_limit", limit)?.min(self.row_limit.max(Page::LIMIT_MAX));
         Ok(Page { page, limit })
@@ -261,11 +253,7 @@ fn unescape_dot_segments(mut parameters: HashMap<String, String>, raw_path: &str
 fn fields_as_text(body: &[u8]) -> Vec<(String, String)> {
     let fields: serde_json::Map<String, Value> = serde_json::from_slice(body).unwrap_or_default();
     let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    fields
-        .into_iter()
-        .filter(|(_, value)| !value.is_null())
-        .map(|(name, value)| (name, text(value)))
-        .collect()
+    fields.into_iter().filter(|(_, value)| !value.is_null()).map(|(name, value)| (name, text(value))).collect()
 }
 
 /// Escapes line ends and tabs inside of strings. Shell scripts put them there, and 4.4 accepts that.

@@ -109,8 +109,7 @@ impl<T: AnswerSchema> AnswerSchema for WithWarnings<T> {
     fn content(schemas: &mut SchemaGenerator) -> Value {
         let mut content = T::content(schemas);
         let properties = &mut content["application/json"]["schema"]["anyOf"][0]["properties"];
-        let done =
-            json!({"type": "object", "properties": {"result": {"type": "string"}}, "required": ["result"]});
+        let done = json!({"type": "object", "properties": {"result": {"type": "string"}}, "required": ["result"]});
         properties["data"] = match properties["data"].take() {
             Value::Null => done,
             data => json!({"anyOf": [data, done]}),

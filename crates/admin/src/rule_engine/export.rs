@@ -44,9 +44,5 @@ pub fn read_resource(row: &Value, now: u64) -> Result<Resource, String> {
     let fields = Fields::from_json(row, "a resource")?;
     fields.require(&["id", "type"])?;
     let created_at = lenient::time(&row["created_at"]).unwrap_or(now);
-    fields.apply_to_resource(Resource {
-        id: fields.text("id")?.unwrap_or_default(),
-        created_at,
-        ..Resource::default()
-    })
+    fields.apply_to_resource(Resource { id: fields.text("id")?.unwrap_or_default(), created_at, ..Resource::default() })
 }

@@ -23,8 +23,7 @@ const OF_RULE: &[&str] = &[
     "warnings",
 ];
 const OF_ACTION: &[&str] = &["id", "name", "params", "args", "fallbacks", "metrics"];
-const OF_RESOURCE: &[&str] =
-    &["id", "type", "config", "description", "test", "created_at", "status", "warnings"];
+const OF_RESOURCE: &[&str] = &["id", "type", "config", "description", "test", "created_at", "status", "warnings"];
 const UNKNOWN_MAX: usize = 10;
 
 /// The fields of a JSON object, with typed accessors. A field with `null` counts as missing.
@@ -41,9 +40,7 @@ impl<'a> Fields<'a> {
             rawsql: self.text("rawsql")?.unwrap_or(rule.rawsql),
             actions: self.actions("actions")?.unwrap_or(rule.actions),
             enabled: self.flag("enabled")?.unwrap_or(rule.enabled),
-            on_action_failed: self
-                .read("on_action_failed", "continue or stop")?
-                .unwrap_or(rule.on_action_failed),
+            on_action_failed: self.read("on_action_failed", "continue or stop")?.unwrap_or(rule.on_action_failed),
             description: self.text("description")?.unwrap_or(rule.description),
             ..rule
         })
@@ -61,15 +58,11 @@ impl<'a> Fields<'a> {
 
     /// Returns a warning for each unknown field in a rule or in one of its actions.
     pub fn unknown_in_rule(&self) -> Vec<String> {
-        let (mut found, mut lists) =
-            (self.unknown_field_warnings(OF_RULE), Vec::from_iter(self.value("actions")));
+        let (mut found, mut lists) = (self.unknown_field_warnings(OF_RULE), Vec::from_iter(self.value("actions")));
         while let Some(list) = lists.pop() {
             for action in list.as_array().into_iter().flatten().filter_map(Value::as_object) {
                 found.extend(
-                    Fields(action)
-                        .unknown_field_warnings(OF_ACTION)
-                        .iter()
-                        .map(|text| format!("actions: {text}")),
+                    Fields(action).unknown_field_warnings(OF_ACTION).iter().map(|text| format!("actions: {text}")),
                 );
                 lists.extend(action.get("fallbacks"));
             }
@@ -123,11 +116,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Reads a field, and takes `[]` as the empty value, because Erlang writes an empty text or object that way.
-    fn read_or_empty<T: DeserializeOwned + Default>(
-        &self,
-        name: &str,
-        expected: &str,
-    ) -> Result<Option<T>, String> {
+    fn read_or_empty<T: DeserializeOwned + Default>(&self, name: &str, expected: &str) -> Result<Option<T>, String> {
         let is_empty = self.value(name).and_then(Value::as_array).is_some_and(Vec::is_empty);
         if is_empty { Ok(Some(T::default())) } else { self.read(name, expected) }
     }

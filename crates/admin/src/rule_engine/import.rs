@@ -35,12 +35,7 @@ impl RuleImport {
     /// Creates an import. Uploaded files are stored below `scratch` while they are checked.
     pub fn new(settings: &Settings, scratch: &Path) -> RuleImport {
         let environment = Environment::new(&settings.node.name, scratch);
-        RuleImport {
-            environment,
-            root: settings.root.clone(),
-            now: Clock::epoch().0,
-            known: Tables::default(),
-        }
+        RuleImport { environment, root: settings.root.clone(), now: Clock::epoch().0, known: Tables::default() }
     }
 
     pub(crate) fn with_stored(mut self, node: &Node) -> RuleImport {
@@ -63,8 +58,7 @@ impl RuleImport {
         for row in &rules {
             let rule = self.read_checked_rule(row);
             if let Ok(rule) = &rule {
-                rule.all_actions()
-                    .for_each(|it| report_ignored_params(data, "rules", &rule.id, &it.name, &it.params));
+                rule.all_actions().for_each(|it| report_ignored_params(data, "rules", &rule.id, &it.name, &it.params));
             }
             add_record_or_error(data, "rules", row, rule, &mut self.known.rules);
         }
@@ -77,8 +71,7 @@ impl RuleImport {
         // Check a copy with absolute file paths, because a command does not run in the installation directory.
         let mut trial = resource.clone();
         for field in fields.iter().filter(|field| field.kind == FieldKind::File) {
-            if let Some(path) = Some(resource.config.text(field.name).trim()).filter(|path| !path.is_empty())
-            {
+            if let Some(path) = Some(resource.config.text(field.name).trim()).filter(|path| !path.is_empty()) {
                 trial.config.0.insert(field.name.into(), json!(self.root.join(path).to_string_lossy()));
             }
         }
@@ -93,10 +86,8 @@ impl RuleImport {
         }
         // The resource of a disabled rule may have been deleted. The rule is checked when it is enabled.
         let resources = &self.known.resources;
-        let is_orphan = rule
-            .all_actions()
-            .filter_map(|action| action.resource())
-            .any(|id| !resources.by_id.contains_key(id));
+        let is_orphan =
+            rule.all_actions().filter_map(|action| action.resource()).any(|id| !resources.by_id.contains_key(id));
         if rule.enabled || !is_orphan {
             let resources = resources.used_by(&rule);
             check_rule(&mut rule, &resources, &self.environment).map_err(|why| why.to_string())?;
@@ -123,8 +114,7 @@ fn add_record_or_error<T: Definition>(
     let id = row["id"].as_str().unwrap_or("without an id");
     match checked.and_then(|definition| Ok((encode(&definition, table.count_without(id))?, definition))) {
         Ok((record, definition)) => {
-            let (value, written_at) =
-                (record.to_string().into_bytes(), lenient::time(&row["created_at"]).unwrap_or(0));
+            let (value, written_at) = (record.to_string().into_bytes(), lenient::time(&row["created_at"]).unwrap_or(0));
             data.rule_records.push(Record { kind, key: T::KIND.key(id), value, written_at });
             table.by_id.insert(id.to_owned(), definition);
         }
@@ -150,8 +140,7 @@ pub(crate) fn inherit_action_ids(rule: &mut Rule, earlier: Option<&Rule>) {
         }
     });
     rule.assign_action_ids(earlier);
-    let mut used: BTreeSet<_> =
-        earlier.into_iter().flat_map(Rule::all_actions).map(|old| old.id.clone()).collect();
+    let mut used: BTreeSet<_> = earlier.into_iter().flat_map(Rule::all_actions).map(|old| old.id.clone()).collect();
     let mut wanted = wanted.into_iter();
     for_each_action_mut(&mut rule.actions, &mut |new| {
         if let Some(id) = wanted.next().flatten()
@@ -164,8 +153,7 @@ pub(crate) fn inherit_action_ids(rule: &mut Rule, earlier: Option<&Rule>) {
 }
 
 fn is_valid_action_id(id: &str) -> bool {
-    (1..=64).contains(&id.len())
-        && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
+    (1..=64).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
 }
 
 /// Replaces action ids that are missing, repeated or invalid. Nodes that import the same file choose the same ids.
@@ -173,8 +161,7 @@ fn repair_action_ids(rule: &mut Rule) {
     let mut taken = BTreeSet::new();
     for_each_action_mut(&mut rule.actions, &mut |action| {
         if !is_valid_action_id(&action.id) || taken.contains(&action.id) {
-            action.id =
-                format!("{}_{:.16x}", action.name, Sha256::digest(format!("{} {}", taken.len(), rule.id)));
+            action.id = format!("{}_{:.16x}", action.name, Sha256::digest(format!("{} {}", taken.len(), rule.id)));
         }
         taken.insert(action.id.clone());
     });

@@ -30,9 +30,7 @@ const OF_ACTIONS: &[MetricDefinition<ActionMetrics>] = &[
 ];
 
 const OF_RESOURCES: &[MetricDefinition<ResourceStatus>] =
-    &[("resource.up", Gauge, "1 if the last check has reached the resource.", |it| {
-        single_value(it.is_alive.into())
-    })];
+    &[("resource.up", Gauge, "1 if the last check has reached the resource.", |it| single_value(it.is_alive.into()))];
 
 #[rustfmt::skip]
 const OF_SOURCES: &[MetricDefinition<SourceMetrics>] = &[
@@ -80,10 +78,8 @@ impl Snapshot {
             all.rules.push((vec![rule()], status.metrics));
             all.actions.extend(status.actions.into_iter().map(|(id, it)| (vec![rule(), ("action", id)], it)));
         }
-        all.resources
-            .extend(engine.resource_statuses().into_iter().map(|(id, it)| (vec![("resource", id)], it)));
-        all.sources
-            .extend(all.resources.iter().filter_map(|(id, it)| Some((id.clone(), it.source.clone()?))));
+        all.resources.extend(engine.resource_statuses().into_iter().map(|(id, it)| (vec![("resource", id)], it)));
+        all.sources.extend(all.resources.iter().filter_map(|(id, it)| Some((id.clone(), it.source.clone()?))));
         all.buffers.extend(delivery.queues().into_iter().map(|(name, it)| (vec![("buffer", name)], it)));
         all
     }

@@ -140,18 +140,13 @@ mod tests {
         assert!(table.update(first.clone()) && !table.update(first));
         assert_eq!(encode(&table.by_id["r"], 0).unwrap().to_string(), RULE);
         assert!(table.update(records(&RULE.replace(":1}", ":2}"))) && table.by_id.is_empty());
-        let resource =
-            r#"{"id":"w","type":"web_hook","config":{},"description":"","created_at":7,"format":1}"#;
-        assert_eq!(
-            encode(&decode::<Resource>(resource.as_bytes()).unwrap(), 0).unwrap().to_string(),
-            resource
-        );
+        let resource = r#"{"id":"w","type":"web_hook","config":{},"description":"","created_at":7,"format":1}"#;
+        assert_eq!(encode(&decode::<Resource>(resource.as_bytes()).unwrap(), 0).unwrap().to_string(), resource);
     }
 
     #[test]
     fn ids_sizes_and_numbers_have_limits() {
-        let rule =
-            |id: &str, bytes| Rule { id: id.into(), description: "x".repeat(bytes), ..Rule::default() };
+        let rule = |id: &str, bytes| Rule { id: id.into(), description: "x".repeat(bytes), ..Rule::default() };
         assert!(encode(&rule("规则/1", 100_000), 9_999).is_ok());
         assert_eq!(encode(&rule("r", 0), 10_000).unwrap_err(), "a cluster has at most 10000 rules");
         assert_eq!(encode(&rule("r", 140_000), 0).unwrap_err(), "a rule has at most 128 KB");

@@ -33,9 +33,7 @@ pub fn hide_in_resource(mut resource: Resource) -> Resource {
 }
 
 pub fn hide_in_rule(mut rule: Rule) -> Rule {
-    for_each_action_mut(&mut rule.actions, &mut |action| {
-        hide(&mut action.params, &action_fields(&action.name))
-    });
+    for_each_action_mut(&mut rule.actions, &mut |action| hide(&mut action.params, &action_fields(&action.name)));
     rule
 }
 
@@ -62,11 +60,7 @@ pub fn restore_in_rule(rule: &mut Rule, stored: Option<&Rule>) -> Result<(), Str
     let mut outcomes = Vec::new();
     for_each_action_mut(&mut rule.actions, &mut |action| {
         let stored = stored.and_then(|rule| rule.all_actions().find(|stored| stored.id == action.id));
-        outcomes.push(restore(
-            &mut action.params,
-            stored.map(|stored| &stored.params),
-            &action_fields(&action.name),
-        ));
+        outcomes.push(restore(&mut action.params, stored.map(|stored| &stored.params), &action_fields(&action.name)));
     });
     outcomes.into_iter().collect()
 }
@@ -91,9 +85,7 @@ fn restore(params: &mut Params, stored: Option<&Params>, fields: &[Field]) -> Re
         .unwrap_or_default();
     let mut kept: HashMap<String, Vec<String>> = HashMap::new();
     for TextWithSecrets { text, parts } in find_secrets(&mut stored, fields) {
-        parts
-            .into_iter()
-            .for_each(|(name, range)| kept.entry(name).or_default().push(text[range].to_owned()));
+        parts.into_iter().for_each(|(name, range)| kept.entry(name).or_default().push(text[range].to_owned()));
     }
     // A name may occur several times in a list. Iterating backwards also keeps the byte ranges valid during replacement.
     for TextWithSecrets { text, parts } in find_secrets(params, fields).into_iter().rev() {
@@ -101,9 +93,7 @@ fn restore(params: &mut Params, stored: Option<&Params>, fields: &[Field]) -> Re
             let secret = kept.get_mut(&name).and_then(Vec::pop);
             if text[range.clone()] == *MASK {
                 let lost = || {
-                    format!(
-                        "{name}: {MASK} keeps a stored secret only for the same address; enter the secret again"
-                    )
+                    format!("{name}: {MASK} keeps a stored secret only for the same address; enter the secret again")
                 };
                 text.replace_range(range, &secret.ok_or_else(lost)?);
             }
@@ -148,12 +138,7 @@ fn find_secrets<'a>(params: &'a mut Params, fields: &[Field]) -> Vec<TextWithSec
     found
 }
 
-fn collect_secrets<'a>(
-    name: String,
-    value: &'a mut Value,
-    is_secret: bool,
-    found: &mut Vec<TextWithSecrets<'a>>,
-) {
+fn collect_secrets<'a>(name: String, value: &'a mut Value, is_secret: bool, found: &mut Vec<TextWithSecrets<'a>>) {
     if is_secret && value.is_number() {
         *value = value.to_string().into();
     } else if let Some(list) = list_with_secrets(&name, value) {
@@ -165,9 +150,7 @@ fn collect_secrets<'a>(
                 collect_secrets(format!("{name}.{key}"), value, is_secret || is_secret_name(key), found);
             }
         }
-        Value::Array(items) => {
-            items.iter_mut().for_each(|item| collect_item_secrets(&name, item, is_secret, found))
-        }
+        Value::Array(items) => items.iter_mut().for_each(|item| collect_item_secrets(&name, item, is_secret, found)),
         Value::String(text) => {
             let is_masked_file = name.ends_with(".file") && text == MASK;
             let has_scheme = text.split_once(' ').is_some_and(|(scheme, _)| {
@@ -175,16 +158,13 @@ fn collect_secrets<'a>(
             });
             // A certificate file may also contain the private key.
             let is_key = text.contains("PRIVATE KEY-----");
-            let mut parts = if is_secret
-                || is_masked_file
-                || is_key
-                || (is_header(&name) && (has_scheme || text == MASK))
-            {
-                vec![(name, 0..text.len())]
-            } else {
-                let login = password_range_in_url(text).map(|range| (name.clone(), range));
-                login.into_iter().chain(secrets_in_query(&name, text)).collect()
-            };
+            let mut parts =
+                if is_secret || is_masked_file || is_key || (is_header(&name) && (has_scheme || text == MASK)) {
+                    vec![(name, 0..text.len())]
+                } else {
+                    let login = password_range_in_url(text).map(|range| (name.clone(), range));
+                    login.into_iter().chain(secrets_in_query(&name, text)).collect()
+                };
             parts.retain(|(_, range)| !range.is_empty());
             found.extend((!parts.is_empty()).then_some(TextWithSecrets { text, parts }));
         }
@@ -193,12 +173,7 @@ fn collect_secrets<'a>(
 }
 
 /// Finds the secrets in a list item, which may be `{"key": NAME, "value": VALUE}` or `[NAME, VALUE]`. NAME stays visible.
-fn collect_item_secrets<'a>(
-    list: &str,
-    item: &'a mut Value,
-    is_secret: bool,
-    found: &mut Vec<TextWithSecrets<'a>>,
-) {
+fn collect_item_secrets<'a>(list: &str, item: &'a mut Value, is_secret: bool, found: &mut Vec<TextWithSecrets<'a>>) {
     let label = item["key"].as_str().or(item["name"].as_str()).filter(|_| item.get("value").is_some());
     let pair = item[0].as_str().filter(|_| item.as_array().is_some_and(|pair| pair.len() == 2));
     let Some(label) = label.or(pair).map(str::to_owned) else {
@@ -281,10 +256,7 @@ mod tests {
                 json!({"keyfile": {"file": "k", "filename": "k.pem"}}),
                 json!({"keyfile": {"file": MASK, "filename": "k.pem"}}),
             ),
-            (
-                json!({"certfile": {"file": "-----BEGIN PRIVATE KEY-----"}}),
-                json!({"certfile": {"file": MASK}}),
-            ),
+            (json!({"certfile": {"file": "-----BEGIN PRIVATE KEY-----"}}), json!({"certfile": {"file": MASK}})),
             (json!({"url": "http://joe:p@ss@h/a@b"}), json!({"url": "http://joe:******@h/a@b"})),
             (json!({"url": "https://t0ken:@h"}), json!({"url": "https://******@h"})),
             (

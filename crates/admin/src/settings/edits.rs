@@ -2,9 +2,7 @@
 
 use std::path::{Component, Path};
 
-use config::cluster_values::{
-    check, format_file, is_key, normalized, object_prefix, path_in, removed_object,
-};
+use config::cluster_values::{check, format_file, is_key, normalized, object_prefix, path_in, removed_object};
 use config::secrets::{HIDDEN, is_secret};
 use config::{ClusterValues, Settings};
 use serde::{Deserialize, Serialize};
@@ -59,9 +57,10 @@ impl EditRequest {
             settings.layers.cluster.get(key).is_some_and(|own| own == value)
                 || (!is_secret(key) && (is_in_use || is_certificate))
         };
-        let refused = self.set.iter().filter(|(key, value)| {
-            path_in(key, value).is_some_and(|path| !is_allowed(key, value, Path::new(path)))
-        });
+        let refused = self
+            .set
+            .iter()
+            .filter(|(key, value)| path_in(key, value).is_some_and(|path| !is_allowed(key, value, Path::new(path))));
         let why = "the HTTP API takes only certificates and keys in etc/certs, and paths that are in use. `emqx_ctl conf set` takes any path";
         collect_faults(refused.map(|(key, _)| (key, Err(format!("{key}: {why}")))))
     }
@@ -92,8 +91,7 @@ fn unset(values: &mut ClusterValues, name: &str, settings: &Settings) -> Result<
         Some(object) => values.retain(|key, _| object_prefix(key) != Some(object)),
         None => values.retain(|key, _| key != name && removed_object(key) != Some(name)),
     }
-    let is_known =
-        values.len() < count || settings.values.iter().any(|(key, _)| object_prefix(key) == Some(name));
+    let is_known = values.len() < count || settings.values.iter().any(|(key, _)| object_prefix(key) == Some(name));
     if is_known { Ok(()) } else { check(name, "") }
 }
 
@@ -113,10 +111,8 @@ fn remove(values: &mut ClusterValues, name: &str, settings: &Settings) -> Result
 
 /// Refuses to remove a zone that a listener still uses. That listener would silently fall back to the defaults.
 fn check_zone_unused(name: &str, edits: &Edits, settings: &Settings) -> Result<(), String> {
-    let zone =
-        removed_object(name).unwrap_or(name).strip_prefix("zone.").map(|zone| zone.replace("\\.", "."));
-    let stays =
-        |key: &str| edits.keys().all(|edited| edited != key && removed_object(edited) != object_prefix(key));
+    let zone = removed_object(name).unwrap_or(name).strip_prefix("zone.").map(|zone| zone.replace("\\.", "."));
+    let stays = |key: &str| edits.keys().all(|edited| edited != key && removed_object(edited) != object_prefix(key));
     let user = settings.zones_of_listeners().find(|(key, used)| Some(*used) == zone.as_deref() && stays(key));
     user.map_or(Ok(()), |(key, _)| Err(format!("{name} is in use: change {key} first")))
 }

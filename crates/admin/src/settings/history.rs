@@ -108,11 +108,8 @@ impl History {
             Some(id) => record.id == id,
             None => record.undoes.is_none() && !undone.contains(record.id.as_str()),
         };
-        let missing = if id.is_some() {
-            "the history has no change with this id"
-        } else {
-            "there is no change to undo"
-        };
+        let missing =
+            if id.is_some() { "the history has no change with this id" } else { "there is no change to undo" };
         let ChangeRecord { id, edits, .. } = self.0.iter().rfind(is_meant).ok_or(missing)?;
         if undone.contains(id.as_str()) {
             return Err(format!("the change {id} is undone already"));
@@ -141,14 +138,7 @@ impl History {
                 last > *at || (edit.new.is_none() && first == *at)
             })
         };
-        self.0
-            .iter()
-            .enumerate()
-            .rev()
-            .skip(KEPT)
-            .filter(is_obsolete)
-            .map(|(_, record)| record.id.as_str())
-            .collect()
+        self.0.iter().enumerate().rev().skip(KEPT).filter(is_obsolete).map(|(_, record)| record.id.as_str()).collect()
     }
 
     /// Splits edits into groups that a node may apply independently. The keys of one change stay together, and so do the
@@ -184,8 +174,7 @@ mod tests {
                 None => values.remove(word),
             };
         }
-        let record =
-            history.new_record(7, Author::default(), None, edits_between(&history.values(), &values));
+        let record = history.new_record(7, Author::default(), None, edits_between(&history.values(), &values));
         history.0.push(record.clone());
         record.id
     }

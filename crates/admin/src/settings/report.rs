@@ -53,27 +53,15 @@ impl Report {
     pub fn new(before: &Settings, after: &Settings, differences: Vec<Difference>) -> Report {
         let node = &before.node.name;
         let mut warnings = &settings_warnings(after) - &settings_warnings(before);
-        let unloaded =
-            before.modules.plugins.enabled_names().filter(|name| !after.modules.plugins.is_on(name));
-        warnings
-            .extend(unloaded.map(|name| format!("this unloads {name}, as plugins.enabled does not list it")));
+        let unloaded = before.modules.plugins.enabled_names().filter(|name| !after.modules.plugins.is_on(name));
+        warnings.extend(unloaded.map(|name| format!("this unloads {name}, as plugins.enabled does not list it")));
         for user in &before.access.users {
-            if !after
-                .access
-                .users
-                .iter()
-                .any(|kept| (kept.is_client, &kept.name) == (user.is_client, &user.name))
-            {
-                warnings
-                    .insert(format!("{} can still log in until you delete that built-in user", user.name));
+            if !after.access.users.iter().any(|kept| (kept.is_client, &kept.name) == (user.is_client, &user.name)) {
+                warnings.insert(format!("{} can still log in until you delete that built-in user", user.name));
             }
         }
         for (name, zone) in &after.zones {
-            if before
-                .zones
-                .get(name)
-                .is_some_and(|old| old.session_expiry_interval > zone.session_expiry_interval)
-            {
+            if before.zones.get(name).is_some_and(|old| old.session_expiry_interval > zone.session_expiry_interval) {
                 let secs = zone.session_expiry_interval.as_secs();
                 warnings.insert(format!(
                     "sessions of MQTT 3.1.1 and of gateways in zone {name} end at once, with their queues, if they are absent for over {secs}s"
@@ -101,8 +89,7 @@ impl Report {
     fn merge(&mut self, other: Report) {
         for change in other.changes {
             let is_same = |known: &&mut ChangedSetting| {
-                known.name == change.name
-                    && **known == ChangedSetting { nodes: known.nodes.clone(), ..change.clone() }
+                known.name == change.name && **known == ChangedSetting { nodes: known.nodes.clone(), ..change.clone() }
             };
             match self.changes.iter_mut().find(is_same) {
                 Some(known) => known.nodes.extend(change.nodes),

@@ -103,8 +103,7 @@ impl Exports {
     pub fn new_name(&self, now: u64) -> (String, u64) {
         let mut at = now;
         loop {
-            let name =
-                format!("emqx-export-{}.json", unpadded_local_time(at * 1_000).replace([' ', ':'], "-"));
+            let name = format!("emqx-export-{}.json", unpadded_local_time(at * 1_000).replace([' ', ':'], "-"));
             if self.find(&name).is_none() {
                 return (name, at);
             }

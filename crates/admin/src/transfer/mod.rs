@@ -206,22 +206,16 @@ impl Transfer {
             let (new, at) = self.exports.new_name(now_secs());
             let name = filename.unwrap_or(&new);
             let is_json = serde_json::from_str::<serde::de::IgnoredAny>(text);
-            if let (Err(_), Some(why)) =
-                (&is_json, foreign_file::explain(text.as_bytes(), ExpectedFormat::Export))
-            {
+            if let (Err(_), Some(why)) = (&is_json, foreign_file::explain(text.as_bytes(), ExpectedFormat::Export)) {
                 return Err(Failure::new("foreign_file", why));
             }
             if !exports::is_valid_file_name(name) {
-                return Err(Failure::new(
-                    "bad_filename",
-                    "a name that ends in .json is needed, without a directory",
-                ));
+                return Err(Failure::new("bad_filename", "a name that ends in .json is needed, without a directory"));
             }
             if let Err(error) = is_json {
                 return Err(Failure::new("bad_json", error));
             }
-            let written =
-                self.exports.create(name, at, |mut out| out.write_all(text.as_bytes()).map(|()| out));
+            let written = self.exports.create(name, at, |mut out| out.write_all(text.as_bytes()).map(|()| out));
             written.map_err(|error| Failure::new("failed", error))
         })
     }
@@ -238,9 +232,7 @@ impl Transfer {
             let mut records = data.records(legacy_hash).peekable();
             while records.peek().is_some() {
                 let batch: Vec<_> = records.by_ref().take(BATCH).collect();
-                batch
-                    .iter()
-                    .for_each(|record| *done.imported.entry(record.kind.to_owned()).or_default() += 1);
+                batch.iter().for_each(|record| *done.imported.entry(record.kind.to_owned()).or_default() += 1);
                 let count = batch.len() as u64;
                 let records = batch.into_iter().map(|record| (record.key, Some(record.value))).collect();
                 let written = self.node.control.ask(|reply| RecordCommand::WriteAccess { records, reply });
@@ -252,8 +244,7 @@ impl Transfer {
             drop(records);
             let Data { retained, others, invalid, settings, .. } = data;
             let refused = self.import_retained(retained, &mut done)?;
-            done.skipped =
-                others.into_iter().map(|(kind, names)| (kind, names.into_iter().collect())).collect();
+            done.skipped = others.into_iter().map(|(kind, names)| (kind, names.into_iter().collect())).collect();
             done.skipped.insert("retained messages".to_owned(), refused);
             done.skipped.insert("entries that are not valid".to_owned(), invalid);
             done.skipped.retain(|_, names| !names.is_empty());

@@ -89,18 +89,12 @@ impl BackEndLimiter {
         Some(answer)
     }
 
-    pub async fn login(
-        &self,
-        client: ClientProfile,
-        password: Option<Vec<u8>>,
-    ) -> Result<LoginAnswer, Fault> {
+    pub async fn login(&self, client: ClientProfile, password: Option<Vec<u8>>) -> Result<LoginAnswer, Fault> {
         let request = Arc::new((client.without_source_port(), password));
         let (client, password) = &*request;
-        let answer = self
-            .send_deduplicated(&self.logins, &request, || self.back_end.login(client, password.as_deref()))
-            .await;
-        let is_undecided =
-            matches!(answer, Ok(LoginAnswer::Deny(Denial::ServerUnavailable | Denial::ServerBusy)));
+        let answer =
+            self.send_deduplicated(&self.logins, &request, || self.back_end.login(client, password.as_deref())).await;
+        let is_undecided = matches!(answer, Ok(LoginAnswer::Deny(Denial::ServerUnavailable | Denial::ServerBusy)));
         let undecided = is_undecided.then(|| Fault::BadAnswer(UNDECIDED.into()));
         self.login_errors.lock().record_outcome(client, answer.as_ref().err().or(undecided.as_ref()));
         answer
@@ -114,9 +108,7 @@ impl BackEndLimiter {
     ) -> Result<Option<Verdict>, Fault> {
         let request = Arc::new((client.clone().without_source_port(), operation, topic.to_owned()));
         let answer = self
-            .send_deduplicated(&self.acl_requests, &request, || {
-                self.back_end.authorize(client, operation, topic)
-            })
+            .send_deduplicated(&self.acl_requests, &request, || self.back_end.authorize(client, operation, topic))
             .await;
         self.acl_errors.lock().record_outcome(client, answer.as_ref().err());
         answer

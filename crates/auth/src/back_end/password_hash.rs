@@ -16,9 +16,8 @@ const BCRYPT_SALT_CHARS: usize = 29;
 const KEY_BYTES_MAX: usize = 1_024;
 
 /// Limits the number of slow hashes that are computed concurrently. Half of the cores stay free for the shards.
-static SLOW: LazyLock<Semaphore> = LazyLock::new(|| {
-    Semaphore::new(std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2)))
-});
+static SLOW: LazyLock<Semaphore> =
+    LazyLock::new(|| Semaphore::new(std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2))));
 
 /// The password hashing scheme that a back end uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,19 +87,12 @@ impl PasswordHash {
     ///
     /// # Errors
     /// The setting needs a salt that the system has not sent, or the hash takes too long to compute.
-    pub async fn matches(
-        self,
-        stored: &[u8],
-        salt: Option<&[u8]>,
-        password: Option<&[u8]>,
-    ) -> Result<bool, Fault> {
+    pub async fn matches(self, stored: &[u8], salt: Option<&[u8]>, password: Option<&[u8]>) -> Result<bool, Fault> {
         let Some(password) = password.filter(|password| password.len() <= PASSWORD_BYTES_MAX) else {
             return Ok(false);
         };
-        let needs_salt = !matches!(
-            self,
-            PasswordHash::Digest(_, SaltPosition::None) | PasswordHash::Bcrypt { has_salt: false }
-        );
+        let needs_salt =
+            !matches!(self, PasswordHash::Digest(_, SaltPosition::None) | PasswordHash::Bcrypt { has_salt: false });
         let salt = match salt {
             // An unexpected salt means that the query and the setting do not match. EMQ X 4.4 refuses such clients too.
             Some(_) if !needs_salt => return Ok(false),
@@ -121,8 +113,7 @@ impl PasswordHash {
             PasswordHash::Bcrypt { has_salt } => {
                 let has_its_salt = salt.len() == BCRYPT_SALT_CHARS && stored.starts_with(salt);
                 let stored = str::from_utf8(stored).unwrap_or_default();
-                let Some(parts) = stored.parse::<HashParts>().ok().filter(|_| has_its_salt || !has_salt)
-                else {
+                let Some(parts) = stored.parse::<HashParts>().ok().filter(|_| has_its_salt || !has_salt) else {
                     return Ok(false);
                 };
                 if parts.get_cost() > BCRYPT_COST_MAX {
@@ -202,9 +193,7 @@ mod tests {
     fn matches(setting: &str, stored: &str, salt: Option<&str>, password: &str) -> Option<bool> {
         let hash = PasswordHash::parse(setting).expect("a hash");
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
-        runtime
-            .block_on(hash.matches(stored.as_bytes(), salt.map(str::as_bytes), Some(password.as_bytes())))
-            .ok()
+        runtime.block_on(hash.matches(stored.as_bytes(), salt.map(str::as_bytes), Some(password.as_bytes()))).ok()
     }
 
     #[test]
@@ -257,9 +246,7 @@ mod tests {
 
     #[test]
     fn words_that_are_no_hash_are_refused() {
-        for setting in
-            ["", "sha-256", "salt", "salt,salt", "salt,sha256,salt", "pbkdf2,sha256", "pbkdf2,sha3,1,20"]
-        {
+        for setting in ["", "sha-256", "salt", "salt,salt", "salt,sha256,salt", "pbkdf2,sha256", "pbkdf2,sha3,1,20"] {
             assert!(PasswordHash::parse(setting).expect_err("no hash").contains(setting));
         }
         assert!(PasswordHash::parse("pbkdf2,sha,0,20").is_err());

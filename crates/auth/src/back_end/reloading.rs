@@ -38,12 +38,7 @@ impl ReloadingBackEnd {
         let (versions, looked_at) = (FileVersions::from_paths(&source.files), Instant::now());
         let open = methods::open(&source)?;
         let (name, time_limit) = (open.name(), open.time_limit());
-        Ok(ReloadingBackEnd {
-            name,
-            time_limit,
-            source,
-            state: Mutex::new(State { open, versions, looked_at }),
-        })
+        Ok(ReloadingBackEnd { name, time_limit, source, state: Mutex::new(State { open, versions, looked_at }) })
     }
 
     /// Returns the back end for the next request, reopened if its files changed. Requests in flight keep the old instance.
@@ -80,11 +75,7 @@ impl BackEnd for ReloadingBackEnd {
         self.time_limit
     }
 
-    fn login<'a>(
-        &'a self,
-        client: &'a ClientProfile,
-        password: Option<&'a [u8]>,
-    ) -> BackEndFuture<'a, LoginAnswer> {
+    fn login<'a>(&'a self, client: &'a ClientProfile, password: Option<&'a [u8]>) -> BackEndFuture<'a, LoginAnswer> {
         let open = self.current();
         Box::pin(async move { open.login(client, password).await })
     }
@@ -141,10 +132,7 @@ mod tests {
         };
         write("etc/emqx.conf", b"");
         write("data/loaded_plugins", b"{emqx_auth_jwt, true}.\n");
-        write(
-            "etc/plugins/emqx_auth_jwt.conf",
-            b"auth.jwt.secret = file://secret\nauth.jwt.pubkey = key.pem\n",
-        );
+        write("etc/plugins/emqx_auth_jwt.conf", b"auth.jwt.secret = file://secret\nauth.jwt.pubkey = key.pem\n");
         write("secret", b"one");
         write("key.pem", &key());
         let settings = config::load(root.path(), &config::Environment::default()).expect("valid settings");

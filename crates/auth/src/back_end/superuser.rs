@@ -21,11 +21,7 @@ impl SuperuserErrors {
             return Err(fault);
         }
         if !self.has_warned.swap(true, Ordering::Relaxed) {
-            tracing::warn!(
-                back_end,
-                error = fault.reason(),
-                "the query for superusers fails, so the client is none"
-            );
+            tracing::warn!(back_end, error = fault.reason(), "the query for superusers fails, so the client is none");
         }
         Ok(false)
     }

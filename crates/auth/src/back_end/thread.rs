@@ -27,8 +27,7 @@ pub(crate) struct BackEndThread {
 impl BackEndThread {
     /// Starts the thread.
     pub fn start() -> Result<BackEndThread, String> {
-        let runtime =
-            Builder::new_current_thread().enable_all().on_thread_unpark(background::record_wake_up).build();
+        let runtime = Builder::new_current_thread().enable_all().on_thread_unpark(background::record_wake_up).build();
         let runtime = runtime.map_err(|error| format!("the thread for logins: {error}"))?;
         runtime.spawn(platform::allocator::release_periodically());
         let handle = runtime.handle().clone();
@@ -48,11 +47,7 @@ impl BackEndThread {
 
     /// Wraps a back end in its request limiter, and connects it to this thread.
     pub fn open(&self, back_end: Arc<dyn BackEnd>, trial: Option<DefaultAclTrial>) -> Arc<OpenBackEnd> {
-        Arc::new(OpenBackEnd {
-            batcher: self.batcher.clone(),
-            limiter: Arc::new(BackEndLimiter::new(back_end)),
-            trial,
-        })
+        Arc::new(OpenBackEnd { batcher: self.batcher.clone(), limiter: Arc::new(BackEndLimiter::new(back_end)), trial })
     }
 }
 
@@ -112,8 +107,6 @@ impl Method for OpenBackEnd {
         }
         let password = request.password.map(<[u8]>::to_vec);
         let (batcher, limiter) = (self.batcher.clone(), self.limiter.clone());
-        CheckOutcome::Asked(Box::new(move |done| {
-            batcher.spawn(BackEndLogin { limiter, client, password }, done)
-        }))
+        CheckOutcome::Asked(Box::new(move |done| batcher.spawn(BackEndLogin { limiter, client, password }, done)))
     }
 }

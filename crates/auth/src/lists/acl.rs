@@ -26,17 +26,14 @@ impl Acl {
 
     /// Removes an entry. `words` is the part of its record key after the kind and name.
     pub fn remove(&mut self, words: &[&str]) {
-        let (time, topic) =
-            (self.times.remove(&*words.join("\0")), words.first().copied().unwrap_or_default());
+        let (time, topic) = (self.times.remove(&*words.join("\0")), words.first().copied().unwrap_or_default());
         let first = match time {
             Some(time) => self.runs.partition_point(|run| last_of(run).time_and_topic() < (time, topic)),
             None if self.times.is_empty() => 0,
             None => return,
         };
         let mut runs = self.runs.iter().enumerate().skip(first);
-        if let Some((run, at)) =
-            runs.find_map(|(n, run)| Some((n, run.iter().position(|it| it.has_key(words))?)))
-        {
+        if let Some((run, at)) = runs.find_map(|(n, run)| Some((n, run.iter().position(|it| it.has_key(words))?))) {
             self.runs[run].remove(at);
             if self.runs[run].is_empty() {
                 self.runs.remove(run);
@@ -57,8 +54,7 @@ impl Acl {
             let later = run.split_off(RUN_MAX / 2);
             self.runs.insert(number + 1, later);
             if self.times.is_empty() {
-                self.times =
-                    self.runs.iter().flatten().map(|it| (it.key_suffix().into(), it.created_at)).collect();
+                self.times = self.runs.iter().flatten().map(|it| (it.key_suffix().into(), it.created_at)).collect();
             }
         }
     }

@@ -12,8 +12,7 @@ use crate::passwords::is_legacy;
 use verified::VerifiedPasswordCache;
 
 /// A dummy hash that no password matches. Comparing with it takes as long as comparing with a newly created hash.
-const STAND_IN: &str =
-    "$argon2id$v=19$m=19456,t=2,p=1$c3RhbmRpbnN0YW5kaW4$AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
+const STAND_IN: &str = "$argon2id$v=19$m=19456,t=2,p=1$c3RhbmRpbnN0YW5kaW4$AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
 
 /// The authentication method for the built-in users, which are replicated in the cluster.
 pub(crate) struct BuiltInUsers(Arc<RwLock<Lists>>);
@@ -76,9 +75,7 @@ mod tests {
         let cost = |hash: &String| hash.rsplitn(3, '$').nth(2).unwrap_or_default().to_owned();
         let unknown: Vec<String> = pad_with_dummy_hashes(vec![], 2).iter().map(cost).collect();
         assert_eq!(unknown, [cost(&new), cost(&new)], "the stand-in has the parameters of a new hash");
-        for known in
-            [vec![new.clone()], vec![old.clone()], vec![new.clone(), old], vec![new.clone(), new.clone()]]
-        {
+        for known in [vec![new.clone()], vec![old.clone()], vec![new.clone(), old], vec![new.clone(), new.clone()]] {
             let argon2 = |hashes: Vec<String>| {
                 let costly = hashes.iter().filter(|hash| hash.starts_with("$argon2id$"));
                 costly.map(cost).collect::<Vec<_>>()

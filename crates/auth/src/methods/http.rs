@@ -25,8 +25,7 @@ use body::{Body, Decision};
 const FORM: &str = "application/x-www-form-urlencoded";
 const JSON: &str = "application/json";
 /// Placeholders that a parameter may have as its whole value.
-const PLACEHOLDERS: [&str; 13] =
-    ["%u", "%c", "%P", "%a", "%r", "%p", "%C", "%d", "%m", "%A", "%t", "%Q", "%R"];
+const PLACEHOLDERS: [&str; 13] = ["%u", "%c", "%P", "%a", "%r", "%p", "%C", "%d", "%m", "%A", "%t", "%Q", "%R"];
 
 /// An HTTP service that authenticates and authorizes clients.
 pub(crate) struct WebService {
@@ -61,14 +60,9 @@ impl WebService {
     async fn is_superuser(&self, facts: &PlaceholderValues<'_>) -> bool {
         let Some(endpoint) = &self.superuser else { return false };
         match endpoint.send_request(facts).await {
-            Ok(answer) => {
-                answer.is_some_and(|(status, body)| status == StatusCode::OK && body.grants_superuser())
-            }
+            Ok(answer) => answer.is_some_and(|(status, body)| status == StatusCode::OK && body.grants_superuser()),
             Err(fault) => {
-                tracing::warn!(
-                    why = fault.reason(),
-                    "a client is not a superuser, as the service cannot be asked"
-                );
+                tracing::warn!(why = fault.reason(), "a client is not a superuser, as the service cannot be asked");
                 false
             }
         }
@@ -84,11 +78,7 @@ impl BackEnd for WebService {
         request_time_limit(self.limits)
     }
 
-    fn login<'a>(
-        &'a self,
-        client: &'a ClientProfile,
-        password: Option<&'a [u8]>,
-    ) -> BackEndFuture<'a, LoginAnswer> {
+    fn login<'a>(&'a self, client: &'a ClientProfile, password: Option<&'a [u8]>) -> BackEndFuture<'a, LoginAnswer> {
         Box::pin(async move {
             let facts = &PlaceholderValues { client, password, acl: None };
             let Some(endpoint) = &self.login else { return Ok(LoginAnswer::Unknown) };
@@ -100,8 +90,7 @@ impl BackEnd for WebService {
                 200 if said.decision() == Decision::Deny => Denial::NotAuthorized,
                 // The JSON was truncated and may lack the mountpoint, without which the client could reach others' topics.
                 200 if said.is_cut_json => {
-                    let why =
-                        format!("{} answered with more than {BODY_BYTES_MAX} bytes of JSON", endpoint.shown);
+                    let why = format!("{} answered with more than {BODY_BYTES_MAX} bytes of JSON", endpoint.shown);
                     return Err(Fault::BadAnswer(why));
                 }
                 200 => {
@@ -197,10 +186,8 @@ impl Endpoint {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static(FORM));
         }
         for (name, value) in &request.headers {
-            let header =
-                HeaderName::from_bytes(name.as_bytes()).map_err(|why| format!("header {name}: {why}"))?;
-            let value =
-                HeaderValue::from_str(value.reveal()).map_err(|why| format!("header {name}: {why}"))?;
+            let header = HeaderName::from_bytes(name.as_bytes()).map_err(|why| format!("header {name}: {why}"))?;
+            let value = HeaderValue::from_str(value.reveal()).map_err(|why| format!("header {name}: {why}"))?;
             headers.insert(header, value);
         }
         let content_type = headers.get(CONTENT_TYPE).map_or(&[][..], HeaderValue::as_bytes);
@@ -215,11 +202,7 @@ impl Endpoint {
             is_post: request.is_post,
             is_json: content_type.starts_with(JSON.as_bytes()),
             headers,
-            params: request
-                .params
-                .iter()
-                .map(|(name, value)| (name.clone(), param(value.reveal())))
-                .collect(),
+            params: request.params.iter().map(|(name, value)| (name.clone(), param(value.reveal()))).collect(),
             service: Client::new(&url, &settings.tls, limits, settings.pool_size)?,
         })
     }
@@ -245,8 +228,7 @@ impl Endpoint {
             request
         };
         let answer = self.service.send(request).await;
-        let (status, body, header) =
-            answer.map_err(|why| Fault::NoAnswer(format!("{} {why}", self.shown)))?;
+        let (status, body, header) = answer.map_err(|why| Fault::NoAnswer(format!("{} {why}", self.shown)))?;
         Ok(Some((status, self.decode_body(body, header.as_ref().map_or(&[][..], HeaderValue::as_bytes))?)))
     }
 

@@ -53,9 +53,7 @@ impl JwtVerifier {
             }
         }
         if let Some(path) = &settings.pubkey {
-            fixed.extend(
-                keys::read(path).map_err(|why| format!("auth.jwt.pubkey: {}: {why}", path.display()))?,
-            );
+            fixed.extend(keys::read(path).map_err(|why| format!("auth.jwt.pubkey: {}: {why}", path.display()))?);
         }
         let key_set = settings
             .jwks
@@ -132,11 +130,7 @@ impl BackEnd for JwtVerifier {
         self.settings.jwks_timeout.saturating_mul(2)
     }
 
-    fn login<'a>(
-        &'a self,
-        client: &'a ClientProfile,
-        password: Option<&'a [u8]>,
-    ) -> BackEndFuture<'a, LoginAnswer> {
+    fn login<'a>(&'a self, client: &'a ClientProfile, password: Option<&'a [u8]>) -> BackEndFuture<'a, LoginAnswer> {
         Box::pin(async move {
             match self.token_text(client, password) {
                 Some(text) => self.check(client, text).await,
@@ -188,9 +182,7 @@ impl<'a> Token<'a> {
 
     /// Returns whether one of the keys has signed the token, with an algorithm of that key.
     fn is_signed_by_any(&self, keys: &[Key]) -> bool {
-        keys.iter().any(|key| {
-            key.supports_algorithm(&self.algorithm) && key.has_signed(self.signed, &self.signature)
-        })
+        keys.iter().any(|key| key.supports_algorithm(&self.algorithm) && key.has_signed(self.signed, &self.signature))
     }
 
     /// Returns whether verifying the token's signature takes at most about 0.1 ms.
@@ -216,11 +208,9 @@ fn decode_base64(text: &[u8]) -> Option<Vec<u8>> {
 /// Checks the claims `exp`, `iat` and `nbf`, if present. No clock skew is tolerated.
 fn is_valid_now(claims: &Value) -> bool {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
-    let is_reached = |name: &str| {
-        claims.get(name).is_none_or(|claim| claim_unix_seconds(claim).is_some_and(|at| at <= now))
-    };
-    let is_over =
-        claims.get("exp").is_some_and(|claim| claim_unix_seconds(claim).is_none_or(|end| end <= now));
+    let is_reached =
+        |name: &str| claims.get(name).is_none_or(|claim| claim_unix_seconds(claim).is_some_and(|at| at <= now));
+    let is_over = claims.get("exp").is_some_and(|claim| claim_unix_seconds(claim).is_none_or(|end| end <= now));
     !is_over && is_reached("iat") && is_reached("nbf")
 }
 

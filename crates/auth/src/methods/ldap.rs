@@ -7,9 +7,7 @@ use std::time::Duration;
 use broker::access::rules::filter_covers;
 use broker::access::{Grant, Operation, Verdict};
 use config::{LdapBackEnd, LdapFilter};
-use connectors::ldap::{
-    BindClient, SearchClient, SearchEntry, SearchOutcome, dn_escape, ldap_escape, parse_filter,
-};
+use connectors::ldap::{BindClient, SearchClient, SearchEntry, SearchOutcome, dn_escape, ldap_escape, parse_filter};
 use connectors::{Fault, Server, TimeLimits};
 use serde_json::Value;
 
@@ -40,20 +38,13 @@ impl Ldap {
         let servers = Server::for_addresses(&settings.addresses, settings.tls.as_ref(), limits)
             .map_err(|why| format!("auth.ldap: {why}"))?;
         let fixed = |text: &str| {
-            text.replace("${username_attr}", &settings.username_attribute)
-                .replace("${device_dn}", &settings.device_dn)
+            text.replace("${username_attr}", &settings.username_attribute).replace("${device_dn}", &settings.device_dn)
         };
-        let filter = |filter: &LdapFilter| LdapFilter {
-            key: fixed(&filter.key),
-            value: fixed(&filter.value),
-            ..*filter
-        };
+        let filter =
+            |filter: &LdapFilter| LdapFilter { key: fixed(&filter.key), value: fixed(&filter.value), ..*filter };
         let filters: Vec<_> = settings.filters.iter().map(filter).collect();
         if let Some(wrong) = filters.iter().find(|filter| !is_attribute(&filter.key.replace(USER, "a"))) {
-            return Err(format!(
-                "auth.ldap.filters: the key {:?} is not the name of an attribute",
-                wrong.key
-            ));
+            return Err(format!("auth.ldap.filters: the key {:?} is not the name of an attribute", wrong.key));
         }
         Ok(Ldap {
             searches: SearchClient::new(&servers, &settings.bind_dn, &settings.bind_password),
@@ -66,18 +57,14 @@ impl Ldap {
     }
 
     /// Searches the entry of a user.
-    async fn find_user_entry(
-        &self,
-        username: &str,
-        attributes: &[&str],
-    ) -> Result<Option<SearchEntry>, Fault> {
+    async fn find_user_entry(&self, username: &str, attributes: &[&str]) -> Result<Option<SearchEntry>, Fault> {
         let (base, filter) = (self.base_dn.replace(USER, &dn_escape(username)), self.search_filter(username));
         match self.searches.find(&base, &filter, attributes).await? {
             SearchOutcome::Nothing => Ok(None),
             SearchOutcome::One(entry) => Ok(Some(entry)),
-            SearchOutcome::Several => Err(Fault::BadAnswer(format!(
-                "the directory has more than one entry for the user {username:?}"
-            ))),
+            SearchOutcome::Several => {
+                Err(Fault::BadAnswer(format!("the directory has more than one entry for the user {username:?}")))
+            }
         }
     }
 
@@ -141,11 +128,7 @@ impl BackEnd for Ldap {
         request_time_limit(self.limits)
     }
 
-    fn login<'a>(
-        &'a self,
-        client: &'a ClientProfile,
-        password: Option<&'a [u8]>,
-    ) -> BackEndFuture<'a, LoginAnswer> {
+    fn login<'a>(&'a self, client: &'a ClientProfile, password: Option<&'a [u8]>) -> BackEndFuture<'a, LoginAnswer> {
         Box::pin(async move {
             let Some(username) = username(client) else { return Ok(LoginAnswer::Unknown) };
             let attributes = ["isEnabled", &self.password_attribute];
@@ -153,8 +136,7 @@ impl BackEnd for Ldap {
             let Some(entry) = self.find_user_entry(username, needed).await? else {
                 return Ok(LoginAnswer::Unknown);
             };
-            if attribute_values(&entry, "isEnabled").iter().any(|value| value.eq_ignore_ascii_case(b"FALSE"))
-            {
+            if attribute_values(&entry, "isEnabled").iter().any(|value| value.eq_ignore_ascii_case(b"FALSE")) {
                 return Ok(LoginAnswer::Deny(Denial::NotAuthorized));
             }
             // A bind with an empty password is an anonymous bind, which succeeds for everybody (RFC 4513, 5.1.2).
@@ -163,9 +145,7 @@ impl BackEnd for Ldap {
             };
             let (is_correct, denial) =
                 match (&self.binds, attribute_values(&entry, &self.password_attribute).as_slice()) {
-                    (Some(binds), _) => {
-                        (binds.verify_password(&entry.dn, password).await?, Denial::NotAuthorized)
-                    }
+                    (Some(binds), _) => (binds.verify_password(&entry.dn, password).await?, Denial::NotAuthorized),
                     (None, []) => return Ok(LoginAnswer::Unknown),
                     (None, stored) => {
                         let of_entry = |fault: Fault| {
@@ -207,8 +187,7 @@ impl BackEnd for Ldap {
             let who = client.as_subject();
             let mut filters = attributes.iter().flat_map(|attribute| attribute_values(&entry, attribute));
             let is_allowed = filters.any(|filter| {
-                std::str::from_utf8(filter)
-                    .is_ok_and(|filter| filter_covers(filter, topic, &who, Verdict::Allow))
+                std::str::from_utf8(filter).is_ok_and(|filter| filter_covers(filter, topic, &who, Verdict::Allow))
             });
             if is_allowed {
                 Ok(Some(Verdict::Allow))

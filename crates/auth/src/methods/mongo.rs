@@ -113,11 +113,7 @@ impl BackEnd for Mongo {
         self.settings.answer_limit.saturating_mul(3)
     }
 
-    fn login<'a>(
-        &'a self,
-        client: &'a ClientProfile,
-        password: Option<&'a [u8]>,
-    ) -> BackEndFuture<'a, LoginAnswer> {
+    fn login<'a>(&'a self, client: &'a ClientProfile, password: Option<&'a [u8]>) -> BackEndFuture<'a, LoginAnswer> {
         Box::pin(async move {
             let settings = &self.settings;
             let fields: Vec<&str> = settings.password_fields.iter().map(String::as_str).collect();
@@ -162,16 +158,13 @@ impl BackEnd for Mongo {
             if found.len() > DOCUMENTS_MAX as usize {
                 return Err(Fault::BadAnswer(format!("acl_query finds more than {DOCUMENTS_MAX} documents")));
             }
-            let is_rule =
-                |document: &Document| document.contains_key("permission") && document.contains_key("action");
+            let is_rule = |document: &Document| document.contains_key("permission") && document.contains_key("action");
             let (rules, documents): (Vec<_>, Vec<_>) = found.into_iter().partition(is_rule);
-            let rules: Vec<_> =
-                rules.iter().map(|rule| serde_json::to_value(rule).unwrap_or_default()).collect();
+            let rules: Vec<_> = rules.iter().map(|rule| serde_json::to_value(rule).unwrap_or_default()).collect();
             if let Some(verdict) = rule::decide(&rules, client, operation, topic)? {
                 return Ok(Some(verdict));
             }
-            let lists =
-                documents.iter().flat_map(|document| fields.map(|field| field_as_list(document, field)));
+            let lists = documents.iter().flat_map(|document| fields.map(|field| field_as_list(document, field)));
             let mut filters = lists.flatten().filter_map(Bson::as_str);
             Ok(match filters.any(|filter| filter_allows(filter, topic, client)) {
                 true => Some(Verdict::Allow),

@@ -29,8 +29,7 @@ impl Redis {
     pub fn new(settings: &RedisBackEnd) -> Result<Redis, String> {
         let of = |why| format!("auth.redis: {why}");
         let limits = TimeLimits { connect: settings.connect_timeout, answer: settings.answer_limit };
-        let servers =
-            Server::for_addresses(&settings.addresses, settings.tls.as_ref(), limits).map_err(of)?;
+        let servers = Server::for_addresses(&settings.addresses, settings.tls.as_ref(), limits).map_err(of)?;
         let (username, password) = (settings.username.as_deref(), settings.password.as_ref());
         let options = Options { servers: &settings.servers, database: settings.database, username, password };
         Ok(Redis {
@@ -96,11 +95,7 @@ impl BackEnd for Redis {
         request_time_limit(self.limits)
     }
 
-    fn login<'a>(
-        &'a self,
-        client: &'a ClientProfile,
-        password: Option<&'a [u8]>,
-    ) -> BackEndFuture<'a, LoginAnswer> {
+    fn login<'a>(&'a self, client: &'a ClientProfile, password: Option<&'a [u8]>) -> BackEndFuture<'a, LoginAnswer> {
         Box::pin(async move {
             let Some(command) = &self.commands.auth else { return Ok(LoginAnswer::Unknown) };
             let answer = match self.run(command, client).await? {
@@ -142,9 +137,7 @@ impl BackEnd for Redis {
         Box::pin(async move {
             let Some(command) = &self.commands.acl else { return Ok(None) };
             let Value::Array(entries) = self.run(command, client).await? else {
-                return Err(Fault::BadAnswer(
-                    "the answer to acl_cmd is no list of filters and numbers".into(),
-                ));
+                return Err(Fault::BadAnswer("the answer to acl_cmd is no list of filters and numbers".into()));
             };
             let mut is_allowed = false;
             let (pairs, rest) = entries.as_chunks::<2>();
@@ -157,9 +150,8 @@ impl BackEnd for Redis {
                     continue;
                 }
                 let (filter, access) = (reply_text(filter)?, reply_text(access)?);
-                let includes = access_includes(&access, operation).map_err(|why| {
-                    Fault::BadAnswer(format!("the right for {filter:?} cannot be used: {why}"))
-                })?;
+                let includes = access_includes(&access, operation)
+                    .map_err(|why| Fault::BadAnswer(format!("the right for {filter:?} cannot be used: {why}")))?;
                 is_allowed |= includes && filter_allows(&filter, topic, client);
             }
             Ok(match (pairs, is_allowed) {

@@ -95,11 +95,8 @@ impl<D: Dialect> Sql<D> {
                 Value::Decimal(digits) if digits == "1" && D::SUPERUSER == Value::Integer(1) => Ok(true),
                 // As in 4.4, a value of another type makes no superuser.
                 value if value.number() == Some(1) => {
-                    let why = format!(
-                        "the column {} has {value}, but only {} counts",
-                        table.columns.concat(),
-                        D::SUPERUSER
-                    );
+                    let why =
+                        format!("the column {} has {value}, but only {} counts", table.columns.concat(), D::SUPERUSER);
                     self.superuser_errors.treat_as_not_superuser(D::NAME, Fault::BadAnswer(why))
                 }
                 _ => Ok(false),
@@ -119,9 +116,7 @@ fn stored_password(table: &Table, names_columns: bool) -> Result<Option<HashAndS
         _ => return Err("it returns several rows; add `limit 1`".into()),
     };
     if row.is_empty() || row.len() > 2 {
-        return Err(
-            "it must return one column with the password hash, or two with the hash and the salt".into()
-        );
+        return Err("it must return one column with the password hash, or two with the hash and the salt".into());
     }
     let is_named = table.columns.iter().zip(["password", "salt"]).all(|(name, expected)| name == expected);
     if names_columns && !is_named {
@@ -145,11 +140,7 @@ impl<D: Dialect> BackEnd for Sql<D> {
         request_time_limit(self.limits)
     }
 
-    fn login<'a>(
-        &'a self,
-        client: &'a ClientProfile,
-        password: Option<&'a [u8]>,
-    ) -> BackEndFuture<'a, LoginAnswer> {
+    fn login<'a>(&'a self, client: &'a ClientProfile, password: Option<&'a [u8]>) -> BackEndFuture<'a, LoginAnswer> {
         Box::pin(async move {
             let Some(query) = &self.auth_query else { return Ok(LoginAnswer::Unknown) };
             let table = self.run_query(query, client).await?;
@@ -187,8 +178,8 @@ impl<D: Dialect> BackEnd for Sql<D> {
             let mut table = self.run_query(query, client).await?;
             // Use the rows of all result sets, because a later result set may deny the operation.
             table.rows.append(&mut table.later_rows);
-            let rules = acl::rules_from_rows(&table.rows)
-                .map_err(|why| Fault::BadAnswer(format!("acl_query: {why}")))?;
+            let rules =
+                acl::rules_from_rows(&table.rows).map_err(|why| Fault::BadAnswer(format!("acl_query: {why}")))?;
             Ok(rules.first_match(&client.as_subject(), operation, topic).map(|(_, rule)| rule.verdict))
         })
     }

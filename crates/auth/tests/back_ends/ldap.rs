@@ -6,9 +6,7 @@ use broker::access::Operation;
 
 use crate::process::slapd::{self, server};
 use crate::process::{certificates, connections, free_port};
-use crate::requests::{
-    authorize, back_end, client, documented, fault_of, login, login_in_time, try_back_end, within,
-};
+use crate::requests::{authorize, back_end, client, documented, fault_of, login, login_in_time, try_back_end, within};
 
 /// A user name, its password in the directory, and more lines of its entry.
 const CLIENTS: &[(&str, &str, &str)] = &[
@@ -53,8 +51,7 @@ fn fill(dir: &Path, more_configuration: &str) {
              objectClass: mqttSecurity\nuid: {uid}\nuserPassword: {password}\n{more}\n"
         );
     }
-    entries +=
-        "dn: uid=none,ou=device,dc=emqx,dc=io\nobjectClass: mqttDevice\nobjectClass: mqttUser\nuid: none\n\n";
+    entries += "dn: uid=none,ou=device,dc=emqx,dc=io\nobjectClass: mqttDevice\nobjectClass: mqttUser\nuid: none\n\n";
     entries += &documented("Back end LDAP", "ldif");
     slapd::fill(dir, more_configuration, &entries);
 }
@@ -214,10 +211,7 @@ async fn settings_say_where_a_client_is() {
             "auth.ldap.filters.1.key = a\nauth.ldap.filters.1.value = b\nauth.ldap.filters.1.op = or\n",
             "auth.ldap.filters.1.op",
         ),
-        (
-            "auth.ldap.ssl = true\nauth.ldap.ssl.verify = verify_peer\nauth.ldap.ssl.cacertfile = x.pem\n",
-            "x.pem",
-        ),
+        ("auth.ldap.ssl = true\nauth.ldap.ssl.verify = verify_peer\nauth.ldap.ssl.cacertfile = x.pem\n", "x.pem"),
     ];
     for (lines, cause) in wrong {
         let why = try_back_end("emqx_auth_ldap", lines).map(|_| ()).unwrap_err();
@@ -233,10 +227,8 @@ async fn directories_use_tls() {
     fill(dir.path(), tls);
     let directory = server(dir.path(), "ldaps", port);
     let path = |name: &str| dir.path().join(name).display().to_string();
-    let checked =
-        format!("auth.ldap.ssl.verify = verify_peer\nauth.ldap.ssl.cacertfile = {}\n", path("ca.pem"));
-    let with =
-        |more: &str| back_end("emqx_auth_ldap", &format!("{}auth.ldap.ssl = true\n{more}", settings(port)));
+    let checked = format!("auth.ldap.ssl.verify = verify_peer\nauth.ldap.ssl.cacertfile = {}\n", path("ca.pem"));
+    let with = |more: &str| back_end("emqx_auth_ldap", &format!("{}auth.ldap.ssl = true\n{more}", settings(port)));
     let user = client("ssha");
     let named = format!("{checked}auth.ldap.ssl.server_name_indication = localhost\n");
     for lines in ["", &named, &format!("{named}auth.ldap.bind_as_user = true\n")] {
@@ -253,11 +245,7 @@ async fn directories_use_tls() {
     let configuration = std::fs::read_to_string(path("slapd.conf")).unwrap();
     std::fs::write(path("slapd.conf"), format!("TLSVerifyClient demand\n{configuration}")).unwrap();
     let _directory = server(dir.path(), "ldaps", port);
-    let own = format!(
-        "auth.ldap.ssl.certfile = {}\nauth.ldap.ssl.keyfile = {}\n",
-        path("server.pem"),
-        path("key.pem")
-    );
+    let own = format!("auth.ldap.ssl.certfile = {}\nauth.ldap.ssl.keyfile = {}\n", path("server.pem"), path("key.pem"));
     assert_eq!(login(&*with(&own), &user, Some("1234")).await, "in");
     assert!(login(&*with(""), &user, Some("1234")).await.starts_with("fault"));
 }
@@ -274,9 +262,7 @@ async fn the_second_server_answers_while_the_first_is_in_trouble() {
     fill(other.path(), "");
     let arguments = ["-d", "0", "-f", "slapd.conf", "-h", &format!("ldap://127.0.0.2:{port}/")];
     let _second = crate::process::Process::start("/usr/sbin/slapd", &arguments, other.path(), "slapd");
-    crate::process::wait_for("the second server", || {
-        std::net::TcpStream::connect(("127.0.0.2", port)).is_ok()
-    });
+    crate::process::wait_for("the second server", || std::net::TcpStream::connect(("127.0.0.2", port)).is_ok());
     let alone = format!("{}auth.ldap.timeout = 1h\n", settings(port));
     let both = format!("{alone}auth.ldap.servers = 127.0.0.1,127.0.0.2\nauth.ldap.bind_as_user = true\n");
 
@@ -293,11 +279,7 @@ async fn the_second_server_answers_while_the_first_is_in_trouble() {
     for ((name, _), concerns) in troubles.into_iter().zip(["server", "server", "server", "query", "client"]) {
         assert_eq!(fault_of(&*back_end("emqx_auth_ldap", &alone), name).await, concerns, "{name}");
         if concerns == "server" {
-            assert_eq!(
-                login(&*back_end("emqx_auth_ldap", &both), &client(name), Some("1234")).await,
-                "in",
-                "{name}"
-            );
+            assert_eq!(login(&*back_end("emqx_auth_ldap", &both), &client(name), Some("1234")).await, "in", "{name}");
         }
     }
 }

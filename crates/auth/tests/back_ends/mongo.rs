@@ -107,11 +107,7 @@ async fn documents_decide() {
         ("nobody", Operation::PUBLISH, "a", "none"),
     ];
     for (name, operation, topic, expected) in rights {
-        assert_eq!(
-            authorize(&*mongo, &client(name), operation, topic).await,
-            expected,
-            "{name} {operation:?} {topic}"
-        );
+        assert_eq!(authorize(&*mongo, &client(name), operation, topic).await, expected, "{name} {operation:?} {topic}");
     }
 
     crate::requests::check_qos_and_retain(&*mongo, "none").await;
@@ -228,10 +224,8 @@ async fn accounts_and_tls_are_used() {
     );
     server.restart(&format!("{tls} --tlsAllowConnectionsWithoutCertificates"));
 
-    let base =
-        format!("{SELECTORS}{ACCOUNT}auth.mongo.server = localhost:{}\nauth.mongo.ssl = on\n", server.port);
-    let checked =
-        format!("{base}auth.mongo.ssl.verify = true\nauth.mongo.ssl.cacertfile = {}\n", path("ca.pem"));
+    let base = format!("{SELECTORS}{ACCOUNT}auth.mongo.server = localhost:{}\nauth.mongo.ssl = on\n", server.port);
+    let checked = format!("{base}auth.mongo.ssl.verify = true\nauth.mongo.ssl.cacertfile = {}\n", path("ca.pem"));
     let by_address = format!("{checked}auth.mongo.server = 127.0.0.1:{}\n", server.port);
     for lines in [
         base.clone(),
@@ -337,13 +331,7 @@ async fn fields_may_be_binary_and_no_acl_entry_is_left_out() {
     assert_eq!(login(&*mongo, &client("u"), Some("p")).await, "in");
     assert_eq!(login(&*mongo, &client("u"), Some("q")).await, "NotAuthorized");
     assert_eq!(fault_of(&*mongo, "odd").await, "client");
-    assert!(
-        login(&*mongo, &client("odd"), Some("p")).await.contains("the field login.salt has the type Boolean")
-    );
+    assert!(login(&*mongo, &client("odd"), Some("p")).await.contains("the field login.salt has the type Boolean"));
     assert_eq!(authorize(&*mongo, &client("u"), Operation::PUBLISH, "1101").await, "allow");
-    assert!(
-        authorize(&*mongo, &client("odd"), Operation::PUBLISH, "1")
-            .await
-            .contains("more than 10000 documents")
-    );
+    assert!(authorize(&*mongo, &client("odd"), Operation::PUBLISH, "1").await.contains("more than 10000 documents"));
 }

@@ -108,10 +108,7 @@ async fn acl_entries_are_lists_of_filters(port: u16, redis: &dyn BackEnd) {
     run(port, &["HSET", "mqtt_acl:u", "in/+", "1", "out/#", "2", "both", "3", "dev-%c/%u", "3", "none", "0"]);
     run(port, &["HSET", "mqtt_acl:bad", "a", "3", "b", "yes"]);
     run(port, &["SET", "mqtt_acl:text", "a"]);
-    run(
-        port,
-        &["HSET", "mqtt_acl:five", "five/%c", r#"{"action": "publish", "qos": [0, 1], "retain": false}"#],
-    );
+    run(port, &["HSET", "mqtt_acl:five", "five/%c", r#"{"action": "publish", "qos": [0, 1], "retain": false}"#]);
     run(port, &["HSET", "mqtt_acl:five", "five/+", r#"{"action": "subscribe", "qos": 2}"#, "word", "all"]);
     run(port, &["HSET", "mqtt_acl:five-bad", "#", r#"{"action": "all", "qos": 3}"#]);
     crate::requests::check_qos_and_retain(redis, "deny").await;
@@ -153,10 +150,7 @@ async fn accounts_databases_and_tls_are_used() {
     let with = |more: &str| back_end("emqx_auth_redis", &format!("{base}{more}"));
     let account = "auth.redis.username = broker\nauth.redis.password = secret\n";
     let tls = |authority: &str| {
-        format!(
-            "{account}auth.redis.ssl = on\nauth.redis.ssl.verify = true\nauth.redis.cafile = {}\n",
-            path(authority)
-        )
+        format!("{account}auth.redis.ssl = on\nauth.redis.ssl.verify = true\nauth.redis.cafile = {}\n", path(authority))
     };
     let u = client("u");
     assert_eq!(login(&*with(&tls("ca.pem")), &u, Some("p")).await, "in");
@@ -165,12 +159,9 @@ async fn accounts_databases_and_tls_are_used() {
     assert!(refused.contains("certificate is refused"), "{refused}");
     let clear = login(&*with(account), &u, Some("p")).await;
     assert!(clear.starts_with("fault"), "{clear}");
-    let wrong = login(
-        &*with("auth.redis.username = broker\nauth.redis.password = pw-x\nauth.redis.ssl = on\n"),
-        &u,
-        None,
-    )
-    .await;
+    let wrong =
+        login(&*with("auth.redis.username = broker\nauth.redis.password = pw-x\nauth.redis.ssl = on\n"), &u, None)
+            .await;
     assert!(wrong.contains("WRONGPASS") && !wrong.contains("pw-x"), "{wrong}");
     let none = login(&*with("auth.redis.ssl = on\n"), &u, Some("p")).await;
     assert!(none.contains("Authentication required"), "{none}");
@@ -180,8 +171,7 @@ async fn accounts_databases_and_tls_are_used() {
     let encrypted = format!("{account}auth.redis.ssl = on\n");
     assert!(login(&*with(&encrypted), &u, Some("p")).await.starts_with("fault"));
     for group in ["auth.redis.ssl", "auth.redis"] {
-        let own =
-            format!("{group}.certfile = {}\n{group}.keyfile = {}\n", path("server.pem"), path("key.pem"));
+        let own = format!("{group}.certfile = {}\n{group}.keyfile = {}\n", path("server.pem"), path("key.pem"));
         assert_eq!(login(&*with(&(encrypted.clone() + &own)), &u, Some("p")).await, "in", "{group}");
     }
 }
@@ -248,14 +238,10 @@ async fn sentinels_name_the_master() {
          sentinel down-after-milliseconds mymaster 60000\nsentinel failover-timeout mymaster 3000\n"
     );
     std::fs::write(dir.path().join("sentinel.conf"), lines).unwrap();
-    let _sentinel =
-        Process::start("redis-sentinel", &["sentinel.conf"], dir.path(), "sentinel").listening(sentinel);
-    wait_for("the sentinel's replica", || {
-        run(sentinel, &["SENTINEL", "REPLICAS", "mymaster"]).contains("runid")
-    });
-    let lines = format!(
-        "auth.redis.type = sentinel\nauth.redis.server = 127.0.0.1:{absent},127.0.0.1:{sentinel}\n{COMMANDS}"
-    );
+    let _sentinel = Process::start("redis-sentinel", &["sentinel.conf"], dir.path(), "sentinel").listening(sentinel);
+    wait_for("the sentinel's replica", || run(sentinel, &["SENTINEL", "REPLICAS", "mymaster"]).contains("runid"));
+    let lines =
+        format!("auth.redis.type = sentinel\nauth.redis.server = 127.0.0.1:{absent},127.0.0.1:{sentinel}\n{COMMANDS}");
     let redis = back_end("emqx_auth_redis", &format!("{lines}auth.redis.sentinel = mymaster\n"));
     assert_eq!(login(&*redis, &client("u"), Some("p")).await, "in");
     run(first, &["HSET", "mqtt_user:u", "password", "p2"]);
@@ -293,23 +279,14 @@ async fn a_cluster_is_asked_where_the_key_is() {
     let mut nodes: Vec<Option<Process>> = ports.iter().zip(&tls_ports).map(node).collect();
     let address = |port: u16| format!("127.0.0.1:{port}");
     let cluster = |words: &[&str]| {
-        let output =
-            Command::new("redis-cli").arg("--cluster").args(words).arg("--cluster-yes").output().unwrap();
+        let output = Command::new("redis-cli").arg("--cluster").args(words).arg("--cluster-yes").output().unwrap();
         assert!(output.status.success(), "{words:?}: {}", String::from_utf8_lossy(&output.stdout));
     };
     cluster(&["create", &address(ports[0]), &address(ports[1]), &address(ports[2])]);
-    let is_ready =
-        || ports[..3].iter().all(|port| run(*port, &["CLUSTER", "INFO"]).contains("cluster_state:ok"));
+    let is_ready = || ports[..3].iter().all(|port| run(*port, &["CLUSTER", "INFO"]).contains("cluster_state:ok"));
     wait_for("the cluster", is_ready);
     let master = run(ports[1], &["CLUSTER", "MYID"]).trim().to_owned();
-    cluster(&[
-        "add-node",
-        &address(ports[3]),
-        &address(ports[0]),
-        "--cluster-slave",
-        "--cluster-master-id",
-        &master,
-    ]);
+    cluster(&["add-node", &address(ports[3]), &address(ports[0]), "--cluster-slave", "--cluster-master-id", &master]);
     let names: Vec<String> = (0..30).map(|number| format!("user {number}")).collect();
     for name in &names {
         run(ports[0], &["-c", "HSET", &format!("mqtt_user:{name}"), "password", name]);
@@ -340,10 +317,7 @@ async fn a_cluster_is_asked_where_the_key_is() {
     let [from, to] = [ports[0], ports[2]].map(|port| run(port, &["CLUSTER", "MYID"]).trim().to_owned());
     run(ports[2], &["CLUSTER", "SETSLOT", &slot, "IMPORTING", &from]);
     run(ports[0], &["CLUSTER", "SETSLOT", &slot, "MIGRATING", &to]);
-    assert_eq!(
-        run(ports[0], &["MIGRATE", "127.0.0.1", &tls_ports[2].to_string(), &key, "0", "60000"]),
-        "OK\n"
-    );
+    assert_eq!(run(ports[0], &["MIGRATE", "127.0.0.1", &tls_ports[2].to_string(), &key, "0", "60000"]), "OK\n");
     assert_eq!(login(&*redis, &client(name), Some(name)).await, "in");
     for port in [ports[2], ports[0], ports[1]] {
         run(port, &["CLUSTER", "SETSLOT", &slot, "NODE", &to]);
@@ -376,16 +350,14 @@ async fn a_cluster_is_asked_where_the_key_is() {
 async fn a_node_that_has_left_the_cluster_is_passed_over() {
     let dir = tempfile::tempdir().expect("a directory");
     let ports @ [removed, member] = [free_port(), free_port()];
-    let _nodes = ports.map(|port| {
-        server(dir.path(), port, &format!("--cluster-enabled yes --cluster-port {}", free_port()))
-    });
+    let _nodes =
+        ports.map(|port| server(dir.path(), port, &format!("--cluster-enabled yes --cluster-port {}", free_port())));
     for port in ports {
         run(port, &["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]);
         wait_for("the slots", || run(port, &["HSET", "mqtt_user:u", "password", "p"]) == "1\n");
     }
-    let lines = format!(
-        "{COMMANDS}auth.redis.type = cluster\nauth.redis.server = 127.0.0.1:{removed},127.0.0.1:{member}\n"
-    );
+    let lines =
+        format!("{COMMANDS}auth.redis.type = cluster\nauth.redis.server = 127.0.0.1:{removed},127.0.0.1:{member}\n");
     let leave = |port| assert_eq!(run(port, &["FLUSHALL"]) + &run(port, &["CLUSTER", "RESET"]), "OK\nOK\n");
     let [running, restarted] = [(); 2].map(|()| back_end("emqx_auth_redis", &lines));
     assert_eq!(login(&*running, &client("u"), Some("p")).await, "in");
@@ -411,20 +383,12 @@ async fn the_second_server_answers_while_the_first_is_in_trouble() {
         if options.is_empty() {
             first.signal("STOP");
         } else {
-            assert_eq!(
-                fault_of(&*back_end("emqx_auth_redis", &settings(port)), "u").await,
-                "server",
-                "{options}"
-            );
+            assert_eq!(fault_of(&*back_end("emqx_auth_redis", &settings(port)), "u").await, "server", "{options}");
         }
         let both = format!(
             "{COMMANDS}auth.redis.server = 127.0.0.1:{port},127.0.0.1:{second}\nauth.redis.query_timeout = 1h\n"
         );
-        assert_eq!(
-            login(&*back_end("emqx_auth_redis", &both), &client("u"), Some("p")).await,
-            "in",
-            "{options}"
-        );
+        assert_eq!(login(&*back_end("emqx_auth_redis", &both), &client("u"), Some("p")).await, "in", "{options}");
     }
 }
 
@@ -438,18 +402,13 @@ async fn values_may_be_any_bytes_and_errors_of_super_cmd_mean_no() {
     run(port, &["SET", "mqtt_user:text", "p"]);
     run(port, &["ACL", "SETUSER", "default", "-strlen"]);
     let with = |line: &str| {
-        let salted =
-            "auth.redis.auth_cmd = HMGET mqtt_user:%u password salt\nauth.redis.password_hash = salt,sha";
+        let salted = "auth.redis.auth_cmd = HMGET mqtt_user:%u password salt\nauth.redis.password_hash = salt,sha";
         back_end("emqx_auth_redis", &format!("{}{salted}\nauth.redis.{line}\n", settings(port)))
     };
     for (command, concerns) in
         [("GET mqtt_user:%u", "client"), ("NONSENSE", "query"), ("HGET %u", "query"), ("STRLEN %u", "query")]
     {
-        assert_eq!(
-            login(&*with(&format!("super_cmd = {command}")), &client("u"), Some("p")).await,
-            "in",
-            "{command}"
-        );
+        assert_eq!(login(&*with(&format!("super_cmd = {command}")), &client("u"), Some("p")).await, "in", "{command}");
         assert_eq!(fault_of(&*with(&format!("auth_cmd = {command}")), "u").await, concerns, "{command}");
     }
     let raw = with("auth_cmd = HGET mqtt_user:%u raw\nauth.redis.password_hash = plain");

@@ -10,8 +10,7 @@ use connectors::Fault;
 /// Returns the examples of a language in a section of `docs/guide/back-ends.md`.
 pub fn documented(section: &str, language: &str) -> String {
     let page = std::fs::read_to_string("../../docs/guide/back-ends.md").expect("reads the page");
-    let section =
-        page.split("\n## ").find(|text| text.starts_with(section)).expect("the page has this section");
+    let section = page.split("\n## ").find(|text| text.starts_with(section)).expect("the page has this section");
     let blocks = section.split("\n```").filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n'));
     blocks.collect::<Vec<_>>().join("\n") + "\n"
 }
@@ -32,8 +31,7 @@ pub fn try_back_end(plugin: &str, lines: &str) -> Result<Arc<dyn BackEnd>, Strin
     write("etc/emqx.conf", "");
     write("data/loaded_plugins", &format!("{{{plugin}, true}}.\n"));
     write(&format!("etc/plugins/{plugin}.conf"), lines);
-    let settings =
-        config::load(root.path(), &config::Environment::default()).map_err(|why| why.to_string())?;
+    let settings = config::load(root.path(), &config::Environment::default()).map_err(|why| why.to_string())?;
     Ok(auth::open_back_ends(&settings)?.remove(0))
 }
 
@@ -74,12 +72,7 @@ pub async fn fault_of(back_end: &dyn BackEnd, username: &str) -> &'static str {
 }
 
 /// Asks for an ACL entry and returns the answer in a word: `allow`, `deny`, `none` or `fault: REASON`.
-pub async fn authorize(
-    back_end: &dyn BackEnd,
-    client: &ClientProfile,
-    operation: Operation,
-    topic: &str,
-) -> String {
+pub async fn authorize(back_end: &dyn BackEnd, client: &ClientProfile, operation: Operation, topic: &str) -> String {
     match back_end.authorize(client, operation, topic).await {
         Ok(Some(Verdict::Allow)) => "allow".into(),
         Ok(Some(Verdict::Deny)) => "deny".into(),
@@ -101,11 +94,7 @@ pub async fn check_qos_and_retain(back_end: &dyn BackEnd, otherwise: &str) {
         (Operation::Subscribe { qos: QoS::ExactlyOnce }, "five/c1", "allow"),
         (Operation::Subscribe { qos: QoS::AtLeastOnce }, "five/c1", otherwise),
     ] {
-        assert_eq!(
-            authorize(back_end, &client("five"), operation, topic).await,
-            expected,
-            "{operation:?} {topic}"
-        );
+        assert_eq!(authorize(back_end, &client("five"), operation, topic).await, expected, "{operation:?} {topic}");
     }
     let fault = authorize(back_end, &client("five-bad"), Operation::PUBLISH, "five/c1").await;
     assert!(is_expected(&fault, "qos is 3, not 0, 1, 2"), "{fault}");
@@ -142,7 +131,5 @@ pub async fn login_in_time(back_end: &dyn BackEnd, client: &ClientProfile, passw
 
 /// Checks that a time limit ends a request. After a stall of this process the request is polled first, so the check holds.
 pub async fn within<T>(seconds: u64, request: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(seconds), request)
-        .await
-        .expect("the time limit of the settings applies")
+    tokio::time::timeout(Duration::from_secs(seconds), request).await.expect("the time limit of the settings applies")
 }

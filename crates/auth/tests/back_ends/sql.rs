@@ -9,17 +9,9 @@ use broker::access::Operation;
 use crate::requests::{authorize, back_end, client, fault_of, is_expected, login};
 
 /// Checks the answer to a client with the password `p`. `queries`: `auth_query` and `super_query`.
-async fn check_login(
-    plugin: &str,
-    mut lines: String,
-    queries: [&str; 2],
-    client: &ClientProfile,
-    expected: &str,
-) {
+async fn check_login(plugin: &str, mut lines: String, queries: [&str; 2], client: &ClientProfile, expected: &str) {
     let prefix = plugin.replace("emqx_auth_", "auth.");
-    for (key, query) in
-        ["auth_query", "super_query"].iter().zip(queries).filter(|(_, query)| !query.is_empty())
-    {
+    for (key, query) in ["auth_query", "super_query"].iter().zip(queries).filter(|(_, query)| !query.is_empty()) {
         lines += &format!("{prefix}.{key} = {query}\n");
     }
     let database = back_end(plugin, &lines);
@@ -73,10 +65,7 @@ async fn check_acl(plugin: &str, lines: &str, cases: &[(&str, &str)]) {
         let database = back_end(plugin, &format!("{lines}{prefix}.acl_query = {query}\n"));
         for _ in 0..2 {
             let answer = authorize(&*database, &who, Operation::PUBLISH, "a").await;
-            assert!(
-                answer == *expected || expected.contains(' ') && answer.contains(expected),
-                "{query}: {answer}"
-            );
+            assert!(answer == *expected || expected.contains(' ') && answer.contains(expected), "{query}: {answer}");
         }
     }
 }

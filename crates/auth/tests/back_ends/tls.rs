@@ -21,8 +21,7 @@ async fn certificates_of_guides_are_verified() {
     certificates(dir);
     let sign = |name: &str, extension: &str| {
         std::fs::write(dir.join("extension"), extension).unwrap();
-        let options =
-            "x509 -req -in server.csr -CA ca.pem -CAkey key.pem -CAcreateserial -extfile extension -days 2";
+        let options = "x509 -req -in server.csr -CA ca.pem -CAkey key.pem -CAcreateserial -extfile extension -days 2";
         openssl(dir, &format!("{options} -out {name}.pem"));
     };
     sign("device", "extendedKeyUsage=clientAuth");
@@ -63,8 +62,7 @@ async fn certificates_of_guides_are_verified() {
 
 fn s_server(dir: &Path, certificate: &str, port: u16, version: &str) -> Process {
     let (certificate, address) = (format!("{certificate}.pem"), format!("127.0.0.1:{port}"));
-    let arguments =
-        ["s_server", "-accept", &address, "-cert", &certificate, "-key", "key.pem", "-quiet", version];
+    let arguments = ["s_server", "-accept", &address, "-cert", &certificate, "-key", "key.pem", "-quiet", version];
     let server = Process::start("openssl", &arguments, dir, "s_server");
     wait_for("s_server", || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok());
     server

@@ -20,11 +20,7 @@ pub(super) struct ChangingSubscriber {
 
 impl ChangingSubscriber {
     pub fn new(seed: u64) -> ChangingSubscriber {
-        ChangingSubscriber {
-            subscriber: Subscriber::new(CHANGING),
-            dice: Dice::new(seed, "changes"),
-            due_at: None,
-        }
+        ChangingSubscriber { subscriber: Subscriber::new(CHANGING), dice: Dice::new(seed, "changes"), due_at: None }
     }
 }
 
@@ -48,9 +44,7 @@ impl Session for ChangingSubscriber {
     }
 
     fn poll(&mut self, run: &Run, out: &mut Vec<u8>) {
-        if !run.is_publishing.load(Ordering::Relaxed)
-            || self.due_at.take_if(|at| *at <= Instant::now()).is_none()
-        {
+        if !run.is_publishing.load(Ordering::Relaxed) || self.due_at.take_if(|at| *at <= Instant::now()).is_none() {
             return;
         }
         let (spec, subscribes) = (&SUBSCRIBERS[CHANGING], self.dice.roll(0..2) == 0);

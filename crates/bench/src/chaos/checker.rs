@@ -4,9 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::workload::{
-    self, ARCHIVE, BULK, CHANGING, Message, PUBLISHERS, SINK, SUBSCRIBERS, SubscriberSpec, WILLS,
-};
+use super::workload::{self, ARCHIVE, BULK, CHANGING, Message, PUBLISHERS, SINK, SUBSCRIBERS, SubscriberSpec, WILLS};
 
 /// An observation of a client, or of the script.
 #[derive(Clone, Copy, Debug)]
@@ -324,9 +322,7 @@ impl Checker {
         self.undelivered
             .difference(&self.excused)
             .filter(|(_, consumer)| mark.absent != Some(*consumer))
-            .filter(|(message, _)| {
-                message.number < mark.published[message.publisher] && self.is_acknowledged(*message)
-            })
+            .filter(|(message, _)| message.number < mark.published[message.publisher] && self.is_acknowledged(*message))
             .filter(|(message, consumer)| self.subscription(consumer, *message) == Subscription::InForce)
             .filter(|(_, consumer)| *consumer != SUBSCRIBERS[ARCHIVE].consumer() || dropped.next().is_none())
             .map(|(message, consumer)| format!("{consumer} did not get {message:?}"))

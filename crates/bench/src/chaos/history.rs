@@ -50,10 +50,6 @@ impl State {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let (hour, minute, second) = (now.as_secs() / 3600 % 24, now.as_secs() / 60 % 60, now.as_secs() % 60);
         // The next flush reports an error that lasts.
-        let _ = writeln!(
-            self.file,
-            "{hour:02}:{minute:02}:{second:02}.{:03} {source} {text}",
-            now.subsec_millis()
-        );
+        let _ = writeln!(self.file, "{hour:02}:{minute:02}:{second:02}.{:03} {source} {text}", now.subsec_millis());
     }
 }

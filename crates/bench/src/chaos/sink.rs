@@ -25,12 +25,7 @@ pub(super) fn run(history: &History, is_over: &AtomicBool, address: SocketAddr) 
 
 /// Transactions do not commit in the order of their ids, so the highest id is no cursor. Each query deletes the rows of the previous
 /// answer instead. A lost answer then hides no row.
-fn read(
-    history: &History,
-    is_over: &AtomicBool,
-    address: SocketAddr,
-    checked: &mut Vec<String>,
-) -> io::Result<()> {
+fn read(history: &History, is_over: &AtomicBool, address: SocketAddr, checked: &mut Vec<String>) -> io::Result<()> {
     let mut database = Postgres::connect(address, TIMEOUT)?;
     while !is_over.load(Ordering::Relaxed) {
         let rows = database.query(&format!(

@@ -15,10 +15,7 @@ fn option(long: &'static str, short: Option<char>, default: &'static str, help: 
 
 /// An option with an optional value: `--clean`, `--clean true`, `-C false`.
 fn switch(long: &'static str, short: Option<char>, default: &'static str, help: &'static str) -> Arg {
-    option(long, short, default, help)
-        .value_parser(value_parser!(bool))
-        .num_args(0..=1)
-        .default_missing_value("true")
+    option(long, short, default, help).value_parser(value_parser!(bool)).num_args(0..=1).default_missing_value("true")
 }
 
 fn number_option(arg: Arg) -> Arg {
@@ -30,20 +27,12 @@ fn broker_options(command: Command, version: &'static str) -> Command {
     command
         .disable_help_flag(true)
         .arg(Arg::new("help").long("help").action(ArgAction::Help).help("this help"))
-        .arg(option(
-            "host",
-            Some('h'),
-            "localhost",
-            "host names or addresses, HOST or HOST:PORT, with commas between",
-        ))
+        .arg(option("host", Some('h'), "localhost", "host names or addresses, HOST or HOST:PORT, with commas between"))
         .arg(
             option("port", Some('p'), "", "the broker's port [default: 1883, 8883 with TLS]")
                 .value_parser(value_parser!(u16)),
         )
-        .arg(
-            option("version", Some('V'), version, "MQTT version: 3 (3.1), 4 (3.1.1), 5")
-                .value_parser(["3", "4", "5"]),
-        )
+        .arg(option("version", Some('V'), version, "MQTT version: 3 (3.1), 4 (3.1.1), 5").value_parser(["3", "4", "5"]))
         .arg(switch("ssl", Some('S'), "false", "TLS"))
         .arg(switch("ws", None, "false", "WebSocket"))
         .arg(option("ws-path", None, "/mqtt", "path of the WebSocket"))
@@ -153,9 +142,7 @@ fn gateways_command() -> Command {
         .name("gateways")
         .about("Measures MQTT-SN, STOMP, CoAP and LwM2M, with nodes that it starts on this host")
         .mut_args(|arg| match arg.get_id().as_str() {
-            "parts" => {
-                arg.default_values(part_names(gateways::PARTS)).value_parser(part_names(gateways::PARTS))
-            }
+            "parts" => arg.default_values(part_names(gateways::PARTS)).value_parser(part_names(gateways::PARTS)),
             "rounds" => arg.default_value("9"),
             "secs" => arg.default_value("0.5"),
             "scale" => arg.help("multiplies devices, messages and rates"),
@@ -180,8 +167,7 @@ fn sinks_command() -> Command {
 }
 
 fn operations_command() -> Command {
-    let parts =
-        "upgrade-quorum,upgrade-memory,upgrade-earlier,hand-over,latency-quorum,latency-memory,setting";
+    let parts = "upgrade-quorum,upgrade-memory,upgrade-earlier,hand-over,latency-quorum,latency-memory,setting";
     durable_command()
         .name("operations")
         .about("Measures upgrades, drains and changes of settings, with nodes that it starts on this host")
@@ -270,28 +256,20 @@ fn pub_command() -> Command {
         .arg(option("message", Some('m'), "", "the payload itself"))
         .arg(switch("retain", Some('r'), "false", "retained messages"))
         .arg(number_option(option("limit", Some('L'), "0", "stop after so many messages; 0: never")))
-        .arg(number_option(option(
-            "inflight",
-            Some('F'),
-            "1",
-            "messages of QoS 1 and 2 on their way per client",
-        )))
+        .arg(number_option(option("inflight", Some('F'), "1", "messages of QoS 1 and 2 on their way per client")))
 }
 
 fn run_command() -> Command {
-    broker_options(
-        Command::new("run").about("Runs the loads that brokers are compared by, against one broker"),
-        "4",
-    )
-    .arg(Arg::new("scenario").num_args(0..).help("which; none: all. `run list` names them"))
-    .arg(option(
-        "pid",
-        None,
-        "",
-        "the processes whose CPU and memory count; without it, those that listen on the ports of this host",
-    ))
-    .arg(switch("on-demand", None, "false", "each line of standard input starts a round").hide(true))
-    .args(size_options())
+    broker_options(Command::new("run").about("Runs the loads that brokers are compared by, against one broker"), "4")
+        .arg(Arg::new("scenario").num_args(0..).help("which; none: all. `run list` names them"))
+        .arg(option(
+            "pid",
+            None,
+            "",
+            "the processes whose CPU and memory count; without it, those that listen on the ports of this host",
+        ))
+        .arg(switch("on-demand", None, "false", "each line of standard input starts a round").hide(true))
+        .args(size_options())
 }
 
 fn compare_command() -> Command {
@@ -339,12 +317,7 @@ fn size_options() -> Vec<Arg> {
         option("secs", None, "2", "length of the measured part").value_parser(value_parser!(f64)),
         number_option(option("size", Some('s'), "100", "bytes of a payload")),
         number_option(option("window", Some('w'), "64", "messages of a publisher on their way")),
-        number_option(option(
-            "filters",
-            None,
-            "100",
-            "filters of each client where subscriptions are counted",
-        )),
+        number_option(option("filters", None, "100", "filters of each client where subscriptions are counted")),
         option("scale", None, "1", "multiplies clients, subscriptions and messages that are counted")
             .value_parser(value_parser!(f64)),
     ]

@@ -66,8 +66,7 @@ impl<'c> Runner<'c> {
         let before = process::stolen_time()?;
         let answer = processes.request()?;
         // An attempt with faulty deliveries always counts.
-        let is_faulty =
-            FAULTS.iter().any(|fault| answer["figures"][fault].as_f64().is_some_and(|count| count != 0.0));
+        let is_faulty = FAULTS.iter().any(|fault| answer["figures"][fault].as_f64().is_some_and(|count| count != 0.0));
         let stolen = if is_faulty { Duration::ZERO } else { process::stolen_time()?.saturating_sub(before) };
         if answer["repeats"] == true {
             // The next broker gets the same core.
@@ -75,10 +74,7 @@ impl<'c> Runner<'c> {
             self.started = Some(Ok(processes));
         }
         let figures = answer["figures"].as_object().ok_or("no figures")?;
-        Ok((
-            figures.iter().filter_map(|(name, value)| Some((name.clone(), value.as_f64()?))).collect(),
-            stolen,
-        ))
+        Ok((figures.iter().filter_map(|(name, value)| Some((name.clone(), value.as_f64()?))).collect(), stolen))
     }
 
     fn take_processes(&mut self) -> Result<Processes, String> {
@@ -97,8 +93,7 @@ impl<'c> Runner<'c> {
         command.args(["--ws", &(needs == Needs::WebSocket).to_string()]);
         command.args(["-h", &hosts.join(","), "--pid", &pids.join(",")]);
         command.args(sizes.iter().map(|(name, value)| format!("--{name}={value}")));
-        let generator =
-            command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+        let generator = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
         Ok(Processes { nodes, generator })
     }
 }
@@ -112,9 +107,7 @@ struct Processes {
 impl Processes {
     /// Lets the generator run a round, and returns its answer.
     fn request(&mut self) -> Fallible<Value> {
-        let Child { stdin: Some(input), stdout: Some(output), stderr: Some(errors), .. } =
-            &mut self.generator
-        else {
+        let Child { stdin: Some(input), stdout: Some(output), stderr: Some(errors), .. } = &mut self.generator else {
             return Err("the load generator has no pipes".into());
         };
         let mut text = String::new();

@@ -36,19 +36,13 @@ impl Installation {
         // A hot upgrade appends new values.
         let value = |name: &str| {
             let value = variables.lines().rev().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
-            value
-                .map(|value| value.trim_matches('"'))
-                .ok_or_else(|| format!("{} lacks {name}", file.display()))
+            value.map(|value| value.trim_matches('"')).ok_or_else(|| format!("{} lacks {name}", file.display()))
         };
         let version = value("REL_VSN")?.to_owned();
         if !version.starts_with("4.4") {
             return Err(format!("{} has EMQ X {version}, not 4.4", root.display()).into());
         }
-        Ok(Installation {
-            root: fs::canonicalize(root)?,
-            version,
-            runtime: format!("erts-{}", value("ERTS_VSN")?),
-        })
+        Ok(Installation { root: fs::canonicalize(root)?, version, runtime: format!("erts-{}", value("ERTS_VSN")?) })
     }
 
     /// Returns the command that starts the node.
@@ -67,28 +61,17 @@ impl Installation {
         }
         home.write(VARIABLES, &variables)?;
         home.write("etc/vm.args", VM_ARGS)?;
-        home.write(
-            "etc/emqx.conf",
-            &(settings::emqx(home, scenario.needs, cookie) + &self.settings(scenario)?),
-        )?;
+        home.write("etc/emqx.conf", &(settings::emqx(home, scenario.needs, cookie) + &self.settings(scenario)?))?;
         home.write("etc/plugins/emqx_retainer.conf", "retainer.storage_type = ram\n")?;
         home.write("etc/plugins/emqx_auth_mnesia.conf", &settings::users())?;
         // Without these two files the node would load its defaults, which include telemetry.
         let logs_in = scenario.needs == Needs::Login;
-        home.write(
-            "data/loaded_plugins",
-            &format!("{{emqx_retainer, true}}.\n{{emqx_auth_mnesia, {logs_in}}}.\n"),
-        )?;
+        home.write("data/loaded_plugins", &format!("{{emqx_retainer, true}}.\n{{emqx_auth_mnesia, {logs_in}}}.\n"))?;
         home.write("data/loaded_modules", "{emqx_mod_presence, false}.\n")?;
         let mut command = home.command(home.path.join("bin/emqx"));
         // The user's EMQX_ variables would override the settings.
-        command
-            .env_clear()
-            .envs(std::env::vars_os().filter(|(name, _)| name == "PATH" || name == "LD_LIBRARY_PATH"));
-        command
-            .env("HOME", &home.path)
-            .env("EMQX_NODE_NAME", node_name(home.ports))
-            .env("EMQX_NODE_COOKIE", cookie);
+        command.env_clear().envs(std::env::vars_os().filter(|(name, _)| name == "PATH" || name == "LD_LIBRARY_PATH"));
+        command.env("HOME", &home.path).env("EMQX_NODE_NAME", node_name(home.ports)).env("EMQX_NODE_COOKIE", cookie);
         command.arg("foreground").current_dir(&home.path);
         Ok(command)
     }
@@ -116,8 +99,7 @@ impl Installation {
         }
         // Early versions lack these settings.
         let schema = fs::read_to_string(self.root.join("releases").join(&self.version).join("emqx.schema"))?;
-        for key in ["node.dist_use_interface", "rpc.tcp_server_ip"].iter().filter(|&key| schema.contains(key))
-        {
+        for key in ["node.dist_use_interface", "rpc.tcp_server_ip"].iter().filter(|&key| schema.contains(key)) {
             lines += &format!("{key} = 127.0.0.1\n");
         }
         Ok(lines)
@@ -138,8 +120,7 @@ mod tests {
             fs::create_dir_all(package.path.join(part)).unwrap();
         }
         let mut variables =
-            "REL_VSN=\"4.3.1\"\nERTS_VSN=\"12\"\nRUNNER_DATA_DIR=/var/lib/emqx\nRUNNER_USER=emqx\n"
-                .to_owned();
+            "REL_VSN=\"4.3.1\"\nERTS_VSN=\"12\"\nRUNNER_DATA_DIR=/var/lib/emqx\nRUNNER_USER=emqx\n".to_owned();
         package.write(VARIABLES, &variables).unwrap();
         assert!(refusal().contains("4.3.1, not 4.4"));
         variables += "REL_VSN=\"4.4.19\"";

@@ -11,7 +11,8 @@ use crate::fleet::LOGIN;
 use crate::ports::Ports;
 
 /// The password of [`LOGIN`] as Mosquitto and FlashMQ store it: one round of SHA-512 with a salt.
-const PASSWORD_HASH: &str = "$6$ZmxvY2ttcWJlbmNo$oS4XtPNEMWV9qXi+X9sMlB9lIeOkjXCtdTvZ8DK6foiWkPZvZJF8i64I6X+6ucq4hI/SquyqSUffROXoQy1qWQ==";
+const PASSWORD_HASH: &str =
+    "$6$ZmxvY2ttcWJlbmNo$oS4XtPNEMWV9qXi+X9sMlB9lIeOkjXCtdTvZ8DK6foiWkPZvZJF8i64I6X+6ucq4hI/SquyqSUffROXoQy1qWQ==";
 
 /// The directory, ports and cores of one broker. The directory is removed when this value is dropped.
 pub(super) struct Home {

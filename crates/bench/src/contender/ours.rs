@@ -22,17 +22,13 @@ pub(super) fn install(release: &Path, home: &Home, needs: Needs, cookie: &str) -
     copy_tree(&release.join("etc"), &home.path.join("etc"))?;
     let mut lines = settings::emqx(home, needs, cookie);
     lines += "node.dist_use_interface = 127.0.0.1\nzone.external.enable_acl = on\nacl_file = etc/acl.conf\n";
-    let ships_quorum =
-        fs::read_to_string(release.join("etc/emqx.conf"))?.lines().any(|line| line == QUORUM.trim());
+    let ships_quorum = fs::read_to_string(release.join("etc/emqx.conf"))?.lines().any(|line| line == QUORUM.trim());
     if needs == Needs::Quorum || ships_quorum && needs != Needs::Memory {
         lines += QUORUM;
     }
     home.write("etc/emqx.conf", &lines)?;
     for plugin in ["management", "dashboard"] {
-        home.write(
-            &format!("etc/plugins/emqx_{plugin}.conf"),
-            &format!("{plugin}.listener.http = 127.0.0.1:0\n"),
-        )?;
+        home.write(&format!("etc/plugins/emqx_{plugin}.conf"), &format!("{plugin}.listener.http = 127.0.0.1:0\n"))?;
     }
     if needs == Needs::Login {
         home.write("etc/plugins/emqx_auth_mnesia.conf", &settings::users())?;
@@ -59,7 +55,6 @@ pub(super) fn join(nodes: &[Running]) -> Fallible<()> {
 fn control(home: &Home, words: &[&str]) -> Fallible<String> {
     let output = Command::new(home.path.join("bin/emqx_ctl")).args(words).current_dir(&home.path).output()?;
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    let failed =
-        || format!("emqx_ctl {}: {said}{}", words.join(" "), String::from_utf8_lossy(&output.stderr));
+    let failed = || format!("emqx_ctl {}: {said}{}", words.join(" "), String::from_utf8_lossy(&output.stderr));
     if output.status.success() { Ok(said) } else { Err(failed().into()) }
 }

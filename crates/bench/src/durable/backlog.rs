@@ -42,10 +42,7 @@ pub(super) fn through_kill(options: &Options, nodes: usize) -> Fallible<()> {
     let begun = Instant::now();
     cluster.nodes.iter_mut().try_for_each(Node::start)?;
     cluster.nodes.iter().try_for_each(|node| resume(node.address(), "probe0", 0, LIMIT))?;
-    println!(
-        "- after kill -9 of all nodes, each has resumed a session in {:.2?} (goal: 5 s)",
-        begun.elapsed()
-    );
+    println!("- after kill -9 of all nodes, each has resumed a session in {:.2?} (goal: 5 s)", begun.elapsed());
     drain(&cluster.nodes[nodes - 1], count + 1)?;
     print_each(&cluster, "peak memory since the restart, MB", peak)?;
     print_each(&cluster, "written since the restart, MB", |node| Ok(disk::written(node.pid())? as f64 / MB))?;
@@ -53,9 +50,7 @@ pub(super) fn through_kill(options: &Options, nodes: usize) -> Fallible<()> {
     while begun.elapsed() < LIMIT && cluster.nodes.iter().any(|node| journal(node) > DRAINED_BYTES as f64) {
         thread::sleep(Duration::from_secs(1));
     }
-    print_each(&cluster, &format!("disk {} s later, MB", begun.elapsed().as_secs()), |node| {
-        Ok(journal(node) / MB)
-    })
+    print_each(&cluster, &format!("disk {} s later, MB", begun.elapsed().as_secs()), |node| Ok(journal(node) / MB))
 }
 
 /// A follower misses a hundredth of the queue, and then a quarter.
@@ -89,9 +84,7 @@ pub(super) fn returning_node(options: &Options) -> Fallible<()> {
 pub(super) fn new_node(options: &Options) -> Fallible<()> {
     let (mut cluster, count) = start(options, 2)?;
     fill(&cluster.nodes[0], 0..count)?;
-    let least = process::resident(cluster.nodes[0].pid())?.min(process::resident(cluster.nodes[1].pid())?)
-        as f64
-        / MB;
+    let least = process::resident(cluster.nodes[0].pid())?.min(process::resident(cluster.nodes[1].pid())?) as f64 / MB;
     let begun = Instant::now();
     cluster.grow(options, &setup(options, 1))?;
     await_copies(&cluster)?;
@@ -110,8 +103,7 @@ fn setup(options: &Options, nodes: usize) -> Setup {
 
 /// Returns nodes with one absent session, and the number of messages for it.
 fn start(options: &Options, nodes: usize) -> Fallible<(Cluster, u64)> {
-    let (cluster, count) =
-        (Cluster::start(options, &setup(options, nodes))?, options.backlog_bytes / PAYLOAD_BYTES);
+    let (cluster, count) = (Cluster::start(options, &setup(options, nodes))?, options.backlog_bytes / PAYLOAD_BYTES);
     create_offline(&cluster, 0..1, own_topic)?;
     println!("{count} messages of {PAYLOAD_BYTES} bytes for an absent session, with {}:", SETTINGS.trim());
     Ok((cluster, count))

@@ -28,8 +28,7 @@ pub(super) fn burst(options: &Options) -> Fallible<()> {
     create_offline(&cluster, 0..sessions, |_| own_topic(0))?;
     println!("{BROADCASTS} messages at once to {sessions} offline sessions, with {}:", SETTINGS.trim());
     let begun = Instant::now();
-    let (queued, pause) =
-        beside_bystanders(&cluster, || broadcast(&cluster, BROADCASTS, options.payload_bytes))?;
+    let (queued, pause) = beside_bystanders(&cluster, || broadcast(&cluster, BROADCASTS, options.payload_bytes))?;
     let refused = usize::from(BROADCASTS) - queued;
     println!("- {queued} are queued and {refused} refused, in {:.1?}", begun.elapsed());
     println!("- longest pause of another client: {pause:.1?}");
@@ -50,10 +49,7 @@ pub(super) fn pause(options: &Options) -> Fallible<()> {
     for _ in 0..options.rounds {
         let begun = Instant::now();
         let (queued, pause) = beside_bystanders(&cluster, || broadcast(&cluster, 1, options.payload_bytes))?;
-        println!(
-            "- {queued} queued in {:.1?}; longest pause of another client: {pause:.1?}",
-            begun.elapsed()
-        );
+        println!("- {queued} queued in {:.1?}; longest pause of another client: {pause:.1?}", begun.elapsed());
     }
     Ok(())
 }
@@ -79,8 +75,7 @@ fn broadcast(cluster: &Cluster, count: u16, bytes: usize) -> Fallible<usize> {
     let mut connection = BlockingConnection::open(cluster.nodes[0].address(), &options, PING_EVERY)?;
     for id in 1..=count {
         let payload = format!("{id:>bytes$}");
-        PublishTemplate::new(Version::V5, &own_topic(0), 1, false, payload.as_bytes())
-            .write(&mut connection.out, id);
+        PublishTemplate::new(Version::V5, &own_topic(0), 1, false, payload.as_bytes()).write(&mut connection.out, id);
     }
     let (begun, mut answers, mut queued) = (Instant::now(), 0, 0);
     while answers < count {
@@ -101,8 +96,7 @@ fn beside_bystanders<T>(cluster: &Cluster, work: impl FnOnce() -> Fallible<T>) -
     let is_over = &AtomicBool::new(false);
     thread::scope(|scope| {
         let nodes = cluster.addresses().into_iter().cycle().take(BYSTANDERS * cluster.nodes.len());
-        let all: Vec<_> =
-            nodes.enumerate().map(|(n, node)| scope.spawn(move || ping(node, n, is_over))).collect();
+        let all: Vec<_> = nodes.enumerate().map(|(n, node)| scope.spawn(move || ping(node, n, is_over))).collect();
         let result = work();
         is_over.store(true, Ordering::Relaxed);
         let mut longest = Duration::ZERO;

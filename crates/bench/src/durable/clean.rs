@@ -72,13 +72,9 @@ pub(super) fn instructions(options: &Options) -> Fallible<()> {
     };
     let program = options.against.as_ref().unwrap_or(&options.ours).clone();
     println!("Instructions in user space; `memory` is {} (goal: +2 %):", program.display());
-    let (memory, quorum) =
-        (count_all(Setup { program, ..counted(Kind::Memory) })?, count_all(counted(Kind::Quorum))?);
+    let (memory, quorum) = (count_all(Setup { program, ..counted(Kind::Memory) })?, count_all(counted(Kind::Quorum))?);
     for (((name, ..), memory), quorum) in loads.iter().zip(memory).zip(quorum) {
-        println!(
-            "- {name}: memory {memory:.0}, quorum {quorum:.0}, {:+.1} %",
-            (quorum / memory - 1.0) * 100.0
-        );
+        println!("- {name}: memory {memory:.0}, quorum {quorum:.0}, {:+.1} %", (quorum / memory - 1.0) * 100.0);
     }
     Ok(())
 }

@@ -37,18 +37,13 @@ pub(super) fn subscribe(
 ) -> Fallible<Vec<usize>> {
     let specs: Vec<_> = numbers.clone().map(|n| ClientSpec::persistent(client_id(n)).at(node(n))).collect();
     let ids = connect_all(connections, &specs, BATCH)?;
-    let filters: Vec<_> =
-        numbers.zip(&ids).map(|(n, &id)| Subscriptions { id, filters: vec![filter(n)] }).collect();
+    let filters: Vec<_> = numbers.zip(&ids).map(|(n, &id)| Subscriptions { id, filters: vec![filter(n)] }).collect();
     subscribe_all(connections, &filters, 1, 1, 1)?;
     Ok(ids)
 }
 
 /// Creates sessions on all nodes in turn, and disconnects their clients.
-pub(super) fn create_offline(
-    cluster: &Cluster,
-    numbers: Range<usize>,
-    filter: fn(usize) -> String,
-) -> Fallible<()> {
+pub(super) fn create_offline(cluster: &Cluster, numbers: Range<usize>, filter: fn(usize) -> String) -> Fallible<()> {
     let mut connections = cluster.connections()?;
     for first in numbers.clone().step_by(BATCH) {
         if first > 0 && first % 100_000 == 0 {
@@ -60,11 +55,7 @@ pub(super) fn create_offline(
     Ok(())
 }
 
-pub(crate) fn open(
-    address: SocketAddr,
-    spec: &ClientSpec,
-    will: Option<Will<'_>>,
-) -> io::Result<BlockingConnection> {
+pub(crate) fn open(address: SocketAddr, spec: &ClientSpec, will: Option<Will<'_>>) -> io::Result<BlockingConnection> {
     let options = Connect {
         version: Version::V4,
         client_id: &spec.client_id,
@@ -79,12 +70,7 @@ pub(crate) fn open(
 }
 
 /// Publishes to each topic at QoS 1, `window` messages at a time. Payloads are random, so that no broker can compress them.
-pub(super) fn publish(
-    address: SocketAddr,
-    topics: &[String],
-    payload_bytes: usize,
-    window: usize,
-) -> Fallible<()> {
+pub(super) fn publish(address: SocketAddr, topics: &[String], payload_bytes: usize, window: usize) -> Fallible<()> {
     let mut connection = open(address, &ClientSpec::clean("filler".to_owned()), None)?;
     let (mut random, mut payload) = (RandomState::new().build_hasher(), vec![0; payload_bytes]);
     for batch in topics.chunks(window) {
@@ -117,22 +103,14 @@ pub(crate) fn await_packets(
 }
 
 /// Connects a persistent client again and again until it has a CONNACK and so many different messages.
-pub(super) fn resume(
-    address: SocketAddr,
-    client_id: &str,
-    messages: usize,
-    limit: Duration,
-) -> io::Result<()> {
+pub(super) fn resume(address: SocketAddr, client_id: &str, messages: usize, limit: Duration) -> io::Result<()> {
     let (begun, mut payloads) = (Instant::now(), BTreeSet::new());
     let mut attempt = || {
         let mut connection = open(address, &ClientSpec::persistent(client_id.to_owned()), None)?;
         let mut is_accepted = false;
         while !is_accepted || payloads.len() < messages {
             if begun.elapsed() > limit {
-                return Err(io::Error::other(format!(
-                    "timed out with {} of {messages} messages",
-                    payloads.len()
-                )));
+                return Err(io::Error::other(format!("timed out with {} of {messages} messages", payloads.len())));
             }
             connection.turn(|packet, out| {
                 is_accepted = true;

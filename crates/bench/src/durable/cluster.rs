@@ -63,8 +63,7 @@ impl Cluster {
     /// Waits until all nodes vote and have the whole log. Returns the index of the leader.
     pub fn await_leader(&self) -> Fallible<usize> {
         retry(|| {
-            let status: Value =
-                serde_json::from_slice(&self.nodes[0].control(&["durable", "status", "--json"])?)?;
+            let status: Value = serde_json::from_slice(&self.nodes[0].control(&["durable", "status", "--json"])?)?;
             let role = |node: &Node| {
                 let name = node_name(node.ports);
                 let replica = &status["nodes"].as_array()?.iter().find(|row| row["node"] == name)?["replica"];
@@ -72,9 +71,7 @@ impl Cluster {
             };
             let voters = self.nodes.iter().filter(|node| role(node) == Some("voter")).count();
             let leader = self.nodes.iter().position(|node| role(node) == Some("leader"));
-            leader
-                .filter(|_| voters + 1 == self.nodes.len())
-                .ok_or_else(|| format!("not healthy: {status}").into())
+            leader.filter(|_| voters + 1 == self.nodes.len()).ok_or_else(|| format!("not healthy: {status}").into())
         })
     }
 
@@ -158,10 +155,8 @@ impl Node {
 
     /// Returns the bytes that the open TCP connections of the node have received.
     pub fn received(&self) -> Fallible<u64> {
-        let output = Command::new("ss")
-            .arg("-tinpHO")
-            .output()
-            .map_err(|e| format!("ss (apt-get install iproute2): {e}"))?;
+        let output =
+            Command::new("ss").arg("-tinpHO").output().map_err(|e| format!("ss (apt-get install iproute2): {e}"))?;
         let (text, own) = (String::from_utf8_lossy(&output.stdout), format!("pid={},", self.pid()));
         let words = text.lines().filter(|line| line.contains(&own)).flat_map(str::split_whitespace);
         Ok(words.filter_map(|word| word.strip_prefix("bytes_received:")?.parse::<u64>().ok()).sum())
@@ -177,11 +172,7 @@ impl Node {
     pub fn stop(&mut self) -> Fallible<()> {
         let stop = Command::new(self.home.join("bin/emqx")).arg("stop").output()?;
         if !stop.status.success() {
-            return Err(format!(
-                "emqx stop: {}",
-                String::from_utf8_lossy(&[stop.stdout, stop.stderr].concat())
-            )
-            .into());
+            return Err(format!("emqx stop: {}", String::from_utf8_lossy(&[stop.stdout, stop.stderr].concat())).into());
         }
         Ok(self.child.wait().map(drop)?)
     }

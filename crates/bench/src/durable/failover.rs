@@ -37,12 +37,7 @@ pub(super) fn run(options: &Options) -> Fallible<()> {
 }
 
 /// Kills a node whose clients have not read their messages yet. Returns the time of each client.
-fn fail_over(
-    options: &Options,
-    cluster: &mut Cluster,
-    victim: usize,
-    first: usize,
-) -> Fallible<Vec<Duration>> {
+fn fail_over(options: &Options, cluster: &mut Cluster, victim: usize, first: usize) -> Fallible<Vec<Duration>> {
     let (mut connections, numbers) = (cluster.connections()?, first..first + CLIENTS);
     subscribe(&mut connections, numbers.clone(), |_| victim, own_topic)?;
     let topics: Vec<String> = numbers.clone().cycle().take(CLIENTS * QUEUED).map(own_topic).collect();
@@ -55,8 +50,5 @@ fn fail_over(
             thread::spawn(move || resume(address, &client_id(n), QUEUED, LIMIT).map(|()| killed_at.elapsed()))
         })
         .collect();
-    Ok(clients
-        .into_iter()
-        .map(|client| client.join().expect("a client does not panic"))
-        .collect::<io::Result<_>>()?)
+    Ok(clients.into_iter().map(|client| client.join().expect("a client does not panic")).collect::<io::Result<_>>()?)
 }

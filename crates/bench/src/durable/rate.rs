@@ -29,9 +29,7 @@ pub(super) fn ours(options: &Options) -> Fallible<()> {
     let (memory, local, quorum) = (run(Kind::Memory, 1)?, run(Kind::Local, 1)?, run(Kind::Quorum, 1)?);
     run(Kind::Quorum, 3)?;
     println!("\nMessages per CPU-second on one node, relative to memory:");
-    for (at, window) in
-        options.windows.iter().enumerate().take(memory.len().min(local.len()).min(quorum.len()))
-    {
+    for (at, window) in options.windows.iter().enumerate().take(memory.len().min(local.len()).min(quorum.len())) {
         println!(
             "- window {window}: local {:.2}, quorum {:.2}",
             local[at].per_cpu_second / memory[at].per_cpu_second,
@@ -99,11 +97,7 @@ fn print_rows(options: &Options, setup: &Setup) -> Fallible<Vec<Rate>> {
             break;
         }
         traffic.set_pace(Pace::Window(window));
-        let run = traffic.run(
-            &mut connections,
-            &pids,
-            RunLength::Time { warm: WARM_UP, measure: options.measure },
-        )?;
+        let run = traffic.run(&mut connections, &pids, RunLength::Time { warm: WARM_UP, measure: options.measure })?;
         rate = run.delivered as f64 / run.time.as_secs_f64();
         println!(
             "| {} | {} | {window} | {rate:.0} | {:.1?} | {:.1?} | {:.1}µs | {:.2} + {:.2} | {} |",

@@ -17,10 +17,7 @@ pub(super) fn run(options: &Options) -> Fallible<()> {
     let each = |pid| process::resident(pid).map(|bytes| bytes.saturating_sub(empty) / sessions as u64);
     create_offline(&cluster, 0..sessions, own_topic)?;
     let node = &mut cluster.nodes[0];
-    println!(
-        "An absent session has {} bytes of memory (goal: 600, also after a restart).",
-        each(node.pid())?
-    );
+    println!("An absent session has {} bytes of memory (goal: 600, also after a restart).", each(node.pid())?);
     println!("From the start of the process until one of {sessions} sessions has its queued message:");
     for number in [sessions - 1, 0, sessions / 2] {
         publish(node.address(), &[own_topic(number)], options.payload_bytes, 1)?;

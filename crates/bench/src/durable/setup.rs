@@ -72,15 +72,11 @@ impl Setup {
         let (title, option, variants): (_, _, &[_]) = match name {
             "mosquitto" => ("Mosquitto", "-h", &[(Kind::Mosquitto, 1), (Kind::MosquittoEachChange, 1)]),
             "flashmq" => ("FlashMQ", "--version", &[(Kind::FlashMq, 1)]),
-            "nats-server" => (
-                "NATS",
-                "-v",
-                &[(Kind::Nats, 1), (Kind::NatsAlways, 1), (Kind::Nats, 3), (Kind::NatsAlways, 3)],
-            ),
+            "nats-server" => {
+                ("NATS", "-v", &[(Kind::Nats, 1), (Kind::NatsAlways, 1), (Kind::Nats, 3), (Kind::NatsAlways, 3)])
+            }
             _ => {
-                return Err(
-                    format!("no peer {name} is known; there are: mosquitto, flashmq, nats-server").into()
-                );
+                return Err(format!("no peer {name} is known; there are: mosquitto, flashmq, nats-server").into());
             }
         };
         let version = version_of(program, option, "name it with NAME=PROGRAM")?;

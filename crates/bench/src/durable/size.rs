@@ -79,8 +79,7 @@ pub(super) fn small_messages(options: &Options) -> Fallible<()> {
     }
     resume(node.address(), &client_id(1), count, 12 * LIMIT)?;
     let queued = (count * (READING_BYTES + own_topic(0).len())) as f64;
-    let (begun, times) =
-        (Instant::now(), || disk::allocated(&node.data_dir().join("replica")) as f64 / queued);
+    let (begun, times) = (Instant::now(), || disk::allocated(&node.data_dir().join("replica")) as f64 / queued);
     while times() > 5.0 && begun.elapsed() < 6 * LIMIT {
         thread::sleep(Duration::from_secs(1));
     }
@@ -98,10 +97,9 @@ fn print_growth(cluster: &Cluster, count: usize, step: impl FnOnce() -> Fallible
     let before = usage(cluster)?;
     step()?;
     let after = usage(cluster)?;
-    for (at, name) in
-        ["resident memory", "data in files", "dirtied page cache, an upper limit of the data written"]
-            .iter()
-            .enumerate()
+    for (at, name) in ["resident memory", "data in files", "dirtied page cache, an upper limit of the data written"]
+        .iter()
+        .enumerate()
     {
         let growth = before.iter().zip(&after).map(|(old, new)| new[at] as f64 - old[at] as f64);
         let cells: Vec<String> = growth.map(|bytes| format!("{:.0}", bytes / count as f64)).collect();
@@ -121,8 +119,7 @@ fn usage(cluster: &Cluster) -> Fallible<Vec<[u64; 3]>> {
         thread::sleep(Duration::from_secs(1));
     }
     cluster.await_leader()?;
-    let of = |node: &Node| {
-        Ok([process::resident(node.pid())?, disk::stored(&node.data_dir()), disk::written(node.pid())?])
-    };
+    let of =
+        |node: &Node| Ok([process::resident(node.pid())?, disk::stored(&node.data_dir()), disk::written(node.pid())?]);
     cluster.nodes.iter().map(of).collect()
 }

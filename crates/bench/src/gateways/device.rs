@@ -38,8 +38,7 @@ pub(super) enum Protocol {
 }
 
 impl Protocol {
-    pub const ALL: [Protocol; 5] =
-        [Protocol::Mqtt, Protocol::Sn, Protocol::Stomp, Protocol::Coap, Protocol::Lwm2m];
+    pub const ALL: [Protocol; 5] = [Protocol::Mqtt, Protocol::Sn, Protocol::Stomp, Protocol::Coap, Protocol::Lwm2m];
     pub const UDP: [Protocol; 3] = [Protocol::Sn, Protocol::Coap, Protocol::Lwm2m];
 
     pub fn name(self) -> &'static str {
@@ -47,11 +46,7 @@ impl Protocol {
     }
 
     pub fn socket(self) -> Fallible<Socket> {
-        Ok(Socket::new(
-            Domain::IPV4,
-            if Protocol::UDP.contains(&self) { Type::DGRAM } else { Type::STREAM },
-            None,
-        )?)
+        Ok(Socket::new(Domain::IPV4, if Protocol::UDP.contains(&self) { Type::DGRAM } else { Type::STREAM }, None)?)
     }
 }
 
@@ -109,18 +104,12 @@ impl Device {
                 format!("SUBSCRIBE\nid:1\ndestination:{down}\nreceipt:1\n\n\0").into(),
             ],
             Protocol::Coap => {
-                let options = [
-                    (OBSERVE, ""),
-                    (PATH, "mqtt"),
-                    (PATH, "down"),
-                    (PATH, name),
-                    (QUERY, &format!("c={name}")),
-                ];
+                let options =
+                    [(OBSERVE, ""), (PATH, "mqtt"), (PATH, "down"), (PATH, name), (QUERY, &format!("c={name}"))];
                 vec![coap((CON, GET, 1), b"down", &options, b"")]
             }
             Protocol::Lwm2m => {
-                let options =
-                    [(PATH, "rd"), (QUERY, &format!("ep={name}")), (QUERY, "lt=3600"), (QUERY, "lwm2m=1.0")];
+                let options = [(PATH, "rd"), (QUERY, &format!("ep={name}")), (QUERY, "lt=3600"), (QUERY, "lwm2m=1.0")];
                 vec![coap((CON, POST, 1), b"rd", &options, b"</1/0>,</3/0>")]
             }
         }
@@ -129,8 +118,7 @@ impl Device {
     /// Reads the next answer, which loopback does not split.
     pub fn read(&mut self) -> Fallible<Vec<u8>> {
         let mut buffer = [0; 512];
-        let length =
-            self.socket.read(&mut buffer).map_err(|e| format!("{}: no answer: {e}", self.protocol.name()))?;
+        let length = self.socket.read(&mut buffer).map_err(|e| format!("{}: no answer: {e}", self.protocol.name()))?;
         if let (Protocol::Sn, [7, 0x0B, high, low, ..]) = (self.protocol, buffer) {
             self.handle = vec![high, low];
         }
@@ -158,8 +146,7 @@ impl Device {
         match self.protocol {
             Protocol::Mqtt => {
                 let mut packet = Vec::new();
-                PublishTemplate::new(Version::V4, &format!("up/{name}"), qos, false, payload)
-                    .write(&mut packet, *id);
+                PublishTemplate::new(Version::V4, &format!("up/{name}"), qos, false, payload).write(&mut packet, *id);
                 packet
             }
             Protocol::Sn => sn(0x0C, &[&[qos << 5], handle, &(id * u16::from(qos)).to_be_bytes(), payload]),
@@ -234,12 +221,7 @@ fn sn(kind: u8, fields: &[&[u8]]) -> Vec<u8> {
 }
 
 /// The options are sorted, and their distances are below 13.
-fn coap(
-    (kind, code, id): (u8, u8, u16),
-    token: &[u8],
-    options: &[(u8, impl AsRef<[u8]>)],
-    payload: &[u8],
-) -> Vec<u8> {
+fn coap((kind, code, id): (u8, u8, u16), token: &[u8], options: &[(u8, impl AsRef<[u8]>)], payload: &[u8]) -> Vec<u8> {
     let mut bytes = [&[0x40 | kind << 4 | token.len() as u8, code], &id.to_be_bytes(), token].concat();
     let mut last = 0;
     for (number, value) in options {

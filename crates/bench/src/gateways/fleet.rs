@@ -48,12 +48,7 @@ pub(super) struct Gateway {
 }
 
 impl Gateway {
-    pub fn start(
-        options: &Options,
-        setup: &Setup,
-        protocol: Protocol,
-        settings: &[&str],
-    ) -> Fallible<Gateway> {
+    pub fn start(options: &Options, setup: &Setup, protocol: Protocol, settings: &[&str]) -> Fallible<Gateway> {
         let cluster = Cluster::start(options, setup)?;
         Ok(Gateway { address: load(&cluster, protocol, settings)?, cluster, protocol })
     }
@@ -64,9 +59,8 @@ impl Gateway {
 
     /// Logs these devices in, side by side.
     pub fn log_in(&self, numbers: Range<usize>) -> Fallible<Vec<Device>> {
-        let mut devices = numbers
-            .map(|number| Device::new(self.protocol, number, self.address))
-            .collect::<Fallible<Vec<_>>>()?;
+        let mut devices =
+            numbers.map(|number| Device::new(self.protocol, number, self.address)).collect::<Fallible<Vec<_>>>()?;
         let logins: Vec<_> = devices.iter().map(Device::login).collect();
         for step in 0..logins[0].len() {
             for (device, login) in devices.iter().zip(&logins) {
@@ -84,11 +78,7 @@ impl Gateway {
             let stats = String::from_utf8(self.cluster.nodes[0].control(&["broker", "stats"])?)?;
             let line = stats.lines().find(|line| line.starts_with("subscriptions.count")).unwrap_or_default();
             let is_right = line.ends_with(&format!(" {count}"));
-            if is_right {
-                Ok(())
-            } else {
-                Err(format!("{}: {line}, not {count}", self.protocol.name()).into())
-            }
+            if is_right { Ok(()) } else { Err(format!("{}: {line}, not {count}", self.protocol.name()).into()) }
         })
     }
 }
@@ -183,12 +173,7 @@ impl Fleet {
 }
 
 /// Returns the time of each message. A device reads its answer only before its next message, so no answer wakes this thread.
-fn send_evenly(
-    devices: &mut [Device],
-    delivery: Delivery,
-    count: usize,
-    time: Duration,
-) -> Fallible<Vec<Instant>> {
+fn send_evenly(devices: &mut [Device], delivery: Delivery, count: usize, time: Duration) -> Fallible<Vec<Instant>> {
     let (began, fleet, mut sent_at) = (Instant::now(), devices.len(), Vec::with_capacity(count));
     for number in 0..count + fleet {
         // A prime step keeps neighbours in memory from following one another.

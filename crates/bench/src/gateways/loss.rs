@@ -17,13 +17,10 @@ const QUIET: Duration = Duration::from_millis(500);
 
 pub(super) fn run(options: &Options) -> Fallible<()> {
     let count = options.scaled(20_000);
-    println!(
-        "{count} confirmed messages with 20 % loss in each direction and reordering (goal: none lost or twice):"
-    );
+    println!("{count} confirmed messages with 20 % loss in each direction and reordering (goal: none lost or twice):");
     for protocol in Protocol::UDP {
         let counts = send_all(&mut Fleet::start(options, protocol, DEVICES)?, count)?;
-        let [lost, twice] =
-            [0..=0, 2..=u32::MAX].map(|times| counts.iter().filter(|n| times.contains(n)).count());
+        let [lost, twice] = [0..=0, 2..=u32::MAX].map(|times| counts.iter().filter(|n| times.contains(n)).count());
         println!("- {}: {lost} lost, {twice} published twice", protocol.name());
         if lost + twice > 0 {
             return Err("a confirmed message was lost or published twice".into());

@@ -20,8 +20,7 @@ const CHANGES: usize = 9;
 pub(super) fn latency(options: &Options, kind: Kind) -> Fallible<()> {
     let cluster = Cluster::start(options, &setup(options, kind))?;
     let group = |prefix, sizes| Devices::new(plan(options, prefix, sizes), Version::V5, cluster.addresses());
-    let (mut others, mut drained) =
-        (group("others", [1_000, 0, 1_000])?, group("drained", [3_333, 1_000, 500])?);
+    let (mut others, mut drained) = (group("others", [1_000, 0, 1_000])?, group("drained", [3_333, 1_000, 500])?);
     others.direct(1..NODES);
     drained.direct(0..1);
     let mut population = Population([others, drained]);
@@ -59,15 +58,7 @@ fn reload(cluster: &Cluster) -> Fallible<()> {
 /// Evacuates the first node at the default rates. The waits are short, as they would count as quiet time.
 fn drain(cluster: &Cluster) -> Fallible<()> {
     let node = &cluster.nodes[0];
-    node.control(&[
-        "rebalance",
-        "start",
-        "--evacuation",
-        "--wait-health-check",
-        "1",
-        "--wait-takeover",
-        "2",
-    ])?;
+    node.control(&["rebalance", "start", "--evacuation", "--wait-health-check", "1", "--wait-takeover", "2"])?;
     node.control(&["rebalance", "wait"]).map(drop)
 }
 

@@ -50,15 +50,12 @@ pub(super) struct Devices {
 
 impl Devices {
     pub fn new(plan: Plan, version: Version, addresses: Vec<SocketAddr>) -> Fallible<Devices> {
-        let names =
-            (0..plan.connected + plan.absent).map(|n| format!("{}-{}-{n}", plan.prefix, version as u8));
-        let member_list =
-            MemberList::new(names.map(Device::new).collect(), plan.connected, 0..addresses.len());
+        let names = (0..plan.connected + plan.absent).map(|n| format!("{}-{}-{n}", plan.prefix, version as u8));
+        let member_list = MemberList::new(names.map(Device::new).collect(), plan.connected, 0..addresses.len());
         // One address has too few ports for 100,000 connections in a row.
         let is_local = addresses.iter().all(|address| address.ip() == Ipv4Addr::LOCALHOST);
         let sources = (2..200).filter(|_| is_local).map(|n| Ipv4Addr::new(127, 0, 0, n).into()).collect();
-        let connections =
-            Connections::new(Target { addresses, version, layers: Layers::default(), sources })?;
+        let connections = Connections::new(Target { addresses, version, layers: Layers::default(), sources })?;
         Ok(Devices { plan, connections, events: Events::with_capacity(1024), member_list, ticks: 0 })
     }
 
@@ -126,8 +123,7 @@ impl Devices {
     pub fn count(&self, totals: &mut Totals) {
         let all = &self.member_list.devices;
         all.iter().for_each(|device| device.count(totals));
-        for (device, fault) in all.iter().filter_map(|device| Some((device, device.ledger.fault()?))).take(5)
-        {
+        for (device, fault) in all.iter().filter_map(|device| Some((device, device.ledger.fault()?))).take(5) {
             eprintln!("{}, after {} reconnects: {fault}", device.name, device.counts.reconnects);
         }
     }
@@ -146,10 +142,7 @@ impl Devices {
     }
 
     /// Connects each batch of absent devices for the time of a step.
-    fn with_absent(
-        &mut self,
-        mut step: impl FnMut(&mut Devices, Range<usize>) -> Fallible<()>,
-    ) -> Fallible<()> {
+    fn with_absent(&mut self, mut step: impl FnMut(&mut Devices, Range<usize>) -> Fallible<()>) -> Fallible<()> {
         for batch in batches(self.absent()) {
             self.connect(batch.clone())?;
             step(self, batch.clone())?;
@@ -189,12 +182,7 @@ impl Devices {
     }
 
     /// Waits until each device has been done. After the limit it returns the first that has not.
-    fn wait(
-        &mut self,
-        batch: Range<usize>,
-        limit: Duration,
-        is_done: fn(&Device) -> bool,
-    ) -> Fallible<Option<usize>> {
+    fn wait(&mut self, batch: Range<usize>, limit: Duration, is_done: fn(&Device) -> bool) -> Fallible<Option<usize>> {
         let begun = Instant::now();
         for index in batch {
             while !is_done(&self.member_list.devices[index]) {

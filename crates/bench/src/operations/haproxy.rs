@@ -34,16 +34,10 @@ impl HaProxy {
         }
         fs::write(home.join("haproxy.cfg"), settings)?;
         let log = fs::File::create(home.join("output.txt"))?;
-        let child = Command::new("/usr/sbin/haproxy")
-            .args(["-db", "-f", "haproxy.cfg"])
-            .current_dir(&home)
-            .stderr(log)
-            .spawn();
-        let proxy = HaProxy {
-            address,
-            child: child.map_err(|e| format!("haproxy (apt-get install haproxy): {e}"))?,
-            home,
-        };
+        let child =
+            Command::new("/usr/sbin/haproxy").args(["-db", "-f", "haproxy.cfg"]).current_dir(&home).stderr(log).spawn();
+        let proxy =
+            HaProxy { address, child: child.map_err(|e| format!("haproxy (apt-get install haproxy): {e}"))?, home };
         (0..cluster.nodes.len()).try_for_each(|node| proxy.await_up(node))?;
         Ok(proxy)
     }
@@ -62,8 +56,7 @@ impl HaProxy {
             if self.ask("show stat").is_ok_and(|table| table.lines().any(is_up)) {
                 return Ok(());
             }
-            Err(format!("s{node} is down for haproxy: {}", fs::read_to_string(self.home.join("output.txt"))?)
-                .into())
+            Err(format!("s{node} is down for haproxy: {}", fs::read_to_string(self.home.join("output.txt"))?).into())
         })
     }
 

@@ -56,8 +56,7 @@ impl Ledger {
 
     /// Describes the first acknowledged message that is lost or late.
     pub fn fault(&self) -> Option<String> {
-        let number =
-            self.messages.iter().position(|it| it.is_acknowledged && (it.arrivals == 0 || it.is_late))?;
+        let number = self.messages.iter().position(|it| it.is_acknowledged && (it.arrivals == 0 || it.is_late))?;
         let fate = if self.messages[number].is_late { "late" } else { "lost" };
         Some(format!("message {number} of {} is {fate}", self.messages.len()))
     }

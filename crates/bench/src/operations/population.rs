@@ -28,14 +28,10 @@ impl Population {
     /// Divides a plan between MQTT 3.1.1 and 5.0. Each half has its own addresses.
     pub fn halves(plan: &Plan, [first, second]: [Vec<SocketAddr>; 2]) -> Fallible<Population> {
         let half = |round_up: usize| {
-            let [connected, absent, rate] =
-                [plan.connected, plan.absent, plan.rate].map(|all| (all + round_up) / 2);
+            let [connected, absent, rate] = [plan.connected, plan.absent, plan.rate].map(|all| (all + round_up) / 2);
             Plan { connected, absent, rate, ..plan.clone() }
         };
-        Ok(Population([
-            Devices::new(half(0), Version::V4, first)?,
-            Devices::new(half(1), Version::V5, second)?,
-        ]))
+        Ok(Population([Devices::new(half(0), Version::V4, first)?, Devices::new(half(1), Version::V5, second)?]))
     }
 
     pub fn each(&mut self, step: impl Fn(&mut Devices) -> Fallible<()> + Sync) -> Fallible<()> {
@@ -69,10 +65,8 @@ impl Population {
     ) -> Fallible<T> {
         let step = &step;
         thread::scope(|scope| {
-            let threads = self
-                .0
-                .each_mut()
-                .map(|devices| scope.spawn(move || step(devices).map_err(|e| e.to_string())));
+            let threads =
+                self.0.each_mut().map(|devices| scope.spawn(move || step(devices).map_err(|e| e.to_string())));
             let outcome = operation();
             for thread in threads {
                 thread.join().map_err(|_| "a thread of devices has panicked")??;

@@ -23,12 +23,7 @@ pub(super) enum Steering {
     HealthCheck,
 }
 
-pub(super) fn upgrade(
-    options: &Options,
-    kind: Kind,
-    earlier: Option<&Path>,
-    steering: Steering,
-) -> Fallible<()> {
+pub(super) fn upgrade(options: &Options, kind: Kind, earlier: Option<&Path>, steering: Steering) -> Fallible<()> {
     let mut setup = setup(options, kind);
     setup.program = earlier.unwrap_or(&options.ours).to_owned();
     if steering == Steering::HealthCheck {
@@ -79,9 +74,6 @@ pub(super) fn hand_over(options: &Options) -> Fallible<()> {
     })?;
     let begun = Instant::now();
     population.during(|| cluster.nodes[0].stop())?;
-    println!(
-        "emqx stop with {QUEUED} messages for each absent session: {:.2?} (goal: 10 s)",
-        begun.elapsed()
-    );
+    println!("emqx stop with {QUEUED} messages for each absent session: {:.2?} (goal: 10 s)", begun.elapsed());
     population.finish().map(drop)
 }

@@ -26,11 +26,8 @@ pub(super) struct Curve {
 }
 
 pub(super) fn draw(charts: &[Chart]) -> String {
-    let body: String = charts
-        .iter()
-        .enumerate()
-        .map(|(at, chart)| chart.draw(MARGIN + at as f64 * (WIDTH + MARGIN + 20.0)))
-        .collect();
+    let body: String =
+        charts.iter().enumerate().map(|(at, chart)| chart.draw(MARGIN + at as f64 * (WIDTH + MARGIN + 20.0))).collect();
     svg(charts.len() as f64 * (WIDTH + MARGIN + 30.0), TOP + HEIGHT + 135.0, &body)
 }
 
@@ -44,8 +41,7 @@ impl Chart {
         let x = |value| left + WIDTH * position(self.x_marks, value);
         let y = |value| TOP + HEIGHT * (1.0 - position(self.y_marks, value));
         let bottom = TOP + HEIGHT;
-        let mut body =
-            heading(left, self.title) + &text(left + WIDTH / 2.0, bottom + 38.0, "middle", self.x_title);
+        let mut body = heading(left, self.title) + &text(left + WIDTH / 2.0, bottom + 38.0, "middle", self.x_title);
         for &mark in self.x_marks {
             body += &line(&[(x(mark), TOP), (x(mark), bottom)], GRID, 1.0);
             body += &text(x(mark), bottom + 18.0, "middle", &grouped(mark));
@@ -57,10 +53,8 @@ impl Chart {
         let (first, last) = (self.x_marks[0], self.x_marks[self.x_marks.len() - 1]);
         let mut lines = String::new();
         for (at, curve) in self.curves.iter().enumerate() {
-            let values =
-                (0..=STEPS).map(|step| first * (last / first).powf(f64::from(step) / f64::from(STEPS)));
-            let points: Vec<_> =
-                values.map(|value| (x(value) - left, y((curve.function)(value)) - TOP)).collect();
+            let values = (0..=STEPS).map(|step| first * (last / first).powf(f64::from(step) / f64::from(STEPS)));
+            let points: Vec<_> = values.map(|value| (x(value) - left, y((curve.function)(value)) - TOP)).collect();
             lines += &line(&points, curve.colour, 2.0);
             let (column, row) = ((at / 4) as f64, (at % 4) as f64);
             body += &key(left + column * 205.0, bottom + 62.0 + row * 18.0, curve.colour, curve.name);

@@ -86,9 +86,7 @@ impl Figure {
             Own(name) => (metric(name)?.words.to_owned(), results.own(load.name, name)),
             Share => ("speed, × a single node".to_owned(), share),
             Cost => ("CPU time, × one node".to_owned(), share.map(f64::recip)),
-            TwoCores => {
-                ("speed, × one core (twice the efficiency)".to_owned(), share.map(|share| 2.0 * share))
-            }
+            TwoCores => ("speed, × one core (twice the efficiency)".to_owned(), share.map(|share| 2.0 * share)),
         })
     }
 }

@@ -1,8 +1,7 @@
 //! Pieces of Markdown and SVG.
 
 /// Colours of the series in a plot.
-pub(super) const COLOURS: [&str; 7] =
-    ["#1b7f5c", "#4666b0", "#b5651d", "#93408f", "#c23b3b", "#9a9fa8", "#111111"];
+pub(super) const COLOURS: [&str; 7] = ["#1b7f5c", "#4666b0", "#b5651d", "#93408f", "#c23b3b", "#9a9fa8", "#111111"];
 
 /// Returns a section with a table, or nothing if there are no rows. Bars separate the `heads`.
 pub(super) fn section(title: &str, heads: &str, rows: impl IntoIterator<Item = Vec<String>>) -> String {
@@ -42,10 +41,7 @@ pub(super) fn heading(x: f64, words: &str) -> String {
 
 pub(super) fn line(points: &[(f64, f64)], colour: &str, width: f64) -> String {
     let points: Vec<String> = points.iter().map(|(x, y)| format!("{x:.1},{y:.1}")).collect();
-    format!(
-        "<polyline points=\"{}\" fill=\"none\" stroke=\"{colour}\" stroke-width=\"{width}\"/>\n",
-        points.join(" ")
-    )
+    format!("<polyline points=\"{}\" fill=\"none\" stroke=\"{colour}\" stroke-width=\"{width}\"/>\n", points.join(" "))
 }
 
 /// Returns an entry of a legend.

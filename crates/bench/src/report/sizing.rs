@@ -67,10 +67,7 @@ impl Costs {
 
 /// Returns the profiles whose loads have run, with their colours.
 fn measured(results: &Results) -> impl Iterator<Item = (&'static Profile, &'static str, Costs)> {
-    PROFILES
-        .iter()
-        .zip(COLOURS)
-        .filter_map(|(profile, colour)| Some((profile, colour, Costs::of(profile, results)?)))
+    PROFILES.iter().zip(COLOURS).filter_map(|(profile, colour)| Some((profile, colour, Costs::of(profile, results)?)))
 }
 
 pub(super) fn table(results: &Results) -> String {
@@ -106,8 +103,7 @@ pub(super) fn inputs(results: &Results) -> String {
             grouped(costs.socket_bytes),
         ]
     });
-    let heads =
-        "traffic | load | messages per CPU-second | base memory | bytes of a client | bytes of its socket";
+    let heads = "traffic | load | messages per CPU-second | base memory | bytes of a client | bytes of its socket";
     let table = section("Calculate your own case", heads, rows);
     if table.is_empty() {
         return table;
@@ -136,11 +132,7 @@ pub(super) fn plot(results: &Results) -> Option<String> {
     for (&Profile { name, messages, clients, .. }, colour, costs) in measured(results) {
         cores.curves.push(Curve { name, colour, function: Box::new(move |rate| costs.cores(rate)) });
         if messages == clients {
-            memory.curves.push(Curve {
-                name,
-                colour,
-                function: Box::new(move |count| costs.gigabytes(count)),
-            });
+            memory.curves.push(Curve { name, colour, function: Box::new(move |count| costs.gigabytes(count)) });
         }
     }
     (!cores.curves.is_empty()).then(|| curves::draw(&[cores, memory]))

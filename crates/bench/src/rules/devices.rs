@@ -81,10 +81,8 @@ impl Devices {
                 sent += 1;
             }
             self.connections.turn(&mut events, Duration::ZERO, &mut answers)?;
-            if let Some(why) = answers
-                .failure
-                .take()
-                .or((now > due(count) + DRAIN_NANOS).then(|| "messages are missing".into()))
+            if let Some(why) =
+                answers.failure.take().or((now > due(count) + DRAIN_NANOS).then(|| "messages are missing".into()))
             {
                 return Err(why.into());
             }

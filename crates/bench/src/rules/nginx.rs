@@ -25,10 +25,7 @@ impl Nginx {
              http {{ access_log off; server {{ listen 127.0.0.1:{port}; return 200; }} }}\n"
         );
         fs::write(home.join("nginx.conf"), settings)?;
-        let child = Command::new("/usr/sbin/nginx")
-            .args(["-e", "stderr", "-c", "nginx.conf", "-p"])
-            .arg(&home)
-            .spawn();
+        let child = Command::new("/usr/sbin/nginx").args(["-e", "stderr", "-c", "nginx.conf", "-p"]).arg(&home).spawn();
         Ok(Nginx { port, child: child.map_err(|e| format!("nginx (apt-get install nginx): {e}"))?, home })
     }
 

@@ -87,8 +87,7 @@ impl Devices<'_> {
         traffic.warm_up(&mut connections, self.period)?;
         let bytes = (options.data()? - self.data_before) / connections.open() as f64;
         repeat(options, || {
-            let mut metrics =
-                throughput(&traffic.round(&mut connections, &options.brokers, options.measure)?);
+            let mut metrics = throughput(&traffic.round(&mut connections, &options.brokers, options.measure)?);
             metrics.extend([("devices", self.count as f64), ("bytes_per_client", bytes)]);
             Ok(metrics)
         })

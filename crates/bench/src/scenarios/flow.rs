@@ -63,9 +63,7 @@ impl Flow {
     pub fn run(self, options: &RunOptions) -> Fallible<Metrics> {
         let (mut connections, mut traffic) = self.connect(options)?;
         traffic.warm_up(&mut connections, self.warm_up_time())?;
-        repeat(options, || {
-            Ok(throughput(&traffic.round(&mut connections, &options.brokers, options.measure)?))
-        })
+        repeat(options, || Ok(throughput(&traffic.round(&mut connections, &options.brokers, options.measure)?)))
     }
 
     /// Runs with the subscribers on the second node.
@@ -78,9 +76,7 @@ impl Flow {
         // The other nodes learn the routes shortly after the SUBACK.
         Probe::connect(options, |spec| spec, 1)?.await_route()?;
         traffic.warm_up(&mut connections, self.warm_up_time())?;
-        repeat(options, || {
-            Ok(throughput(&traffic.round(&mut connections, &options.brokers, options.measure)?))
-        })
+        repeat(options, || Ok(throughput(&traffic.round(&mut connections, &options.brokers, options.measure)?)))
     }
 
     /// Runs with persistent subscribers, and with QoS 1, as QoS 0 does not wait for the disk. Compares the published bytes with
@@ -96,11 +92,7 @@ impl Flow {
         let published = run.delivered as f64 / self.fan_out() as f64;
         let rate = published * self.payload.unwrap_or(options.payload) as f64 / run.time.as_secs_f64();
         let mut metrics = throughput(&run);
-        metrics.extend([
-            ("published_mb", rate / 1e6),
-            ("disk_mb", disk_rate / 1e6),
-            ("disk_share", rate / disk_rate),
-        ]);
+        metrics.extend([("published_mb", rate / 1e6), ("disk_mb", disk_rate / 1e6), ("disk_share", rate / disk_rate)]);
         Ok(metrics)
     }
 
@@ -111,8 +103,7 @@ impl Flow {
         traffic.warm_up(&mut connections, self.warm_up_time())?;
         repeat(options, || {
             let quiet = micros(probe.quiet(options.measure)?.quantile(0.99));
-            let (times, run) =
-                probe.beside(|| traffic.round(&mut connections, &options.brokers, options.measure))?;
+            let (times, run) = probe.beside(|| traffic.round(&mut connections, &options.brokers, options.measure))?;
             let beside = micros(times.quantile(0.99));
             let mut metrics = vec![
                 ("quiet_p99_us", quiet),
@@ -161,8 +152,7 @@ impl Flow {
         };
         subscribe_all(&mut connections, &one_filter_each(&subscribers, filter), self.qos, 1, 1)?;
         let pace = self.pace.unwrap_or(Pace::Window(options.window));
-        let mut traffic =
-            Traffic::new(self.payload.unwrap_or(options.payload), self.qos, self.fan_out(), pace);
+        let mut traffic = Traffic::new(self.payload.unwrap_or(options.payload), self.qos, self.fan_out(), pace);
         for (n, &id) in publishers.iter().enumerate() {
             traffic.add_sender(&connections, id, &topic(n), false);
         }
@@ -202,9 +192,7 @@ mod tests {
             is_on_demand: false,
         };
         let uneven = Flow::new(Shape::FanIn(3), 1).large(100_001, 8);
-        for (flow, count) in
-            [(Flow::pairs(0), 1000), (PAIRS_256K, 80), (PAIRS_4K, 2000), (FAN_64K, 6), (uneven, 60)]
-        {
+        for (flow, count) in [(Flow::pairs(0), 1000), (PAIRS_256K, 80), (PAIRS_4K, 2000), (FAN_64K, 6), (uneven, 60)] {
             let (mut connections, mut traffic) = flow.connect(&options).unwrap();
             // A run gives up on late messages, which a busy machine causes.
             traffic.run(&mut connections, &[], RunLength::Count(count)).unwrap();

@@ -63,12 +63,7 @@ fn measure(
         let (after, data) = (options.resident()? / before, options.data()? / data_before);
         let time = gone_at.elapsed();
         if time >= PATIENCE || (after <= RETURNED && (data <= RETURNED || time >= DATA_PATIENCE)) {
-            return Ok(vec![
-                ("after", after),
-                ("data_after", data),
-                ("peak", peak),
-                ("seconds", time.as_secs_f64()),
-            ]);
+            return Ok(vec![("after", after), ("data_after", data), ("peak", peak), ("seconds", time.as_secs_f64())]);
         }
     }
 }

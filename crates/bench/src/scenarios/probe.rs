@@ -28,10 +28,7 @@ impl Probe {
     /// Connects the publisher to the first node, and the subscriber to the node with this index.
     pub fn connect(options: &RunOptions, kind: fn(ClientSpec) -> ClientSpec, node: usize) -> Fallible<Probe> {
         let mut connections = options.connections()?;
-        let specs = names("probe", 2)
-            .into_iter()
-            .zip([0, node])
-            .map(|(name, at)| kind(ClientSpec::clean(name).at(at)));
+        let specs = names("probe", 2).into_iter().zip([0, node]).map(|(name, at)| kind(ClientSpec::clean(name).at(at)));
         let ids = connect_all(&mut connections, &specs.collect::<Vec<_>>(), 1)?;
         subscribe_all(&mut connections, &one_filter_each(&ids[1..], |_| PROBE_TOPIC.to_owned()), 0, 1, 1)?;
         Ok(Probe { connections, publisher: ids[0] })

@@ -14,10 +14,7 @@ pub fn await_request() -> io::Result<bool> {
 }
 
 /// Measures once, or for each request if the options say so. `measure` returns the faults of all its calls together.
-pub(super) fn repeat(
-    options: &RunOptions,
-    mut measure: impl FnMut() -> Fallible<Metrics>,
-) -> Fallible<Metrics> {
+pub(super) fn repeat(options: &RunOptions, mut measure: impl FnMut() -> Fallible<Metrics>) -> Fallible<Metrics> {
     let mut reported = [0.0; FAULTS.len()];
     loop {
         let mut metrics = measure()?;

@@ -48,10 +48,7 @@ pub(super) fn subscriptions(options: &RunOptions, clients_per_filter: usize) -> 
         .zip(&ids)
         .map(|(n, &id)| {
             let group = n / clients_per_filter;
-            Subscriptions {
-                id,
-                filters: (0..per_client).map(|k| format!("device/{group}-{k}/state")).collect(),
-            }
+            Subscriptions { id, filters: (0..per_client).map(|k| format!("device/{group}-{k}/state")).collect() }
         })
         .collect();
     let (growth, cpu) = (options.watch_memory()?, options.cpu()?);

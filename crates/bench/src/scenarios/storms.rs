@@ -12,11 +12,7 @@ use crate::connections::Connections;
 use crate::fleet::{ClientSpec, connect_all, connect_and_disconnect};
 
 /// So many clients connect and disconnect, each as `kind` changes it.
-pub(super) fn connects(
-    options: &RunOptions,
-    count: usize,
-    kind: fn(ClientSpec) -> ClientSpec,
-) -> Fallible<Metrics> {
+pub(super) fn connects(options: &RunOptions, count: usize, kind: fn(ClientSpec) -> ClientSpec) -> Fallible<Metrics> {
     let mut connections = options.connections()?;
     let count = options.count(count);
     let mut round = 0;

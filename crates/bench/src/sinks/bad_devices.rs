@@ -21,9 +21,7 @@ const SECONDS: usize = 50;
 pub(super) fn delay(options: &Options) -> Fallible<()> {
     let server = Server::create(System::Postgres, &options.dir)?;
     let mut table = Table::open(&server)?;
-    table
-        .database
-        .query("ALTER TABLE readings ADD sent bigint, ADD stored timestamptz DEFAULT clock_timestamp()")?;
+    table.database.query("ALTER TABLE readings ADD sent bigint, ADD stored timestamptz DEFAULT clock_timestamp()")?;
     let cluster = Cluster::start(options, &Setup::ours(options, Kind::Quorum, 1))?;
     create_rule(&cluster, &server)?;
     let mut publishers = Publishers::connect_some(&cluster, &[0], READING.len(), DEVICES)?;
@@ -48,12 +46,10 @@ pub(super) fn delay(options: &Options) -> Fallible<()> {
 }
 
 fn create_rule(cluster: &Cluster, server: &Server) -> Fallible<()> {
-    let config =
-        json!({"server": server.address().to_string(), "database": "postgres", "username": "postgres"});
+    let config = json!({"server": server.address().to_string(), "database": "postgres", "username": "postgres"});
     let sql = "INSERT INTO readings (clientid, payload, sent) VALUES (${clientid}, ${payload}, ${timestamp})";
     let params = json!({"$resource": "postgres", "delivery": "at_least_once", "sql": sql});
-    let (node, actions) =
-        (&cluster.nodes[0], json!([{"name": "data_to_pgsql", "params": params}]).to_string());
+    let (node, actions) = (&cluster.nodes[0], json!([{"name": "data_to_pgsql", "params": params}]).to_string());
     node.control(&["resources", "create", "backend_pgsql", "-i", "postgres", "-c", &config.to_string()])?;
     let select = r#"SELECT clientid, payload, timestamp FROM "in/+""#;
     // A new cluster refuses `at_least_once` until its log says that all members support it.
@@ -76,7 +72,7 @@ fn healthy_p99_ms(publishers: &mut Publishers, table: &mut Table, rounds: u32) -
     let count = u64::from(rounds) * (DEVICES - BAD_DEVICES);
     table.await_number(&format!("SELECT count(DISTINCT (clientid, payload)) {healthy}"), count)?;
     let delay = "greatest(0, extract(epoch FROM stored) * 1000 - sent)";
-    Ok(table.database.number(&format!(
-        "SELECT (percentile_disc(0.99) WITHIN GROUP (ORDER BY {delay}))::bigint {healthy}"
-    ))?)
+    Ok(table
+        .database
+        .number(&format!("SELECT (percentile_disc(0.99) WITHIN GROUP (ORDER BY {delay}))::bigint {healthy}"))?)
 }

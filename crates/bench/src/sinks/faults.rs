@@ -20,8 +20,7 @@ const RETURN_LIMIT: Duration = Duration::from_secs(60);
 
 pub(super) fn outage(options: &Options) -> Fallible<()> {
     let mut server = Server::create(System::Postgres, &options.dir)?;
-    let cluster =
-        Cluster::start(options, &Setup { settings: MEMORY, ..Setup::ours(options, Kind::Quorum, 3) })?;
+    let cluster = Cluster::start(options, &Setup { settings: MEMORY, ..Setup::ours(options, Kind::Quorum, 3) })?;
     AT_LEAST_ONCE.create(&cluster, &server)?;
     let payload_bytes = options.payload_bytes.max(READING.len());
     let mut publishers = Publishers::connect(&cluster, &[0, 1, 2], payload_bytes)?;
@@ -105,8 +104,7 @@ pub(super) fn fail_over(options: &Options) -> Fallible<()> {
     );
     for _ in 0..options.scaled(6) {
         let (leader, victim) = (cluster.await_leader()?, sending_node(&cluster, &mut table)?);
-        let mut publishers =
-            Publishers::connect(&cluster, &[(victim + 1) % 3, (victim + 2) % 3], READING.len())?;
+        let mut publishers = Publishers::connect(&cluster, &[(victim + 1) % 3, (victim + 2) % 3], READING.len())?;
         table.clear()?;
         table.await_ids(publishers.send(options.scaled(20_000) as u64)? / 2)?;
         let begun = Instant::now();
@@ -131,10 +129,6 @@ fn sending_node(cluster: &Cluster, table: &mut Table) -> Fallible<usize> {
     table.await_messages(Publishers::connect(cluster, &[0, 1, 2], READING.len())?.send(1)?)?;
     retry(|| {
         let after = AT_LEAST_ONCE.delivered(cluster)?;
-        Ok(after
-            .iter()
-            .zip(&before)
-            .position(|(after, before)| after > before)
-            .ok_or("no node counts a delivery")?)
+        Ok(after.iter().zip(&before).position(|(after, before)| after > before).ok_or("no node counts a delivery")?)
     })
 }

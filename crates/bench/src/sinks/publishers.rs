@@ -41,23 +41,15 @@ impl Publishers {
         Publishers::connect_some(cluster, nodes, payload_bytes, PUBLISHERS)
     }
 
-    pub fn connect_some(
-        cluster: &Cluster,
-        nodes: &[usize],
-        payload_bytes: usize,
-        count: u64,
-    ) -> Fallible<Publishers> {
+    pub fn connect_some(cluster: &Cluster, nodes: &[usize], payload_bytes: usize, count: u64) -> Fallible<Publishers> {
         let mut connections = cluster.connections()?;
         let places = (0..count).zip(nodes.iter().cycle());
-        let specs: Vec<_> =
-            places.map(|(n, node)| ClientSpec::clean(format!("publisher-{n}")).at(*node)).collect();
+        let specs: Vec<_> = places.map(|(n, node)| ClientSpec::clean(format!("publisher-{n}")).at(*node)).collect();
         let ids = connect_all(&mut connections, &specs, specs.len())?;
         let payload = READING.to_owned() + &" ".repeat(payload_bytes.saturating_sub(READING.len()));
         let message = |n| PublishTemplate::new(Version::V4, &format!("in/{n}"), 1, false, payload.as_bytes());
-        let senders = ids
-            .iter()
-            .map(|&connection| Sender { connection, message: message(connection), sent: 0 })
-            .collect();
+        let senders =
+            ids.iter().map(|&connection| Sender { connection, message: message(connection), sent: 0 }).collect();
         let acknowledged = vec![0; ids.iter().max().map_or(0, |last| last + 1)];
         Ok(Publishers { connections, senders, answers: Answers { acknowledged, failure: None } })
     }
@@ -66,13 +58,11 @@ impl Publishers {
     pub fn send(&mut self, count: u64) -> Fallible<u64> {
         let publishers = self.senders.len() as u64;
         let (before, each) = (self.acknowledged(), count.div_ceil(publishers));
-        let (end, mut events, mut heard_at) =
-            (before / publishers + each, Events::with_capacity(256), Instant::now());
+        let (end, mut events, mut heard_at) = (before / publishers + each, Events::with_capacity(256), Instant::now());
         while self.acknowledged() < end * publishers {
             for Sender { connection, message, sent } in &mut self.senders {
                 while *sent < end.min(self.answers.acknowledged[*connection] + WINDOW) {
-                    let payload =
-                        message.write(self.connections.out(*connection), (*sent % 60_001) as u16 + 1);
+                    let payload = message.write(self.connections.out(*connection), (*sent % 60_001) as u16 + 1);
                     write!(&mut payload[DIGITS], "{sent:016}")?;
                     *sent += 1;
                 }

@@ -24,16 +24,12 @@ const CONNECTIONS: usize = 8;
 
 pub(super) fn best_effort(options: &Options, system: System) -> Fallible<()> {
     let (server, rate) = (Server::create(system, &options.dir)?, options.scaled(RATE) as u64);
-    let (plain, ours) =
-        (Cluster::start(options, &setup(options))?, Cluster::start(options, &setup(options))?);
+    let (plain, ours) = (Cluster::start(options, &setup(options))?, Cluster::start(options, &setup(options))?);
     BEST_EFFORT.create(&ours, &server)?;
     let (mut to_plain, mut to_ours) =
         (Devices::connect(&plain, Some("in/+"), rate)?, Devices::connect(&ours, None, rate)?);
     let rounds = Rounds::run(options, || {
-        Ok([
-            1e6 / to_plain.run(options.measure)?.cpu,
-            through_sink(options, &ours, &mut to_ours, BEST_EFFORT)?,
-        ])
+        Ok([1e6 / to_plain.run(options.measure)?.cpu, through_sink(options, &ours, &mut to_ours, BEST_EFFORT)?])
     })?;
     println!("Messages per CPU-second of the node, at {rate} single messages a second:");
     rounds.print(0, "no rule, one subscriber");
@@ -52,8 +48,7 @@ pub(super) fn at_least_once(options: &Options) -> Fallible<()> {
     AT_LEAST_ONCE.create(&ours, &server)?;
     let leader = plain.nodes[plain.await_leader()?].address();
     let mut subscriber = Subscriber::connect(leader, &ClientSpec::persistent("subscriber".into()), None)?;
-    let (mut to_plain, mut to_ours) =
-        (Devices::connect(&plain, None, rate)?, Devices::connect(&ours, None, rate)?);
+    let (mut to_plain, mut to_ours) = (Devices::connect(&plain, None, rate)?, Devices::connect(&ours, None, rate)?);
     let rounds = Rounds::run(options, || {
         let count = to_plain.count(options.measure);
         let base = Cost::of(&plain, || subscriber.receive(count, || to_plain.run(options.measure)))?;
@@ -88,15 +83,11 @@ pub(super) fn beside_mosquitto(options: &Options) -> Fallible<()> {
     BEST_EFFORT.create(&ours, &server)?;
     let mut subscriber =
         Subscriber::connect(peer.nodes[0].address(), &ClientSpec::clean("subscriber".into()), Some(&server))?;
-    let (mut to_peer, mut to_ours) =
-        (Devices::connect(&peer, None, rate)?, Devices::connect(&ours, None, rate)?);
+    let (mut to_peer, mut to_ours) = (Devices::connect(&peer, None, rate)?, Devices::connect(&ours, None, rate)?);
     let single = Rounds::run(options, || {
         let count = to_peer.count(options.measure);
         let base = Cost::of(&peer, || subscriber.receive(count, || to_peer.run(options.measure)))?;
-        Ok([
-            per_second(count, base.cpu + base.result),
-            through_sink(options, &ours, &mut to_ours, BEST_EFFORT)?,
-        ])
+        Ok([per_second(count, base.cpu + base.result), through_sink(options, &ours, &mut to_ours, BEST_EFFORT)?])
     })?;
 
     let connect = |cluster| Publishers::connect(cluster, &[0], READING.len());
@@ -111,8 +102,7 @@ pub(super) fn beside_mosquitto(options: &Options) -> Fallible<()> {
         table.clear()?;
         Ok([base.cpu + base.result, sink.cpu].map(|time| per_second(count, time)))
     })?;
-    for (rounds, load) in [(single, format!("{rate} single messages a second")), (fast, "full speed".into())]
-    {
+    for (rounds, load) in [(single, format!("{rate} single messages a second")), (fast, "full speed".into())] {
         println!("Messages to PostgreSQL per CPU-second of broker and subscriber, at {load}:");
         rounds.print(0, "Mosquitto and a subscriber");
         rounds.print_ratio(1, 0, "best_effort (goal 3)");
@@ -121,11 +111,9 @@ pub(super) fn beside_mosquitto(options: &Options) -> Fallible<()> {
 }
 
 pub(super) fn beside_pgbench(options: &Options) -> Fallible<()> {
-    let (server, ours) =
-        (Server::create(System::Postgres, &options.dir)?, Cluster::start(options, &setup(options))?);
+    let (server, ours) = (Server::create(System::Postgres, &options.dir)?, Cluster::start(options, &setup(options))?);
     BEST_EFFORT.create(&ours, &server)?;
-    let (mut publishers, mut table) =
-        (Publishers::connect(&ours, &[0], READING.len())?, Table::open(&server)?);
+    let (mut publishers, mut table) = (Publishers::connect(&ours, &[0], READING.len())?, Table::open(&server)?);
     let count = flood(options);
     let rounds = Rounds::run(options, || {
         table.clear()?;
@@ -161,8 +149,7 @@ fn pgbench(server: &Server, connections: usize, rows: u64) -> Fallible<f64> {
         "pgbench -h 127.0.0.1 -p {port} -U postgres -n -M prepared -c {connections} -t {batches} -f insert.sql \
          -D clientid=publisher-10 -D payload={READING} postgres"
     ))?;
-    let rate =
-        report.lines().find_map(|line| line.strip_prefix("tps = ")?.split(' ').next()?.parse::<f64>().ok());
+    let rate = report.lines().find_map(|line| line.strip_prefix("tps = ")?.split(' ').next()?.parse::<f64>().ok());
     Ok(rate.ok_or_else(|| format!("pgbench names no rate: {report}"))? * BATCH_ROWS as f64)
 }
 
@@ -221,10 +208,6 @@ impl<const N: usize> Rounds<N> {
     fn print_ratio(&self, at: usize, base: usize, name: &str) {
         let ratios = || self.0.iter().map(|round| round[at] / round[base]);
         let (least, most) = (ratios().fold(f64::NAN, f64::min), ratios().fold(f64::NAN, f64::max));
-        println!(
-            "  - {name}: {:.0}, ratio {:.2} ({least:.2} to {most:.2})",
-            self.median(at),
-            median(ratios())
-        );
+        println!("  - {name}: {:.0}, ratio {:.2} ({least:.2} to {most:.2})", self.median(at), median(ratios()));
     }
 }

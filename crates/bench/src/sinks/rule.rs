@@ -72,8 +72,7 @@ impl Rule {
     }
 
     fn metrics(self, cluster: &Cluster) -> Fallible<Value> {
-        let rule: Value =
-            serde_json::from_slice(&cluster.nodes[0].control(&["rules", "show", self.0, "--json"])?)?;
+        let rule: Value = serde_json::from_slice(&cluster.nodes[0].control(&["rules", "show", self.0, "--json"])?)?;
         Ok(rule["actions"][0]["metrics"].clone())
     }
 }

@@ -44,9 +44,7 @@ impl Server {
             }
             server.run("initdb -D data -U postgres -E UTF8 --locale=C --no-sync --auth=trust")?;
         } else if system == System::MySql {
-            server.run(
-                "mariadb-install-db --no-defaults --datadir=./data --auth-root-authentication-method=normal",
-            )?;
+            server.run("mariadb-install-db --no-defaults --datadir=./data --auth-root-authentication-method=normal")?;
         }
         server.start()?;
         if matches!(system, System::Postgres | System::MySql) {
@@ -112,8 +110,7 @@ impl Server {
         let mut line = line.to_owned();
         if self.system == System::Postgres {
             let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
-            let newest =
-                versions.map(|version| version.path()).max().ok_or("no PostgreSQL (tools/setup.sh bench)")?;
+            let newest = versions.map(|version| version.path()).max().ok_or("no PostgreSQL (tools/setup.sh bench)")?;
             line = format!("{}/bin/{line}", newest.display());
             if geteuid().is_root() {
                 line.insert_str(0, "setpriv --reuid=postgres --regid=postgres --init-groups ");

@@ -57,21 +57,14 @@ impl Subscriber {
                 ack(out, Ack::PubAck, id);
                 received += 1;
                 if let (Some(batch), Ok(())) = (&mut self.batch, &inserted) {
-                    inserted = batch.add([
-                        topic,
-                        field(payload, b"\"temp\":"),
-                        field(payload, b"\"hum\":"),
-                        payload,
-                    ]);
+                    inserted = batch.add([topic, field(payload, b"\"temp\":"), field(payload, b"\"hum\":"), payload]);
                 }
             })?;
             inserted?;
             if received > before {
                 heard_at = Instant::now();
             } else if heard_at.elapsed() > PROGRESS_LIMIT {
-                return Err(io::Error::other(format!(
-                    "the subscriber has only {received} of {count} messages"
-                )));
+                return Err(io::Error::other(format!("the subscriber has only {received} of {count} messages")));
             }
         }
         self.connection.flush()
@@ -99,7 +92,5 @@ impl Batch {
 /// Returns the number behind a key of a reading.
 fn field<'a>(payload: &'a [u8], key: &[u8]) -> &'a [u8] {
     let start = payload.windows(key.len()).position(|bytes| bytes == key);
-    start
-        .and_then(|start| payload[start + key.len()..].split(|byte| *byte == b',').next())
-        .unwrap_or_default()
+    start.and_then(|start| payload[start + key.len()..].split(|byte| *byte == b',').next()).unwrap_or_default()
 }

@@ -151,26 +151,16 @@ mod tests {
         assert_eq!(cache.find(Operation::PUBLISH, "c", Now(1)), None);
         assert_eq!(cache.find(Operation::SUBSCRIBE, "c", Now(1_001)), None);
         let listed = cache.answers(rules.ttl, Now(301));
-        assert_eq!(
-            listed.iter().map(|a| (&*a.topic, a.age_ms)).collect::<Vec<_>>(),
-            [("b", 300), ("c", 300)]
-        );
+        assert_eq!(listed.iter().map(|a| (&*a.topic, a.age_ms)).collect::<Vec<_>>(), [("b", 300), ("c", 300)]);
         assert_eq!(cache.answers(rules.ttl, Now(1_001)), []);
         let mut nothing = AclCache::default();
-        nothing.insert(
-            Operation::PUBLISH,
-            "a",
-            Verdict::Deny,
-            AclCacheRules { entries_max: 0, ..rules },
-            Now(1),
-        );
+        nothing.insert(Operation::PUBLISH, "a", Verdict::Deny, AclCacheRules { entries_max: 0, ..rules }, Now(1));
         assert_eq!(nothing.find(Operation::PUBLISH, "a", Now(1)), None);
     }
 
     #[test]
     fn only_many_answers_about_filters_are_forgotten() {
-        let (rules, qos) =
-            (AclCacheRules { entries_max: 32, ttl: Duration::from_secs(60) }, mqtt::QoS::AtMostOnce);
+        let (rules, qos) = (AclCacheRules { entries_max: 32, ttl: Duration::from_secs(60) }, mqtt::QoS::AtMostOnce);
         for (filters, left) in [(FILTERS_KEPT, FILTERS_KEPT + 1), (FILTERS_KEPT + 1, 1)] {
             let mut cache = AclCache::default();
             cache.insert(Operation::Publish { qos, retain: false }, "t", Verdict::Allow, rules, Now(0));

@@ -3,6 +3,7 @@
 
 mod cache;
 mod grant;
+pub(crate) mod permissions;
 pub mod rules;
 
 pub use cache::{AclAnswer, CachedAnswer};

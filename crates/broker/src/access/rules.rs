@@ -107,12 +107,7 @@ impl Rule {
 
 impl Rules {
     /// Returns the first rule that matches, with its zero-based index.
-    pub fn first_match(
-        &self,
-        client: &AclSubject<'_>,
-        operation: Operation,
-        topic: &str,
-    ) -> Option<(usize, &Rule)> {
+    pub fn first_match(&self, client: &AclSubject<'_>, operation: Operation, topic: &str) -> Option<(usize, &Rule)> {
         let matches = |(_, rule): &(usize, &Rule)| {
             rule.applies_to(client, operation)
                 && rule.conditions.are_met_by(operation)
@@ -201,9 +196,8 @@ pub fn filter_covers(filter: &str, topic: &str, client: &AclSubject<'_>, verdict
     }
     let allows = verdict == Verdict::Allow;
     // Only the first topic level can select the broker's own `$` topics.
-    let widens = |name: &str, wanted: &str| {
-        name.contains(['+', '#']) || (name.starts_with('$') && filter.starts_with(wanted))
-    };
+    let widens =
+        |name: &str, wanted: &str| name.contains(['+', '#']) || (name.starts_with('$') && filter.starts_with(wanted));
     let mut levels = topic.split('/');
     for wanted in filter.split('/') {
         if wanted == "#" {
@@ -235,14 +229,8 @@ mod tests {
 
     fn is_covered(filter: &str, verdict: Verdict, id: &str, user: Option<&str>, topic: &str) -> bool {
         let peer = "127.0.0.1:1".parse().unwrap();
-        let client = AclSubject {
-            client_id: id,
-            username: user,
-            peer,
-            no_match: Verdict::Deny,
-            sources: &[],
-            grant: None,
-        };
+        let client =
+            AclSubject { client_id: id, username: user, peer, no_match: Verdict::Deny, sources: &[], grant: None };
         filter_covers(filter, topic, &client, verdict)
     }
 
@@ -285,21 +273,12 @@ mod tests {
             rule(Verdict::Allow, ClientMatcher::All, Operations::Both, vec![Topics::All]),
         ]));
         let peer = "127.0.0.1:1".parse().unwrap();
-        let client = AclSubject {
-            client_id: "x",
-            username: None,
-            peer,
-            no_match: Verdict::Deny,
-            sources: &[],
-            grant: None,
-        };
+        let client =
+            AclSubject { client_id: "x", username: None, peer, no_match: Verdict::Deny, sources: &[], grant: None };
         let publish = Operation::PUBLISH;
         assert_eq!(rules.uniform_verdict(&client, publish), Some(Verdict::Allow));
         assert_eq!(rules.uniform_verdict(&client, Operation::SUBSCRIBE), None);
-        assert_eq!(
-            rules.uniform_verdict(&AclSubject { client_id: "root", ..client }, publish),
-            Some(Verdict::Allow)
-        );
+        assert_eq!(rules.uniform_verdict(&AclSubject { client_id: "root", ..client }, publish), Some(Verdict::Allow));
         assert_eq!(Rules::default().uniform_verdict(&client, publish), Some(Verdict::Deny));
     }
 
@@ -317,14 +296,8 @@ mod tests {
         };
         let rules = Rules(std::sync::Arc::new([rule]));
         let peer = "127.0.0.1:1".parse().unwrap();
-        let client = AclSubject {
-            client_id: "x",
-            username: None,
-            peer,
-            no_match: Verdict::Allow,
-            sources: &[],
-            grant: None,
-        };
+        let client =
+            AclSubject { client_id: "x", username: None, peer, no_match: Verdict::Allow, sources: &[], grant: None };
         for (operation, verdict) in [
             (Operation::Publish { qos: QoS::AtLeastOnce, retain: true }, Verdict::Deny),
             (Operation::Publish { qos: QoS::AtLeastOnce, retain: false }, Verdict::Allow),

@@ -6,25 +6,25 @@ use mqtt::{Now, Packet, Properties};
 
 use super::{Shard, check_filter};
 use crate::access::{Access, AclAnswer, AuthorizationStage, Operation, UniformVerdicts, Verdict};
-use crate::client::{Client, ConnId, State};
+use crate::clients::client::{Client, ConnId, State};
 use crate::delayed;
 use crate::drops::DropReason;
 use crate::effects::Effects;
-use crate::event::{Event, EventKind, Profile};
-use crate::routes::Member;
-use crate::subscription::Subscription;
+use crate::observers::event::{Event, EventKind, Profile};
+use crate::routing::routes::Member;
+use crate::routing::subscription::Subscription;
 
 impl Shard {
     /// Whether a client may do `operation` on a topic or filter, which is named without the mountpoint.
     #[inline]
-    pub(super) fn check_acl(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
+    pub(crate) fn check_acl(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
         self.permissions.check(&mut self.clients[slot], operation, topic, now, &mut self.stats)
     }
 
     /// Checks whether a client may publish to a topic. A delayed message also needs permission for the topic after the delay
     /// prefix.
     #[inline(always)]
-    pub(super) fn may_publish(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
+    pub(crate) fn may_publish(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
         match self.check_acl(slot, operation, topic, now) {
             Verdict::Allow if self.is_delayed(topic) => self.may_publish_delayed(slot, operation, topic, now),
             verdict => verdict,
@@ -33,7 +33,7 @@ impl Shard {
 
     /// Checks the topic of a PUBLISH or a filter of a SUBSCRIBE, and tells the observers.
     #[inline(always)]
-    pub(super) fn authorize(
+    pub(crate) fn authorize(
         &mut self,
         slot: u32,
         operation: Operation,
@@ -71,26 +71,19 @@ impl Shard {
         if client.zone.enable_acl && !client.subject().grant.is_some_and(|grant| grant.is_superuser) {
             let is_cached = self.stats.client_acl_cache_hit > hits
                 || self.permissions.cache_uniform_verdict(client, operation, topic, now);
-            fx.report_event(Event::AclChecked {
-                client: Profile(client),
-                operation,
-                topic,
-                verdict,
-                is_cached,
-            });
+            fx.report_event(Event::AclChecked { client: Profile(client), operation, topic, verdict, is_cached });
         }
         verdict
     }
 
     #[cold]
     fn may_publish_delayed(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
-        delayed::target_topic(topic)
-            .map_or(Verdict::Allow, |target| self.check_acl(slot, operation, target, now))
+        delayed::target_topic(topic).map_or(Verdict::Allow, |target| self.check_acl(slot, operation, target, now))
     }
 
     /// Whether a client may keep or get a subscription that was allowed before; the filter is named without the mountpoint. Back
     /// ends are not asked again.
-    pub(super) fn still_may_subscribe(
+    pub(crate) fn still_may_subscribe(
         &mut self,
         slot: u32,
         operation: Operation,
@@ -105,16 +98,10 @@ impl Shard {
     }
 
     /// Returns the permissions for which a back end must be asked before the shard can handle this packet.
-    pub fn missing_verdicts(
-        &mut self,
-        conn: ConnId,
-        packet: &Packet<'_>,
-        now: Now,
-    ) -> Vec<(Operation, String)> {
+    pub fn missing_verdicts(&mut self, conn: ConnId, packet: &Packet<'_>, now: Now) -> Vec<(Operation, String)> {
         self.collect_missing_verdicts(conn, now, |client, need| match (packet, &client.state) {
             (Packet::Publish(publish), State::Connected { session, .. }) => {
-                let operation =
-                    Operation::Publish { qos: session.message_qos(publish.qos), retain: publish.retain };
+                let operation = Operation::Publish { qos: session.message_qos(publish.qos), retain: publish.retain };
                 need(operation, session.topic_of(publish).unwrap_or_default());
             }
             (Packet::Subscribe(subscribe), State::Connected { .. }) => {
@@ -131,7 +118,7 @@ impl Shard {
     /// Begins the authorization of a packet, and returns the checks that need a back end. `list` reports each check to its
     /// second argument.
     #[inline]
-    pub(super) fn collect_missing_verdicts(
+    pub(crate) fn collect_missing_verdicts(
         &mut self,
         conn: ConnId,
         now: Now,
@@ -145,8 +132,7 @@ impl Shard {
         let client = &self.clients[slot];
         let (mut checks, mut missing) = (0, Vec::new());
         list(client, &mut |operation, topic| {
-            let delayed =
-                delayed::target_topic(topic).filter(|_| self.settings.delayed && operation.is_publish());
+            let delayed = delayed::target_topic(topic).filter(|_| self.settings.delayed && operation.is_publish());
             for topic in [Some(topic), delayed].into_iter().flatten() {
                 checks += 1;
                 if self.permissions.needs_back_end(client, operation, topic, now) {
@@ -155,11 +141,7 @@ impl Shard {
             }
         });
         if let Some(cache) = self.clients[slot].acl_cache.as_mut().filter(|_| missing.is_empty()) {
-            cache.set_stage(if checks > 1 {
-                AuthorizationStage::SeveralKnown
-            } else {
-                AuthorizationStage::OneKnown
-            });
+            cache.set_stage(if checks > 1 { AuthorizationStage::SeveralKnown } else { AuthorizationStage::OneKnown });
         }
         missing
     }
@@ -172,7 +154,7 @@ impl Shard {
     }
 
     /// Whether the will of a client may be published. If not, it counts as dropped.
-    pub(super) fn may_publish_will(&mut self, slot: u32, now: Now, fx: &mut impl Effects) -> bool {
+    pub(crate) fn may_publish_will(&mut self, slot: u32, now: Now, fx: &mut impl Effects) -> bool {
         let may = self.is_will_allowed(slot, now);
         if !may && let Some(will) = self.clients[slot].will.clone() {
             let message = mqtt::MessageRef { created: fx.epoch(), ..will.message.view() };
@@ -181,7 +163,7 @@ impl Shard {
         may
     }
 
-    pub(super) fn is_will_allowed(&mut self, slot: u32, now: Now) -> bool {
+    pub(crate) fn is_will_allowed(&mut self, slot: u32, now: Now) -> bool {
         let client = &self.clients[slot];
         let Some(will) = &client.will else { return false };
         let (is_allowed, is_restored) = (will.is_allowed(), client.serial == 0);
@@ -192,8 +174,7 @@ impl Shard {
             self.permissions.refresh_verdicts(&mut self.clients[slot]);
             // The client of a restored session had permission before, and no back end can be asked now.
             let needs_back_end = self.permissions.needs_back_end(&self.clients[slot], operation, &topic, now);
-            (is_restored && needs_back_end)
-                || self.may_publish(slot, operation, &topic, now) == Verdict::Allow
+            (is_restored && needs_back_end) || self.may_publish(slot, operation, &topic, now) == Verdict::Allow
         })
     }
 
@@ -213,7 +194,7 @@ impl Shard {
     }
 
     /// Ends the subscriptions of one client that the rules do not allow.
-    pub(super) fn recheck_client(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    pub(crate) fn recheck_client(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         let filter = |filter| client.strip_mountpoint(self.subscriptions.index.filter(filter)).to_owned();
         let each = |s: &Subscription| (s.key(), s.options().operation(), filter(s.filter));

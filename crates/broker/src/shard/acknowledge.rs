@@ -1,12 +1,12 @@
-//! Acknowledges a PUBLISH: at once, or when all waits on its ticket have ended ([`crate::tickets`]).
+//! Acknowledges a PUBLISH: at once, or when all waits on its ticket have ended ([`crate::clients::tickets`]).
 
 use mqtt::session::AckTicket;
 use mqtt::{Now, Reason};
 
 use super::Shard;
-use crate::client::{ConnId, State};
+use crate::clients::client::{ConnId, State};
+use crate::clients::tickets::{DeferredAck, Tickets};
 use crate::effects::{AllowedPackets, Effects, Ticket};
-use crate::tickets::{DeferredAck, Tickets};
 
 impl Shard {
     /// The tickets of deferred acknowledgements, to which the driver can add its own waits.
@@ -24,12 +24,7 @@ impl Shard {
     /// Ends one wait on a ticket, and acknowledges the PUBLISH if it was the last. Returns the client if it was
     /// acknowledged.
     #[inline]
-    pub(super) fn end_hold(
-        &mut self,
-        ticket: Ticket,
-        reason: Reason,
-        fx: &mut impl Effects,
-    ) -> Option<(u32, ConnId)> {
+    pub(crate) fn end_hold(&mut self, ticket: Ticket, reason: Reason, fx: &mut impl Effects) -> Option<(u32, ConnId)> {
         let DeferredAck { slot, serial, ack, reason } = self.tickets.release(ticket, reason)?;
         let conn = self.clients.conn_with_serial(slot, serial)?;
         if reason.is_error() && !self.clients[slot].info.version.is_v5() {
@@ -42,7 +37,7 @@ impl Shard {
 
     /// Acknowledges a PUBLISH now or, if it has a ticket, when all waits on the ticket have ended.
     #[inline]
-    pub(super) fn answer_publish(
+    pub(crate) fn answer_publish(
         &mut self,
         slot: u32,
         conn: ConnId,
@@ -61,7 +56,7 @@ impl Shard {
     }
 
     /// Ties an acknowledgement that the session has deferred to its ticket. Answers to other kinds of packets must not overtake it.
-    pub(super) fn await_ticket(
+    pub(crate) fn await_ticket(
         &mut self,
         slot: u32,
         conn: ConnId,
@@ -75,7 +70,7 @@ impl Shard {
     }
 
     /// Resumes reading from a client after an acknowledgement was sent, unless other answers or back-pressure prevent it.
-    pub(super) fn resume_after_ack(&mut self, slot: u32, conn: ConnId, now: Now, fx: &mut impl Effects) {
+    pub(crate) fn resume_after_ack(&mut self, slot: u32, conn: ConnId, now: Now, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         if let State::Connected { session, .. } = &client.state
             && !self.pending.has_suback(client.serial)
@@ -92,7 +87,7 @@ impl Shard {
 
     /// Refuses a message for which there is no capacity. Before 5.0 a PUBLISH cannot be refused: the connection ends, and the client
     /// sends the message again when it is back [MQTT-4.4.0-1].
-    pub(super) fn refuse_publish(&mut self, slot: u32, conn: ConnId, ack: AckTicket, fx: &mut impl Effects) {
+    pub(crate) fn refuse_publish(&mut self, slot: u32, conn: ConnId, ack: AckTicket, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
         let State::Connected { session, .. } = &mut client.state else { return };
         if client.info.version.is_v5() {

@@ -7,13 +7,13 @@ use mqtt::{Now, Reason};
 use super::Shard;
 use super::deliver::OUTPUT_HIGH_BYTES;
 use crate::access::CachedAnswer;
-use crate::client::{Client, ConnId, State};
-use crate::client_info::{ClientIdentity, ClientInfo, ClientListFields, SubscriptionInfo};
+use crate::clients::client::{Client, ConnId, State};
+use crate::clients::info::{ClientIdentity, ClientInfo, ClientListFields, SubscriptionInfo};
+use crate::clients::pending_conn::{ConnInfo, WaitingConn};
 use crate::effects::Effects;
-use crate::event::{ConnectionEndCause, SessionChange};
-use crate::linked::{FilterPage, PAGE_FILTERS, is_link};
-use crate::pending_conn::{ConnInfo, WaitingConn};
-use crate::routes::{GroupCount, split_shared_filter};
+use crate::observers::event::{ConnectionEndCause, SessionChange};
+use crate::routing::linked::{FilterPage, PAGE_FILTERS, is_link};
+use crate::routing::routes::{GroupCount, split_shared_filter};
 
 impl Shard {
     /// A version that changes whenever the result of [`Shard::filter_page`] may change.
@@ -25,8 +25,7 @@ impl Shard {
     pub fn filter_page(&self, number: usize) -> FilterPage {
         let ids = number * PAGE_FILTERS..(number + 1) * PAGE_FILTERS;
         let (filters, has_more) = self.subscriptions.index.filters_with(ids, |target| {
-            target.group().is_some()
-                || self.clients.get(target.session()).is_some_and(|client| !is_link(&client.id))
+            target.group().is_some() || self.clients.get(target.session()).is_some_and(|client| !is_link(&client.id))
         });
         FilterPage { filters, has_more }
     }
@@ -79,7 +78,7 @@ impl Shard {
     /// The subscriptions of a client; `None`: no such client.
     pub fn client_subscriptions(&self, client_id: &str) -> Option<Vec<SubscriptionInfo>> {
         let client = self.find_here(client_id)?;
-        let info = |s: &crate::subscription::Subscription| SubscriptionInfo {
+        let info = |s: &crate::routing::subscription::Subscription| SubscriptionInfo {
             client_id: client.id.to_string(),
             filter: self.subscriptions.filter_text(*s),
             qos: s.options().qos,
@@ -90,8 +89,7 @@ impl Shard {
     /// Client ids of at most `limit` members of the shared group with that key, and whether they are connected.
     pub fn group_members(&self, key: &str, limit: usize) -> Vec<(String, bool)> {
         let groups = &self.subscriptions.groups;
-        let group =
-            split_shared_filter(key).and_then(|(name, filter)| groups.group(groups.find(name, filter)?));
+        let group = split_shared_filter(key).and_then(|(name, filter)| groups.group(groups.find(name, filter)?));
         let member = |slot: u32| {
             let client = self.clients.get(slot)?;
             Some((client.id.to_string(), client.is_connected()))
@@ -117,8 +115,7 @@ impl Shard {
     pub fn set_keep_alive(&mut self, client_id: &str, seconds: u16, now: Now) -> bool {
         let Some(slot) = self.clients.find(client_id) else { return false };
         let client = &mut self.clients[slot];
-        let (State::Connected { session, .. }, None) = (&mut client.state, client.info.listener.gateway)
-        else {
+        let (State::Connected { session, .. }, None) = (&mut client.state, client.info.listener.gateway) else {
             return false;
         };
         session.set_keep_alive(seconds, &client.zone, now);
@@ -139,12 +136,7 @@ impl Shard {
     }
 
     /// Ends the sessions with these ids that have no connection, and returns their ids.
-    pub fn end_offline_sessions(
-        &mut self,
-        ids: &[Arc<str>],
-        now: Now,
-        fx: &mut impl Effects,
-    ) -> Vec<Arc<str>> {
+    pub fn end_offline_sessions(&mut self, ids: &[Arc<str>], now: Now, fx: &mut impl Effects) -> Vec<Arc<str>> {
         let ends = |id: &&Arc<str>| self.connection(id).is_none() && self.kick(id, now, fx);
         ids.iter().filter(ends).cloned().collect()
     }
@@ -175,9 +167,7 @@ impl Shard {
                 self.refuse_waiting(waiting, Reason::Banned, fx);
             }
             let client = self.clients.get(slot);
-            if let Some(client) =
-                client.filter(|client| client.zone.enable_ban && matches(&client.identity()))
-            {
+            if let Some(client) = client.filter(|client| client.zone.enable_ban && matches(&client.identity())) {
                 let id = client.id.clone();
                 self.kick(&id, now, fx);
             }
@@ -213,11 +203,7 @@ impl Shard {
 
     /// Returns the `count` clients with the most buffered bytes, in descending order, and the total buffered for all
     /// clients. `output` returns the bytes that wait to be written to a connection.
-    pub fn top_memory_users(
-        &self,
-        count: usize,
-        output: impl Fn(ConnId) -> usize,
-    ) -> (Vec<(Arc<str>, usize)>, usize) {
+    pub fn top_memory_users(&self, count: usize, output: impl Fn(ConnId) -> usize) -> (Vec<(Arc<str>, usize)>, usize) {
         let bytes = |client: &Client| {
             let unwritten = if let State::Connected { conn, .. } = client.state { output(conn) } else { 0 };
             match client.is_replicated {
@@ -258,9 +244,7 @@ impl Shard {
             let is_member = !client.groups().is_empty() || !client.group_messages().is_empty();
             match client.state {
                 State::Disconnected(_) if client.is_stored => self.give_back_to_peers(slot, fx),
-                State::Disconnected(_) if is_member || client.will.is_some() => {
-                    self.end_session(slot, end, now, fx)
-                }
+                State::Disconnected(_) if is_member || client.will.is_some() => self.end_session(slot, end, now, fx),
                 State::Disconnected(_) if client.arriving.is_none() => self.report_session(slot, end, fx),
                 State::Disconnected(_) => self.return_unsent_qos2(slot, fx),
                 State::Leaving(_) if !client.is_stored => self.finish_outgoing_handoff(slot, now, fx),
@@ -285,12 +269,7 @@ impl Shard {
             self.stop_client(slot, ConnectionEndCause::Stopping, now, fx);
             if self.clients.contains(slot) {
                 self.report_lost_messages(slot, fx);
-                self.end_session(
-                    slot,
-                    SessionChange::Terminated(ConnectionEndCause::Stopping.name()),
-                    now,
-                    fx,
-                );
+                self.end_session(slot, SessionChange::Terminated(ConnectionEndCause::Stopping.name()), now, fx);
             }
         }
     }

@@ -9,14 +9,14 @@ use super::deliver::{MessageOrigin, OUTPUT_HIGH_BYTES, delivery_qos};
 use super::dispatch::{DispatchMetadata, Recipients};
 use super::{PacketInput, Shard};
 use crate::access::Operation;
-use crate::client::State;
+use crate::clients::client::State;
 use crate::drops::DropReason;
 use crate::effects::{Effects, Pressure};
-use crate::event::EventKind;
-use crate::frame::{self, Frame, FrameHeader, FrameRecipients, PublicationId};
-use crate::routes::Destination;
-use crate::subscription::Target;
-use crate::targets::{RouteCache, Targets};
+use crate::observers::event::EventKind;
+use crate::routing::frame::{self, Frame, FrameHeader, FrameRecipients, PublicationId};
+use crate::routing::routes::Destination;
+use crate::routing::subscription::Target;
+use crate::routing::targets::{RouteCache, Targets};
 
 /// Maximum number of deliveries for one burst, so that other clients are served too.
 const DELIVERIES_MAX: usize = 50_000;
@@ -26,7 +26,7 @@ const LOGGED_NAMES_BYTES_MAX: usize = 64 << 10;
 impl Shard {
     /// Returns the burst of a PUBLISH and the packets after it, if any can be handled together with it. `message` has the
     /// topic with its mountpoint. `targets` is updated to the targets of that topic.
-    pub(super) fn detect_burst<'a>(
+    pub(crate) fn detect_burst<'a>(
         &mut self,
         slot: u32,
         published: &'a AcceptedPublish<'_>,
@@ -39,8 +39,7 @@ impl Shard {
             return None;
         }
         let Topic::Packet(text) = &published.topic else { return None };
-        let is_plain =
-            published.properties.is_empty() && published.expiry.is_none() && !text.starts_with('$');
+        let is_plain = published.properties.is_empty() && published.expiry.is_none() && !text.starts_with('$');
         let client = &self.clients[slot];
         let is_short = fx.pressure() >= Pressure::Shed || !fx.accepts_client_messages();
         let is_replaced = !std::ptr::eq(message.payload, published.payload);
@@ -66,8 +65,7 @@ impl Shard {
         if is_answered && targets.has_log {
             count_max = count_max.min(self.raft_burst_capacity(slot, topic, targets));
         } else if is_behind_others
-            || (targets.has_log
-                && (targets.destinations.contains(&Destination::LOG) || trail.may_have_topic(topic)))
+            || (targets.has_log && (targets.destinations.contains(&Destination::LOG) || trail.may_have_topic(topic)))
         {
             return None;
         }
@@ -81,8 +79,7 @@ impl Shard {
         }
         let client = &self.clients[slot];
         let is_forwarded = targets.has_log || !targets.destinations.is_empty();
-        let limits =
-            BurstLimits { packet_bytes_max: packet_bytes_max(&client.zone), count_max, is_forwarded };
+        let limits = BurstLimits { packet_bytes_max: packet_bytes_max(&client.zone), count_max, is_forwarded };
         let burst = Burst::scan(text, published.qos, client.info.version, input.bytes, limits);
         (burst.count() > 1).then_some(burst)
     }
@@ -93,9 +90,7 @@ impl Shard {
         let client = &self.clients[slot];
         match &client.state {
             State::Connected { session, .. }
-                if self.has_raft_log()
-                    && self.outbox.refusal_reason(topic).is_none()
-                    && targets.groups.is_empty() =>
+                if self.has_raft_log() && self.outbox.refusal_reason(topic).is_none() && targets.groups.is_empty() =>
             {
                 let names = LOGGED_NAMES_BYTES_MAX / (topic.len() + client.id.len());
                 let by_weight = self.outbox.capacity_for(self.outbox.weight_of(topic));
@@ -107,7 +102,7 @@ impl Shard {
 
     /// Gives a burst to all subscribers of its topic except the Raft log. `first` is its first message, from which the
     /// others differ only in the payload.
-    pub(super) fn publish_burst(
+    pub(crate) fn publish_burst(
         &mut self,
         from: u32,
         burst: &Burst<'_>,
@@ -135,8 +130,7 @@ impl Shard {
             for payload in burst.payloads() {
                 cache.begin_burst_message(payload);
                 let message = MessageRef { payload, ..*first };
-                recipients =
-                    self.dispatch_to(&message, cache, Some(from), DispatchMetadata::default(), routes, fx);
+                recipients = self.dispatch_to(&message, cache, Some(from), DispatchMetadata::default(), routes, fx);
             }
             return recipients;
         }
@@ -148,7 +142,7 @@ impl Shard {
     }
 
     /// Takes a burst from another destination. See [`Shard::receive_forwarded`].
-    pub(super) fn on_forwarded_burst(
+    pub(crate) fn on_forwarded_burst(
         &mut self,
         from: Destination,
         frame: &Frame<'_>,
@@ -157,8 +151,7 @@ impl Shard {
     ) {
         let is_plain = !message.retain && message.expiry.is_none() && message.properties.raw().is_empty();
         let read = if from.is_peer() { Burst::decode } else { Burst::decode_trusted };
-        let Some(burst) =
-            read(message.topic, message.qos, message.payload).filter(|_| is_plain && !frame.has_picks())
+        let Some(burst) = read(message.topic, message.qos, message.payload).filter(|_| is_plain && !frame.has_picks())
         else {
             self.stats.frames_bad += 1;
             return;
@@ -169,19 +162,12 @@ impl Shard {
         let mut cache = self.take_encode_cache();
         self.look_up_targets(&mut routes.targets, message.topic, fx);
         if routes.targets.is_observed && self.is_watched(None, Some(message)) {
-            burst
-                .payloads()
-                .for_each(|payload| self.report_arrived(from, &MessageRef { payload, ..*message }, fx));
+            burst.payloads().for_each(|payload| self.report_arrived(from, &MessageRef { payload, ..*message }, fx));
         }
         self.deliver_burst(&burst, (first, message), None, &mut cache, &mut routes.targets, fx);
         if from.is_peer() {
-            let siblings: SmallVec<[Destination; 8]> = routes
-                .targets
-                .destinations
-                .iter()
-                .copied()
-                .filter(|destination| !destination.is_peer())
-                .collect();
+            let siblings: SmallVec<[Destination; 8]> =
+                routes.targets.destinations.iter().copied().filter(|destination| !destination.is_peer()).collect();
             self.forward_burst(&burst, (first, message), &siblings, fx);
         }
         self.targets.relayed = Some(routes);
@@ -205,8 +191,7 @@ impl Shard {
         let mut single = std::mem::take(&mut self.buffers.single);
         single.clear();
         for target in &targets.own {
-            let is_unwanted =
-                target.options().no_local && self.is_own_message(target.session(), first.1, from);
+            let is_unwanted = target.options().no_local && self.is_own_message(target.session(), first.1, from);
             // A session from another node may have had some of the messages there.
             let may_be_whole = may_be_whole && !is_unwanted && !self.dedup.has_history(target.session());
             let is_watched = targets.is_observed && self.is_watched(Some(target.session()), Some(first.1));

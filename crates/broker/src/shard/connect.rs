@@ -9,22 +9,15 @@ use mqtt::{Now, Reason};
 
 use super::Shard;
 use super::events::report_connack;
-use crate::client::{Client, ConnId, LatestConnection, State};
+use crate::clients::client::{Client, ConnId, LatestConnection, State};
+use crate::clients::pending_conn::{ConnInfo, PendingConn, WaitingConn, validate_connect};
+use crate::collections::timers;
 use crate::effects::{Effects, Pressure};
-use crate::event::{ConnectionEndCause, Event, EventKind, Profile, SessionChange};
-use crate::pending_conn::{ConnInfo, PendingConn, WaitingConn, validate_connect};
-use crate::timers;
+use crate::observers::event::{ConnectionEndCause, Event, EventKind, Profile, SessionChange};
 
 impl Shard {
     /// Handles the CONNECT of a client that has passed authentication.
-    pub fn connect(
-        &mut self,
-        conn: ConnId,
-        connect: &Connect<'_>,
-        info: ConnInfo,
-        now: Now,
-        fx: &mut impl Effects,
-    ) {
+    pub fn connect(&mut self, conn: ConnId, connect: &Connect<'_>, info: ConnInfo, now: Now, fx: &mut impl Effects) {
         self.count_connect();
         if let Err(reason) = validate_connect(connect, &info) {
             return self.refuse_connect(conn, connect, &info, reason, fx);
@@ -42,7 +35,7 @@ impl Shard {
 
     /// Gives a connection the session of its client id, wherever that is, or a new one.
     #[inline]
-    pub(super) fn take_client_id(&mut self, pending: PendingConn, now: Now, fx: &mut impl Effects) {
+    pub(crate) fn take_client_id(&mut self, pending: PendingConn, now: Now, fx: &mut impl Effects) {
         match self.clients.find(&pending.info.client_id) {
             Some(slot) => self.connect_known(slot, pending, now, fx),
             None => {
@@ -75,17 +68,14 @@ impl Shard {
 
     /// Handles a CONNECT for a client id that this shard has: an older connection ends, and its session is resumed or
     /// discarded.
-    pub(super) fn connect_known(&mut self, slot: u32, pending: PendingConn, now: Now, fx: &mut impl Effects) {
+    pub(crate) fn connect_known(&mut self, slot: u32, pending: PendingConn, now: Now, fx: &mut impl Effects) {
         match self.clients[slot].state {
             State::Fetching(_) => return self.wait_for_incoming_session(slot, pending, now, fx),
             State::Leaving(_) => return self.wait_for_leaving(slot, pending, fx),
             State::Adopting(_) => return self.wait_for_adoption(slot, pending, fx),
             State::Connected { .. } | State::Attaching(_) => {
-                let cause = if pending.clean_start {
-                    ConnectionEndCause::Discarded
-                } else {
-                    ConnectionEndCause::TakenOver
-                };
+                let cause =
+                    if pending.clean_start { ConnectionEndCause::Discarded } else { ConnectionEndCause::TakenOver };
                 self.close_taken_over(slot, cause, now, fx);
             }
             State::Disconnected(_) => {}
@@ -98,8 +88,8 @@ impl Shard {
         let client = &mut self.clients[slot];
         let newer = self.registry.reconnected_to(&client.id, client.stamp);
         // The other node may still wait for the session that is here.
-        let request = newer
-            .and_then(|destination| client.arriving.as_mut()?.next.take_if(|next| next.from == destination));
+        let request =
+            newer.and_then(|destination| client.arriving.as_mut()?.next.take_if(|next| next.from == destination));
         if newer.is_some() && request.is_none() {
             return self.replace_outdated_session(slot, pending, now, fx);
         }
@@ -131,7 +121,7 @@ impl Shard {
     }
 
     /// Begins a new session.
-    pub(super) fn begin_session(
+    pub(crate) fn begin_session(
         &mut self,
         id: Arc<str>,
         pending: PendingConn,
@@ -140,13 +130,8 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         if self.has_raft_log() && self.needs_raft_log(&pending, fx) {
-            let slot = self.clients.add(Client::new(
-                id,
-                &pending,
-                stamp,
-                State::Disconnected(Box::default()),
-                fx.epoch(),
-            ));
+            let slot =
+                self.clients.add(Client::new(id, &pending, stamp, State::Disconnected(Box::default()), fx.epoch()));
             return self.request_replicated_session(slot, pending, now, fx);
         }
         let conn = pending.conn;
@@ -173,7 +158,7 @@ impl Shard {
     }
 
     /// Claims the client id again for a new connection, with a timestamp that is later than the claims of all other nodes.
-    pub(super) fn renew_claim(&mut self, slot: u32, fx: &mut impl Effects) {
+    pub(crate) fn renew_claim(&mut self, slot: u32, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
         let claimed = self.registry.owner(&client.id).map(|(_, stamp)| stamp).unwrap_or_default();
         client.stamp = fx.next_stamp().after(claimed.max(client.stamp));
@@ -183,7 +168,7 @@ impl Shard {
 
     /// Connects a client that is in the directory. `inflight` is the inflight window of its session, or `None` for a new
     /// session.
-    pub(super) fn open_connection(
+    pub(crate) fn open_connection(
         &mut self,
         slot: u32,
         pending: &PendingConn,
@@ -203,7 +188,7 @@ impl Shard {
     }
 
     /// Sends the CONNACK and all messages that wait for the client.
-    pub(super) fn complete_connect(
+    pub(crate) fn complete_connect(
         &mut self,
         slot: u32,
         pending: &PendingConn,
@@ -262,16 +247,9 @@ impl Shard {
     }
 
     fn report_connected(&self, slot: u32, pending: &PendingConn, is_present: bool, fx: &mut impl Effects) {
-        self.report_session(
-            slot,
-            if is_present { SessionChange::Resumed } else { SessionChange::Created },
-            fx,
-        );
+        self.report_session(slot, if is_present { SessionChange::Resumed } else { SessionChange::Created }, fx);
         let connect = pending.connect_packet();
-        fx.report_event(Event::Connected {
-            client: Profile(&self.clients[slot]),
-            properties: connect.properties,
-        });
+        fx.report_event(Event::Connected { client: Profile(&self.clients[slot]), properties: connect.properties });
         if self.wants_event(EventKind::Connack) {
             report_connack(&connect, &pending.info, Reason::Success, fx);
         }
@@ -281,7 +259,7 @@ impl Shard {
     }
 
     /// Refuses a connection that has waited for its session.
-    pub(super) fn refuse_waiting(&mut self, waiting: WaitingConn, reason: Reason, fx: &mut impl Effects) {
+    pub(crate) fn refuse_waiting(&mut self, waiting: WaitingConn, reason: Reason, fx: &mut impl Effects) {
         let pending = waiting.pending;
         self.clients.unbind(pending.conn);
         self.refuse_connect(pending.conn, &pending.connect_packet(), &pending.info, reason, fx);

@@ -6,20 +6,20 @@ use mqtt::session::{DeliveryOptions, DeliveryOutcome, EncodeCache};
 use mqtt::{MessageRef, QoS};
 
 use super::Shard;
-use crate::client::State;
+use crate::clients::client::State;
+use crate::clients::mailbox::{PushOutcome, QueuedMessage};
 use crate::drops::DropReason;
 use crate::effects::Effects;
-use crate::event::EventKind;
-use crate::frame::{FrameHeader, FrameRecipients, PublicationId};
-use crate::groups::MemberSelector;
-use crate::linked;
-use crate::mailbox::{PushOutcome, QueuedMessage};
-use crate::replicated::queue::packet_id;
+use crate::observers::event::EventKind;
+use crate::replica::queue::packet_id;
+use crate::routing::frame::{FrameHeader, FrameRecipients, PublicationId};
+use crate::routing::groups::MemberSelector;
+use crate::routing::linked;
+use crate::routing::subscription::{Options, Target};
 use crate::stats::Stats;
-use crate::subscription::{Options, Target};
 
 /// Bytes in a connection's output buffer above which the client counts as too slow for more messages.
-pub(super) const OUTPUT_HIGH_BYTES: usize = 1 << 20;
+pub(crate) const OUTPUT_HIGH_BYTES: usize = 1 << 20;
 /// Maximum number of messages that are held for a session during a handoff, unless its mailbox limit is higher.
 const MOVING_MAX: usize = 10_000;
 /// Maximum bytes in the mailbox of a clean session, in zones where `max_mqueue_bytes` is meant for queues on disk.
@@ -27,14 +27,14 @@ const CLEAN_BYTES_MAX: u64 = 64 << 20;
 
 /// The properties of a message that are the same for all its non-shared subscribers.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct MessageOrigin {
-    pub(super) publication: PublicationId,
+pub(crate) struct MessageOrigin {
+    pub(crate) publication: PublicationId,
     /// The slot of the client that has published the message, if it is known.
-    pub(super) from: Option<u32>,
+    pub(crate) from: Option<u32>,
     /// True if observers may want events about the message.
-    pub(super) is_observed: bool,
+    pub(crate) is_observed: bool,
     /// See [`FrameHeader::is_ordered`].
-    pub(super) is_ordered: bool,
+    pub(crate) is_ordered: bool,
 }
 
 /// The subscription through which a session gets a message.
@@ -52,7 +52,7 @@ struct DeliveryPath {
 impl Shard {
     /// Delivers a message to a session with a plain subscription.
     #[inline(always)]
-    pub(super) fn deliver(
+    pub(crate) fn deliver(
         &mut self,
         target: Target,
         message: &MessageRef<'_>,
@@ -77,7 +77,7 @@ impl Shard {
     }
 
     /// True if the client has published the message itself.
-    pub(super) fn is_own_message(&self, slot: u32, message: &MessageRef<'_>, from: Option<u32>) -> bool {
+    pub(crate) fn is_own_message(&self, slot: u32, message: &MessageRef<'_>, from: Option<u32>) -> bool {
         let by_id = || self.clients.get(slot).is_some_and(|c| linked::is_own_message(message, &c.id));
         from.map_or_else(by_id, |from| from == slot)
     }
@@ -85,7 +85,7 @@ impl Shard {
     /// Delivers a message to the selected local member of a shared group. With `shared_dispatch_ack_enabled`, a member whose
     /// mailbox is full is skipped if another has capacity. With [`FrameRecipients::Picks`] the message was redispatched from
     /// a member that has gone.
-    pub(super) fn deliver_to_member(
+    pub(crate) fn deliver_to_member(
         &mut self,
         group: u32,
         pick: MemberSelector,
@@ -102,8 +102,7 @@ impl Shard {
             return;
         };
         if connected_first && !self.has_capacity_for(member.session(), message) {
-            let others =
-                self.subscriptions.groups.group(group).map(|g| g.members_after(member.session(), true));
+            let others = self.subscriptions.groups.group(group).map(|g| g.members_after(member.session(), true));
             let mut others = others.into_iter().flatten();
             if let Some(other) = others.find(|m| self.has_capacity_for(m.session(), message)) {
                 member = other;
@@ -119,7 +118,7 @@ impl Shard {
         self.deliver_to_session(member.session(), options, via, message, cache, fx);
     }
 
-    pub(super) fn allow_inherited(&mut self, slot: u32) {
+    pub(crate) fn allow_inherited(&mut self, slot: u32) {
         if let Some(client) = self.clients.get_mut(slot).filter(|client| client.is_connected()) {
             client.mailbox.allow_inherited();
         }
@@ -247,7 +246,7 @@ impl Shard {
     }
 
     /// Puts a message into a mailbox.
-    pub(super) fn enqueue(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
+    pub(crate) fn enqueue(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
         self.clients.mark_changed(slot);
         let client = &mut self.clients[slot];
         if client.is_replicated && client.zone.mqueue_overflow == OverflowPolicy::Refuse {
@@ -268,8 +267,7 @@ impl Shard {
             && client.mailbox.bytes() as u64 > max.min(CLEAN_BYTES_MAX)
             && !client.is_replicated
         {
-            let is_for_disk =
-                client.zone.session_durability == SessionDurability::Quorum && client.expiry == 0;
+            let is_for_disk = client.zone.session_durability == SessionDurability::Quorum && client.expiry == 0;
             let max = if is_for_disk { max.min(CLEAN_BYTES_MAX) } else { max };
             // A queue above a lowered limit keeps its size: a new message displaces only the bytes that it needs.
             while let Some(oldest) = self.clients[slot].mailbox.drop_oldest_if_above(max.max(before)) {
@@ -282,18 +280,14 @@ impl Shard {
         }
         match pushed {
             PushOutcome::Kept => {}
-            PushOutcome::Displaced(oldest) => {
-                self.record_drop(Some(slot), &oldest.view(), DropReason::QueueFull, fx)
-            }
-            PushOutcome::Refused(message) => {
-                self.record_drop(Some(slot), &message.view(), DropReason::Offline, fx)
-            }
+            PushOutcome::Displaced(oldest) => self.record_drop(Some(slot), &oldest.view(), DropReason::QueueFull, fx),
+            PushOutcome::Refused(message) => self.record_drop(Some(slot), &message.view(), DropReason::Offline, fx),
         }
     }
 
     /// Puts many messages into a mailbox. When it is full, queued messages are first sent to a connected client to make
     /// space.
-    pub(super) fn enqueue_all(
+    pub(crate) fn enqueue_all(
         &mut self,
         slot: u32,
         messages: impl IntoIterator<Item = QueuedMessage>,
@@ -310,14 +304,14 @@ impl Shard {
 
     /// Sends messages that wait for a client while its window and its output have capacity: first its mailbox, then retained
     /// messages for its new subscriptions.
-    pub(super) fn send_queued(&mut self, slot: u32, fx: &mut impl Effects) {
+    pub(crate) fn send_queued(&mut self, slot: u32, fx: &mut impl Effects) {
         self.send_from_mailbox(slot, fx);
         if self.clients[slot].is_replicated {
             self.feed_mailbox(slot, fx);
         }
     }
 
-    pub(super) fn send_from_mailbox(&mut self, slot: u32, fx: &mut impl Effects) {
+    pub(crate) fn send_from_mailbox(&mut self, slot: u32, fx: &mut impl Effects) {
         self.clients.mark_changed(slot);
         loop {
             let client = &mut self.clients[slot];
@@ -349,13 +343,10 @@ impl Shard {
     }
 
     /// Sends a message from the Raft log at once if nothing is queued before it, and queues it otherwise.
-    pub(super) fn send_or_enqueue(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
+    pub(crate) fn send_or_enqueue(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         let State::Connected { conn, session } = &client.state else { return };
-        if client.mailbox.is_empty()
-            && session.has_inflight_capacity()
-            && fx.out(*conn).len() <= OUTPUT_HIGH_BYTES
-        {
+        if client.mailbox.is_empty() && session.has_inflight_capacity() && fx.out(*conn).len() <= OUTPUT_HIGH_BYTES {
             return self.send_message(slot, &queued, fx);
         }
         self.enqueue(slot, queued, fx);
@@ -368,7 +359,7 @@ impl Shard {
         let (client, options) = (&mut self.clients[slot], queued.options());
         let State::Connected { conn, session } = &mut client.state else { return };
         if client.is_replicated
-            && (options.qos > 0 || queued.publication != super::fetch::LIVE)
+            && (options.qos > 0 || queued.publication != crate::sessions::quorum::fetch::LIVE)
             && let Some(attachment) = self.outbox.attachment(slot)
         {
             attachment.sent = attachment.sent.max(queued.publication.0 + 1);
@@ -403,22 +394,17 @@ impl Shard {
         outcome: DeliveryOutcome,
         fx: &mut impl Effects,
     ) {
-        let reason =
-            if outcome == DeliveryOutcome::Expired { DropReason::Expired } else { DropReason::TooLarge };
+        let reason = if outcome == DeliveryOutcome::Expired { DropReason::Expired } else { DropReason::TooLarge };
         self.record_drop(Some(slot), message, reason, fx);
     }
 }
 
 /// The QoS of a delivery: the lesser of publication and subscription [MQTT-3.8.4-8], or the greater where the zone upgrades.
-pub(super) fn delivery_qos(wanted: u8, published: QoS, zone: &Zone) -> u8 {
+pub(crate) fn delivery_qos(wanted: u8, published: QoS, zone: &Zone) -> u8 {
     if zone.upgrade_qos { wanted.max(published as u8) } else { wanted.min(published as u8) }
 }
 
-pub(super) fn to_delivery_options<'a>(
-    options: Options,
-    ids: &'a [u32; 1],
-    group: u32,
-) -> DeliveryOptions<'a> {
+pub(crate) fn to_delivery_options<'a>(options: Options, ids: &'a [u32; 1], group: u32) -> DeliveryOptions<'a> {
     let qos = QoS::from_bits(options.qos).unwrap_or_default();
     let ids: &[u32] = if options.identifier == 0 { &[] } else { ids };
     DeliveryOptions { qos, retain: options.retain_as_published, subscription_ids: ids, tag: group }

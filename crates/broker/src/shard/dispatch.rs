@@ -11,43 +11,43 @@ use smallvec::SmallVec;
 use super::Shard;
 use super::deliver::MessageOrigin;
 use super::events::report_forwarded;
-use crate::client::{ConnId, State};
+use crate::clients::client::{ConnId, State};
 use crate::drops::DropReason;
 use crate::effects::Effects;
-use crate::event::{NextHop, Profile};
-use crate::frame::{self, FrameHeader, FrameRecipients};
-use crate::groups::{GroupTargets, MemberSelector, SelectionInput, choose_member};
-use crate::routes::Destination;
-use crate::targets::{RouteCache, Targets};
+use crate::observers::event::{NextHop, Profile};
+use crate::routing::frame::{self, FrameHeader, FrameRecipients};
+use crate::routing::groups::{GroupTargets, MemberSelector, SelectionInput, choose_member};
+use crate::routing::routes::Destination;
+use crate::routing::targets::{RouteCache, Targets};
 
 /// Minimum payload size that a sibling shard gets by reference. The sibling would allocate a buffer for such a message
 /// anyway.
 const SHARED_BYTES_MIN: usize = 2 << 10;
 
 /// Shared-group members that were selected at other destinations: the destination, the index of the group, and the member.
-pub(super) type RemotePicks = SmallVec<[(Destination, usize, MemberSelector); 4]>;
+pub(crate) type RemotePicks = SmallVec<[(Destination, usize, MemberSelector); 4]>;
 
 /// Metadata that travels with a message through the dispatch.
 #[derive(Clone, Copy, Default)]
-pub(super) struct DispatchMetadata {
+pub(crate) struct DispatchMetadata {
     /// The timestamp of the message, if it is retained.
-    pub(super) retained: Option<Stamp>,
-    pub(super) is_will: bool,
+    pub(crate) retained: Option<Stamp>,
+    pub(crate) is_will: bool,
 }
 
 /// The recipients of a message.
 #[derive(Default)]
-pub(super) struct Recipients {
+pub(crate) struct Recipients {
     /// The number of recipients: sessions of this shard, other destinations, and members of shared groups.
-    pub(super) count: usize,
+    pub(crate) count: usize,
     /// True if the publisher also subscribes to the topic. It gets its own message after the acknowledgement.
-    pub(super) include_publisher: bool,
-    pub(super) observed: ObserverOutcome,
+    pub(crate) include_publisher: bool,
+    pub(crate) observed: ObserverOutcome,
 }
 
 /// The effect of the observers on the answer to a PUBLISH.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum ObserverOutcome {
+pub(crate) enum ObserverOutcome {
     #[default]
     Done,
     /// The acknowledgement waits for an observer.
@@ -59,7 +59,7 @@ pub(super) enum ObserverOutcome {
 impl Recipients {
     /// The reason code for the PUBLISH. A PUBREC does not report missing subscribers, as it does not end the exchange.
     #[inline(always)]
-    pub(super) fn reason(&self, qos: QoS) -> Reason {
+    pub(crate) fn reason(&self, qos: QoS) -> Reason {
         let is_unwanted = self.count == 0 && qos == QoS::AtLeastOnce;
         if is_unwanted { Reason::NoMatchingSubscribers } else { Reason::Success }
     }
@@ -67,7 +67,7 @@ impl Recipients {
 
 impl Shard {
     /// Gives a message to all subscribers of its topic except the publisher `from`, which gets it after the acknowledgement.
-    pub(super) fn dispatch(
+    pub(crate) fn dispatch(
         &mut self,
         message: &MessageRef<'_>,
         cache: &mut EncodeCache,
@@ -100,7 +100,7 @@ impl Shard {
     }
 
     /// Gives a message to targets that were already looked up. There must be at least one target.
-    pub(super) fn dispatch_to(
+    pub(crate) fn dispatch_to(
         &mut self,
         message: &MessageRef<'_>,
         cache: &mut EncodeCache,
@@ -135,13 +135,8 @@ impl Shard {
         // The publisher gets its own copy later.
         routes.trail.is_last_ordered = is_ordered;
         if !targets.destinations.is_empty() || !targets.groups.is_empty() || absent > 0 || is_ordered {
-            let head = FrameHeader {
-                publication,
-                reach: FrameRecipients::Everyone,
-                retained,
-                is_burst: false,
-                is_ordered,
-            };
+            let head =
+                FrameHeader { publication, reach: FrameRecipients::Everyone, retained, is_burst: false, is_ordered };
             recipients.count += self.dispatch_groups_and_remote(message, head, cache, routes, fx);
         }
         recipients
@@ -230,7 +225,7 @@ impl Shard {
     }
 
     /// Sends one frame to each destination that has plain subscribers or picked members. Without picks all destinations get the same frame.
-    pub(super) fn send_frames(
+    pub(crate) fn send_frames(
         &mut self,
         (message, cache): (&MessageRef<'_>, &mut EncodeCache),
         head: FrameHeader,
@@ -280,7 +275,7 @@ impl Shard {
     }
 
     #[inline(always)]
-    pub(super) fn send_frame(&mut self, destination: Destination, frame: [&[u8]; 2], fx: &mut impl Effects) {
+    pub(crate) fn send_frame(&mut self, destination: Destination, frame: [&[u8]; 2], fx: &mut impl Effects) {
         if destination == Destination::LOG {
             return self.outbox.stage(frame);
         }
@@ -290,13 +285,13 @@ impl Shard {
 
     /// Updates `targets` to the targets of `topic`, unless they are already up to date.
     #[inline(always)]
-    pub(super) fn look_up_targets(&mut self, targets: &mut Targets, topic: &str, fx: &impl Effects) {
+    pub(crate) fn look_up_targets(&mut self, targets: &mut Targets, topic: &str, fx: &impl Effects) {
         self.targets.refresh(targets, topic, &self.subscriptions, fx.interest());
     }
 
     /// Takes the encode cache for the next message. The caller puts it back after the deliveries.
     #[inline(always)]
-    pub(super) fn take_encode_cache(&mut self) -> Box<EncodeCache> {
+    pub(crate) fn take_encode_cache(&mut self) -> Box<EncodeCache> {
         let mut cache = self.buffers.encode_cache.take().unwrap_or_default();
         cache.begin_message();
         cache

@@ -4,16 +4,16 @@ use mqtt::packet::{Disconnect, Packet};
 use mqtt::{Now, Reason};
 
 use super::Shard;
-use super::replicate::forget_uncommitted_qos2;
-use crate::client::{Client, ConnId, DisconnectedSession, LeavingStep, State};
+use crate::clients::client::{Client, ConnId, DisconnectedSession, LeavingStep, State};
 use crate::drops::DropReason;
 use crate::effects::Effects;
-use crate::event::{ConnectionEndCause, Event, EventKind, Profile, SessionChange};
-use crate::replicated::request::SessionUpdate;
+use crate::observers::event::{ConnectionEndCause, Event, EventKind, Profile, SessionChange};
+use crate::replica::request::SessionUpdate;
+use crate::sessions::quorum::replicate::forget_uncommitted_qos2;
 
 impl Shard {
     /// Applies a DISCONNECT: the will is dropped unless the client wants it published, and the session expiry may change.
-    pub(super) fn prepare_disconnect(
+    pub(crate) fn prepare_disconnect(
         &mut self,
         slot: u32,
         keeps_will: bool,
@@ -29,7 +29,7 @@ impl Shard {
     }
 
     /// Sets the seconds that a session outlives its connection. A value above 0 makes the session persistent.
-    pub(super) fn set_expiry(&mut self, slot: u32, secs: u32, fx: &mut impl Effects) {
+    pub(crate) fn set_expiry(&mut self, slot: u32, secs: u32, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
         let before = std::mem::replace(&mut client.expiry, secs);
         client.is_stored |= client.belongs_on_disk();
@@ -44,7 +44,7 @@ impl Shard {
     }
 
     /// Ends a connection. An MQTT 5.0 client gets a DISCONNECT with the reason code.
-    pub(super) fn disconnect_with_reason(
+    pub(crate) fn disconnect_with_reason(
         &mut self,
         slot: u32,
         reason: Reason,
@@ -62,13 +62,7 @@ impl Shard {
     }
 
     /// Ends a connection because a newer connection has taken its client id.
-    pub(super) fn close_taken_over(
-        &mut self,
-        slot: u32,
-        cause: ConnectionEndCause,
-        now: Now,
-        fx: &mut impl Effects,
-    ) {
+    pub(crate) fn close_taken_over(&mut self, slot: u32, cause: ConnectionEndCause, now: Now, fx: &mut impl Effects) {
         if let State::Attaching(_) = self.clients[slot].state {
             // A CONNACK has no code for a session that was taken over.
             return self.give_up_attaching(slot, Reason::Unspecified, fx);
@@ -77,13 +71,7 @@ impl Shard {
     }
 
     /// Ends a connection once its output is sent.
-    pub(super) fn end_connection(
-        &mut self,
-        slot: u32,
-        cause: ConnectionEndCause,
-        now: Now,
-        fx: &mut impl Effects,
-    ) {
+    pub(crate) fn end_connection(&mut self, slot: u32, cause: ConnectionEndCause, now: Now, fx: &mut impl Effects) {
         if let State::Connected { conn, .. } = self.clients[slot].state {
             fx.close(conn, cause);
             self.on_disconnected(slot, conn, cause, None, now, fx);
@@ -91,7 +79,7 @@ impl Shard {
     }
 
     /// Ends a connection because its client has sent DISCONNECT.
-    pub(super) fn end_by_client(
+    pub(crate) fn end_by_client(
         &mut self,
         slot: u32,
         conn: ConnId,
@@ -106,7 +94,7 @@ impl Shard {
     }
 
     /// The stream of a client's connection has ended.
-    pub(super) fn lose_connection(&mut self, slot: u32, conn: ConnId, now: Now, fx: &mut impl Effects) {
+    pub(crate) fn lose_connection(&mut self, slot: u32, conn: ConnId, now: Now, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
         if client.is_connected() {
             return self.on_disconnected(slot, conn, ConnectionEndCause::Lost, None, now, fx);
@@ -162,8 +150,7 @@ impl Shard {
         client.acl_cache = None;
         client.publisher = None;
         let connected = std::mem::replace(&mut client.state, State::Disconnected(Box::new(kept)));
-        if let (State::Connected { session, .. }, State::Disconnected(kept)) = (connected, &mut client.state)
-        {
+        if let (State::Connected { session, .. }, State::Disconnected(kept)) = (connected, &mut client.state) {
             kept.inflight = session.into_inflight_state();
         }
         self.subscriptions.set_connected(slot, &client.groups(), false, fx);
@@ -179,7 +166,7 @@ impl Shard {
     }
 
     /// Runs all timers of a client that are due.
-    pub(super) fn expire_client(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    pub(crate) fn expire_client(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         self.clients.mark_changed(slot);
         let client = &mut self.clients[slot];
         if client.arriving.as_ref().is_some_and(|a| a.give_up_at <= now) {
@@ -191,12 +178,7 @@ impl Shard {
             self.report_session_drops(slot, DropReason::ForceShutdown, fx);
             self.disconnect_with_reason(slot, Reason::QuotaExceeded, ConnectionEndCause::Overfull, now, fx);
             if self.clients.contains(slot) {
-                self.end_session(
-                    slot,
-                    SessionChange::Terminated(ConnectionEndCause::Overfull.name()),
-                    now,
-                    fx,
-                );
+                self.end_session(slot, SessionChange::Terminated(ConnectionEndCause::Overfull.name()), now, fx);
             }
             return;
         }
@@ -222,12 +204,8 @@ impl Shard {
             State::Disconnected(_) => self.expire_disconnected(slot, SessionChange::EXPIRED, now, fx),
             State::Fetching(fetching) if fetching.give_up_at <= now => self.abort_session_fetch(slot, fx),
             State::Leaving(leaving) => match leaving.step {
-                LeavingStep::Given { give_up_at: at } if at <= now => {
-                    self.handle_settle_timeout(slot, now, fx)
-                }
-                LeavingStep::Settled { done_at: at } if at <= now => {
-                    self.finish_outgoing_handoff(slot, now, fx)
-                }
+                LeavingStep::Given { give_up_at: at } if at <= now => self.handle_settle_timeout(slot, now, fx),
+                LeavingStep::Settled { done_at: at } if at <= now => self.finish_outgoing_handoff(slot, now, fx),
                 _ => {}
             },
             State::Adopting(adopting) if adopting.done_at.is_some_and(|at| at <= now) => {
@@ -239,7 +217,7 @@ impl Shard {
 
     /// Reports the messages of a session that the node is about to end as dropped. A session with only unsent output counts
     /// as one message.
-    pub(super) fn report_session_drops(&mut self, slot: u32, reason: DropReason, fx: &mut impl Effects) {
+    pub(crate) fn report_session_drops(&mut self, slot: u32, reason: DropReason, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         let inflight = match &client.state {
             State::Connected { session, .. } => session.inflight_count(),
@@ -258,13 +236,7 @@ impl Shard {
             let will = self.clients[slot].will.take();
             if let Some(will) = will.filter(|_| may_publish) {
                 let client = &self.clients[slot];
-                self.publish_will(
-                    &will,
-                    &client.id.clone(),
-                    self.will_owner_for_events(&will, client),
-                    now,
-                    fx,
-                );
+                self.publish_will(&will, &client.id.clone(), self.will_owner_for_events(&will, client), now, fx);
             }
         }
         let State::Disconnected(kept) = &self.clients[slot].state else { return };
@@ -274,14 +246,14 @@ impl Shard {
     }
 
     /// Ends a session because its client wants a new session, or has a newer session elsewhere.
-    pub(super) fn discard_session(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    pub(crate) fn discard_session(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         self.stats.session_discarded += 1;
         self.end_session(slot, SessionChange::Discarded, now, fx);
     }
 
     /// Ends a session without connection, and its subscriptions. Its will is published if that has not been done, and messages
     /// of shared groups that the client has not acknowledged go to other members.
-    pub(super) fn end_session(&mut self, slot: u32, end: SessionChange, now: Now, fx: &mut impl Effects) {
+    pub(crate) fn end_session(&mut self, slot: u32, end: SessionChange, now: Now, fx: &mut impl Effects) {
         if self.clients[slot].is_connected() {
             return;
         }
@@ -290,9 +262,10 @@ impl Shard {
         let group_messages = if client.is_here() { client.group_messages() } else { Vec::new() };
         let may_publish_will = self.may_publish_will(slot, now, fx);
         let mut client = self.remove_client(slot, fx);
-        if self.registry.defer_ending_older(&client.id, client.stamp, || {
-            client.encode_claimant(self.settings.session_owner)
-        }) {
+        if self
+            .registry
+            .defer_ending_older(&client.id, client.stamp, || client.encode_claimant(self.settings.session_owner))
+        {
             self.report_moved_session_end(&client, fx);
         }
         self.stats.session_terminated += 1;
@@ -319,7 +292,7 @@ impl Shard {
     }
 
     /// Removes a client and its subscriptions. Other destinations are told only that the subscriptions have ended.
-    pub(super) fn remove_client(&mut self, slot: u32, fx: &mut impl Effects) -> Client {
+    pub(crate) fn remove_client(&mut self, slot: u32, fx: &mut impl Effects) -> Client {
         let client = &mut self.clients[slot];
         if let Some(subscriptions) = client.subscriptions.take() {
             for ended in subscriptions.as_slice() {

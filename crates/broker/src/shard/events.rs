@@ -7,18 +7,18 @@ use mqtt::{MessageRef, Properties, QoS, Reason};
 
 use super::Shard;
 use super::deliver::to_delivery_options;
-use crate::client::{ConnId, State};
+use crate::clients::client::{ConnId, State};
+use crate::clients::pending_conn::ConnInfo;
 use crate::drops::{DropReason, Drops};
 use crate::effects::Effects;
-use crate::event::{
+use crate::observers::event::{
     ConnectRequest, Event, EventKind, NextHop, Profile, SentPublishFields, SessionChange, SubscribeDetails,
 };
-use crate::pending_conn::ConnInfo;
-use crate::profile::OwnedProfile;
-use crate::replicated::notice::SessionEvent;
-use crate::routes::Destination;
-use crate::selection::Selection;
-use crate::subscription::Options;
+use crate::observers::profile::OwnedProfile;
+use crate::observers::selection::Selection;
+use crate::replica::notice::SessionEvent;
+use crate::routing::routes::Destination;
+use crate::routing::subscription::Options;
 
 /// Maximum number of matching filters that are reported for one message.
 const FILTERS_MAX: usize = 20;
@@ -27,16 +27,16 @@ const ACKS_MAX: usize = 64;
 
 /// Details of the message that is being published. Only the events for observers need them.
 #[derive(Default)]
-pub(super) struct PublishSource {
+pub(crate) struct PublishSource {
     /// The DUP flag and the QoS of the last PUBLISH.
-    pub(super) is_dup: bool,
-    pub(super) qos: QoS,
+    pub(crate) is_dup: bool,
+    pub(crate) qos: QoS,
     /// The client that the will belongs to, if the message is a will.
-    pub(super) will_of: Option<OwnedProfile>,
+    pub(crate) will_of: Option<OwnedProfile>,
 }
 
 impl PublishSource {
-    pub(super) fn will_client_of(&self, message: &MessageRef<'_>) -> Option<Profile<'_>> {
+    pub(crate) fn will_client_of(&self, message: &MessageRef<'_>) -> Option<Profile<'_>> {
         self.will_of
             .as_ref()
             .map(OwnedProfile::view)
@@ -69,14 +69,14 @@ impl Shard {
     }
 
     #[inline(always)]
-    pub(super) fn wants_event(&self, kind: EventKind) -> bool {
+    pub(crate) fn wants_event(&self, kind: EventKind) -> bool {
         self.subscriptions.selection().has(kind)
     }
 
     /// True if an observer watches this client or message. A burst must then be split into single messages.
     #[cold]
     #[inline(never)]
-    pub(super) fn is_watched(&self, slot: Option<u32>, message: Option<&MessageRef<'_>>) -> bool {
+    pub(crate) fn is_watched(&self, slot: Option<u32>, message: Option<&MessageRef<'_>>) -> bool {
         self.subscriptions.selection().watches(self.profile(slot).map(Profile::identity), message)
     }
 
@@ -85,7 +85,7 @@ impl Shard {
     }
 
     #[inline]
-    pub(super) fn report_session(&self, slot: u32, change: SessionChange, fx: &mut impl Effects) {
+    pub(crate) fn report_session(&self, slot: u32, change: SessionChange, fx: &mut impl Effects) {
         if self.wants_event(EventKind::Session) {
             fx.report_event(Event::Session { client: Profile(&self.clients[slot]), change });
         }
@@ -94,7 +94,7 @@ impl Shard {
     /// Counts and reports a PUBLISH that the MQTT session has dropped: a duplicate, or one beyond the Receive Maximum.
     #[cold]
     #[inline(never)]
-    pub(super) fn record_rejected_publish(
+    pub(crate) fn record_rejected_publish(
         &mut self,
         slot: u32,
         conn: ConnId,
@@ -113,15 +113,14 @@ impl Shard {
             let Publish { payload, properties, qos, retain, .. } = publish;
             let id = self.clients[slot].id.clone();
             let (created, publisher) = (fx.epoch(), id.as_bytes());
-            let message =
-                MessageRef { topic, payload, properties, qos, retain, created, expiry: None, publisher };
+            let message = MessageRef { topic, payload, properties, qos, retain, created, expiry: None, publisher };
             self.report_drop(Some(slot), Some(&message), 1, reason, fx);
         }
     }
 
     /// Counts and reports a dropped or refused message from or to a client.
     #[inline(always)]
-    pub(super) fn record_drop(
+    pub(crate) fn record_drop(
         &mut self,
         slot: Option<u32>,
         message: &MessageRef<'_>,
@@ -133,13 +132,7 @@ impl Shard {
 
     /// Counts and reports `count` dropped messages whose contents are not available.
     #[inline(always)]
-    pub(super) fn record_drops(
-        &mut self,
-        slot: Option<u32>,
-        count: usize,
-        reason: DropReason,
-        fx: &mut impl Effects,
-    ) {
+    pub(crate) fn record_drops(&mut self, slot: Option<u32>, count: usize, reason: DropReason, fx: &mut impl Effects) {
         if count > 0 {
             self.count_drop(slot, None, count as u64, reason, fx);
         }
@@ -192,24 +185,12 @@ impl Shard {
     pub fn record_external_drops(&mut self, drops: &Drops, fx: &mut impl Effects) {
         self.drops.merge(drops);
         for (reason, tally) in drops.iter() {
-            fx.report_event(Event::Dropped {
-                client: None,
-                message: None,
-                peer: None,
-                reason,
-                count: tally.total(),
-            });
+            fx.report_event(Event::Dropped { client: None, message: None, peer: None, reason, count: tally.total() });
         }
     }
 
     /// Reports dropped messages of a shared group. The key of the group may be unknown.
-    pub(super) fn record_group_drops(
-        &mut self,
-        key: &str,
-        count: usize,
-        reason: DropReason,
-        fx: &mut impl Effects,
-    ) {
+    pub(crate) fn record_group_drops(&mut self, key: &str, count: usize, reason: DropReason, fx: &mut impl Effects) {
         let mut drops = Drops::default();
         drops.add(key, reason, count as u64);
         self.record_external_drops(&drops, fx);
@@ -224,7 +205,7 @@ impl Shard {
 
     #[cold]
     #[inline(never)]
-    pub(super) fn report_published(
+    pub(crate) fn report_published(
         &self,
         from: Option<u32>,
         message: &MessageRef<'_>,
@@ -244,14 +225,14 @@ impl Shard {
     }
 
     /// True if the QoS was lowered to 0, but a gateway waits for the acknowledgement. See [`Event::Published`].
-    pub(super) fn is_qos_lowered(&self, from: Option<u32>, message: &MessageRef<'_>) -> bool {
+    pub(crate) fn is_qos_lowered(&self, from: Option<u32>, message: &MessageRef<'_>) -> bool {
         message.qos < self.source.qos
             && from.is_some_and(|slot| self.clients[slot].message_qos(self.source.qos) == QoS::AtMostOnce)
     }
 
     #[cold]
     #[inline(never)]
-    pub(super) fn report_arrived(&self, from: Destination, message: &MessageRef<'_>, fx: &mut impl Effects) {
+    pub(crate) fn report_arrived(&self, from: Destination, message: &MessageRef<'_>, fx: &mut impl Effects) {
         if from.is_peer() {
             fx.report_event(Event::Arrived { message, from: fx.interest().node_key(from) });
         }
@@ -266,11 +247,7 @@ impl Shard {
         index.matches(message.topic, |filter, targets| {
             if left > 0 {
                 left -= 1;
-                fx.report_event(Event::Matched {
-                    message,
-                    filter: index.filter(filter),
-                    targets: targets.len(),
-                });
+                fx.report_event(Event::Matched { message, filter: index.filter(filter), targets: targets.len() });
             }
         });
     }
@@ -278,7 +255,7 @@ impl Shard {
     /// Reports that a message is about to be queued for a client, unless the mailbox will refuse the message.
     #[cold]
     #[inline(never)]
-    pub(super) fn report_queued(&self, slot: u32, message: &MessageRef<'_>, qos: u8, fx: &mut impl Effects) {
+    pub(crate) fn report_queued(&self, slot: u32, message: &MessageRef<'_>, qos: u8, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         if qos > 0 || client.is_connected() || client.arriving.is_some() || client.zone.mqueue_store_qos0 {
             fx.report_event(Event::Queued { client: client.identity(), message });
@@ -287,7 +264,7 @@ impl Shard {
 
     #[cold]
     #[inline(never)]
-    pub(super) fn report_delivered(
+    pub(crate) fn report_delivered(
         &self,
         slot: u32,
         message: &MessageRef<'_>,
@@ -301,7 +278,7 @@ impl Shard {
     /// Reports the last `count` messages of the inflight window, which are sent again after a reconnect.
     #[cold]
     #[inline(never)]
-    pub(super) fn report_resent(&self, slot: u32, count: usize, fx: &mut impl Effects) {
+    pub(crate) fn report_resent(&self, slot: u32, count: usize, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         let State::Connected { session, .. } = &client.state else { return };
         for entry in session.inflight_entries().skip(session.inflight_count().saturating_sub(count)) {
@@ -316,17 +293,10 @@ impl Shard {
     /// hold further acknowledgements which no observer wants, and which may be handled in the same step.
     #[cold]
     #[inline(never)]
-    pub(super) fn report_ack(
-        &self,
-        slot: u32,
-        packet: &Packet<'_>,
-        rest: &[u8],
-        fx: &mut impl Effects,
-    ) -> usize {
+    pub(crate) fn report_ack(&self, slot: u32, packet: &Packet<'_>, rest: &[u8], fx: &mut impl Effects) -> usize {
         let Packet::Ack(ack) = *packet else { return rest.len() };
         let client = &self.clients[slot];
-        let (State::Connected { session, .. }, AckKind::Puback | AckKind::Pubrec) = (&client.state, ack.kind)
-        else {
+        let (State::Connected { session, .. }, AckKind::Puback | AckKind::Pubrec) = (&client.state, ack.kind) else {
             return rest.len();
         };
         let watched = |ack: &Ack<'_>| {
@@ -344,16 +314,15 @@ impl Shard {
 
 #[cold]
 #[inline(never)]
-pub(super) fn report_connack(connect: &Connect<'_>, info: &ConnInfo, reason: Reason, fx: &mut impl Effects) {
+pub(crate) fn report_connack(connect: &Connect<'_>, info: &ConnInfo, reason: Reason, fx: &mut impl Effects) {
     let connect = Connect { client_id: &info.client_id, ..*connect };
-    let request =
-        &ConnectRequest::new(&connect, info.peer, info.listener.address, info.listener.gateway, &info.zone);
+    let request = &ConnectRequest::new(&connect, info.peer, info.listener.address, info.listener.gateway, &info.zone);
     fx.report_event(Event::Connack { request, reason });
 }
 
 /// Reports an event of a replicated session that is not attached to any shard.
 #[cold]
-pub(super) fn report_replicated_event(client: Profile<'_>, event: &SessionEvent, fx: &mut impl Effects) {
+pub(crate) fn report_replicated_event(client: Profile<'_>, event: &SessionEvent, fx: &mut impl Effects) {
     fx.report_event(match event {
         SessionEvent::Changed(change) => Event::Session { client, change: *change },
         SessionEvent::Subscribed { subscription, is_new } => Event::Subscribed {
@@ -374,7 +343,7 @@ pub(super) fn report_replicated_event(client: Profile<'_>, event: &SessionEvent,
 /// Reports the destinations of a message that are outside this node. `hop` tells whether they can be reached.
 #[cold]
 #[inline(never)]
-pub(super) fn report_forwarded(
+pub(crate) fn report_forwarded(
     message: &MessageRef<'_>,
     destinations: &[Destination],
     hop: fn(u64) -> NextHop,

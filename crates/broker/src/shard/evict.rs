@@ -10,10 +10,10 @@ use std::sync::Arc;
 use mqtt::{Now, Reason};
 
 use super::Shard;
-use crate::client::State;
+use crate::clients::client::State;
 use crate::effects::Effects;
-use crate::event::ConnectionEndCause;
-use crate::replicated::request::{Extension, WillRequest};
+use crate::observers::event::ConnectionEndCause;
+use crate::replica::request::{Extension, WillRequest};
 
 /// Parameters for evicting clients to other nodes.
 #[derive(Clone, Debug, Default)]
@@ -74,8 +74,7 @@ impl Shard {
 
     fn evict_client(&mut self, slot: u32, eviction: &EvictionOptions, now: Now, fx: &mut impl Effects) {
         // Without the client id registry, this node would not learn that the client has reconnected.
-        let has_grace =
-            self.settings.registry && eviction.will_grace_secs > 0 && self.is_will_allowed(slot, now);
+        let has_grace = self.settings.registry && eviction.will_grace_secs > 0 && self.is_will_allowed(slot, now);
         let client = &mut self.clients[slot];
         let id = Arc::clone(&client.id);
         let holds_will = has_grace && (client.info.clean_start || client.expiry < eviction.will_grace_secs);
@@ -103,7 +102,7 @@ impl Shard {
 
     /// Resets the eviction order for a new connection, and cancels the waiting will if the client was evicted before.
     #[inline]
-    pub(super) fn update_eviction_on_connect(&mut self, slot: u32, fx: &mut impl Effects) {
+    pub(crate) fn update_eviction_on_connect(&mut self, slot: u32, fx: &mut impl Effects) {
         self.eviction_order = Vec::new();
         if self.held_wills.len() > 0 {
             let id = Arc::clone(&self.clients[slot].id);

@@ -1,5 +1,5 @@
 //! Exclusive subscriptions (`$exclusive/…`) of the clients of a shard. The control thread decides which client gets a
-//! filter: [`crate::exclusive`].
+//! filter: [`crate::routing::exclusive`].
 
 use std::sync::Arc;
 
@@ -7,13 +7,13 @@ use mqtt::{Now, Properties, Reason};
 
 use super::Shard;
 use super::subscribe::should_send_retained;
+use crate::clients::pending::{ExclusiveSubscribe, PendingAction};
 use crate::effects::{Effects, Ticket};
-use crate::event::{Event, Profile, SubscribeDetails};
-use crate::pending::{ExclusiveSubscribe, PendingAction};
+use crate::observers::event::{Event, Profile, SubscribeDetails};
 
 impl Shard {
     /// Asks the control thread to grant the exclusive filters of a SUBSCRIBE.
-    pub(super) fn request_exclusive_filters(&mut self, answer: ExclusiveSubscribe, fx: &mut impl Effects) {
+    pub(crate) fn request_exclusive_filters(&mut self, answer: ExclusiveSubscribe, fx: &mut impl Effects) {
         let ticket = self.pending.next_ticket();
         let filters: Vec<Arc<str>> = answer.wanted.iter().map(|wanted| Arc::clone(&wanted.filter)).collect();
         fx.request_exclusive(&self.clients[answer.slot].id, &filters, ticket);
@@ -24,9 +24,7 @@ impl Shard {
     /// Handles the answer to [`Effects::request_exclusive`]. `granted` tells for each filter whether it is granted.
     pub fn exclusive_answered(&mut self, ticket: Ticket, granted: &[bool], now: Now, fx: &mut impl Effects) {
         match self.pending.take(ticket) {
-            Some(PendingAction::Exclusive(answer)) => {
-                self.subscribe_exclusive(*answer, ticket, granted, now, fx)
-            }
+            Some(PendingAction::Exclusive(answer)) => self.subscribe_exclusive(*answer, ticket, granted, now, fx),
             Some(PendingAction::KeepExclusive { filters }) => {
                 for (filter, _) in filters.iter().zip(granted).filter(|(_, granted)| !**granted) {
                     self.exclusive_ended(ticket, filter, fx);
@@ -74,8 +72,7 @@ impl Shard {
             let client = &mut self.clients[slot];
             let added = self.subscriptions.add(slot, client, None, &wanted.filter, wanted.options, fx);
             self.subscriptions.mark_exclusive(slot, &wanted.filter, ticket);
-            let (retain_handling, properties) =
-                (wanted.retain_handling, Properties::trusted(&wanted.properties));
+            let (retain_handling, properties) = (wanted.retain_handling, Properties::trusted(&wanted.properties));
             let request = SubscribeDetails { is_new: added.is_new, retain_handling, properties };
             self.announce_subscription(slot, None, &wanted.filter, wanted.options, request, fx);
             self.clients.mark_changed(slot);
@@ -105,12 +102,7 @@ impl Shard {
     }
 
     /// Claims the exclusive filters of a session that came from a peer. The session is already subscribed to them.
-    pub(super) fn reclaim_exclusive_filters(
-        &mut self,
-        slot: u32,
-        filters: Vec<Arc<str>>,
-        fx: &mut impl Effects,
-    ) {
+    pub(crate) fn reclaim_exclusive_filters(&mut self, slot: u32, filters: Vec<Arc<str>>, fx: &mut impl Effects) {
         if filters.is_empty() {
             return;
         }

@@ -8,12 +8,12 @@ use mqtt::topic::ParsedFilter;
 
 use super::Shard;
 use crate::effects::{Completion, Effects, RouteSyncScope, Ticket};
-use crate::frame::PublicationId;
+use crate::routing::frame::PublicationId;
 
 /// First slot number for features. Client slots never get this high.
 const FIRST_SLOT: u32 = 1 << 30;
 
-pub(super) struct FeatureSubscriber {
+pub(crate) struct FeatureSubscriber {
     id: u64,
     /// The subscribed filters, as pairs of shared group name (if any) and filter.
     filters: BTreeSet<(Option<String>, String)>,
@@ -49,7 +49,7 @@ impl Shard {
     /// publication id, and are always delivered.
     #[cold]
     #[inline(never)]
-    pub(super) fn deliver_to_feature(
+    pub(crate) fn deliver_to_feature(
         &mut self,
         slot: u32,
         publication: PublicationId,
@@ -57,8 +57,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         if let Some(feature) = self.features.get_mut(&slot)
-            && (publication == PublicationId::default()
-                || feature.last.replace(publication) != Some(publication))
+            && (publication == PublicationId::default() || feature.last.replace(publication) != Some(publication))
         {
             fx.feature_message(feature.id, message);
         }

@@ -9,12 +9,12 @@ use smallvec::SmallVec;
 use super::Shard;
 use super::deliver::MessageOrigin;
 use super::dispatch::RemotePicks;
+use crate::clients::will::is_will_stamp;
 use crate::effects::Effects;
-use crate::event::EventKind;
-use crate::frame::{self, Frame, FrameRecipients, HOPS_MAX};
-use crate::groups::{CandidateDestination, GroupTargets, MemberSelector, nth_member, shared_key};
-use crate::routes::Destination;
-use crate::will::is_will_stamp;
+use crate::observers::event::EventKind;
+use crate::routing::frame::{self, Frame, FrameRecipients, HOPS_MAX};
+use crate::routing::groups::{CandidateDestination, GroupTargets, MemberSelector, nth_member, shared_key};
+use crate::routing::routes::Destination;
 
 impl Shard {
     /// Handles a message frame from a sibling shard or a peer.
@@ -43,8 +43,7 @@ impl Shard {
         shared: Option<&Message>,
         fx: &mut impl Effects,
     ) {
-        let parsed =
-            frame.and_then(|frame| EncodedMessage::check(frame.message).ok().map(|message| (frame, message)));
+        let parsed = frame.and_then(|frame| EncodedMessage::check(frame.message).ok().map(|message| (frame, message)));
         let Some((frame, canonical)) = parsed else {
             self.stats.frames_bad += 1;
             return;

@@ -11,28 +11,21 @@ use mqtt::{MessageRef, Now, Packet, Properties, QoS, Reason, Version};
 
 use super::{Shard, check_filter};
 use crate::access::{Operation, UniformVerdicts, Verdict};
-use crate::client::{Client, ConnId, State};
+use crate::clients::client::{Client, ConnId, State};
+use crate::clients::will::Will;
 use crate::drops::DropReason;
 use crate::effects::Effects;
-use crate::event::{ConnectionEndCause, Event, Profile};
-use crate::replicated::notice::ReplicaMode;
-use crate::replicated::request::SessionUpdate;
-use crate::replicated::wait::DeferredPings;
-use crate::will::Will;
+use crate::observers::event::{ConnectionEndCause, Event, Profile};
+use crate::replica::notice::ReplicaMode;
+use crate::replica::request::SessionUpdate;
+use crate::sessions::quorum::wait::DeferredPings;
 
 impl Shard {
     /// Handles a gateway request, under the same conditions as [`Shard::handle_packet`]. A client that is not behind a gateway is
     /// disconnected.
     #[cold]
-    pub fn handle_gateway_control(
-        &mut self,
-        conn: ConnId,
-        control: Control<'_>,
-        now: Now,
-        fx: &mut impl Effects,
-    ) {
-        let Some(slot) = self.clients.slot_of_conn(conn).filter(|slot| self.clients[*slot].is_connected())
-        else {
+    pub fn handle_gateway_control(&mut self, conn: ConnId, control: Control<'_>, now: Now, fx: &mut impl Effects) {
+        let Some(slot) = self.clients.slot_of_conn(conn).filter(|slot| self.clients[*slot].is_connected()) else {
             return;
         };
         let Some(gateway) = self.clients[slot].info.listener.gateway else {
@@ -40,11 +33,8 @@ impl Shard {
         };
         match control {
             Control::Authorize { packet_id, topic, access } => {
-                let ack = Ack::new(
-                    AckKind::Puback,
-                    packet_id,
-                    self.authorize_gateway_request(slot, topic, access, now, fx),
-                );
+                let ack =
+                    Ack::new(AckKind::Puback, packet_id, self.authorize_gateway_request(slot, topic, access, now, fx));
                 fx.out(conn).append_packet(|bytes| ack.encode(Version::V5, bytes));
             }
             Control::SetWill(will) => match will.map(|will| check_will(&will, &self.clients[slot].zone)) {
@@ -74,9 +64,7 @@ impl Shard {
                     need(operation, topic);
                 }
             }
-            Control::SetWill(Some(will)) => {
-                need(Operation::Publish { qos: will.qos, retain: will.retain }, will.topic)
-            }
+            Control::SetWill(Some(will)) => need(Operation::Publish { qos: will.qos, retain: will.retain }, will.topic),
             _ => {}
         })
     }
@@ -101,8 +89,7 @@ impl Shard {
 
     fn set_will(&mut self, slot: u32, will: Option<packet::Will<'_>>, now: Now, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
-        client.will =
-            will.map(|will| Box::new(Will::new(&will, client.mountpoint(), &client.id, fx.epoch())));
+        client.will = will.map(|will| Box::new(Will::new(&will, client.mountpoint(), &client.id, fx.epoch())));
         if let Some(will) = will {
             self.keep_will_verdict(slot, &will, now);
             self.schedule_will_copy(slot);
@@ -142,14 +129,7 @@ impl Shard {
     }
 
     /// Counts a message that a gateway has dropped. The gateway knows only its topic and its QoS.
-    fn record_gateway_drop(
-        &mut self,
-        slot: u32,
-        topic: &str,
-        qos: QoS,
-        loss: LossReason,
-        fx: &mut impl Effects,
-    ) {
+    fn record_gateway_drop(&mut self, slot: u32, topic: &str, qos: QoS, loss: LossReason, fx: &mut impl Effects) {
         let reason = match loss {
             LossReason::QueueFull => DropReason::QueueFull,
             LossReason::TooLarge => DropReason::TooLarge,
@@ -158,16 +138,8 @@ impl Shard {
         };
         let topic = &[self.clients[slot].mountpoint(), topic].concat();
         let (properties, created) = (Properties::NONE, fx.epoch());
-        let message = MessageRef {
-            topic,
-            payload: &[],
-            properties,
-            qos,
-            retain: false,
-            created,
-            expiry: None,
-            publisher: &[],
-        };
+        let message =
+            MessageRef { topic, payload: &[], properties, qos, retain: false, created, expiry: None, publisher: &[] };
         self.record_drop(Some(slot), &message, reason, fx);
     }
 }
@@ -176,10 +148,10 @@ impl Shard {
 /// The PINGRESP waits for that message, because a PINGRESP makes the gateway send its client back to sleep.
 impl Shard {
     #[cold]
-    pub(super) fn defer_pingresp(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    pub(crate) fn defer_pingresp(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         self.outbox.mark_urgent();
         let (client, batch) = (&self.clients[slot], self.outbox.latest_batch());
-        let until = now.plus(crate::replicated::short_wait_ms(client.zone.session_quorum_wait));
+        let until = now.plus(crate::replica::short_wait_ms(client.zone.session_quorum_wait));
         let first = DeferredPings { slot, batch, until, count: 0 };
         let earlier = self.outbox.pings.remove(&client.serial).unwrap_or(first);
         self.answer_or_defer_pings(
@@ -191,7 +163,7 @@ impl Shard {
     }
 
     #[inline]
-    pub(super) fn answer_pings(&mut self, now: Now, fx: &mut impl Effects) {
+    pub(crate) fn answer_pings(&mut self, now: Now, fx: &mut impl Effects) {
         if !self.outbox.pings.is_empty() {
             for (serial, pings) in std::mem::take(&mut self.outbox.pings) {
                 self.answer_or_defer_pings(serial, pings, now, fx);
@@ -224,9 +196,8 @@ fn acl_request_for<'a>(client: &Client, topic: &'a str, access: Access) -> Optio
             let operation = Operation::Publish { qos: client.message_qos(QoS::AtLeastOnce), retain: false };
             valid_name(topic, client.zone.max_topic_levels).then_some((operation, topic))
         }
-        Access::Subscribe => Some((
-            Operation::Subscribe { qos: QoS::AtMostOnce },
-            check_filter(topic, &client.zone).ok()?.filter(),
-        )),
+        Access::Subscribe => {
+            Some((Operation::Subscribe { qos: QoS::AtMostOnce }, check_filter(topic, &client.zone).ok()?.filter()))
+        }
     }
 }

@@ -4,7 +4,7 @@ use mqtt::packet::{Packet, Publish};
 use mqtt::{Epoch, Message, Now};
 
 use super::{PacketInput, Shard};
-use crate::client::{ConnId, State};
+use crate::clients::client::{ConnId, State};
 use crate::effects::Effects;
 
 impl Shard {

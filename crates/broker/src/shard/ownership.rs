@@ -11,18 +11,18 @@ use consensus::codec;
 use mqtt::{Now, Reason};
 
 use super::Shard;
-use super::handoff::FETCH_LIMIT_MS;
-use crate::client::{Client, LoginAttributes, NEVER, SessionRequest, State};
+use crate::clients::client::{Client, LoginAttributes, NEVER, SessionRequest, State};
+use crate::clients::owner_checks::{OwnerCheck, OwnerQueryTarget};
+use crate::clients::ownership::{Claimant, OwnerIdentity, TakeoverDecision, TakeoverRestriction};
+use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::Effects;
-use crate::migration::HandoffMessage;
-use crate::owner_checks::{OwnerCheck, OwnerQueryTarget};
-use crate::ownership::{Claimant, OwnerIdentity, TakeoverDecision, TakeoverRestriction};
-use crate::pending_conn::{PendingConn, WaitingConn};
-use crate::replicated::request::{ConnAddress, ConnectionFacts, SessionProbe};
-use crate::routes::Destination;
+use crate::replica::request::{ConnAddress, ConnectionFacts, SessionProbe};
+use crate::routing::routes::Destination;
+use crate::sessions::handoff::FETCH_LIMIT_MS;
+use crate::sessions::handoff::migration::HandoffMessage;
 
 /// The CONNACK reason code for a client that wants the session of another owner.
-pub(super) const REFUSAL: Reason = Reason::ClientIdNotValid;
+pub(crate) const REFUSAL: Reason = Reason::ClientIdNotValid;
 /// The claim stamp in a request that only asks for the session owner. It is older than any real claim, so earlier releases
 /// answer that they have no session to give, and change nothing.
 const NO_CLAIM: Stamp = Stamp { time: 0, node: 0 };
@@ -32,9 +32,8 @@ impl Shard {
     /// True if a login may be refused, or lose its session, because of the owner of its client id.
     #[inline]
     pub fn needs_owner_check(&self, info: &crate::ConnInfo, is_clean_start: bool) -> bool {
-        let has_mount = || {
-            info.zone.mountpoint.is_some() || info.grant.as_ref().is_some_and(|it| it.mountpoint.is_some())
-        };
+        let has_mount =
+            || info.zone.mountpoint.is_some() || info.grant.as_ref().is_some_and(|it| it.mountpoint.is_some());
         info.listener.gateway.is_some()
             || self.settings.session_owner == SessionOwner::Username
             || (!is_clean_start && has_mount())
@@ -46,7 +45,7 @@ impl Shard {
     }
 
     #[inline(never)]
-    pub(super) fn check_owner(&mut self, pending: PendingConn, now: Now, fx: &mut impl Effects) {
+    pub(crate) fn check_owner(&mut self, pending: PendingConn, now: Now, fx: &mut impl Effects) {
         let claimed = self.registry.owner(&pending.info.client_id).map(|(_, stamp)| stamp);
         let check = OwnerCheck {
             waiting: WaitingConn { pending, since: fx.next_stamp().after(claimed.unwrap_or_default()) },
@@ -67,9 +66,8 @@ impl Shard {
         let (id, names) = (pending.info.client_id.as_str(), pending.login_attributes());
         let claimant = self.claimant_of_login(pending, names.as_ref());
         let local = self.clients.find(id).map(|slot| &self.clients[slot]);
-        let here = local.map_or(TakeoverDecision::Admit, |client| {
-            claimant.decide_takeover(OwnerIdentity::from_client(client))
-        });
+        let here = local
+            .map_or(TakeoverDecision::Admit, |client| claimant.decide_takeover(OwnerIdentity::from_client(client)));
         let admission = check.admission.max(here);
         let claim = self.registry.owner(id).filter(|claim| Some(*claim) != check.asked_claim);
         if admission == TakeoverDecision::Refuse {
@@ -116,8 +114,7 @@ impl Shard {
         if check.awaited.is_none() {
             return self.take_client_id(pending, now, fx);
         }
-        let (conn, is_persistent, changes) =
-            (pending.conn, pending.expiry_secs() > 0, self.awaited_changes());
+        let (conn, is_persistent, changes) = (pending.conn, pending.expiry_secs() > 0, self.awaited_changes());
         fx.resume(conn);
         self.take_client_id(pending, now, fx);
         // The driver holds back the output right after `Shard::connect`. That was too early for this connection, so do it
@@ -132,25 +129,15 @@ impl Shard {
         }
     }
 
-    fn claimant_of_login<'a>(
-        &self,
-        pending: &'a PendingConn,
-        names: Option<&'a LoginAttributes>,
-    ) -> Claimant<'a> {
+    fn claimant_of_login<'a>(&self, pending: &'a PendingConn, names: Option<&'a LoginAttributes>) -> Claimant<'a> {
         let info = &pending.info;
-        let restriction = TakeoverRestriction::for_login(
-            &info.listener,
-            info.grant.as_deref(),
-            self.settings.session_owner,
-        );
-        Claimant::without_session(
-            OwnerIdentity::from_login(&info.listener, names, info.grant.as_deref()),
-            restriction,
-        )
+        let restriction =
+            TakeoverRestriction::for_login(&info.listener, info.grant.as_deref(), self.settings.session_owner);
+        Claimant::without_session(OwnerIdentity::from_login(&info.listener, names, info.grant.as_deref()), restriction)
     }
 
     /// Handles the answer of a peer or of the Raft replica to a session owner check.
-    pub(super) fn owner_checked(
+    pub(crate) fn owner_checked(
         &mut self,
         (id, serial): (&str, u64),
         source: OwnerQueryTarget,
@@ -174,7 +161,7 @@ impl Shard {
 
     /// Handles the replica's answer to an owner check: the encoded [`Facts`] of the session, or no bytes if it has no
     /// session.
-    pub(super) fn receive_owner_from_replica(
+    pub(crate) fn receive_owner_from_replica(
         &mut self,
         serial: u64,
         mut facts: &[u8],
@@ -185,17 +172,14 @@ impl Shard {
         let (pending, owner) = (&check.waiting.pending, codec::take::<ConnectionFacts<'_>>(&mut facts));
         let (id, names) = (pending.info.client_id.clone(), pending.login_attributes());
         let claimant = self.claimant_of_login(pending, names.as_ref());
-        let admission = owner.map_or(TakeoverDecision::Admit, |facts| {
-            claimant.decide_takeover(OwnerIdentity::from_facts(&facts))
-        });
+        let admission =
+            owner.map_or(TakeoverDecision::Admit, |facts| claimant.decide_takeover(OwnerIdentity::from_facts(&facts)));
         self.owner_checked((&id, serial), OwnerQueryTarget::Replica, admission, now, fx);
     }
 
     /// Continues the owner checks that were waiting for a lost peer, without that peer.
-    pub(super) fn repeat_owner_checks(&mut self, peer: Destination, now: Now, fx: &mut impl Effects) {
-        for serial in
-            self.owner_checks.matching_serials(|check| check.awaited == Some(OwnerQueryTarget::Peer(peer)))
-        {
+    pub(crate) fn repeat_owner_checks(&mut self, peer: Destination, now: Now, fx: &mut impl Effects) {
+        for serial in self.owner_checks.matching_serials(|check| check.awaited == Some(OwnerQueryTarget::Peer(peer))) {
             if let Some(check) = self.owner_checks.take(serial) {
                 self.advance_owner_check(serial, OwnerCheck { asked_claim: None, ..check }, now, fx);
             }
@@ -203,7 +187,7 @@ impl Shard {
     }
 
     /// Sends the open owner queries again to a peer that has missed messages.
-    pub(super) fn resend_owner_checks(&self, peer: Destination, fx: &mut impl Effects) {
+    pub(crate) fn resend_owner_checks(&self, peer: Destination, fx: &mut impl Effects) {
         for (serial, check) in &self.owner_checks.waiting {
             if check.awaited == Some(OwnerQueryTarget::Peer(peer)) {
                 let (pending, names) = (&check.waiting.pending, check.waiting.pending.login_attributes());
@@ -213,7 +197,7 @@ impl Shard {
         }
     }
 
-    pub(super) fn expire_owner_checks(&mut self, now: Now, fx: &mut impl Effects) {
+    pub(crate) fn expire_owner_checks(&mut self, now: Now, fx: &mut impl Effects) {
         while let Some((&serial, first)) = self.owner_checks.waiting.first_key_value()
             && first.give_up_at <= now
             && let Some(check) = self.owner_checks.take(serial)
@@ -222,7 +206,7 @@ impl Shard {
         }
     }
 
-    pub(super) fn refuse_owner_checks(
+    pub(crate) fn refuse_owner_checks(
         &mut self,
         is_meant: impl Fn(&WaitingConn) -> bool,
         reason: Reason,
@@ -236,24 +220,19 @@ impl Shard {
     }
 }
 
-fn send_owner_query(
-    peer: Destination,
-    (id, serial): (&str, u64),
-    claimant: &Claimant<'_>,
-    fx: &mut impl Effects,
-) {
+fn send_owner_query(peer: Destination, (id, serial): (&str, u64), claimant: &Claimant<'_>, fx: &mut impl Effects) {
     let query = HandoffMessage::AskAs { discard: false, stamp: NO_CLAIM, claimant: &claimant.encode() };
     fx.send_handoff(peer, id, &query.encode(id, serial));
 }
 
 impl Client {
-    pub(super) fn restriction(&self, setting: SessionOwner) -> TakeoverRestriction {
+    pub(crate) fn restriction(&self, setting: SessionOwner) -> TakeoverRestriction {
         TakeoverRestriction::for_login(&self.info.listener, self.subject().grant, setting)
     }
 
     /// Encodes this client as a [`Claimant`], for the request for its older session on another node.
     #[cold]
-    pub(super) fn encode_claimant(&self, setting: SessionOwner) -> Vec<u8> {
+    pub(crate) fn encode_claimant(&self, setting: SessionOwner) -> Vec<u8> {
         let (restriction, created_at) = (self.restriction(setting), self.info.created_at);
         Claimant { names: OwnerIdentity::from_client(self), restriction, created_at }.encode()
     }
@@ -263,7 +242,7 @@ impl Client {
 impl Shard {
     /// Handles a peer's query for the owner of a session, or its request for the session if it has a second one of that
     /// client id.
-    pub(super) fn session_requested_by(
+    pub(crate) fn session_requested_by(
         &mut self,
         id: &str,
         mut request: SessionRequest,

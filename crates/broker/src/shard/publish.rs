@@ -10,22 +10,22 @@ use super::deliver::MessageOrigin;
 use super::dispatch::{DispatchMetadata, ObserverOutcome};
 use super::{PacketInput, Shard};
 use crate::access::{Operation, Verdict};
-use crate::client::{ConnId, PublisherCache, State};
+use crate::clients::client::{ConnId, PublisherCache, State};
+use crate::clients::will::ConnectionEnd;
 use crate::delayed;
 use crate::drops::DropReason;
 use crate::effects::{Completion, Effects, Pressure, Ticket};
-use crate::event::{Event, EventKind, Interception, Profile};
-use crate::replicated::trail::RecentPublishes;
-use crate::targets::RouteCache;
-use crate::will::ConnectionEnd;
+use crate::observers::event::{Event, EventKind, Interception, Profile};
+use crate::replica::trail::RecentPublishes;
+use crate::routing::targets::RouteCache;
 
 /// Number of messages that a consumer may publish during a resource shortage before it has to acknowledge a message.
-pub(super) const SPARED_MAX: u8 = 32;
+pub(crate) const SPARED_MAX: u8 = 32;
 /// Maximum number of gateway clients that cache the routes of their last topic.
-pub(super) const GATEWAY_PUBLISHERS_MAX: usize = 1024;
+pub(crate) const GATEWAY_PUBLISHERS_MAX: usize = 1024;
 
 /// The remaining allowance of a connection that has published during a memory shortage.
-pub(super) struct ShortageAllowance {
+pub(crate) struct ShortageAllowance {
     serial: u64,
     /// Number of messages that had been sent to the client at its last PUBLISH, and number that it may still publish.
     sent: u64,
@@ -44,21 +44,17 @@ impl Shard {
         {
             return false;
         }
-        let (serial, sent, most) =
-            (client.serial, client.info.counts.messages_out().total(), SPARED_MAX.into());
+        let (serial, sent, most) = (client.serial, client.info.counts.messages_out().total(), SPARED_MAX.into());
         let spared = self.spared.entry(slot).or_insert(ShortageAllowance { serial, sent, left: most });
-        let left = if spared.serial == serial {
-            (spared.left + sent.saturating_sub(spared.sent)).min(most)
-        } else {
-            most
-        };
+        let left =
+            if spared.serial == serial { (spared.left + sent.saturating_sub(spared.sent)).min(most) } else { most };
         *spared = ShortageAllowance { serial, sent, left: left.saturating_sub(1) };
         left > 0
     }
 
     /// Publishes the message of a client. Returns the number of input bytes after the packet that were handled in the same
     /// burst.
-    pub(super) fn publish_from_client(
+    pub(crate) fn publish_from_client(
         &mut self,
         slot: u32,
         conn: ConnId,
@@ -67,9 +63,7 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) -> usize {
-        if published.ticket.qos() == QoS::ExactlyOnce
-            && self.answer_if_qos2_duplicate(slot, published, now, fx)
-        {
+        if published.ticket.qos() == QoS::ExactlyOnce && self.answer_if_qos2_duplicate(slot, published, now, fx) {
             return 0;
         }
         self.count_published(slot, published.qos, 1);
@@ -215,13 +209,11 @@ impl Shard {
         // The mountpoint may make the topic longer than any packet can hold.
         let is_valid = |topic: &str| (1..=usize::from(u16::MAX)).contains(&topic.len());
         let client = Profile(&self.clients[slot]);
-        let rewritten =
-            self.rewritten_message(Some(client), message, fx).ok().filter(|_| is_valid(message.topic));
-        let outcome =
-            rewritten.map(|new| match fx.intercept(client, &new.as_ref().map_or(*message, Message::view)) {
-                Interception::Pass => new.map_or(Interception::Pass, Interception::Replace),
-                other => other,
-            });
+        let rewritten = self.rewritten_message(Some(client), message, fx).ok().filter(|_| is_valid(message.topic));
+        let outcome = rewritten.map(|new| match fx.intercept(client, &new.as_ref().map_or(*message, Message::view)) {
+            Interception::Pass => new.map_or(Interception::Pass, Interception::Replace),
+            other => other,
+        });
         let (why, reason) = match outcome {
             Some(Interception::Pass) => return Interception::Pass,
             Some(Interception::Replace(other))
@@ -253,8 +245,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> usize {
         let mut cache = self.take_encode_cache();
-        let (ticket, retained) =
-            if message.retain { self.retain(message, None, &mut cache, fx) } else { (None, None) };
+        let (ticket, retained) = if message.retain { self.retain(message, None, &mut cache, fx) } else { (None, None) };
         let burst = self.detect_burst(slot, published, message, input, routes, fx);
         let staged = self.outbox.staged_count;
         let recipients = match &burst {
@@ -278,8 +269,8 @@ impl Shard {
             self.answer_observed_publish(slot, published.ticket, &recipients, ticket, staged, now, fx);
         } else if published.ticket.qos() > QoS::AtMostOnce {
             let reason = recipients.reason(message.qos);
-            let may_wait = self.has_raft_log()
-                && (self.outbox.staged_count != staged || message.qos == QoS::ExactlyOnce);
+            let may_wait =
+                self.has_raft_log() && (self.outbox.staged_count != staged || message.qos == QoS::ExactlyOnce);
             if !may_wait || !self.log_publish(slot, published.ticket, reason, ticket, staged, now, fx) {
                 self.answer_publish(slot, conn, published.ticket, reason, ticket, fx);
             }
@@ -303,7 +294,7 @@ impl Shard {
 
     /// Delivers a message to the client that has published it.
     #[inline(never)]
-    pub(super) fn deliver_to_publisher(
+    pub(crate) fn deliver_to_publisher(
         &mut self,
         slot: u32,
         RouteCache { targets, trail, .. }: &RouteCache,
@@ -329,7 +320,7 @@ impl Shard {
     }
 
     /// Publishes a message that the node itself creates. `end` is the end of the connection, and is set only for a will.
-    pub(super) fn publish_from_node(
+    pub(crate) fn publish_from_node(
         &mut self,
         message: &MessageRef<'_>,
         end: Option<ConnectionEnd>,
@@ -348,7 +339,7 @@ impl Shard {
 
     /// Publishes a node's message whose topic is already rewritten. Returns the ticket of the disk write, if it is retained
     /// or delayed.
-    pub(super) fn publish_rewritten(
+    pub(crate) fn publish_rewritten(
         &mut self,
         message: &MessageRef<'_>,
         end: Option<ConnectionEnd>,
@@ -359,8 +350,7 @@ impl Shard {
         }
         let mut cache = self.take_encode_cache();
         let at = end.and_then(|end| self.will_stamp(message, end, fx));
-        let (ticket, retained) =
-            if message.retain { self.retain(message, at, &mut cache, fx) } else { (None, None) };
+        let (ticket, retained) = if message.retain { self.retain(message, at, &mut cache, fx) } else { (None, None) };
         self.stats.messages_publish += 1;
         let mut routes = self.targets.relayed.take().unwrap_or_default();
         routes.token = self.rng.next();
@@ -379,7 +369,7 @@ impl Shard {
 
     /// Passes a message to the retained store. Returns a ticket if the store answers later, and the stamp of the message if
     /// it is retained.
-    pub(super) fn retain(
+    pub(crate) fn retain(
         &mut self,
         message: &MessageRef<'_>,
         at: Option<Stamp>,
@@ -400,13 +390,13 @@ impl Shard {
 
     /// True if the topic is that of a delayed message. The topic includes the mountpoint: as in EMQ X 4.4, a client with a
     /// mountpoint cannot delay messages.
-    pub(super) fn is_delayed(&self, topic: &str) -> bool {
+    pub(crate) fn is_delayed(&self, topic: &str) -> bool {
         self.settings.delayed && delayed::is_delayed(topic)
     }
 
     /// Stores the delayed message of a client, and answers its PUBLISH.
     #[inline(never)]
-    pub(super) fn accept_delayed_publish(
+    pub(crate) fn accept_delayed_publish(
         &mut self,
         slot: u32,
         conn: ConnId,
@@ -454,7 +444,7 @@ impl Shard {
 
     /// Counts the messages that a client has published, and their PUBACK or PUBREC packets.
     #[inline(always)]
-    pub(super) fn count_published(&mut self, slot: u32, qos: QoS, count: u64) {
+    pub(crate) fn count_published(&mut self, slot: u32, qos: QoS, count: u64) {
         self.clients[slot].info.counts.count_received(qos, count);
         let stats = &mut self.stats;
         stats.messages_received += count;

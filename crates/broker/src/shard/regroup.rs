@@ -6,37 +6,28 @@ use mqtt::{Message, MessageRef, Now, QoS};
 
 use super::Shard;
 use super::dispatch::RemotePicks;
-use crate::client::{Client, State};
+use crate::clients::client::{Client, State};
+use crate::clients::mailbox::QueuedMessage;
 use crate::drops::DropReason;
 use crate::effects::Effects;
-use crate::frame::{self, FrameHeader, FrameRecipients, HOPS_MAX};
-use crate::groups::{
+use crate::routing::frame::{self, FrameHeader, FrameRecipients, HOPS_MAX};
+use crate::routing::groups::{
     CandidateDestination, GroupTargets, SelectionInput, choose_member, group_tag, shared_key,
 };
-use crate::mailbox::QueuedMessage;
-use crate::routes::Destination;
-use crate::targets::Targets;
+use crate::routing::routes::Destination;
+use crate::routing::targets::Targets;
 
 impl Shard {
     /// Gives a message whose shared group member has gone to another member, if there is any. `hops_left` limits how often
     /// the message is redispatched if that member has gone too.
-    pub(super) fn redispatch_to_group(
-        &mut self,
-        key: &str,
-        message: &Message,
-        hops_left: u8,
-        fx: &mut impl Effects,
-    ) {
+    pub(crate) fn redispatch_to_group(&mut self, key: &str, message: &Message, hops_left: u8, fx: &mut impl Effects) {
         let Some(mut group) = self.subscriptions.group_targets_by_key(key, fx.interest()) else { return };
         if self.is_stopping && group.candidates.iter().any(|c| c.destination.is_peer()) {
             group.candidates.retain(|c| c.destination.is_peer());
         }
         let view = message.view();
-        let publisher =
-            SelectionInput { client: view.publisher, topic: view.topic.as_bytes(), token: self.rng.next() };
-        let Some((candidate, pick)) =
-            choose_member(&group, &publisher, &mut Default::default(), &mut self.rng)
-        else {
+        let publisher = SelectionInput { client: view.publisher, topic: view.topic.as_bytes(), token: self.rng.next() };
+        let Some((candidate, pick)) = choose_member(&group, &publisher, &mut Default::default(), &mut self.rng) else {
             return;
         };
         if candidate.is_absent {
@@ -64,7 +55,7 @@ impl Shard {
 
     /// Gives a queued message of a shared group to another member, because the session that had it is gone. Returns false if
     /// the group is gone too.
-    pub(super) fn give_back_to_group(&mut self, queued: &QueuedMessage, fx: &mut impl Effects) -> bool {
+    pub(crate) fn give_back_to_group(&mut self, queued: &QueuedMessage, fx: &mut impl Effects) -> bool {
         let group = self.group_key(queued, fx);
         if let Some(key) = &group {
             self.redispatch_to_group(key, &queued.message, HOPS_MAX, fx);
@@ -72,7 +63,7 @@ impl Shard {
         group.is_some()
     }
 
-    pub(super) fn group_key(&self, queued: &QueuedMessage, fx: &impl Effects) -> Option<String> {
+    pub(crate) fn group_key(&self, queued: &QueuedMessage, fx: &impl Effects) -> Option<String> {
         self.group_of(queued, fx).map(|group| shared_key(&group.name, &group.filter))
     }
 
@@ -90,22 +81,16 @@ impl Shard {
 
     /// Returns the messages of shared groups that a session has left to the other members. A connected client keeps its
     /// inflight window, as it is about to acknowledge those messages.
-    pub(super) fn give_back_to_left_groups(&mut self, slot: u32, fx: &mut impl Effects) {
+    pub(crate) fn give_back_to_left_groups(&mut self, slot: u32, fx: &mut impl Effects) {
         let groups = self.clients[slot].groups();
-        let tags: Vec<u32> =
-            groups.iter().filter_map(|n| Some(self.subscriptions.groups.group(*n)?.tag)).collect();
+        let tags: Vec<u32> = groups.iter().filter_map(|n| Some(self.subscriptions.groups.group(*n)?.tag)).collect();
         self.give_back_group_messages(slot, |tag| !tags.contains(&tag), |_| true, fx);
     }
 
     /// Gives the shared group messages of a session to members on other nodes. Used when the node stops with the session on
     /// disk.
-    pub(super) fn give_back_to_peers(&mut self, slot: u32, fx: &mut impl Effects) {
-        self.give_back_group_messages(
-            slot,
-            |_| true,
-            |member| member.destination.is_peer() && !member.is_absent,
-            fx,
-        );
+    pub(crate) fn give_back_to_peers(&mut self, slot: u32, fx: &mut impl Effects) {
+        self.give_back_group_messages(slot, |_| true, |member| member.destination.is_peer() && !member.is_absent, fx);
     }
 
     /// Moves a session's messages to other group members, if `is_given` accepts the group's tag and `is_heir` accepts a
@@ -154,7 +139,7 @@ impl Shard {
     /// Queues a new message in the backlog of its shared group if the picked member is unreachable, or if earlier messages
     /// wait there. Returns false if the message can go to the member.
     #[cold]
-    pub(super) fn hold_for_group_if_needed(
+    pub(crate) fn hold_for_group_if_needed(
         &mut self,
         group: &GroupTargets,
         member: &CandidateDestination,
@@ -174,7 +159,7 @@ impl Shard {
     }
 
     /// Keeps a message of QoS 1 or 2 until its group has a member that can be reached.
-    pub(super) fn keep_for_group(
+    pub(crate) fn keep_for_group(
         &mut self,
         key: &str,
         destination: Destination,
@@ -192,15 +177,13 @@ impl Shard {
 
     /// Delivers the backlog of shared groups that have a member again. A group without members keeps its backlog while a
     /// node is unreachable: a client of that node may be about to subscribe on another node.
-    pub(super) fn serve_group_backlog(&mut self, now: Now, fx: &mut impl Effects) {
+    pub(crate) fn serve_group_backlog(&mut self, now: Now, fx: &mut impl Effects) {
         for key in self.group_backlog.begin_member_search(now) {
             let has_member = self.has_reachable_member(&key, fx);
             if !has_member && fx.interest().has_unreachable_peer() {
                 continue;
             }
-            let Some((destination, messages)) =
-                self.group_backlog.take(&key, self.is_stopping || !has_member)
-            else {
+            let Some((destination, messages)) = self.group_backlog.take(&key, self.is_stopping || !has_member) else {
                 continue;
             };
             if has_member {
@@ -233,9 +216,9 @@ impl Shard {
 impl Client {
     /// Messages of shared groups that another member may get instead: queued QoS 1 and 2 messages, and inflight QoS 1
     /// messages of a disconnected session. QoS 2 messages that were sent stay with the client [MQTT-4.8.2-5].
-    pub(super) fn group_messages(&self) -> Vec<QueuedMessage> {
+    pub(crate) fn group_messages(&self) -> Vec<QueuedMessage> {
         let inflight = if let State::Disconnected(kept) = &self.state { Some(&kept.inflight) } else { None };
-        let window = inflight.into_iter().flat_map(crate::client::unacknowledged_messages);
+        let window = inflight.into_iter().flat_map(crate::clients::client::unacknowledged_messages);
         let held = self.arriving.iter().flat_map(|arriving| &arriving.held);
         let waiting = self.mailbox.iter().chain(held).filter(|q| q.group != 0 && q.options().qos > 0);
         window.filter(|queued| queued.group != 0).chain(waiting.cloned()).collect()

@@ -8,14 +8,14 @@ use mqtt::{Message, MessageRef, Now, QoS, Reason};
 use super::Shard;
 use super::dispatch::DispatchMetadata;
 use super::dispatch::Recipients;
-use crate::client::{ConnId, State};
+use crate::clients::client::{ConnId, State};
+use crate::clients::will::ConnectionEnd;
 use crate::drops::DropReason;
 use crate::effects::{AllowedPackets, Effects};
-use crate::event::{EventKind, Profile};
-use crate::profile::OwnedProfile;
-use crate::review::{PostponedMessage, PostponedPacket, ReviewResult};
-use crate::targets::RouteCache;
-use crate::will::ConnectionEnd;
+use crate::observers::event::{EventKind, Profile};
+use crate::observers::profile::OwnedProfile;
+use crate::observers::review::{PostponedMessage, PostponedPacket, ReviewResult};
+use crate::routing::targets::RouteCache;
 
 /// Maximum size of payload plus properties that fits into a packet with any topic.
 const PAYLOAD_BYTES_MAX: usize = 255 << 20;
@@ -29,7 +29,7 @@ impl Shard {
     /// Returns true if the message of a PUBLISH now waits for a review by an external process.
     #[cold]
     #[inline(never)]
-    pub(super) fn submit_publish_for_review(
+    pub(crate) fn submit_publish_for_review(
         &mut self,
         slot: u32,
         conn: ConnId,
@@ -47,7 +47,7 @@ impl Shard {
         is_postponed
     }
 
-    pub(super) fn submit_for_review(
+    pub(crate) fn submit_for_review(
         &self,
         client: Profile<'_>,
         packet: Option<PostponedPacket>,
@@ -65,7 +65,7 @@ impl Shard {
     }
 
     /// Reports a message that is published without its external review, because it cannot wait.
-    pub(super) fn skip_review(&self, message: &MessageRef<'_>, fx: &mut impl Effects) {
+    pub(crate) fn skip_review(&self, message: &MessageRef<'_>, fx: &mut impl Effects) {
         if self.is_reviewable(message) {
             fx.review_skipped(self.source.will_client_of(message), message);
         }
@@ -116,8 +116,7 @@ impl Shard {
                     && payload.len() + message.view().properties.raw().len() <= PAYLOAD_BYTES_MAX;
                 match u8::try_from(qos).ok().and_then(QoS::from_bits) {
                     Some(qos) if fits && valid_name(&topic, None) && !topic.contains('\0') => {
-                        return Ok(MessageRef { topic: &topic, payload: &payload, qos, ..message.view() }
-                            .to_message());
+                        return Ok(MessageRef { topic: &topic, payload: &payload, qos, ..message.view() }.to_message());
                     }
                     _ => DropReason::InvalidRevision,
                 }
@@ -177,17 +176,10 @@ impl Shard {
         let (mut publisher, mut unused) = (self.clients[slot].publisher.take(), RouteCache::default());
         let routes = publisher.as_mut().map_or(&mut unused, |publisher| &mut publisher.routes);
         let mut cache = self.take_encode_cache();
-        let (ticket, retained) =
-            if message.retain { self.retain(message, None, &mut cache, fx) } else { (None, None) };
+        let (ticket, retained) = if message.retain { self.retain(message, None, &mut cache, fx) } else { (None, None) };
         let staged = self.outbox.staged_count;
-        let recipients = self.dispatch(
-            message,
-            &mut cache,
-            Some(slot),
-            DispatchMetadata { retained, is_will: false },
-            routes,
-            fx,
-        );
+        let recipients =
+            self.dispatch(message, &mut cache, Some(slot), DispatchMetadata { retained, is_will: false }, routes, fx);
         if qos > QoS::AtMostOnce {
             self.answer_observed_publish(slot, ack, &recipients, ticket, staged, now, fx);
         }

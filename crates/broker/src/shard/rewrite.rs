@@ -6,13 +6,13 @@ use mqtt::{Message, MessageRef};
 use super::Shard;
 use crate::drops::DropReason;
 use crate::effects::Effects;
-use crate::event::{EventKind, Profile};
-use crate::rewriting::{ClientNames, InvalidRewrite, Rewritable, Rewritten};
+use crate::observers::event::{EventKind, Profile};
+use crate::observers::rewriting::{ClientNames, InvalidRewrite, Rewritable, Rewritten};
 
 const TEXT_BYTES_MAX: usize = u16::MAX as usize;
 
 impl Shard {
-    pub(super) fn rewritten_topic(&self, topic: &str, by: ClientNames<'_>, fx: &impl Effects) -> Rewritten {
+    pub(crate) fn rewritten_topic(&self, topic: &str, by: ClientNames<'_>, fx: &impl Effects) -> Rewritten {
         if !self.wants_event(EventKind::Publishing) {
             return Ok(None);
         }
@@ -24,14 +24,14 @@ impl Shard {
 
     /// Returns a copy of a message with its rewritten topic, if that changes. `client` is `None` for a message of the node
     /// itself.
-    pub(super) fn rewritten_message(
+    pub(crate) fn rewritten_message(
         &self,
         client: Option<Profile<'_>>,
         message: &MessageRef<'_>,
         fx: &impl Effects,
     ) -> Rewritten<Message> {
         // A linked cluster has already applied its own rewrite rules to this message.
-        if message.publisher == crate::linked::PUBLISHER {
+        if message.publisher == crate::routing::linked::PUBLISHER {
             return Ok(None);
         }
         let client_id = str::from_utf8(message.publisher_id()).unwrap_or_default();
@@ -56,7 +56,7 @@ impl Shard {
     }
 
     /// The replacement for a filter of a SUBSCRIBE or UNSUBSCRIBE. It keeps the prefix, such as `$share/GROUP/`.
-    pub(super) fn rewritten_filter(&self, slot: u32, text: &str, fx: &impl Effects) -> Rewritten {
+    pub(crate) fn rewritten_filter(&self, slot: u32, text: &str, fx: &impl Effects) -> Rewritten {
         if !self.wants_event(EventKind::Subscribing) {
             return Ok(None);
         }

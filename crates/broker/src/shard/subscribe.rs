@@ -10,15 +10,15 @@ use mqtt::{Now, Properties, QoS, Reason, Version};
 
 use super::Shard;
 use crate::access::{Operation, Verdict};
-use crate::client::{ConnId, State};
+use crate::clients::client::{ConnId, State};
+use crate::clients::pending::{ExclusiveFilter, ExclusiveSubscribe, PendingAction};
 use crate::effects::{AllowedPackets, Effects, Pressure, RouteSyncScope};
-use crate::event::{Event, EventKind, Profile, SubscribeDetails};
-use crate::groups::shared_key;
-use crate::pending::{ExclusiveFilter, ExclusiveSubscribe, PendingAction};
-use crate::replicated::request::SessionUpdate;
-use crate::replicated::wait::AfterCommit;
-use crate::subscription::Options;
-use crate::subscriptions::AddOutcome;
+use crate::observers::event::{Event, EventKind, Profile, SubscribeDetails};
+use crate::replica::request::SessionUpdate;
+use crate::routing::groups::shared_key;
+use crate::routing::subscription::Options;
+use crate::routing::subscriptions::AddOutcome;
+use crate::sessions::quorum::wait::AfterCommit;
 
 /// The events of a SUBSCRIBE. They are reported after all filters are checked, as the first event lists all allowed filters.
 #[derive(Default)]
@@ -30,11 +30,8 @@ struct SubscribeEvents<'a> {
 impl SubscribeEvents<'_> {
     #[cold]
     fn report(self, client: Profile<'_>, properties: Properties<'_>, fx: &mut impl Effects) {
-        let filters: Vec<_> = self
-            .allowed
-            .iter()
-            .map(|(filter, options)| SubscribeFilter { filter, options: *options })
-            .collect();
+        let filters: Vec<_> =
+            self.allowed.iter().map(|(filter, options)| SubscribeFilter { filter, options: *options }).collect();
         fx.report_event(Event::Subscribing { client, filters: &filters, properties });
         for (filter, options, request) in self.made {
             fx.report_event(Event::Subscribed { client, filter: &filter, options, request });
@@ -43,7 +40,7 @@ impl SubscribeEvents<'_> {
 }
 
 impl Shard {
-    pub(super) fn handle_subscribe(
+    pub(crate) fn handle_subscribe(
         &mut self,
         slot: u32,
         conn: ConnId,
@@ -100,8 +97,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> Result<u8, Reason> {
         let slot = answer.slot;
-        let rewritten =
-            self.rewritten_filter(slot, wanted.filter, fx).map_err(|_| Reason::TopicFilterInvalid)?;
+        let rewritten = self.rewritten_filter(slot, wanted.filter, fx).map_err(|_| Reason::TopicFilterInvalid)?;
         let allowed = self.may_subscribe(slot, wanted, rewritten.as_deref(), answer.wanted.len(), now, fx);
         if allowed == Err(Reason::NotAuthorized) {
             let client = Profile(&self.clients[slot]);
@@ -125,8 +121,7 @@ impl Shard {
             match (subscribed, held) {
                 (ParsedFilter::Exclusive(_), None) => {
                     let (at, filter) = (answer.codes.len(), Arc::from(filter));
-                    let properties =
-                        events.as_ref().map(|_| packet.properties.raw().into()).unwrap_or_default();
+                    let properties = events.as_ref().map(|_| packet.properties.raw().into()).unwrap_or_default();
                     answer.wanted.push(ExclusiveFilter { at, filter, options, retain_handling, properties });
                     return Ok(options.qos);
                 }
@@ -140,8 +135,7 @@ impl Shard {
         answer.is_announced |= added.is_announced;
         self.propagate_subscription(slot, group.as_deref(), &filter, fx);
         if let Some(events) = events {
-            let request =
-                SubscribeDetails { is_new: added.is_new, retain_handling, properties: packet.properties };
+            let request = SubscribeDetails { is_new: added.is_new, retain_handling, properties: packet.properties };
             events.made.push((filter_with_group(group.as_deref(), &filter), options, request));
         }
         if group.is_none() && should_send_retained(retain_handling, added) {
@@ -153,7 +147,7 @@ impl Shard {
     /// Adds the automatic subscriptions of [`Effects::auto_subscriptions`]. The client is not read until they are in force:
     /// they wait like a SUBSCRIBE without reason codes.
     #[cold]
-    pub(super) fn subscribe_at_connect(&mut self, slot: u32, conn: ConnId, now: Now, fx: &mut impl Effects) {
+    pub(crate) fn subscribe_at_connect(&mut self, slot: u32, conn: ConnId, now: Now, fx: &mut impl Effects) {
         let all = fx.auto_subscriptions(Profile(&self.clients[slot]));
         if all.is_empty() {
             return;
@@ -161,15 +155,12 @@ impl Shard {
         let mut is_announced = false;
         for (text, asked) in all {
             let Some(parsed) = ParsedFilter::parse(&text, None) else { continue };
-            let options =
-                self.subscription_options(slot, &SubscribeFilter { filter: &text, options: asked }, 0);
+            let options = self.subscription_options(slot, &SubscribeFilter { filter: &text, options: asked }, 0);
             let (group, filter) = self.group_and_mounted_filter(slot, parsed);
-            let added =
-                self.subscriptions.add(slot, &mut self.clients[slot], group.as_deref(), &filter, options, fx);
+            let added = self.subscriptions.add(slot, &mut self.clients[slot], group.as_deref(), &filter, options, fx);
             is_announced |= added.is_announced;
             let retain_handling = asked.retain_handling;
-            let request =
-                SubscribeDetails { is_new: added.is_new, retain_handling, ..SubscribeDetails::default() };
+            let request = SubscribeDetails { is_new: added.is_new, retain_handling, ..SubscribeDetails::default() };
             self.announce_subscription(slot, group.as_deref(), &filter, options, request, fx);
             if group.is_none() && should_send_retained(retain_handling, added) {
                 self.schedule_retained_replay(slot, &filter, options);
@@ -189,7 +180,7 @@ impl Shard {
 
     /// Reports a new or changed subscription to the Raft log, to the table of persistent sessions per route, and to the
     /// observers.
-    pub(super) fn announce_subscription(
+    pub(crate) fn announce_subscription(
         &mut self,
         slot: u32,
         group: Option<&str>,
@@ -201,28 +192,17 @@ impl Shard {
         self.propagate_subscription(slot, group, filter, fx);
         if self.wants_event(EventKind::Subscribed) {
             let filter = &filter_with_group(group, filter);
-            fx.report_event(Event::Subscribed {
-                client: Profile(&self.clients[slot]),
-                filter,
-                options,
-                request,
-            });
+            fx.report_event(Event::Subscribed { client: Profile(&self.clients[slot]), filter, options, request });
         }
     }
 
     /// Reports a new or changed subscription to the Raft log and to the table of persistent sessions per route.
-    fn propagate_subscription(
-        &mut self,
-        slot: u32,
-        group: Option<&str>,
-        filter: &str,
-        fx: &mut impl Effects,
-    ) {
+    fn propagate_subscription(&mut self, slot: u32, group: Option<&str>, filter: &str, fx: &mut impl Effects) {
         self.log_subscription(slot, group, filter);
         self.report_subscribed(slot, group, filter, fx);
     }
 
-    pub(super) fn delays_suback(&self, answer: &ExclusiveSubscribe) -> bool {
+    pub(crate) fn delays_suback(&self, answer: &ExclusiveSubscribe) -> bool {
         answer.is_announced
             || self.clients[answer.slot].is_replicated
             || self.subscriptions.has_unawaited_routes
@@ -230,12 +210,7 @@ impl Shard {
     }
 
     /// Sends a SUBACK once all nodes know the routes: only then does the client get every message that is published from now on.
-    pub(super) fn suback_when_routes_known(
-        &mut self,
-        answer: ExclusiveSubscribe,
-        now: Now,
-        fx: &mut impl Effects,
-    ) {
+    pub(crate) fn suback_when_routes_known(&mut self, answer: ExclusiveSubscribe, now: Now, fx: &mut impl Effects) {
         let ExclusiveSubscribe { slot, serial, packet_id, codes, .. } = answer;
         self.pending.add_suback(serial);
         if self.clients[slot].is_replicated {
@@ -245,7 +220,7 @@ impl Shard {
         self.after_routes_synced(RouteSyncScope::Cluster, pending, now, fx);
     }
 
-    pub(super) fn answer_subscribe(
+    pub(crate) fn answer_subscribe(
         &mut self,
         slot: u32,
         conn: ConnId,
@@ -265,7 +240,7 @@ impl Shard {
         self.start_retained_replay(slot, fx);
     }
 
-    pub(super) fn handle_unsubscribe(
+    pub(crate) fn handle_unsubscribe(
         &mut self,
         slot: u32,
         conn: ConnId,
@@ -309,7 +284,7 @@ impl Shard {
         fx.report_event(Event::Unsubscribing { client, filters: &filters, properties: packet.properties });
     }
 
-    pub(super) fn answer_unsubscribe(
+    pub(crate) fn answer_unsubscribe(
         &mut self,
         slot: u32,
         conn: ConnId,
@@ -325,13 +300,7 @@ impl Shard {
     }
 
     /// Ends a subscription whose filter is written as the client wrote it. Returns false if there is none.
-    fn unsubscribe(
-        &mut self,
-        slot: u32,
-        text: &str,
-        properties: Properties<'_>,
-        fx: &mut impl Effects,
-    ) -> bool {
+    fn unsubscribe(&mut self, slot: u32, text: &str, properties: Properties<'_>, fx: &mut impl Effects) -> bool {
         let Some(subscribed) = ParsedFilter::parse(text, None) else { return false };
         let (group, filter) = self.group_and_mounted_filter(slot, subscribed);
         let Some(key) = self.subscriptions.key(group.as_deref(), &filter) else { return false };
@@ -340,7 +309,7 @@ impl Shard {
     }
 
     /// Ends a subscription. Returns false if the session has no subscription with this key.
-    pub(super) fn end_subscription(
+    pub(crate) fn end_subscription(
         &mut self,
         slot: u32,
         key: u64,
@@ -351,10 +320,7 @@ impl Shard {
         if client.is_replicated
             && let Some(ended) = client.subscription(key)
         {
-            self.outbox.push_session_change(
-                slot,
-                SessionUpdate::Unsubscribe(&self.subscriptions.filter_text(ended)),
-            );
+            self.outbox.push_session_change(slot, SessionUpdate::Unsubscribe(&self.subscriptions.filter_text(ended)));
         }
         if self.subscriptions.selection().has(EventKind::Unsubscribed)
             && let Some(ended) = client.subscription(key)
@@ -428,11 +394,7 @@ impl Shard {
     }
 
     /// Returns the name of the shared group, if any, and the filter with the client's mountpoint.
-    fn group_and_mounted_filter<'a>(
-        &self,
-        slot: u32,
-        subscribed: ParsedFilter<'a>,
-    ) -> (Option<String>, Cow<'a, str>) {
+    fn group_and_mounted_filter<'a>(&self, slot: u32, subscribed: ParsedFilter<'a>) -> (Option<String>, Cow<'a, str>) {
         let filter = match self.clients[slot].mountpoint() {
             "" => Cow::Borrowed(subscribed.filter()),
             mount => Cow::Owned([mount, subscribed.filter()].concat()),
@@ -445,20 +407,11 @@ impl Shard {
 
     /// Subscribes a client to a filter at an operator's request. Returns false if there is no such client, or the filter is
     /// invalid or exclusive: only the client itself can subscribe an exclusive filter.
-    pub fn subscribe_for_client(
-        &mut self,
-        client: &str,
-        text: &str,
-        qos: QoS,
-        fx: &mut impl Effects,
-    ) -> bool {
-        let (Some(slot), Some(subscribed)) = (self.clients.find(client), ParsedFilter::parse(text, None))
-        else {
+    pub fn subscribe_for_client(&mut self, client: &str, text: &str, qos: QoS, fx: &mut impl Effects) -> bool {
+        let (Some(slot), Some(subscribed)) = (self.clients.find(client), ParsedFilter::parse(text, None)) else {
             return false;
         };
-        if matches!(subscribed, ParsedFilter::Exclusive(_))
-            || matches!(self.clients[slot].state, State::Attaching(_))
-        {
+        if matches!(subscribed, ParsedFilter::Exclusive(_)) || matches!(self.clients[slot].state, State::Attaching(_)) {
             return false;
         }
         let (group, filter) = self.group_and_mounted_filter(slot, subscribed);
@@ -512,15 +465,13 @@ pub fn check_filter<'a>(text: &'a str, zone: &Zone) -> Result<ParsedFilter<'a>, 
     match subscribed {
         ParsedFilter::Exclusive(_) if !zone.exclusive_subscription => Err(Reason::TopicFilterInvalid),
         ParsedFilter::Shared { .. } if !zone.shared_subscription => Err(Reason::SharedNotSupported),
-        _ if !zone.wildcard_subscription && has_wildcard(subscribed.filter()) => {
-            Err(Reason::WildcardsNotSupported)
-        }
+        _ if !zone.wildcard_subscription && has_wildcard(subscribed.filter()) => Err(Reason::WildcardsNotSupported),
         _ => Ok(subscribed),
     }
 }
 
 /// Whether a subscription gets the retained messages. [MQTT-3.3.1-9, -10, -11]
-pub(super) fn should_send_retained(handling: RetainHandling, added: AddOutcome) -> bool {
+pub(crate) fn should_send_retained(handling: RetainHandling, added: AddOutcome) -> bool {
     match handling {
         RetainHandling::Always => true,
         RetainHandling::IfNew => added.is_new,

@@ -1,5 +1,5 @@
 //! The life of a will on a shard (ADR 0062). While its connection lasts, the Raft log gets a copy. When the connection ends,
-//! the will gets its timestamp. It then waits in its session, in the Raft log, or in [`crate::held_wills`], and is
+//! the will gets its timestamp. It then waits in its session, in the Raft log, or in [`crate::sessions::handoff::held_wills`], and is
 //! published.
 
 use std::sync::Arc;
@@ -10,22 +10,22 @@ use mqtt::{MessageRef, Now, Reason};
 
 use super::Shard;
 use super::deliver::MessageOrigin;
-use crate::client::Client;
+use crate::clients::client::Client;
+use crate::clients::will::{ConnectionEnd, RETURN_SECS, Will, is_will_stamp, writer_node};
 use crate::drops::DropReason;
 use crate::effects::Effects;
-use crate::event::{ConnectionEndCause, Profile};
-use crate::frame::{HOPS_MAX, PublicationId};
-use crate::groups::shared_key;
-use crate::held_wills::HeldWill;
-use crate::migration::HandoffMessage;
-use crate::profile::OwnedProfile;
-use crate::replicated::notice::LoggedWill;
-use crate::replicated::request::{self, CheckedMessage, Extension, SessionUpdate, WillRequest};
+use crate::observers::event::{ConnectionEndCause, Profile};
+use crate::observers::profile::OwnedProfile;
+use crate::replica::notice::LoggedWill;
+use crate::replica::request::{self, CheckedMessage, Extension, SessionUpdate, WillRequest};
 use crate::retained::RetainedSearch;
-use crate::routes::Destination;
-use crate::session_log::{SessionHeader, encode_header};
-use crate::targets::Targets;
-use crate::will::{ConnectionEnd, RETURN_SECS, Will, is_will_stamp, writer_node};
+use crate::routing::frame::{HOPS_MAX, PublicationId};
+use crate::routing::groups::shared_key;
+use crate::routing::routes::Destination;
+use crate::routing::targets::Targets;
+use crate::sessions::handoff::held_wills::HeldWill;
+use crate::sessions::handoff::migration::HandoffMessage;
+use crate::sessions::local::session_log::{SessionHeader, encode_header};
 
 /// Maximum number of wills that one sweep sends to the Raft log.
 const SWEEP_MAX: usize = 4_096;
@@ -35,7 +35,7 @@ impl Shard {
     /// Schedules a copy of a will for the next sweep to the Raft log, so a short connection costs nothing. A replicated
     /// session has already sent its will with the CONNECT, unless back ends have to authorize the will.
     #[inline]
-    pub(super) fn schedule_will_copy(&mut self, slot: u32) {
+    pub(crate) fn schedule_will_copy(&mut self, slot: u32) {
         let client = &self.clients[slot];
         let Some(will) = &client.will else { return };
         let is_copied = self.outbox.wills.are_wanted && has_will_copy_in_log(client);
@@ -44,13 +44,13 @@ impl Shard {
         }
     }
 
-    pub(super) fn schedule_all_will_copies(&mut self) {
+    pub(crate) fn schedule_all_will_copies(&mut self) {
         self.outbox.wills.are_wanted = true;
         self.clients.slots().into_iter().for_each(|slot| self.schedule_will_copy(slot));
     }
 
     /// Sends or removes the copy of a will whose permission has changed.
-    pub(super) fn recheck_will(&mut self, slot: u32, now: Now) {
+    pub(crate) fn recheck_will(&mut self, slot: u32, now: Now) {
         if has_will_copy_in_log(&self.clients[slot])
             && self.outbox.wills.stamps.contains_key(&slot) != self.is_will_allowed(slot, now)
         {
@@ -58,7 +58,7 @@ impl Shard {
         }
     }
 
-    pub(super) fn send_will_copies(&mut self, now: Now, fx: &impl Effects) {
+    pub(crate) fn send_will_copies(&mut self, now: Now, fx: &impl Effects) {
         let mut unjudged = Vec::new();
         for _ in 0..SWEEP_MAX {
             if !self.outbox.has_wills_to_send() || self.outbox.needs_backpressure() {
@@ -75,16 +75,10 @@ impl Shard {
                     self.outbox.push_session_change(slot, SessionUpdate::Will(will))
                 }
                 (Some(request::Will { message, .. }), client) => {
-                    let (stamps, shard) =
-                        (&mut self.outbox.wills.stamps, self.subscriptions.destination.number());
+                    let (stamps, shard) = (&mut self.outbox.wills.stamps, self.subscriptions.destination.number());
                     let renewed_by = stamps.contains_key(&slot).then_some(shard);
                     let (id, stamp) = (&*client.id, *stamps.entry(slot).or_insert(client.stamp.time));
-                    self.outbox.push_extension(&Extension::Will(WillRequest::Keep {
-                        id,
-                        stamp,
-                        message,
-                        renewed_by,
-                    }));
+                    self.outbox.push_extension(&Extension::Will(WillRequest::Keep { id, stamp, message, renewed_by }));
                 }
                 (None, _) => self.remove_will_copy(slot),
             }
@@ -93,33 +87,24 @@ impl Shard {
     }
 
     /// The will of a client for the Raft log, if the ACL allows it. The Raft log checks no permission when the will is due.
-    pub(super) fn will_for_log(&mut self, slot: u32, now: Now, fx: &impl Effects) -> Option<request::Will> {
+    pub(crate) fn will_for_log(&mut self, slot: u32, now: Now, fx: &impl Effects) -> Option<request::Will> {
         let will = self.clients[slot].will.clone().filter(|_| self.is_will_allowed(slot, now))?;
-        let new =
-            self.rewritten_message(Some(Profile(&self.clients[slot])), &will.message.view(), fx).ok()?;
+        let new = self.rewritten_message(Some(Profile(&self.clients[slot])), &will.message.view(), fx).ok()?;
         Some(request::Will { message: CheckedMessage(new.unwrap_or(will.message)), delay: will.delay })
     }
 
     #[inline]
-    pub(super) fn remove_will_copy(&mut self, slot: u32) {
+    pub(crate) fn remove_will_copy(&mut self, slot: u32) {
         self.outbox.wills.unsent.remove(&slot);
         if let Some(stamp) = self.outbox.wills.stamps.remove(&slot) {
-            self.outbox.push_lazy_extension(&Extension::Will(WillRequest::Remove {
-                id: &self.clients[slot].id,
-                stamp,
-            }));
+            self.outbox
+                .push_lazy_extension(&Extension::Will(WillRequest::Remove { id: &self.clients[slot].id, stamp }));
         }
     }
 
     /// Settles the wills of a client whose connection on a peer may have begun during a network split.
     #[inline]
-    pub(super) fn reconcile_wills(
-        &mut self,
-        peer: Destination,
-        client: &str,
-        claim: Stamp,
-        fx: &mut impl Effects,
-    ) {
+    pub(crate) fn reconcile_wills(&mut self, peer: Destination, client: &str, claim: Stamp, fx: &mut impl Effects) {
         if !self.registry.is_from_split(claim) {
             return;
         }
@@ -132,7 +117,7 @@ impl Shard {
     }
 
     /// Disconnects a client whose will other nodes have published, so that it reconnects and announces itself again.
-    pub(super) fn will_was_published(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    pub(crate) fn will_was_published(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         if self.clients[slot].is_connected() {
             self.retain_published_will(slot, now, fx);
             // The merge of the Raft histories may lose the published will, so publish it again unless the client returns.
@@ -149,10 +134,9 @@ impl Shard {
 /// The end of the connection, and the wait of an evicted client's will.
 impl Shard {
     /// Stamps a retained will with the time at which its connection has ended, unless the will already has that time.
-    pub(super) fn stamp_will_end(&mut self, slot: u32, fx: &mut impl Effects) {
+    pub(crate) fn stamp_will_end(&mut self, slot: u32, fx: &mut impl Effects) {
         let client = &self.clients[slot];
-        let Some(will) = client.will.as_ref().map(|will| will.message.view()).filter(|will| will.retain)
-        else {
+        let Some(will) = client.will.as_ref().map(|will| will.message.view()).filter(|will| will.retain) else {
             return;
         };
         let topic = self.rewritten_topic(will.topic, Profile(client).into(), fx).ok().flatten();
@@ -160,18 +144,15 @@ impl Shard {
         // split.
         let silence_ms = 2_000 * u64::from(client.info.keepalive.wrapping_sub(1)) + 2_000;
         let alive = client.stamp.time.max(fx.next_stamp().unix_millis().saturating_sub(silence_ms) << 16);
-        let time =
-            ConnectionEnd::time_after(fx.retained_stamp(topic.as_deref().unwrap_or(will.topic)), alive);
-        let successor =
-            self.registry.owner(&client.id).map(|(_, claim)| claim).filter(|it| *it > client.stamp);
+        let time = ConnectionEnd::time_after(fx.retained_stamp(topic.as_deref().unwrap_or(will.topic)), alive);
+        let successor = self.registry.owner(&client.id).map(|(_, claim)| claim).filter(|it| *it > client.stamp);
         if let Some(will) = &mut self.clients[slot].will {
-            ConnectionEnd::Seen(successor.map_or(time, |claim| claim.time.min(time)))
-                .store_in_will(&mut will.message);
+            ConnectionEnd::Seen(successor.map_or(time, |claim| claim.time.min(time))).store_in_will(&mut will.message);
         }
     }
 
     /// Retains a will that other nodes have published. They do not know that its connection has lasted until now.
-    pub(super) fn retain_published_will(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    pub(crate) fn retain_published_will(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let open = self.clients[slot].will.clone();
         self.stamp_will_end(slot, fx);
         let will = self.will_for_log(slot, now, fx);
@@ -189,7 +170,7 @@ impl Shard {
     }
 
     /// Takes the will from a client that is about to be evicted, and lets it wait for the next connection to any node.
-    pub(super) fn hold_will(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    pub(crate) fn hold_will(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         self.stamp_will_end(slot, fx);
         let client = &self.clients[slot];
         let (id, stamp) = (Arc::clone(&client.id), client.stamp);
@@ -197,11 +178,7 @@ impl Shard {
         if is_known && self.outbox.has_rules_3 && (has_will_copy_in_log(client) || client.is_replicated) {
             let Some(will) = self.will_for_log(slot, now, fx) else { return };
             self.outbox.wills.stamps.remove(&slot);
-            self.outbox.push_extension(&Extension::Will(WillRequest::Start {
-                id: &id,
-                stamp: stamp.time,
-                will,
-            }));
+            self.outbox.push_extension(&Extension::Will(WillRequest::Start { id: &id, stamp: stamp.time, will }));
             self.claim_until_applied(id, now).asks_log = true;
         } else if let Some(will) = &client.will {
             let (due_at, mut header) = (now.plus(u64::from(will.delay) * 1_000), Vec::new());
@@ -211,7 +188,7 @@ impl Shard {
         self.clients[slot].will = None;
     }
 
-    pub(super) fn cancel_held_will(&mut self, client: &str, claim: Stamp, fx: &mut impl Effects) {
+    pub(crate) fn cancel_held_will(&mut self, client: &str, claim: Stamp, fx: &mut impl Effects) {
         // Tell the peer that got the will: the new connection may have ended when the will arrives, so the peer would find
         // no claim.
         if let Some(peer) = self.held_wills.cancel(client, claim) {
@@ -223,12 +200,11 @@ impl Shard {
     pub fn pass_on_wills(&mut self, recipients: &[Destination], now: Now, fx: &mut impl Effects) {
         let Some(&to) = recipients.get(self.rng.next() as usize % recipients.len().max(1)) else { return };
         while let Some((client, will)) = self.held_wills.begin_next_transfer(to) {
-            HandoffMessage::Will { due_in_ms: will.due_at.since(now), header: &will.header }
-                .send(to, client, fx);
+            HandoffMessage::Will { due_in_ms: will.due_at.since(now), header: &will.header }.send(to, client, fx);
         }
     }
 
-    pub(super) fn will_offered(
+    pub(crate) fn will_offered(
         &mut self,
         from: Destination,
         client: &str,
@@ -255,19 +231,18 @@ impl Shard {
 /// Publication of wills.
 impl Shard {
     /// Publishes the held wills that are due at `until`.
-    pub(super) fn publish_held_wills(&mut self, until: Now, now: Now, fx: &mut impl Effects) {
+    pub(crate) fn publish_held_wills(&mut self, until: Now, now: Now, fx: &mut impl Effects) {
         while let Some((client, held)) = self.held_wills.take_due(until) {
             let Some(mut header) = SessionHeader::decode(&held.header) else { continue };
             let Some((message, delay)) = header.will.take() else { continue };
-            let owner =
-                Client::from_stored_header(client.to_string(), &header, self.settings.zone(&header.zone));
+            let owner = Client::from_stored_header(client.to_string(), &header, self.settings.zone(&header.zone));
             let will = Will { message, delay, verdict: None };
             self.publish_will(&will, &client, self.will_owner_for_events(&will, &owner), now, fx);
         }
     }
 
     /// Publishes a will. Its message is created now, and its expiry counts from here. [MQTT-3.1.3-9]
-    pub(super) fn publish_will(
+    pub(crate) fn publish_will(
         &mut self,
         will: &Will,
         client: &Arc<str>,
@@ -275,8 +250,7 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        let (message, staged) =
-            (MessageRef { created: fx.epoch(), ..will.message.view() }, self.outbox.staged_count);
+        let (message, staged) = (MessageRef { created: fx.epoch(), ..will.message.view() }, self.outbox.staged_count);
         if self.registry.has_unreachable_peer() {
             self.registry.record_published_will(client.as_bytes(), false);
         } else if fx.interest().reaches_any_peer() {
@@ -291,26 +265,18 @@ impl Shard {
     }
 
     /// A copy of a client for the events of its will, if an observer may want them.
-    pub(super) fn will_owner_for_events(&self, will: &Will, client: &Client) -> Option<OwnedProfile> {
-        self.subscriptions
-            .selection()
-            .may_watch(will.message.view().topic)
-            .then(|| OwnedProfile::from_client(client))
+    pub(crate) fn will_owner_for_events(&self, will: &Will, client: &Client) -> Option<OwnedProfile> {
+        self.subscriptions.selection().may_watch(will.message.view().topic).then(|| OwnedProfile::from_client(client))
     }
 
     /// The stamp of a retained will of this shard. Returns `None` for a will from an earlier release, which has no end time.
-    pub(super) fn will_stamp(
-        &self,
-        will: &MessageRef<'_>,
-        end: ConnectionEnd,
-        fx: &impl Effects,
-    ) -> Option<Stamp> {
+    pub(crate) fn will_stamp(&self, will: &MessageRef<'_>, end: ConnectionEnd, fx: &impl Effects) -> Option<Stamp> {
         matches!(end, ConnectionEnd::Seen(_)).then(|| end.stamp(will, fx.retained_stamp(will.topic), false))
     }
 
     /// True for a retained will from a peer if its client has since published a later value, which the will must not follow.
     #[cold]
-    pub(super) fn is_outdated_will(will: &MessageRef<'_>, stamp: Stamp, fx: &mut impl Effects) -> bool {
+    pub(crate) fn is_outdated_will(will: &MessageRef<'_>, stamp: Stamp, fx: &mut impl Effects) -> bool {
         let is_later = |known: Stamp| known > stamp && !is_will_stamp(known);
         fx.retained_stamp(will.topic).is_some_and(is_later) && is_retained_by_same_client(will, fx)
     }
@@ -325,8 +291,7 @@ impl Shard {
         let is_last = known.filter(|known| writer_node(*known) == will.node).is_some_and(|known| {
             // A client with another id may be the same device, and still be connected on the other side of a network split.
             let is_own = is_retained_by_same_client(&message, fx);
-            (known.node == started.node && known < started)
-                || (is_own && (is_gone || will.end.may_be_after(known)))
+            (known.node == started.node && known < started) || (is_own && (is_gone || will.end.may_be_after(known)))
         });
         let stamp = will.end.stamp(&message, known, is_last);
         known == Some(stamp) || self.retain(&message, Some(stamp), &mut Default::default(), fx).1.is_some()
@@ -334,15 +299,14 @@ impl Shard {
 
     /// Delivers a will from the Raft log to sessions in memory. The log has queued it for replicated sessions and their
     /// groups.
-    pub(super) fn deliver_will(&mut self, will: LoggedWill, now: Now, fx: &mut impl Effects) {
+    pub(crate) fn deliver_will(&mut self, will: LoggedWill, now: Now, fx: &mut impl Effects) {
         let LoggedWill { message: ref whole, is_presumed, is_in_charge, .. } = will;
         let message = whole.view();
         // `is_cut` is false for a peer that this process has never reached, so check `is_presumed` too.
         if self.registry.has_unreachable_peer() || is_presumed {
             // The Raft log ends only the connection that it has lost. A later retained value may come from another
             // connection.
-            let is_later =
-                |known: Stamp| matches!(will.end, ConnectionEnd::Silent(_)) && !will.end.may_be_after(known);
+            let is_later = |known: Stamp| matches!(will.end, ConnectionEnd::Silent(_)) && !will.end.may_be_after(known);
             let has_later_value = message.retain && fx.retained_stamp(message.topic).is_some_and(is_later);
             self.registry.record_published_will(message.publisher, is_presumed && !has_later_value);
         }
@@ -359,9 +323,8 @@ impl Shard {
             return;
         }
         let (mut cache, mut targets) = (self.take_encode_cache(), Targets::default());
-        let is_retained = message.retain
-            && self.subscriptions.destination.number() == 0
-            && self.retain_logged_will(&will, fx);
+        let is_retained =
+            message.retain && self.subscriptions.destination.number() == 0 && self.retain_logged_will(&will, fx);
         self.stats.messages_publish += u64::from(is_in_charge);
         self.subscriptions.look_up(&mut targets, message.topic, fx.interest());
         if is_in_charge && targets.is_observed {

@@ -7,9 +7,9 @@ use config::Zone;
 use mqtt::Now;
 
 use super::Shard;
-use crate::client::{ConnId, NEVER, State};
+use crate::clients::client::{ConnId, NEVER, State};
+use crate::clients::pending_conn::zone_expiry_secs;
 use crate::effects::Effects;
-use crate::pending_conn::zone_expiry_secs;
 
 impl Shard {
     /// The zone of a connected client.
@@ -61,7 +61,7 @@ impl Shard {
 
     /// Applies the zone's expiry to a persistent session, unless its client has set its own. Expiry counts from the
     /// disconnect.
-    pub(super) fn apply_zone_expiry(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    pub(crate) fn apply_zone_expiry(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
         let is_from_client = client.info.version.is_v5() && client.info.listener.gateway.is_none();
         if is_from_client || client.expiry == 0 || client.expiry == zone_expiry_secs(&client.zone) {

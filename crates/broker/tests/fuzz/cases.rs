@@ -13,15 +13,8 @@ const V5: ConnectOptions = ConnectOptions {
     will: None,
 };
 const V3: ConnectOptions = ConnectOptions { v5: false, expiry: 0, ..V5 };
-const QOS1: PublishOptions = PublishOptions {
-    qos: 1,
-    retain: false,
-    dup: false,
-    empty: false,
-    expiry: None,
-    alias: 0,
-    by_alias: false,
-};
+const QOS1: PublishOptions =
+    PublishOptions { qos: 1, retain: false, dup: false, empty: false, expiry: None, alias: 0, by_alias: false };
 const QOS0: PublishOptions = PublishOptions { qos: 0, ..QOS1 };
 const QOS2: PublishOptions = PublishOptions { qos: 2, ..QOS1 };
 const WILL: WillOptions = WillOptions { topic: "t", qos: 1, retain: true, delay: 1 };
@@ -118,12 +111,7 @@ fn packets(rules: Rules) -> Cases {
                 publish(A, "t", 2, PublishOptions { alias: 1, by_alias: true, ..QOS1 }),
                 Op::Answer { at: A, nth: 0 },
                 publish(A, "t/under", 1, PublishOptions { qos: 2, alias: 1, ..QOS1 }),
-                publish(
-                    A,
-                    "t/under",
-                    1,
-                    PublishOptions { qos: 2, alias: 1, by_alias: true, dup: true, ..QOS1 },
-                ),
+                publish(A, "t/under", 1, PublishOptions { qos: 2, alias: 1, by_alias: true, dup: true, ..QOS1 }),
                 Op::Lose { at: A },
                 Op::Connect { at: A, id: "a", options: ConnectOptions { alias_max: 1, ..V5 } },
                 publish(A, "voice", 3, QOS0),

@@ -2,7 +2,7 @@
 //! input may cause a panic or unlimited memory. Malformed input ends the link with a reason, and clients still get whole packets.
 
 use broker::handoff_client_id;
-use broker::routes::{Change, Destination, GroupCount};
+use broker::routing::routes::{Change, Destination, GroupCount};
 use cluster::Now;
 use cluster::bus::lane::{FrameSink, KIND_MIN, Lane, LaneError, Limits};
 
@@ -82,30 +82,18 @@ fn recorded() -> (Vec<Vec<u8>>, Vec<Vec<u8>>) {
         here.machines[0].driver.interest.apply(&Change::Add { destination: PEER, filter: filter.into() });
     }
     let count = GroupCount { members: 2, online: 2 };
-    here.machines[0].driver.interest.apply(&Change::Members {
-        destination: PEER,
-        key: "$share/g/t".into(),
-        count,
-    });
+    here.machines[0].driver.interest.apply(&Change::Members { destination: PEER, key: "$share/g/t".into(), count });
     for node in [&mut here, &mut there] {
         node.machines[0].driver.interest.apply(&Change::NodeKey { destination: PEER, key: 7 });
     }
     here.step(&Op::Connect { at: 0, id: "a", options: PERSISTENT }, "");
     here.step(
-        &Op::Subscribe {
-            at: 0,
-            filter: "#",
-            options: SubscribeOptions { qos: 2, ..SubscribeOptions::default() },
-        },
+        &Op::Subscribe { at: 0, filter: "#", options: SubscribeOptions { qos: 2, ..SubscribeOptions::default() } },
         "",
     );
     for qos in 0..3 {
-        let options = PublishOptions {
-            qos,
-            retain: qos == 1,
-            expiry: Some(u32::from(qos)),
-            ..PublishOptions::default()
-        };
+        let options =
+            PublishOptions { qos, retain: qos == 1, expiry: Some(u32::from(qos)), ..PublishOptions::default() };
         here.step(&Op::Publish { at: 0, topic: "t", packet_id: 1, options }, "payload");
         here.step(&Op::Publish { at: 0, topic: "t/under", packet_id: 2, options }, "payload");
     }
@@ -134,16 +122,9 @@ fn recorded() -> (Vec<Vec<u8>>, Vec<Vec<u8>>) {
             handoffs.push(bytes);
         }
     }
-    let frames = std::mem::take(&mut here.machines[0].driver.frames)
-        .into_iter()
-        .map(|(_, frame)| frame)
-        .collect::<Vec<_>>();
-    assert!(
-        frames.len() >= 8 && handoffs.len() >= 4,
-        "{} frames, {} handoff messages",
-        frames.len(),
-        handoffs.len()
-    );
+    let frames =
+        std::mem::take(&mut here.machines[0].driver.frames).into_iter().map(|(_, frame)| frame).collect::<Vec<_>>();
+    assert!(frames.len() >= 8 && handoffs.len() >= 4, "{} frames, {} handoff messages", frames.len(), handoffs.len());
     (frames, handoffs)
 }
 
@@ -151,17 +132,11 @@ fn recorded() -> (Vec<Vec<u8>>, Vec<Vec<u8>>) {
 fn node() -> Real {
     let mut node = Real::new(&Rules { queue_max: 5, ..Rules::default() }, 3);
     node.machines[0].driver.interest.apply(&Change::NodeKey { destination: PEER, key: 7 });
-    for (at, id, options) in
-        [(0, "a", PERSISTENT), (1, "b", ConnectOptions { v5: false, expiry: 0, ..PERSISTENT })]
-    {
+    for (at, id, options) in [(0, "a", PERSISTENT), (1, "b", ConnectOptions { v5: false, expiry: 0, ..PERSISTENT })] {
         node.step(&Op::Connect { at, id, options }, "");
         for filter in ["#", "$SYS/+", "$share/g/t"] {
             node.step(
-                &Op::Subscribe {
-                    at,
-                    filter,
-                    options: SubscribeOptions { qos: 2, ..SubscribeOptions::default() },
-                },
+                &Op::Subscribe { at, filter, options: SubscribeOptions { qos: 2, ..SubscribeOptions::default() } },
                 "",
             );
         }
@@ -194,10 +169,7 @@ fn must_fetch(whole: &[u8], kept: &[u8], options: ConnectOptions, ask: Option<&[
     let is_served = node.shown().iter().any(|s| s.id == "a" && s.connected);
     assert!(is_served || ask.is_some() || options != PERSISTENT, "the client is served");
     for nth in 0..6 {
-        node.step(
-            &Op::Publish { at: 1, topic: "t/under", packet_id: 1, options: PublishOptions::default() },
-            "m",
-        );
+        node.step(&Op::Publish { at: 1, topic: "t/under", packet_id: 1, options: PublishOptions::default() }, "m");
         if let Some(op) = node.resolve(Op::Answer { at: 0, nth }) {
             node.step(&op, "");
         }

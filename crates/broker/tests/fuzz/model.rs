@@ -228,8 +228,7 @@ impl Model {
         let now = self.now;
         let present = self.sessions.contains_key(id);
         let rules = self.rules;
-        let asked =
-            if options.receive_max == 0 { usize::from(u16::MAX) } else { usize::from(options.receive_max) };
+        let asked = if options.receive_max == 0 { usize::from(u16::MAX) } else { usize::from(options.receive_max) };
         let own = if rules.inflight_max == 0 { usize::MAX } else { usize::from(rules.inflight_max) };
         let mount = rules.mounts[at].replace("%c", id);
         let session = self.sessions.entry(id).or_default();
@@ -339,8 +338,7 @@ impl Model {
 
     /// Gives the messages of groups that a client has left to their other members; its window only if it is not connected.
     fn give_back_left_groups(&mut self, id: &'static str, choices: &mut Choices) {
-        let is_member =
-            |session: &Session, group: &Filter| session.subscriptions.iter().any(|(f, _)| f == group);
+        let is_member = |session: &Session, group: &Filter| session.subscriptions.iter().any(|(f, _)| f == group);
         let others = self.sessions.values().flat_map(|session| &session.subscriptions);
         let left: Vec<Filter> =
             others.map(|(f, _)| f.clone()).filter(|group| !is_member(&self.sessions[id], group)).collect();

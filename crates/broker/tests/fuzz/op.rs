@@ -216,15 +216,10 @@ impl Op {
                 let is_shared = random.below(3) == 0;
                 let filter = if is_shared { random.choose(&SHARED) } else { random.choose(&FILTERS) };
                 let any = SubscribeOptions::any(random);
-                Op::Subscribe {
-                    at,
-                    filter,
-                    options: SubscribeOptions { no_local: any.no_local && !is_shared, ..any },
-                }
+                Op::Subscribe { at, filter, options: SubscribeOptions { no_local: any.no_local && !is_shared, ..any } }
             }
             8 => {
-                let filter =
-                    if random.below(3) == 0 { random.choose(&SHARED) } else { random.choose(&FILTERS) };
+                let filter = if random.below(3) == 0 { random.choose(&SHARED) } else { random.choose(&FILTERS) };
                 Op::Unsubscribe { at, filter }
             }
             9..18 => Op::Publish {

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use broker::access::AllowAll;
 use broker::retained::Retained;
-use broker::routes::Destination;
+use broker::routing::routes::Destination;
 use broker::{ConnId, ConnInfo, PacketInput, Settings, Shard, ShardConfig, Stamp, Zone};
 use config::DefaultPriority;
 use mqtt::codec::{PACKET_BYTES_MAX, frame};
@@ -259,9 +259,7 @@ impl Real {
     fn wait(&mut self, ms: u64) {
         let until = self.now().0 + ms;
         let wish = |m: &Machine| m.shard.wake_at().filter(|at| at.0 <= until);
-        while let Some((at, n)) =
-            self.machines.iter().enumerate().filter_map(|(n, m)| Some((wish(m)?, n))).min()
-        {
+        while let Some((at, n)) = self.machines.iter().enumerate().filter_map(|(n, m)| Some((wish(m)?, n))).min() {
             let now = self.now().max(at);
             self.node.borrow_mut().now = now.0;
             let Machine { shard, driver } = &mut self.machines[n];
@@ -319,8 +317,8 @@ impl Real {
     /// Checks the gauges against the list of sessions.
     pub fn check_gauges(&self, all: &[SessionView]) {
         let gauges = self.machines.iter().map(|m| m.shard.gauges());
-        let gauges = gauges
-            .fold([0; 3], |sum, g| [sum[0] + g.sessions, sum[1] + g.connections, sum[2] + g.subscriptions]);
+        let gauges =
+            gauges.fold([0; 3], |sum, g| [sum[0] + g.sessions, sum[1] + g.connections, sum[2] + g.subscriptions]);
         let connected = all.iter().filter(|s| s.connected).count();
         let subscriptions = all.iter().map(|s| s.subscriptions).sum::<usize>();
         assert_eq!(

@@ -325,8 +325,7 @@ impl Handshake {
         }
         match std::mem::replace(&mut self.step, HandshakeStep::Over(Cause::NotAPeer)) {
             HandshakeStep::Hello if kind == HELLO => {
-                let (peer, dialled_name) =
-                    self.read_hello(body).map_err(|cause| write_refusal(out, cause))?;
+                let (peer, dialled_name) = self.read_hello(body).map_err(|cause| write_refusal(out, cause))?;
                 let transcript = self.transcript_hash(body);
                 if self.dialled_name.is_some() {
                     self.write_proof(&transcript, out);
@@ -336,14 +335,10 @@ impl Handshake {
                 self.step = HandshakeStep::Proof { peer, dialled_name, transcript };
                 Ok(None)
             }
-            HandshakeStep::Proof { peer, dialled_name, transcript }
-                if kind == PROOF && self.dialled_name.is_none() =>
-            {
+            HandshakeStep::Proof { peer, dialled_name, transcript } if kind == PROOF && self.dialled_name.is_none() => {
                 self.check_proof(body, peer, dialled_name.as_ref(), &transcript, out).map(Some)
             }
-            HandshakeStep::Proof { peer, transcript, .. }
-                if kind == ACCEPT && self.dialled_name.is_some() =>
-            {
+            HandshakeStep::Proof { peer, transcript, .. } if kind == ACCEPT && self.dialled_name.is_some() => {
                 self.check_acceptance(body, peer, &transcript).map(Some)
             }
             _ => Err(Cause::NotAPeer),
@@ -357,8 +352,7 @@ impl Handshake {
 
     fn read_hello(&self, body: &[u8]) -> Result<(Peer, Option<NodeName>), Cause> {
         let (mut low, mut high, mut id, mut name, mut incarnation) = (None, None, None, None, None);
-        let (mut cluster, mut capabilities, mut nonce, mut purpose, mut dialled_name) =
-            (None, 0, false, None, None);
+        let (mut cluster, mut capabilities, mut nonce, mut purpose, mut dialled_name) = (None, 0, false, None, None);
         let (mut standing, mut age) = (RankFactors::default(), None);
         let mut reader = Reader(body);
         while let Some((number, content)) = reader.field() {
@@ -384,8 +378,7 @@ impl Handshake {
         if low > version || version < u64::from(VERSION_MIN) {
             return Err(Cause::IncompatibleVersion);
         }
-        let (Some(id), Some(name), Some(incarnation), Some(cluster), true) =
-            (id, name, incarnation, cluster, nonce)
+        let (Some(id), Some(name), Some(incarnation), Some(cluster), true) = (id, name, incarnation, cluster, nonce)
         else {
             return Err(Cause::NotAPeer);
         };
@@ -409,11 +402,8 @@ impl Handshake {
     }
 
     fn transcript_hash(&self, other: &[u8]) -> [u8; 32] {
-        let (dialler, acceptor) = if self.dialled_name.is_some() {
-            (self.hello.as_slice(), other)
-        } else {
-            (other, self.hello.as_slice())
-        };
+        let (dialler, acceptor) =
+            if self.dialled_name.is_some() { (self.hello.as_slice(), other) } else { (other, self.hello.as_slice()) };
         let mut hash = Sha256::new();
         for part in [dialler, acceptor, &self.binding] {
             hash.update((part.len() as u64).to_be_bytes());
@@ -448,9 +438,8 @@ impl Handshake {
             if number != 1 || shown >= COOKIES_MAX as u64 {
                 continue;
             }
-            let fits = self
-                .cookies()
-                .position(|cookie| mac(cookie, b"dialler", transcript).verify_slice(proof).is_ok());
+            let fits =
+                self.cookies().position(|cookie| mac(cookie, b"dialler", transcript).verify_slice(proof).is_ok());
             if let Some(index) = fits {
                 // A probe may reach a node of any name.
                 let sought = peer.purpose != ConnectionPurpose::Probe;

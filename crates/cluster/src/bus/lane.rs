@@ -284,12 +284,7 @@ impl Lane {
     }
 
     /// Queues a frame whose body, of at most `length` bytes, is written in place by `write`.
-    pub fn push_with(
-        &mut self,
-        kind: u8,
-        length: usize,
-        write: impl FnOnce(&mut Vec<u8>),
-    ) -> Result<(), LaneFull> {
+    pub fn push_with(&mut self, kind: u8, length: usize, write: impl FnOnce(&mut Vec<u8>)) -> Result<(), LaneFull> {
         self.admit(kind, length)?;
         let out = self.buffer.buffer_for(HEADER + length);
         let at = out.len();
@@ -352,9 +347,7 @@ impl Lane {
     pub fn pieces_to_write(&self) -> impl Iterator<Item = &[u8]> {
         let (own, end) = match self.connection {
             ConnectionState::Down => (None, 0),
-            _ if self.greeting_written < self.greeting.len() => {
-                (Some(&self.greeting[self.greeting_written..]), 0)
-            }
+            _ if self.greeting_written < self.greeting.len() => (Some(&self.greeting[self.greeting_written..]), 0),
             ConnectionState::Resuming => (None, 0),
             ConnectionState::Up if self.is_writing_ack() => (Some(&self.ack[self.ack_written..]), 0),
             ConnectionState::Up if !self.ack.is_empty() => (None, self.buffer.frame_end(self.edge)),

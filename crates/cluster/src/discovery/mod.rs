@@ -65,8 +65,7 @@ mod tests {
 
     #[test]
     fn the_oldest_cluster_wins_and_a_tie_goes_to_the_smaller_uuid() {
-        let found =
-            [candidate("c@h", 5, 3), candidate("b@h", 5, 3), candidate("d@h", 5, 4), candidate("e@h", 9, 1)];
+        let found = [candidate("c@h", 5, 3), candidate("b@h", 5, 3), candidate("d@h", 5, 4), candidate("e@h", 9, 1)];
         let join_b = Decision::Join(NodeName::parse("b@h").expect("a name"));
         assert_eq!(decide_join(cluster(7, 1), false, &found), join_b);
         assert_eq!(decide_join(cluster(5, 4), false, &found), join_b);

@@ -125,8 +125,7 @@ impl Members {
         for (state, most) in [(false, CLEANED_MAX), (true, TOMBSTONES_MAX)] {
             let counts = |m: &&Member| if state { m.state.is_final() } else { m.state == State::Cleaned };
             if self.0.values().filter(counts).count() > most
-                && let Some(oldest) =
-                    self.0.values().filter(counts).min_by_key(|m| (m.since, m.id)).map(|m| m.id)
+                && let Some(oldest) = self.0.values().filter(counts).min_by_key(|m| (m.since, m.id)).map(|m| m.id)
             {
                 self.0.remove(&oldest);
             }

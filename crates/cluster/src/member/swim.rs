@@ -7,9 +7,7 @@ use std::num::{NonZeroU8, NonZeroUsize};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut};
-use foca::{
-    Config, Foca, Header, Message, NoCustomBroadcast, Notification, PeriodicParams, Runtime, State, Timer,
-};
+use foca::{Config, Foca, Header, Message, NoCustomBroadcast, Notification, PeriodicParams, Runtime, State, Timer};
 use rand::rngs::StdRng;
 
 use crate::id::{Incarnation, NodeId};
@@ -89,13 +87,7 @@ impl Swim {
     }
 
     /// Announces this node to a newly linked peer. Appends the messages to send to `out`.
-    pub fn announce_to(
-        &mut self,
-        id: NodeId,
-        incarnation: Incarnation,
-        at: u64,
-        out: &mut Vec<(NodeId, Vec<u8>)>,
-    ) {
+    pub fn announce_to(&mut self, id: NodeId, incarnation: Incarnation, at: u64, out: &mut Vec<(NodeId, Vec<u8>)>) {
         let mut effects = SwimEffects::default();
         // An error leaves the detector unchanged. The next probe finds the node.
         let _ = self.foca.announce(SwimIdentity { id, incarnation, bump: 0 }, &mut effects);
@@ -151,10 +143,7 @@ fn config() -> Config {
         max_packet_size: const { NonZeroUsize::new(1_400).expect("a packet") },
         notify_down_members: true,
         periodic_announce: None,
-        periodic_announce_to_down_members: Some(PeriodicParams {
-            frequency: Duration::from_secs(2),
-            num_members: two,
-        }),
+        periodic_announce_to_down_members: Some(PeriodicParams { frequency: Duration::from_secs(2), num_members: two }),
         periodic_gossip: Some(PeriodicParams { frequency: Duration::from_millis(500), num_members: two }),
     }
 }
@@ -227,8 +216,7 @@ impl foca::Codec<SwimIdentity> for Codec {
 
     fn decode_header(&mut self, mut buf: impl Buf) -> Result<Header<SwimIdentity>, MalformedSwimMessage> {
         let src = read_identity(&mut buf)?;
-        let src_incarnation =
-            if buf.remaining() >= 2 { buf.get_u16() } else { return Err(MalformedSwimMessage) };
+        let src_incarnation = if buf.remaining() >= 2 { buf.get_u16() } else { return Err(MalformedSwimMessage) };
         let dst = read_identity(&mut buf)?;
         if buf.remaining() < 2 {
             return Err(MalformedSwimMessage);
@@ -269,10 +257,7 @@ impl foca::Codec<SwimIdentity> for Codec {
         Ok(())
     }
 
-    fn decode_member(
-        &mut self,
-        mut buf: impl Buf,
-    ) -> Result<foca::Member<SwimIdentity>, MalformedSwimMessage> {
+    fn decode_member(&mut self, mut buf: impl Buf) -> Result<foca::Member<SwimIdentity>, MalformedSwimMessage> {
         let identity = read_identity(&mut buf)?;
         if buf.remaining() < 3 {
             return Err(MalformedSwimMessage);

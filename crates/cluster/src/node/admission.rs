@@ -28,15 +28,10 @@ impl Node {
     fn answer_join(&mut self, from: NodeId, is_dry_run: bool, fx: &mut dyn Effects) {
         let Some(name) = self.peers.get(&from).map(|peer| peer.name.clone()) else { return };
         if let Err(cause) = self.may_join(from, &name, fx) {
-            let holder =
-                self.local.members.named(&name).map(|m| m.id).filter(|_| cause == Cause::NameMismatch);
+            let holder = self.local.members.named(&name).map(|m| m.id).filter(|_| cause == Cause::NameMismatch);
             match holder.filter(|id| *id != self.local.id) {
                 Some(holder) => {
-                    self.name_conflicts.entry(from).or_insert(NameConflict {
-                        holder,
-                        is_dry_run,
-                        since: self.now.at,
-                    });
+                    self.name_conflicts.entry(from).or_insert(NameConflict { holder, is_dry_run, since: self.now.at });
                 }
                 None => self.refuse_join(from, cause),
             }
@@ -64,8 +59,7 @@ impl Node {
         match &self.phase {
             // If two nodes join each other, the one with the smaller identity joins. Both sides decide alike.
             MembershipPhase::Joining(join)
-                if join.target == *name
-                    && matches!(join.step, JoinStep::Connect | JoinStep::Requested(_)) =>
+                if join.target == *name && matches!(join.step, JoinStep::Connect | JoinStep::Requested(_)) =>
             {
                 if from > self.local.id {
                     return Err(Cause::JoinInProgress);
@@ -125,8 +119,7 @@ impl Node {
             MembershipPhase::Joining(_) => self.local.members.is_member(from),
             MembershipPhase::Wiping(_) | MembershipPhase::Leaving(..) => false,
         };
-        let refused =
-            if is_ready { self.name_is_free(from, &name).err() } else { Some(Cause::JoinInProgress) };
+        let refused = if is_ready { self.name_is_free(from, &name).err() } else { Some(Cause::JoinInProgress) };
         if let Some(cause) = refused {
             return self.refuse_join(from, cause);
         }

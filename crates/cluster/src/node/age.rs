@@ -20,8 +20,7 @@ impl Node {
     /// The precedence of this node's cluster over one that discovery finds.
     pub fn rank(&self, now: Now) -> Rank {
         let is_alone = self.local.members.members().nth(1).is_none();
-        let stays_out =
-            self.replaced_member().is_some() || (is_alone && self.local.discovery != DiscoveryMode::On);
+        let stays_out = self.replaced_member().is_some() || (is_alone && self.local.discovery != DiscoveryMode::On);
         let (cluster, ran_for) = (self.local.cluster, self.cluster_running_time(now));
         let by_clock = now.unix.saturating_sub(cluster.born_at);
         let age = if by_clock.abs_diff(ran_for) <= SKEW_MAX { by_clock } else { ran_for };

@@ -16,14 +16,11 @@ impl Node {
 
     pub(super) fn handle_table_position(&mut self, from: NodeId, body: &[u8]) {
         let mut reader = Reader(body);
-        let (Some(incarnation), Some(seq), Some(is_complete)) = (reader.u64(), reader.u64(), reader.byte())
-        else {
+        let (Some(incarnation), Some(seq), Some(is_complete)) = (reader.u64(), reader.u64(), reader.byte()) else {
             return;
         };
         let feed = self.owner.resume(incarnation, seq, is_complete != 0);
-        if self.owner.synced_sequence(&feed).is_some()
-            || matches!(feed, PeerCursor::Live { snapshot: None, .. })
-        {
+        if self.owner.synced_sequence(&feed).is_some() || matches!(feed, PeerCursor::Live { snapshot: None, .. }) {
             // Confirms the position, so that the peer accepts the stream again, even if there are no changes.
             let _ = self.send(from, frame::CHANGES, &[seq.to_be_bytes(), seq.to_be_bytes()].concat());
         }
@@ -76,11 +73,7 @@ impl Node {
         for id in self.maps.keys() {
             if let Some(records) = fx.records(*id) {
                 let digest = records.buckets().digest();
-                put(
-                    &mut body,
-                    3,
-                    &[&[id.0][..], &digest.sum.to_be_bytes(), &digest.count.to_be_bytes()].concat(),
-                );
+                put(&mut body, 3, &[&[id.0][..], &digest.sum.to_be_bytes(), &digest.count.to_be_bytes()].concat());
             }
         }
         put_u64(&mut body, 4, self.local.members.digest().sum);
@@ -230,9 +223,7 @@ impl Node {
 
     pub(super) fn send_swim(&mut self) {
         for (to, message) in std::mem::take(&mut self.swim_out) {
-            if self.is_cluster_peer(to)
-                && self.peers.get(&to).is_some_and(|peer| peer.running && peer.link.is_some())
-            {
+            if self.is_cluster_peer(to) && self.peers.get(&to).is_some_and(|peer| peer.running && peer.link.is_some()) {
                 // The failure detector tolerates lost messages.
                 let _ = self.send(to, frame::SWIM, &message);
             }

@@ -132,9 +132,7 @@ impl Node {
             }
             // A peer must not fill the memory with requests. Anti-entropy makes up for the dropped ones.
             frame::MAP_BUCKETS..=frame::MAPS_REQUEST if self.has_full_map_queue(from) => {}
-            frame::MAP_BUCKETS | frame::MAP_SUMMARY | frame::MAP_REQUEST => {
-                self.handle_map_sync(from, kind, body, fx)
-            }
+            frame::MAP_BUCKETS | frame::MAP_SUMMARY | frame::MAP_REQUEST => self.handle_map_sync(from, kind, body, fx),
             frame::MAPS_REQUEST => {
                 let mut maps: Vec<_> = self.maps.keys().copied().collect();
                 // Small maps first: the joining node admits clients as soon as it has the map that admission needs.
@@ -155,12 +153,8 @@ impl Node {
 
     /// Starts the exchange with each peer whose lane has come up. Members count as running from then on.
     pub(super) fn greet_peers(&mut self, fx: &mut dyn Effects) {
-        let ready: Vec<_> = self
-            .peers
-            .iter()
-            .filter(|(_, peer)| peer.lane.is_up() && !peer.is_greeted)
-            .map(|(id, _)| *id)
-            .collect();
+        let ready: Vec<_> =
+            self.peers.iter().filter(|(_, peer)| peer.lane.is_up() && !peer.is_greeted).map(|(id, _)| *id).collect();
         for id in ready {
             self.continue_join_with(id);
             let Some(peer) = self.peers.get_mut(&id) else { continue };

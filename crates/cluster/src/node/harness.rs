@@ -97,9 +97,7 @@ impl Effects for Driver {
         self.wiping = true;
     }
     fn own_entries(&mut self, _: TableId, after: Option<&[u8]>, visit: &mut VisitEntries<'_>) {
-        for (key, value) in
-            self.own.iter().filter(|(key, _)| after.is_none_or(|after| key.as_slice() > after))
-        {
+        for (key, value) in self.own.iter().filter(|(key, _)| after.is_none_or(|after| key.as_slice() > after)) {
             if !visit(key, value) {
                 return;
             }
@@ -292,10 +290,8 @@ impl Harness {
     }
 
     pub fn break_links(&mut self, hit: impl Fn(usize, usize) -> bool) {
-        let broken: Vec<_> = self
-            .connections
-            .extract_if(.., |connection| hit(connection.ends[0].0, connection.ends[1].0))
-            .collect();
+        let broken: Vec<_> =
+            self.connections.extract_if(.., |connection| hit(connection.ends[0].0, connection.ends[1].0)).collect();
         for mut connection in broken {
             for side in 0..2 {
                 self.report_end(&mut connection, side);
@@ -386,8 +382,7 @@ impl Harness {
             for connection in &mut self.connections {
                 for side in 0..2 {
                     if connection.ends[side] == (i, link) {
-                        let at =
-                            (self.at + delay).max(connection.in_flight[side].back().map_or(0, |(at, _)| *at));
+                        let at = (self.at + delay).max(connection.in_flight[side].back().map_or(0, |(at, _)| *at));
                         let at = at + bytes.len() as u64 / self.rate;
                         connection.in_flight[side].push_back((at, bytes.clone()));
                     }
@@ -395,9 +390,7 @@ impl Harness {
             }
         }
         for link in std::mem::take(&mut self.hosts[i].driver.closed) {
-            let Some(at) =
-                self.connections.iter().position(|connection| connection.ends.contains(&(i, link)))
-            else {
+            let Some(at) = self.connections.iter().position(|connection| connection.ends.contains(&(i, link))) else {
                 continue;
             };
             let mut connection = self.connections.remove(at);
@@ -476,8 +469,7 @@ impl Harness {
         let owns = [ours.id, theirs.id];
         let (mut there, mut back) = (Vec::new(), Vec::new());
         let (now, nonces): (_, [[u8; 32]; 2]) = (Now::new(self.at, 0), self.rng.random());
-        let mut a =
-            Handshake::dial(ours, name.clone(), ConnectionPurpose::Control, nonces[0], now, &mut there);
+        let mut a = Handshake::dial(ours, name.clone(), ConnectionPurpose::Control, nonces[0], now, &mut there);
         let mut b = Handshake::accept(theirs, nonces[1], now);
         let mut b_progress = b.receive(&there, &mut back);
         loop {
@@ -490,15 +482,9 @@ impl Harness {
                     let mut pending = |dial, peer: handshake::Peer, own| {
                         // Usually reported at once; sometimes the thread is busy.
                         let longest = self.overload + if self.rng.random_ratio(1, 8) { 60 } else { 2 };
-                        Some(PendingHandshake {
-                            at: self.at + self.rng.random_range(0..longest),
-                            dial,
-                            peer,
-                            own,
-                        })
+                        Some(PendingHandshake { at: self.at + self.rng.random_range(0..longest), dial, peer, own })
                     };
-                    let pending =
-                        [pending(Some(dial), b_seen, owns[0]), pending(None, a_seen.clone(), owns[1])];
+                    let pending = [pending(Some(dial), b_seen, owns[0]), pending(None, a_seen.clone(), owns[1])];
                     let ends = [(from, link), (to, link)];
                     self.connections.push(Connection { ends, in_flight: Default::default(), pending });
                     return;
@@ -550,9 +536,7 @@ impl Harness {
             let (own, discovery) = (node.identity(), node.discovery());
             let others = self.hosts.iter().enumerate().filter(|(_, host)| host.name != own.name);
             let found: Vec<_> = others
-                .filter_map(|(j, host)| {
-                    Some(Candidate { name: host.name.clone(), rank: self.rank_seen(i, j)? })
-                })
+                .filter_map(|(j, host)| Some(Candidate { name: host.name.clone(), rank: self.rank_seen(i, j)? }))
                 .collect();
             let decision = match node.replaced_member().filter(|_| discovery == DiscoveryMode::On) {
                 Some(replaced_member) => decide_replacement(replaced_member.cluster, &found),
@@ -665,12 +649,8 @@ impl Harness {
             let digest = |i: usize| self.hosts[i].driver.map.buckets.digest();
             assert_eq!(digest(*i), digest(of[0]), "maps of n{i}, seed {}", self.seed);
             for j in of.iter().filter(|j| *j != i) {
-                let own: Vec<_> = self.hosts[*j]
-                    .driver
-                    .own
-                    .keys()
-                    .map(|k| String::from_utf8_lossy(k).into_owned())
-                    .collect();
+                let own: Vec<_> =
+                    self.hosts[*j].driver.own.keys().map(|k| String::from_utf8_lossy(k).into_owned()).collect();
                 assert_eq!(self.routes_seen(*i, *j), own, "routes of n{j} at n{i}");
             }
         }

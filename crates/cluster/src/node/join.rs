@@ -55,13 +55,7 @@ impl Join {
 
 impl Node {
     /// Starts a join. The order of the checks matters, because it decides which error users see.
-    pub(super) fn join(
-        &mut self,
-        command: CommandId,
-        target: NodeName,
-        mode: JoinMode,
-        fx: &mut dyn Effects,
-    ) {
+    pub(super) fn join(&mut self, command: CommandId, target: NodeName, mode: JoinMode, fx: &mut dyn Effects) {
         let outcome = if target == self.local.name {
             Outcome::Ignored
         } else if self.local.members.named(&target).is_some() {
@@ -180,9 +174,7 @@ impl Node {
             let mut reader = Reader(body);
             while let Some((number, content)) = reader.field() {
                 if number == 2 {
-                    members.extend(
-                        std::str::from_utf8(content).ok().and_then(|name| NodeName::parse(name).ok()),
-                    );
+                    members.extend(std::str::from_utf8(content).ok().and_then(|name| NodeName::parse(name).ok()));
                 }
             }
             let others = self.local.members.members().filter(|m| m.id != self.local.id);

@@ -22,8 +22,7 @@ impl Node {
             return fx.reply(command, Outcome::Failed(Cause::JoinInProgress));
         }
         // If all members leave at once, the member with the smallest id leaves last and keeps the data of the cluster.
-        let has_smallest_id =
-            self.local.members.members().all(|m| m.id >= self.local.id || !self.is_running(m.id));
+        let has_smallest_id = self.local.members.members().all(|m| m.id >= self.local.id || !self.is_running(m.id));
         let has_company = self.peers.values().any(|peer| peer.running);
         if has_smallest_id && has_company {
             self.phase = MembershipPhase::Leaving(command, self.now.at + LAST_LEAVES_AFTER);
@@ -136,9 +135,7 @@ impl Node {
         }
         // A member removed by autoclean can return, so it can also be forced out.
         let cleaned = self.local.members.all().filter(|m| m.name == *name && m.state == State::Cleaned);
-        let Some(member) =
-            self.local.members.named(name).or_else(|| cleaned.max_by_key(|m| m.stamp)).cloned()
-        else {
+        let Some(member) = self.local.members.named(name).or_else(|| cleaned.max_by_key(|m| m.stamp)).cloned() else {
             return fx.reply(command, Outcome::Failed(Cause::NodeNotInCluster));
         };
         let id = member.id;

@@ -95,8 +95,7 @@ impl Node {
                 down: peer.filter(|peer| !peer.running).and_then(|peer| peer.down_reason),
                 failure: self.dials.get(&member.name).and_then(|dial| dial.cause),
                 is_apart: peer.is_some_and(|peer| peer.is_apart),
-                waiting: peer
-                    .map_or((0, 0), |peer| (peer.lane.backlog() as u64, peer.lane.unacknowledged_frames())),
+                waiting: peer.map_or((0, 0), |peer| (peer.lane.backlog() as u64, peer.lane.unacknowledged_frames())),
             }
         };
         others.map(link).collect()
@@ -116,9 +115,7 @@ impl Node {
         let is_known = self.local.members.find(peer.id).is_some()
             || self.local.leave_notices.iter().any(|notice| notice.recipients.contains_key(&peer.id))
             || self.discovered.contains_key(&peer.name)
-            || self
-                .replaced_member()
-                .is_some_and(|replaced_member| replaced_member.members.contains(&peer.name))
+            || self.replaced_member().is_some_and(|replaced_member| replaced_member.members.contains(&peer.name))
             || self.phase.join_target().is_some_and(|name| *name == peer.name);
         self.discovered.remove(&peer.name);
         // If an unknown node answers under this name, dial it again only rarely. A member's name gets a shorter pause,
@@ -217,8 +214,7 @@ impl Node {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let link = peer.link.take();
         let age = link.map_or(0, |link| now.at - link.since);
-        let is_early_close =
-            age < CROSSING && !peer.is_stopping && link.is_some_and(|l| l.since == peer.link_heard_at);
+        let is_early_close = age < CROSSING && !peer.is_stopping && link.is_some_and(|l| l.since == peer.link_heard_at);
         peer.early_closes = if is_early_close { peer.early_closes.saturating_add(1) } else { 0 };
         if peer.early_closes == REJECTIONS_MIN {
             fx.event(Event::RejectedBy(peer.name.clone()));
@@ -231,9 +227,7 @@ impl Node {
         match self.dials.get_mut(&name) {
             // Keep the long pause that was set when another node answered under this name.
             Some(dial) if is_unverified && dial.next_at > now.at + PAUSE_NAME_MISMATCH && is_removed => {}
-            Some(dial) if age > PAUSE_MAX => {
-                *dial = DialState { next_at: now.at + delay, ..DialState::default() }
-            }
+            Some(dial) if age > PAUSE_MAX => *dial = DialState { next_at: now.at + delay, ..DialState::default() },
             // Dial again soon: a node may die right after its start, and its clients wait until a dial has shown that.
             Some(dial) if peer.running && !is_early_close => {
                 dial.next_at = dial.next_at.min(now.at + PAUSE_MIN + delay)
@@ -287,8 +281,7 @@ impl Node {
 
     /// The name that `dial` is for, and the state of its dials.
     fn find_dial(&mut self, dial: Option<DialId>) -> Option<(NodeName, &mut DialState)> {
-        let found =
-            self.dials.iter_mut().find(|(_, entry)| entry.in_flight.is_some_and(|(id, _)| Some(id) == dial));
+        let found = self.dials.iter_mut().find(|(_, entry)| entry.in_flight.is_some_and(|(id, _)| Some(id) == dial));
         found.map(|(name, entry)| (name.clone(), entry))
     }
 
@@ -300,45 +293,31 @@ impl Node {
         }
         let is_linked = |id: &NodeId| self.peers.get(id).is_some_and(|peer| peer.link.is_some());
         // A node that was forced out usually connects by itself, but not if it has forced out this node as well.
-        let may_return =
-            |m: &&Member| matches!(m.state, State::Cleaned | State::ForcedOut) && !is_linked(&m.id);
+        let may_return = |m: &&Member| matches!(m.state, State::Cleaned | State::ForcedOut) && !is_linked(&m.id);
         for member in self.local.members.all().filter(may_return) {
             let old = self.now.unix.saturating_sub(member.since) > EAGER_PERIOD;
             let pause = if old { PAUSE_RARE } else { 0 };
-            wanted
-                .entry(member.name.clone())
-                .and_modify(|known: &mut u64| *known = pause.min(*known))
-                .or_insert(pause);
+            wanted.entry(member.name.clone()).and_modify(|known: &mut u64| *known = pause.min(*known)).or_insert(pause);
         }
         let is_pending = |notice: &&state::LeaveNotice| {
             !notice.is_confirmed && self.now.unix.saturating_sub(notice.since) < EAGER_PERIOD
         };
         for notice in self.local.leave_notices.iter().filter(is_pending) {
-            wanted.extend(
-                notice.recipients.iter().filter(|(id, _)| !is_linked(id)).map(|(_, name)| (name.clone(), 0)),
-            );
+            wanted.extend(notice.recipients.iter().filter(|(id, _)| !is_linked(id)).map(|(_, name)| (name.clone(), 0)));
         }
         let (linked_members, missing): (Vec<_>, Vec<_>) =
             self.local.members.members().filter(|m| m.id != self.local.id).partition(|m| is_linked(&m.id));
         wanted.extend(missing.iter().map(|m| (m.name.clone(), 0)));
         let at = self.now.at;
-        wanted.extend(
-            self.discovered.iter().filter(|(_, until)| **until > at).map(|(name, _)| (name.clone(), 0)),
-        );
+        wanted.extend(self.discovered.iter().filter(|(_, until)| **until > at).map(|(name, _)| (name.clone(), 0)));
         // A name that now belongs to a linked member needs no dial.
         wanted.retain(|name, _| !linked_members.iter().any(|m| m.name == *name));
         wanted.extend(
-            self.phase
-                .join_target()
-                .filter(|name| self.linked_by_name(name).is_none())
-                .map(|name| (name.clone(), 0)),
+            self.phase.join_target().filter(|name| self.linked_by_name(name).is_none()).map(|name| (name.clone(), 0)),
         );
         // Dial the cluster of the replaced member. Its member lists show when it no longer misses a member of this name.
-        let missed_by =
-            self.replaced_member().into_iter().flat_map(|replaced_member| &replaced_member.members);
-        wanted.extend(
-            missed_by.filter(|name| self.linked_by_name(name).is_none()).map(|name| (name.clone(), 0)),
-        );
+        let missed_by = self.replaced_member().into_iter().flat_map(|replaced_member| &replaced_member.members);
+        wanted.extend(missed_by.filter(|name| self.linked_by_name(name).is_none()).map(|name| (name.clone(), 0)));
         wanted.remove(&self.local.name);
         wanted
     }
@@ -351,14 +330,10 @@ impl Node {
     pub(super) fn dial_missing_peers(&mut self, fx: &mut dyn Effects) {
         let wanted = self.names_to_dial();
         let at = self.now.at;
-        self.dials
-            .retain(|name, dial| wanted.contains_key(name) || dial.in_flight.is_some() || dial.next_at > at);
+        self.dials.retain(|name, dial| wanted.contains_key(name) || dial.in_flight.is_some() || dial.next_at > at);
         for (name, pause_min) in wanted {
-            let has_greater_id = self
-                .local
-                .members
-                .named(&name)
-                .is_some_and(|m| m.id < self.local.id && self.peers.contains_key(&m.id));
+            let has_greater_id =
+                self.local.members.named(&name).is_some_and(|m| m.id < self.local.id && self.peers.contains_key(&m.id));
             let delay = if has_greater_id { GREATER_ID_DELAY } else { 0 };
             let dial = self
                 .dials
@@ -382,8 +357,7 @@ impl Node {
     }
 
     pub(super) fn dials_wake_at(&self) -> Option<u64> {
-        let wake =
-            |dial: &DialState| dial.in_flight.map_or(dial.next_at, |(_, since)| since + DIAL_LIMIT + 1);
+        let wake = |dial: &DialState| dial.in_flight.map_or(dial.next_at, |(_, since)| since + DIAL_LIMIT + 1);
         self.dials.values().map(wake).min().map(|at| at.max(self.now.at + 1))
     }
 

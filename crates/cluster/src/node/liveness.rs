@@ -21,8 +21,7 @@ impl Node {
 
     pub(super) fn send_heartbeats(&mut self) {
         let at = self.now.at;
-        let is_due =
-            |peer: &&mut Peer| at >= peer.sent_at + HEARTBEAT || at >= peer.heartbeat_at + 2 * HEARTBEAT;
+        let is_due = |peer: &&mut Peer| at >= peer.sent_at + HEARTBEAT || at >= peer.heartbeat_at + 2 * HEARTBEAT;
         for peer in self.peers.values_mut().filter(|peer| peer.lane.is_up()).filter(is_due) {
             peer.heartbeat_at = at;
             // A full lane needs no heartbeat, because it is sending other frames.
@@ -49,8 +48,7 @@ impl Node {
     /// Closes the links of nodes that are alive but from which nothing arrives any more. They are dialled again.
     pub(super) fn close_dead_links(&mut self, fx: &mut dyn Effects) {
         let at = self.now.at;
-        let dead =
-            |peer: &Peer| peer.link.is_some() && at.saturating_sub(peer.link_heard_at) > LINK_SILENCE_MAX;
+        let dead = |peer: &Peer| peer.link.is_some() && at.saturating_sub(peer.link_heard_at) > LINK_SILENCE_MAX;
         let dead: Vec<_> = self.peers.iter().filter(|(_, peer)| dead(peer)).map(|(id, _)| *id).collect();
         for id in dead {
             self.close_link(id, fx);

@@ -127,9 +127,7 @@ impl Node {
             let by = self.peers.get(&from).map_or_else(|| self.local.name.clone(), |peer| peer.name.clone());
             let mut leave_command = None;
             match &self.phase {
-                MembershipPhase::Joining(join) => {
-                    fx.reply(join.command, Outcome::Failed(Cause::JoinInProgress))
-                }
+                MembershipPhase::Joining(join) => fx.reply(join.command, Outcome::Failed(Cause::JoinInProgress)),
                 MembershipPhase::Leaving(command, _) => leave_command = Some(*command),
                 MembershipPhase::Stable | MembershipPhase::Wiping(_) => {}
             }

@@ -55,8 +55,7 @@ pub(super) fn claim_name(local: &mut LocalState, clock: &mut HybridClock, now: N
         return;
     }
     let stamp = clock.tick(local.id, held.as_ref().map(|m| m.stamp), now);
-    let record =
-        Member { id: local.id, name: local.name.clone(), state: State::Member, since: now.unix, stamp };
+    let record = Member { id: local.id, name: local.name.clone(), state: State::Member, since: now.unix, stamp };
     local.members.merge(record);
     if held.is_none_or(|held| held.name == local.name) {
         return;

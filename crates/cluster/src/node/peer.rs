@@ -15,11 +15,9 @@ use crate::table::{PeerCursor, TableCopy};
 const SILENCE: SilenceLimits = SilenceLimits { unconfirmed: 1_650, confirmed: 1_200, without_link: 1_500 };
 /// The silence limits on a link that loses packets. There both the link and the failure detector are often wrong, and a late
 /// decision is better than a wrong one.
-const SILENCE_LOSSY: SilenceLimits =
-    SilenceLimits { unconfirmed: 8_000, confirmed: 6_000, without_link: 8_000 };
+const SILENCE_LOSSY: SilenceLimits = SilenceLimits { unconfirmed: 8_000, confirmed: 6_000, without_link: 8_000 };
 /// The silence limits on a flapping link.
-const SILENCE_FLAPPING: SilenceLimits =
-    SilenceLimits { unconfirmed: 2_000, confirmed: 2_000, without_link: 2_000 };
+const SILENCE_FLAPPING: SilenceLimits = SilenceLimits { unconfirmed: 2_000, confirmed: 2_000, without_link: 2_000 };
 /// Heartbeats arrive every 400 ms. A longer silence than this is packet loss or an outage, and the [`FlapDetector`]
 /// tells which.
 const LOSSY_SILENCE: u64 = 700;
@@ -145,10 +143,7 @@ impl Peer {
 
     /// Whether the peer counts as down, but may still be running out of reach.
     pub fn may_be_alive(&self) -> bool {
-        !self.running
-            && self.link.is_none()
-            && self.down_reason == Some(DownReason::Silent)
-            && !self.has_ended
+        !self.running && self.link.is_none() && self.down_reason == Some(DownReason::Silent) && !self.has_ended
     }
 
     pub fn record_activity(&mut self, at: u64) {

@@ -92,8 +92,7 @@ impl Node {
     /// Reports that the driver has moved the local data aside. This node gets a new identity.
     pub fn finish_wipe(&mut self, now: Now, fx: &mut dyn Effects) {
         self.now = now;
-        let MembershipPhase::Wiping(then) = std::mem::replace(&mut self.phase, MembershipPhase::Stable)
-        else {
+        let MembershipPhase::Wiping(then) = std::mem::replace(&mut self.phase, MembershipPhase::Stable) else {
             return;
         };
         let new = LocalState::new(self.local.name.clone(), self.local.incarnation, &mut self.rng, now);

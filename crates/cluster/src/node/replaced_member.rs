@@ -86,8 +86,7 @@ impl Node {
     }
 
     fn replaced_member_in(&self, member_list: &MemberList, sender: &NodeName) -> Option<ReplacedMember> {
-        let absent =
-            member_list.absent_member_named(&self.local.name).filter(|m| !self.local.has_disowned(m.id))?;
+        let absent = member_list.absent_member_named(&self.local.name).filter(|m| !self.local.has_disowned(m.id))?;
         // Ignore a cleaned member if this node has data: members are dialled forever, and its address may have gone to an
         // independent node.
         if absent.state == State::Cleaned && self.has_data && self.local.replaced_member.is_none() {
@@ -95,15 +94,10 @@ impl Node {
         }
         // Keep the order of the members when another one reports, so that the state is not written again.
         let first = self.replaced_member().and_then(|known| known.members.first()).unwrap_or(sender);
-        let others =
-            member_list.records.iter().filter(|m| m.state == State::Member && m.name != self.local.name);
+        let others = member_list.records.iter().filter(|m| m.state == State::Member && m.name != self.local.name);
         let mut members: Vec<_> = others.map(|m| m.name.clone()).collect();
         members.sort_by_key(|name| name != first);
-        (!members.is_empty()).then_some(ReplacedMember {
-            cluster: member_list.cluster,
-            id: absent.id,
-            members,
-        })
+        (!members.is_empty()).then_some(ReplacedMember { cluster: member_list.cluster, id: absent.id, members })
     }
 
     /// Lets this node stay alone at an operator's command. Returns `false` if it does not wait for a join.

@@ -37,11 +37,8 @@ impl Node {
         let message = [&request.number.to_be_bytes()[..], &[cause], body].concat();
         if let Err(cause) = self.send(request.from, frame::RESPONSE, &message) {
             // If the error response cannot be sent either, the time limit ends the request.
-            let _ = self.send(
-                request.from,
-                frame::RESPONSE,
-                &[&request.number.to_be_bytes()[..], &[cause as u8]].concat(),
-            );
+            let _ =
+                self.send(request.from, frame::RESPONSE, &[&request.number.to_be_bytes()[..], &[cause as u8]].concat());
         }
     }
 

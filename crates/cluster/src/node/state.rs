@@ -70,9 +70,7 @@ impl fmt::Display for StartError {
                 is.quoted(),
                 was
             ),
-            Self::Unreadable => {
-                f.write_str("the record of the cluster in the data directory is not readable")
-            }
+            Self::Unreadable => f.write_str("the record of the cluster in the data directory is not readable"),
         }
     }
 }

@@ -93,22 +93,13 @@ fn when_two_nodes_join_each_other_exactly_one_wins() {
         harness.run(seed % 12);
         let second = harness.command(1, Command::Join(b));
         harness.run(8_000);
-        let outcomes = [
-            harness.hosts[0].driver.replies[&first].clone(),
-            harness.hosts[1].driver.replies[&second].clone(),
-        ];
+        let outcomes =
+            [harness.hosts[0].driver.replies[&first].clone(), harness.hosts[1].driver.replies[&second].clone()];
         let done = outcomes.iter().filter(|outcome| **outcome == Outcome::Done).count();
         assert_eq!(done, 1, "seed {seed}: {outcomes:?}");
-        assert_eq!(
-            harness.hosts[0].driver.wipes.len() + harness.hosts[1].driver.wipes.len(),
-            1,
-            "seed {seed}"
-        );
+        assert_eq!(harness.hosts[0].driver.wipes.len() + harness.hosts[1].driver.wipes.len(), 1, "seed {seed}");
         harness.assert_one_cluster(&[0, 1]);
-        assert_eq!(
-            harness.retained(0, "zero").is_some() as u8 + harness.retained(0, "one").is_some() as u8,
-            1
-        );
+        assert_eq!(harness.retained(0, "zero").is_some() as u8 + harness.retained(0, "one").is_some() as u8, 1);
     }
 }
 
@@ -163,14 +154,8 @@ fn force_leave_wipes_a_running_member() {
     harness.assert_one_cluster(&[0, 1]);
     harness.assert_one_cluster(&[2]);
     assert!(matches!(harness.hosts[2].driver.wipes.last(), Some(WipeReason::ForcedOut { .. })));
-    assert_eq!(
-        harness.command_and_wait(0, Command::ForceLeave(name)),
-        Outcome::Failed(Cause::NodeNotInCluster)
-    );
-    assert_eq!(
-        harness.command_and_wait(0, Command::ForceLeave(harness.hosts[0].name.clone())),
-        Outcome::Ignored
-    );
+    assert_eq!(harness.command_and_wait(0, Command::ForceLeave(name)), Outcome::Failed(Cause::NodeNotInCluster));
+    assert_eq!(harness.command_and_wait(0, Command::ForceLeave(harness.hosts[0].name.clone())), Outcome::Ignored);
 }
 
 #[test]
@@ -251,11 +236,7 @@ fn when_two_nodes_force_each_other_out_during_a_partition_the_later_command_wins
     harness.assert_one_cluster(&[1]);
     assert!(matches!(harness.hosts[0].driver.wipes.last(), Some(WipeReason::ForcedOut { .. })));
     assert_ne!(harness.node(0).identity().cluster, harness.node(1).identity().cluster);
-    assert_eq!(
-        harness.retained(1, "k").as_deref(),
-        Some("v"),
-        "the remaining node keeps the data of the cluster"
-    );
+    assert_eq!(harness.retained(1, "k").as_deref(), Some("v"), "the remaining node keeps the data of the cluster");
     assert_eq!(harness.join(0, 1), Outcome::Done);
     harness.assert_one_cluster(&[0, 1]);
 }
@@ -379,12 +360,8 @@ fn a_node_that_leaves_during_a_partition_reports_its_end() {
 
 #[test]
 fn partitions_of_any_shape_heal_and_keep_the_writes_of_all_sides() {
-    let shapes: [&[&[usize]]; 4] = [
-        &[&[0, 1], &[2, 3, 4]],
-        &[&[0], &[1, 2], &[3, 4]],
-        &[&[0], &[1], &[2], &[3], &[4]],
-        &[&[0, 2, 4], &[1, 3]],
-    ];
+    let shapes: [&[&[usize]]; 4] =
+        [&[&[0, 1], &[2, 3, 4]], &[&[0], &[1, 2], &[3, 4]], &[&[0], &[1], &[2], &[3], &[4]], &[&[0, 2, 4], &[1, 3]]];
     for (seed, shape) in shapes.iter().enumerate() {
         let mut harness = cluster(5, 20 + seed as u64);
         for (i, one) in shape.iter().enumerate() {
@@ -586,10 +563,7 @@ fn one_wrong_clock_does_not_move_the_common_time_ahead() {
             assert!(harness.node(i).cluster_time(now).abs_diff(1_000_000 + harness.at) < 2_000);
         }
         assert_eq!(
-            (
-                harness.node(0).peers_with_clock_skew().count(),
-                harness.node(1).peers_with_clock_skew().count()
-            ),
+            (harness.node(0).peers_with_clock_skew().count(), harness.node(1).peers_with_clock_skew().count()),
             (1, count - 1)
         );
         let ahead = |event: &&Event| matches!(event, Event::ClocksApart { ahead, .. } if *ahead > 0);
@@ -718,9 +692,7 @@ fn one_remaining_tombstone_removes_the_value_everywhere() {
     harness.start(2);
     harness.run(6_000);
     harness.assert_one_cluster(&[0, 1, 2]);
-    assert!(
-        (0..3).all(|i| harness.retained(i, "removed").is_none() && harness.retained(i, "kept").is_some())
-    );
+    assert!((0..3).all(|i| harness.retained(i, "removed").is_none() && harness.retained(i, "kept").is_some()));
 }
 
 #[test]
@@ -776,8 +748,7 @@ fn only_a_node_that_is_alone_starts_under_another_name() {
         autoheal: true,
         discovers: false,
     };
-    let refused =
-        Node::new(setup("other@h", harness.node(0)), Now::default(), &mut fx).err().expect("refused");
+    let refused = Node::new(setup("other@h", harness.node(0)), Now::default(), &mut fx).err().expect("refused");
     assert!(refused.to_string().contains("leave"), "{refused}");
     let alone = Harness::new(1, 15);
     let renamed = Node::new(setup("other@h", alone.node(0)), Now::default(), &mut fx).expect("renamed");
@@ -825,12 +796,8 @@ fn any_sequence_of_faults_heals() {
                 2 => harness.cut(&[i], &[(i + 1) % 4]),
                 3 => harness.reconnect(),
                 4 => harness.break_links(|a, b| a == i || b == i),
-                5 if running[i] => {
-                    harness.retain(i, &format!("k{}", rng.random_range(0..5)), Some(&format!("{step}")))
-                }
-                6 if running[i] => {
-                    harness.route(i, &format!("r{}", rng.random_range(0..5)), Some(&format!("{step}")))
-                }
+                5 if running[i] => harness.retain(i, &format!("k{}", rng.random_range(0..5)), Some(&format!("{step}"))),
+                6 if running[i] => harness.route(i, &format!("r{}", rng.random_range(0..5)), Some(&format!("{step}"))),
                 7 if running[i] => harness.route(i, &format!("r{}", rng.random_range(0..5)), None),
                 _ => {}
             }
@@ -845,10 +812,7 @@ fn any_sequence_of_faults_heals() {
         harness.run(5_000);
         harness.assert_one_cluster(&[0, 1, 2, 3]);
         let mut events = harness.hosts.iter().flat_map(|host| &host.driver.events);
-        assert!(
-            !events.any(|event| matches!(event, Event::DuplicateNode(_) | Event::RejectedBy(_))),
-            "a false alarm"
-        );
+        assert!(!events.any(|event| matches!(event, Event::DuplicateNode(_) | Event::RejectedBy(_))), "a false alarm");
     }
 }
 
@@ -870,12 +834,7 @@ fn a_duplicate_member_is_reported_once_and_a_restart_is_not() {
         by_further_cookie: false,
     };
     let twins = |harness: &Harness| {
-        harness.hosts[0]
-            .driver
-            .events
-            .iter()
-            .filter(|event| **event == Event::DuplicateNode(name.clone()))
-            .count()
+        harness.hosts[0].driver.events.iter().filter(|event| **event == Event::DuplicateNode(name.clone())).count()
     };
     // The last connection of the ended incarnation arrives after the first one of the new incarnation.
     harness.run(500);
@@ -998,10 +957,7 @@ fn idle_traffic(count: usize) -> (f64, f64) {
 #[test]
 fn an_idle_cluster_of_twenty_nodes_causes_little_traffic() {
     let (bytes, packets) = idle_traffic(20);
-    assert!(
-        bytes < 20_000.0 && packets < 400.0,
-        "a node sends {bytes:.0} bytes in {packets:.0} packets per second"
-    );
+    assert!(bytes < 20_000.0 && packets < 400.0, "a node sends {bytes:.0} bytes in {packets:.0} packets per second");
 }
 
 #[test]

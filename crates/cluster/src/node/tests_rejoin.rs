@@ -141,10 +141,7 @@ fn a_node_that_was_removed_while_it_was_down_joins_as_a_new_member() {
     harness.discover_for(8);
     harness.assert_one_cluster(&[0, 1, 2]);
     assert_ne!(harness.node(2).identity().id, before);
-    assert!(matches!(
-        harness.hosts[2].driver.wipes[..],
-        [.., WipeReason::ForcedOut { .. }, WipeReason::Join(_)]
-    ));
+    assert!(matches!(harness.hosts[2].driver.wipes[..], [.., WipeReason::ForcedOut { .. }, WipeReason::Join(_)]));
 }
 
 #[test]
@@ -237,10 +234,7 @@ fn a_member_that_lost_its_address_is_not_listed_until_it_returns() {
     harness.run(3_000);
     start_as(&mut harness, 1, "n2@h");
     harness.discover_for(5);
-    assert_eq!(
-        harness.node(0).status(),
-        Status { running: vec![name("n0@h"), name("n2@h")], stopped: vec![] }
-    );
+    assert_eq!(harness.node(0).status(), Status { running: vec![name("n0@h"), name("n2@h")], stopped: vec![] });
     start_as(&mut harness, 2, "n9@h");
     harness.run(5_000);
     harness.assert_one_cluster(&[0, 1, 2]);
@@ -262,9 +256,7 @@ fn without_discovery_a_renamed_member_refuses_to_start_and_explains_the_options(
     assert_eq!(setup.renamed_from(), None);
     let refused = Node::new(setup.clone(), Now::default(), &mut Driver::default()).err().expect("refused");
     let said = refused.to_string();
-    for words in
-        ["cluster leave", "If the old address is gone", "cluster.discovery", "cluster force-leave n1@h"]
-    {
+    for words in ["cluster leave", "If the old address is gone", "cluster.discovery", "cluster force-leave n1@h"] {
         assert!(said.contains(words), "{said}");
     }
     setup.discovers = true;

@@ -74,9 +74,11 @@ impl BucketDigests {
 
     /// The digest of the whole map.
     pub fn digest(&self) -> Digest {
-        let sum = self.sums.iter().enumerate().fold(0u64, |root, (i, sum)| {
-            root.wrapping_add(hash(&(i as u64).to_be_bytes(), &sum.to_be_bytes()))
-        });
+        let sum = self
+            .sums
+            .iter()
+            .enumerate()
+            .fold(0u64, |root, (i, sum)| root.wrapping_add(hash(&(i as u64).to_be_bytes(), &sum.to_be_bytes())));
         Digest { sum, count: self.count }
     }
 

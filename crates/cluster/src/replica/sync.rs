@@ -32,10 +32,9 @@ pub(crate) enum MapTransfer {
 impl MapTransfer {
     pub fn map(&self) -> MapId {
         match self {
-            Self::Full { map, .. }
-            | Self::Summary { map, .. }
-            | Self::Newer { map, .. }
-            | Self::Wanted { map, .. } => *map,
+            Self::Full { map, .. } | Self::Summary { map, .. } | Self::Newer { map, .. } | Self::Wanted { map, .. } => {
+                *map
+            }
         }
     }
 
@@ -62,8 +61,7 @@ impl MapTransfer {
                     if beyond {
                         return false;
                     }
-                    let held =
-                        theirs.binary_search_by(|(k, _)| k.as_slice().cmp(key)).ok().map(|i| theirs[i].1);
+                    let held = theirs.binary_search_by(|(k, _)| k.as_slice().cmp(key)).ok().map(|i| theirs[i].1);
                     if contains_bucket(buckets, bucket_of(key)) && held.is_none_or(|held| held < stamp) {
                         put_entry(out, key, stamp, value);
                     }
@@ -102,11 +100,7 @@ impl MapTransfer {
 
     /// Compares a summary of the peer with the records held here. Returns the keys to request from the peer, and the
     /// transfer of the records that it lacks. `None` if the summary is malformed.
-    pub fn compare_summary(
-        map: MapId,
-        records: &dyn Records,
-        body: &[u8],
-    ) -> Option<(Vec<Vec<u8>>, MapTransfer)> {
+    pub fn compare_summary(map: MapId, records: &dyn Records, body: &[u8]) -> Option<(Vec<Vec<u8>>, MapTransfer)> {
         let mut reader = Reader(body);
         let buckets: BucketBitmap = reader.take(size_of::<BucketBitmap>())?.try_into().ok()?;
         let after = read_option(&mut reader)?;

@@ -75,8 +75,7 @@ impl TableCopy {
         } else if seq != self.seq {
             return CopyUpdate::Gap;
         }
-        (self.incarnation, self.seq, self.has_snapshot, self.position_reported) =
-            (incarnation, seq, true, false);
+        (self.incarnation, self.seq, self.has_snapshot, self.position_reported) = (incarnation, seq, true, false);
         for table in reader.0.iter().map(|table| TableId(*table)) {
             self.tables.insert(table, Digest::default());
             self.incomplete.insert(table);
@@ -120,8 +119,7 @@ impl TableCopy {
         }
         self.position_reported = false;
         while !reader.is_empty() {
-            let mut one =
-                || Some((reader.byte()?, reader.byte()?, reader.u64()?, reader.bytes()?, reader.bytes()?));
+            let mut one = || Some((reader.byte()?, reader.byte()?, reader.u64()?, reader.bytes()?, reader.bytes()?));
             let Some((table, flags, old, key, value)) = one() else { return CopyUpdate::Malformed };
             let table = TableId(table);
             let digest = self.tables.entry(table).or_default();

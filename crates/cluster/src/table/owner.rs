@@ -115,8 +115,7 @@ impl OwnedTables {
     /// Drops the oldest changes until at most `bytes` are left.
     fn trim(&mut self, bytes: usize) {
         while self.log.len() - self.start > bytes {
-            let length =
-                Reader(&self.log[self.start..]).u32().expect("each change is preceded by its length");
+            let length = Reader(&self.log[self.start..]).u32().expect("each change is preceded by its length");
             self.start += 4 + length as usize;
             self.first += 1;
         }
@@ -127,8 +126,7 @@ impl OwnedTables {
 
     /// Frees most of the log if all peers have been sent all changes.
     pub fn shrink<'a>(&mut self, mut feeds: impl Iterator<Item = &'a PeerCursor>) {
-        if self.log.capacity() > 4 * LOG_BYTES_KEPT && feeds.all(|feed| self.synced_sequence(feed).is_some())
-        {
+        if self.log.capacity() > 4 * LOG_BYTES_KEPT && feeds.all(|feed| self.synced_sequence(feed).is_some()) {
             self.trim(LOG_BYTES_KEPT);
             self.log.shrink_to_fit();
         }
@@ -163,18 +161,13 @@ impl OwnedTables {
     fn begin_full_snapshot(&self) -> PeerCursor {
         let all: Vec<_> = self.tables.keys().copied().collect();
         let snapshot = Snapshot { announced: false, left: all.clone(), all, after: None };
-        PeerCursor::Live {
-            seq: self.seq,
-            offset: self.dropped + self.log.len() as u64,
-            snapshot: Some(snapshot),
-        }
+        PeerCursor::Live { seq: self.seq, offset: self.dropped + self.log.len() as u64, snapshot: Some(snapshot) }
     }
 
     /// Schedules a snapshot of these tables, because the peer's copy is wrong.
     pub fn schedule_repair(&self, feed: &mut PeerCursor, tables: &[TableId]) {
         if let PeerCursor::Live { snapshot: snapshot @ None, .. } = feed {
-            let all: Vec<_> =
-                tables.iter().filter(|table| self.tables.contains_key(table)).copied().collect();
+            let all: Vec<_> = tables.iter().filter(|table| self.tables.contains_key(table)).copied().collect();
             if !all.is_empty() {
                 *snapshot = Some(Snapshot { announced: false, left: all.clone(), all, after: None });
             }
@@ -283,11 +276,9 @@ mod tests {
     #[test]
     fn the_log_shrinks_only_when_no_peer_needs_it() {
         let mut owner = OwnedTables::new(1, &[TableId(0)]);
-        (0..50_000_u64)
-            .for_each(|key| owner.record_change(TableId(0), &key.to_be_bytes(), None, Some(&[]), true));
-        let resumes = |owner: &OwnedTables, seq| {
-            matches!(owner.resume(1, seq, true), PeerCursor::Live { snapshot: None, .. })
-        };
+        (0..50_000_u64).for_each(|key| owner.record_change(TableId(0), &key.to_be_bytes(), None, Some(&[]), true));
+        let resumes =
+            |owner: &OwnedTables, seq| matches!(owner.resume(1, seq, true), PeerCursor::Live { snapshot: None, .. });
         let current = owner.resume(1, 50_000, true);
         for other in [PeerCursor::Unknown, owner.resume(1, 7, true)] {
             owner.shrink([&current, &other].into_iter());

@@ -51,8 +51,8 @@ impl Settings {
             }
         }
         for (name, value) in self.layers.environment.variables() {
-            if let Some(key) = key_for_variable(name)
-                .filter(|key| find_declaration(key).is_none() && !value.trim().is_empty())
+            if let Some(key) =
+                key_for_variable(name).filter(|key| find_declaration(key).is_none() && !value.trim().is_empty())
             {
                 layers.add(hocon::parse_variable(&key, value), &format!("environment {name}"));
             }
@@ -66,21 +66,13 @@ impl Settings {
         }
         let edited = data_dir.join(EDITED_ACL);
         if edited.exists() && !layers.0.contains_key("authorization.sources") && !self.is_acl_file(&edited) {
-            found.insert(UnappliedAccessSetting {
-                source: edited.display().to_string(),
-                cause: format!("sets {ACL}"),
-            });
+            found.insert(UnappliedAccessSetting { source: edited.display().to_string(), cause: format!("sets {ACL}") });
         }
         found.into_iter().collect()
     }
 
     /// If a key sets a restriction that FlockMQ ignores, returns its description and how many words of the key name it.
-    fn ignored_restriction(
-        &self,
-        layers: &Layers,
-        words: &[&str],
-        value: &str,
-    ) -> Option<(&'static str, usize)> {
+    fn ignored_restriction(&self, layers: &Layers, words: &[&str], value: &str) -> Option<(&'static str, usize)> {
         let value = value.trim_matches('\'');
         if let Some(subject) = self.ignored_listener_limit(layers, words, value) {
             return Some((subject, words.len()));
@@ -148,10 +140,12 @@ impl Settings {
         };
         let name = if name == "default" { "external" } else { name };
         let ours = self.listeners.iter().find(|it| it.protocol.as_str() == kind && it.name == name)?;
-        let is_open = |address: &ListenAddress| matches!(address, ListenAddress::Socket(it) if it.ip().is_unspecified());
+        let is_open =
+            |address: &ListenAddress| matches!(address, ListenAddress::Socket(it) if it.ip().is_unspecified());
         match key {
-            "enable" | "enabled" => (["false", "off"].contains(&value) && is_open(&ours.address))
-                .then_some("a listener that is off"),
+            "enable" | "enabled" => {
+                (["false", "off"].contains(&value) && is_open(&ours.address)).then_some("a listener that is off")
+            }
             _ if layers.is_in_disabled_object(words) => None,
             "bind" => (is_open(&ours.address)
                 && value::parse_listen_address(value)
@@ -171,8 +165,7 @@ impl Settings {
 
     fn is_acl_file(&self, path: &Path) -> bool {
         let is_same = |own: &Path| {
-            own == path
-                || own.canonicalize().is_ok_and(|own| path.canonicalize().is_ok_and(|path| path == own))
+            own == path || own.canonicalize().is_ok_and(|own| path.canonicalize().is_ok_and(|path| path == own))
         };
         self.modules.acl_internal && self.access.acl_file.as_deref().is_some_and(is_same)
     }
@@ -218,9 +211,7 @@ mod tests {
         let pairs = variables.lines().filter_map(|line| line.trim().split_once('='));
         let environment = Environment::from_pairs(pairs.map(|(name, value)| (format!("EMQX_{name}"), value)));
         let all = load(dir.path(), &environment).unwrap().unapplied_access_settings(&data);
-        all.iter()
-            .map(|it| format!("{} {}", it.source.trim_start_matches(data.to_str().unwrap()), it.cause))
-            .collect()
+        all.iter().map(|it| format!("{} {}", it.source.trim_start_matches(data.to_str().unwrap()), it.cause)).collect()
     }
 
     fn in_file(text: &str) -> Vec<String> {
@@ -232,10 +223,7 @@ mod tests {
         for (variable, subject) in [
             ("AUTHENTICATION__1__SECRET=s3cret", "authentication"),
             ("authentication__mechanism=jwt", "authentication"),
-            (
-                r#"AUTHENTICATION=[{mechanism = jwt, secret = "s3cret", ssl {enable = false}}]"#,
-                "authentication",
-            ),
+            (r#"AUTHENTICATION=[{mechanism = jwt, secret = "s3cret", ssl {enable = false}}]"#, "authentication"),
             ("AUTHENTICATION=[{s3cret", "authentication"),
             ("LISTENERS__TCP__DEFAULT__AUTHENTICATION__1__SERVER=s3cret", "authentication"),
             ("LISTENERS__WS__DEFAULT__ENABLE_AUTHN=quick_deny_anonymous", "authentication"),

@@ -21,10 +21,7 @@ pub(super) fn parse_file(text: &str) -> Option<Entries> {
 /// Parses the value of an environment variable. As in EMQX 5, a value that is not valid HOCON is plain text.
 pub(super) fn parse_variable(key: &str, text: &str) -> Entries {
     let mut parser = Parser { rest: text, entries: Vec::new() };
-    parser
-        .value(key, 0)
-        .and_then(|()| parser.finish())
-        .unwrap_or_else(|| vec![(key.to_owned(), text.to_owned())])
+    parser.value(key, 0).and_then(|()| parser.finish()).unwrap_or_else(|| vec![(key.to_owned(), text.to_owned())])
 }
 
 struct Parser<'a> {
@@ -47,8 +44,7 @@ impl<'a> Parser<'a> {
             }
             let name = self.text(|it| it.is_whitespace() || "=:".contains(it))?.to_lowercase();
             self.skip_separators();
-            let has_value =
-                self.consume_prefix("=") || self.consume_prefix(":") || self.rest.starts_with('{');
+            let has_value = self.consume_prefix("=") || self.consume_prefix(":") || self.rest.starts_with('{');
             if name.is_empty() || !(has_value || name == INCLUDE) {
                 return None;
             }

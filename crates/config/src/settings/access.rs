@@ -101,9 +101,7 @@ fn users([client_ids, of_clients, usernames, of_users]: &[Setting; 4]) -> Vec<Bu
                     users.push(BuiltInUser { is_client, name, password })
                 }
                 (None, _) => password.report_invalid(&format!("must come with {}", name.key)),
-                (Some(_), _) => {
-                    name.report_invalid(&format!("must come with a {} that is not empty", password.key))
-                }
+                (Some(_), _) => name.report_invalid(&format!("must come with a {} that is not empty", password.key)),
             }
         }
     }

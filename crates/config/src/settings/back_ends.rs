@@ -119,12 +119,7 @@ pub(super) fn is_back_end(plugin: &str) -> bool {
     BACK_ENDS.iter().any(|row| row.plugin == plugin)
 }
 
-pub(super) fn back_ends(
-    reader: &Reader,
-    plugins: &Switches,
-    zones: &Zones,
-    hook_priority: Option<i64>,
-) -> BackEnds {
+pub(super) fn back_ends(reader: &Reader, plugins: &Switches, zones: &Zones, hook_priority: Option<i64>) -> BackEnds {
     let hooks = |plugin| (plugin == "emqx_exhook" && hook_priority == Some(0)).then_some(HOOK_SOURCE);
     let mut usual: Vec<&str> = plugins
         .enabled_names()

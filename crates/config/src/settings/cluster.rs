@@ -205,10 +205,7 @@ fn read_discovery(setting: &Setting) -> Discovery {
         "etcd" => Discovery::Etcd(read_etcd_discovery(reader)),
         "k8s" => Discovery::K8s(K8sDiscovery::read(reader)),
         other => {
-            report_translation_error(
-                setting,
-                &format!("\"{other}\" is none of manual, static, mcast, dns, etcd, k8s"),
-            );
+            report_translation_error(setting, &format!("\"{other}\" is none of manual, static, mcast, dns, etcd, k8s"));
             Discovery::Manual
         }
     }

@@ -48,8 +48,7 @@ pub enum DeflateStrategy {
 
 /// Reads the options if compression is on.
 pub(super) fn read_deflate_options(
-    [on, level, mem_level, strategy, server_takeover, client_takeover, server_bits, client_bits]: &[Setting;
-         8],
+    [on, level, mem_level, strategy, server_takeover, client_takeover, server_bits, client_bits]: &[Setting; 8],
 ) -> Option<Deflate> {
     use DeflateStrategy::{Filtered, HuffmanOnly, Rle};
     let window = |bits: &Setting, takeover: &Setting| DeflateWindow {

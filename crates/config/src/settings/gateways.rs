@@ -40,11 +40,7 @@ pub enum Options {
 
 /// Reads the loaded gateways, in the order of `data/loaded_plugins`.
 pub(super) fn read_gateways(reader: &Reader, plugins: &Switches, zones: &Zones) -> Vec<Gateway> {
-    plugins
-        .enabled_names()
-        .filter_map(Kind::from_plugin_name)
-        .map(|kind| Gateway::read(reader, kind, zones))
-        .collect()
+    plugins.enabled_names().filter_map(Kind::from_plugin_name).map(|kind| Gateway::read(reader, kind, zones)).collect()
 }
 
 impl Gateway {
@@ -62,9 +58,8 @@ impl Gateway {
             listeners.clear();
         }
         // A DTLS listener without keys stays closed. EMQ X 4.4 opens such a port, and then each handshake fails.
-        let has_no_keys = |it: &mut Listener| {
-            it.tls.as_ref().is_some_and(|tls| tls.certificates.is_empty() && tls.psk.is_none())
-        };
+        let has_no_keys =
+            |it: &mut Listener| it.tls.as_ref().is_some_and(|tls| tls.certificates.is_empty() && tls.psk.is_none());
         let stays_closed = |it: Listener| {
             format!(
                 "{} stays closed: it needs {word}.dtls.certfile or {word}.dtls.psk_ciphers",
@@ -74,15 +69,10 @@ impl Gateway {
         };
         let mut warnings: Vec<String> = listeners.extract_if(.., has_no_keys).map(stays_closed).collect();
         if listeners.is_empty() && problems.is_empty() {
-            warnings.push(format!(
-                "{} has no listener: set {}.bind.udp.1",
-                kind.plugin(),
-                kind.listener_prefix()
-            ));
+            warnings.push(format!("{} has no listener: set {}.bind.udp.1", kind.plugin(), kind.listener_prefix()));
         }
-        let faults = problems
-            .into_iter()
-            .map(|it| it.origin.map(|origin| format!("{origin}: ")).unwrap_or_default() + &it.text);
+        let faults =
+            problems.into_iter().map(|it| it.origin.map(|origin| format!("{origin}: ")).unwrap_or_default() + &it.text);
         Gateway { kind, options, listeners, faults: Vec::from_iter(BTreeSet::from_iter(faults)), warnings }
     }
 }

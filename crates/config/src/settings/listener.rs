@@ -8,9 +8,7 @@ use super::deflate::{Deflate, read_deflate_options};
 use super::gateways::kind::Kind;
 use super::tls::{CertPart, ListenerTls, Psk, RevocationPace};
 use super::zone::{Zone, Zones};
-use crate::reader::{
-    Reader, Setting, choice, duration, flag, list, nonzero, number, optional, rate, size, string,
-};
+use crate::reader::{Reader, Setting, choice, duration, flag, list, nonzero, number, optional, rate, size, string};
 use crate::table::{Row, rows, settings};
 use crate::value::{self, ListenAddress, Rate};
 use crate::values::Values;
@@ -149,15 +147,8 @@ settings! {
 }
 
 pub(crate) fn rows() -> Vec<Row> {
-    [
-        Listener::rows(),
-        ListenerTls::rows(),
-        Psk::rows(),
-        WebSocket::rows(),
-        RevocationPace::rows(),
-        IGNORED.to_vec(),
-    ]
-    .concat()
+    [Listener::rows(), ListenerTls::rows(), Psk::rows(), WebSocket::rows(), RevocationPace::rows(), IGNORED.to_vec()]
+        .concat()
 }
 
 /// Reads the listeners that have an address. As in EMQ X, options without an address are ignored.
@@ -191,12 +182,7 @@ impl Listener {
                 format!("{}:{}", kind.listener_prefix(), self.protocol.as_str())
             }
             gateway => {
-                format!(
-                    "{}:{}:{}",
-                    gateway.map_or("mqtt", Kind::listener_prefix),
-                    self.protocol.as_str(),
-                    self.name
-                )
+                format!("{}:{}:{}", gateway.map_or("mqtt", Kind::listener_prefix), self.protocol.as_str(), self.name)
             }
         }
     }
@@ -223,8 +209,7 @@ pub enum Protocol {
 
 impl Protocol {
     /// All protocols that carry MQTT.
-    pub const ALL: [Protocol; 5] =
-        [Protocol::Tcp, Protocol::Ssl, Protocol::Ws, Protocol::Wss, Protocol::Quic];
+    pub const ALL: [Protocol; 5] = [Protocol::Tcp, Protocol::Ssl, Protocol::Ws, Protocol::Wss, Protocol::Quic];
 
     /// Returns the protocol's name as it appears in setting keys and listener names.
     pub fn as_str(self) -> &'static str {
@@ -259,12 +244,8 @@ impl AccessRule {
     pub fn matches(&self, address: IpAddr) -> bool {
         let Some((network, bits)) = self.network else { return true };
         let differing = match (network, address.to_canonical()) {
-            (IpAddr::V4(network), IpAddr::V4(address)) => {
-                (network.to_bits() ^ address.to_bits()).leading_zeros()
-            }
-            (IpAddr::V6(network), IpAddr::V6(address)) => {
-                (network.to_bits() ^ address.to_bits()).leading_zeros()
-            }
+            (IpAddr::V4(network), IpAddr::V4(address)) => (network.to_bits() ^ address.to_bits()).leading_zeros(),
+            (IpAddr::V6(network), IpAddr::V6(address)) => (network.to_bits() ^ address.to_bits()).leading_zeros(),
             _ => return false,
         };
         differing >= u32::from(bits)
@@ -285,10 +266,7 @@ fn access_rules(setting: &Setting) -> Vec<AccessRule> {
     let mut lines = setting.instances();
     lines.sort_by_key(|(id, _)| (id.parse::<u64>().unwrap_or(u64::MAX), *id));
     let why = "must be allow or deny, and all, an address or a network such as 10.0.0.0/8";
-    lines
-        .iter()
-        .filter_map(|(_, line)| line.parse(|text| parse_access_rule(text).ok_or_else(|| why.into())))
-        .collect()
+    lines.iter().filter_map(|(_, line)| line.parse(|text| parse_access_rule(text).ok_or_else(|| why.into()))).collect()
 }
 
 /// Parses `allow` or `deny` with `all`, an address or a network.

@@ -71,8 +71,7 @@ pub struct Audit {
 
 /// Reads the audit log settings. The audit log is always rotated; if `log.rotation` is off, the default limits apply.
 fn read_audit_log(setting: &Setting, dir: &Path, rotation: Option<(u64, u32)>) -> Option<Audit> {
-    let (size_max, count_max) =
-        rotation.or_else(|| Log::read(&Reader::from_values(&Values::default())).rotation)?;
+    let (size_max, count_max) = rotation.or_else(|| Log::read(&Reader::from_values(&Values::default())).rotation)?;
     (!setting.has_value("off")).then(|| Audit { file: dir.join(string(setting)), size_max, count_max })
 }
 

@@ -4,9 +4,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::reader::{
-    Reader, Setting, duration, flag, list, number, optional, path, positive, secret, string,
-};
+use crate::reader::{Reader, Setting, duration, flag, list, number, optional, path, positive, secret, string};
 use crate::switches::Switches;
 use crate::table::{Row, rows, settings};
 use crate::value::{self, ListenAddress, Secret};

@@ -152,8 +152,7 @@ fn read_switches(reader: &Reader, file: &SwitchFile) -> Switches {
 fn plugin_names(setting: &Setting) -> Vec<String> {
     let names = list(setting);
     for name in &names {
-        let is_plugin =
-            is_back_end(name) || (SUPPORTED.contains(&name.as_str()) && !name.starts_with("emqx_mod_"));
+        let is_plugin = is_back_end(name) || (SUPPORTED.contains(&name.as_str()) && !name.starts_with("emqx_mod_"));
         let unknown = format!("{name} is not among the names of `emqx_ctl plugins list`");
         setting.require(is_plugin, if name == "emqx_exproto" { EXPROTO_REFUSAL } else { &unknown });
     }
@@ -161,12 +160,7 @@ fn plugin_names(setting: &Setting) -> Vec<String> {
 }
 
 /// Returns the plugin list. A running node keeps its list until `enabled` changes, and then reads it as at a start.
-fn plugin_switches(
-    reader: &Reader,
-    file: &SwitchFile,
-    enabled: &[String],
-    running: Option<&Modules>,
-) -> Switches {
+fn plugin_switches(reader: &Reader, file: &SwitchFile, enabled: &[String], running: Option<&Modules>) -> Switches {
     if let Some(running) = running.filter(|it| it.enabled == enabled) {
         return running.plugins.clone();
     }

@@ -134,9 +134,7 @@ fn check_node_name_syntax(name: &str) -> Result<(), &'static str> {
         return Err("Invalid node name, should be of format '^[0-9A-Za-z_-]+$'.");
     }
     let host_is_legal = |host: &str| {
-        !host.is_empty()
-            && host.len() <= 253
-            && host.chars().all(|c| c.is_ascii_alphanumeric() || "._-:".contains(c))
+        !host.is_empty() && host.len() <= 253 && host.chars().all(|c| c.is_ascii_alphanumeric() || "._-:".contains(c))
     };
     if !host.is_some_and(host_is_legal) || name.len() > 255 {
         return Err("Can't set long node name!\nPlease check your configuration");
@@ -168,11 +166,7 @@ fn memory_limit(setting: &Setting) -> MemoryLimit {
 fn read_interface_address(setting: &Setting, transport: Option<&str>) -> IpAddr {
     let address = string(setting).parse().unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
     // The shipped file has 0.0.0.0. A node that uses IPv6 between nodes listens on all IPv6 addresses instead.
-    if address.is_unspecified() && transport == Some("inet6_tcp") {
-        Ipv6Addr::UNSPECIFIED.into()
-    } else {
-        address
-    }
+    if address.is_unspecified() && transport == Some("inet6_tcp") { Ipv6Addr::UNSPECIFIED.into() } else { address }
 }
 
 /// Reads the port range as Erlang does: without a minimum the OS chooses a port; without a maximum only the minimum is used.
@@ -281,9 +275,7 @@ mod tests {
             );
         }
         assert!(validate_node_name("\"emqx@h\"").unwrap_err().ends_with(". Remove the quotes"));
-        assert!(
-            validate_node_name("emqx@h # mine").unwrap_err().ends_with(". A comment needs a line of its own")
-        );
+        assert!(validate_node_name("emqx@h # mine").unwrap_err().ends_with(". A comment needs a line of its own"));
         for bad in ["emqx", "emqx@", "emqx@a@b", "emqx@a b", "emqx@a/b"] {
             let text = validate_node_name(bad).unwrap_err();
             assert!(text.starts_with("Can't set long node name!"), "{bad}");

@@ -30,8 +30,7 @@ settings! {
 
 /// Returns the name and the QoS of each event whose publishing is enabled.
 fn read_published_events(setting: &Setting) -> Vec<(String, u8)> {
-    let event =
-        |name: &str| Some((name.to_owned(), parse_event_qos(name, setting.instance(name).text()?).ok()??));
+    let event = |name: &str| Some((name.to_owned(), parse_event_qos(name, setting.instance(name).text()?).ok()??));
     EVENTS.into_iter().filter_map(event).collect()
 }
 
@@ -62,14 +61,9 @@ mod tests {
 
     #[test]
     fn an_event_is_off_or_has_a_qos() {
-        for (text, expected) in
-            [("off, qos1", None), ("on", Some(1)), ("on,qos0", Some(0)), ("on , qos2", Some(2))]
-        {
+        for (text, expected) in [("off, qos1", None), ("on", Some(1)), ("on,qos0", Some(0)), ("on , qos2", Some(2))] {
             assert_eq!(parse_event_qos("message_acked", text), Ok(expected));
         }
-        assert!(
-            parse_event_qos("message_acked", "on, qos3").is_err()
-                && parse_event_qos("sunrise", "on").is_err()
-        );
+        assert!(parse_event_qos("message_acked", "on, qos3").is_err() && parse_event_qos("sunrise", "on").is_err());
     }
 }

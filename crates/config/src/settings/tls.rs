@@ -181,9 +181,9 @@ fn read_extended_key_usages(setting: &Setting) -> Vec<String> {
     for word in list(setting).iter().filter(|word| *word != "undefined") {
         match object_identifier(word) {
             Some(usage) => usages.push(usage.to_owned()),
-            None => setting.report_invalid(&format!(
-                "\"{word}\" is no usage such as clientAuth, or OID:1.3.6.1.5.5.7.3.2"
-            )),
+            None => {
+                setting.report_invalid(&format!("\"{word}\" is no usage such as clientAuth, or OID:1.3.6.1.5.5.7.3.2"))
+            }
         }
     }
     usages

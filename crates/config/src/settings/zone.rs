@@ -5,9 +5,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use super::sources::{known_sources, source_name, split_source_list};
-use crate::reader::{
-    Reader, Setting, bytes, choice, duration, flag, nonzero, number, optional, rate, string,
-};
+use crate::reader::{Reader, Setting, bytes, choice, duration, flag, nonzero, number, optional, rate, string};
 use crate::table::{Row, rows, settings};
 use crate::value::{self, Rate, check_between, check_not_negative};
 use crate::values::Values;
@@ -395,9 +393,7 @@ mod tests {
         for row in Zone::rows() {
             let with = |text: &str| {
                 let mut values = Values::default();
-                values
-                    .entries
-                    .insert(row.key.replace("$name", "z"), (text.into(), Origin::Variable(String::new())));
+                values.entries.insert(row.key.replace("$name", "z"), (text.into(), Origin::Variable(String::new())));
                 Zone::read_by_name(&Reader::from_values(&values), "z")
             };
             for (are_announced, are_replicated) in [(true, false), (false, true)] {
@@ -410,8 +406,7 @@ mod tests {
                     Applies::NewConnections => continue,
                 };
                 let after = texts.split(' ').map(with).find(|zone| *zone != before).expect(row.key);
-                let zone =
-                    after.for_connection(&before, FixedSettingReasons { are_announced, are_replicated });
+                let zone = after.for_connection(&before, FixedSettingReasons { are_announced, are_replicated });
                 assert_eq!(&zone, if is_taken { &after } else { &before }, "{}", row.key);
             }
         }
@@ -420,10 +415,7 @@ mod tests {
     #[test]
     fn the_default_is_the_zone_external_of_4_4() {
         let zone = Zone::default();
-        assert_eq!(
-            (&*zone.name, zone.max_inflight, zone.max_awaiting_rel),
-            ("external", Some(32), Some(100))
-        );
+        assert_eq!((&*zone.name, zone.max_inflight, zone.max_awaiting_rel), ("external", Some(32), Some(100)));
         assert_eq!((zone.max_packet_size, zone.max_topic_levels), (Some(1 << 20), Some(128)));
         assert_eq!((zone.allow_anonymous, zone.acl_nomatch), (AnonymousPolicy::Allow, Verdict::Allow));
         assert!(zone.enable_acl && zone.enable_ban && !zone.ignore_loop_deliver);

@@ -6,8 +6,7 @@ use crate::gateways::{Gateway, Sn};
 
 /// Loads one plugin with these lines, which are separated by semicolons.
 fn gateway(plugin: &str, lines: &str) -> Gateway {
-    let installation =
-        Installation::with("allow_anonymous = true\nzone.external.bypass_auth_plugins = true\n");
+    let installation = Installation::with("allow_anonymous = true\nzone.external.bypass_auth_plugins = true\n");
     installation.file(&format!("etc/plugins/{plugin}.conf"), &lines.replace("; ", "\n"));
     assert_eq!(installation.settings(&[]).gateways, []);
     installation.settings(&[("EMQX_LOADED_PLUGINS", plugin)]).gateways.remove(0)
@@ -23,11 +22,7 @@ fn a_gateway_has_the_listeners_that_work_in_4_4() {
         ("emqx_coap", "coap.bind.udp.1 = 7; coap.bind.udp.2 = :::8", "coap:udp 0.0.0.0:7, coap:udp:2 [::]:8"),
         ("emqx_coap", "coap.bind.dtls.1 = 7", ""),
         ("emqx_coap", "coap.bind.dtls.1 = 7; coap.dtls.psk_ciphers = PSK-AES128-CCM8", "coap:dtls 0.0.0.0:7"),
-        (
-            "emqx_lwm2m",
-            "lwm2m.bind.dtls.1 = 7; lwm2m.certfile = c; lwm2m.keyfile = k",
-            "lwm2m:dtls 0.0.0.0:7",
-        ),
+        ("emqx_lwm2m", "lwm2m.bind.dtls.1 = 7; lwm2m.certfile = c; lwm2m.keyfile = k", "lwm2m:dtls 0.0.0.0:7"),
     ] {
         let Gateway { listeners, warnings, .. } = gateway(plugin, lines);
         let found: Vec<_> = listeners.iter().map(|it| format!("{} {}", it.full_name(), it.address)).collect();

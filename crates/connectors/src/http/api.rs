@@ -88,8 +88,7 @@ impl ApiClient {
     /// Masks a secret in the output of [`ApiClient::describe_error`], as a proxy may echo the request in its error page.
     pub fn with_masked_secret(mut self, secret: &str) -> ApiClient {
         if secret.len() >= SECRET_BYTES_MIN {
-            self.secrets
-                .extend([secret.to_owned(), form_urlencoded::byte_serialize(secret.as_bytes()).collect()]);
+            self.secrets.extend([secret.to_owned(), form_urlencoded::byte_serialize(secret.as_bytes()).collect()]);
         }
         self
     }
@@ -107,9 +106,8 @@ impl ApiClient {
     ) -> Result<Reply, String> {
         let head = Request::builder().method(method).uri(format!("{}{target}", self.path));
         let head = headers.iter().fold(head, |head, (name, value)| head.header(*name, *value));
-        let mut request = head
-            .body(Full::new(Bytes::from(body)))
-            .map_err(|why| format!("the request is not valid: {why}"))?;
+        let mut request =
+            head.body(Full::new(Bytes::from(body))).map_err(|why| format!("the request is not valid: {why}"))?;
         request.headers_mut().extend(self.headers.clone());
         let (status, body, _) =
             self.client.send(|| request.clone()).await.map_err(|why| format!("{} {why}", self.host))?;
@@ -118,12 +116,9 @@ impl ApiClient {
 
     /// Returns the cause for an error that the server has reported: one short line without secrets.
     pub fn describe_error(&self, status: u16, message: &str) -> String {
-        let message = self
-            .secrets
-            .iter()
-            .fold(message.trim().to_owned(), |text, secret| text.replace(secret, "******"));
-        let quote: String =
-            message.chars().take(QUOTE_MAX).map(|it| if it.is_control() { ' ' } else { it }).collect();
+        let message =
+            self.secrets.iter().fold(message.trim().to_owned(), |text, secret| text.replace(secret, "******"));
+        let quote: String = message.chars().take(QUOTE_MAX).map(|it| if it.is_control() { ' ' } else { it }).collect();
         format!("{} answers {status}{}{quote}", self.host, if quote.is_empty() { "" } else { ": " })
     }
 }

@@ -83,8 +83,7 @@ impl Client {
         };
         let (sender, started) = oneshot::channel();
         let run = move || {
-            let created =
-                config.create_with_context(callbacks).map(Arc::new).map(Client).map_err(describe_setup_error);
+            let created = config.create_with_context(callbacks).map(Arc::new).map(Client).map_err(describe_setup_error);
             let _ = sender.send(created.clone());
             let Ok(client) = created else { return };
             client.fetch_topic_metadata(&topics);
@@ -93,10 +92,7 @@ impl Client {
                 client.0.poll(POLL_TIME);
             }
         };
-        std::thread::Builder::new()
-            .name("kafka".into())
-            .spawn(run)
-            .map_err(|why| format!("no thread: {why}"))?;
+        std::thread::Builder::new().name("kafka".into()).spawn(run).map_err(|why| format!("no thread: {why}"))?;
         started.await.map_err(|_| "the Kafka client did not start")?
     }
 
@@ -118,9 +114,8 @@ impl Client {
             };
             for topic in metadata.topics() {
                 callbacks.cursor.iter().for_each(|cursor| cursor.assume_leaders(topic));
-                found = found.and(
-                    topic.error().map_or(Ok(()), |error| Err(format!("topic {name}: {}", Code::from(error)))),
-                );
+                found = found
+                    .and(topic.error().map_or(Ok(()), |error| Err(format!("topic {name}: {}", Code::from(error)))));
             }
             topics = rest;
         }
@@ -199,8 +194,7 @@ impl Client {
 
     pub fn is_usable(&self) -> bool {
         let callbacks = self.0.context();
-        !callbacks.is_retired.load(Ordering::Relaxed)
-            && *callbacks.start.borrow() != FirstContact::Unreachable
+        !callbacks.is_retired.load(Ordering::Relaxed) && *callbacks.start.borrow() != FirstContact::Unreachable
     }
 
     /// True if a connection has ended without an answer since the last delivery. Errors that a broker has answered do not count.

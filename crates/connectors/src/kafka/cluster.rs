@@ -89,9 +89,7 @@ fn set_tls(config: &mut ClientConfig, tls: &BackEndTls, servers: &[ServerAddress
     let checks_name = match tls.server_name_indication.as_deref() {
         Some("disable") => false,
         Some(name) if tls.verify && servers.iter().all(|server| server.host != name) => {
-            return Err(
-                "server_name_indication can only be auto or disable: each broker has its own name".into()
-            );
+            return Err("server_name_indication can only be auto or disable: each broker has its own name".into());
         }
         _ => tls.verify,
     };
@@ -101,9 +99,7 @@ fn set_tls(config: &mut ClientConfig, tls: &BackEndTls, servers: &[ServerAddress
         match &tls.cacertfile {
             Some(file) => config.set("ssl.ca.pem", pem::certificates_as_text(file)?),
             // The OpenSSL in this program does not know the paths of the system.
-            None => {
-                config.set("ssl.ca.location", outbound::ca_file_or_system_default(None)?.to_string_lossy())
-            }
+            None => config.set("ssl.ca.location", outbound::ca_file_or_system_default(None)?.to_string_lossy()),
         };
     }
     match (&tls.certfile, &tls.keyfile) {

@@ -94,17 +94,12 @@ impl<T: Send + 'static> Consumer<T> {
             acknowledgements: Mutex::new(receiver),
         };
         let run = move || {
-            if let Err(error) =
-                config.create_with_context(member).and_then(|client| consume(&client, convert))
-            {
+            if let Err(error) = config.create_with_context(member).and_then(|client| consume(&client, convert)) {
                 let _ = sender.blocking_send(Event::Refused(describe_setup_error(error)));
             }
             let _ = end.send(());
         };
-        std::thread::Builder::new()
-            .name("kafka".into())
-            .spawn(run)
-            .map_err(|why| format!("no thread: {why}"))?;
+        std::thread::Builder::new().name("kafka".into()).spawn(run).map_err(|why| format!("no thread: {why}"))?;
         Ok(Consumer { events, acknowledgements, ended })
     }
 
@@ -195,11 +190,7 @@ impl<T: Send> GroupMember<T> {
 
     /// Commits the end offset of each partition without an offset. Otherwise its next owner would start later and skip
     /// messages.
-    fn commit_initial_offsets(
-        &self,
-        client: &BaseConsumer<Self>,
-        partitions: &TopicPartitionList,
-    ) -> KafkaResult<()> {
+    fn commit_initial_offsets(&self, client: &BaseConsumer<Self>, partitions: &TopicPartitionList) -> KafkaResult<()> {
         let (committed, mut new) =
             (client.committed_offsets(partitions.clone(), self.request_timeout)?, TopicPartitionList::new());
         for partition in committed.elements() {
@@ -244,10 +235,7 @@ impl<T: Send> ConsumerContext for GroupMember<T> {
             && partitions.count() > 0
             && let Err(error) = self.commit_initial_offsets(client, partitions)
         {
-            self.log.warn(&format!(
-                "the first offsets of the group {} are not committed: {error}",
-                self.group.id
-            ));
+            self.log.warn(&format!("the first offsets of the group {} are not committed: {error}", self.group.id));
         }
         self.send_event(Event::Assigned(partitions.count()));
     }
@@ -264,10 +252,7 @@ impl<T> Batch<T> {
         Batch { items: Vec::new(), count: 0, bytes: 0, offsets: Vec::new() }
     }
 
-    fn record_message(
-        &mut self,
-        &IncomingMessage { topic, partition, offset, key, value, .. }: &IncomingMessage<'_>,
-    ) {
+    fn record_message(&mut self, &IncomingMessage { topic, partition, offset, key, value, .. }: &IncomingMessage<'_>) {
         self.count += 1;
         self.bytes += key.unwrap_or_default().len() + value.unwrap_or_default().len();
         match self.offsets.last_mut() {
@@ -294,9 +279,7 @@ impl<'a> IncomingMessage<'a> {
     pub fn headers(&self) -> impl Iterator<Item = (&'a str, &'a [u8])> {
         self.headers.into_iter().flat_map(|headers| {
             let header = move |index| catch_unwind(AssertUnwindSafe(|| headers.try_get(index))).ok()?;
-            (0..headers.count())
-                .filter_map(header)
-                .map(|header| (header.key, header.value.unwrap_or_default()))
+            (0..headers.count()).filter_map(header).map(|header| (header.key, header.value.unwrap_or_default()))
         })
     }
 }

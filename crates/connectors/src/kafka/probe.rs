@@ -32,8 +32,7 @@ impl HealthCheck {
     pub(super) async fn is_topic_healthy(&self, topic: &str) -> bool {
         let _permit = self.permits.acquire().await;
         let (topic, limit) = (topic.to_owned(), self.cluster.request_timeout);
-        let client =
-            Client::new(self.cluster.config.clone(), self.cluster.new_client_log(), None, Vec::new()).await;
+        let client = Client::new(self.cluster.config.clone(), self.cluster.new_client_log(), None, Vec::new()).await;
         let Ok(client) = client else { return false };
         spawn_blocking(move || client.is_topic_fully_available(&topic, limit)).await.unwrap_or(false)
     }
@@ -42,8 +41,7 @@ impl HealthCheck {
     pub async fn check_topics(&self, wanted: &[String]) -> Result<(), String> {
         let _permit = self.permits.acquire().await;
         let topics = if wanted.is_empty() { vec![ANY_TOPIC.to_owned()] } else { wanted.to_vec() };
-        let client =
-            Client::new(self.cluster.config.clone(), self.cluster.new_client_log(), None, topics).await?;
+        let client = Client::new(self.cluster.config.clone(), self.cluster.new_client_log(), None, topics).await?;
         match client.await_first_contact(self.cluster.request_timeout).await {
             FirstContact::Answered(_) if wanted.is_empty() => Ok(()),
             FirstContact::Answered(found) => found,

@@ -91,11 +91,7 @@ impl Producer {
         H: Iterator<Item = (&'a str, &'a [u8])> + Clone,
     {
         let client = self
-            .reuse_or_create_client(
-                &mut *self.for_batches.lock().await,
-                ClientRole::Batches,
-                messages[0].topic,
-            )
+            .reuse_or_create_client(&mut *self.for_batches.lock().await, ClientRole::Batches, messages[0].topic)
             .await;
         let client = match client {
             Ok(client) => client,
@@ -133,11 +129,8 @@ impl Producer {
     }
 
     /// Sends the skipped messages individually, and stops at the first message that must be retried.
-    async fn send_one_by_one<'a, H>(
-        &self,
-        messages: &[OutgoingMessage<'a, H>],
-        reports: &mut [DeliveryReport],
-    ) where
+    async fn send_one_by_one<'a, H>(&self, messages: &[OutgoingMessage<'a, H>], reports: &mut [DeliveryReport])
+    where
         H: Iterator<Item = (&'a str, &'a [u8])> + Clone,
     {
         let mut slot = self.for_suspects.lock().await;
@@ -148,17 +141,14 @@ impl Producer {
             }
             // Take the client out of its slot while sending, so that a cancelled message cannot share a request with the
             // next.
-            let client = match self
-                .reuse_or_create_client(&mut slot.take(), ClientRole::Suspects, message.topic)
-                .await
+            let client = match self.reuse_or_create_client(&mut slot.take(), ClientRole::Suspects, message.topic).await
             {
                 Ok(client) => client,
                 Err(why) => return *report = DeliveryReport::Unavailable(why),
             };
             let codes = client.send(slice::from_ref(message), self.attempt_limit()).await;
             *report = self.report_for_code(codes[0], message.topic, &client);
-            *slot =
-                matches!(report, DeliveryReport::Delivered | DeliveryReport::Refused(_)).then_some(client);
+            *slot = matches!(report, DeliveryReport::Delivered | DeliveryReport::Refused(_)).then_some(client);
             if slot.is_none() || Instant::now() > end {
                 return;
             }
@@ -179,8 +169,7 @@ impl Producer {
             Some(client) => client,
             None => {
                 let cursor = KeylessPartitioner::new(self.options.strategy);
-                Client::new(self.config(role), self.cluster.new_client_log(), cursor, vec![topic.to_owned()])
-                    .await?
+                Client::new(self.config(role), self.cluster.new_client_log(), cursor, vec![topic.to_owned()]).await?
             }
         };
         Ok(slot.insert(client).clone())

@@ -25,14 +25,7 @@ fn mock(partitions: i32) -> Mock {
 
 fn options(mock: &Mock) -> Options {
     let servers = Vec::from_iter(ServerAddress::parse(&mock.bootstrap_servers(), 0));
-    Options {
-        servers,
-        login: None,
-        tls: None,
-        send_buffer: 0,
-        has_keepalive: true,
-        request_timeout: PATIENCE,
-    }
+    Options { servers, login: None, tls: None, send_buffer: 0, has_keepalive: true, request_timeout: PATIENCE }
 }
 
 fn producer(options: &Options) -> Producer {
@@ -80,10 +73,7 @@ async fn each_error_has_its_class_and_the_next_message_arrives() {
     let producer = producer(&options(&mock));
     assert_eq!(send(&producer, "first").await, "Delivered");
     for (errors, expected) in [
-        (
-            &[RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION, RD_KAFKA_RESP_ERR_NOT_ENOUGH_REPLICAS][..],
-            "Delivered",
-        ),
+        (&[RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION, RD_KAFKA_RESP_ERR_NOT_ENOUGH_REPLICAS][..], "Delivered"),
         (&[RD_KAFKA_RESP_ERR__TRANSPORT], "Delivered"),
         // The request was refused because of another message.
         (&[RD_KAFKA_RESP_ERR_MSG_SIZE_TOO_LARGE], "Delivered"),
@@ -100,10 +90,7 @@ async fn each_error_has_its_class_and_the_next_message_arrives() {
     }
     let reports = producer.send(&["a", &"x".repeat(2_000), "b"].map(message)).await;
     assert!(
-        matches!(
-            reports[..],
-            [DeliveryReport::Delivered, DeliveryReport::Refused(_), DeliveryReport::Delivered]
-        ),
+        matches!(reports[..], [DeliveryReport::Delivered, DeliveryReport::Refused(_), DeliveryReport::Delivered]),
         "{reports:?}"
     );
 }
@@ -148,10 +135,7 @@ async fn a_time_out_may_be_that_of_its_message_only_if_the_topic_is_whole() {
 async fn round_robin_avoids_a_partition_without_a_leader() {
     let mock = mock(3);
     mock.partition_leader("t", 1, None).unwrap();
-    assert_eq!(
-        producer(&options(&mock)).send(&["x"; 6].map(message)).await,
-        vec![DeliveryReport::Delivered; 6]
-    );
+    assert_eq!(producer(&options(&mock)).send(&["x"; 6].map(message)).await, vec![DeliveryReport::Delivered; 6]);
 }
 
 #[tokio::test]
@@ -167,13 +151,8 @@ async fn a_broker_that_is_down_is_named_and_its_return_is_noticed() {
 
 #[test]
 fn tls_without_a_file_of_authorities_takes_those_of_the_system() {
-    let tls = BackEndTls {
-        cacertfile: None,
-        certfile: None,
-        keyfile: None,
-        verify: true,
-        server_name_indication: None,
-    };
+    let tls =
+        BackEndTls { cacertfile: None, certfile: None, keyfile: None, verify: true, server_name_indication: None };
     let cluster = Cluster::new(&Options { tls: Some(tls), ..options(&mock(1)) }).unwrap();
     assert!(cluster.config.get("ssl.ca.location").unwrap().starts_with("/etc/"));
 }
@@ -181,8 +160,7 @@ fn tls_without_a_file_of_authorities_takes_those_of_the_system() {
 #[tokio::test]
 async fn a_batch_without_an_acknowledgement_goes_to_the_next_member() {
     let mock = mock(1);
-    let (producer, is_batch) =
-        (producer(&options(&mock)), |event: &Event<String>| matches!(event, Event::Batch(_)));
+    let (producer, is_batch) = (producer(&options(&mock)), |event: &Event<String>| matches!(event, Event::Batch(_)));
     send(&producer, "before the group").await;
     let mut first = consumer(&mock);
     wait_for(&mut first, |event| *event == Event::Assigned(1)).await;

@@ -18,15 +18,8 @@ pub(crate) const UNWILLING_TO_PERFORM: u32 = 53;
 pub(crate) const OTHER: u32 = 80;
 
 /// Result codes that mean a problem of the server, regardless of the request. Another server may answer.
-pub(crate) const OF_SERVER: [u32; 7] = [
-    OPERATIONS_ERROR,
-    TIME_LIMIT_EXCEEDED,
-    STRONGER_AUTH_REQUIRED,
-    CONFIDENTIALITY_REQUIRED,
-    BUSY,
-    UNAVAILABLE,
-    OTHER,
-];
+pub(crate) const OF_SERVER: [u32; 7] =
+    [OPERATIONS_ERROR, TIME_LIMIT_EXCEEDED, STRONGER_AUTH_REQUIRED, CONFIDENTIALITY_REQUIRED, BUSY, UNAVAILABLE, OTHER];
 /// Result codes with which a bind is refused because of the account: the password is wrong, or the account is locked.
 pub(crate) const OF_ACCOUNT: [u32; 6] = [
     CONSTRAINT_VIOLATION,

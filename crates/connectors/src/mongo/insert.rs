@@ -89,8 +89,8 @@ pub(super) fn parse_answer(answer: &Document, count: usize) -> Result<(), Insert
         None if number(answer, "n") == Some(count) => Ok(()),
         Some((error, Some(index))) if index < count => {
             let code = error.get_i32("code").unwrap_or_default();
-            let is_duplicate_id = code == DUPLICATE_KEY
-                && error.get_document("keyPattern").is_ok_and(|key| key.keys().eq(["_id"]));
+            let is_duplicate_id =
+                code == DUPLICATE_KEY && error.get_document("keyPattern").is_ok_and(|key| key.keys().eq(["_id"]));
             Err(match classify_error(code, &message(error)) {
                 Fault::NoAnswer(why) => InsertError::Unconfirmed(Fault::NoAnswer(why)),
                 fault if OF_COLLECTION.contains(&code) => InsertError::Unconfirmed(fault),
@@ -125,10 +125,7 @@ mod tests {
     #[test]
     fn an_error_names_its_document() {
         let stop = |code, key| parse_answer(&failed(code, key), 3).unwrap_err();
-        assert!(matches!(
-            stop(DUPLICATE_KEY, "_id"),
-            InsertError::At { index: 1, is_duplicate_id: true, .. }
-        ));
+        assert!(matches!(stop(DUPLICATE_KEY, "_id"), InsertError::At { index: 1, is_duplicate_id: true, .. }));
         assert!(matches!(
             stop(DUPLICATE_KEY, "serial"),
             InsertError::At { fault: Fault::BadAnswer(_), is_duplicate_id: false, .. }
@@ -142,13 +139,8 @@ mod tests {
         assert_eq!(parse_answer(&doc! { "n": 3 }, 3), Ok(()));
         let mut duplicate = failed(DUPLICATE_KEY, "_id");
         duplicate.insert("writeConcernError", doc! { "code": 64 });
-        for answer in
-            [doc! { "n": 3, "writeConcernError": {} }, duplicate, failed(11_602, ""), doc! { "n": 2 }]
-        {
-            assert!(
-                matches!(parse_answer(&answer, 3), Err(InsertError::Unconfirmed(Fault::NoAnswer(_)))),
-                "{answer}"
-            );
+        for answer in [doc! { "n": 3, "writeConcernError": {} }, duplicate, failed(11_602, ""), doc! { "n": 2 }] {
+            assert!(matches!(parse_answer(&answer, 3), Err(InsertError::Unconfirmed(Fault::NoAnswer(_)))), "{answer}");
         }
     }
 }

@@ -31,9 +31,7 @@ impl DriverTls {
         }
         let authorities = settings.cacertfile.as_deref().map(copy_ca_file_to_memory).transpose()?;
         let identity = match (&settings.certfile, &settings.keyfile) {
-            (Some(certfile), keyfile) => {
-                Some(cert_and_key_in_memory(certfile, keyfile.as_ref().unwrap_or(certfile))?)
-            }
+            (Some(certfile), keyfile) => Some(cert_and_key_in_memory(certfile, keyfile.as_ref().unwrap_or(certfile))?),
             (None, Some(_)) => return Err("ssl.keyfile needs ssl.certfile".into()),
             (None, None) => None,
         };

@@ -51,8 +51,7 @@ impl DenialTracker {
     /// Sets the outcomes of a batch's denied messages. If permissions are in doubt, they are retried with newer messages.
     pub fn set_denied_outcomes(&mut self, batch: &[Message], outcomes: &mut [Result<(), PublishError>]) {
         let last_accepted = self.last_accepted.take();
-        let (passed, last): (Vec<_>, Vec<_>) =
-            self.denied.drain(..).partition(|(at, _)| Some(*at) < last_accepted);
+        let (passed, last): (Vec<_>, Vec<_>) = self.denied.drain(..).partition(|(at, _)| Some(*at) < last_accepted);
         for (at, why) in passed {
             self.allowed.remove(&topic_hash(&batch[at]));
             outcomes[at] = Err(PublishError::Refused(why));

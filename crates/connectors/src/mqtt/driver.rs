@@ -83,12 +83,7 @@ pub(super) struct Driver {
 }
 
 impl Driver {
-    pub fn new(
-        server: Server,
-        options: Options,
-        consumer: Option<Arc<dyn Consumer>>,
-        channels: Channels,
-    ) -> Driver {
+    pub fn new(server: Server, options: Options, consumer: Option<Arc<dyn Consumer>>, channels: Channels) -> Driver {
         let random = u16::from_ne_bytes(platform::random::bytes());
         let session = Session::new(&options, server.limits.answer.as_millis() as u64, random);
         Driver {
@@ -129,7 +124,8 @@ impl Driver {
                 },
             };
             let now = self.now();
-            let is_strike = matches!(&end, DisconnectCause::ByBroker(why) if self.session.outgoing.handle_broker_close(why, now));
+            let is_strike =
+                matches!(&end, DisconnectCause::ByBroker(why) if self.session.outgoing.handle_broker_close(why, now));
             self.on_disconnected(&end);
             pause = if is_strike || began.elapsed() > PAUSE_MAX { PAUSE_MIN } else { pause * 2 };
             pause = pause.min(pause_max).min(self.options.reconnect_max).max(PAUSE_MIN);
@@ -162,28 +158,18 @@ impl Driver {
             return Err("the answer is no CONNACK of this MQTT version".into());
         };
         if connack.reason.is_error() {
-            return Err(format!(
-                "the broker has refused the connection: {}",
-                reason_text(connack.reason.code())
-            ));
+            return Err(format!("the broker has refused the connection: {}", reason_text(connack.reason.code())));
         }
         self.session.on_connected(&self.options, &connack, self.now());
-        self.session.subscribe(
-            &self.channels.wanted.borrow_and_update().clone().ok_or("this node has disconnected")?,
-        );
+        self.session.subscribe(&self.channels.wanted.borrow_and_update().clone().ok_or("this node has disconnected")?);
         input.drain(..length);
         Ok(())
     }
 
     /// Runs a connection until it fails, or the client is closed.
-    async fn serve(
-        &mut self,
-        stream: Box<dyn AsyncStream>,
-        mut input: Vec<u8>,
-    ) -> Result<(), DisconnectCause> {
+    async fn serve(&mut self, stream: Box<dyn AsyncStream>, mut input: Vec<u8>) -> Result<(), DisconnectCause> {
         let (mut reader, mut writer) = tokio::io::split(stream);
-        let broken =
-            |why: std::io::Error| DisconnectCause::ByBroker(format!("the connection has ended: {why}"));
+        let broken = |why: std::io::Error| DisconnectCause::ByBroker(format!("the connection has ended: {why}"));
         let mut close_at = None;
         self.receive(&mut input)?;
         loop {
@@ -283,10 +269,7 @@ impl Driver {
         }
     }
 
-    fn on_disconnected(
-        &mut self,
-        (DisconnectCause::ByBroker(why) | DisconnectCause::Other(why)): &DisconnectCause,
-    ) {
+    fn on_disconnected(&mut self, (DisconnectCause::ByBroker(why) | DisconnectCause::Other(why)): &DisconnectCause) {
         let why = format!("{}: {why}", self.server.address);
         let outcomes = self.session.outgoing.abort(&why);
         self.session.incoming.on_disconnected();
@@ -296,10 +279,7 @@ impl Driver {
 }
 
 /// Connects, sends the CONNECT, and reads until the first packet is complete or invalid.
-async fn open_and_send_connect(
-    server: Server,
-    options: Options,
-) -> Result<(Box<dyn AsyncStream>, Vec<u8>), String> {
+async fn open_and_send_connect(server: Server, options: Options) -> Result<(Box<dyn AsyncStream>, Vec<u8>), String> {
     let greeting = async {
         let mut stream = server.upgrade_to_tls(server.connect().await?).await?;
         let (mut connect, mut input) = (Vec::new(), Vec::new());

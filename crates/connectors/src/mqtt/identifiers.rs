@@ -44,8 +44,7 @@ pub(super) fn filter_from_identifier(identifier: u32, topic: &str) -> Option<Str
 
 /// Returns 12 bits of the filter's FNV-1a hash.
 fn checksum(filter: &str) -> u32 {
-    let hash =
-        filter.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
+    let hash = filter.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
     (hash ^ hash >> 16) & 0xfff
 }
 
@@ -70,8 +69,7 @@ impl OverlapDeduplicator {
         }
         let MessageRef { topic, payload, properties, qos, retain, .. } = message;
         let hash = self.hasher.hash_one((topic, payload, properties.raw(), *qos as u8, retain));
-        let seen =
-            self.current.entry(hash).or_insert_with(|| self.previous.remove(&hash).unwrap_or_default());
+        let seen = self.current.entry(hash).or_insert_with(|| self.previous.remove(&hash).unwrap_or_default());
         let is_copy = !seen.is_empty() && !identifiers.iter().any(|identifier| seen.contains(identifier));
         if is_copy {
             seen.extend(identifiers);
@@ -96,17 +94,13 @@ mod tests {
     #[test]
     fn an_identifier_and_a_topic_give_the_filter() {
         let deep = ["+"; IDENTIFIED_LEVELS_MAX].join("/");
-        let cases =
-            [("#", "a/b"), ("a/#", "a"), ("a/+/c", "a/b/c"), ("+/", "/"), ("/", "/"), ("$x/+/#", "$x/b/c/d")];
+        let cases = [("#", "a/b"), ("a/#", "a"), ("a/+/c", "a/b/c"), ("+/", "/"), ("/", "/"), ("$x/+/#", "$x/b/c/d")];
         for (filter, topic) in cases.into_iter().chain([(&*deep, &*deep.replace('+', "x"))]) {
             let identifier = identifier_for_filter(filter).unwrap();
             assert!((1..1 << 28).contains(&identifier));
             assert_eq!(filter_from_identifier(identifier, topic).as_deref(), Some(filter));
         }
-        assert_eq!(
-            (identifier_for_filter("$share/g/a"), identifier_for_filter(&format!("{deep}/x"))),
-            (None, None)
-        );
+        assert_eq!((identifier_for_filter("$share/g/a"), identifier_for_filter(&format!("{deep}/x"))), (None, None));
         assert_eq!(
             [0, 1, 7, identifier_for_filter("old/+").unwrap()].map(|it| filter_from_identifier(it, "new/x")),
             [const { None }; 4]

@@ -80,8 +80,7 @@ impl IncomingQueue {
         let message = MessageRef { topic, payload, properties, qos, retain, created, expiry, publisher: b"" };
         // Another node may have completed a QoS 2 exchange that this node began, so a source trusts a PUBLISH without DUP as
         // new.
-        let is_new =
-            qos != QoS::ExactlyOnce || self.unreleased.insert(packet_id) || (self.is_source && !packet.dup);
+        let is_new = qos != QoS::ExactlyOnce || self.unreleased.insert(packet_id) || (self.is_source && !packet.dup);
         let is_new = is_new && (identifiers.is_empty() || !self.copies.is_copy(&message, identifiers));
         self.push(is_new.then(|| message.to_message()), qos, packet_id);
         Ok(())

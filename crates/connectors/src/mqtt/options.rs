@@ -48,11 +48,8 @@ impl Options {
     /// # Errors
     /// The option that does not fit into a CONNECT.
     pub fn check(&self) -> Result<(), String> {
-        let texts = [
-            ("clientid", &*self.client_id),
-            ("username", &self.username),
-            ("password", self.password.reveal()),
-        ];
+        let texts =
+            [("clientid", &*self.client_id), ("username", &self.username), ("password", self.password.reveal())];
         match texts.iter().find(|(_, text)| text.len() > usize::from(u16::MAX) || text.contains('\0')) {
             Some((name, _)) => Err(format!("{name} must have at most 65,535 bytes, and no U+0000")),
             None => Ok(()),

@@ -134,12 +134,7 @@ impl OutgoingBatch {
 
     /// Takes the interrupted QoS 2 exchange of a message. If it has none, the caller has given up the others: they are
     /// released.
-    fn take_interrupted(
-        &mut self,
-        message: &Message,
-        version: Version,
-        out: &mut Vec<u8>,
-    ) -> Option<(u16, AckKind)> {
+    fn take_interrupted(&mut self, message: &Message, version: Version, out: &mut Vec<u8>) -> Option<(u16, AckKind)> {
         let Some(at) = self.interrupted.iter().position(|(_, earlier, _)| earlier == message) else {
             self.interrupted.drain(..).for_each(|(id, ..)| encode_pubrel(id, version, out));
             return None;
@@ -151,8 +146,7 @@ impl OutgoingBatch {
     fn next_id(&mut self) -> u16 {
         loop {
             self.last_id = self.last_id % MESSAGE_ID_MAX + 1;
-            if !self.inflight.contains_key(&self.last_id)
-                && self.interrupted.iter().all(|(id, ..)| *id != self.last_id)
+            if !self.inflight.contains_key(&self.last_id) && self.interrupted.iter().all(|(id, ..)| *id != self.last_id)
             {
                 return self.last_id;
             }
@@ -160,14 +154,7 @@ impl OutgoingBatch {
     }
 
     /// Handles a PUBACK, PUBREC or PUBCOMP. Returns false if no message is waiting for it.
-    pub fn handle_ack(
-        &mut self,
-        kind: AckKind,
-        id: u16,
-        code: u8,
-        version: Version,
-        out: &mut Vec<u8>,
-    ) -> bool {
+    pub fn handle_ack(&mut self, kind: AckKind, id: u16, code: u8, version: Version, out: &mut Vec<u8>) -> bool {
         let Some((at, awaited)) = self.inflight.get_mut(&id).filter(|(_, awaited)| *awaited == kind) else {
             // Mosquitto repeats the PUBREC of an exchange that this node has forgotten in a restart.
             if kind == AckKind::Pubrec && self.interrupted.iter().all(|(other, ..)| *other != id) {
@@ -221,8 +208,7 @@ impl OutgoingBatch {
             self.suspect = Some((self.batch[at].clone(), strikes));
         } else {
             self.inflight.clear();
-            self.outcomes[at] =
-                Err(PublishError::Refused(format!("this message ends each connection: {why}")));
+            self.outcomes[at] = Err(PublishError::Refused(format!("this message ends each connection: {why}")));
         }
         true
     }
@@ -232,10 +218,8 @@ impl OutgoingBatch {
     pub fn refuse_ignored(&mut self) {
         let open = BTreeSet::from_iter(self.inflight.values().map(|(at, _)| *at));
         let qos = |at: usize| self.batch[at].view().qos;
-        let answered =
-            || (0..self.outcomes.len()).rev().filter(|at| self.outcomes[*at].is_ok() && !open.contains(at));
-        let last_of =
-            [QoS::AtLeastOnce, QoS::ExactlyOnce].map(|it| (it, answered().find(|at| qos(*at) == it)));
+        let answered = || (0..self.outcomes.len()).rev().filter(|at| self.outcomes[*at].is_ok() && !open.contains(at));
+        let last_of = [QoS::AtLeastOnce, QoS::ExactlyOnce].map(|it| (it, answered().find(|at| qos(*at) == it)));
         let is_ignored = |at| last_of.iter().any(|(it, last)| qos(at) == *it && Some(at) < *last);
         self.inflight.retain(|_, (at, awaited)| {
             let stays = *awaited == AckKind::Pubcomp || !is_ignored(*at);

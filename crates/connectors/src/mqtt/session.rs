@@ -3,9 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mqtt::codec::announced_bytes;
-use mqtt::packet::{
-    AckKind, Connack, Publish, Subscribe, SubscribeFilter, SubscriptionOptions, Unsubscribe, kind,
-};
+use mqtt::packet::{AckKind, Connack, Publish, Subscribe, SubscribeFilter, SubscriptionOptions, Unsubscribe, kind};
 use mqtt::{Epoch, Frame, FrameError, Now, Packet, Properties, Property, QoS, Reason};
 
 use super::drain::DrainDetector;
@@ -94,8 +92,7 @@ impl Session {
 
     pub fn on_connected(&mut self, options: &Options, connack: &Connack<'_>, now: Now) {
         self.limits = Limits::new(options, connack.properties);
-        (self.conn, self.out) =
-            (ConnectionState { last_ping: now, ..ConnectionState::default() }, Vec::new());
+        (self.conn, self.out) = (ConnectionState { last_ping: now, ..ConnectionState::default() }, Vec::new());
         self.drain.on_connected();
         if !connack.session_present {
             self.outgoing.forget_session();
@@ -116,8 +113,7 @@ impl Session {
         }
         (self.former, self.removes_strays) = (former.clone(), *removes_strays);
         let conn = &mut self.conn;
-        conn.grants
-            .retain(|filter, grant| grant.is_ok() && wanted.get(filter) == self.subscribed.get(filter));
+        conn.grants.retain(|filter, grant| grant.is_ok() && wanted.get(filter) == self.subscribed.get(filter));
         let gone = self.subscribed.keys().filter(|filter| !wanted.contains_key(*filter));
         let new = wanted.keys().filter(|filter| !conn.grants.contains_key(*filter));
         conn.changes = gone.chain(new).map(|filter| (filter.clone(), wanted.get(filter).copied())).collect();
@@ -130,8 +126,7 @@ impl Session {
 
     /// Returns the subscription results once after each [`Session::subscribe`], when all have arrived.
     pub fn take_subscribe_results(&mut self) -> Option<SubscribeResults> {
-        (!self.is_subscribing() && std::mem::take(&mut self.conn.has_new_grants))
-            .then(|| self.conn.grants.clone())
+        (!self.is_subscribing() && std::mem::take(&mut self.conn.has_new_grants)).then(|| self.conn.grants.clone())
     }
 
     /// True if the consumer has received all messages that the broker held at [`DrainDetector::begin`].
@@ -175,9 +170,7 @@ impl Session {
         let version = self.limits.version;
         // Reason codes are read without the codec, because brokers send some that the standard does not allow in the packet.
         let (frame, code) = match (frame.kind, frame.body) {
-            (kind::PUBACK..=kind::PUBCOMP, [_, _, code, ..]) => {
-                (Frame { body: &frame.body[..2], ..*frame }, *code)
-            }
+            (kind::PUBACK..=kind::PUBCOMP, [_, _, code, ..]) => (Frame { body: &frame.body[..2], ..*frame }, *code),
             (kind::DISCONNECT, body) => {
                 return Err(disconnect_cause(body.first().copied().unwrap_or_default()));
             }
@@ -200,12 +193,9 @@ impl Session {
                 }
             }
             Packet::Suback(suback) => {
-                let (filter, code) = (
-                    self.take_answered_filter(suback.packet_id)?,
-                    *suback.codes.first().ok_or(Reason::ProtocolError)?,
-                );
-                let refusal =
-                    || format!("the broker has refused the subscription {filter}: {}", reason_text(code));
+                let (filter, code) =
+                    (self.take_answered_filter(suback.packet_id)?, *suback.codes.first().ok_or(Reason::ProtocolError)?);
+                let refusal = || format!("the broker has refused the subscription {filter}: {}", reason_text(code));
                 self.conn.grants.insert(filter.clone(), (code < 0x80).then_some(()).ok_or_else(refusal));
             }
             Packet::Unsuback(unsuback) => {
@@ -294,18 +284,14 @@ impl Session {
     /// Removals go first, because EMQ X 4.4 treats `t` and `$share/g/t` as the same subscription.
     fn send_changes(&mut self) {
         let version = self.limits.version;
-        let mut changes: Vec<_> =
-            std::iter::from_fn(|| self.conn.changes.pop_first()).take(CHANGES_MAX).collect();
+        let mut changes: Vec<_> = std::iter::from_fn(|| self.conn.changes.pop_first()).take(CHANGES_MAX).collect();
         changes.sort_by_key(|(_, options)| options.is_some());
         let ended = changes.iter().filter(|(_, options)| options.is_none());
         self.incoming.copies.forget(&ended.filter_map(|(filter, _)| identifier_for_filter(filter)).collect());
         for (id, (filter, options)) in (MESSAGE_ID_MAX + 1..=u16::MAX).zip(changes) {
             if let Some(all) = options {
-                let options = if version.is_v5() {
-                    all
-                } else {
-                    SubscriptionOptions { qos: all.qos, ..Default::default() }
-                };
+                let options =
+                    if version.is_v5() { all } else { SubscriptionOptions { qos: all.qos, ..Default::default() } };
                 let mut list = Vec::new();
                 if let Some(identifier) = identifier_for_filter(&filter).filter(|_| self.limits.identifies) {
                     Property::SubscriptionId(identifier).write(&mut list);

@@ -32,17 +32,8 @@ fn options() -> Options {
 
 fn message(payload: &str, qos: QoS) -> Message {
     let (payload, properties) = (payload.as_bytes(), Properties::NONE);
-    MessageRef {
-        topic: "t",
-        payload,
-        properties,
-        qos,
-        retain: true,
-        created: Epoch(0),
-        expiry: None,
-        publisher: b"",
-    }
-    .to_message()
+    MessageRef { topic: "t", payload, properties, qos, retain: true, created: Epoch(0), expiry: None, publisher: b"" }
+        .to_message()
 }
 
 fn publish(packet_id: u16, qos: QoS, payload: &[u8]) -> Vec<u8> {
@@ -64,16 +55,8 @@ fn through(filters: &str, payload: &str) -> Vec<u8> {
         .split(',')
         .for_each(|filter| Property::SubscriptionId(identifier_for_filter(filter).unwrap()).write(&mut list));
     let (properties, payload) = (Properties::trusted(&list), payload.as_bytes());
-    Publish {
-        dup: false,
-        qos: QoS::AtMostOnce,
-        retain: false,
-        topic: "t",
-        packet_id: 0,
-        properties,
-        payload,
-    }
-    .encode(Version::V5, &mut bytes);
+    Publish { dup: false, qos: QoS::AtMostOnce, retain: false, topic: "t", packet_id: 0, properties, payload }
+        .encode(Version::V5, &mut bytes);
     bytes
 }
 
@@ -87,11 +70,8 @@ impl Session {
     fn resume(&mut self, limits: &[Property<'_>]) {
         let mut list = Vec::new();
         limits.iter().for_each(|limit| limit.write(&mut list));
-        let connack = Connack {
-            session_present: true,
-            reason: Reason::Success,
-            properties: Properties::trusted(&list),
-        };
+        let connack =
+            Connack { session_present: true, reason: Reason::Success, properties: Properties::trusted(&list) };
         self.on_connected(&options(), &connack, Now(0));
     }
 
@@ -129,9 +109,7 @@ fn the_limits_of_the_broker_hold_and_each_message_has_its_outcome() {
         Property::RetainAvailable(0),
         Property::MaxPacketSize(12),
     ]);
-    session
-        .outgoing
-        .begin(["a", "too long", "b", "c"].map(|payload| message(payload, QoS::ExactlyOnce)).into());
+    session.outgoing.begin(["a", "too long", "b", "c"].map(|payload| message(payload, QoS::ExactlyOnce)).into());
     assert_eq!(session.after(&[]), "a 1 0010, b 2 0010");
     assert_eq!(session.after(&[0x40, 3, 0, 2, 0x95]), "c 3 0010");
     assert_eq!(session.outgoing.take_outcomes(), None);
@@ -144,8 +122,7 @@ fn the_limits_of_the_broker_hold_and_each_message_has_its_outcome() {
 
 #[test]
 fn qos_2_goes_on_where_the_connection_has_ended() {
-    let (mut session, batch) =
-        (Session::with(&[]), ["a", "b"].map(|payload| message(payload, QoS::ExactlyOnce)));
+    let (mut session, batch) = (Session::with(&[]), ["a", "b"].map(|payload| message(payload, QoS::ExactlyOnce)));
     session.outgoing.begin(batch.to_vec());
     session.after(&publish(7, QoS::ExactlyOnce, b"in"));
     assert_eq!(session.after(&[0x50, 2, 0, 1]), "Pubrel 1");
@@ -167,11 +144,7 @@ fn only_a_message_that_alone_ends_healthy_connections_is_refused() {
         session.outgoing.begin(["bad", "good"].map(|payload| message(payload, QoS::AtLeastOnce)).into());
         session.after(input);
         session.outgoing.handle_broker_close("closed", Now(closed_at));
-        session
-            .outgoing
-            .abort("closed")
-            .iter()
-            .position(|outcome| matches!(outcome, Err(PublishError::Refused(_))))
+        session.outgoing.abort("closed").iter().position(|outcome| matches!(outcome, Err(PublishError::Refused(_))))
     };
     assert!((0..9).all(|_| attempt(&[], 0).is_none() && attempt(PINGRESP, 5_000).is_none()));
     assert_eq!([(); 3].map(|()| attempt(PINGRESP, 0)), [None, None, Some(0)]);
@@ -306,8 +279,7 @@ fn a_source_gets_each_publication_once_through_overlapping_filters() {
         for (filters, payload) in arrivals.split(' ').filter_map(|one| one.split_once(':')) {
             session.after(&through(filters, payload));
         }
-        let payloads: Vec<_> =
-            session.incoming.take_batch().unwrap().iter().map(|it| it.view().payload[0]).collect();
+        let payloads: Vec<_> = session.incoming.take_batch().unwrap().iter().map(|it| it.view().payload[0]).collect();
         assert_eq!(payloads, expected.as_bytes(), "{arrivals}");
     }
 }

@@ -38,11 +38,7 @@ fn error(code: u16) -> Vec<u8> {
 
 /// Returns valid answers to each kind of request, with its outcome.
 fn conversations() -> [(Request, Vec<Vec<u8>>, &'static str); 4] {
-    let all = table(
-        &[1, 3, 4, 246, 16, 252, 253],
-        b"\0\0\x01\xff\x07\0\0\0\0\0\xc0\x3f\x031.0\x02\x01\0\x01\xff",
-        END,
-    );
+    let all = table(&[1, 3, 4, 246, 16, 252, 253], b"\0\0\x01\xff\x07\0\0\0\0\0\xc0\x3f\x031.0\x02\x01\0\x01\xff", END);
     let text = |end| table(&[253], b"\0\0\x01x", end);
     let ok = |count| vec![OK.to_vec(); count];
     let set_up = [ok(1), prepared(0), table(&[3], &[0, 0, 0, 0, 1, 0], END)].concat();
@@ -57,9 +53,7 @@ fn conversations() -> [(Request, Vec<Vec<u8>>, &'static str); 4] {
 }
 
 fn read(request: Request, bytes: &[u8], cuts: Cuts) -> (Result<String, String>, bool) {
-    read_both_ways(bytes, cuts, heap_bytes_max(bytes), async |stream| {
-        request.run(OpenConnection::new(stream)).await
-    })
+    read_both_ways(bytes, cuts, heap_bytes_max(bytes), async |stream| request.run(OpenConnection::new(stream)).await)
 }
 
 #[test]
@@ -78,29 +72,18 @@ fn an_answer_has_one_outcome_however_it_is_cut() {
 
 #[test]
 fn a_login_has_one_outcome_however_it_is_cut() {
-    let greeting =
-        [&b"\x0a8.4\0"[..], &[1; 4 + 8], &[0; 1 + 2 + 3 + 2 + 11], &[2; 12], b"\0caching_sha2_password\0"];
+    let greeting = [&b"\x0a8.4\0"[..], &[1; 4 + 8], &[0; 1 + 2 + 3 + 2 + 11], &[2; 12], b"\0caching_sha2_password\0"];
     let switch = |method: &str| [b"\xfe", method.as_bytes(), b"\0nonce\0"].concat();
     let key = openssl::rsa::Rsa::generate(1024).unwrap().public_key_to_pem().unwrap();
-    let packets = [
-        greeting.concat(),
-        switch("caching_sha2_password"),
-        vec![1, 4],
-        [&[1], &key[..]].concat(),
-        OK.into(),
-    ];
+    let packets =
+        [greeting.concat(), switch("caching_sha2_password"), vec![1, 4], [&[1], &key[..]].concat(), OK.into()];
     let others = [switch("mysql_native_password"), switch("sha256_password"), vec![1, 3], error(1045)];
     let log_in = |bytes: &[u8], cuts, is_encrypted| {
         read_both_ways(bytes, cuts, heap_bytes_max(bytes), async |mut stream| {
             let (_, first) = read_packet(&mut stream).await?.ok_or("too long")?;
             let greeting = handshake::parse_greeting(&first).ok_or("no greeting")?;
-            handshake::finish_authentication(
-                &mut (stream as Box<dyn AsyncStream>),
-                greeting,
-                "secret",
-                is_encrypted,
-            )
-            .await
+            handshake::finish_authentication(&mut (stream as Box<dyn AsyncStream>), greeting, "secret", is_encrypted)
+                .await
         })
     };
     assert_eq!(log_in(&framed(&packets), Cuts([1; 3]), false), Ok(()));
@@ -121,12 +104,7 @@ fn assert_too_large(answer: &[Vec<u8>]) {
 #[test]
 fn rows_of_nulls_cannot_fill_the_memory() {
     let row = [&[0][..], &[0xff; 129]].concat();
-    assert_too_large(&[
-        frame(&[0xfc, 0, 4]),
-        frame(&column(253)).repeat(1024),
-        frame(END),
-        frame(&row).repeat(4000),
-    ]);
+    assert_too_large(&[frame(&[0xfc, 0, 4]), frame(&column(253)).repeat(1024), frame(END), frame(&row).repeat(4000)]);
 }
 
 #[test]

@@ -62,10 +62,7 @@ pub(crate) async fn open(server: &Server, account: &Account) -> Result<Box<dyn A
     let password = account.password.as_ref().map_or("", Secret::reveal);
     answer.extend_from_slice(account.username.as_bytes());
     answer.push(0);
-    put_bytes(
-        &mut answer,
-        &password_proof(&greeting.method, password, &greeting.nonce, has_tls).unwrap_or_default(),
-    );
+    put_bytes(&mut answer, &password_proof(&greeting.method, password, &greeting.nonce, has_tls).unwrap_or_default());
     answer.extend_from_slice(account.database.as_bytes());
     answer.push(0);
     answer.extend_from_slice(greeting.method.as_bytes());
@@ -122,9 +119,8 @@ pub(super) async fn finish_authentication(
                 let mut rest = PacketReader(rest);
                 let method = String::from_utf8_lossy(rest.until_zero()).into_owned();
                 nonce = rest.until_zero().to_vec();
-                password_proof(&method, password, &nonce, is_encrypted).ok_or_else(|| {
-                    format!("the account of the node has the unknown login method {method:?}")
-                })?
+                password_proof(&method, password, &nonce, is_encrypted)
+                    .ok_or_else(|| format!("the account of the node has the unknown login method {method:?}"))?
             }
             // Fast authentication has succeeded, as the server has the password cached. An OK packet follows.
             [1, 3] => continue,

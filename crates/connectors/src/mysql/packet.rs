@@ -45,10 +45,7 @@ pub(crate) fn put_frames(out: &mut Vec<u8>, command: &[u8]) {
 }
 
 /// Returns the command that runs a prepared statement.
-pub(crate) fn encode_execute<'a>(
-    statement: u32,
-    values: impl ExactSizeIterator<Item = BoundValue<'a>>,
-) -> Vec<u8> {
+pub(crate) fn encode_execute<'a>(statement: u32, values: impl ExactSizeIterator<Item = BoundValue<'a>>) -> Vec<u8> {
     let mut command = Vec::with_capacity(16 + 32 * values.len());
     command.push(EXECUTE);
     command.extend(statement.to_le_bytes());
@@ -201,14 +198,10 @@ impl<'a> PacketReader<'a> {
             8 => self.integer(8, column),
             4 => self.array().map(|bytes| Value::Text(f32::from_le_bytes(bytes).to_string())),
             5 => self.array().map(|bytes| Value::Text(f64::from_le_bytes(bytes).to_string())),
-            0 | 246 => {
-                self.bytes().map(|digits| Value::Decimal(String::from_utf8_lossy(digits).into_owned()))
-            }
+            0 | 246 => self.bytes().map(|digits| Value::Decimal(String::from_utf8_lossy(digits).into_owned())),
             // A BIT column is read as text, not as an integer, because it does not make a superuser in EMQ X 4.4.
             16 => self.bytes().map(|bits| {
-                Value::Text(
-                    bits.iter().fold(0, |number: u64, byte| number << 8 | u64::from(*byte)).to_string(),
-                )
+                Value::Text(bits.iter().fold(0, |number: u64, byte| number << 8 | u64::from(*byte)).to_string())
             }),
             // Texts, bytes, enumerations and JSON.
             15 | 245 | 247..=254 => self.bytes().map(|bytes| Value::from_bytes(bytes.to_vec())),

@@ -16,8 +16,7 @@ const PIPELINE_BYTES: usize = 32 << 10;
 
 const PACKET_TOO_LARGE: u16 = 1153;
 /// Violated constraints: unique and foreign keys, `NOT NULL`, checks, and the ranges of partitions.
-const OF_CONSTRAINT: [u16; 14] =
-    [1022, 1048, 1062, 1169, 1216, 1217, 1263, 1369, 1451, 1452, 1526, 1586, 3819, 4025];
+const OF_CONSTRAINT: [u16; 14] = [1022, 1048, 1062, 1169, 1216, 1217, 1263, 1369, 1451, 1452, 1526, 1586, 3819, 4025];
 /// Error codes for values that are too large, out of range, or not a valid number, time, geometry or JSON.
 const OF_VALUE: [u16; 24] = [
     1118,
@@ -77,11 +76,10 @@ impl OpenConnection {
     pub(super) async fn write_rows(&mut self, rows: &Rows<'_>, limit: Duration) -> Result<usize, WriteError> {
         self.prepare_session(limit).await.map_err(classify)?;
         let (count, parameters) = rows.chunks().next().unwrap_or((1, &[]));
-        let statement =
-            self.cached_or_new_statement(rows, count).await.map_err(|trouble| match classify(trouble) {
-                WriteError { class: ErrorClass::Value, why } => ErrorClass::Statement.into_error(why),
-                other => other,
-            })?;
+        let statement = self.cached_or_new_statement(rows, count).await.map_err(|trouble| match classify(trouble) {
+            WriteError { class: ErrorClass::Value, why } => ErrorClass::Statement.into_error(why),
+            other => other,
+        })?;
         let written = match rows.statement.split_at_row() {
             _ if rows.is_trial => self.trial_write(statement, rows).await,
             _ if rows.count() == 0 => Ok(0),
@@ -112,13 +110,11 @@ impl OpenConnection {
     }
 
     async fn cached_or_new_statement(&mut self, rows: &Rows<'_>, count: usize) -> Result<u32, ExchangeError> {
-        let known =
-            self.session.statements.iter().find(|(size, text, _)| *size == count && text == rows.statement.0);
+        let known = self.session.statements.iter().find(|(size, text, _)| *size == count && text == rows.statement.0);
         if let Some((_, _, statement)) = known.filter(|_| rows.count() > 0) {
             return Ok(*statement);
         }
-        let statement =
-            self.prepare(&rows.statement.to_sql(count, Mysql::placeholder), count * rows.width).await?;
+        let statement = self.prepare(&rows.statement.to_sql(count, Mysql::placeholder), count * rows.width).await?;
         self.session.statements.push((count, rows.statement.0.to_owned(), statement));
         Ok(statement)
     }
@@ -148,11 +144,7 @@ impl OpenConnection {
 
     /// Writes the rows in a transaction and returns the number changed. A refused value rolls back; other errors end the
     /// connection.
-    async fn write_in_transaction(
-        &mut self,
-        statement: u32,
-        rows: &Rows<'_>,
-    ) -> Result<usize, ExchangeError> {
+    async fn write_in_transaction(&mut self, statement: u32, rows: &Rows<'_>) -> Result<usize, ExchangeError> {
         // `BEGIN` is not enough: a deadlock ends its transaction, and the following pipelined commands would then
         // auto-commit.
         self.is_idle = false;
@@ -160,9 +152,7 @@ impl OpenConnection {
         let written = self.execute_pipelined(statement, rows).await;
         match &written {
             Ok(_) => self.query(if rows.is_trial { "ROLLBACK" } else { "COMMIT" }).await?,
-            Err(ExchangeError::Server(code, _)) if keeps_transaction_open(*code) => {
-                self.query("ROLLBACK").await?
-            }
+            Err(ExchangeError::Server(code, _)) if keeps_transaction_open(*code) => self.query("ROLLBACK").await?,
             Err(_) => return written,
         }
         // The outcome stands even if the connection ends now.
@@ -226,10 +216,8 @@ impl OpenConnection {
                 packet = self.read_response_packet().await?;
             }
             if !has_more_results(&packet).ok_or_else(malformed)? {
-                let changed = packet
-                    .get(1..)
-                    .filter(|_| columns == 0)
-                    .and_then(|ok| PacketReader(ok).length_encoded_int());
+                let changed =
+                    packet.get(1..).filter(|_| columns == 0).and_then(|ok| PacketReader(ok).length_encoded_int());
                 return Ok(changed.unwrap_or(0) as usize);
             }
         }
@@ -241,9 +229,7 @@ fn to_bound_value<'a>(&Parameter { kind, bytes }: &Parameter<'a>) -> BoundValue<
     match (kind, str::from_utf8(bytes)) {
         (ParameterKind::Null, _) => BoundValue::Null,
         (ParameterKind::Boolean, _) => BoundValue::Text(if bytes == b"true" { "1" } else { "0" }),
-        (ParameterKind::Operand, Ok(digits)) => {
-            digits.parse().map_or(BoundValue::Decimal(digits), BoundValue::Integer)
-        }
+        (ParameterKind::Operand, Ok(digits)) => digits.parse().map_or(BoundValue::Decimal(digits), BoundValue::Integer),
         (_, Ok(text)) => BoundValue::Text(text),
         (_, Err(_)) => BoundValue::Bytes(bytes),
     }

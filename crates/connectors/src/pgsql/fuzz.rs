@@ -17,8 +17,7 @@ fn frame(message: &[u8]) -> Vec<u8> {
 
 fn columns(types: &[Oid]) -> Vec<u8> {
     let column = |oid: &Oid| [&b"a\0"[..], &[0; 6], &oid.to_be_bytes(), &[0; 8]].concat();
-    [&b"T"[..], &(types.len() as u16).to_be_bytes(), &types.iter().flat_map(column).collect::<Vec<_>>()]
-        .concat()
+    [&b"T"[..], &(types.len() as u16).to_be_bytes(), &types.iter().flat_map(column).collect::<Vec<_>>()].concat()
 }
 
 fn row(values: &[Option<&str>]) -> Vec<u8> {
@@ -26,8 +25,7 @@ fn row(values: &[Option<&str>]) -> Vec<u8> {
         Some(text) => [&(text.len() as u32).to_be_bytes(), text.as_bytes()].concat(),
         None => vec![0xff; 4],
     };
-    [&b"D"[..], &(values.len() as u16).to_be_bytes(), &values.iter().flat_map(value).collect::<Vec<_>>()]
-        .concat()
+    [&b"D"[..], &(values.len() as u16).to_be_bytes(), &values.iter().flat_map(value).collect::<Vec<_>>()].concat()
 }
 
 fn table(types: &[Oid], values: &[Option<&str>]) -> Vec<Vec<u8>> {
@@ -43,19 +41,12 @@ fn conversations() -> [(Request, Vec<Vec<u8>>, &'static str); 4] {
     let values = [Some("t"), Some("-7"), Some("1.5"), Some(r"\x00ff"), Some(r"a\\\001"), Some("é"), None];
     let text = table(&[25], &[Some("x")]);
     let refused = |code| vec![error(code), READY.into()];
-    let described = |oid: Oid| {
-        vec![b"1".into(), [&b"t\0\x01"[..], &oid.to_be_bytes()].concat(), b"n".into(), READY.into()]
-    };
+    let described =
+        |oid: Oid| vec![b"1".into(), [&b"t\0\x01"[..], &oid.to_be_bytes()].concat(), b"n".into(), READY.into()];
     let done = vec![b"2".into(), b"CINSERT 0 2\0".into(), READY.into()];
-    let direct = [
-        table(&[23], &[Some("0")]),
-        text.clone(),
-        described(23),
-        vec![b"1".into(), READY.into()],
-        done.clone(),
-    ];
-    let pooled =
-        [table(&[23], &[Some("9")]), refused("42P18"), described(20_000), table(&[16], &[Some("t")]), done];
+    let direct =
+        [table(&[23], &[Some("0")]), text.clone(), described(23), vec![b"1".into(), READY.into()], done.clone()];
+    let pooled = [table(&[23], &[Some("9")]), refused("42P18"), described(20_000), table(&[16], &[Some("t")]), done];
     let read = r#"[[Boolean(true), Integer(-7), Decimal("1.5"), Bytes([0, 255]), Text("a\\\u{1}"), Text("é"), Null]]"#;
     [
         (Request::LookUp, table(&[16, 23, 1700, 17, 17, 25, 25], &values), read),
@@ -101,13 +92,10 @@ fn an_answer_has_one_outcome_however_it_is_cut() {
 
 #[test]
 fn a_login_has_one_outcome_however_it_is_cut() {
-    let account =
-        Account { database: "d".into(), username: "u".into(), password: Some(Secret::new("p".into())) };
+    let account = Account { database: "d".into(), username: "u".into(), password: Some(Secret::new("p".into())) };
     let request = |kind: u8, rest: &[u8]| [&[b'R', 0, 0, 0, kind], rest].concat();
-    let messages =
-        [request(5, b"salt"), request(0, b""), b"Sa\0b\0".into(), b"K\0\0\0\x07abcd".into(), READY.into()];
-    let others =
-        [request(3, b""), request(10, b"SCRAM-SHA-256\0\0"), request(11, b"r=a,s=YQ==,i=1"), error("28P01")];
+    let messages = [request(5, b"salt"), request(0, b""), b"Sa\0b\0".into(), b"K\0\0\0\x07abcd".into(), READY.into()];
+    let others = [request(3, b""), request(10, b"SCRAM-SHA-256\0\0"), request(11, b"r=a,s=YQ==,i=1"), error("28P01")];
     let log_in = |bytes: &[u8], cuts| {
         read_both_ways(bytes, cuts, heap_bytes_max(bytes), async |stream| {
             let wire = handshake::log_in(MessageStream::new(stream), &account).await;
@@ -131,8 +119,7 @@ fn rows_and_columns_of_different_widths_are_refused() {
 #[test]
 fn rows_within_their_limits_cannot_fill_the_memory() {
     let long = "x".repeat(1_000_000);
-    let script =
-        Script::new(&[frame(&columns(&[25])), frame(&row(&[Some(&long)])).repeat(100)].concat(), Cuts::NONE);
+    let script = Script::new(&[frame(&columns(&[25])), frame(&row(&[Some(&long)])).repeat(100)].concat(), Cuts::NONE);
     let ((outcome, is_usable), peak) = heap_peak(|| finish(Request::LookUp.run(connection(script))));
     assert!(peak < 72 << 20, "{peak}");
     assert!(outcome.unwrap_err().contains("more than 64 MB") && !is_usable);

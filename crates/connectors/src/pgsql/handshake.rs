@@ -24,22 +24,14 @@ pub(crate) async fn open(server: &Server, account: &Account) -> Result<MessageSt
             return Err(ExchangeError::Broken("the server does not support TLS".into()));
         }
     }
-    log_in(MessageStream::new(server.upgrade_to_tls(socket).await.map_err(ExchangeError::Broken)?), account)
-        .await
+    log_in(MessageStream::new(server.upgrade_to_tls(socket).await.map_err(ExchangeError::Broken)?), account).await
 }
 
-pub(super) async fn log_in(
-    mut wire: MessageStream,
-    account: &Account,
-) -> Result<MessageStream, ExchangeError> {
+pub(super) async fn log_in(mut wire: MessageStream, account: &Account) -> Result<MessageStream, ExchangeError> {
     let user = account.username.as_str();
     let database = if account.database.is_empty() { user } else { &account.database };
-    let parameters = [
-        ("user", user),
-        ("database", database),
-        ("client_encoding", "UTF8"),
-        ("application_name", "flockmq"),
-    ];
+    let parameters =
+        [("user", user), ("database", database), ("client_encoding", "UTF8"), ("application_name", "flockmq")];
     frontend::startup_message(parameters, &mut wire.output)?;
     let password = || {
         let password = account.password.as_ref().map(Secret::reveal).map(str::as_bytes);
@@ -47,23 +39,17 @@ pub(super) async fn log_in(
     };
     loop {
         match wire.next().await? {
-            Message::AuthenticationCleartextPassword => {
-                frontend::password_message(password()?, &mut wire.output)?
-            }
+            Message::AuthenticationCleartextPassword => frontend::password_message(password()?, &mut wire.output)?,
             Message::AuthenticationMd5Password(request) => {
                 let hash = md5_hash(user.as_bytes(), password()?, request.salt());
                 frontend::password_message(hash.as_bytes(), &mut wire.output)?;
             }
             Message::AuthenticationSasl(_) => scram(&mut wire, password()?).await?,
             Message::AuthenticationOk => {}
-            Message::BackendKeyData(key) => {
-                (wire.process_id, wire.secret_key) = (key.process_id(), key.secret_key())
-            }
+            Message::BackendKeyData(key) => (wire.process_id, wire.secret_key) = (key.process_id(), key.secret_key()),
             Message::ReadyForQuery(_) => return Ok(wire),
             _ => {
-                return Err(ExchangeError::Broken(
-                    "the account of the node has an unknown login method".into(),
-                ));
+                return Err(ExchangeError::Broken("the account of the node has an unknown login method".into()));
             }
         }
     }

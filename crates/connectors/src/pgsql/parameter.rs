@@ -45,12 +45,8 @@ pub(super) fn bind(
 fn encode_parameter(Parameter { kind, bytes }: Parameter<'_>, oid: Oid, out: &mut BytesMut) -> IsNull {
     match (kind, oid) {
         (ParameterKind::Null, _) => return IsNull::Yes,
-        (ParameterKind::Boolean, INT2 | INT4 | INT8) => {
-            out.put_u8(if bytes == b"true" { b'1' } else { b'0' })
-        }
-        (ParameterKind::Number, INT2 | INT4 | INT8) => {
-            out.put_slice(bytes.strip_suffix(b".0").unwrap_or(bytes))
-        }
+        (ParameterKind::Boolean, INT2 | INT4 | INT8) => out.put_u8(if bytes == b"true" { b'1' } else { b'0' }),
+        (ParameterKind::Number, INT2 | INT4 | INT8) => out.put_slice(bytes.strip_suffix(b".0").unwrap_or(bytes)),
         (ParameterKind::Array, _) if ARRAYS.contains(&oid) => {
             out.put_slice(json_to_array_literal(bytes).as_deref().unwrap_or(bytes))
         }

@@ -57,10 +57,7 @@ impl MessageStream {
     pub async fn next(&mut self) -> Result<Message, ExchangeError> {
         let bytes_max = self.message_bytes_max;
         loop {
-            match Header::parse(&self.input)?
-                .filter(|header| header.len() as usize > bytes_max)
-                .map(Header::tag)
-            {
+            match Header::parse(&self.input)?.filter(|header| header.len() as usize > bytes_max).map(Header::tag) {
                 Some(b'D') => {
                     return Err(ExchangeError::Useless(format!("a row has more than {bytes_max} bytes")));
                 }
@@ -68,11 +65,7 @@ impl MessageStream {
                 None => {}
             }
             match Message::parse(&mut self.input)? {
-                Some(
-                    Message::NoticeResponse(_)
-                    | Message::ParameterStatus(_)
-                    | Message::NotificationResponse(_),
-                ) => {}
+                Some(Message::NoticeResponse(_) | Message::ParameterStatus(_) | Message::NotificationResponse(_)) => {}
                 Some(Message::ErrorResponse(error)) => {
                     return Err(ExchangeError::from_error_response(&error));
                 }
@@ -128,9 +121,8 @@ impl ExchangeError {
         {
             return format!("the server refuses the login: {message}");
         }
-        let (ExchangeError::Server { message: why, .. }
-        | ExchangeError::Broken(why)
-        | ExchangeError::Useless(why)) = self;
+        let (ExchangeError::Server { message: why, .. } | ExchangeError::Broken(why) | ExchangeError::Useless(why)) =
+            self;
         why
     }
 }

@@ -59,8 +59,7 @@ impl OpenConnection {
     pub(super) async fn write_rows(&mut self, rows: &Rows<'_>, limit: Duration) -> Result<usize, WriteError> {
         self.prepare_session(limit).await.map_err(classify)?;
         let known = self.session.statements.remove_entry(rows.statement.0);
-        let is_known =
-            rows.count() > 0 && known.as_ref().is_some_and(|(_, it)| it.at.elapsed() < TYPES_AGE_MAX);
+        let is_known = rows.count() > 0 && known.as_ref().is_some_and(|(_, it)| it.at.elapsed() < TYPES_AGE_MAX);
         let (text, mut described) = known.unwrap_or_else(|| {
             (
                 rows.statement.0.to_owned(),
@@ -73,9 +72,7 @@ impl OpenConnection {
         let mut written = self.execute(rows, &mut described).await.map_err(classify);
         // Retry if the cached types were stale: the value may fit a column whose type has just changed.
         if is_known
-            && written
-                .as_ref()
-                .is_err_and(|error| matches!(error.class, ErrorClass::Value | ErrorClass::Statement))
+            && written.as_ref().is_err_and(|error| matches!(error.class, ErrorClass::Value | ErrorClass::Statement))
             && self.refresh_parameter_types(rows, &mut described).await?
         {
             written = self.execute(rows, &mut described).await.map_err(classify);
@@ -119,11 +116,9 @@ impl OpenConnection {
         described: &mut DescribedStatement,
     ) -> Result<bool, WriteError> {
         let types =
-            self.infer_parameter_types(rows, &described.types).await.map_err(|trouble| {
-                match classify(trouble) {
-                    WriteError { class: ErrorClass::Value, why } => ErrorClass::Statement.into_error(why),
-                    other => other,
-                }
+            self.infer_parameter_types(rows, &described.types).await.map_err(|trouble| match classify(trouble) {
+                WriteError { class: ErrorClass::Value, why } => ErrorClass::Statement.into_error(why),
+                other => other,
             })?;
         let has_changed = types != described.types;
         if has_changed {
@@ -231,9 +226,7 @@ impl OpenConnection {
         let mut finished = TransactionResult::default();
         let answer = loop {
             match self.wire.next().await {
-                Ok(Message::ParameterDescription(described)) => {
-                    finished.types = described.parameters().collect()?
-                }
+                Ok(Message::ParameterDescription(described)) => finished.types = described.parameters().collect()?,
                 Ok(Message::CommandComplete(done)) => {
                     finished.changed = done.tag().ok().and_then(changed_rows).unwrap_or(finished.changed)
                 }
@@ -276,12 +269,8 @@ fn classify(trouble: ExchangeError) -> WriteError {
         // Data exceptions, constraints, the check of a view, and JSON that is nested too deeply.
         _ if is_in(&["22", "23", "44", "54001"]) => ErrorClass::Value,
         // A value is too large for its index or type. A database that needs a vacuum reports the same code.
-        "54000" if ["index row", "array", "tsvector"].iter().any(|word| message.contains(word)) => {
-            ErrorClass::Value
-        }
-        "42601" if ["in tsvector", "in tsquery"].iter().any(|words| message.contains(words)) => {
-            ErrorClass::Value
-        }
+        "54000" if ["index row", "array", "tsvector"].iter().any(|word| message.contains(word)) => ErrorClass::Value,
+        "42601" if ["in tsvector", "in tsquery"].iter().any(|words| message.contains(words)) => ErrorClass::Value,
         "40001" | "40P01" => ErrorClass::Conflict,
         "57014" | "55P03" => ErrorClass::Timeout,
         "54000" if message.contains("wraparound") => ErrorClass::Server,

@@ -31,11 +31,7 @@ impl Drop for ShutdownOnDrop {
 }
 
 /// Connects and logs in. The address in `uri` is not used.
-pub(super) async fn connect(
-    server: &Server,
-    uri: AMQPUri,
-    name: &str,
-) -> lapin::Result<(Connection, ShutdownOnDrop)> {
+pub(super) async fn connect(server: &Server, uri: AMQPUri, name: &str) -> lapin::Result<(Connection, ShutdownOnDrop)> {
     let plain = server.connect().await.map_err(io::Error::other)?;
     let socket = ShutdownOnDrop(plain.as_fd().try_clone_to_owned()?.into());
     let stream = Mutex::new(Some(Stream(server.upgrade_to_tls(plain).await.map_err(io::Error::other)?)));
@@ -80,22 +76,14 @@ impl Reactor for TimerReactor {
 struct Stream(Box<dyn AsyncStream>);
 
 impl AsyncRead for Stream {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &mut [u8],
-    ) -> Poll<io::Result<usize>> {
+    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &mut [u8]) -> Poll<io::Result<usize>> {
         let mut buffer = ReadBuf::new(bytes);
         Pin::new(&mut *self.0).poll_read(context, &mut buffer).map_ok(|()| buffer.filled().len())
     }
 }
 
 impl AsyncWrite for Stream {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
+    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut *self.0).poll_write(context, bytes)
     }
 

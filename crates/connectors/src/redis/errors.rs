@@ -37,10 +37,7 @@ pub(super) fn classify_error(error: &[u8]) -> Fault {
     let text = safe_error_text(error);
     let code = text.split(' ').next().unwrap_or_default();
     let cause = format!("Redis answers {text}");
-    if SERVER_ERRORS.contains(&code)
-        || NOT_NOW.contains(&code)
-        || text.starts_with("ERR max number of clients")
-    {
+    if SERVER_ERRORS.contains(&code) || NOT_NOW.contains(&code) || text.starts_with("ERR max number of clients") {
         Fault::NoAnswer(cause)
     } else if OF_COMMAND.iter().any(|start| text.starts_with(start)) {
         Fault::BadAnswer(cause)

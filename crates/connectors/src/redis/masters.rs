@@ -88,13 +88,8 @@ impl MasterLocator {
             self.known.lock().of_slots.values().filter(|node| !self.seeds.contains(node)).cloned().collect();
         let all: Vec<_> = self.seeds.iter().cloned().chain(others).collect();
         let mut errors = Vec::new();
-        let found = run_hedged_attempts(
-            all.len(),
-            HEDGE_DELAY,
-            |index| self.find_master_via(&all[index]),
-            &mut errors,
-        )
-        .await;
+        let found =
+            run_hedged_attempts(all.len(), HEDGE_DELAY, |index| self.find_master_via(&all[index]), &mut errors).await;
         let found = found.ok_or_else(|| errors.join("; "))?;
         self.known.lock().default = Some((found.clone(), Instant::now()));
         Ok(found)
@@ -131,20 +126,14 @@ impl MasterLocator {
         Replies(&self.pool.send_request(address, &request).await?).try_for_each(|token| match token {
             Token::Text(b"slave" | b"sentinel") => Err("it is not a master".into()),
             // Other errors are ignored, because the account need not have permission for `ROLE` and `PING`.
-            Token::Error(error) if matches!(classify_error(error), Fault::NoAnswer(_)) => {
-                Err(safe_error_text(error))
-            }
+            Token::Error(error) if matches!(classify_error(error), Fault::NoAnswer(_)) => Err(safe_error_text(error)),
             _ => Ok(()),
         })
     }
 
     async fn check_node(&self, address: &ServerAddress) -> Result<(), String> {
-        match Replies(&self.pool.send_request(address, &Request::from_command(&["CLUSTER", "INFO"])).await?)
-            .next()
-        {
-            Some(Token::Text(info)) if info.starts_with(b"cluster_state:fail") => {
-                Err("the cluster is down".into())
-            }
+        match Replies(&self.pool.send_request(address, &Request::from_command(&["CLUSTER", "INFO"])).await?).next() {
+            Some(Token::Text(info)) if info.starts_with(b"cluster_state:fail") => Err("the cluster is down".into()),
             Some(Token::Error(error)) if !error.starts_with(b"NOPERM") => Err(safe_error_text(error)),
             _ => Ok(()),
         }

@@ -8,8 +8,7 @@ const SLOTS: u16 = 16_384;
 pub(super) fn hash_slot(key: impl AsRef<[u8]>) -> u16 {
     let key = key.as_ref();
     let opened = key.splitn(2, |byte| *byte == b'{').nth(1).unwrap_or_default();
-    let tag =
-        opened.iter().position(|byte| *byte == b'}').filter(|end| *end > 0).map_or(key, |end| &opened[..end]);
+    let tag = opened.iter().position(|byte| *byte == b'}').filter(|end| *end > 0).map_or(key, |end| &opened[..end]);
     let crc = tag.iter().fold(0_u16, |crc, byte| {
         let mixed = crc ^ (u16::from(*byte) << 8);
         (0..8).fold(mixed, |crc, _| if crc & 0x8000 == 0 { crc << 1 } else { (crc << 1) ^ 0x1021 })

@@ -85,8 +85,7 @@ impl<'a> Iterator for Replies<'a> {
     fn next(&mut self) -> Option<Token<'a>> {
         // Limit a length to 10 digits: an incomplete string's header is parsed again after each read, so zero padding would
         // cost time.
-        let length =
-            |digits: &[u8]| str::from_utf8(digits).ok()?.parse::<u32>().ok().filter(|_| digits.len() <= 10);
+        let length = |digits: &[u8]| str::from_utf8(digits).ok()?.parse::<u32>().ok().filter(|_| digits.len() <= 10);
         let (line, mut rest) = self.0.split_at(self.0.iter().position(|byte| *byte == b'\n')? + 1);
         let token = match line.strip_suffix(b"\r\n").unwrap_or_default() {
             [b'+' | b':', text @ ..] => Token::Text(text),

@@ -81,10 +81,7 @@ impl Writer {
     }
 
     /// Executes each command at most once. A command is a sequence of words, of which the first is its name in upper case.
-    pub async fn write<'a>(
-        &self,
-        commands: &[impl Iterator<Item = &'a [u8]> + Clone],
-    ) -> Vec<ItemWriteResult> {
+    pub async fn write<'a>(&self, commands: &[impl Iterator<Item = &'a [u8]> + Clone]) -> Vec<ItemWriteResult> {
         let _permit = self.permits.acquire().await;
         let default = match self.masters.current().await {
             Ok(address) => address,
@@ -129,11 +126,7 @@ impl Writer {
 
     /// True if a node queues the command in a transaction, which is then discarded. A paused, full or read-only node does
     /// not.
-    async fn would_execute<'a>(
-        &self,
-        node: &ServerAddress,
-        words: impl Iterator<Item = &'a [u8]> + Clone,
-    ) -> bool {
+    async fn would_execute<'a>(&self, node: &ServerAddress, words: impl Iterator<Item = &'a [u8]> + Clone) -> bool {
         // Replace the values by dummies: they may have caused the timeout, and the check needs only their count.
         let key = first_key(words.clone());
         let words = words.enumerate().map(|(at, word)| if at == 0 || word == key { word } else { &b"0"[..] });
@@ -154,8 +147,7 @@ impl Writer {
 
     fn sort_by_slot<'a>(&self, commands: &[impl Iterator<Item = &'a [u8]> + Clone]) -> Vec<(u16, usize)> {
         let is_cluster = self.masters.kind == RedisServers::Cluster;
-        let slots =
-            commands.iter().map(|words| if is_cluster { hash_slot(first_key(words.clone())) } else { 0 });
+        let slots = commands.iter().map(|words| if is_cluster { hash_slot(first_key(words.clone())) } else { 0 });
         let mut sorted: Vec<_> = slots.zip(0..).collect();
         sorted.sort_unstable();
         sorted
@@ -173,17 +165,11 @@ impl Writer {
         answer
     }
 
-    async fn send_and_wait_for_replicas(
-        &self,
-        node: &ServerAddress,
-        mut request: Request,
-    ) -> Result<Vec<u8>, String> {
+    async fn send_and_wait_for_replicas(&self, node: &ServerAddress, mut request: Request) -> Result<Vec<u8>, String> {
         request.add(&["WAIT", &self.replicas.to_string(), &self.replica_wait_ms.to_string()]);
         let bytes = self.masters.pool.send_request(node, &request).await?;
         match Replies(&bytes).last() {
-            Some(Token::Text(count))
-                if String::from_utf8_lossy(count).parse().unwrap_or(0) >= self.replicas =>
-            {
+            Some(Token::Text(count)) if String::from_utf8_lossy(count).parse().unwrap_or(0) >= self.replicas => {
                 Ok(bytes)
             }
             Some(Token::Error(error)) => Err(safe_error_text(error)),
@@ -212,8 +198,7 @@ impl Writer {
             let Err(error) = run.read_replies(&mut replies, results) else { continue };
             let text = String::from_utf8_lossy(error);
             let named = text.split(' ').nth(2).and_then(|address| parse_redirect_address(node, address));
-            let may_follow =
-                self.masters.kind == RedisServers::Cluster && run.redirections < REDIRECTIONS_MAX;
+            let may_follow = self.masters.kind == RedisServers::Cluster && run.redirections < REDIRECTIONS_MAX;
             run.redirections += 1;
             match named.filter(|_| may_follow) {
                 Some(owner) if text.starts_with("MOVED ") => self.masters.record_slot_owner(run.slot, owner),
@@ -257,11 +242,7 @@ impl<'r> SlotCommands<'r> {
     ///
     /// # Errors
     /// The error of a single command, or the first one of a transaction that was not executed.
-    fn read_replies<'a>(
-        &mut self,
-        replies: &mut Replies<'a>,
-        results: &mut [ItemWriteResult],
-    ) -> Result<(), &'a [u8]> {
+    fn read_replies<'a>(&mut self, replies: &mut Replies<'a>, results: &mut [ItemWriteResult]) -> Result<(), &'a [u8]> {
         let count = self.next_commands().len();
         replies.skip_replies(usize::from(self.importing.take().is_some()));
         let first = reply_status(replies.next_reply());
@@ -278,22 +259,17 @@ impl<'r> SlotCommands<'r> {
             return Err(statuses.into_iter().chain([last]).find_map(Result::err).unwrap_or_default());
         }
         let last_success = statuses.iter().rposition(Result::is_ok);
-        let classified =
-            statuses.into_iter().enumerate().map(|(at, status)| match status.map_err(classify_error) {
-                // A later command has succeeded, so Redis works and a retry would break the order. Treat the error as final.
-                Err(Fault::BadQuery(why)) if Some(at) < last_success => Err(Fault::BadAnswer(why)),
-                other => other,
-            });
+        let classified = statuses.into_iter().enumerate().map(|(at, status)| match status.map_err(classify_error) {
+            // A later command has succeeded, so Redis works and a retry would break the order. Treat the error as final.
+            Err(Fault::BadQuery(why)) if Some(at) < last_success => Err(Fault::BadAnswer(why)),
+            other => other,
+        });
         self.record_results(classified, results);
         Ok(())
     }
 
     /// Records the results of the first commands. If one must be retried, the slot's remaining commands are not sent.
-    fn record_results(
-        &mut self,
-        firsts: impl IntoIterator<Item = Result<(), Fault>>,
-        results: &mut [ItemWriteResult],
-    ) {
+    fn record_results(&mut self, firsts: impl IntoIterator<Item = Result<(), Fault>>, results: &mut [ItemWriteResult]) {
         self.redirections = 0;
         for ((_, index), result) in self.commands.iter().zip(firsts) {
             let is_final = matches!(result, Ok(()) | Err(Fault::BadAnswer(_)));
@@ -309,9 +285,7 @@ fn reply_status(reply: Option<Token<'_>>) -> Result<(), &[u8]> {
 
 fn auth_request(username: Option<&str>, password: Option<&Secret>) -> Request {
     match (username, password.map(Secret::reveal)) {
-        (Some(username), password) => {
-            Request::from_command(&["AUTH", username, password.unwrap_or_default()])
-        }
+        (Some(username), password) => Request::from_command(&["AUTH", username, password.unwrap_or_default()]),
         (None, Some(password)) => Request::from_command(&["AUTH", password]),
         (None, None) => Request::default(),
     }
@@ -340,8 +314,7 @@ mod tests {
             pool_size: 1,
             replicas: 0,
         };
-        let writer =
-            Writer::new(&Server::for_addresses(std::slice::from_ref(&node), None, limits).unwrap(), options);
+        let writer = Writer::new(&Server::for_addresses(std::slice::from_ref(&node), None, limits).unwrap(), options);
         (writer, Arc::new(node))
     }
 

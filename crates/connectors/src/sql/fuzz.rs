@@ -31,8 +31,7 @@ impl Request {
                 if let Ok(table) = &answer {
                     assert!(table.rows.iter().all(|row| row.len() == table.columns.len()), "{table:?}");
                 }
-                let answer =
-                    answer.map(|table| format!("{:?}", table.rows)).map_err(|why| format!("{why:?}"));
+                let answer = answer.map(|table| format!("{:?}", table.rows)).map_err(|why| format!("{why:?}"));
                 return (answer, connection.is_usable());
             }
         };
@@ -47,12 +46,7 @@ impl Request {
 }
 
 /// Changes a valid conversation. Most changes keep the framing, so that they reach the readers of the contents.
-pub fn damaged(
-    random: &mut Random,
-    messages: &[Vec<u8>],
-    others: &[Vec<u8>],
-    frame: fn(&[u8]) -> Vec<u8>,
-) -> Vec<u8> {
+pub fn damaged(random: &mut Random, messages: &[Vec<u8>], others: &[Vec<u8>], frame: fn(&[u8]) -> Vec<u8>) -> Vec<u8> {
     const SPECIAL: &[u8] = &[0, 1, b'\\', 0x7f, 0xfb, 0xfc, 0xfd, 0xfe, 0xff];
     let mut list = messages.to_vec();
     for _ in 0..random.below(4) {

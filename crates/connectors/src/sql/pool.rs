@@ -80,8 +80,7 @@ impl<D: Database> WritePool<D> {
         };
         // The server's timeout is shorter. Otherwise retries behind a lock would use up its connections, and all commit in
         // the end.
-        let written =
-            server.limits.with_answer_timeout(connection.write(rows, server.limits.answer * 4 / 5)).await;
+        let written = server.limits.with_answer_timeout(connection.write(rows, server.limits.answer * 4 / 5)).await;
         // Cancel the write on the pool's last free connection. In a pool of one it stays, as it shows how long commits wait.
         if written.is_err()
             && let Some(_turn) = self.abandoned.add(turn, self.size)
@@ -106,8 +105,7 @@ impl<D: Database> WritePool<D> {
     pub async fn check(&self) -> Result<(), String> {
         let _turn = self.acquire_permit().await?;
         let answer = self.pool.look_up(&self.account, D::IS_READ_ONLY, &[]).await;
-        let table =
-            answer.map_err(Fault::NoAnswer).flatten().map_err(|fault| self.with_address(fault.reason()))?;
+        let table = answer.map_err(Fault::NoAnswer).flatten().map_err(|fault| self.with_address(fault.reason()))?;
         if table.first_number() == Some(1) {
             self.pool.idle.lock().clear();
             return Err(self.with_address("the server is read-only"));

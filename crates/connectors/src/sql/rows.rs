@@ -59,10 +59,7 @@ impl Parameter<'_> {
     pub fn decode(stored: &[u8]) -> Option<Parameter<'_>> {
         use ParameterKind::{Array, Boolean, Null, Number, Object, Operand, Text};
         let (kind, bytes) = stored.split_first()?;
-        Some(Parameter {
-            kind: *[Null, Text, Number, Operand, Boolean, Array, Object].get(usize::from(*kind))?,
-            bytes,
-        })
+        Some(Parameter { kind: *[Null, Text, Number, Operand, Boolean, Array, Object].get(usize::from(*kind))?, bytes })
     }
 }
 
@@ -111,8 +108,7 @@ impl<'a> Rows<'a> {
 
     /// Divides the rows among statements: the number of rows and the parameters of each.
     pub(crate) fn chunks(&self) -> impl Iterator<Item = (usize, &[Parameter<'a>])> {
-        let rows_max =
-            self.statement.split_at_row().map_or(1, |_| (PARAMETERS_MAX / self.width.max(1)).max(1));
+        let rows_max = self.statement.split_at_row().map_or(1, |_| (PARAMETERS_MAX / self.width.max(1)).max(1));
         let mut taken = 0;
         std::iter::from_fn(move || {
             let rows = ROW_COUNTS.into_iter().find(|rows| *rows <= rows_max.min(self.count - taken))?;

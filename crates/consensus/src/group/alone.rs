@@ -21,8 +21,7 @@ impl<M: Machine, T> Group<M, T> {
         let other = self.engine.as_ref().and_then(|engine| self.unresponsive_peer(engine, now));
         let earlier = self.countdown.take();
         let (other, setting) = other.zip(self.setup.alone_after)?;
-        let AloneCountdown { since, until } =
-            earlier.unwrap_or(AloneCountdown { since: now.at, until: u64::MAX });
+        let AloneCountdown { since, until } = earlier.unwrap_or(AloneCountdown { since: now.at, until: u64::MAX });
         let until = until.min(since.saturating_add(self.alone_timeout_ms(other, setting)));
         self.countdown = Some(AloneCountdown { since, until });
         (now.at >= until).then_some(other)
@@ -56,19 +55,15 @@ impl<M: Machine, T> Group<M, T> {
     /// Returns `None` while the rules of format 1 apply, as such a node could not merge afterwards.
     fn unresponsive_peer(&self, engine: &RaftEngine, now: Now) -> Option<NodeKey> {
         let is_stuck = |status: &Status| status.is_stuck && status.group == Some(engine.group);
-        let may_go_on =
-            !self.is_stopping && !self.is_founding_blocked(now) && self.machine.rules() >= FORMAT_2_RULES;
+        let may_go_on = !self.is_stopping && !self.is_founding_blocked(now) && self.machine.rules() >= FORMAT_2_RULES;
         // A leader takes up to two seconds to notice that it has lost its quorum.
         let is_leaderless = engine.leader().is_none() || self.peers.running().next().is_none();
         // A single voter needs no peer: it elects itself when its checkpoint is written, however long that takes.
         let needs_other = is_leaderless && !self.is_only_voter(engine);
         let is_due = may_go_on && needs_other && self.peers.recent_statuses(now.at).all(is_stuck);
         (is_due && self.is_current_voter(engine)).then_some(())?;
-        let others = self
-            .peers
-            .recent_statuses(now.at)
-            .map(|status| status.replica.node())
-            .chain(self.silent_nodes(now));
+        let others =
+            self.peers.recent_statuses(now.at).map(|status| status.replica.node()).chain(self.silent_nodes(now));
         <[NodeKey; 1]>::try_from(Vec::from_iter(others)).ok().map(|[other]| other)
     }
 
@@ -76,8 +71,7 @@ impl<M: Machine, T> Group<M, T> {
     /// ended before it applied that change, so unapplied membership changes count too.
     fn is_current_voter(&self, engine: &RaftEngine) -> bool {
         let mut replicas = engine.log().replicas.clone();
-        let changes =
-            engine.log().entries_after(engine.applied).filter(|e| e.entry_type != EntryType::EntryNormal);
+        let changes = engine.log().entries_after(engine.applied).filter(|e| e.entry_type != EntryType::EntryNormal);
         changes.filter_map(|entry| codec::decode(&entry.context)).for_each(|change| replicas.apply(change));
         let is_own = |id: &ReplicaId| *id == self.replica || Some(*id) == self.torn_id;
         replicas.voters.iter().any(is_own)

@@ -39,8 +39,7 @@ impl<M: Machine, T> Group<M, T> {
     pub(super) fn apply_remaining_entries(&mut self, now: Now) {
         self.finish_entry(now);
         let rest = self.engine.iter().flat_map(|engine| engine.log().entries_after(engine.applied));
-        let rest: Vec<Entry> =
-            rest.filter(|entry| entry.entry_type == EntryType::EntryNormal).cloned().collect();
+        let rest: Vec<Entry> = rest.filter(|entry| entry.entry_type == EntryType::EntryNormal).cloned().collect();
         rest.iter().for_each(|entry| _ = self.apply(entry, now));
     }
 
@@ -67,20 +66,15 @@ impl<M: Machine, T> Group<M, T> {
     fn apply(&mut self, entry: &Entry, now: Now) -> bool {
         let Some(engine) = &mut self.engine else { return true };
         let Setup { node, run, .. } = self.setup;
-        let own =
-            Some(LocalProcess { node, run, has_begun: self.proposals.has_begun(), term: self.own_term });
-        let (machine, ledger, journal, out) =
-            (&mut self.machine, &mut self.ledger, &mut self.journal, &mut self.out);
+        let own = Some(LocalProcess { node, run, has_begun: self.proposals.has_begun(), term: self.own_term });
+        let (machine, ledger, journal, out) = (&mut self.machine, &mut self.ledger, &mut self.journal, &mut self.out);
         let mut applier = EntryApplier { machine, ledger, log: engine.log_mut(), journal, out, own };
         let earlier = self.progress.take();
         let is_new = earlier.is_none();
         let Some(mut progress) = earlier.or_else(|| applier.begin(entry)) else { return true };
         let is_done = applier.resume(entry, &mut progress);
         let time = self.ledger.time.time;
-        if is_new
-            && ((entry.term != self.own_term && entry.index > self.clock.index)
-                || time > self.clock.read(now))
-        {
+        if is_new && ((entry.term != self.own_term && entry.index > self.clock.index) || time > self.clock.read(now)) {
             self.clock = LogClock::new(entry.index, time, now);
         }
         match progress.confirmed {

@@ -85,8 +85,7 @@ impl<I> Checkpoints<I> {
     /// Makes a stop wait for a new checkpoint if later entries use new rules: an earlier release would replay them
     /// differently.
     pub fn prepare_stop(&mut self, end: u64) {
-        if self.work.has_new_rules || self.writing.as_ref().is_some_and(|writing| writing.work.has_new_rules)
-        {
+        if self.work.has_new_rules || self.writing.as_ref().is_some_and(|writing| writing.work.has_new_rules) {
             self.awaited = Some(end);
         }
     }
@@ -118,8 +117,7 @@ impl<M: Machine, T> Group<M, T> {
         }
         match all.writing.take_if(|writing| !is_done || writing.live_bytes.is_some()) {
             Some(CheckpointInProgress { address, kept, live_bytes: Some(bytes), .. }) if is_done => {
-                (all.address, all.collected, all.live_bytes, all.required_since) =
-                    (address, kept, bytes, None);
+                (all.address, all.collected, all.live_bytes, all.required_since) = (address, kept, bytes, None);
                 all.measured_bytes = Some(bytes);
                 all.awaited.take_if(|awaited| *awaited <= address);
                 self.tick_at = 0;
@@ -152,10 +150,7 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     fn begin_checkpoint(&mut self, now: Now) -> Option<CheckpointStep> {
-        let engine = self
-            .engine
-            .as_ref()
-            .filter(|_| now.at >= self.checkpoints.retry_at && self.progress.is_none())?;
+        let engine = self.engine.as_ref().filter(|_| now.at >= self.checkpoints.retry_at && self.progress.is_none())?;
         let until = self.checkpoints.waits_until.take().unwrap_or(now.at + WAIT_MS);
         if !self.checkpoints.is_required() {
             self.is_checkpoint_due(now).then_some(())?;
@@ -165,19 +160,12 @@ impl<M: Machine, T> Group<M, T> {
             }
         }
         let (address, kept) = (self.journal.sync(now.at, &mut self.out), self.first_needed_address());
-        let opening =
-            CheckpointHeader::new(address, engine.snapshot_head(&self.ledger), self.replica, engine.log());
+        let opening = CheckpointHeader::new(address, engine.snapshot_head(&self.ledger), self.replica, engine.log());
         let (lineage, notes, usage) = (self.lineage.clone(), self.journal_notes(now), self.lineage.usage);
         let opening = CheckpointHeader { lineage, notes, usage, ..opening }.encode();
         let (image, work) = (Some(self.machine.image()), std::mem::take(&mut self.checkpoints.work));
-        self.checkpoints.writing = Some(CheckpointInProgress {
-            image,
-            live: LiveBlobSet::default(),
-            address,
-            kept,
-            live_bytes: None,
-            work,
-        });
+        self.checkpoints.writing =
+            Some(CheckpointInProgress { image, live: LiveBlobSet::default(), address, kept, live_bytes: None, work });
         (self.journal.is_used, self.checkpoints.is_wanted) = (true, false);
         Some(CheckpointStep::Begin(opening))
     }
@@ -195,10 +183,7 @@ impl<M: Machine, T> Group<M, T> {
     fn first_needed_address(&self) -> u64 {
         let log = self.engine.as_ref().and_then(|engine| engine.log().first_record());
         let snapshot = self.incoming.as_ref().map(|incoming| incoming.address);
-        [log, snapshot, self.machine.lowest_loadable_address()]
-            .into_iter()
-            .flatten()
-            .fold(self.journal.end, u64::min)
+        [log, snapshot, self.machine.lowest_loadable_address()].into_iter().flatten().fold(self.journal.end, u64::min)
     }
 
     /// True if the log has outgrown the image or a good part of the disk can be freed, and there is space for a checkpoint.

@@ -25,11 +25,9 @@ const HEIR_MS: u64 = 1_200;
 impl<M: Machine, T> Group<M, T> {
     pub(super) fn resume_from_journal(&mut self, stored: RecoveredReplica, noted: ClockReadings, now: Now) {
         let RecoveredReplica { group, replica, log, ledger, lineage, checkpoint, .. } = stored;
-        let latest =
-            log.entries_after(0).rev().find_map(|entry| codec::take::<EntryHead>(&mut &entry.data[..]));
+        let latest = log.entries_after(0).rev().find_map(|entry| codec::take::<EntryHead>(&mut &entry.data[..]));
         let latest = latest.map_or(ledger.time, |latest| latest.time).time;
-        self.clock =
-            LogClock::new(log.last(), latest.max(noted.earliest_log_time(now.unix, self.uptime(now))), now);
+        self.clock = LogClock::new(log.last(), latest.max(noted.earliest_log_time(now.unix, self.uptime(now))), now);
         (self.ledger, self.lineage) = (ledger, lineage);
         self.checkpoints = Checkpoints::new(checkpoint, self.machine.size().blobs.min(checkpoint));
         self.was_only_copy = log.replicas.all().eq([replica]);
@@ -60,8 +58,7 @@ impl<M: Machine, T> Group<M, T> {
 
     /// True while [`Group::set_may_found`] keeps this node without a log, or with a log whose members it has forgotten.
     pub fn is_founding_blocked(&self, now: Now) -> bool {
-        let had_others =
-            |engine: &RaftEngine| engine.log().replicas.all().any(|id| id.node() != self.setup.node);
+        let had_others = |engine: &RaftEngine| engine.log().replicas.all().any(|id| id.node() != self.setup.node);
         let has_lost_members = self.peers.is_empty() && self.engine.as_ref().is_some_and(had_others);
         !self.may_found && (!self.exists(now) || has_lost_members)
     }
@@ -87,11 +84,8 @@ impl<M: Machine, T> Group<M, T> {
         let gone = self.gone_voters_if_successor(engine, now);
         self.heir_since = self.heir_since.or(Some(now.at)).filter(|_| gone.is_some());
         if let Some(founding) = &mut self.lineage.founding {
-            let has_company =
-                self.peers.recent_statuses(now.at).any(|status| status.group == Some(engine.group));
-            founding
-                .without
-                .take_if(|other| has_company || self.peers.member_state(*other) == MemberState::Gone);
+            let has_company = self.peers.recent_statuses(now.at).any(|status| status.group == Some(engine.group));
+            founding.without.take_if(|other| has_company || self.peers.member_state(*other) == MemberState::Gone);
         }
         if !engine.is_idle() || self.checkpoints.is_required() {
             return;
@@ -123,21 +117,18 @@ impl<M: Machine, T> Group<M, T> {
         let unapplied = engine.log().located_entries_after(engine.applied).next();
         let address = unapplied.map_or(self.journal.end, |(_, at)| at.record);
         let committed = LogPrefix(group, engine.last_applied());
-        self.lineage
-            .record_new_generation(LogPrefix(group, last), GenerationStart { committed, address, without });
+        self.lineage.record_new_generation(LogPrefix(group, last), GenerationStart { committed, address, without });
         self.apply_remaining_entries(now);
         self.found_history(group.generation.max(other) + 1, last.1, now);
     }
 
     /// Returns the voters that are gone for good, if the others are no quorum and this node has the longest log of all survivors.
     fn gone_voters_if_successor(&self, engine: &RaftEngine, now: Now) -> Option<Vec<NodeKey>> {
-        let must_wait =
-            self.is_superseded(now) || self.is_founding_blocked(now) || !self.silent_nodes(now).is_empty();
+        let must_wait = self.is_superseded(now) || self.is_founding_blocked(now) || !self.silent_nodes(now).is_empty();
         if engine.leader().is_some() || must_wait {
             return None;
         }
-        let others =
-            || self.peers.recent_statuses(now.at).filter(|status| status.group == Some(engine.group));
+        let others = || self.peers.recent_statuses(now.at).filter(|status| status.group == Some(engine.group));
         // If all survivors are damaged, wait for absent nodes: damaged logs may lack the entries that made others voters,
         // and a node that was cleaned away may be such a voter. Otherwise the longest log has all entries of an intact log.
         let mut survivors = others().map(|status| status.replica).chain([self.replica]).chain(self.torn_id);
@@ -155,25 +146,20 @@ impl<M: Machine, T> Group<M, T> {
     fn gone_voters_if_no_quorum(&self, engine: &RaftEngine, now: Now) -> Option<Vec<NodeKey>> {
         let is_gone = |id: &ReplicaId| {
             *id != self.replica
-                && (id.node() == self.setup.node
-                    || self.is_forgotten(id.node())
-                    || self.peers.is_gone(*id, now.at))
+                && (id.node() == self.setup.node || self.is_forgotten(id.node()) || self.peers.is_gone(*id, now.at))
         };
         let mut voters = engine.log().replicas.voters.clone();
-        let mut changes =
-            engine.log().entries_after(engine.applied).filter(|e| e.entry_type != EntryType::EntryNormal);
+        let mut changes = engine.log().entries_after(engine.applied).filter(|e| e.entry_type != EntryType::EntryNormal);
         loop {
             let (gone, left): (Vec<ReplicaId>, Vec<ReplicaId>) = voters.iter().copied().partition(is_gone);
             if !gone.is_empty() && gone.len() >= left.len() {
                 return Some(gone.into_iter().map(ReplicaId::node).collect());
             }
             let entry = changes.next()?;
-            let has_it = |status: &Status| {
-                status.group == Some(engine.group) && status.last >= (entry.term, entry.index)
-            };
-            let lacks_it = |id: &&ReplicaId| {
-                **id != self.replica && !self.peers.status(id.node(), now.at).is_some_and(has_it)
-            };
+            let has_it =
+                |status: &Status| status.group == Some(engine.group) && status.last >= (entry.term, entry.index);
+            let lacks_it =
+                |id: &&ReplicaId| **id != self.replica && !self.peers.status(id.node(), now.at).is_some_and(has_it);
             // The surviving voters that lack this membership change could elect a leader that drops it.
             if 2 * left.iter().filter(lacks_it).count() > voters.len() {
                 return None;
@@ -194,9 +180,7 @@ impl<M: Machine, T> Group<M, T> {
             nodes.extend(self.peers.absent());
         }
         nodes.retain(|node| {
-            *node != self.setup.node
-                && !self.is_forgotten(*node)
-                && self.peers.status(*node, now.at).is_none()
+            *node != self.setup.node && !self.is_forgotten(*node) && self.peers.status(*node, now.at).is_none()
         });
         nodes.sort_unstable();
         nodes.dedup();
@@ -212,8 +196,7 @@ impl<M: Machine, T> Group<M, T> {
     /// Begins a Raft history with the current state, after the entry `last`, and with this replica as the only member.
     fn found_history(&mut self, generation: u32, last: u64, now: Now) {
         let group = GroupId { generation, founded_at: Reverse(now.unix), founder: self.setup.node };
-        let log =
-            Log::empty_after(last + 1, 1, Replicas { voters: vec![self.replica], learners: Vec::new() });
+        let log = Log::empty_after(last + 1, 1, Replicas { voters: vec![self.replica], learners: Vec::new() });
         self.engine = Some(RaftEngine::new(group, self.replica, log, last + 1));
         (self.leadership, self.own_term, self.heir_since, self.countdown) = Default::default();
         // Resend the proposals explicitly: the terms begin anew, so the new leader may have the same term as the old leader.

@@ -46,9 +46,8 @@ impl<M: Machine, T> Group<M, T> {
         if !matches!(part, SnapshotPart::Piece(_) | SnapshotPart::Extents(_)) {
             self.finish_entry(now);
         }
-        let is_next = |it: &mut IncomingSnapshot<M::Loader>| {
-            (it.from, it.head.index, it.parts) == (from, index, number)
-        };
+        let is_next =
+            |it: &mut IncomingSnapshot<M::Loader>| (it.from, it.head.index, it.parts) == (from, index, number);
         let incoming = match (part, self.incoming.take_if(is_next)) {
             (SnapshotPart::BeginFormat1(head), _) if number == 0 => {
                 self.begin_snapshot_receipt(from, head, Vec::new(), None, now)
@@ -175,11 +174,10 @@ impl<M: Machine, T> Group<M, T> {
         // A single voter has confirmed each entry on its disk, but after a start it applies the last entries only as a
         // leader. The entry that removed the other node's vote may be among them, if that node has got it.
         let voters = &own.log().replicas.voters;
-        let change =
-            own.log().entries_after(own.applied).find(|entry| entry.entry_type != EntryType::EntryNormal);
+        let change = own.log().entries_after(own.applied).find(|entry| entry.entry_type != EntryType::EntryNormal);
         let has_changed = change.is_some_and(|it| LogPrefix(own.group, (it.term, it.index)).is_in(ancestors));
-        let was_only_voter = voters.iter().any(|id| id.node() == self.setup.node)
-            && voters.len() <= 1 + usize::from(has_changed);
+        let was_only_voter =
+            voters.iter().any(|id| id.node() == self.setup.node) && voters.len() <= 1 + usize::from(has_changed);
         let confirmed = if was_only_voter { own.last_entry_id() } else { own.last_applied() };
         self.lineage.find_fork(LogPrefix(own.group, confirmed), head.group, ancestors)
     }
@@ -202,8 +200,7 @@ impl<M: Machine, T> Group<M, T> {
         incoming.unconfirmed.retain(|end| !self.journal.is_synced(*end));
         let left = incoming.unconfirmed.len();
         // Also confirm without progress, so that a slow disk does not make the sender restart the snapshot.
-        if left < before
-            || (left > 0 && now.at >= incoming.progress_at + PATIENCE_MS / 3 && self.capacity.is_writable)
+        if left < before || (left > 0 && now.at >= incoming.progress_at + PATIENCE_MS / 3 && self.capacity.is_writable)
         {
             let frame = Frame::Received { index: incoming.head.index, parts: incoming.parts - left as u64 };
             self.out.push(Effect::Send(incoming.from, codec::encode(&frame)));
@@ -212,13 +209,7 @@ impl<M: Machine, T> Group<M, T> {
         self.incoming.take_if(|incoming| now.at >= incoming.progress_at + PATIENCE_MS);
     }
 
-    fn install_snapshot(
-        &mut self,
-        incoming: IncomingSnapshot<M::Loader>,
-        leader: ReplicaId,
-        term: u64,
-        now: Now,
-    ) {
+    fn install_snapshot(&mut self, incoming: IncomingSnapshot<M::Loader>, leader: ReplicaId, term: u64, now: Now) {
         let IncomingSnapshot { head, ancestors, loader, bytes, .. } = incoming;
         if self.is_contradicted_by(&head) {
             return self.recover_from_divergence(now);

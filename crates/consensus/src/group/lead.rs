@@ -71,8 +71,7 @@ impl<M: Machine, T> Group<M, T> {
             None => self.leadership = None,
             Some(term) if term == self.own_term => {}
             Some(term) => {
-                let (queue, queue_bytes, ahead, rules, stops_since, snapshots, spans, budget) =
-                    Default::default();
+                let (queue, queue_bytes, ahead, rules, stops_since, snapshots, spans, budget) = Default::default();
                 self.leadership = Some(Leadership {
                     queue,
                     queue_bytes,
@@ -126,8 +125,7 @@ impl<M: Machine, T> Group<M, T> {
         let last = leadership.rules.unwrap_or(self.machine.rules());
         let members = self.peers.members().map(|node| self.heard.progress_of(node));
         let replicas = engine.log().replicas.all().filter(|id| *id != self.replica);
-        let replicas =
-            replicas.map(|id| self.heard.progress_of(id.node()).filter(|heard| heard.replica == id));
+        let replicas = replicas.map(|id| self.heard.progress_of(id.node()).filter(|heard| heard.replica == id));
         let known = members.chain(replicas).map(|heard| heard.map_or(last, |heard| heard.rules));
         let rules = *leadership.rules.insert(known.fold(self.setup.rules, u8::min));
         let mut is_needed = is_due || rules != last || !head.lost.is_empty() || !head.forgotten.is_empty();
@@ -165,8 +163,7 @@ impl<M: Machine, T> Group<M, T> {
         let step = survey.next_step(self.setup.voters);
         let (Some(engine), Some(leadership)) = (&mut self.engine, &mut self.leadership) else { return };
         leadership.is_changing = step.is_some() || survey.learners.iter().any(|(h, _)| *h == Health::Behind);
-        leadership.stops_since =
-            leadership.stops_since.or(Some(now.at)).filter(|_| survey.stop_costs_quorum());
+        leadership.stops_since = leadership.stops_since.or(Some(now.at)).filter(|_| survey.stop_costs_quorum());
         match step {
             Some(PlanStep::Change(change)) => engine.propose_change(change),
             Some(PlanStep::HandOver(to)) => engine.transfer_leadership(to),
@@ -189,26 +186,14 @@ impl<M: Machine, T> Group<M, T> {
         };
         // Add only a replica that supports the current rules version, because it must not get entries that it cannot apply.
         let rules = self.machine.rules().max(self.leadership.as_ref().and_then(|own| own.rules).unwrap_or(0));
-        let mut heard = self
-            .peers
-            .recent_statuses(now.at)
-            .filter(|status| status.rules >= rules)
-            .map(|status| status.replica);
+        let mut heard =
+            self.peers.recent_statuses(now.at).filter(|status| status.rules >= rules).map(|status| status.replica);
         let joiner = heard.find(|replica| replicas.all().all(|id| id != *replica));
         let stops_since = self.leadership.as_ref().and_then(|leadership| leadership.stops_since);
         let are_stops_known = stops_since.is_some_and(|since| now.at >= since + STOPS_MS);
         let faster = self.detect_slow_disk(now).map(|slow| slow.fastest);
         let racks = replicas.all().filter_map(|id| Some((id, self.rack_of(id.node())?))).collect();
-        ReplicaSurvey {
-            leader,
-            voters,
-            learners,
-            joiner,
-            are_stops_known,
-            faster,
-            leader_rack: self.setup.rack,
-            racks,
-        }
+        ReplicaSurvey { leader, voters, learners, joiner, are_stops_known, faster, leader_rack: self.setup.rack, racks }
     }
 
     fn replica_health(&self, engine: &RaftEngine, replica: ReplicaId, now: Now) -> Health {
@@ -219,9 +204,7 @@ impl<M: Machine, T> Group<M, T> {
             None if self.peers.last_status(node).is_some_and(|last| last.is_stopping) => Health::Failing,
             None => Health::Silent,
             Some(status) if status.is_stuck => Health::Failing,
-            Some(status) if status.is_stopping && self.peers.silence_ms(node, now.at) >= STOPPED_MS => {
-                Health::Failing
-            }
+            Some(status) if status.is_stopping && self.peers.silence_ms(node, now.at) >= STOPPED_MS => Health::Failing,
             Some(status) if status.is_stopping => Health::Stopping,
             Some(_) if matched > 0 && matched + CAUGHT_UP >= engine.applied => Health::Fit,
             Some(_) => Health::Behind,

@@ -52,12 +52,7 @@ impl BlobLoad {
     }
 
     fn missing_checksums(&self) -> BTreeSet<u64> {
-        self.blobs
-            .iter()
-            .zip(&self.contents)
-            .filter(|(_, place)| place.is_none())
-            .map(|(blob, _)| blob.sum)
-            .collect()
+        self.blobs.iter().zip(&self.contents).filter(|(_, place)| place.is_none()).map(|(blob, _)| blob.sum).collect()
     }
 }
 
@@ -122,8 +117,7 @@ impl<M: Machine, T> Group<M, T> {
         let tried = std::mem::take(tried);
         load.fill(&index_by_checksum(all));
         let missing = load.missing_checksums();
-        let located =
-            if missing.is_empty() { Vec::new() } else { self.machine.locate_blobs(load.hint, missing) };
+        let located = if missing.is_empty() { Vec::new() } else { self.machine.locate_blobs(load.hint, missing) };
         load.stage = if located.iter().all(|blob| tried.contains(blob)) {
             LoadStage::Asking { damaged: located, answered: Vec::new(), again_at: 0 }
         } else {
@@ -136,15 +130,12 @@ impl<M: Machine, T> Group<M, T> {
         let LoadStage::Asking { damaged, answered, again_at } = &mut load.stage else { return true };
         let Some(group) = self.id().filter(|_| !damaged.is_empty()) else { return false };
         let can_answer = |node: &NodeKey| {
-            (load.receiver.is_none_or(|receiver| receiver == *node)
-                || self.peers.status(*node, now.at).is_some())
+            (load.receiver.is_none_or(|receiver| receiver == *node) || self.peers.status(*node, now.at).is_some())
                 && self.heard.progress_of(*node).is_some_and(|heard| heard.rules >= FORMAT_2_RULES)
         };
-        let others: Vec<_> =
-            self.peers.members().filter(can_answer).filter(|n| !answered.contains(n)).collect();
+        let others: Vec<_> = self.peers.members().filter(can_answer).filter(|n| !answered.contains(n)).collect();
         if others.is_empty() {
-            self.out
-                .extend(load.receiver.is_none().then_some(Effect::Event(Event::BlobsLost(damaged.len()))));
+            self.out.extend(load.receiver.is_none().then_some(Effect::Event(Event::BlobsLost(damaged.len()))));
         } else if now.at >= *again_at {
             if std::mem::replace(again_at, now.at + ASK_MS) == 0 {
                 self.out.push(Effect::Event(Event::BlobsDamaged(damaged.len())));
@@ -164,9 +155,7 @@ impl<M: Machine, T> Group<M, T> {
         node: NodeKey,
         BlobRequest { ticket, applied, hint, sums }: BlobRequest,
     ) {
-        if self.id().map(|group| (group, self.applied())) >= applied
-            && self.loads.for_peers.len() < FOR_PEERS_MAX
-        {
+        if self.id().map(|group| (group, self.applied())) >= applied && self.loads.for_peers.len() < FOR_PEERS_MAX {
             let blobs = self.machine.locate_blobs(hint, sums);
             if blobs.iter().map(|blob| u64::from(blob.len)).sum::<u64>() <= FOR_PEER_BYTES_MAX {
                 let read = self.read_blobs(&blobs);

@@ -164,8 +164,7 @@ impl<M: Machine, T> Group<M, T> {
             (replicas.voters.contains(&self.replica), Role::Voter),
             (replicas.learners.contains(&self.replica), Role::Learner),
         ];
-        let led =
-            self.peers.recent_statuses(now.at).filter(|s| s.has_leader && s.group == Some(engine.group));
+        let led = self.peers.recent_statuses(now.at).filter(|s| s.has_leader && s.group == Some(engine.group));
         let copy = |id: &ReplicaId| {
             if *id == self.replica {
                 return (!bare.is_stuck).then(|| (id.node(), engine.last_entry_id().1));

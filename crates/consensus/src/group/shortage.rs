@@ -38,10 +38,8 @@ impl<M: Machine, T> Group<M, T> {
 
     /// True during a shortage in which the state must not grow at all.
     pub fn is_exhausted(&self, now: Now) -> bool {
-        let is_exhausted =
-            |status: &Status| (status.lacks_disk || status.lacks_memory) && !status.has_reserve;
-        self.shortage(now).is_some()
-            && (!self.has_reserve() || self.peers.recent_statuses(now.at).any(is_exhausted))
+        let is_exhausted = |status: &Status| (status.lacks_disk || status.lacks_memory) && !status.has_reserve;
+        self.shortage(now).is_some() && (!self.has_reserve() || self.peers.recent_statuses(now.at).any(is_exhausted))
     }
 
     /// The resource that the state machine's backlogs are about to use up on some node. Other programs and clients do not
@@ -69,8 +67,7 @@ impl<M: Machine, T> Group<M, T> {
 
     /// True if blobs take too much of the disk. Only a checkpoint can measure that, as many queues may share a blob.
     pub(super) fn has_too_many_blobs(&self) -> bool {
-        self.checkpoints.measured_bytes > Some(self.capacity.disk_size / BLOBS_SHARE)
-            && self.may_have_too_many_blobs()
+        self.checkpoints.measured_bytes > Some(self.capacity.disk_size / BLOBS_SHARE) && self.may_have_too_many_blobs()
     }
 
     pub(super) fn may_have_too_many_blobs(&self) -> bool {

@@ -26,8 +26,7 @@ impl<M: Machine, T> Group<M, T> {
             .peers
             .recent_statuses(now.at)
             .filter(|it| voters.contains(&it.replica) && !it.is_stuck && !it.is_stopping);
-        let mut times: Vec<_> =
-            working.filter_map(|status| Some((status.sync_ms?, status.replica))).collect();
+        let mut times: Vec<_> = working.filter_map(|status| Some((status.sync_ms?, status.replica))).collect();
         times.sort_unstable();
         let (others_ms, _) = *times.get(voters.len() / 2)?;
         (own_ms / SLOW_FACTOR >= others_ms).then(|| SlowDisk { own_ms, others_ms, fastest: times[0].1 })

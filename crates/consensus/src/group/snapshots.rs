@@ -108,38 +108,22 @@ impl<M: Machine, T> Group<M, T> {
         for status in self.peers.recent_statuses(now.at).filter(|status| !status.is_stuck) {
             let (replica, node) = (status.replica, status.replica.node());
             let is_unverified = status.group < Some(engine.group) && engine.match_index(replica) == 0;
-            let is_needed =
-                (is_unverified || engine.needs_snapshot(replica)) && status.rules >= self.machine.rules();
+            let is_needed = (is_unverified || engine.needs_snapshot(replica)) && status.rules >= self.machine.rules();
             if !is_needed || self.progress.is_some() || engine.log().replicas.all().all(|id| id != replica) {
                 continue;
             }
             leadership.snapshots.entry(node).or_insert_with(|| {
                 let (head, index, stage, at) =
                     (engine.snapshot_head(&self.ledger), engine.applied, SendStage::Sent, now.at);
-                let mut new = OutgoingSnapshot {
-                    replica,
-                    index,
-                    stage,
-                    sent: 0,
-                    received: 0,
-                    sent_at: at,
-                    progress_at: at,
-                };
+                let mut new =
+                    OutgoingSnapshot { replica, index, stage, sent: 0, received: 0, sent_at: at, progress_at: at };
                 if status.rules.min(self.setup.rules) < FORMAT_2_RULES {
                     new.send(SnapshotPart::BeginFormat1(head), now, &mut self.out);
-                    new.stage =
-                        SendStage::Format1 { drafts: self.machine.image_of_format_1(), loading: None };
+                    new.stage = SendStage::Format1 { drafts: self.machine.image_of_format_1(), loading: None };
                 } else {
-                    let (head, [walk, second_walk, image]) =
-                        (Box::new(head), [(); 3].map(|()| self.machine.image()));
-                    new.stage = SendStage::Walking {
-                        head,
-                        walk,
-                        second_walk,
-                        live: LiveBlobSet::default(),
-                        bytes: 0,
-                        image,
-                    };
+                    let (head, [walk, second_walk, image]) = (Box::new(head), [(); 3].map(|()| self.machine.image()));
+                    new.stage =
+                        SendStage::Walking { head, walk, second_walk, live: LiveBlobSet::default(), bytes: 0, image };
                 }
                 new
             });
@@ -157,33 +141,27 @@ impl<M: Machine, T> Group<M, T> {
         let (stage, before) = (std::mem::replace(&mut outgoing.stage, SendStage::Sent), outgoing.sent);
         let receiver = outgoing.replica.node();
         let end = SnapshotPart::End { leader: self.replica, term: self.own_term };
-        let mut send =
-            |part: SnapshotPart<'_>, out: &mut Vec<Effect>| budget.spend(outgoing.send(part, now, out));
+        let mut send = |part: SnapshotPart<'_>, out: &mut Vec<Effect>| budget.spend(outgoing.send(part, now, out));
         outgoing.stage = match stage {
-            SendStage::Walking { head, mut walk, second_walk, mut live, bytes, image } => match walk
-                .next_piece(&mut live)
-            {
-                Some(piece) => SendStage::Walking {
-                    head,
-                    walk,
-                    second_walk,
-                    live,
-                    bytes: bytes + piece.len() as u64,
-                    image,
-                },
-                None => {
-                    let (extents, ancestors) = (live.extents(), self.lineage.ancestors.clone());
-                    send(
-                        SnapshotPart::Begin { head: *head, ancestors, bytes: bytes + total_bytes(&extents) },
-                        &mut self.out,
-                    );
-                    SendStage::Verifying {
-                        verification: Box::new(BlobVerification::new(second_walk, bytes)),
-                        rest: extents.into(),
-                        image,
+            SendStage::Walking { head, mut walk, second_walk, mut live, bytes, image } => {
+                match walk.next_piece(&mut live) {
+                    Some(piece) => {
+                        SendStage::Walking { head, walk, second_walk, live, bytes: bytes + piece.len() as u64, image }
+                    }
+                    None => {
+                        let (extents, ancestors) = (live.extents(), self.lineage.ancestors.clone());
+                        send(
+                            SnapshotPart::Begin { head: *head, ancestors, bytes: bytes + total_bytes(&extents) },
+                            &mut self.out,
+                        );
+                        SendStage::Verifying {
+                            verification: Box::new(BlobVerification::new(second_walk, bytes)),
+                            rest: extents.into(),
+                            image,
+                        }
                     }
                 }
-            },
+            }
             SendStage::Verifying { mut verification, rest, image } => {
                 if rest.is_empty() || self.verify_image_blobs(&mut verification, receiver, budget) {
                     outgoing.stage = SendStage::extents_or_image(rest, image);
@@ -191,31 +169,25 @@ impl<M: Machine, T> Group<M, T> {
                 }
                 SendStage::Verifying { verification, rest, image }
             }
-            SendStage::Extents { mut rest, reading: Some(ticket), image } => {
-                match self.reads.done.remove(&ticket) {
-                    Some(all) => {
-                        let extents =
-                            rest.drain(..all.len()).zip(&all).map(|(range, bytes)| (range.start, Raw(bytes)));
-                        send(SnapshotPart::Extents(extents.collect()), &mut self.out);
-                        SendStage::extents_or_image(rest, image)
-                    }
-                    None => SendStage::Extents { rest, reading: Some(ticket), image },
+            SendStage::Extents { mut rest, reading: Some(ticket), image } => match self.reads.done.remove(&ticket) {
+                Some(all) => {
+                    let extents = rest.drain(..all.len()).zip(&all).map(|(range, bytes)| (range.start, Raw(bytes)));
+                    send(SnapshotPart::Extents(extents.collect()), &mut self.out);
+                    SendStage::extents_or_image(rest, image)
                 }
-            }
-            SendStage::Format1 { drafts, loading: Some((ticket, draft)) } => {
-                match self.loads.done.remove(&ticket) {
-                    Some(contents) => {
-                        send(SnapshotPart::Piece(Raw(&(draft.finish)(contents))), &mut self.out);
-                        SendStage::Format1 { drafts, loading: None }
-                    }
-                    None => SendStage::Format1 { drafts, loading: Some((ticket, draft)) },
+                None => SendStage::Extents { rest, reading: Some(ticket), image },
+            },
+            SendStage::Format1 { drafts, loading: Some((ticket, draft)) } => match self.loads.done.remove(&ticket) {
+                Some(contents) => {
+                    send(SnapshotPart::Piece(Raw(&(draft.finish)(contents))), &mut self.out);
+                    SendStage::Format1 { drafts, loading: None }
                 }
-            }
+                None => SendStage::Format1 { drafts, loading: Some((ticket, draft)) },
+            },
             stage if !may_send => stage,
             SendStage::Extents { rest, image, .. } => {
-                let reading = Some(
-                    self.reads.start(JournalRead::Bytes(extents_of_next_part(&rest)), &mut self.journal),
-                );
+                let reading =
+                    Some(self.reads.start(JournalRead::Bytes(extents_of_next_part(&rest)), &mut self.journal));
                 SendStage::Extents { rest, reading, image }
             }
             SendStage::Image(mut image) => {
@@ -251,9 +223,7 @@ impl<M: Machine, T> Group<M, T> {
         for outgoing in self.leadership.iter().flat_map(|leadership| leadership.snapshots.values()) {
             match &outgoing.stage {
                 SendStage::Walking { .. } | SendStage::Format1 { .. } => return None,
-                SendStage::Verifying { rest, .. } | SendStage::Extents { rest, .. } => {
-                    all.extend(rest.iter().cloned())
-                }
+                SendStage::Verifying { rest, .. } | SendStage::Extents { rest, .. } => all.extend(rest.iter().cloned()),
                 SendStage::Image(_) | SendStage::Sent => {}
             }
         }
@@ -263,11 +233,7 @@ impl<M: Machine, T> Group<M, T> {
 
 impl<I> SendStage<I> {
     fn extents_or_image(rest: VecDeque<Range<u64>>, image: I) -> SendStage<I> {
-        if rest.is_empty() {
-            SendStage::Image(image)
-        } else {
-            SendStage::Extents { rest, reading: None, image }
-        }
+        if rest.is_empty() { SendStage::Image(image) } else { SendStage::Extents { rest, reading: None, image } }
     }
 }
 

@@ -42,9 +42,7 @@ impl<M: Machine, T> Group<M, T> {
         let running = running.filter(|node| self.peers.member_state(*node) == MemberState::Running);
         // A known leader implies a quorum, even if this node has not heard of a new voter yet.
         let follows = self.leader(now).is_some_and(|leader| leader != self.setup.node);
-        if !follows
-            && 2 * (running.clone().count() + usize::from(voters.contains(&self.replica))) <= voters.len()
-        {
+        if !follows && 2 * (running.clone().count() + usize::from(voters.contains(&self.replica))) <= voters.len() {
             return true;
         }
         let stays = |node| self.peers.last_status(node).is_none_or(|s| !s.is_stopping && !s.is_stuck);
@@ -71,14 +69,11 @@ impl<M: Machine, T> Group<M, T> {
     pub(super) fn stop_consent(&self, node: NodeKey, now: Now) -> StopConsent {
         let is_prepared = |engine: &RaftEngine| {
             let survey = self.survey_replicas(engine, now);
-            let is_settled =
-                !engine.has_pending_conf_change() && survey.next_step(self.setup.voters).is_none();
+            let is_settled = !engine.has_pending_conf_change() && survey.next_step(self.setup.voters).is_none();
             is_settled && survey.keeps_quorum()
         };
         match &self.engine {
-            _ if self.peers.status(node, now.at).is_none_or(|status| !status.is_stopping) => {
-                StopConsent::None
-            }
+            _ if self.peers.status(node, now.at).is_none_or(|status| !status.is_stopping) => StopConsent::None,
             Some(engine) if engine.may_propose() && is_prepared(engine) => StopConsent::Granted,
             _ => StopConsent::Heard,
         }

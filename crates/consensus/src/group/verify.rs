@@ -50,9 +50,8 @@ impl<M: Machine, T> Group<M, T> {
             if image.next_piece(&mut live).is_none() {
                 return true;
             }
-            let is_new = |blob: &Blob| {
-                std::mem::replace(&mut seen[blob.sum as usize % slots], blob.address) != blob.address
-            };
+            let is_new =
+                |blob: &Blob| std::mem::replace(&mut seen[blob.sum as usize % slots], blob.address) != blob.address;
             blobs.extend(live.listed.into_iter().flatten().filter(is_new));
         }
         let mut bytes = 0;

@@ -70,12 +70,7 @@ pub async fn start(port: u16, ipv6: bool) -> io::Result<()> {
     Ok(())
 }
 
-async fn serve(
-    mut stream: TcpStream,
-    from: SocketAddr,
-    port: u16,
-    registry: &RefCell<Registry>,
-) -> io::Result<()> {
+async fn serve(mut stream: TcpStream, from: SocketAddr, port: u16, registry: &RefCell<Registry>) -> io::Result<()> {
     let malformed = || io::Error::from(io::ErrorKind::InvalidData);
     let request = timeout(REQUEST_LIMIT, async {
         let length = usize::from(stream.read_u16().await?);
@@ -142,16 +137,8 @@ fn register_name(registry: &mut Registry, name: Vec<u8>, mut entry: RegisteredNo
 fn encode_port_response(registry: &Registry, name: &[u8]) -> Vec<u8> {
     let Some(entry) = registry.entries.get(name) else { return vec![PORT2, 1] };
     let length = |bytes: &[u8]| (bytes.len() as u16).to_be_bytes();
-    [
-        &[PORT2, 0][..],
-        &entry.port.to_be_bytes(),
-        &entry.kind,
-        &length(name),
-        name,
-        &length(&entry.extra),
-        &entry.extra,
-    ]
-    .concat()
+    [&[PORT2, 0][..], &entry.port.to_be_bytes(), &entry.kind, &length(name), name, &length(&entry.extra), &entry.extra]
+        .concat()
 }
 
 /// Parses an ALIVE2_REQ without its first byte.
@@ -161,8 +148,7 @@ fn parse_alive_request(bytes: &[u8]) -> Option<(Vec<u8>, RegisteredNode)> {
     let (name, bytes) = split_length_prefixed(bytes)?;
     let (extra, _) = split_length_prefixed(bytes)?;
     let is_name = (1..=255).contains(&name.len()) && name.iter().all(|b| b.is_ascii_graphic());
-    let entry =
-        RegisteredNode { port: u16::from_be_bytes(*port), kind: *kind, extra: extra.to_vec(), serial: 0 };
+    let entry = RegisteredNode { port: u16::from_be_bytes(*port), kind: *kind, extra: extra.to_vec(), serial: 0 };
     is_name.then(|| (name.to_vec(), entry))
 }
 

@@ -106,12 +106,7 @@ impl Registration {
     }
 }
 
-async fn register_or_start_epmd(
-    name: &str,
-    port: u16,
-    epmd: u16,
-    ipv6: bool,
-) -> Result<TcpStream, RegisterError> {
+async fn register_or_start_epmd(name: &str, port: u16, epmd: u16, ipv6: bool) -> Result<TcpStream, RegisterError> {
     match register(name, port, epmd, ipv6).await {
         Err(RegisterError::NoEpmd(why)) if why.kind() == io::ErrorKind::ConnectionRefused => {
             match daemon::start(epmd, ipv6).await {

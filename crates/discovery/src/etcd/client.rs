@@ -52,8 +52,7 @@ impl Client {
         let Some(version) = version else {
             // Some servers offer only gRPC on this port.
             let request = RangeRequest { key: b"version".to_vec(), range_end: Vec::new() };
-            let answer =
-                self.request_v3_with_failover::<Empty>("etcdserverpb.KV/Range", &request, ANSWER_LIMIT).await;
+            let answer = self.request_v3_with_failover::<Empty>("etcdserverpb.KV/Range", &request, ANSWER_LIMIT).await;
             return match (answer, response) {
                 (Ok(_) | Err(Failure::Refused(..)), _) => Ok(true),
                 (Err(_), Err(why)) => Err(why),
@@ -65,12 +64,7 @@ impl Client {
     }
 
     /// Sends a request with API v2, and returns the status and the JSON document. Each request carries the credentials.
-    pub async fn request_v2(
-        &self,
-        method: Method,
-        path: &str,
-        form: Body<'_>,
-    ) -> Result<(StatusCode, Value), String> {
+    pub async fn request_v2(&self, method: Method, path: &str, form: Body<'_>) -> Result<(StatusCode, Value), String> {
         self.send(method, &format!("/v2/keys/{path}"), form).await
     }
 
@@ -147,10 +141,7 @@ impl Client {
     }
 
     /// Calls `send` for one server after the other until it succeeds, starting with the server that answered last.
-    async fn try_each_server<A>(
-        &self,
-        mut send: impl AsyncFnMut(&str) -> Result<A, String>,
-    ) -> Result<A, String> {
+    async fn try_each_server<A>(&self, mut send: impl AsyncFnMut(&str) -> Result<A, String>) -> Result<A, String> {
         let mut failures = Vec::new();
         for offset in 0..self.servers.len() {
             let number = (self.current.get() + offset) % self.servers.len();
@@ -226,7 +217,5 @@ fn is_server_specific_error(code: u32, words: &str) -> bool {
 /// Escapes a value for an HTML form.
 fn form_escape(text: &str) -> String {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-    text.bytes()
-        .map(|byte| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
-        .collect()
+    text.bytes().map(|byte| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }).collect()
 }

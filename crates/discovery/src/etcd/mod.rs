@@ -79,10 +79,7 @@ impl Etcd {
     pub fn new(config: Config) -> Etcd {
         Etcd {
             client: Rc::new(Client::new(config.servers, config.login, config.ssl)),
-            keys: Keys {
-                base: format!("{}/{}", config.prefix.trim_matches('/'), config.cluster),
-                node: config.node,
-            },
+            keys: Keys { base: format!("{}/{}", config.prefix.trim_matches('/'), config.cluster), node: config.node },
             // etcd grants leases in whole seconds, and none shorter than two.
             ttl_secs: config.node_ttl.as_secs().max(2),
             version: config.version,
@@ -231,13 +228,7 @@ async fn register(client: &Rc<Client>, keys: &Keys, api: Api, ttl_secs: u64) -> 
 }
 
 /// Creates or renews the registration. It replaces an expired lease, and restores a key that was deleted early.
-async fn renew(
-    client: &Client,
-    keys: &Keys,
-    api: Api,
-    ttl_secs: u64,
-    lease: &Cell<Option<i64>>,
-) -> Result<(), String> {
+async fn renew(client: &Client, keys: &Keys, api: Api, ttl_secs: u64, lease: &Cell<Option<i64>>) -> Result<(), String> {
     if api == Api::V2 {
         return v2::register(client, keys, ttl_secs).await;
     }

@@ -123,8 +123,7 @@ async fn three_v2_servers(holder: &Arc<Mutex<String>>) -> Client {
 
 #[tokio::test]
 async fn a_lock_is_taken_although_its_answer_was_lost() {
-    let (v2_client, v3_client) =
-        (three_v2_servers(&Arc::default()).await, three_v3_servers(&Arc::default()).await);
+    let (v2_client, v3_client) = (three_v2_servers(&Arc::default()).await, three_v3_servers(&Arc::default()).await);
     let keys = keys();
     assert_eq!(tokio::join!(v2::lock(&v2_client, &keys), v3::lock(&v3_client, &keys)), (Ok(()), Ok(7)));
 }

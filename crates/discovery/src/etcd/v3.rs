@@ -1,9 +1,7 @@
 //! The requests with API v3.
 
 use super::client::Client;
-use super::messages::{
-    Empty, Lease, LeaseGrantRequest, LeaseId, Lock, PutRequest, RangeAnswer, RangeRequest,
-};
+use super::messages::{Empty, Lease, LeaseGrantRequest, LeaseId, Lock, PutRequest, RangeAnswer, RangeRequest};
 use super::{Keys, LOCK_TTL, LOCK_WAIT};
 
 /// Waits for the lock, and returns the id of its lease. If a server grants the lock but fails before it responds, the next

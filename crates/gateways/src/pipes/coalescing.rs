@@ -36,8 +36,7 @@ impl WakeupCoalescer {
     /// Records a request from a session to the broker.
     pub fn record_request(&mut self, session: &mut SessionActivity) {
         self.count_active_session(session);
-        session.round_trips =
-            session.round_trips.saturating_add(std::mem::take(&mut session.has_answer).into());
+        session.round_trips = session.round_trips.saturating_add(std::mem::take(&mut session.has_answer).into());
         self.has_waiting_client |= session.round_trips >= ROUND_TRIPS_MAX;
     }
 
@@ -58,8 +57,7 @@ impl WakeupCoalescer {
     pub fn end_turn(&mut self, now: Now) -> Option<Duration> {
         let period = now.0 / PERIOD_MS;
         if period != self.period {
-            let pauses =
-                period == self.period + 1 && self.sessions >= SESSIONS_MIN && !self.has_waiting_client;
+            let pauses = period == self.period + 1 && self.sessions >= SESSIONS_MIN && !self.has_waiting_client;
             *self = WakeupCoalescer { period, pauses, ..WakeupCoalescer::default() };
         }
         (self.pauses && !self.has_waiting_client).then_some(INTERVAL)

@@ -46,8 +46,7 @@ mod tests {
 
     #[test]
     fn one_address_leaves_capacity_for_the_others() {
-        let (mut logins, [flood, other]) =
-            (PendingLogins::default(), [[10, 0, 0, 1], [10, 0, 0, 2]].map(IpAddr::from));
+        let (mut logins, [flood, other]) = (PendingLogins::default(), [[10, 0, 0, 1], [10, 0, 0, 2]].map(IpAddr::from));
         (0..4096).for_each(|number| logins.begin(SessionId(number), flood, 1024));
         assert!(!logins.has_capacity(flood) && logins.has_capacity(other));
         (0..5000).for_each(|number| logins.end(SessionId(number)));

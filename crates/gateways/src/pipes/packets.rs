@@ -24,25 +24,14 @@ pub fn encode_connect(login: &Login<'_>, zone: &Zone, out: &mut Vec<u8>) -> Resu
     }
     let mut list = Vec::new();
     if login.is_persistent {
-        Property::SessionExpiry(zone.session_expiry_interval.as_secs().try_into().unwrap_or(u32::MAX))
-            .write(&mut list);
+        Property::SessionExpiry(zone.session_expiry_interval.as_secs().try_into().unwrap_or(u32::MAX)).write(&mut list);
     }
     if let Some(messages) = login.inflight_max {
         Property::ReceiveMax(messages).write(&mut list);
     }
     let (version, clean_start, properties) = (Version::V5, !login.is_persistent, Properties::trusted(&list));
-    Connect {
-        version,
-        clean_start,
-        keep_alive,
-        client_id,
-        username,
-        password,
-        will,
-        properties,
-        bridge: false,
-    }
-    .encode(out);
+    Connect { version, clean_start, keep_alive, client_id, username, password, will, properties, bridge: false }
+        .encode(out);
     Ok(())
 }
 
@@ -50,9 +39,7 @@ pub fn encode_connect(login: &Login<'_>, zone: &Zone, out: &mut Vec<u8>) -> Resu
 pub fn encode_request(request: Request<'_>, out: &mut Vec<u8>) {
     match request {
         Request::Publish(publish) => publish.encode(Version::V5, out),
-        Request::Ack { kind, packet_id } => {
-            Ack::new(kind, packet_id, Reason::Success).encode(Version::V5, out)
-        }
+        Request::Ack { kind, packet_id } => Ack::new(kind, packet_id, Reason::Success).encode(Version::V5, out),
         Request::Subscribe { packet_id, filter, options, subscription_id } => {
             let mut list = Vec::new();
             if let Some(id) = subscription_id {
@@ -65,9 +52,7 @@ pub fn encode_request(request: Request<'_>, out: &mut Vec<u8>) {
             Unsubscribe::encode_with_filters(Version::V5, packet_id, &[filter], out)
         }
         Request::Ping => Packet::Pingreq.encode(Version::V5, out),
-        Request::Authorize { packet_id, topic, access } => {
-            Control::Authorize { packet_id, topic, access }.encode(out)
-        }
+        Request::Authorize { packet_id, topic, access } => Control::Authorize { packet_id, topic, access }.encode(out),
         Request::SetWill(will) => Control::SetWill(will).encode(out),
         Request::Moved(address) => Control::Moved(address).encode(out),
         Request::Dropped { topic, qos, loss } => Control::Dropped { topic, qos, loss }.encode(out),
@@ -98,10 +83,8 @@ pub fn to_event(packet: Packet<'_>) -> Event<'_> {
         Packet::Unsuback(unsuback) => Event::Unsubscribed { packet_id: unsuback.packet_id },
         Packet::Pingresp => Event::Pong,
         Packet::Disconnect(disconnect) => Event::Ended(disconnect.reason),
-        Packet::Connect(_)
-        | Packet::Subscribe(_)
-        | Packet::Unsubscribe(_)
-        | Packet::Pingreq
-        | Packet::Auth(_) => Event::Ended(Reason::ProtocolError),
+        Packet::Connect(_) | Packet::Subscribe(_) | Packet::Unsubscribe(_) | Packet::Pingreq | Packet::Auth(_) => {
+            Event::Ended(Reason::ProtocolError)
+        }
     }
 }

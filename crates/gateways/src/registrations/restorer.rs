@@ -95,8 +95,7 @@ impl RegistrationRestorer {
         let others = homes.iter().copied().filter(|home| *home != own).collect();
         self.gateway.ask(|gateway| gateway.recheck_restored_devices(others)).await?;
         let is_for_this_node = |key: &str, home: u64| {
-            home == own
-                || (may_stand_in && !homes.contains(&home) && substitute_node(key, homes) == Some(own))
+            home == own || (may_stand_in && !homes.contains(&home) && substitute_node(key, homes) == Some(own))
         };
         let mut next = homes.contains(&own).then(|| FIRST_KEY.to_vec());
         while let Some(first) = next.take() {
@@ -104,8 +103,7 @@ impl RegistrationRestorer {
                 let (all, now) = (self.node.shared.registrations.read(), Clock::epoch().0);
                 let mut records = all.iter_from_key(&first);
                 let step = records.by_ref().take(STEP);
-                let wanted = step
-                    .filter(|(key, _, entry)| entry.expires_at > now && is_for_this_node(key, entry.home));
+                let wanted = step.filter(|(key, _, entry)| entry.expires_at > now && is_for_this_node(key, entry.home));
                 let keys = wanted.map(|(key, ..)| key.to_owned()).collect();
                 next = records.next().map(|(key, ..)| key.into());
                 keys

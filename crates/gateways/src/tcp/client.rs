@@ -66,12 +66,7 @@ enum ReadState {
 }
 
 impl Client {
-    pub fn new(
-        origin: ConnectionOrigin,
-        mut stream: Stream,
-        machine: Connection,
-        handshake_ends_at: Now,
-    ) -> Client {
+    pub fn new(origin: ConnectionOrigin, mut stream: Stream, machine: Connection, handshake_ends_at: Now) -> Client {
         Client {
             origin,
             machine,
@@ -101,9 +96,8 @@ impl Client {
 
     /// Takes the stream for the TLS handshake thread, if the handshake can make progress.
     pub fn take_stream_for_handshake(&mut self) -> Option<Stream> {
-        let stream = self
-            .stream
-            .take_if(|_| matches!(self.phase, Phase::Handshake(_)) && self.input != ReadState::Drained)?;
+        let stream =
+            self.stream.take_if(|_| matches!(self.phase, Phase::Handshake(_)) && self.input != ReadState::Drained)?;
         if self.input == ReadState::Readable {
             self.input = ReadState::Drained;
         }
@@ -141,17 +135,10 @@ impl Client {
         let (true, Some(stream)) = (self.can_read(), &mut self.stream) else { return 0 };
         match stream.read(buffer) {
             Ok(count @ 1..) => {
-                if self.input == ReadState::Readable
-                    && count < buffer.len()
-                    && !stream.may_have_buffered_input()
-                {
+                if self.input == ReadState::Readable && count < buffer.len() && !stream.may_have_buffered_input() {
                     self.input = ReadState::Drained;
                 }
-                self.machine.receive(
-                    &buffer[..count],
-                    now,
-                    &mut TcpEffects { pipes, origin: &self.origin, stream },
-                );
+                self.machine.receive(&buffer[..count], now, &mut TcpEffects { pipes, origin: &self.origin, stream });
                 return count;
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.input = ReadState::Drained,
@@ -222,9 +209,7 @@ impl Client {
         match self.phase {
             _ if self.can_read() => Some(Now(0)),
             Phase::Open => self.machine.wake_at(),
-            Phase::Handshake(deadline) | Phase::Flushing(deadline) | Phase::Lingering(deadline) => {
-                Some(deadline)
-            }
+            Phase::Handshake(deadline) | Phase::Flushing(deadline) | Phase::Lingering(deadline) => Some(deadline),
         }
     }
 }

@@ -63,9 +63,6 @@ mod tests {
             assert_eq!(unverified.next_to_evict(), Some(key));
             unverified.remove(addresses[key], key as u64);
         }
-        assert_eq!(
-            (unverified.count(), unverified.next_to_evict(), unverified.by_address.len()),
-            (0, None, 0)
-        );
+        assert_eq!((unverified.count(), unverified.next_to_evict(), unverified.by_address.len()), (0, None, 0));
     }
 }

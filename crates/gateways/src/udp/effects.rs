@@ -144,8 +144,8 @@ impl Effects for UdpEffects {
         // The device expects replies from the address that it has sent to, but that address may belong to a node that is
         // gone.
         let is_own = |ip| self.routes.has_local(ip) || UdpSocket::bind((ip, 0)).is_ok();
-        let local = Some(local.ip())
-            .filter(|ip| port.address.ip().is_unspecified() && !ip.is_unspecified() && is_own(*ip));
+        let local =
+            Some(local.ip()).filter(|ip| port.address.ip().is_unspecified() && !ip.is_unspecified() && is_own(*ip));
         Some(self.routes.peer_for_path(number, &Path { remote: peer.address(), local }).via)
     }
 

@@ -62,14 +62,12 @@ impl DtlsListener {
         loop {
             match self.server.next_event()? {
                 Event::Data(device, text) => return Some((device, Some(text))),
-                Event::Moved(id, to) => self
-                    .sessions_of_association(id)
-                    .for_each(|user| sessions.request(user, Request::Moved(to))),
+                Event::Moved(id, to) => {
+                    self.sessions_of_association(id).for_each(|user| sessions.request(user, Request::Moved(to)))
+                }
                 Event::Established(device, weak) => {
                     self.node.shared.gateway_traffic.lock().tls_handshakes += 1;
-                    for kind in
-                        self.listener.current_rules().weak_tls.take_due_warnings(weak, Clock::epoch().0)
-                    {
+                    for kind in self.listener.current_rules().weak_tls.take_due_warnings(weak, Clock::epoch().0) {
                         tracing::warn!(peer = %device.origin.remote, kind, "a client's TLS is out of date");
                     }
                     return Some((device, None));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use broker::replicated::Records;
+use broker::replica::Records;
 use broker::{DropReason, Event, EventKind, Selector, SelectorScope};
 use mqtt::topic::ParsedFilter;
 use mqtt::{Epoch, MessageRef};
@@ -27,9 +27,7 @@ impl ForwarderRegistration {
     /// Replaces the registered forwarder by `new`, without missing a message.
     pub async fn replace_forwarder(place: &mut Option<ForwarderRegistration>, node: &Node, new: Forwarder) {
         match (&*place, new.has_buffers()) {
-            (Some(ForwarderRegistration::Observing(observation)), true) => {
-                observation.update(|old| *old = new)
-            }
+            (Some(ForwarderRegistration::Observing(observation)), true) => observation.update(|old| *old = new),
             (_, true) => *place = Some(ForwarderRegistration::Observing(node.add_observer(new))),
             (Some(ForwarderRegistration::Subscribed(subscriber)), false) => {
                 subscriber.subscribe(new.clone(), new.filters).await
@@ -75,8 +73,7 @@ impl Forwarder {
 
 impl Observer for Forwarder {
     fn selector(&self) -> Selector {
-        let filters =
-            self.filters.iter().filter_map(|text| Some(ParsedFilter::parse(text, None)?.filter().to_owned()));
+        let filters = self.filters.iter().filter_map(|text| Some(ParsedFilter::parse(text, None)?.filter().to_owned()));
         Selector::new(
             self.has_buffers().then_some(EventKind::Published).as_slice(),
             SelectorScope::Topics(filters.collect()),
@@ -114,7 +111,7 @@ impl Observer for Forwarder {
 
     fn backpressure(&self, event: &Event<'_>, _: Epoch, of: BackpressureOf<'_>) -> Option<DropReason> {
         let message =
-            event.client_and_message().1.filter(|message| message.publisher != broker::linked::PUBLISHER)?;
+            event.client_and_message().1.filter(|message| message.publisher != broker::routing::linked::PUBLISHER)?;
         self.queue.backpressure(order_key(message.publisher_id()), of)
     }
 

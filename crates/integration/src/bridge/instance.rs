@@ -38,13 +38,9 @@ impl Bridge {
     }
 
     async fn start(&mut self) -> Result<(), String> {
-        let sink =
-            self.link.get_or_insert_with(|| BridgeConnection::open(&self.setup, &self.services)).sink.clone();
-        let queue = self.services.delivery.open(
-            &format!("bridge:{}", self.setup.name),
-            self.setup.queue.clone(),
-            sink,
-        )?;
+        let sink = self.link.get_or_insert_with(|| BridgeConnection::open(&self.setup, &self.services)).sink.clone();
+        let queue =
+            self.services.delivery.open(&format!("bridge:{}", self.setup.name), self.setup.queue.clone(), sink)?;
         self.queue = Some(queue);
         self.renew_forwarder().await;
         Ok(())
@@ -53,8 +49,7 @@ impl Bridge {
     async fn renew_forwarder(&mut self) {
         if let Some(queue) = self.queue.clone().filter(|_| self.forwarder.is_some() || self.link.is_some()) {
             let forwarder = Forwarder::new(&self.setup, queue, self.services.counters.clone());
-            ForwarderRegistration::replace_forwarder(&mut self.forwarder, &self.services.node, forwarder)
-                .await;
+            ForwarderRegistration::replace_forwarder(&mut self.forwarder, &self.services.node, forwarder).await;
         }
     }
 
@@ -79,14 +74,10 @@ impl Bridge {
             BridgeChange::AddSubscription(added) => self.setup.add_subscription(&added.topic, added.qos)?,
             BridgeChange::DeleteSubscription(filter) => _ = self.setup.subscriptions.remove(filter),
             BridgeChange::ResendDeadLetters => {
-                _ = OptionFuture::from(self.queue.as_ref().map(Queue::resend_dead_letters))
-                    .await
-                    .transpose()?
+                _ = OptionFuture::from(self.queue.as_ref().map(Queue::resend_dead_letters)).await.transpose()?
             }
             BridgeChange::DeleteDeadLetters => {
-                _ = OptionFuture::from(self.queue.as_ref().map(Queue::delete_dead_letters))
-                    .await
-                    .transpose()?
+                _ = OptionFuture::from(self.queue.as_ref().map(Queue::delete_dead_letters)).await.transpose()?
             }
         }
         match (change, &self.link) {

@@ -66,8 +66,7 @@ impl BridgeConnection {
             )
             .with_own_echoes(own_echoes.clone()),
         );
-        let client =
-            Arc::new(Client::new(setup.server.clone(), setup.options.clone(), Some(receiver.clone())));
+        let client = Arc::new(Client::new(setup.server.clone(), setup.options.clone(), Some(receiver.clone())));
         let sink = Arc::new(MqttSink {
             clients: vec![client.clone()],
             echoes: ExpectedEchoes::for_broker(setup.broker),
@@ -90,11 +89,8 @@ impl BridgeConnection {
 
     pub fn state(&self) -> (BridgeState, Option<String>) {
         let status = self.client.status().borrow().clone();
-        let state = if matches!(status, Status::Connected(_)) {
-            BridgeState::Connected
-        } else {
-            BridgeState::Connecting
-        };
+        let state =
+            if matches!(status, Status::Connected(_)) { BridgeState::Connected } else { BridgeState::Connecting };
         (state, status.error())
     }
 

@@ -86,15 +86,11 @@ impl BridgeReceiver {
     pub async fn announce_filters(&self) {
         let claim = self.build_echo_claim(&[]);
         claim.answer();
-        let is_needed =
-            !claim.listener.filters.is_empty() && self.node.shared.has_peers.load(Ordering::Relaxed);
+        let is_needed = !claim.listener.filters.is_empty() && self.node.shared.has_peers.load(Ordering::Relaxed);
         let running = if is_needed { self.node.cluster_status().await.running_nodes } else { Vec::new() };
         self.peers.lock().retain(|peer, _| running.contains(peer));
         join_all(
-            running
-                .iter()
-                .filter(|peer| **peer != self.node.name)
-                .map(|peer| self.ask_peer_for_echoes(peer, &claim)),
+            running.iter().filter(|peer| **peer != self.node.name).map(|peer| self.ask_peer_for_echoes(peer, &claim)),
         )
         .await;
     }
@@ -108,12 +104,9 @@ impl BridgeReceiver {
 
     /// Asks a peer which of the received messages are echoes. `admin/src/api/bridges.rs` answers this query.
     async fn ask_peer_for_echoes(&self, peer: &str, claim: &EchoClaim) -> Option<Vec<bool>> {
-        let (name, body) =
-            (NodeName::parse(peer).ok()?, json!({"BridgeEchoes": claim}).to_string().into_bytes());
-        let asked =
-            self.node.control.ask(|reply| ControlCommand::AskMember { name, body, limit: PEER_LIMIT, reply });
-        let answer: Option<Option<_>> =
-            asked.await.ok()?.ok().and_then(|body| serde_json::from_slice(&body).ok());
+        let (name, body) = (NodeName::parse(peer).ok()?, json!({"BridgeEchoes": claim}).to_string().into_bytes());
+        let asked = self.node.control.ask(|reply| ControlCommand::AskMember { name, body, limit: PEER_LIMIT, reply });
+        let answer: Option<Option<_>> = asked.await.ok()?.ok().and_then(|body| serde_json::from_slice(&body).ok());
         let skip = match answer {
             Some(Some(_)) => Duration::ZERO,
             Some(None) => SKIP_IDLE,
@@ -157,8 +150,7 @@ impl BridgeReceiver {
     }
 
     pub fn mount_and_mark(&self, message: &MessageRef<'_>) -> Result<Message, &'static str> {
-        let topic =
-            &self.mountpoint.mount(message.topic).ok_or("the mount point makes the topic too long")?;
+        let topic = &self.mountpoint.mount(message.topic).ok_or("the mount point makes the topic too long")?;
         let publisher = mark::marked_publisher(self.broker, &self.name, message.topic);
         Ok(MessageRef { topic, publisher: publisher.as_bytes(), ..*message }.to_message())
     }

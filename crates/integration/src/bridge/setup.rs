@@ -102,12 +102,8 @@ impl BridgeSetup {
     /// Warns if queue files of EMQ X 4.4 still hold messages. 4.4 keeps them in a subdirectory with the name of the node.
     pub(super) fn warn_of_old_queue(&self) {
         let entries = |dir: &Path| dir.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
-        let mut files = self
-            .queue_dir
-            .as_deref()
-            .into_iter()
-            .flat_map(entries)
-            .flat_map(|path| entries(&path).chain([path]));
+        let mut files =
+            self.queue_dir.as_deref().into_iter().flat_map(entries).flat_map(|path| entries(&path).chain([path]));
         let has_messages = |file: &PathBuf| {
             file.extension() == Some("replaylog".as_ref()) && file.metadata().is_ok_and(|it| it.len() > 0)
         };

@@ -131,10 +131,7 @@ impl Alarms {
         );
 
         let fault = |error| {
-            (
-                json!({ "buffer": name, "error": error }),
-                format!("The buffer of {title} cannot use its disk: {error}"),
-            )
+            (json!({ "buffer": name, "error": error }), format!("The buffer of {title} cannot use its disk: {error}"))
         };
         self.set_or_clear("buffer_disk_failed", sample.disk_fault.as_ref().map(fault));
         self.update_backlog(sample);
@@ -152,26 +149,17 @@ impl Alarms {
                 format!("{title} has {queued} waiting records, the oldest for {} s", oldest_ms / 1_000),
             )
         };
-        self.set_or_clear(
-            "buffer_late",
-            (*oldest_ms >= threshold + batch_time.as_millis() as u64).then(late),
-        );
+        self.set_or_clear("buffer_late", (*oldest_ms >= threshold + batch_time.as_millis() as u64).then(late));
 
-        let refused = || {
-            (
-                json!({ "buffer": name, "count": dead_letters }),
-                format!("{title} has {dead_letters} dead letters"),
-            )
-        };
+        let refused =
+            || (json!({ "buffer": name, "count": dead_letters }), format!("{title} has {dead_letters} dead letters"));
         self.set_or_clear("dead_letters", (*dead_letters > 0).then(refused));
 
         let keys = sample.refused_keys;
         let full = || {
             (
                 json!({ "buffer": name, "refused_keys": keys }),
-                format!(
-                    "The dead letters of {title} are at their limit, so the messages of {keys} keys are refused"
-                ),
+                format!("The dead letters of {title} are at their limit, so the messages of {keys} keys are refused"),
             )
         };
         self.set_or_clear("dead_letters_full", (keys > 0).then(full));
@@ -229,10 +217,7 @@ mod tests {
             (130_000, 0, &["buffer_late"]),
             (129_000, 0, &[]),
         ] {
-            alarms.update(
-                &QueueSnapshot { oldest_ms, batch_time, dead_letters, ..QueueSnapshot::default() },
-                Now(0),
-            );
+            alarms.update(&QueueSnapshot { oldest_ms, batch_time, dead_letters, ..QueueSnapshot::default() }, Now(0));
             assert_eq!(Vec::from_iter(alarms.active.clone()), expected, "{oldest_ms} ms");
         }
     }

@@ -49,11 +49,7 @@ impl SendAttempts {
 }
 
 /// Sends a batch, and returns it even if the attempt is cancelled or the sink panics.
-async fn attempt(
-    sink: Arc<dyn Sink>,
-    batch: Batch,
-    mut cancel: watch::Receiver<()>,
-) -> (Batch, Vec<Outcome>) {
+async fn attempt(sink: Arc<dyn Sink>, batch: Batch, mut cancel: watch::Receiver<()>) -> (Batch, Vec<Outcome>) {
     let all = |outcome| vec![outcome; batch.records.len()];
     let outcomes = {
         let mut sending = pin!(send_or_probe(&*sink, &batch));
@@ -74,8 +70,7 @@ async fn send_or_probe(sink: &dyn Sink, batch: &Batch) -> Vec<Outcome> {
     if !batch.is_probe() {
         return sink.send(batch.lane, &batch.records).await;
     }
-    let verdict =
-        timeout(PROBE_LIMIT, sink.probe()).await.unwrap_or_else(|_| Err("no answer in time".into()));
+    let verdict = timeout(PROBE_LIMIT, sink.probe()).await.unwrap_or_else(|_| Err("no answer in time".into()));
     vec![match verdict.inspect_err(|error| tracing::debug!(error, "A receiver has failed its probe")) {
         Ok(ProbeResult::Writes) => Outcome::Delivered,
         Ok(ProbeResult::Answers) => Outcome::Skipped,

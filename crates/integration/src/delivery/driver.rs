@@ -59,13 +59,7 @@ struct DiskState {
 
 impl DiskState {
     fn new(buffer: DiskBuffer) -> DiskState {
-        DiskState {
-            buffer,
-            running: None,
-            next: DiskJob::default(),
-            is_synced: false,
-            has_read_failed: false,
-        }
+        DiskState { buffer, running: None, next: DiskJob::default(), is_synced: false, has_read_failed: false }
     }
 }
 
@@ -165,8 +159,7 @@ impl Driver {
         }
         self.tick(state, time.now);
         // The storage can change only while no batch and no disk job is running, so no new ones are started until then.
-        let is_moving =
-            self.needs_storage_change() && time.now >= self.reopen_at && state.phase <= Phase::Closing;
+        let is_moving = self.needs_storage_change() && time.now >= self.reopen_at && state.phase <= Phase::Closing;
         if is_moving && self.attempts.is_empty() && !self.has_job() {
             state.is_loaded = false;
             return NextAction::ChangeStorage;
@@ -177,8 +170,7 @@ impl Driver {
         }
         self.fetch_from_inbox(state, time);
         let may_send = !is_moving && (is_closing || !self.shared.is_paused());
-        if (self.disk.is_none() || state.is_doomed)
-            && self.close_at.is_some_and(|at| time.now.plus(CLOSE_MS / 2) >= at)
+        if (self.disk.is_none() || state.is_doomed) && self.close_at.is_some_and(|at| time.now.plus(CLOSE_MS / 2) >= at)
         {
             // Stops waiting for earlier events in other buffers, because the records would be lost when the queue closes.
             state.machine.turns.stop_waiting();
@@ -196,9 +188,7 @@ impl Driver {
         self.arm_inbox(state);
         let machine_at = state.machine.wake_at(time).filter(|_| may_send);
         let holds_at = self.holds.release(|| oldest_unanswered(&self.shared, state), time.now);
-        NextAction::Wait(
-            [machine_at, holds_at, self.fetch_at, self.tick_at, self.close_at].into_iter().flatten().min(),
-        )
+        NextAction::Wait([machine_at, holds_at, self.fetch_at, self.tick_at, self.close_at].into_iter().flatten().min())
     }
 
     fn configure(&mut self, state: &mut QueueState, time: Time) {
@@ -227,8 +217,7 @@ impl Driver {
 
     fn is_ready_to_end(&self, state: &QueueState, now: Now) -> bool {
         let Some(close_at) = self.close_at else { return false };
-        let is_empty =
-            state.machine.queued() + state.unread == 0 && self.shared.inbox.lock().records.is_empty();
+        let is_empty = state.machine.queued() + state.unread == 0 && self.shared.inbox.lock().records.is_empty();
         // If the records are safe on disk, closing does not wait for a failing receiver.
         let is_stored =
             self.disk.is_some() && !state.is_doomed && self.disk_fault.is_none() && self.attempts.is_empty();
@@ -280,9 +269,7 @@ impl Driver {
     }
 
     fn complete_batch(&mut self, (batch, outcomes): (Batch, Vec<Outcome>)) {
-        self.with_state(|driver, state, time| {
-            state.machine.complete(batch, outcomes, time, &mut driver.effects)
-        });
+        self.with_state(|driver, state, time| state.machine.complete(batch, outcomes, time, &mut driver.effects));
     }
 
     fn start_job(&mut self, state: &QueueState) {
@@ -298,8 +285,7 @@ impl Driver {
 
     fn apply_disk_report(&mut self, report: DiskJobReport) {
         if let Some(disk) = &mut self.disk {
-            (disk.running, disk.is_synced, disk.has_read_failed) =
-                (None, report.is_synced, report.has_read_failed);
+            (disk.running, disk.is_synced, disk.has_read_failed) = (None, report.is_synced, report.has_read_failed);
         }
         self.count_drops(&report);
         if report.fault.is_some() || report.is_synced {
@@ -328,11 +314,7 @@ impl Driver {
         let has_records = machine.queued() + state.unread > 0;
         let sample = QueueSnapshot {
             bytes: state.disk_bytes.unwrap_or(machine.bytes()),
-            bytes_max: if self.disk.is_some() {
-                self.setup.options.bytes_max
-            } else {
-                self.setup.memory_max()
-            },
+            bytes_max: if self.disk.is_some() { self.setup.options.bytes_max } else { self.setup.memory_max() },
             queued: machine.queued() + state.unread,
             oldest_ms: age_ms(machine.oldest_created_at()),
             batch_time: self.setup.options.batch_time,
@@ -358,8 +340,7 @@ impl Driver {
 
     /// Moves all records to the configured storage. If that storage cannot be opened, the records stay where they are.
     async fn change_storage(&mut self) {
-        let opening =
-            self.setup.directory.clone().map(|path| DiskBuffer::open(path, self.setup.options.bytes_max));
+        let opening = self.setup.directory.clone().map(|path| DiskBuffer::open(path, self.setup.options.bytes_max));
         let opened = OptionFuture::from(opening).await.transpose();
         self.disk_fault = opened.as_ref().err().cloned();
         let Ok(buffer) = opened else {
@@ -378,10 +359,9 @@ impl Driver {
         self.sync().await;
         let Some(old) = old else { return };
         loop {
-            let report = await_job(
-                old.buffer.spawn_job(DiskJob { room: WINDOW_BYTES, ..DiskJob::default() }, &self.setup),
-            )
-            .await;
+            let report =
+                await_job(old.buffer.spawn_job(DiskJob { room: WINDOW_BYTES, ..DiskJob::default() }, &self.setup))
+                    .await;
             self.count_drops(&report);
             let records = report.read.into_iter().map(|(_, record)| record).collect();
             self.with_state(|driver, state, time| driver.store(records, state, time));
@@ -401,8 +381,7 @@ impl Driver {
     /// Writes and syncs the disk buffer, if there is one. No disk job may be running when this is called.
     async fn sync(&mut self) {
         if let Some(disk) = &mut self.disk {
-            let job =
-                disk.buffer.spawn_job(DiskJob { room: 0, syncs: true, ..take(&mut disk.next) }, &self.setup);
+            let job = disk.buffer.spawn_job(DiskJob { room: 0, syncs: true, ..take(&mut disk.next) }, &self.setup);
             self.apply_disk_report(await_job(job).await);
         }
     }
@@ -436,11 +415,7 @@ impl Driver {
             _ if records == 0 => {}
             _ if is_deleted => tracing::warn!(buffer, records, "A buffer is deleted with its records"),
             _ if self.disk.is_none() && self.setup.options.on_failure.is_some() => {
-                tracing::warn!(
-                    buffer,
-                    records,
-                    "A buffer in memory is closed, and its records go to the fallbacks"
-                )
+                tracing::warn!(buffer, records, "A buffer in memory is closed, and its records go to the fallbacks")
             }
             _ if self.disk.is_none() => {
                 tracing::error!(buffer, records, "A buffer in memory is closed, and its records are lost")
@@ -459,13 +434,7 @@ impl Driver {
 
 /// The creation time of the oldest record that a `sync` action waits for. `None` while the receiver is failing.
 fn oldest_unanswered(shared: &SharedQueue, state: &QueueState) -> Option<Epoch> {
-    let unread = || {
-        (state.unread > 0).then_some(Epoch(0)).or(shared
-            .inbox
-            .lock()
-            .records
-            .front()
-            .map(|record| record.created))
-    };
+    let unread =
+        || (state.unread > 0).then_some(Epoch(0)).or(shared.inbox.lock().records.front().map(|record| record.created));
     state.machine.oldest_created_at().or_else(unread).filter(|_| state.machine.failing_since().is_none())
 }

@@ -118,12 +118,10 @@ impl OrderingGate {
     async fn run_round(&self, rounds: &mut RoundState) -> Option<bool> {
         let members = self.attached_queues();
         // Reads the held records first. All records that precede them have reached their buffers by then.
-        let pipelines = members
-            .iter()
-            .flat_map(|queue| [PipelineKind::Local, PipelineKind::Log].map(|side| (queue, side)));
-        let held: Vec<_> = pipelines
-            .filter_map(|(queue, side)| Some((queue, side, rounds.held_keys(queue, side)?)))
-            .collect();
+        let pipelines =
+            members.iter().flat_map(|queue| [PipelineKind::Local, PipelineKind::Log].map(|side| (queue, side)));
+        let held: Vec<_> =
+            pipelines.filter_map(|(queue, side)| Some((queue, side, rounds.held_keys(queue, side)?))).collect();
         if held.is_empty() {
             return None;
         }
@@ -141,9 +139,7 @@ impl OrderingGate {
         for queue in &members {
             firsts.push((queue, PipelineKind::Local, local_first_stamps(queue, &keys)));
             if uses_raft_log(queue)
-                && held
-                    .iter()
-                    .any(|(other, side, _)| !is_same_pipeline((queue, PipelineKind::Log), (other, *side)))
+                && held.iter().any(|(other, side, _)| !is_same_pipeline((queue, PipelineKind::Log), (other, *side)))
             {
                 let survey = rounds.surveys.entry(queue.name.clone()).or_default();
                 firsts.push((queue, PipelineKind::Log, survey.first_stamps(&queue.replicated, &keys).await));
@@ -151,8 +147,7 @@ impl OrderingGate {
         }
         let mut has_granted = false;
         for (queue, side, keys) in &held {
-            let foreign =
-                firsts.iter().filter(|(other, its, _)| !is_same_pipeline((queue, *side), (other, *its)));
+            let foreign = firsts.iter().filter(|(other, its, _)| !is_same_pipeline((queue, *side), (other, *its)));
             let before: Vec<_> = foreign.map(|(.., firsts)| firsts).chain([&others]).collect();
             has_granted |= release_held_records(queue, *side, keys, &before);
         }
@@ -217,20 +212,14 @@ impl RoundState {
 }
 
 /// Releases the held records that no other buffer has an earlier record for. Returns whether any record was released.
-fn release_held_records(
-    queue: &SharedQueue,
-    side: PipelineKind,
-    keys: &[(u64, u64)],
-    before: &[&FirstStamps],
-) -> bool {
+fn release_held_records(queue: &SharedQueue, side: PipelineKind, keys: &[(u64, u64)], before: &[&FirstStamps]) -> bool {
     let horizon = before.iter().filter_map(|firsts| firsts.horizon).min();
     let has_granted = with_turns(queue, side, |turns| {
         turns.ignores_horizons &= horizon.is_some();
         let horizon = horizon.filter(|_| !turns.ignores_horizons).unwrap_or(u64::MAX);
         turns.is_beyond_horizon = keys.iter().any(|(_, newest)| *newest > horizon);
-        let limit = |key, newest| {
-            before.iter().map(|firsts| firsts.release_limit(key)).fold(horizon.min(newest), u64::min)
-        };
+        let limit =
+            |key, newest| before.iter().map(|firsts| firsts.release_limit(key)).fold(horizon.min(newest), u64::min);
         keys.iter().filter(|(key, newest)| turns.allow_release_until(*key, limit(*key, *newest))).count() > 0
     });
     match side {
@@ -241,27 +230,19 @@ fn release_held_records(
     has_granted
 }
 
-fn with_turns<T>(
-    queue: &SharedQueue,
-    side: PipelineKind,
-    step: impl FnOnce(&mut CrossBufferOrder) -> T,
-) -> T {
+fn with_turns<T>(queue: &SharedQueue, side: PipelineKind, step: impl FnOnce(&mut CrossBufferOrder) -> T) -> T {
     match side {
         PipelineKind::Local => step(&mut queue.state.lock().machine.turns),
         PipelineKind::Log => step(&mut queue.replicated.consumer.lock().pipeline.turns),
     }
 }
 
-fn is_same_pipeline(
-    one: (&Arc<SharedQueue>, PipelineKind),
-    other: (&Arc<SharedQueue>, PipelineKind),
-) -> bool {
+fn is_same_pipeline(one: (&Arc<SharedQueue>, PipelineKind), other: (&Arc<SharedQueue>, PipelineKind)) -> bool {
     Arc::ptr_eq(one.0, other.0) && one.1 == other.1
 }
 
 fn uses_raft_log(queue: &SharedQueue) -> bool {
-    queue.setup().options.storage == Storage::Replicated
-        || queue.replicated.consumer.lock().status().records > 0
+    queue.setup().options.storage == Storage::Replicated || queue.replicated.consumer.lock().status().records > 0
 }
 
 /// The oldest timestamp of each key among the records that a queue has in the memory and on the disk of this node.

@@ -23,9 +23,7 @@ impl DelayedAcks {
         let oldest = unanswered();
         while self
             .0
-            .pop_front_if(|(created, deadline, _)| {
-                oldest.is_none_or(|oldest| *created < oldest) || *deadline <= now
-            })
+            .pop_front_if(|(created, deadline, _)| oldest.is_none_or(|oldest| *created < oldest) || *deadline <= now)
             .is_some()
         {}
         self.0.front().map(|(_, deadline, _)| *deadline)

@@ -4,9 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pipeline::{
-    Capacity, ConsumerOptions, DeadLetterLimit, KeyOrdering, Pipeline, Record, SinkLimits, order_key,
-};
+use pipeline::{Capacity, ConsumerOptions, DeadLetterLimit, KeyOrdering, Pipeline, Record, SinkLimits, order_key};
 
 use super::alarms::AlarmSubject;
 use super::gate::OrderingGate;
@@ -175,7 +173,6 @@ impl QueueSetup {
 
 /// Makes a valid directory name from any queue name. A hash distinguishes names that have the same readable part.
 pub(super) fn directory_name(name: &str) -> String {
-    let readable =
-        name.chars().take(100).map(|letter| if letter.is_ascii_alphanumeric() { letter } else { '_' });
+    let readable = name.chars().take(100).map(|letter| if letter.is_ascii_alphanumeric() { letter } else { '_' });
     format!("{}-{:016x}", readable.collect::<String>(), order_key(name.as_bytes()))
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker::DropReason;
-use broker::replicated::{Buffer, DeadLetterQuery, Records};
+use broker::replica::{Buffer, DeadLetterQuery, Records};
 use mqtt::Epoch;
 use node::{AckHold, BackpressureOf, SinkBuffersHandle};
 use parking_lot::Mutex;
@@ -88,13 +88,7 @@ impl Queue {
     }
 
     /// Like [`Queue::replicate`], but takes the parts of a record. Returns false if the queue is not replicated.
-    pub fn replicate_parts(
-        &self,
-        key: u64,
-        created: Epoch,
-        [data, fallback]: [&[u8]; 2],
-        out: &mut Records,
-    ) -> bool {
+    pub fn replicate_parts(&self, key: u64, created: Epoch, [data, fallback]: [&[u8]; 2], out: &mut Records) -> bool {
         let Some(buffer) = self.replicated_buffer() else { return false };
         out.push(buffer, created, &[&format::encode_header(key, data, fallback), data, fallback]);
         if self.0.shared.replicated.refused.contains(key) {
@@ -182,8 +176,7 @@ impl Queue {
         let (shared, created) = (&self.0.shared, Clock::epoch());
         let letters = shared.change(|state| {
             let letters = state.machine.take_dead_letters();
-            shared.inbox.lock().bytes_max +=
-                letters.iter().map(|letter| letter.record.memory_bytes()).sum::<u64>();
+            shared.inbox.lock().bytes_max += letters.iter().map(|letter| letter.record.memory_bytes()).sum::<u64>();
             letters
         });
         let count = letters.len();
@@ -208,8 +201,7 @@ impl Queue {
     pub fn skip_head(&self) -> bool {
         self.0.shared.change(|state| {
             let replicated = &mut self.0.shared.replicated.consumer.lock().pipeline;
-            let machines =
-                [&mut state.machine, replicated].into_iter().filter(|it| it.oldest_created_at().is_some());
+            let machines = [&mut state.machine, replicated].into_iter().filter(|it| it.oldest_created_at().is_some());
             machines.min_by_key(|it| it.oldest_created_at()).is_some_and(Pipeline::skip_oldest)
         })
     }
@@ -382,8 +374,7 @@ impl SharedQueue {
     pub fn metrics(&self) -> QueueMetrics {
         let state = self.state.lock();
         let setup = self.setup();
-        let (max_bytes, is_replicated) =
-            (setup.options.bytes_max, setup.options.storage == Storage::Replicated);
+        let (max_bytes, is_replicated) = (setup.options.bytes_max, setup.options.storage == Storage::Replicated);
         let max_dead_letter_bytes = if is_replicated { setup.options.dead_letter_limit().bytes() } else { 0 };
         drop(setup);
         let (machine, inbox) = (&state.machine, self.inbox.lock());

@@ -10,7 +10,7 @@ pub(super) mod task;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::replicated::{Buffer, BufferAnswer, BufferQuery, DeadLetterQuery};
+use broker::replica::{Buffer, BufferAnswer, BufferQuery, DeadLetterQuery};
 use node::SinkBuffersHandle;
 use parking_lot::Mutex;
 use pipeline::{Consumer, DeadLetter, Pipeline, format};
@@ -67,16 +67,11 @@ impl ReplicatedState {
 }
 
 /// Applies a change to buffers in the Raft log, and returns the number of affected records.
-pub(super) async fn apply_buffer_change(
-    log: Option<&SinkBuffersHandle>,
-    change: BufferQuery,
-) -> Result<usize, String> {
+pub(super) async fn apply_buffer_change(log: Option<&SinkBuffersHandle>, change: BufferQuery) -> Result<usize, String> {
     let Some(log) = log else { return Ok(0) };
     match tokio::time::timeout(REQUEST_LIMIT, log.ask(change)).await {
         Ok(Ok(BufferAnswer::Applied(count))) => Ok(count as usize),
         Ok(Ok(_)) => Err("buffers in the Raft log cannot be changed while a member runs release 0.2".into()),
-        _ => {
-            Err("the Raft log does not answer; the request may take effect when it has a quorum again".into())
-        }
+        _ => Err("the Raft log does not answer; the request may take effect when it has a quorum again".into()),
     }
 }

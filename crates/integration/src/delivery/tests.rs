@@ -94,9 +94,7 @@ fn until(holds: impl Fn() -> bool) {
 
 fn push(queue: &Queue, numbers: Range<u32>) {
     queue.push_all(
-        &mut numbers
-            .map(|number| Record::new(1, Clock::epoch(), &number.to_be_bytes().repeat(500)))
-            .collect(),
+        &mut numbers.map(|number| Record::new(1, Clock::epoch(), &number.to_be_bytes().repeat(500))).collect(),
     );
 }
 
@@ -126,10 +124,7 @@ fn a_full_buffer_gives_its_oldest_records_to_the_fallback_and_raises_alarms() {
         until(|| queue.metrics().queued == 0);
         // The inbox and the driver drop on different threads.
         failed.lock().sort_unstable();
-        assert_eq!(
-            [failed.lock().clone(), working.received.lock().clone()].concat(),
-            Vec::from_iter(0..1_000)
-        );
+        assert_eq!([failed.lock().clone(), working.received.lock().clone()].concat(), Vec::from_iter(0..1_000));
         rig.until_alarm("buffer_high/q", false);
     }
 }
@@ -212,10 +207,8 @@ fn deleting_counts_all_records_and_removes_the_files_while_the_sink_hangs() {
 #[tokio::test]
 async fn a_stop_sends_the_records_that_wait_for_their_batch() {
     let (rig, working) = (Rig::new(), sink(Some(Outcome::Delivered)));
-    let queue = rig.open(
-        &QueueOptions { batch_time: Duration::from_secs(3_600), ..QueueOptions::default() },
-        working.clone(),
-    );
+    let queue =
+        rig.open(&QueueOptions { batch_time: Duration::from_secs(3_600), ..QueueOptions::default() }, working.clone());
     push(&queue, 0..3);
     rig.delivery.stop().await;
     rig.until_ended();
@@ -253,11 +246,9 @@ fn turns_hold_for_backlogs_on_disk_that_are_larger_than_their_windows() {
     const COUNT: u32 = 600;
     let rig = Rig::new();
     let (gate, working) = (rig.delivery.ordering_gate("resource"), sink(Some(Outcome::Delivered)));
-    let options =
-        QueueOptions { gate: Some(gate.clone()), storage: Storage::Disk, ..QueueOptions::default() };
-    let open = |sink: &Arc<Fake>| {
-        ["a", "b"].map(|name| rig.delivery.open(name, options.clone(), sink.clone()).unwrap())
-    };
+    let options = QueueOptions { gate: Some(gate.clone()), storage: Storage::Disk, ..QueueOptions::default() };
+    let open =
+        |sink: &Arc<Fake>| ["a", "b"].map(|name| rig.delivery.open(name, options.clone(), sink.clone()).unwrap());
     let queues = open(&away());
     // The first queue gets one half of all records, and the second one the other half with the keys in reverse.
     for number in 0..COUNT {

@@ -26,8 +26,7 @@ impl SinksThread {
             }
         };
         // The blocking threads of the runtime write disk buffers and resolve host names.
-        let runtime =
-            Builder::new_current_thread().enable_all().thread_name("sinks-io").on_thread_park(pause).build();
+        let runtime = Builder::new_current_thread().enable_all().thread_name("sinks-io").on_thread_park(pause).build();
         let runtime = runtime.expect("the node keeps file descriptors in reserve");
         runtime.spawn(platform::allocator::release_periodically());
         let (handle, (stop, stopped)) = (runtime.handle().clone(), oneshot::channel());

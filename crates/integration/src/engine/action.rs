@@ -48,16 +48,14 @@ impl CompiledAction {
     ) -> Result<(CompiledAction, Params), String> {
         let kind = catalog::action_type(&action.name)?;
         let config = resource.map(|resource| resource.config.clone()).unwrap_or_default();
-        let params = former::apply_legacy_params(kind, &action.params, &config)
-            .0
-            .complete(catalog::fields_of(kind))?;
+        let params = former::apply_legacy_params(kind, &action.params, &config).0.complete(catalog::fields_of(kind))?;
         let effect = match kind.behaviour {
             Behaviour::Republish => CompiledAction::Republish(Box::new(Republish::compile(&params)?)),
             Behaviour::Inspect => CompiledAction::Inspect,
             Behaviour::DoNothing => CompiledAction::DoNothing,
             Behaviour::Send(compile) => {
-                let resource = resource
-                    .ok_or_else(|| format!("Resource {} Not Found", action.resource().unwrap_or_default()))?;
+                let resource =
+                    resource.ok_or_else(|| format!("Resource {} Not Found", action.resource().unwrap_or_default()))?;
                 let config = config.complete(catalog::resource_type(&resource.type_name)?.fields)?;
                 if !kind.resource_types.contains(&&*resource.type_name) {
                     return Err(format!(
@@ -88,10 +86,8 @@ impl RunningAction {
             };
             if let Some(queue) = self.queue.as_ref().filter(keeps) {
                 self.counters.count(RunOutcome::Queued);
-                return output.send(
-                    queue,
-                    Record { fallback: self.fallback_data(run), ..sender::unrendered_record(run) },
-                );
+                return output
+                    .send(queue, Record { fallback: self.fallback_data(run), ..sender::unrendered_record(run) });
             }
             self.counters.record_error(&self.id, error);
             run_fallbacks(&self.fallbacks, run, output);
@@ -176,11 +172,7 @@ fn run_fallbacks(fallbacks: &[RunningAction], run: &ActionInput<'_>, output: &mu
 }
 
 /// Runs the fallbacks for a record that has failed in its queue.
-pub(super) fn run_deferred_fallbacks(
-    fallbacks: &[RunningAction],
-    record: &Record,
-    output: &mut ActionOutput,
-) {
+pub(super) fn run_deferred_fallbacks(fallbacks: &[RunningAction], record: &Record, output: &mut ActionOutput) {
     let kept = Value::decode(&record.fallback).unwrap_or_default();
     let Some(run) = ActionInput::decode(&kept, platform::Clock::epoch()) else {
         let error = "the record was queued before the action had fallbacks";

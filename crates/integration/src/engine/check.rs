@@ -40,9 +40,10 @@ pub fn check_rule(
 ) -> Result<Statement, InvalidRule> {
     let statement = Statement::compile(&rule.rawsql).map_err(InvalidRule::Syntax)?;
     let mut ids = BTreeSet::new();
-    if !rule.all_actions().all(|action| {
-        action.id.len() <= ACTION_ID_BYTES_MAX && !action.id.contains('/') && ids.insert(&action.id)
-    }) {
+    if !rule
+        .all_actions()
+        .all(|action| action.id.len() <= ACTION_ID_BYTES_MAX && !action.id.contains('/') && ids.insert(&action.id))
+    {
         return Err(InvalidRule::Action(format!(
             "the id of an action must be unique, without / and up to {ACTION_ID_BYTES_MAX} bytes long"
         )));
@@ -54,19 +55,14 @@ pub fn check_rule(
     Ok(statement)
 }
 
-fn check_actions(
-    actions: &mut [Action],
-    resources: &[Resource],
-    environment: &Environment,
-) -> Result<(), String> {
+fn check_actions(actions: &mut [Action], resources: &[Resource], environment: &Environment) -> Result<(), String> {
     for action in actions {
         let kind = catalog::action_type(&action.name)?;
         let named = |why| format!("{}: {why}", kind.name);
         let written = action.params.clone();
         action.params.check(catalog::fields_of(kind)).map_err(named)?;
         if action.params.is_at_least_once() {
-            check_at_least_once(action, environment)
-                .map_err(|why| named(format!("delivery at_least_once {why}")))?;
+            check_at_least_once(action, environment).map_err(|why| named(format!("delivery at_least_once {why}")))?;
         }
         let resource = resources.iter().find(|resource| Some(&*resource.id) == action.resource());
         if let Some(resource) = resource.filter(|_| kind.name == http::DATA_TO_WEBSERVER.name) {

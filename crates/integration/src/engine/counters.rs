@@ -93,8 +93,7 @@ impl Counters {
 
     /// Records the time of any successes since the last call, and then applies `outcome` with the current time.
     fn update_outcome_times(&self, outcome: fn(&mut OutcomeTimes, Epoch)) -> OutcomeTimes {
-        let (OutcomeTracker { times, successes, looked_at }, now) =
-            (&mut *self.outcomes.lock(), Clock::epoch());
+        let (OutcomeTracker { times, successes, looked_at }, now) = (&mut *self.outcomes.lock(), Clock::epoch());
         let ([passed, _, no_result, _], since) = (self.sums(), looked_at.replace(now).unwrap_or(now));
         if std::mem::replace(successes, passed + no_result) < passed + no_result {
             times.record_success(since);
@@ -141,9 +140,7 @@ mod tests {
     #[test]
     fn the_runs_of_all_threads_make_one_rate() {
         let counters = Counters::default();
-        std::thread::scope(|scope| {
-            (0..19).for_each(|_| drop(scope.spawn(|| counters.count(RunOutcome::NoResult))))
-        });
+        std::thread::scope(|scope| (0..19).for_each(|_| drop(scope.spawn(|| counters.count(RunOutcome::NoResult)))));
         counters.record_error("r", "bad");
         counters.update_rate(2.0);
         counters.update_rate(2.0);

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::replicated::RecordTrigger;
+use broker::replica::RecordTrigger;
 use mqtt::{Epoch, QoS};
 use node::{Admission, Publisher};
 use platform::Clock;
@@ -59,10 +59,7 @@ struct StoredColumns<'a>(&'a Value<'a>);
 impl<'a> Columns<'a> for StoredColumns<'a> {
     fn event(&self) -> EventType {
         let name = self.0.get("event").and_then(Value::as_str);
-        EventType::ALL
-            .into_iter()
-            .find(|event| Some(event.name()) == name)
-            .unwrap_or(EventType::MessagePublish)
+        EventType::ALL.into_iter().find(|event| Some(event.name()) == name).unwrap_or(EventType::MessagePublish)
     }
 
     fn column(&self, column: Column) -> Value<'a> {
@@ -157,10 +154,7 @@ impl Sink for RerunSink {
             if tokio::time::timeout(CONFIRM_LIMIT, self.submit_and_confirm(output)).await == Ok(Some(())) {
                 return outcomes;
             }
-            vec![
-                Outcome::Retry("a buffer of the rule is full, or the Raft log has no quorum".into());
-                batch.len()
-            ]
+            vec![Outcome::Retry("a buffer of the rule is full, or the Raft log has no quorum".into()); batch.len()]
         })
     }
 

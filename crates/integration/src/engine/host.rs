@@ -26,10 +26,7 @@ pub(super) struct EventHost<'a> {
 
 impl KeyValueStores {
     pub fn new() -> KeyValueStores {
-        KeyValueStores {
-            node: Arc::new(Mutex::new(Memory::new(NODE_MEMORY_BYTES))),
-            connections: HashMap::new(),
-        }
+        KeyValueStores { node: Arc::new(Mutex::new(Memory::new(NODE_MEMORY_BYTES))), connections: HashMap::new() }
     }
 
     pub fn for_another_shard(&self) -> KeyValueStores {

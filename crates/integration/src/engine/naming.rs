@@ -8,9 +8,8 @@ const DESCRIPTION_CHARS_MAX: usize = 60;
 
 /// Names an action, as in `action 2 (Data to Redis, cache) of rule readings`. A user-chosen id replaces the number.
 pub(super) fn action_subject(rule: &Rule, action: &Action) -> AlarmSubject {
-    let name = position(&rule.actions, &action.id)
-        .filter(|_| !action.has_user_chosen_id())
-        .unwrap_or(action.id.clone());
+    let name =
+        position(&rule.actions, &action.id).filter(|_| !action.has_user_chosen_id()).unwrap_or(action.id.clone());
     let kind = catalog::action_type(&action.name).map_or(&*action.name, |kind| kind.title[0]);
     let resource = action.resource().unwrap_or_default();
     let title = format!("action {name} ({kind}, {resource}) of rule {}", rule_display_name(rule));
@@ -53,13 +52,11 @@ mod tests {
             Action { id: id.into(), name: "data_to_redis".into(), params, fallbacks }
         };
         let actions = vec![action("store", vec![]), action("", vec![action("", vec![])])];
-        let mut rule =
-            Rule { id: "rule:1f".into(), description: "Ovens\nand more".into(), actions, ..Rule::default() };
+        let mut rule = Rule { id: "rule:1f".into(), description: "Ovens\nand more".into(), actions, ..Rule::default() };
         rule.assign_action_ids(None);
         assert_eq!(
             Vec::from_iter(rule.all_actions().map(|action| action_subject(&rule, action).title)),
-            ["store", "2", "2.1"]
-                .map(|name| format!("action {name} (Data to Redis, db) of rule rule:1f \"Ovens\""))
+            ["store", "2", "2.1"].map(|name| format!("action {name} (Data to Redis, db) of rule rule:1f \"Ovens\""))
         );
     }
 }

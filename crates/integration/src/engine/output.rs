@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use broker::replicated::{RecordTrigger, Records};
+use broker::replica::{RecordTrigger, Records};
 use mqtt::{Epoch, Message, QoS};
 use node::AckHold;
 
@@ -44,8 +44,7 @@ pub(super) struct ActionOutput {
 
 impl ActionOutput {
     pub fn publish(&mut self, message: Message) -> Result<(), String> {
-        let is_branching =
-            self.is_in_chain && self.descendants >= BRANCHES_MAX + self.roots * usize::from(DEPTH_MAX);
+        let is_branching = self.is_in_chain && self.descendants >= BRANCHES_MAX + self.roots * usize::from(DEPTH_MAX);
         if is_branching || self.message_bytes >= MESSAGE_BYTES_MAX {
             return Err("the rules republish too many messages at once".into());
         }
@@ -79,10 +78,7 @@ impl ActionOutput {
         if let Some((dating, gate)) = self.dating.and_then(|dating| Some((dating, queue.gate()?))) {
             self.flush();
             let push = |record| {
-                queue
-                    .replicate(record, &mut self.replicated)
-                    .into_iter()
-                    .for_each(|record| queue.push(record))
+                queue.replicate(record, &mut self.replicated).into_iter().for_each(|record| queue.push(record))
             };
             return gate.stamp_and_push(record, dating, push);
         }

@@ -60,12 +60,7 @@ pub(super) struct Previewer<'a> {
 
 impl Previewer<'_> {
     /// Previews all actions of a rule for the given results. `columns` are the columns of the example event.
-    pub fn preview_rule(
-        &self,
-        rule: &Rule,
-        columns: &Object<'_>,
-        results: &[Value<'_>],
-    ) -> Vec<ActionPreview> {
+    pub fn preview_rule(&self, rule: &Rule, columns: &Object<'_>, results: &[Value<'_>]) -> Vec<ActionPreview> {
         let now = Clock::epoch();
         let client_id = columns.get(b"clientid").and_then(Value::as_str).unwrap_or_default();
         let origin = ResultOrigin { client_id, message: message_of(columns, now), ..ResultOrigin::default() };
@@ -81,12 +76,7 @@ impl Previewer<'_> {
         all
     }
 
-    fn preview_actions(
-        &self,
-        actions: &[Action],
-        runs: &[ActionInput<'_>],
-        left: &mut usize,
-    ) -> Vec<ActionPreview> {
+    fn preview_actions(&self, actions: &[Action], runs: &[ActionInput<'_>], left: &mut usize) -> Vec<ActionPreview> {
         let preview = |action: &Action| {
             *left = left.checked_sub(1)?;
             let sends = self.preview_records(action, runs);
@@ -103,8 +93,7 @@ impl Previewer<'_> {
     fn preview_records(&self, action: &Action, runs: &[ActionInput<'_>]) -> Result<Vec<Sent>, String> {
         let (resource, sink) = action.resource().and_then(self.resource).unzip();
         let (effect, _) = CompiledAction::compile(action, resource.as_ref(), &self.environment)?;
-        if let Some(UnavailableSink(why)) = sink.as_deref().and_then(|sink| (sink as &dyn Any).downcast_ref())
-        {
+        if let Some(UnavailableSink(why)) = sink.as_deref().and_then(|sink| (sink as &dyn Any).downcast_ref()) {
             return Err(why.clone());
         }
         let describe = |run: &ActionInput<'_>| -> Result<Option<Sent>, String> {
@@ -162,8 +151,7 @@ fn message_of<'a>(columns: &'a Object<'_>, now: Epoch) -> Option<MessageRef<'a>>
         Some(Value::Int(2)) => QoS::ExactlyOnce,
         _ => QoS::AtMostOnce,
     };
-    let retain =
-        matches!(columns.get(b"flags").and_then(|flags| flags.get("retain")), Some(Value::Bool(true)));
+    let retain = matches!(columns.get(b"flags").and_then(|flags| flags.get("retain")), Some(Value::Bool(true)));
     // The encoding of a message has 16 bits for the length of its topic.
     u16::try_from(topic.len()).ok()?;
     Some(MessageRef { retain, ..plain_message("", topic, qos, payload.unwrap_or_default(), now) })

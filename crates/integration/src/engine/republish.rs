@@ -27,26 +27,18 @@ enum ConstantOrTemplate<T> {
 
 impl Republish {
     pub fn compile(params: &Params) -> Result<Republish, String> {
-        let template =
-            |name, escape| Template::new(params.text(name), escape).map_err(|why| format!("{name}: {why}"));
+        let template = |name, escape| Template::new(params.text(name), escape).map_err(|why| format!("{name}: {why}"));
         let target_qos = params.scalar("target_qos");
         Ok(Republish {
             topic: template("target_topic", Escape::Topic)?,
             payload: template("payload_tmpl", Escape::Body)?,
-            qos: (target_qos != "-1")
-                .then(|| ConstantOrTemplate::compile(&target_qos, parse_qos))
-                .transpose()?,
+            qos: (target_qos != "-1").then(|| ConstantOrTemplate::compile(&target_qos, parse_qos)).transpose()?,
             retain: ConstantOrTemplate::compile(&params.scalar("target_retain"), parse_retain)?,
         })
     }
 
     /// Builds the message that the action `id` republishes. `scratch` must be empty.
-    pub fn build_message(
-        &self,
-        id: &str,
-        run: &ActionInput<'_>,
-        scratch: &mut Vec<u8>,
-    ) -> Result<Message, String> {
+    pub fn build_message(&self, id: &str, run: &ActionInput<'_>, scratch: &mut Vec<u8>) -> Result<Message, String> {
         let (&ActionInput { result, origin, now, .. }, mark) = (run, next_loop_marker(id, run)?);
         let qos = match &self.qos {
             Some(qos) => qos.value(result, scratch)?,
@@ -69,9 +61,7 @@ impl Republish {
 /// step is refused, because each such step multiplies the messages by the number of subscribers.
 fn next_loop_marker(id: &str, run: &ActionInput<'_>) -> Result<[u8; 3], String> {
     let (earlier, was_indirect, depth) = match run.origin.message.map(|message| message.publisher) {
-        Some([earlier @ .., 0, kind @ (b'i' | b'r'), digit @ b'1'..=b'9']) => {
-            (earlier, *kind == b'i', digit - b'0')
-        }
+        Some([earlier @ .., 0, kind @ (b'i' | b'r'), digit @ b'1'..=b'9']) => (earlier, *kind == b'i', digit - b'0'),
         _ => (&[][..], false, 0),
     };
     if earlier == id.as_bytes() {

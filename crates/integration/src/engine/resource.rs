@@ -70,12 +70,7 @@ impl RunningResource {
             last_error: Mutex::new(Some(("no answer yet".into(), Clock::epoch().0))),
             source: Mutex::default(),
             wants_check: Arc::default(),
-            alarm: Mutex::new(Some(Alarm {
-                control,
-                name: format!("resource/{type_name}/{id}/down"),
-                id,
-                type_name,
-            })),
+            alarm: Mutex::new(Some(Alarm { control, name: format!("resource/{type_name}/{id}/down"), id, type_name })),
         });
         let watched = health.clone();
         let checking = delivery.spawn(async move {

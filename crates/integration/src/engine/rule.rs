@@ -88,10 +88,7 @@ impl RunningRule {
 
     pub fn status(&self) -> RuleStatus {
         let metrics = |RunningAction { id, counters, queue, .. }: &RunningAction| {
-            (
-                id.clone(),
-                ActionMetrics::new(counters, queue.as_ref().map(|queue| queue.metrics()).unwrap_or_default()),
-            )
+            (id.clone(), ActionMetrics::new(counters, queue.as_ref().map(|queue| queue.metrics()).unwrap_or_default()))
         };
         let failed_sql = self.failed_sql.as_ref().map(|queue| queue.metrics()).unwrap_or_default();
         RuleStatus {
@@ -111,19 +108,12 @@ impl RuleBuilder<'_> {
         let counters = earlier.map(|rule| rule.counters.clone()).unwrap_or_default();
         let statement = Statement::compile(&definition.rawsql)
             .map_err(|why| counters.record_error(&definition.id, &why.to_string()));
-        let has_stamps = statement
-            .as_ref()
-            .is_ok_and(|it| events_of(it.topics()).any(|event| stamp_timing(event).is_some()));
+        let has_stamps =
+            statement.as_ref().is_ok_and(|it| events_of(it.topics()).any(|event| stamp_timing(event).is_some()));
         let place = ActionPosition { rule: &definition, level: 0, has_stamps };
-        let actions =
-            definition.actions.iter().map(|action| self.build_action(place, action, earlier)).collect();
-        let rule = RunningRule {
-            statement: statement.ok().map(Arc::new),
-            actions,
-            counters,
-            definition,
-            failed_sql: None,
-        };
+        let actions = definition.actions.iter().map(|action| self.build_action(place, action, earlier)).collect();
+        let rule =
+            RunningRule { statement: statement.ok().map(Arc::new), actions, counters, definition, failed_sql: None };
         RunningRule { failed_sql: self.open_failed_sql_queue(&rule), ..rule }
     }
 
@@ -147,43 +137,26 @@ impl RuleBuilder<'_> {
             memories: self.memories.for_another_shard(),
             publisher: self.publisher.clone(),
         };
-        self.delivery
-            .open(&format!("{SQL_BUFFER}{}", rule.definition.id), options, Arc::new(sink))
-            .ok()
-            .map(Arc::new)
+        self.delivery.open(&format!("{SQL_BUFFER}{}", rule.definition.id), options, Arc::new(sink)).ok().map(Arc::new)
     }
 
-    fn build_action(
-        &self,
-        place: ActionPosition<'_>,
-        action: &Action,
-        earlier: Option<&RunningRule>,
-    ) -> RunningAction {
+    fn build_action(&self, place: ActionPosition<'_>, action: &Action, earlier: Option<&RunningRule>) -> RunningAction {
         let ActionPosition { rule, level, has_stamps } = place;
         let fallbacks: Arc<[_]> = action
             .fallbacks
             .iter()
             .map(|fallback| {
-                self.build_action(
-                    ActionPosition { rule, level: level + 1, has_stamps: false },
-                    fallback,
-                    earlier,
-                )
+                self.build_action(ActionPosition { rule, level: level + 1, has_stamps: false }, fallback, earlier)
             })
             .collect();
         let resource = action.resource().and_then(|id| self.resources.get(id));
-        let compiled =
-            CompiledAction::compile(action, resource.map(|resource| &resource.definition), self.environment);
+        let compiled = CompiledAction::compile(action, resource.map(|resource| &resource.definition), self.environment);
         let (name, mut queue) = (format!("{}/{}", rule.id, action.id), None);
-        let titled =
-            |options| QueueOptions { subject: Some(naming::action_subject(rule, action)), ..options };
+        let titled = |options| QueueOptions { subject: Some(naming::action_subject(rule, action)), ..options };
         let effect = compiled.and_then(|(effect, params)| {
             if let (CompiledAction::Send(sender), Some(resource)) = (&effect, resource) {
-                let options = titled(queue_options(
-                    &params,
-                    &resource.definition.config,
-                    self.fallback_callback(&fallbacks),
-                ));
+                let options =
+                    titled(queue_options(&params, &resource.definition.config, self.fallback_callback(&fallbacks)));
                 // A publisher that waits for the sink must not also wait for a batch to fill.
                 let batch_time = sender.sync_timeout.map_or(options.batch_time, |_| Duration::ZERO);
                 let gate = has_stamps.then(|| self.delivery.ordering_gate(&resource.definition.id));
@@ -206,17 +179,10 @@ impl RuleBuilder<'_> {
                 .then(|| QueueOptions { storage: Storage::Replicated, ..QueueOptions::default() })
         };
         if let (Err(why), Some(options)) = (&effect, kept.or_else(promised).map(titled)) {
-            queue =
-                self.delivery.open(&name, options, Arc::new(UnavailableSink(why.clone()))).ok().map(Arc::new);
+            queue = self.delivery.open(&name, options, Arc::new(UnavailableSink(why.clone()))).ok().map(Arc::new);
         }
         let counters = earlier.map(|action| action.counters.clone());
-        RunningAction {
-            id: action.id.clone(),
-            effect,
-            queue,
-            fallbacks,
-            counters: counters.unwrap_or_default(),
-        }
+        RunningAction { id: action.id.clone(), effect, queue, fallbacks, counters: counters.unwrap_or_default() }
     }
 
     fn fallback_callback(&self, fallbacks: &Arc<[RunningAction]>) -> Option<OnFailure> {
@@ -227,8 +193,7 @@ impl RuleBuilder<'_> {
         Some(Arc::new(move |record, _| {
             let mut output = ActionOutput::default();
             run_deferred_fallbacks(&fallbacks, record, &mut output);
-            std::iter::from_fn(|| output.next_message())
-                .for_each(|message| publisher.publish_unconfirmed(message));
+            std::iter::from_fn(|| output.next_message()).for_each(|message| publisher.publish_unconfirmed(message));
             output.flush();
             if !output.replicated.is_empty() {
                 publisher.append_records_unconfirmed(output.replicated);
@@ -243,8 +208,7 @@ fn queue_options(params: &Params, resource: &Params, on_failure: Option<OnFailur
         "" => resource.flag("disk_cache") || params.text("cache_mode").ends_with("Disk"),
         mode => mode == "disk",
     };
-    let limit =
-        if params.0.contains_key("max_buffer_bytes") { "max_buffer_bytes" } else { "max_total_bytes" };
+    let limit = if params.0.contains_key("max_buffer_bytes") { "max_buffer_bytes" } else { "max_total_bytes" };
     let ttl = params.0.contains_key("request_ttl").then(|| params.duration("request_ttl"));
     QueueOptions {
         batch_size: if params.flag("enable_batch") { params.number("batch_size") as usize } else { 1 },

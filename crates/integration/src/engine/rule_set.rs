@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker::routes::{Member, Table};
+use broker::routing::routes::{Member, Table};
 use broker::{EventKind, Selector, SelectorScope};
 use config::Settings;
 use mqtt::{QoS, topic};
@@ -37,8 +37,7 @@ impl Member for RuleIndex {
 /// The events other than `message.publish` that the topics of `FROM` match.
 pub(super) fn events_of(topics: &[String]) -> impl Iterator<Item = EventType> {
     let filters: Vec<_> = topics.iter().filter(|filter| filter.starts_with("$events/")).collect();
-    let is_named =
-        move |event: &EventType| filters.iter().any(|filter| topic::matches(filter, event.topic()));
+    let is_named = move |event: &EventType| filters.iter().any(|filter| topic::matches(filter, event.topic()));
     EventType::ALL.into_iter().filter(|event| *event != EventType::MessagePublish).filter(is_named)
 }
 

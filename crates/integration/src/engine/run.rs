@@ -30,11 +30,8 @@ impl<'a> ActionInput<'a> {
     pub fn encode(&self) -> Box<[u8]> {
         let (mut head, mut bytes) = (Vec::new(), Vec::new());
         self.origin.message.inspect(|message| message.encode_head(&mut head));
-        let parts = [
-            ("client", self.origin.client_id.into()),
-            ("message", head[..].into()),
-            ("result", self.result.clone()),
-        ];
+        let parts =
+            [("client", self.origin.client_id.into()), ("message", head[..].into()), ("result", self.result.clone())];
         Value::object(parts).encode(&mut bytes);
         bytes.into()
     }

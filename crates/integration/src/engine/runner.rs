@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker::replicated::Records;
+use broker::replica::Records;
 use broker::{DropReason, Event, Selector};
 use mqtt::{Epoch, Message, MessageRef};
 use node::{AckHold, BackpressureOf, Observer};
@@ -46,9 +46,8 @@ impl Observer for RuleRunner {
             self.state.record_publisher(event);
         }
         if let Some(event_type) = events::event_type(event)
-            && !message.is_some_and(|message| {
-                self.ignores_message(message) || is_from_cluster_link(event_type, message)
-            })
+            && !message
+                .is_some_and(|message| self.ignores_message(message) || is_from_cluster_link(event_type, message))
         {
             self.set.find(event_type, message.map_or("", |message| message.topic), &mut self.found);
             if !self.found.is_empty() {
@@ -118,14 +117,7 @@ impl Observer for RuleRunner {
 impl RuleRunner {
     pub fn new(set: Arc<RuleSet>, state: EventState, memories: &KeyValueStores) -> RuleRunner {
         let memories = memories.for_another_shard();
-        RuleRunner {
-            set,
-            state,
-            memories,
-            output: ActionOutput::default(),
-            found: Vec::new(),
-            outcomes: Vec::new(),
-        }
+        RuleRunner { set, state, memories, output: ActionOutput::default(), found: Vec::new(), outcomes: Vec::new() }
     }
 
     pub fn replace_rules(&mut self, set: Arc<RuleSet>) {
@@ -139,8 +131,7 @@ impl RuleRunner {
     fn ignores_message(&self, message: &MessageRef<'_>) -> bool {
         message.topic.starts_with('$')
             && ((self.set.ignores_sys && events::is_sys(message))
-                || (message.topic.starts_with("$events/")
-                    && message.publisher == EVENTS_PUBLISHER.as_bytes()))
+                || (message.topic.starts_with("$events/") && message.publisher == EVENTS_PUBLISHER.as_bytes()))
     }
 
     /// Dry-runs the rules for a message to find back-pressure, using empty key-value stores. `chain` collects republished
@@ -152,46 +143,32 @@ impl RuleRunner {
         of: BackpressureOf<'_>,
         chain: &mut ActionOutput,
     ) -> Option<DropReason> {
-        let runs_rules = |it: &&MessageRef<'_>| {
-            !self.ignores_message(it) && !is_from_cluster_link(EventType::MessagePublish, it)
-        };
+        let runs_rules =
+            |it: &&MessageRef<'_>| !self.ignores_message(it) && !is_from_cluster_link(EventType::MessagePublish, it);
         let (message, mut found) = (event.client_and_message().1.filter(runs_rules)?, Vec::new());
         self.set.find(EventType::MessagePublish, message.topic, &mut found);
         let columns = EventColumns::new(event, EventType::MessagePublish, now, &self.state);
         let client_id = event.client_and_message().0.map_or("", |client| client.client_id);
-        let (input, origin) = (
-            Input::new(&columns),
-            ResultOrigin { client_id, message: Some(*message), ..ResultOrigin::default() },
-        );
+        let (input, origin) =
+            (Input::new(&columns), ResultOrigin { client_id, message: Some(*message), ..ResultOrigin::default() });
         found.into_iter().map(|at| &self.set.rules[at]).find_map(|rule| {
             let queues = rule.actions.iter().filter_map(|action| action.queue.as_ref());
             let may_block = queues.chain(&rule.failed_sql).any(|queue| queue.may_block(of));
-            let republishing = || {
-                rule.actions.iter().filter(|action| matches!(action.effect, Ok(CompiledAction::Republish(_))))
-            };
-            let statement =
-                rule.statement.as_ref().filter(|_| may_block || republishing().next().is_some())?;
-            let mut host =
-                EventHost { node: self.state.node(), client_id: "", memories: &mut KeyValueStores::new() };
+            let republishing =
+                || rule.actions.iter().filter(|action| matches!(action.effect, Ok(CompiledAction::Republish(_))));
+            let statement = rule.statement.as_ref().filter(|_| may_block || republishing().next().is_some())?;
+            let mut host = EventHost { node: self.state.node(), client_id: "", memories: &mut KeyValueStores::new() };
             let Ok(results) = statement.run(&input, &rule.definition.id, &mut host) else {
                 return of(rule.durable_failed_sql_queue()?.replicated_buffer()?);
             };
-            results.iter().map(|result| ActionInput { result, origin, now, is_indirect: false }).find_map(
-                |run| {
-                    republishing().for_each(|action| drop(action.execute(&run, chain)));
-                    rule.actions.iter().find_map(|action| action.backpressure(&run, of))
-                },
-            )
+            results.iter().map(|result| ActionInput { result, origin, now, is_indirect: false }).find_map(|run| {
+                republishing().for_each(|action| drop(action.execute(&run, chain)));
+                rule.actions.iter().find_map(|action| action.backpressure(&run, of))
+            })
         })
     }
 
-    fn run_matched_rules(
-        &mut self,
-        event: &Event<'_>,
-        event_type: EventType,
-        origin: ResultOrigin<'_>,
-        now: Epoch,
-    ) {
+    fn run_matched_rules(&mut self, event: &Event<'_>, event_type: EventType, origin: ResultOrigin<'_>, now: Epoch) {
         let columns = EventColumns::new(event, event_type, now, &self.state);
         let input = Input::new(&columns);
         self.output.replicated.trigger = event.into();
@@ -203,8 +180,7 @@ impl RuleRunner {
                 tracing::error!(event = event_type.name(), error, "an event is not published");
             }
         }
-        let mut host =
-            EventHost { node: self.state.node(), client_id: origin.client_id, memories: &mut self.memories };
+        let mut host = EventHost { node: self.state.node(), client_id: origin.client_id, memories: &mut self.memories };
         for rule in self.found.iter().map(|at| &self.set.rules[*at]) {
             let statement = rule.statement.as_ref().expect("a rule without a statement has no topics");
             self.outcomes.push(match statement.run(&input, &rule.definition.id, &mut host) {
@@ -223,8 +199,7 @@ impl RuleRunner {
                     let fault = fault.to_string();
                     rule.counters.record_error(&rule.definition.id, &fault);
                     if let Some(queue) = rule.durable_failed_sql_queue() {
-                        let event =
-                            ActionInput { result: &input.all_columns(), origin, now, is_indirect: false };
+                        let event = ActionInput { result: &input.all_columns(), origin, now, is_indirect: false };
                         self.output.send(queue, failed_sql::failed_event_record(&event, &fault));
                     }
                     Err(fault)
@@ -236,7 +211,7 @@ impl RuleRunner {
 
 /// Detects a message from a cluster link. The rules for its topic have already run in the cluster of its publisher.
 fn is_from_cluster_link(event_type: EventType, message: &MessageRef<'_>) -> bool {
-    message.publisher == broker::linked::PUBLISHER && event_type == EventType::MessagePublish
+    message.publisher == broker::routing::linked::PUBLISHER && event_type == EventType::MessagePublish
 }
 
 /// A clone is for another shard, so it starts without the pending output of the original.

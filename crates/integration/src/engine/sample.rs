@@ -25,14 +25,10 @@ struct Sampler {
 /// Returns the columns of the next event on this node that matches `FROM`, for use as the `ctx` of a rule test.
 pub async fn capture_event(node: &Node, statement: &Statement, wait: Duration) -> Option<serde_json::Value> {
     let (reply, mut replies) = mpsc::channel(1);
-    let sampler = Sampler {
-        topics: statement.topics().to_vec(),
-        state: EventState::new(&node.name),
-        reply: Some(reply),
-    };
+    let sampler =
+        Sampler { topics: statement.topics().to_vec(), state: EventState::new(&node.name), reply: Some(reply) };
     let _observation = node.add_observer(sampler);
-    let mut columns: serde_json::Value =
-        tokio::time::timeout(wait, replies.recv()).await.ok()??.parse().ok()?;
+    let mut columns: serde_json::Value = tokio::time::timeout(wait, replies.recv()).await.ok()??.parse().ok()?;
     columns.as_object_mut()?.shift_remove("metadata");
     Some(columns)
 }
@@ -44,8 +40,7 @@ impl Observer for Sampler {
 
     fn on_event(&mut self, event: &Event<'_>, now: Epoch) {
         if let Some(event_type) = events::event_type(event)
-            && (event_type == EventType::MessagePublish
-                || events_of(&self.topics).any(|named| named == event_type))
+            && (event_type == EventType::MessagePublish || events_of(&self.topics).any(|named| named == event_type))
             && event
                 .client_and_message()
                 .1

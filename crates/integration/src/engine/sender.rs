@@ -24,11 +24,7 @@ pub(super) struct RecordRenderer {
 }
 
 impl RecordRenderer {
-    pub fn new(
-        encoder: Box<dyn Encoder>,
-        params: &Params,
-        resource: &Params,
-    ) -> Result<RecordRenderer, String> {
+    pub fn new(encoder: Box<dyn Encoder>, params: &Params, resource: &Params) -> Result<RecordRenderer, String> {
         let order_key = Some(params.text("order_key")).filter(|text| !text.is_empty());
         Ok(RecordRenderer {
             encoder,
@@ -49,12 +45,7 @@ impl RecordRenderer {
     }
 
     /// Writes the data of a record to `out`, and returns the order key of the record.
-    pub fn render(
-        &self,
-        run: &ActionInput<'_>,
-        record_id: RecordId,
-        out: &mut Vec<u8>,
-    ) -> Result<u64, String> {
+    pub fn render(&self, run: &ActionInput<'_>, record_id: RecordId, out: &mut Vec<u8>) -> Result<u64, String> {
         let (origin, mut result) = (ResultOrigin { record_id, ..run.origin }, Cow::Borrowed(run.result));
         if self.names_record_id
             && result.get(RECORD_ID).is_none()
@@ -103,11 +94,7 @@ impl LateRenderingSink {
         };
         let (kept, mut data) = (parts.next().and_then(Value::decode).ok_or(FOREIGN)?, Vec::new());
         let id = parts.next().and_then(|bytes| bytes.try_into().ok()).ok_or(FOREIGN)?;
-        self.sender.render(
-            &ActionInput::decode(&kept, record.created).ok_or(FOREIGN)?,
-            RecordId(id),
-            &mut data,
-        )?;
+        self.sender.render(&ActionInput::decode(&kept, record.created).ok_or(FOREIGN)?, RecordId(id), &mut data)?;
         Ok(Record::new(record.key, record.created, &data))
     }
 }
@@ -118,14 +105,11 @@ impl Sink for LateRenderingSink {
             return self.sink.send(lane, batch);
         }
         let mut rendered = Vec::new();
-        let errors: Vec<_> = batch
-            .iter()
-            .map(|record| self.render(record).map(|record| rendered.push(record)).err())
-            .collect();
+        let errors: Vec<_> =
+            batch.iter().map(|record| self.render(record).map(|record| rendered.push(record)).err()).collect();
         Box::pin(async move {
             let mut sent =
-                if rendered.is_empty() { Vec::new() } else { self.sink.send(lane, &rendered).await }
-                    .into_iter();
+                if rendered.is_empty() { Vec::new() } else { self.sink.send(lane, &rendered).await }.into_iter();
             errors
                 .into_iter()
                 .map(|error| error.map(Outcome::Rejected).or_else(|| sent.next()).unwrap_or(Outcome::Skipped))

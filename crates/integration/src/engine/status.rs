@@ -100,11 +100,7 @@ impl ActionMetrics {
         queue.success += success;
         queue.failed += failed;
         queue.add_error(counters.last_error(), counters.outcome_times());
-        ActionMetrics {
-            taken: success + failed + queued,
-            speed: round_to_hundredths(counters.rate().current),
-            queue,
-        }
+        ActionMetrics { taken: success + failed + queued, speed: round_to_hundredths(counters.rate().current), queue }
     }
 }
 

@@ -33,9 +33,7 @@ impl<'a> Columns<'a> for EventColumns<'a> {
             (Column::Event, _) => self.event_type.name().into(),
             (Column::Timestamp, _) => self.now.0.into(),
             (Column::Node, _) => self.state.node().into(),
-            (Column::ClientId, _) => {
-                client.map(|client| client.client_id).or_else(|| publisher_id(message?)).into()
-            }
+            (Column::ClientId, _) => client.map(|client| client.client_id).or_else(|| publisher_id(message?)).into(),
             (Column::Username, _) => client.and_then(|client| client.username).into(),
             _ if !self.event_type.has(column) => Value::Missing,
             (Column::PeerHost, _) => client.map(|client| host(client.peer.ip())).into(),
@@ -48,31 +46,22 @@ impl<'a> Columns<'a> for EventColumns<'a> {
 
 impl<'a> EventColumns<'a> {
     /// `event_type` must be the result of [`super::event_type`] for this event.
-    pub fn new(
-        event: &'a Event<'a>,
-        event_type: EventType,
-        now: Epoch,
-        state: &'a EventState,
-    ) -> EventColumns<'a> {
+    pub fn new(event: &'a Event<'a>, event_type: EventType, now: Epoch, state: &'a EventState) -> EventColumns<'a> {
         EventColumns { event, event_type, now, state, id: OnceCell::new() }
     }
 
     fn message_column(&self, message: &MessageRef<'a>, column: Column) -> Value<'a> {
         match (column, *self.event) {
-            (Column::Id, _) => {
-                self.id.get_or_init(|| self.state.message_id(self.event, self.now)).clone().into()
-            }
+            (Column::Id, _) => self.id.get_or_init(|| self.state.message_id(self.event, self.now)).clone().into(),
             (Column::Qos, _) => number(self.publish_fields(message).qos),
             (Column::Flags, _) => self.flags(message),
             (Column::Headers, _) => self.headers(message),
             (Column::PubProps, _) => Value::object(self.properties(message)),
             (Column::PublishReceivedAt, _) => message.created.0.into(),
             (Column::FromClientId, _) => publisher_id(message).into(),
-            (Column::FromUsername, _) => self
-                .state
-                .publisher(self.event)
-                .and_then(|it| it.username.as_deref().map(str::to_owned))
-                .into(),
+            (Column::FromUsername, _) => {
+                self.state.publisher(self.event).and_then(|it| it.username.as_deref().map(str::to_owned)).into()
+            }
             (Column::PubackProps, Event::Acknowledged { ack, .. }) => properties_object(ack.properties),
             (Column::Reason, Event::Dropped { reason, .. } | Event::DroppedOnDisk { reason, .. }) => {
                 message_drop_reason(reason).or(delivery_drop_reason(reason)).into()
@@ -155,21 +144,15 @@ fn client_event_column<'a>(event: &Event<'a>, column: Column) -> Value<'a> {
         (Event::Connack { reason, .. }, Column::ReasonCode) => reason.name().into(),
         (Event::Connack { request, .. }, _) => connect_request_column(request, column),
         (Event::Connected { properties, .. }, Column::ConnProps) => properties_object(properties),
-        (Event::Disconnected { cause, packet, .. }, Column::Reason) => {
-            cause.name_with_reason_code(packet).into()
-        }
+        (Event::Disconnected { cause, packet, .. }, Column::Reason) => cause.name_with_reason_code(packet).into(),
         (Event::Disconnected { packet, .. }, Column::DisconnProps) => {
             properties_object(packet.map(|it| it.properties).unwrap_or_default())
         }
-        (Event::Connected { client, .. } | Event::Disconnected { client, .. }, _) => {
-            connection_column(client, column)
-        }
+        (Event::Connected { client, .. } | Event::Disconnected { client, .. }, _) => connection_column(client, column),
         (Event::Subscribed { filter, .. } | Event::Unsubscribed { filter, .. }, Column::Topic) => {
             strip_share_prefix(filter).into()
         }
-        (Event::Subscribed { options, .. } | Event::Unsubscribed { options, .. }, Column::Qos) => {
-            number(options.qos)
-        }
+        (Event::Subscribed { options, .. } | Event::Unsubscribed { options, .. }, Column::Qos) => number(options.qos),
         (Event::Subscribed { request, .. }, Column::SubProps) => properties_object(request.properties),
         (Event::Unsubscribed { properties, .. }, Column::UnsubProps) => properties_object(properties),
         (Event::AclChecked { topic, .. }, Column::Topic) => topic.into(),
@@ -244,7 +227,7 @@ pub fn publisher_id<'a>(message: &MessageRef<'a>) -> Option<&'a str> {
 
 /// A filter without `$share/GROUP/` or `$queue/`.
 pub fn strip_share_prefix(filter: &str) -> &str {
-    broker::routes::split_shared_filter(filter).map_or(filter, |(_, filter)| filter)
+    broker::routing::routes::split_shared_filter(filter).map_or(filter, |(_, filter)| filter)
 }
 
 pub fn is_sys(message: &MessageRef<'_>) -> bool {

@@ -79,11 +79,7 @@ impl PublisherCache {
             _ => {
                 periods.drain(..periods.len().saturating_sub(PERIODS_MAX - 1));
                 periods.reserve_exact(1);
-                periods.push(PublishPeriod {
-                    first: time,
-                    last: time,
-                    publisher: client.map(PublisherInfo::from),
-                });
+                periods.push(PublishPeriod { first: time, last: time, publisher: client.map(PublisherInfo::from) });
             }
         }
         if part.young_bytes + entry_bytes(id, &periods) > GENERATION_BYTES {
@@ -96,11 +92,7 @@ impl PublisherCache {
     pub(super) fn find(&self, message: &MessageRef<'_>) -> Option<PublisherInfo> {
         let part = self.partition(message.publisher).lock();
         let periods = part.young.get(message.publisher).or_else(|| part.old.get(message.publisher))?;
-        periods
-            .iter()
-            .rfind(|period| (period.first..=period.last).contains(&message.created.0))?
-            .publisher
-            .clone()
+        periods.iter().rfind(|period| (period.first..=period.last).contains(&message.created.0))?.publisher.clone()
     }
 
     fn partition(&self, id: &[u8]) -> &Mutex<Partition> {
@@ -111,8 +103,7 @@ impl PublisherCache {
 impl PublishPeriod {
     fn matches_client(&self, client: Option<Profile<'_>>) -> bool {
         let own = self.publisher.as_ref().map(|own| (own.username.as_deref(), own.peer, own.protocol));
-        own == client
-            .map(|it| (it.identity().username, it.identity().peer.ip().to_canonical(), it.protocol()))
+        own == client.map(|it| (it.identity().username, it.identity().peer.ip().to_canonical(), it.protocol()))
     }
 }
 

@@ -68,9 +68,7 @@ impl EventState {
             Event::Publishing { .. } | Event::Published { .. } => {
                 *counts.entry(hash).and_modify(|count| *count += 1).or_default()
             }
-            Event::Dropped { reason: DropReason::NoSubscribers, .. } => {
-                counts.get(&hash).copied().unwrap_or(0)
-            }
+            Event::Dropped { reason: DropReason::NoSubscribers, .. } => counts.get(&hash).copied().unwrap_or(0),
             _ => 0,
         };
         format!("{:016X}{:016X}", message.created.0.wrapping_mul(1_000), hash.wrapping_add(repetition))

@@ -35,9 +35,7 @@ pub(crate) fn published<'a>(client: Option<&'a OwnedProfile>, message: &'a Messa
 
 fn column(state: &EventState, event: &Event<'_>, column: Column) -> Value {
     let mut json = Vec::new();
-    EventColumns::new(event, event_type(event).unwrap(), Epoch(9_000), state)
-        .column(column)
-        .write_json(&mut json);
+    EventColumns::new(event, event_type(event).unwrap(), Epoch(9_000), state).column(column).write_json(&mut json);
     serde_json::from_slice(&json).unwrap()
 }
 
@@ -63,20 +61,16 @@ fn an_id_is_the_same_on_another_node_and_differs_for_a_repetition() {
 fn a_delivery_has_the_user_name_with_which_its_message_was_published() {
     let state = EventState::new("a");
     for (time, name) in [(10, Some("old")), (12, Some("old")), (20, None), (30, Some("new"))] {
-        state
-            .clone()
-            .record_publisher(&published(name.map(|name| profile("p", name)).as_ref(), &message("p", time)));
+        state.clone().record_publisher(&published(name.map(|name| profile("p", name)).as_ref(), &message("p", time)));
     }
-    let names =
-        [5, 10, 12, 20, 30, 31].map(|time| of_delivery(&state, &message("p", time), Column::FromUsername));
+    let names = [5, 10, 12, 20, 30, 31].map(|time| of_delivery(&state, &message("p", time), Column::FromUsername));
     assert_eq!(names, ["undefined", "old", "old", "undefined", "new", "undefined"]);
 }
 
 #[test]
 fn silent_publishers_are_forgotten_and_active_ones_stay() {
     let (state, long) = (EventState::new("a"), "n".repeat(60_000));
-    let note =
-        |id: &str, name: &str| state.record_publisher(&published(Some(&profile(id, name)), &message(id, 1)));
+    let note = |id: &str, name: &str| state.record_publisher(&published(Some(&profile(id, name)), &message(id, 1)));
     note("silent", "u");
     for number in 0..2_000 {
         note("active", "u");
@@ -92,8 +86,7 @@ fn silent_publishers_are_forgotten_and_active_ones_stay() {
 fn a_delivery_has_the_fields_of_its_own_packet() {
     let (state, mut raw) = (EventState::new("a"), Vec::new());
     [Property::User(("unit", "C")), Property::User(("unit", "K"))].iter().for_each(|it| it.write(&mut raw));
-    let message =
-        MessageRef { properties: Properties::trusted(&raw), expiry: Some(10), ..message("p", 5_000) };
+    let message = MessageRef { properties: Properties::trusted(&raw), expiry: Some(10), ..message("p", 5_000) };
     let pairs = json!([{"key": "unit", "value": "C"}, {"key": "unit", "value": "K"}]);
     assert_eq!(
         of_delivery(&state, &message, Column::PubProps),

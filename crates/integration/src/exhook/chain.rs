@@ -46,9 +46,7 @@ impl HookChain {
                 continue;
             }
             match member.server.call(Hook::Publish, key, &self.requests.publish(&message)).await {
-                Ok(ValuedResponse {
-                    kind: kind @ (CONTINUE | STOP_AND_RETURN), message: Some(new), ..
-                }) => {
+                Ok(ValuedResponse { kind: kind @ (CONTINUE | STOP_AND_RETURN), message: Some(new), .. }) => {
                     (message, is_changed) = (new, true);
                     if kind == STOP_AND_RETURN {
                         break;
@@ -83,9 +81,7 @@ impl HookChain {
                 Ok(ValuedResponse { kind: STOP_AND_RETURN, bool_result: Some(result), .. }) => {
                     return HookAnswer::Final(result);
                 }
-                Ok(ValuedResponse { kind: CONTINUE, bool_result: Some(result), .. }) => {
-                    request.is_allowed = result
-                }
+                Ok(ValuedResponse { kind: CONTINUE, bool_result: Some(result), .. }) => request.is_allowed = result,
                 Ok(other) => self.warn_if_value_missing(member, hook, &other),
                 Err(why) if self.denies_on_failure => {
                     return HookAnswer::Failed(format!("server {name}: {why}"));
@@ -98,14 +94,11 @@ impl HookChain {
 
     /// The servers to ask for a decision. If failures deny access, servers that are not loaded yet are included.
     fn deciding_servers(&self, hook: Hook) -> impl Iterator<Item = &EnabledServer> {
-        self.members
-            .iter()
-            .filter(move |it| it.wants(hook, "") || (it.hooks.is_none() && self.denies_on_failure))
+        self.members.iter().filter(move |it| it.wants(hook, "") || (it.hooks.is_none() && self.denies_on_failure))
     }
 
     fn warn_if_value_missing(&self, member: &EnabledServer, hook: Hook, answer: &ValuedResponse) {
-        if matches!(answer.kind, CONTINUE | STOP_AND_RETURN) && !self.has_warned.swap(true, Ordering::Relaxed)
-        {
+        if matches!(answer.kind, CONTINUE | STOP_AND_RETURN) && !self.has_warned.swap(true, Ordering::Relaxed) {
             let (server, call) = (&member.server.name, hook.method());
             tracing::warn!(server, call, "an answer of a hook server lacks its value, and counts as IGNORE");
         }

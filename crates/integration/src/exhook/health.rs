@@ -75,9 +75,7 @@ mod tests {
             assert!(!health.is_paused("A", now));
             health.record_call("A", Some(&Failure::TimedOut), now);
         }
-        assert!(
-            health.is_paused("A", now) && !health.is_paused("A", now + PAUSE) && health.error().is_some()
-        );
+        assert!(health.is_paused("A", now) && !health.is_paused("A", now + PAUSE) && health.error().is_some());
         assert!(!health.is_paused("B", now));
     }
 }

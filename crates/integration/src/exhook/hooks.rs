@@ -98,8 +98,7 @@ impl RegisteredHooks {
 
     /// Tells whether the server has registered a hook for `topic`. For hooks without a message, `topic` is empty.
     pub fn wants(&self, hook: Hook, topic: &str) -> bool {
-        let matches =
-            |filters: &Vec<String>| filters.is_empty() || filters.iter().any(|it| topic::matches(it, topic));
+        let matches = |filters: &Vec<String>| filters.is_empty() || filters.iter().any(|it| topic::matches(it, topic));
         self.0.get(&hook).is_some_and(matches) && !topic.starts_with("$SYS/")
     }
 }

@@ -52,15 +52,9 @@ impl Observer for HookObserver {
         }
     }
 
-    fn review(
-        &mut self,
-        client: Option<Profile<'_>>,
-        message: &MessageRef<'_>,
-        now: Epoch,
-    ) -> Option<Review> {
+    fn review(&mut self, client: Option<Profile<'_>>, message: &MessageRef<'_>, now: Epoch) -> Option<Review> {
         self.chain.members.iter().find(|member| member.wants(Hook::Publish, message.topic))?;
-        let (chain, message) =
-            (self.chain.clone(), message_of(&published_event(client, message), &self.state, now)?);
+        let (chain, message) = (self.chain.clone(), message_of(&published_event(client, message), &self.state, now)?);
         Some(Box::new(move |done| {
             chain.delivery.clone().spawn(async move { done(chain.review_message(message).await) });
         }))

@@ -10,9 +10,7 @@ use platform::product::{PRODUCT, VERSION};
 use platform::{Clock, format};
 use prost::encoding;
 
-use super::messages::{
-    BrokerInfo, ClientInfo, ConnInfo, Message, Property, RequestMeta, SubOpts, TopicFilter,
-};
+use super::messages::{BrokerInfo, ClientInfo, ConnInfo, Message, Property, RequestMeta, SubOpts, TopicFilter};
 use crate::events::{EventState, message_drop_reason, properties, publisher_id, strip_share_prefix};
 
 /// Encodes the gRPC requests of this node to hook servers. It holds the metadata that each request carries.
@@ -86,9 +84,7 @@ impl RequestEncoder {
                 Event::Connack { request, reason } => RequestBuilder::starting_with(&self.conn_info(request))
                     .text(reason.name())
                     .list(props(Properties::NONE)),
-                Event::Session { client, change: SessionChange::Terminated(reason) } => {
-                    about(client).text(reason)
-                }
+                Event::Session { client, change: SessionChange::Terminated(reason) } => about(client).text(reason),
                 Event::Connected { client, .. } | Event::Session { client, .. } => about(client),
                 Event::Disconnected { client, cause, packet } => {
                     about(client).text(cause.name_with_reason_code(packet))
@@ -102,7 +98,7 @@ impl RequestEncoder {
                 Event::Subscribed { client, filter, options, request } => {
                     about(client).text(strip_share_prefix(filter)).message(&SubOpts {
                         qos: options.qos.into(),
-                        share: broker::routes::split_shared_filter(filter)
+                        share: broker::routing::routes::split_shared_filter(filter)
                             .map(|(group, _)| group.into())
                             .unwrap_or_default(),
                         rh: request.retain_handling as u32,
@@ -116,8 +112,7 @@ impl RequestEncoder {
                     about(client).message(&Message { qos: sent.qos.into(), ..message_of(event, state, now)? })
                 }
                 Event::Dropped { reason, .. } => {
-                    RequestBuilder::starting_with(&message_of(event, state, now)?)
-                        .text(message_drop_reason(reason)?)
+                    RequestBuilder::starting_with(&message_of(event, state, now)?).text(message_drop_reason(reason)?)
                 }
                 _ => return None,
             }),
@@ -166,12 +161,9 @@ pub(super) fn message_of(event: &Event<'_>, state: &EventState, now: Epoch) -> O
     let message = event.client_and_message().1?;
     let headers = state.publisher(event).into_iter().flat_map(|publisher| {
         let username = publisher.username.map(|name| ("username", name.to_string()));
-        [
-            ("protocol", Protocol::lowercase_name(publisher.protocol.gateway).into()),
-            ("peerhost", host(publisher.peer)),
-        ]
-        .into_iter()
-        .chain(username)
+        [("protocol", Protocol::lowercase_name(publisher.protocol.gateway).into()), ("peerhost", host(publisher.peer))]
+            .into_iter()
+            .chain(username)
     });
     Some(Message {
         node: state.node().into(),

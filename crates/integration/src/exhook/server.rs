@@ -45,8 +45,7 @@ impl Server {
         let endpoint = Endpoint::new(&own.url, default_port, || OutboundTls::lenient(&own.tls));
         let mut endpoint = endpoint.map_err(|why| format!("exhook.server.{}: {why}", own.name))?;
         endpoint.socket = Some(own.socket);
-        let connections =
-            all.pool_size.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, Into::into));
+        let connections = all.pool_size.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, Into::into));
         Ok(Server {
             name: own.name.clone(),
             channels: (0..connections.min(CONNECTIONS_MAX)).map(|_| Channel::new(endpoint.clone())).collect(),
@@ -62,9 +61,8 @@ impl Server {
     /// Calls `OnProviderLoaded` to get the hooks of the server. After a failure, [`Server::error`] has the cause.
     pub async fn load(&self, request: &[u8]) -> Option<RegisteredHooks> {
         let answer = self.call_method::<LoadedResponse>("OnProviderLoaded", 0, request).await;
-        let hooks = answer
-            .map_err(|failure| failure.to_string())
-            .and_then(|answer| RegisteredHooks::parse(answer.hooks));
+        let hooks =
+            answer.map_err(|failure| failure.to_string()).and_then(|answer| RegisteredHooks::parse(answer.hooks));
         self.change_health(|health| {
             *health = Health::default();
             health.load_error = hooks.as_ref().err().cloned();
@@ -79,12 +77,7 @@ impl Server {
     }
 
     /// Calls a hook. `key` selects the connection, so that all calls for one client use the same connection.
-    pub async fn call<A: prost::Message + Default>(
-        &self,
-        hook: Hook,
-        key: u64,
-        request: &[u8],
-    ) -> Result<A, Failure> {
+    pub async fn call<A: prost::Message + Default>(&self, hook: Hook, key: u64, request: &[u8]) -> Result<A, Failure> {
         if self.health.lock().is_paused(hook.method(), Instant::now()) {
             return Err(Failure::TimedOut);
         }

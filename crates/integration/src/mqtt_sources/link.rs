@@ -12,14 +12,12 @@ mod topics;
 use std::sync::Arc;
 use std::time::Instant;
 
-use broker::linked::CLIENT_PREFIX;
+use broker::routing::linked::CLIENT_PREFIX;
 use connectors::mqtt::Client;
 use mqtt::packet::{RetainHandling, SubscriptionOptions};
 use mqtt::{QoS, Version};
 
-use super::remote::fields::{
-    ADDRESS, KEEPALIVE, PASSWORD, RECONNECT_INTERVAL, SESSION_EXPIRY, SSL, USERNAME,
-};
+use super::remote::fields::{ADDRESS, KEEPALIVE, PASSWORD, RECONNECT_INTERVAL, SESSION_EXPIRY, SSL, USERNAME};
 use super::remote::{RemoteSession, watch_connection};
 use crate::component::ResourceType;
 use crate::delivery::{BoxFuture, Sink};
@@ -71,9 +69,7 @@ struct ClusterLink {
 
 fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
     let name = config.text("name");
-    if !(1..=64).contains(&name.len())
-        || !name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
-    {
+    if !(1..=64).contains(&name.len()) || !name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c)) {
         return Err("name must have 1 to 64 letters, digits, dots, hyphens or underscores".into());
     }
     let linger = config.duration("linger");
@@ -121,8 +117,7 @@ impl ClusterLink {
         let mut complete_since = Instant::now();
         loop {
             let (demands, now) = (election.demands(), Instant::now());
-            let before =
-                std::mem::replace(&mut digests, demands.iter().map(|demand| demand.digest).collect());
+            let before = std::mem::replace(&mut digests, demands.iter().map(|demand| demand.digest).collect());
             let wanted = demands.iter().flat_map(|demand| demand.filters.iter());
             let has_new = before != digests && filters.set_wanted(self.topics.filters_or_all(wanted), now);
             if filters.expire(now) || has_new {

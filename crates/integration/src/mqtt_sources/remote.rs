@@ -112,8 +112,7 @@ impl RemoteSession {
 
     /// Creates the MQTT client of the active node. [`watch_connection`] connects it.
     pub fn create_client(&self, id_suffix: &str, consumer: Arc<dyn Consumer>) -> Arc<Client> {
-        let options =
-            Options { client_id: self.options.client_id.clone() + id_suffix, ..self.options.clone() };
+        let options = Options { client_id: self.options.client_id.clone() + id_suffix, ..self.options.clone() };
         let client = Arc::new(Client::new(self.server.clone(), options, Some(consumer)));
         *self.state.lock() = State::Active(client.clone());
         client
@@ -133,9 +132,9 @@ impl RemoteSession {
                 client.wait_connected().await?;
                 client.status().borrow().error().map_or(Ok(()), Err)
             }
-            State::Inactive(Role::WaitsFor(peer)) => Err(format!(
-                "{peer} does not answer; all nodes need a version that has this type of resource"
-            )),
+            State::Inactive(Role::WaitsFor(peer)) => {
+                Err(format!("{peer} does not answer; all nodes need a version that has this type of resource"))
+            }
             State::Inactive(_) => Ok(()),
             // Tests with a random client id, because the real id would take over the session from the active node.
             State::NotRunning => {

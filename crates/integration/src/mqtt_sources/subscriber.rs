@@ -7,9 +7,7 @@ use mqtt::packet::{RetainHandling, SubscriptionOptions};
 use mqtt::{Message, QoS};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::remote::fields::{
-    ADDRESS, KEEPALIVE, PASSWORD, RECONNECT_INTERVAL, SESSION_EXPIRY, SSL, USERNAME,
-};
+use super::remote::fields::{ADDRESS, KEEPALIVE, PASSWORD, RECONNECT_INTERVAL, SESSION_EXPIRY, SSL, USERNAME};
 use super::remote::{RemoteSession, watch_connection};
 use crate::bridge::receiver::BridgeReceiver;
 use crate::component::ResourceType;
@@ -109,17 +107,10 @@ impl Subscriber {
     async fn serve(&self, channel: &Arc<SourceChannel>) {
         let SourceChannel { id, node, .. } = &**channel;
         let subscribed = RemoteFilterFile::load(node, id, &self.subscriptions).await;
-        let receiver = Arc::new(BridgeReceiver::new(
-            id,
-            self.remote.broker,
-            &self.mountpoint,
-            id.clone(),
-            node,
-            Arc::default(),
-        ));
+        let receiver =
+            Arc::new(BridgeReceiver::new(id, self.remote.broker, &self.mountpoint, id.clone(), node, Arc::default()));
         receiver.set_echo_filters(self.subscriptions.keys().cloned().collect());
-        let suffix =
-            if self.appends { format!("_{:012x}", xxh3_64(id.as_bytes()) >> 16) } else { String::new() };
+        let suffix = if self.appends { format!("_{:012x}", xxh3_64(id.as_bytes()) >> 16) } else { String::new() };
         let client = self.remote.create_client(
             &suffix,
             Arc::new(PublishingConsumer { receiver: receiver.clone(), channel: channel.clone() }),
@@ -141,10 +132,7 @@ impl Consumer for PublishingConsumer {
             self.receiver.drop_echoes(&mut messages).await;
             self.channel.count_skipped(received - messages.len());
             let mount = |message: &Message| {
-                self.receiver
-                    .mount_and_mark(&message.view())
-                    .map_err(|why| self.channel.count_failed(why.into()))
-                    .ok()
+                self.receiver.mount_and_mark(&message.view()).map_err(|why| self.channel.count_failed(why.into())).ok()
             };
             self.channel.publish(&messages.iter().filter_map(mount).collect::<Vec<_>>()).await;
         })

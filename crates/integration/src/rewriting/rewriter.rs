@@ -20,9 +20,7 @@ impl ModuleObserver for Rewriter {
     fn new(settings: &config::Rewriting) -> Result<Self, String> {
         let compile = |own: &[(String, String)], is_target: fn(&str) -> bool| {
             let lines = settings.common_rules.iter().chain(own);
-            lines
-                .filter_map(|(key, text)| Rule::new(key, text, is_target).transpose())
-                .collect::<Result<_, _>>()
+            lines.filter_map(|(key, text)| Rule::new(key, text, is_target).transpose()).collect::<Result<_, _>>()
         };
         Ok(Rewriter {
             publish: compile(&settings.publish_rules, |target| topic::valid_name(target, None))?,
@@ -63,9 +61,7 @@ impl Observer for Rewriter {
                 Rewritable::Filter(_) => widens_filter(text, new.len()),
             };
             match part {
-                TargetSegment::Group(number) => {
-                    new.extend(groups.get(*number).map_or(&[][..], |it| it.as_bytes()))
-                }
+                TargetSegment::Group(number) => new.extend(groups.get(*number).map_or(&[][..], |it| it.as_bytes())),
                 TargetSegment::ClientId | TargetSegment::Username if is_unsafe() => {
                     return Err(InvalidRewrite);
                 }
@@ -95,12 +91,7 @@ impl Rule {
             return Err(format!("{key} must have three parts: FILTER REGEX TARGET"));
         };
         if !topic::valid_filter(filter, None) || !is_target(target) {
-            tracing::warn!(
-                key,
-                filter,
-                target,
-                "a rewrite rule is left out where its filter or target is invalid"
-            );
+            tracing::warn!(key, filter, target, "a rewrite rule is left out where its filter or target is invalid");
             return Ok(None);
         }
         let expression = RegexBuilder::new(expression).unicode(false).build().map_err(|error| {
@@ -119,9 +110,7 @@ impl Rule {
         let rest = texts.next().and_then(|first| filter.strip_prefix(&first));
         let Some(last) = texts.next_back() else { return rest == Some("") };
         let middle = rest.and_then(|rest| rest.strip_suffix(&last));
-        middle
-            .and_then(|middle| texts.try_fold(middle, |rest, text| Some(rest.split_once(&text)?.1)))
-            .is_some()
+        middle.and_then(|middle| texts.try_fold(middle, |rest, text| Some(rest.split_once(&text)?.1))).is_some()
     }
 }
 
@@ -176,10 +165,7 @@ mod tests {
     use super::*;
 
     fn rewriter(rule: &str) -> Result<Rewriter, String> {
-        Rewriter::new(&config::Rewriting {
-            common_rules: vec![("key".into(), rule.into())],
-            ..Default::default()
-        })
+        Rewriter::new(&config::Rewriting { common_rules: vec![("key".into(), rule.into())], ..Default::default() })
     }
 
     fn named(client_id: &str) -> ClientNames<'_> {
@@ -221,10 +207,7 @@ mod tests {
 
     #[test]
     fn an_error_names_key_and_cause() {
-        assert_eq!(
-            rewriter("# (a b").err().unwrap(),
-            "key has an invalid regular expression: unclosed group"
-        );
+        assert_eq!(rewriter("# (a b").err().unwrap(), "key has an invalid regular expression: unclosed group");
         assert!(rewriter("# b").err().unwrap().contains("three parts"));
     }
 }

@@ -17,12 +17,7 @@ impl ModuleObserver for AutoSubscriber {
     const NAME: &str = "emqx_mod_subscription";
 
     fn new(settings: &config::Rewriting) -> Result<Self, String> {
-        settings
-            .subscriptions
-            .iter()
-            .map(SubscriptionTemplate::new)
-            .collect::<Result<_, _>>()
-            .map(AutoSubscriber)
+        settings.subscriptions.iter().map(SubscriptionTemplate::new).collect::<Result<_, _>>().map(AutoSubscriber)
     }
 }
 
@@ -37,11 +32,7 @@ impl Observer for AutoSubscriber {
         let each = |template: &SubscriptionTemplate| {
             let Some(filter) = template.render_filter(client.into()) else {
                 let (client, filter) = (client.id(), &template.text);
-                tracing::info!(
-                    client,
-                    filter,
-                    "a subscription is left out: a name is missing or is no topic level"
-                );
+                tracing::info!(client, filter, "a subscription is left out: a name is missing or is no topic level");
                 return None;
             };
             let only_qos = SubscriptionOptions { qos: template.options.qos, ..Default::default() };
@@ -122,13 +113,8 @@ mod tests {
             ("$share/g/%c/#", "$SYS", None),
         ] {
             let template =
-                SubscriptionTemplate::new(&ServerSubscription { topic: topic.into(), ..Default::default() })
-                    .unwrap();
-            assert_eq!(
-                template.render_filter(ClientNames { client_id, username: "" }).as_deref(),
-                expected,
-                "{topic}"
-            );
+                SubscriptionTemplate::new(&ServerSubscription { topic: topic.into(), ..Default::default() }).unwrap();
+            assert_eq!(template.render_filter(ClientNames { client_id, username: "" }).as_deref(), expected, "{topic}");
         }
     }
 }

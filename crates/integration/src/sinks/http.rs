@@ -22,9 +22,7 @@ use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use crate::delivery::{
-    BoxFuture, KeyOrdering, Outcome, ProbeResult, Record, Sink, SinkLimits, pause_before_waiting,
-};
+use crate::delivery::{BoxFuture, KeyOrdering, Outcome, ProbeResult, Record, Sink, SinkLimits, pause_before_waiting};
 pub use action::{DATA_TO_WEBSERVER, WEB_HOOK};
 pub use completing::RequestCompletingSink;
 use depth::PipelineDepth;
@@ -119,9 +117,7 @@ impl HttpSink {
             let mut outcome = classify_status(answer.status);
             // A server that does not support pipelining may reject valid pipelined requests as malformed, so the request is
             // sent alone.
-            if matches!(outcome, Outcome::Rejected(_))
-                && (!is_proven || (answer.status == 400 && answer.is_last))
-            {
+            if matches!(outcome, Outcome::Rejected(_)) && (!is_proven || (answer.status == 400 && answer.is_last)) {
                 outcome = self.send_alone(request).await;
                 if outcome == Outcome::Delivered {
                     self.depth.lock().suspend(Instant::now());
@@ -164,8 +160,7 @@ impl HttpSink {
         let mut data = Vec::new();
         RequestHead::new("OPTIONS", [])?.encode(&[], &mut data);
         let bytes = self.base.encode(Request::parse(&data).as_slice());
-        let requests =
-            RequestBatch { bytes: &bytes, count: 1, limit: self.options.request_timeout, on_wait: |_| () };
+        let requests = RequestBatch { bytes: &bytes, count: 1, limit: self.options.request_timeout, on_wait: |_| () };
         let mut answers = Vec::new();
         let ended = self.connect().await?.exchange(requests, &mut answers).await;
         match answers.first().map(|answer| classify_status(answer.status)) {
@@ -206,8 +201,7 @@ impl HttpSink {
 
     fn take_idle(&self) -> Option<Connection> {
         let mut idle = self.idle.lock();
-        std::iter::from_fn(|| idle.pop())
-            .find_map(|mut connection| connection.is_reusable().then_some(connection))
+        std::iter::from_fn(|| idle.pop()).find_map(|mut connection| connection.is_reusable().then_some(connection))
     }
 
     async fn connect(&self) -> Result<Connection, String> {

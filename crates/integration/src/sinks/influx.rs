@@ -44,8 +44,7 @@ impl InfluxSink {
 
     async fn write(&self, lines: Vec<u8>) -> Result<Reply, String> {
         // Some proxies demand the length of an empty body too.
-        let headers =
-            [("content-type", "text/plain; charset=utf-8"), ("content-length", &lines.len().to_string())];
+        let headers = [("content-type", "text/plain; charset=utf-8"), ("content-length", &lines.len().to_string())];
         self.api.send("POST", &self.target, &headers, lines).await
     }
 
@@ -62,10 +61,8 @@ impl InfluxSink {
 
     fn describe_error(&self, reply: &Reply) -> String {
         let json: Value = reply.body.parse().unwrap_or_default();
-        self.api.describe_error(
-            reply.status,
-            json["error"].as_str().or(json["message"].as_str()).unwrap_or(&reply.body),
-        )
+        self.api
+            .describe_error(reply.status, json["error"].as_str().or(json["message"].as_str()).unwrap_or(&reply.body))
     }
 }
 
@@ -86,9 +83,8 @@ impl Sink for InfluxSink {
                 Err(why) => Outcome::Retry(why),
             };
             if outcome == Outcome::Delivered {
-                self.witness.remember(
-                    batch.iter().rev().find_map(|record| record_line(&record.data)).unwrap_or_default(),
-                );
+                self.witness
+                    .remember(batch.iter().rev().find_map(|record| record_line(&record.data)).unwrap_or_default());
             }
             let of_record = |record: &Record| match record_line(&record.data) {
                 Some(_) => outcome.clone(),

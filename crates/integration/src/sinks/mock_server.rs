@@ -24,8 +24,7 @@ impl MockServer {
     pub async fn start(status: u16) -> Arc<MockServer> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let server =
-            Arc::new(MockServer { port, answer: (status, String::new()).into(), requests: Mutex::default() });
+        let server = Arc::new(MockServer { port, answer: (status, String::new()).into(), requests: Mutex::default() });
         let accepting = server.clone();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
@@ -62,8 +61,7 @@ pub(super) fn params(fields: &[Field], usual: serde_json::Value, changes: serde_
 
 /// The record for a result whose `topic` and `payload` are this text.
 pub(super) fn record(encoder: &impl Encoder, text: &str) -> Result<Record, String> {
-    let result =
-        rules::Value::object([("topic", text.into()), ("payload", text.into()), ("timestamp", 7_i64.into())]);
+    let result = rules::Value::object([("topic", text.into()), ("payload", text.into()), ("timestamp", 7_i64.into())]);
     let (origin, mut data) =
         (ResultOrigin { record_id: RecordId::next(Epoch(0)), ..ResultOrigin::default() }, Vec::new());
     encoder.encode(&result, &origin, &mut data).map(|()| Record::new(0, Epoch(0), &data))

@@ -102,18 +102,15 @@ enum Topology {
 
 fn open(topology: Topology, config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
     let text = |field| Some(config.text(field).to_owned()).filter(|text| !text.is_empty());
-    let servers =
-        match (&*servers::addresses(config, "servers", 27_017)?, config.flag("srv_record"), topology) {
-            ([only], true, _) => MongoServers::SrvRecord(only.host.clone()),
-            ([only], _, Topology::Single) => MongoServers::Single(only.clone()),
-            (_, true, _) | (_, _, Topology::Single) => return Err("servers must be one address".into()),
-            (several, ..) => MongoServers::Several(several.to_vec()),
-        };
-    let database = text("database").filter(|name| {
-        name.len() <= DATABASE_BYTES_MAX && !name.contains(['/', '\\', '.', ' ', '"', '$', '\0'])
-    });
-    let (lanes, answer_limit) =
-        (config.number(POOL_SIZE.name), servers::time_limit(config, REQUEST_TIMEOUT.name)?);
+    let servers = match (&*servers::addresses(config, "servers", 27_017)?, config.flag("srv_record"), topology) {
+        ([only], true, _) => MongoServers::SrvRecord(only.host.clone()),
+        ([only], _, Topology::Single) => MongoServers::Single(only.clone()),
+        (_, true, _) | (_, _, Topology::Single) => return Err("servers must be one address".into()),
+        (several, ..) => MongoServers::Several(several.to_vec()),
+    };
+    let database = text("database")
+        .filter(|name| name.len() <= DATABASE_BYTES_MAX && !name.contains(['/', '\\', '.', ' ', '"', '$', '\0']));
+    let (lanes, answer_limit) = (config.number(POOL_SIZE.name), servers::time_limit(config, REQUEST_TIMEOUT.name)?);
     let options = Options {
         servers,
         replica_set: text("rs_set_name").filter(|_| topology == Topology::ReplicaSet),
@@ -121,9 +118,7 @@ fn open(topology: Topology, config: &Params, environment: &Environment) -> Resul
         pool: lanes as u32 + 1,
         account: text("login")
             .map(|login| {
-                servers::secret(config, PASSWORD.name)
-                    .map(|password| (login, password))
-                    .ok_or("login needs a password")
+                servers::secret(config, PASSWORD.name).map(|password| (login, password)).ok_or("login needs a password")
             })
             .transpose()?,
         auth_source: text("auth_source"),
@@ -134,8 +129,7 @@ fn open(topology: Topology, config: &Params, environment: &Environment) -> Resul
         connect_limit: Duration::from_millis(config.number("connectTimeoutMS")).min(answer_limit),
         answer_limit,
     };
-    let concern =
-        if config.text("w_mode") == "unsafe" { WriteConcern::Primary } else { WriteConcern::Majority };
+    let concern = if config.text("w_mode") == "unsafe" { WriteConcern::Primary } else { WriteConcern::Majority };
     let client = Client::new(options, servers::tls(config, environment)?.as_ref())?;
     Ok(Arc::new(MongoSink::new(client, concern, lanes as usize)))
 }
@@ -149,8 +143,7 @@ fn compile(params: &Params, resource: &Params, _: &Environment) -> Result<Box<dy
     if params.is_at_least_once() && resource.text("w_mode") == "unsafe" {
         return Err("delivery = at_least_once needs a resource with w_mode = safe".into());
     }
-    let document =
-        DocumentTemplate::new(params.text("payload_tmpl")).map_err(|why| format!("payload_tmpl: {why}"))?;
+    let document = DocumentTemplate::new(params.text("payload_tmpl")).map_err(|why| format!("payload_tmpl: {why}"))?;
     let templates = MongoEncoder {
         collection: Template::new(params.text("collection"), Escape::Plain)?,
         document: if params.flag(INSERT_NULL.name) { document.with_null_for_missing() } else { document },
@@ -204,9 +197,8 @@ mod tests {
     #[test]
     fn neither_a_device_nor_the_template_can_name_a_reserved_collection() {
         let encoder = compiled("${c}", "safe").unwrap();
-        let encode = |name: &str| {
-            encoder.encode(&Value::object([("c", name.into())]), &ResultOrigin::default(), &mut vec![])
-        };
+        let encode =
+            |name: &str| encoder.encode(&Value::object([("c", name.into())]), &ResultOrigin::default(), &mut vec![]);
         assert_eq!(encode("plant.温度/1"), Ok(()));
         for name in ["", "$cmd", "system.js", "a..b", "a\0b", &"x".repeat(171)] {
             assert!(encode(name).is_err() && compiled(name, "safe").is_err(), "{name}");

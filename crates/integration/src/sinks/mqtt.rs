@@ -47,9 +47,7 @@ impl MqttSink {
         if let Some(sending) = sending {
             sending.finish(|at| results[at].is_ok());
         }
-        self.echoes.cancel_expected(
-            expected.into_iter().filter(|(at, _)| results[*at].is_err()).map(|(_, echo)| echo),
-        );
+        self.echoes.cancel_expected(expected.into_iter().filter(|(at, _)| results[*at].is_err()).map(|(_, echo)| echo));
         self.sent.fetch_add(results.iter().flatten().count() as u64, Ordering::Relaxed);
         let outcome = |result| match result {
             Ok(()) => Outcome::Delivered,
@@ -69,15 +67,12 @@ impl Sink for MqttSink {
                 return vec![Outcome::Retry(why); batch.len()];
             }
             let messages: Vec<_> = batch.iter().map(|record| Message::from_bytes(&record.data)).collect();
-            let mut outcomes =
-                self.publish(client, messages.iter().flatten().cloned().collect()).await.into_iter();
+            let mut outcomes = self.publish(client, messages.iter().flatten().cloned().collect()).await.into_iter();
             let outcome = |(record, message): (&Record, Result<Message, _>)| match message {
                 Ok(_) => outcomes.next().unwrap_or(Outcome::Skipped),
                 // Empty data means that the action has skipped a message that came from this broker.
                 Err(_) if record.data.is_empty() => Outcome::Delivered,
-                Err(_) => {
-                    Outcome::Rejected("the record is no valid MQTT message; its topic may be too long".into())
-                }
+                Err(_) => Outcome::Rejected("the record is no valid MQTT message; its topic may be too long".into()),
             };
             batch.iter().zip(messages).map(outcome).collect()
         })

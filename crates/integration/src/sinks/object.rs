@@ -58,14 +58,11 @@ impl<S: ObjectStore> Sink for ObjectSink<S> {
         Box::pin(async move {
             let (mut outcomes, began) = (vec![Outcome::Skipped; batch.len()], Instant::now());
             for groups in group_by_folder(batch, &mut outcomes).chunks(self.pool_size) {
-                let results =
-                    join_all(groups.iter().map(|group| self.store.put(Object::new(group, batch)))).await;
+                let results = join_all(groups.iter().map(|group| self.store.put(Object::new(group, batch)))).await;
                 for (group, result) in groups.iter().zip(&results) {
                     group.iter().for_each(|(at, _)| outcomes[*at] = result.clone());
                 }
-                if began.elapsed() > ATTEMPT_TIME
-                    || results.iter().any(|result| *result != Outcome::Delivered)
-                {
+                if began.elapsed() > ATTEMPT_TIME || results.iter().any(|result| *result != Outcome::Delivered) {
                     break;
                 }
             }
@@ -119,11 +116,7 @@ impl Object {
         let folder = if folder.is_empty() { &time[.."2024-03-05".len()] } else { folder };
         let time = time[.."2024-03-05T08:00:00.000".len()].replace(['-', ':'], "");
         let extension = if is_compressed { "jsonl.gz" } else { "jsonl" };
-        Object {
-            name: format!("{folder}/{time}Z-{id}-{:016x}.{extension}", xxh3_64(&ids)),
-            lines,
-            is_compressed,
-        }
+        Object { name: format!("{folder}/{time}Z-{id}-{:016x}.{extension}", xxh3_64(&ids)), lines, is_compressed }
     }
 
     /// Returns the content, compressed if requested. Must not run on the thread `sinks`, because compression is slow.

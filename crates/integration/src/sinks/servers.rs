@@ -10,15 +10,10 @@ use crate::environment::Environment;
 use crate::form::{Field, FieldKind, Params};
 
 pub const SSL: Field =
-    Field::new("ssl", FieldKind::Flag, ["TLS", "TLS"], ["Encrypts the connections.", "加密连接。"])
-        .default("false");
-pub const PASSWORD: Field = Field::new(
-    "password",
-    FieldKind::Password,
-    ["Password", "密码"],
-    ["The password of the account.", "账户的密码。"],
-)
-.default("");
+    Field::new("ssl", FieldKind::Flag, ["TLS", "TLS"], ["Encrypts the connections.", "加密连接。"]).default("false");
+pub const PASSWORD: Field =
+    Field::new("password", FieldKind::Password, ["Password", "密码"], ["The password of the account.", "账户的密码。"])
+        .default("");
 #[rustfmt::skip]
 pub const POOL_SIZE: Field = Field::new("pool_size", FieldKind::Number(1, 1_024), ["Pool size", "连接池大小"],
     ["The most batches that each node sends at a time.", "每个节点同时发送的最大批数。"]).default("8");
@@ -28,16 +23,13 @@ pub const REQUEST_TIMEOUT: Field = Field::new("request_timeout", FieldKind::Dura
 
 /// Reads one or more addresses. An error does not quote them, as a URL may have a password.
 pub fn addresses(config: &Params, field: &str, default_port: u16) -> Result<Vec<ServerAddress>, String> {
-    let parse =
-        |text: &str| ServerAddress::parse(text, default_port).filter(|_| !text.contains(['/', '@', ' ']));
+    let parse = |text: &str| ServerAddress::parse(text, default_port).filter(|_| !text.contains(['/', '@', ' ']));
     let all: Option<_> = config.text(field).split(',').map(str::trim).map(parse).collect();
     all.ok_or_else(|| format!("{field} must be HOST or HOST:PORT, with commas between several"))
 }
 
 pub fn time_limit(config: &Params, field: &str) -> Result<Duration, String> {
-    Some(config.duration(field))
-        .filter(|time| !time.is_zero())
-        .ok_or_else(|| format!("{field} must be longer than 0"))
+    Some(config.duration(field)).filter(|time| !time.is_zero()).ok_or_else(|| format!("{field} must be longer than 0"))
 }
 
 pub fn secret(config: &Params, field: &str) -> Option<Secret> {
@@ -48,11 +40,7 @@ pub fn tls(config: &Params, environment: &Environment) -> Result<Option<BackEndT
     config.flag(SSL.name).then(|| environment.tls(config)).transpose()
 }
 
-pub fn servers(
-    addresses: &[ServerAddress],
-    tls: Option<BackEndTls>,
-    limit: Duration,
-) -> Result<Vec<Server>, String> {
+pub fn servers(addresses: &[ServerAddress], tls: Option<BackEndTls>, limit: Duration) -> Result<Vec<Server>, String> {
     Server::for_addresses(addresses, tls.as_ref(), TimeLimits { connect: limit, answer: limit })
 }
 

@@ -69,18 +69,15 @@ impl Election<'_> {
             let is_cut = node.shared.interest.load().has_unreachable_peer();
             self.demands.lock().retain(|peer, _| is_cut || peers.contains(peer));
             let mut rivals = Vec::new();
-            for (peer, answer) in
-                peers.iter().zip(join_all(peers.iter().map(|peer| self.poll_peer(peer))).await)
-            {
+            for (peer, answer) in peers.iter().zip(join_all(peers.iter().map(|peer| self.poll_peer(peer))).await) {
                 let Some(report) = answer else { continue };
                 heard.insert(peer.clone());
                 rivals.extend(report.is_candidate.then(|| (report.is_active, self.rank(peer))));
                 self.demands.lock().extend(report.demand.map(|demand| (peer.clone(), demand)));
             }
             let own = (self.is_active(), self.rank(&node.name));
-            let awaited = peers
-                .iter()
-                .find(|peer| self.silent_peers == SilentPeerPolicy::Await && !heard.contains(*peer));
+            let awaited =
+                peers.iter().find(|peer| self.silent_peers == SilentPeerPolicy::Await && !heard.contains(*peer));
             self.set_role(match awaited {
                 Some(peer) => Role::WaitsFor(peer.clone()),
                 None if rivals.iter().all(|rival| *rival < own) => Role::Active,
@@ -96,11 +93,7 @@ impl Election<'_> {
 
     fn set_role(&self, role: Role) {
         if *self.role.borrow() != role {
-            tracing::info!(
-                resource = self.channel.id,
-                ?role,
-                "the role of this node for a source has changed"
-            );
+            tracing::info!(resource = self.channel.id, ?role, "the role of this node for a source has changed");
             self.channel.set_active(role == Role::Active);
             self.role.send_replace(role);
         }

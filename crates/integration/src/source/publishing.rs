@@ -13,11 +13,7 @@ const BUSY_PAUSE: Duration = Duration::from_millis(20);
 const FAILURE_PAUSE: Duration = Duration::from_secs(5);
 
 /// Returns the messages that may be published. For each other message, `report` gets the reason.
-pub(crate) fn filter_publishable(
-    node: &Node,
-    messages: &[Message],
-    mut report: impl FnMut(String),
-) -> Vec<Message> {
+pub(crate) fn filter_publishable(node: &Node, messages: &[Message], mut report: impl FnMut(String)) -> Vec<Message> {
     let delays = node.settings().modules.delayed;
     let is_publishable = |message: &&Message| {
         let message = message.view();
@@ -49,9 +45,7 @@ pub(crate) async fn publish_until_confirmed(node: &Node, publisher: &Publisher, 
             } else {
                 sleep(FAILURE_PAUSE).await;
             }
-        } else if part.len() > 1
-            && part.iter().any(|message| delayed::target_topic(message.view().topic).is_some())
-        {
+        } else if part.len() > 1 && part.iter().any(|message| delayed::target_topic(message.view().topic).is_some()) {
             // Halves the batch, because the store of delayed messages may never have capacity for all of them at once.
             count = part.len() / 2;
         } else {

@@ -51,11 +51,8 @@ pub(super) fn check_resource_templates(fields: &[Field], config: &Params) -> Vec
     }
     for row in config.rows("topic_mapping") {
         let templates = ["mqtt_topic", "payload_tmpl"].map(|name| row.text(name).to_owned());
-        let missing = missing_value_warnings(
-            &templates,
-            &Selection::new(SOURCE_COLUMNS),
-            "is no part of a Kafka record",
-        );
+        let missing =
+            missing_value_warnings(&templates, &Selection::new(SOURCE_COLUMNS), "is no part of a Kafka record");
         let all = missing.into_iter().chain(unescaped_value_warning(row.text("payload_tmpl")));
         found.extend(all.map(|text| format!("topic_mapping: {text}")));
     }
@@ -85,12 +82,7 @@ fn missing_value_warnings(templates: &[String], selection: &Selection, cause: &s
         let hint = most_similar_name(&shown, &known).map(|other| format!("; did you mean `${{{other}}}`?"));
         Some(format!("`${{{shown}}}` {cause}, so it is always missing{}", hint.unwrap_or_default()))
     };
-    templates
-        .iter()
-        .flat_map(|text| Template::names_in(text))
-        .filter_map(warning)
-        .take(WARNINGS_MAX)
-        .collect()
+    templates.iter().flat_map(|text| Template::names_in(text)).filter_map(warning).take(WARNINGS_MAX).collect()
 }
 
 fn unescaped_value_warning(body: &str) -> Option<String> {

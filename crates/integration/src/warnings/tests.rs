@@ -15,10 +15,7 @@ fn resource(type_name: &str, config: Value) -> Resource {
 fn action(select: &str, name: &str, given: Value) -> Vec<String> {
     let statement = Statement::compile(&format!("SELECT {select} FROM t")).unwrap();
     let actions = [Action { name: name.into(), params: params(given), ..Action::default() }];
-    for_actions(&statement, &actions, &[])
-        .iter()
-        .map(|text| text.split_once(": ").unwrap().1.to_owned())
-        .collect()
+    for_actions(&statement, &actions, &[]).iter().map(|text| text.split_once(": ").unwrap().1.to_owned()).collect()
 }
 
 fn defaults<'a>(fields: impl IntoIterator<Item = &'a Field>) -> Value {
@@ -71,33 +68,17 @@ fn each_template_of_each_action_is_compared_with_the_statement() {
 #[test]
 fn parameters_of_actions_without_their_effect_are_named() {
     for (name, given, expected) in [
-        (
-            "republish",
-            json!({"target_topic": "t", "target_qos": 0}),
-            "payload_tmpl: `${payload}` is not selected",
-        ),
+        ("republish", json!({"target_topic": "t", "target_qos": 0}), "payload_tmpl: `${payload}` is not selected"),
         ("republish", json!({"target_topic": "${record_id}"}), "`${record_id}` is not selected"),
         ("republish", json!({"payload_tmpl": "${a[1].b}"}), "has an index"),
         ("republish", json!({"topic": "t"}), "did you mean `target_topic`?"),
         ("republish", json!({"user_properties_template": {"a": "b"}}), "has no effect in FlockMQ"),
         ("data_to_webserver", json!({"url": "http://h"}), "it is a parameter of the resource"),
-        (
-            "data_to_webserver",
-            json!({"method": "get", "payload_tmpl": "x"}),
-            "`body` has no effect with `GET`",
-        ),
-        (
-            "data_to_webserver",
-            json!({"body": "x", "payload_tmpl": "y"}),
-            "`payload_tmpl` has no effect, because",
-        ),
+        ("data_to_webserver", json!({"method": "get", "payload_tmpl": "x"}), "`body` has no effect with `GET`"),
+        ("data_to_webserver", json!({"body": "x", "payload_tmpl": "y"}), "`payload_tmpl` has no effect, because"),
         ("data_to_webserver", json!({"body": "m note=\"${a}\""}), "body: `${a}` stands in quotes"),
         ("data_to_webserver", json!({"request_ttl": 120}), "120 milliseconds"),
-        (
-            "data_to_webserver",
-            json!({"delivery": "at_least_once", "buffer_mode": "disk"}),
-            "`buffer_mode` has no",
-        ),
+        ("data_to_webserver", json!({"delivery": "at_least_once", "buffer_mode": "disk"}), "`buffer_mode` has no"),
         ("data_to_file", json!({"payload_tmpl": "'${a}'"}), "is not escaped"),
         ("data_to_mqtt_broker", json!({"payload_tmpl": "{'a': '${a}'}"}), "is not escaped"),
         ("data_to_redis", json!({"cmd": "SET k {\"a\": \"${a}\"}"}), "is not escaped"),
@@ -121,17 +102,9 @@ fn parameters_of_resources_without_their_effect_are_named() {
         ("backend_clickhouse", json!({"password": "secret"}), "did you mean `key`?"),
         ("backend_mysql", json!({"auto_reconnect": false}), "has no effect in FlockMQ"),
         ("bridge_mqtt", json!({"ssl": "on", "ciphers": "secret"}), "`ciphers` has no effect"),
-        (
-            "mqtt_subscriber",
-            json!({"subscription_opts": [{"qoss": 1}]}),
-            "subscription_opts: `qoss` is unknown",
-        ),
+        ("mqtt_subscriber", json!({"subscription_opts": [{"qoss": 1}]}), "subscription_opts: `qoss` is unknown"),
         #[cfg(feature = "kafka")]
-        (
-            "kafka_consumer",
-            json!({"topic_mapping": [{"mqtt_topic": "${payload}"}]}),
-            "no part of a Kafka record",
-        ),
+        ("kafka_consumer", json!({"topic_mapping": [{"mqtt_topic": "${payload}"}]}), "no part of a Kafka record"),
     ] {
         let found = for_resource(&resource(name, given));
         assert!(found.len() == 1 && found[0].contains(expected) && !found[0].contains("secret"), "{found:?}");
@@ -156,9 +129,7 @@ fn an_action_takes_from_its_resource_what_it_has_not_set() {
     let (all, unused) = former::apply_legacy_params(&http::DATA_TO_WEBSERVER, &own, &config);
     assert_eq!(all.text("method"), "POST");
     assert_eq!(all.0["headers"]["Content-Type"], "application/json");
-    assert!(
-        unused[0].starts_with("`method` has no effect") && unused[2].starts_with("`content_type` has no")
-    );
+    assert!(unused[0].starts_with("`method` has no effect") && unused[2].starts_with("`content_type` has no"));
 
     let influx = catalog::action_type("data_to_influxdb").unwrap();
     let (all, _) = former::apply_legacy_params(
@@ -175,6 +146,7 @@ fn the_subscribing_bridge_of_4_2_is_a_source() {
         "bridge_mqtt_sub",
         json!({"topic": "a", "subscription_opts": [{"topic": "b", "qos": 2}]}),
     ));
-    let config = json!({"proto_ver": "mqttv4", "subscription_opts": [{"topic": "b", "qos": 2}, {"topic": "a", "qos": 0}]});
+    let config =
+        json!({"proto_ver": "mqttv4", "subscription_opts": [{"topic": "b", "qos": 2}, {"topic": "a", "qos": 0}]});
     assert_eq!(upgraded, resource("mqtt_subscriber", config));
 }

@@ -34,9 +34,7 @@ impl BodyBuilder {
         let wants = |filter| self.hooks.matches_topic(hook, strip_share_prefix(filter));
         let mut post = |mut fields: Fields<'a>| {
             fields.extend([("action", HOOKS[hook].0.into()), ("node", state.node().into())]);
-            if let Some(client) =
-                event.client_and_message().0.filter(|_| !matches!(event, Event::Published { .. }))
-            {
+            if let Some(client) = event.client_and_message().0.filter(|_| !matches!(event, Event::Published { .. })) {
                 fields.extend([
                     ("clientid", client.client_id.into()),
                     ("username", client.username.map_or(Value::Null, Value::from)),
@@ -50,15 +48,10 @@ impl BodyBuilder {
                 let identifier = properties
                     .find(|it| if let Property::SubscriptionId(id) = it { Some(id) } else { None })
                     .unwrap_or(0);
-                for &SubscribeFilter { filter, options: asked } in
-                    filters.iter().filter(|it| wants(it.filter))
-                {
+                for &SubscribeFilter { filter, options: asked } in filters.iter().filter(|it| wants(it.filter)) {
                     let (no_local, retain_as_published) = (asked.no_local, asked.retain_as_published);
                     let options = Options { qos: asked.qos as u8, no_local, retain_as_published, identifier };
-                    post(subscription_fields(
-                        filter,
-                        subscription_option_fields(options, asked.retain_handling),
-                    ));
+                    post(subscription_fields(filter, subscription_option_fields(options, asked.retain_handling)));
                 }
             }
             Event::Subscribed { filter, options, request, .. } if wants(filter) => {
@@ -94,19 +87,10 @@ impl BodyBuilder {
         !message.topic.starts_with("$SYS/") && self.hooks.matches_topic(hook, message.topic)
     }
 
-    fn message_fields<'a>(
-        &self,
-        event: &Event<'_>,
-        message: &MessageRef<'a>,
-        state: &EventState,
-    ) -> Fields<'a> {
+    fn message_fields<'a>(&self, event: &Event<'_>, message: &MessageRef<'a>, state: &EventState) -> Fields<'a> {
         let SentPublishFields { qos, retain, .. } = match *event {
             Event::Delivered { sent, .. } | Event::Acknowledged { sent, .. } => sent,
-            _ => SentPublishFields {
-                qos: message.qos as u8,
-                retain: message.retain,
-                ..SentPublishFields::default()
-            },
+            _ => SentPublishFields { qos: message.qos as u8, retain: message.retain, ..SentPublishFields::default() },
         };
         let username = state.publisher(event).and_then(|publisher| publisher.username);
         let payload = match self.encoding {
@@ -147,9 +131,7 @@ fn connection_fields<'a>(event: &Event<'a>, now: Epoch) -> Option<Fields<'a>> {
             ("connected_at", client.info().connected_at.into()),
             ("disconnected_at", now.0.into()),
         ]),
-        Event::Session { change: SessionChange::Terminated(reason), .. } => {
-            fields.push(("reason", reason.into()))
-        }
+        Event::Session { change: SessionChange::Terminated(reason), .. } => fields.push(("reason", reason.into())),
         _ => return None,
     }
     Some(fields)
@@ -164,7 +146,7 @@ fn connect_fields(client: ClientIdentity<'_>, keepalive: u16, protocol: Protocol
 }
 
 fn subscription_fields<'a>(filter: &'a str, mut opts: Fields<'a>) -> Fields<'a> {
-    opts.extend(broker::routes::split_shared_filter(filter).map(|(group, _)| ("share", group.into())));
+    opts.extend(broker::routing::routes::split_shared_filter(filter).map(|(group, _)| ("share", group.into())));
     vec![("topic", strip_share_prefix(filter).into()), ("opts", Value::object(opts))]
 }
 
@@ -185,8 +167,7 @@ fn base62(bytes: &[u8]) -> String {
     const DIGITS: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz012345678";
     let mut text = String::new();
     for chunk in bytes.chunks(3) {
-        let (bits, mut left) =
-            (chunk.iter().fold(0, |bits, byte| bits << 8 | usize::from(*byte)), 8 * chunk.len());
+        let (bits, mut left) = (chunk.iter().fold(0, |bits, byte| bits << 8 | usize::from(*byte)), 8 * chunk.len());
         while left > 0 {
             let width = left.min(6);
             left -= width;
@@ -204,8 +185,7 @@ mod tests {
     use crate::events::tests::{message, published};
 
     fn payloads(encoding: PayloadEncoding, topic: &str, payload: &[u8]) -> Vec<serde_json::Value> {
-        let line =
-            ("web.hook.rule.message.publish.1".to_owned(), r#"{"action":"on_message_publish"}"#.to_owned());
+        let line = ("web.hook.rule.message.publish.1".to_owned(), r#"{"action":"on_message_publish"}"#.to_owned());
         let (bodies, mut all) =
             (BodyBuilder { have_ids: false, hooks: Hooks::parse(&[line]).unwrap(), encoding }, Vec::new());
         let message = MessageRef { topic, payload, ..message("p", 1) };
@@ -227,9 +207,6 @@ mod tests {
 
     #[test]
     fn only_sys_topics_are_left_out() {
-        assert_eq!(
-            ["$SYS/a", "$other/a"].map(|topic| payloads(PayloadEncoding::Plain, topic, b"").len()),
-            [0, 1]
-        );
+        assert_eq!(["$SYS/a", "$other/a"].map(|topic| payloads(PayloadEncoding::Plain, topic, b"").len()), [0, 1]);
     }
 }

@@ -45,8 +45,7 @@ impl Hooks {
         for (key, text) in lines {
             let action = key.split('.').skip(3).take(2).collect::<Vec<_>>().join("_");
             let hook = hook_index(&action).ok_or_else(|| format!("{key} names no event"))?;
-            let invalid =
-                |why: &str| format!(r#"{key} must be JSON such as {{"action": "on_{action}"}}: {why}"#);
+            let invalid = |why: &str| format!(r#"{key} must be JSON such as {{"action": "on_{action}"}}: {why}"#);
             let line: HookRuleLine = serde_json::from_str(text).map_err(|why| invalid(&why.to_string()))?;
             // The action may belong to another event than the key: EMQ X 4.4 accepts that too.
             if line.action.strip_prefix("on_").and_then(hook_index).is_none() {
@@ -55,9 +54,8 @@ impl Hooks {
             if line.topic.as_deref().is_some_and(|filter| !mqtt::topic::valid_subscription(filter)) {
                 return Err(format!("the topic of {key} is no topic filter"));
             }
-            line.warnings().for_each(|warning| {
-                tracing::warn!(key, warning, "a rule of the web hook has an unknown field")
-            });
+            line.warnings()
+                .for_each(|warning| tracing::warn!(key, warning, "a rule of the web hook has an unknown field"));
             hooks.0[hook].push(line.topic);
         }
         Ok(hooks)
@@ -65,11 +63,7 @@ impl Hooks {
 
     /// The event kinds that have at least one rule, each with the topic filters of its rules.
     pub(super) fn configured_kinds(&self) -> impl Iterator<Item = (EventKind, &[Option<String>])> {
-        HOOKS
-            .iter()
-            .zip(&self.0)
-            .filter(|(_, lines)| !lines.is_empty())
-            .map(|((_, kind), lines)| (*kind, &lines[..]))
+        HOOKS.iter().zip(&self.0).filter(|(_, lines)| !lines.is_empty()).map(|((_, kind), lines)| (*kind, &lines[..]))
     }
 
     /// Returns the index of the hook for an event, if a rule is configured for that hook.
@@ -82,9 +76,7 @@ impl Hooks {
 
     /// True if a rule of the hook matches a topic. The filter of a subscription counts as a topic.
     pub(super) fn matches_topic(&self, hook: usize, topic: &str) -> bool {
-        self.0[hook]
-            .iter()
-            .any(|filter| filter.as_deref().is_none_or(|filter| mqtt::topic::matches(filter, topic)))
+        self.0[hook].iter().any(|filter| filter.as_deref().is_none_or(|filter| mqtt::topic::matches(filter, topic)))
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use broker::replicated::Records;
+use broker::replica::Records;
 use broker::{DropReason, Event, EventKind, Selector, SelectorScope};
 use mqtt::Epoch;
 use node::{BackpressureOf, Observer};
@@ -36,12 +36,7 @@ pub(super) struct WebHookObserver {
 }
 
 impl WebHookObserver {
-    pub(super) fn new(
-        node: &str,
-        bodies: Arc<BodyBuilder>,
-        queue: Queue,
-        counts: Arc<Counts>,
-    ) -> WebHookObserver {
+    pub(super) fn new(node: &str, bodies: Arc<BodyBuilder>, queue: Queue, counts: Arc<Counts>) -> WebHookObserver {
         let (notes_publishers, state) = (has_delivery_hooks(&bodies), EventState::new(node));
         WebHookObserver {
             bodies,
@@ -71,10 +66,7 @@ impl Observer for WebHookObserver {
                     return selector.and(&[kind], SelectorScope::All);
                 }
                 let filters: Option<Vec<String>> = filters.iter().cloned().collect();
-                selector.and(
-                    &[kind, EventKind::Published],
-                    filters.map_or(SelectorScope::All, SelectorScope::Topics),
-                )
+                selector.and(&[kind, EventKind::Published], filters.map_or(SelectorScope::All, SelectorScope::Topics))
             },
         )
     }
@@ -106,9 +98,8 @@ impl Observer for WebHookObserver {
     }
 
     fn backpressure(&self, event: &Event<'_>, _: Epoch, of: BackpressureOf<'_>) -> Option<DropReason> {
-        let is_posted = self
-            .bodies
-            .wants_message(self.bodies.hooks.index_for_event(event)?, event.client_and_message().1?);
+        let is_posted =
+            self.bodies.wants_message(self.bodies.hooks.index_for_event(event)?, event.client_and_message().1?);
         self.queue.backpressure(event_order_key(event), of).filter(|_| is_posted)
     }
 
@@ -131,8 +122,7 @@ impl Drop for WebHookObserver {
 
 fn event_order_key(event: &Event<'_>) -> u64 {
     let (client, message) = event.client_and_message();
-    let id =
-        client.map(|client| client.client_id.as_bytes()).or(message.map(|message| message.publisher_id()));
+    let id = client.map(|client| client.client_id.as_bytes()).or(message.map(|message| message.publisher_id()));
     order_key(id.unwrap_or_default())
 }
 

@@ -13,8 +13,7 @@ pub(super) fn open(settings: &config::WebHook) -> Result<RequestCompletingSink, 
         return Err("web.hook.request_timeout must be longer than 0".into());
     }
     let own = settings.headers.iter().map(|(name, value)| (name.as_str(), value.reveal()));
-    let headers =
-        own.filter(|(name, _)| *name != "content-type").chain([("content-type", "application/json")]);
+    let headers = own.filter(|(name, _)| *name != "content-type").chain([("content-type", "application/json")]);
     let options = HttpOptions {
         url: settings.url.reveal().to_owned(),
         tls: settings.tls.clone(),
@@ -26,8 +25,6 @@ pub(super) fn open(settings: &config::WebHook) -> Result<RequestCompletingSink, 
     Ok(RequestCompletingSink {
         head: RequestHead::new("POST", headers).map_err(|why| format!("web.hook.headers: {why}"))?,
         complete: RequestHead::encode,
-        http: Arc::new(
-            HttpSink::new(&options).map_err(|why| format!("web.hook.url or web.hook.ssl: {why}"))?,
-        ),
+        http: Arc::new(HttpSink::new(&options).map_err(|why| format!("web.hook.url or web.hook.ssl: {why}"))?),
     })
 }

@@ -34,11 +34,7 @@ pub fn frame(bytes: &[u8], bytes_max: usize) -> Result<Option<Frame<'_>>, FrameE
 /// The version of a CONNECT is not known before its body is decoded. So read it by the rules of 3.1, which are the
 /// loosest, and check it again by the rules of its own version.
 #[inline]
-pub fn frame_for_version(
-    version: Version,
-    bytes: &[u8],
-    bytes_max: usize,
-) -> Result<Option<Frame<'_>>, FrameError> {
+pub fn frame_for_version(version: Version, bytes: &[u8], bytes_max: usize) -> Result<Option<Frame<'_>>, FrameError> {
     let Some(&first) = bytes.first() else { return Ok(None) };
     let (kind, flags) = (first >> 4, first & 0x0F);
     let is_valid = flags_are_valid(kind, flags) || (version == Version::V31 && flags_are_unused(kind));

@@ -37,8 +37,7 @@ pub mod on {
     /// The will of a CONNECT.
     pub const WILL: u16 = 1;
     /// All packets with a reason code.
-    pub const WITH_REASON: u16 =
-        CONNACK | PUBACK | PUBREC | PUBREL | PUBCOMP | SUBACK | UNSUBACK | DISCONNECT | AUTH;
+    pub const WITH_REASON: u16 = CONNACK | PUBACK | PUBREC | PUBREL | PUBCOMP | SUBACK | UNSUBACK | DISCONNECT | AUTH;
     /// All packets.
     pub const ANY: u16 = WITH_REASON | CONNECT | PUBLISH | SUBSCRIBE | UNSUBSCRIBE | WILL;
 }

@@ -69,16 +69,10 @@ impl<'a> Connect<'a> {
             (b"MQTT", 5) => Version::V5,
             // Answer in the format of 3.1.1 [MQTT-3.1.2-2]. That format is the shortest, so every client can read it.
             (b"MQTT", _) => {
-                return Err(ConnectError {
-                    reason: Reason::UnsupportedProtocolVersion,
-                    version: Some(Version::V311),
-                });
+                return Err(ConnectError { reason: Reason::UnsupportedProtocolVersion, version: Some(Version::V311) });
             }
             (b"MQIsdp", _) => {
-                return Err(ConnectError {
-                    reason: Reason::UnsupportedProtocolVersion,
-                    version: Some(Version::V31),
-                });
+                return Err(ConnectError { reason: Reason::UnsupportedProtocolVersion, version: Some(Version::V31) });
             }
             _ => return Err(unknown(Reason::UnsupportedProtocolVersion)),
         };
@@ -100,11 +94,7 @@ impl<'a> Connect<'a> {
         reader.string().ok()
     }
 
-    fn decode_after_version(
-        version: Version,
-        bridge: bool,
-        reader: &mut Reader<'a>,
-    ) -> Result<Connect<'a>, Reason> {
+    fn decode_after_version(version: Version, bridge: bool, reader: &mut Reader<'a>) -> Result<Connect<'a>, Reason> {
         let flags = reader.u8()?;
         // The reserved flag must be 0 [MQTT-3.1.2-3]. 3.1 has no such rule.
         if flags & 1 != 0 && version != Version::V31 {
@@ -124,13 +114,11 @@ impl<'a> Connect<'a> {
             return Err(Reason::MalformedPacket);
         }
         let keep_alive = reader.u16()?;
-        let properties =
-            if version.is_v5() { Properties::read(reader, on::CONNECT)? } else { Properties::NONE };
+        let properties = if version.is_v5() { Properties::read(reader, on::CONNECT)? } else { Properties::NONE };
         check_auth_properties(&properties)?;
         let client_id = reader.string()?;
         let will = if has_will {
-            let properties =
-                if version.is_v5() { Properties::read(reader, on::WILL)? } else { Properties::NONE };
+            let properties = if version.is_v5() { Properties::read(reader, on::WILL)? } else { Properties::NONE };
             check_response_topic(&properties)?;
             let topic = reader.string()?;
             let payload = reader.binary()?;
@@ -231,17 +219,7 @@ impl OwnedConnect {
         });
         let (username, password) = (connect.username.map(Into::into), connect.password.map(Into::into));
         let (client_id, properties) = (connect.client_id.into(), connect.properties.raw().into());
-        OwnedConnect {
-            version,
-            clean_start,
-            keep_alive,
-            client_id,
-            username,
-            password,
-            will,
-            properties,
-            bridge,
-        }
+        OwnedConnect { version, clean_start, keep_alive, client_id, username, password, will, properties, bridge }
     }
 
     /// Returns a [`Connect`] that borrows the stored fields, without decoding them again.

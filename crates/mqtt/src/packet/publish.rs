@@ -58,8 +58,7 @@ impl<'a> Publish<'a> {
     pub fn encode(&self, version: Version, out: &mut Vec<u8>) {
         let properties = self.properties.raw();
         out.put_u8(first_byte(self.dup, self.qos, self.retain));
-        let property_bytes =
-            if version.is_v5() { varint_len(properties.len()) + properties.len() } else { 0 };
+        let property_bytes = if version.is_v5() { varint_len(properties.len()) + properties.len() } else { 0 };
         let id_bytes = if self.qos == QoS::AtMostOnce { 0 } else { 2 };
         out.put_varint(2 + self.topic.len() + id_bytes + property_bytes + self.payload.len());
         out.put_binary(self.topic.as_bytes());

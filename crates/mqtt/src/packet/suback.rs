@@ -31,8 +31,7 @@ impl<'a> Suback<'a> {
     pub(super) fn decode(version: Version, body: &'a [u8]) -> Result<Suback<'a>, Reason> {
         let mut reader = Reader::new(body);
         let packet_id = reader.packet_id()?;
-        let properties =
-            if version.is_v5() { Properties::read(&mut reader, on::SUBACK)? } else { Properties::NONE };
+        let properties = if version.is_v5() { Properties::read(&mut reader, on::SUBACK)? } else { Properties::NONE };
         Ok(Suback { packet_id, properties, codes: reader.rest() })
     }
 

@@ -87,8 +87,7 @@ impl<'a> Subscribe<'a> {
     pub(super) fn decode(version: Version, body: &'a [u8]) -> Result<Subscribe<'a>, Reason> {
         let mut reader = Reader::new(body);
         let packet_id = reader.packet_id().map_err(|_| Reason::MalformedPacket)?;
-        let properties =
-            if version.is_v5() { Properties::read(&mut reader, on::SUBSCRIBE)? } else { Properties::NONE };
+        let properties = if version.is_v5() { Properties::read(&mut reader, on::SUBSCRIBE)? } else { Properties::NONE };
         let filters = reader.rest();
         // In 3.1 all bits except the QoS are unused.
         let used = if version == Version::V31 { 0x03 } else { 0xFF };

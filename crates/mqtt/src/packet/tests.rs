@@ -137,8 +137,7 @@ fn connacks(version: Version) -> [Packet<'static>; 2] {
         reason: Reason::Success,
         properties: in_v5(version, &properties),
     };
-    let refused =
-        Connack { session_present: false, reason: Reason::NotAuthorized, properties: Properties::NONE };
+    let refused = Connack { session_present: false, reason: Reason::NotAuthorized, properties: Properties::NONE };
     [Packet::Connack(accepted), Packet::Connack(refused)]
 }
 
@@ -205,10 +204,7 @@ fn disconnects_and_auths(version: Version) -> Vec<Packet<'static>> {
     }
     vec![
         plain,
-        Packet::Disconnect(Disconnect {
-            reason: Reason::SessionTakenOver,
-            properties: list(&REASON_PROPERTIES),
-        }),
+        Packet::Disconnect(Disconnect { reason: Reason::SessionTakenOver, properties: list(&REASON_PROPERTIES) }),
         Packet::Disconnect(Disconnect {
             reason: Reason::DisconnectWithWill,
             properties: list(&[Property::SessionExpiry(9)]),
@@ -258,10 +254,7 @@ fn subscribe_and_unsubscribe_keep_the_order_and_options_of_their_filters() {
             match decode(version, &bytes) {
                 Ok(Packet::Subscribe(packet)) => {
                     let filters: Vec<_> = packet.filters().collect();
-                    assert_eq!(
-                        (filters.len(), filters[0].filter, filters[1].filter),
-                        (2, "a/+/#", "$share/g/a")
-                    );
+                    assert_eq!((filters.len(), filters[0].filter, filters[1].filter), (2, "a/+/#", "$share/g/a"));
                     assert_eq!(filters[0].options.qos, QoS::ExactlyOnce);
                     assert_eq!(filters[0].options.no_local, version.is_v5());
                     assert_eq!(packet.subscription_id(), version.is_v5().then_some(128));
@@ -425,15 +418,9 @@ fn the_fields_of_a_connect_are_decoded_in_order() {
         let body = format!("{head} f6 003c {properties} 0001 69 {will_properties} 0001 74 0001 6d {login}");
         let body = hex(&body);
         let connect = Connect::decode(&body).unwrap();
-        assert_eq!(
-            (connect.client_id, connect.username, connect.password),
-            ("i", Some("u"), Some(&b"pw"[..]))
-        );
+        assert_eq!((connect.client_id, connect.username, connect.password), ("i", Some("u"), Some(&b"pw"[..])));
         let will = connect.will.unwrap();
-        assert_eq!(
-            (will.topic, will.payload, will.qos, will.retain),
-            ("t", &b"m"[..], QoS::ExactlyOnce, true)
-        );
+        assert_eq!((will.topic, will.payload, will.qos, will.retain), ("t", &b"m"[..], QoS::ExactlyOnce, true));
         let delay = will.properties.find(|p| if let Property::WillDelay(s) = p { Some(s) } else { None });
         assert_eq!(delay, (level == "05").then_some(9));
         let body = hex(&format!("{head} c2 003c {properties} 0001 69 {login}"));

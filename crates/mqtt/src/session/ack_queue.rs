@@ -111,20 +111,13 @@ impl AckQueue {
     }
 
     /// Sets the reason code of an acknowledgement. Calls `send`, in order, for each acknowledgement that can be sent now.
-    pub(super) fn acknowledge(
-        &mut self,
-        ticket: AckTicket,
-        reason: Reason,
-        mut send: impl FnMut(AckTicket, Reason),
-    ) {
+    pub(super) fn acknowledge(&mut self, ticket: AckTicket, reason: Reason, mut send: impl FnMut(AckTicket, Reason)) {
         if ticket.kind().is_none() {
             return;
         }
         let Some(pending) = &mut self.pending else { return send(ticket, reason) };
         match pending.find(ticket) {
-            Some(at) => {
-                pending.queue.range_mut(at..at + ticket.message_count()).for_each(|it| it.1 = Some(reason))
-            }
+            Some(at) => pending.queue.range_mut(at..at + ticket.message_count()).for_each(|it| it.1 = Some(reason)),
             None => pending.push(ticket, Some(reason)),
         }
         while let Some((ticket, Some(reason))) = pending.queue.front().copied() {

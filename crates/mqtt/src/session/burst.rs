@@ -55,13 +55,7 @@ struct BurstPacket<'a> {
 impl<'a> Burst<'a> {
     /// Collects the packets at the start of `bytes` that form one burst with this topic and QoS. `version` is the client's
     /// protocol version. With QoS 2 the burst is always empty.
-    pub fn scan(
-        topic: &'a str,
-        qos: QoS,
-        version: Version,
-        bytes: &'a [u8],
-        limits: BurstLimits,
-    ) -> Burst<'a> {
+    pub fn scan(topic: &'a str, qos: QoS, version: Version, bytes: &'a [u8], limits: BurstLimits) -> Burst<'a> {
         let header = CommonHeader { topic, qos, is_v5: version.is_v5() };
         header.scan(&bytes[..bytes.len().min(BURST_BYTES_MAX)], limits)
     }
@@ -147,12 +141,7 @@ impl<'a> Burst<'a> {
 
     /// Returns the packets with this topic and QoS 0 in the format of `version`. Returns the received bytes if they
     /// already have that form. Otherwise encodes the packets into `buffer`, unless an earlier call has done that.
-    pub(super) fn qos0_packets<'b>(
-        &'b self,
-        topic: &str,
-        version: Version,
-        buffer: &'b mut Vec<u8>,
-    ) -> &'b [u8] {
+    pub(super) fn qos0_packets<'b>(&'b self, topic: &str, version: Version, buffer: &'b mut Vec<u8>) -> &'b [u8] {
         let CommonHeader { topic: published_topic, qos, is_v5 } = self.header;
         if qos == QoS::AtMostOnce && is_v5 == version.is_v5() && published_topic == topic {
             return self.bytes;
@@ -180,9 +169,8 @@ impl<'a> CommonHeader<'a> {
             // Most packets have the same length as the previous packet and so start with the same bytes. Count such packets
             // without parsing them.
             let packets = rest.chunks_exact(packet_length).take(count_max - count);
-            let run = packets
-                .take_while(|p| p.starts_with(start) && self.is_valid_after_topic(&p[start.len()..]))
-                .count();
+            let run =
+                packets.take_while(|p| p.starts_with(start) && self.is_valid_after_topic(&p[start.len()..])).count();
             if run == 0 {
                 break;
             }

@@ -80,8 +80,7 @@ impl Session {
                 add(Property::ResponseInfo(text));
             }
         }
-        let connack =
-            Connack { session_present, reason: Reason::Success, properties: Properties::trusted(&list) };
+        let connack = Connack { session_present, reason: Reason::Success, properties: Properties::trusted(&list) };
         self.send_packet(out, |bytes| connack.encode(self.version(), bytes));
     }
 }
@@ -144,8 +143,7 @@ pub struct ClientCapabilities {
 
 impl From<&Connect<'_>> for ClientCapabilities {
     fn from(connect: &Connect<'_>) -> ClientCapabilities {
-        let max =
-            connect.properties.find(|p| if let Property::MaxPacketSize(n) = p { Some(n) } else { None });
+        let max = connect.properties.find(|p| if let Property::MaxPacketSize(n) = p { Some(n) } else { None });
         ClientCapabilities { version: connect.version, packet_bytes_max: max.unwrap_or(u32::MAX) }
     }
 }

@@ -2,9 +2,7 @@
 //! client's packet, or as part of a burst.
 
 use super::encode_cache::CacheKey;
-use super::{
-    Burst, DeliveryOptions, DeliveryOutcome, EncodeCache, LARGE_PAYLOAD_BYTES, OutputBuffer, Session,
-};
+use super::{Burst, DeliveryOptions, DeliveryOutcome, EncodeCache, LARGE_PAYLOAD_BYTES, OutputBuffer, Session};
 use crate::{Epoch, MessageRef, QoS};
 
 impl Session {
@@ -21,9 +19,7 @@ impl Session {
         let outcome = self.try_deliver(message, cache, options, epoch, out);
         // A dropped message uses up a packet identifier, as if it had been sent [MQTT-3.1.2-25]. Clients of Mosquitto
         // see the same gap, because Mosquitto numbers messages on arrival.
-        if options.qos > QoS::AtMostOnce
-            && matches!(outcome, DeliveryOutcome::TooLarge | DeliveryOutcome::Expired)
-        {
+        if options.qos > QoS::AtMostOnce && matches!(outcome, DeliveryOutcome::TooLarge | DeliveryOutcome::Expired) {
             self.outgoing.next_id();
         }
         outcome
@@ -67,13 +63,7 @@ impl Session {
             if !cache.has_packet(key) && !cache.encode_packet(key, message, self.version(), epoch) {
                 return DeliveryOutcome::TooLarge;
             }
-            return self.outgoing.deliver_cached(
-                message,
-                cache,
-                options,
-                self.rules.client_packet_max as usize,
-                out,
-            );
+            return self.outgoing.deliver_cached(message, cache, options, self.rules.client_packet_max as usize, out);
         }
         self.outgoing.deliver(self.capabilities(), message, cache, options, epoch, out)
     }

@@ -78,13 +78,7 @@ impl EncodeCache {
     }
 
     /// Appends a burst with this topic to the output of a client.
-    pub(super) fn write_burst(
-        &mut self,
-        burst: &Burst<'_>,
-        topic: &str,
-        version: Version,
-        out: &mut OutputBuffer,
-    ) {
+    pub(super) fn write_burst(&mut self, burst: &Burst<'_>, topic: &str, version: Version, out: &mut OutputBuffer) {
         let key = usize::from(version.is_v5());
         let packets = burst.qos0_packets(topic, version, &mut self.bursts[key]);
         if !self.has_several_receivers || packets.len() < SHARED_BYTES_MIN {

@@ -32,8 +32,7 @@ impl Session {
         let (qos, retain, properties) =
             (self.message_qos(publish.qos), publish.retain, Properties::trusted(&forwarded));
         let mut head = Vec::new();
-        MessageRef { topic, payload: &[], properties, qos, retain, created, expiry, publisher }
-            .encode(&mut head);
+        MessageRef { topic, payload: &[], properties, qos, retain, created, expiry, publisher }.encode(&mut head);
         crate::message::decode(&head).is_ok().then_some(head)
     }
 }
@@ -157,13 +156,7 @@ impl IncomingState {
 
     /// Checks the Receive Maximum [MQTT-3.3.4-7]. A QoS 1 message counts until its PUBACK, a QoS 2 message until its
     /// PUBREL. Clients of 3.x do not know this limit, so only their QoS 2 messages count.
-    fn check_receive_max(
-        &mut self,
-        qos: QoS,
-        rules: &PacketLimits,
-        acks: &AckQueue,
-        now: Now,
-    ) -> Result<(), Reason> {
+    fn check_receive_max(&mut self, qos: QoS, rules: &PacketLimits, acks: &AckQueue, now: Now) -> Result<(), Reason> {
         if qos == QoS::AtMostOnce {
             return Ok(());
         }
@@ -238,8 +231,7 @@ impl IncomingState {
             && let (Some(awaiting_rel), Some(timeout_ms)) = (&mut self.awaiting_rel, timeout_ms)
         {
             awaiting_rel.ids.retain(|(_, arrived_at)| now.since(*arrived_at) < timeout_ms.get());
-            awaiting_rel.oldest =
-                awaiting_rel.ids.iter().map(|(_, arrived_at)| *arrived_at).min().unwrap_or(now);
+            awaiting_rel.oldest = awaiting_rel.ids.iter().map(|(_, arrived_at)| *arrived_at).min().unwrap_or(now);
         }
         self.awaiting_rel.take_if(|waiting| waiting.ids.is_empty());
     }

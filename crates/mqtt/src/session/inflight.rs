@@ -171,14 +171,7 @@ impl InflightEntry {
     /// Creates an entry for a message that may have been sent with packet identifier `id`. `message` is `None` after PUBREC.
     pub fn new(id: u16, message: Option<Message>, options: &DeliveryOptions<'_>) -> InflightEntry {
         let DeliveryOptions { qos, retain, subscription_ids, tag } = *options;
-        InflightEntry {
-            id,
-            qos,
-            retain,
-            message,
-            subscription_ids: SubscriptionIds::new(subscription_ids),
-            tag,
-        }
+        InflightEntry { id, qos, retain, message, subscription_ids: SubscriptionIds::new(subscription_ids), tag }
     }
 
     /// Returns the options with which the message was sent.
@@ -222,8 +215,7 @@ impl InflightEntry {
         let mut reader = Reader::new(head);
         let (entry, is_released) = InflightEntry::decode_head(&mut reader)?;
         let message = message.filter(|_| !is_released);
-        (reader.is_empty() && (is_released || message.is_some()))
-            .then_some(InflightEntry { message, ..entry })
+        (reader.is_empty() && (is_released || message.is_some())).then_some(InflightEntry { message, ..entry })
     }
 
     fn decode(reader: &mut Reader<'_>) -> Option<InflightEntry> {
@@ -306,8 +298,7 @@ mod tests {
     fn released_qos_2_messages_are_not_sent_again() {
         let mut inflight = sample();
         inflight.release_qos2();
-        let messages: Vec<_> =
-            inflight.entries.iter().map(|entry| (entry.id, entry.message.is_some())).collect();
+        let messages: Vec<_> = inflight.entries.iter().map(|entry| (entry.id, entry.message.is_some())).collect();
         assert_eq!(messages, [(7, true), (8, false), (9, false), (10, true)]);
     }
 

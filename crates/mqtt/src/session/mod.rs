@@ -23,8 +23,7 @@ use config::Zone;
 pub use ack_queue::AckTicket;
 pub use burst::{Burst, BurstLimits};
 pub use connect::{
-    ClientCapabilities, ConnackParams, check_connect, check_will, redirect_client, refuse_connect,
-    send_auth_packet,
+    ClientCapabilities, ConnackParams, check_connect, check_will, redirect_client, refuse_connect, send_auth_packet,
 };
 pub use encode_cache::EncodeCache;
 pub use inflight::{InflightEntry, InflightState};
@@ -33,9 +32,7 @@ pub use output_buffer::{CloseCause, LARGE_PAYLOAD_BYTES, OutputBuffer};
 
 use crate::codec::property::on;
 use crate::codec::{PACKET_BYTES_MAX, Properties, Property};
-use crate::packet::{
-    Ack, AckKind, Connect, Disconnect, Packet, Publish, Suback, Subscribe, Unsuback, Unsubscribe,
-};
+use crate::packet::{Ack, AckKind, Connect, Disconnect, Packet, Publish, Suback, Subscribe, Unsuback, Unsubscribe};
 use crate::{Epoch, MessageRef, Now, QoS, Reason, Version, topic};
 use ack_queue::AckQueue;
 use incoming::{IncomingState, PublishRejection};
@@ -169,9 +166,7 @@ impl PacketLimits {
             topic_levels_max: zone.max_topic_levels,
             client_packet_max,
             client_receive_max: u16::MAX,
-            await_rel_timeout_ms: zone
-                .await_rel_timeout
-                .and_then(|time| NonZeroU64::new(time.as_millis() as u64)),
+            await_rel_timeout_ms: zone.await_rel_timeout.and_then(|time| NonZeroU64::new(time.as_millis() as u64)),
         }
     }
 
@@ -260,8 +255,7 @@ impl Session {
                 _ => {}
             }
         }
-        let (outgoing, awaiting_rel) =
-            OutgoingState::resume(inflight, inflight_max(connect, zone), alias_max);
+        let (outgoing, awaiting_rel) = OutgoingState::resume(inflight, inflight_max(connect, zone), alias_max);
         let rules = PacketLimits {
             client_receive_max: receive_max(connect),
             ..PacketLimits::new(version, zone, client_packet_max)
@@ -311,20 +305,10 @@ impl Session {
     /// Applies the limits of a new zone, which must keep the values announced in the CONNACK: see [`Zone::for_connection`].
     /// An inflight window above its new limit shrinks as acknowledgements arrive.
     pub fn change_zone(&mut self, before: &Zone, zone: &Zone, epoch: Epoch, out: &mut OutputBuffer) {
-        let PacketLimits {
-            version,
-            is_resumed,
-            client_packet_max,
-            client_receive_max,
-            qos_max,
-            lowers_qos,
-            ..
-        } = self.rules;
-        self.rules = PacketLimits {
-            is_resumed,
-            client_receive_max,
-            ..PacketLimits::new(version, zone, client_packet_max)
-        };
+        let PacketLimits { version, is_resumed, client_packet_max, client_receive_max, qos_max, lowers_qos, .. } =
+            self.rules;
+        self.rules =
+            PacketLimits { is_resumed, client_receive_max, ..PacketLimits::new(version, zone, client_packet_max) };
         if lowers_qos {
             self.configure_for_gateway(qos_max);
         }
@@ -341,12 +325,7 @@ impl Session {
     }
 
     /// Handles a packet. Packets are ignored once the connection is closing.
-    pub fn receive<'p>(
-        &mut self,
-        packet: Packet<'p>,
-        now: Now,
-        out: &mut OutputBuffer,
-    ) -> Option<Request<'p>> {
+    pub fn receive<'p>(&mut self, packet: Packet<'p>, now: Now, out: &mut OutputBuffer) -> Option<Request<'p>> {
         match packet {
             Packet::Publish(publish) => {
                 return self.receive_publish(&publish, now, out).map(Request::Publish);
@@ -358,18 +337,14 @@ impl Session {
         match packet {
             // An invalid filter closes the connection. A filter that is valid but not allowed gets an error code in the
             // SUBACK [MQTT-4.7.1-1] [MQTT-4.7.3-1].
-            Packet::Subscribe(subscribe) => {
-                match subscribe.filters().find_map(|f| self.filter_error(f.filter)) {
-                    None => return Some(Request::Subscribe(subscribe)),
-                    Some(reason) => self.close(reason, out),
-                }
-            }
-            Packet::Unsubscribe(unsubscribe) => {
-                match unsubscribe.filters().find_map(|f| self.filter_error(f)) {
-                    None => return Some(Request::Unsubscribe(unsubscribe)),
-                    Some(reason) => self.close(reason, out),
-                }
-            }
+            Packet::Subscribe(subscribe) => match subscribe.filters().find_map(|f| self.filter_error(f.filter)) {
+                None => return Some(Request::Subscribe(subscribe)),
+                Some(reason) => self.close(reason, out),
+            },
+            Packet::Unsubscribe(unsubscribe) => match unsubscribe.filters().find_map(|f| self.filter_error(f)) {
+                None => return Some(Request::Unsubscribe(unsubscribe)),
+                Some(reason) => self.close(reason, out),
+            },
             Packet::Pingreq => self.send_packet(out, |bytes| Packet::Pingresp.encode(self.version(), bytes)),
             Packet::Disconnect(disconnect) => return self.receive_disconnect(&disconnect, out),
             // Protocol error: a second CONNECT [MQTT-3.1.0-2], an AUTH although the CONNECT had no authentication method
@@ -394,9 +369,7 @@ impl Session {
         self.last_packet_at = now;
         match self.incoming.handle_publish(publish, &self.rules, &mut self.acks, now) {
             Ok(published) => return Some(published),
-            Err(PublishRejection::Duplicate(id)) => {
-                self.send_ack(Ack::new(AckKind::Pubrec, id, Reason::Success), out)
-            }
+            Err(PublishRejection::Duplicate(id)) => self.send_ack(Ack::new(AckKind::Pubrec, id, Reason::Success), out),
             Err(PublishRejection::DuplicatePending) => {}
             Err(PublishRejection::Violation(reason)) => self.close(reason, out),
         }
@@ -414,12 +387,7 @@ impl Session {
     /// Like [`Session::receive`], for PUBACK, PUBREC, PUBREL and PUBCOMP. Returns [`Request::Acked`],
     /// [`Request::Missed`] or `None`.
     #[inline(always)]
-    pub fn receive_ack<'p>(
-        &mut self,
-        ack: &Ack<'_>,
-        now: Now,
-        out: &mut OutputBuffer,
-    ) -> Option<Request<'p>> {
+    pub fn receive_ack<'p>(&mut self, ack: &Ack<'_>, now: Now, out: &mut OutputBuffer) -> Option<Request<'p>> {
         if out.close_cause().is_some() {
             return None;
         }
@@ -461,11 +429,7 @@ impl Session {
         }
     }
 
-    fn receive_disconnect<'p>(
-        &mut self,
-        packet: &Disconnect<'_>,
-        out: &mut OutputBuffer,
-    ) -> Option<Request<'p>> {
+    fn receive_disconnect<'p>(&mut self, packet: &Disconnect<'_>, out: &mut OutputBuffer) -> Option<Request<'p>> {
         let session_expiry = packet.session_expiry();
         let is_server_only = packet.properties.iter().any(|p| matches!(p, Property::ServerReference(_)));
         // A session that expires with its connection cannot be extended (§3.14.2.2.2).
@@ -631,8 +595,7 @@ impl Session {
     }
 
     fn keep_alive_deadline(&self) -> Option<Now> {
-        (self.keep_alive_timeout_ms > 0)
-            .then(|| self.last_packet_at.plus(u64::from(self.keep_alive_timeout_ms)))
+        (self.keep_alive_timeout_ms > 0).then(|| self.last_packet_at.plus(u64::from(self.keep_alive_timeout_ms)))
     }
 
     /// Closes the connection if the keep-alive has timed out [MQTT-3.1.2-22], and forgets QoS 2 messages whose PUBREL

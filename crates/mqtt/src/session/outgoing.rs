@@ -102,11 +102,7 @@ struct InflightWindow {
 impl OutgoingState {
     /// Continues with the state of an earlier connection. Also returns the identifiers of QoS 2 messages from the
     /// client that wait for PUBREL.
-    pub(super) fn resume(
-        inflight: InflightState,
-        inflight_max: u16,
-        alias_max: u16,
-    ) -> (OutgoingState, Vec<u16>) {
+    pub(super) fn resume(inflight: InflightState, inflight_max: u16, alias_max: u16) -> (OutgoingState, Vec<u16>) {
         let InflightState { entries, awaiting_rel, last_id } = inflight;
         let outgoing = OutgoingState {
             inflight_max: inflight_max.max(1),
@@ -203,11 +199,7 @@ impl OutgoingState {
             cache.shared_message(message);
         }
         let (packet, packet_id_offset) = cache.packet();
-        out.append_cached_packet(
-            packet,
-            id.map(|id| (packet_id_offset, id)),
-            cache.message().filter(|_| is_large),
-        );
+        out.append_cached_packet(packet, id.map(|id| (packet_id_offset, id)), cache.message().filter(|_| is_large));
         DeliveryOutcome::Sent
     }
 
@@ -246,17 +238,10 @@ impl OutgoingState {
 
     /// Sends messages of an earlier connection again while there is capacity in the window: a PUBLISH with DUP or, after a
     /// PUBREC, a PUBREL. Identifiers and order stay the same [MQTT-4.4.0-1] [MQTT-4.6.0-1].
-    pub(super) fn resend_messages(
-        &mut self,
-        client: ClientCapabilities,
-        epoch: Epoch,
-        out: &mut OutputBuffer,
-    ) {
+    pub(super) fn resend_messages(&mut self, client: ClientCapabilities, epoch: Epoch, out: &mut OutputBuffer) {
         // Send nothing if the connection is closing: no packet may follow a CONNACK that closes it.
         let Some(window) = self.window.as_mut().filter(|_| out.close_cause().is_none()) else { return };
-        while window.unsent > 0
-            && window.entries.len() - usize::from(window.unsent) < usize::from(self.inflight_max)
-        {
+        while window.unsent > 0 && window.entries.len() - usize::from(window.unsent) < usize::from(self.inflight_max) {
             let position = window.entries.len() - usize::from(window.unsent);
             window.unsent -= 1;
             let entry = &window.entries[position];
@@ -280,8 +265,7 @@ impl OutgoingState {
     /// Sends the PUBRELs that are queued behind messages which do not fit in the inflight window. The window limits only
     /// PUBLISH packets [MQTT-3.3.4-10].
     pub(super) fn resend_pubrels(&mut self, client: ClientCapabilities, out: &mut OutputBuffer) {
-        let Some(window) =
-            self.window.as_mut().filter(|window| window.unsent > 0 && out.close_cause().is_none())
+        let Some(window) = self.window.as_mut().filter(|window| window.unsent > 0 && out.close_cause().is_none())
         else {
             return;
         };
@@ -313,12 +297,9 @@ impl OutgoingState {
 
     /// Handles a PUBREC. The message can be discarded, but its packet identifier stays in use [MQTT-4.3.3-4].
     pub(super) fn handle_pubrec(&mut self, id: u16, reason: Reason) -> AckOutcome {
-        let found =
-            self.window.as_mut().and_then(|window| window.find(id).map(|position| (window, position)));
+        let found = self.window.as_mut().and_then(|window| window.find(id).map(|position| (window, position)));
         match found {
-            Some((window, position)) if window.entries[position].qos != QoS::ExactlyOnce => {
-                AckOutcome::Violation
-            }
+            Some((window, position)) if window.entries[position].qos != QoS::ExactlyOnce => AckOutcome::Violation,
             // A PUBREC with an error completes the exchange. No PUBREL may follow.
             Some((window, position)) if reason.is_error() => {
                 window.remove(position);
@@ -407,8 +388,7 @@ impl super::Session {
             _ if out.close_cause().is_some() => {}
             None => send_pubrel(entry.id, client, out),
             Some(message) => {
-                let view =
-                    topic_rewrite.as_ref().map_or(message.view(), |rewrite| rewrite.apply(&message.view()));
+                let view = topic_rewrite.as_ref().map_or(message.view(), |rewrite| rewrite.apply(&message.view()));
                 let packet = retransmission_packet(&entry, &view, epoch);
                 if packet.encoded_len(client.version) > client.packet_bytes_max as usize {
                     return false;
@@ -493,12 +473,7 @@ fn send_pubrel(id: u16, client: ClientCapabilities, out: &mut OutputBuffer) {
     out.append_packet(|bytes| pubrel.encode(client.version, bytes));
 }
 
-fn send_publish(
-    packet: &ForwardedPublish<'_>,
-    version: Version,
-    shared: Option<&Message>,
-    out: &mut OutputBuffer,
-) {
+fn send_publish(packet: &ForwardedPublish<'_>, version: Version, shared: Option<&Message>, out: &mut OutputBuffer) {
     out.append_publish(|bytes| packet.encode_head(version, bytes), packet.message.payload, shared);
 }
 

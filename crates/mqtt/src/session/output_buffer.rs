@@ -50,11 +50,7 @@ impl OutputBuffer {
     }
 
     /// Appends a packet of at most `bytes_max` bytes. Returns false if it is larger, and then appends nothing.
-    pub(super) fn append_packet_within(
-        &mut self,
-        bytes_max: usize,
-        write: impl FnOnce(&mut Vec<u8>),
-    ) -> bool {
+    pub(super) fn append_packet_within(&mut self, bytes_max: usize, write: impl FnOnce(&mut Vec<u8>)) -> bool {
         if self.close.is_some() {
             return true;
         }
@@ -89,12 +85,7 @@ impl OutputBuffer {
     /// Appends a cached packet. `id` is the packet identifier and its position in the packet. `large` has the payload
     /// if it is not part of `packet`.
     #[inline(always)]
-    pub(super) fn append_cached_packet(
-        &mut self,
-        packet: &[u8],
-        id: Option<(usize, u16)>,
-        large: Option<&Message>,
-    ) {
+    pub(super) fn append_cached_packet(&mut self, packet: &[u8], id: Option<(usize, u16)>, large: Option<&Message>) {
         if self.close.is_some() {
             return;
         }
@@ -175,8 +166,7 @@ impl OutputBuffer {
             (from, skip) = (*place, 0);
             [before, payload]
         });
-        let last =
-            self.large.as_ref().and_then(|l| l.payloads.back()).map_or(self.written as usize, |(p, _)| *p);
+        let last = self.large.as_ref().and_then(|l| l.payloads.back()).map_or(self.written as usize, |(p, _)| *p);
         before_and_payload.chain([&self.small[last..]]).filter(|piece| !piece.is_empty())
     }
 

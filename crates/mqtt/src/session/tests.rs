@@ -136,17 +136,11 @@ impl TestClient {
         self.deliver_for(message, qos, &[])
     }
 
-    fn deliver_for(
-        &mut self,
-        message: &MessageRef<'_>,
-        qos: u8,
-        ids: &[u32],
-    ) -> (DeliveryOutcome, Vec<String>) {
+    fn deliver_for(&mut self, message: &MessageRef<'_>, qos: u8, ids: &[u32]) -> (DeliveryOutcome, Vec<String>) {
         let qos = QoS::from_bits(qos).unwrap();
         let options = DeliveryOptions { qos, retain: false, subscription_ids: ids, tag: 0 };
         let epoch = Epoch(1000 + self.now.0);
-        let delivered =
-            self.session.deliver(message, &mut EncodeCache::default(), &options, epoch, &mut self.out);
+        let delivered = self.session.deliver(message, &mut EncodeCache::default(), &options, epoch, &mut self.out);
         (delivered, self.output())
     }
 
@@ -203,11 +197,7 @@ fn messages_from_a_client_are_accepted_and_acknowledged_according_to_their_qos()
         let mut client = TestClient::new(version, &[], &Zone::default());
         assert_eq!(client.publish(0, 0, "a"), ["route a q0 0"]);
         assert_eq!(client.publish(1, 7, "a"), ["route a q1 7", "Puback 7"]);
-        assert_eq!(
-            client.publish(1, 7, "a"),
-            ["route a q1 7", "Puback 7"],
-            "QoS 1 messages are always accepted"
-        );
+        assert_eq!(client.publish(1, 7, "a"), ["route a q1 7", "Puback 7"], "QoS 1 messages are always accepted");
         assert_eq!(client.publish(2, 8, "a"), ["route a q2 8", "Pubrec 8"]);
         assert_eq!(client.publish(2, 8, "a"), ["Pubrec 8"], "a QoS 2 message is accepted once");
         assert_eq!(client.session.awaiting_rel_count(), 1);
@@ -305,11 +295,8 @@ fn a_client_that_exceeds_the_receive_maximum_is_disconnected() {
 
 #[test]
 fn a_qos_2_message_without_pubrel_is_forgotten_after_a_timeout() {
-    let zone = Zone {
-        max_awaiting_rel: Some(1),
-        await_rel_timeout: Some(Duration::from_millis(500)),
-        ..Zone::default()
-    };
+    let zone =
+        Zone { max_awaiting_rel: Some(1), await_rel_timeout: Some(Duration::from_millis(500)), ..Zone::default() };
     let mut client = TestClient::new(V5, &[], &zone);
     client.publish(2, 1, "a");
     assert_eq!(client.session.next_deadline(), Some(Now(500)));
@@ -352,8 +339,7 @@ fn a_topic_alias_stands_for_the_last_topic_that_the_client_set() {
 /// [MQTT-3.2.2-11] [MQTT-3.2.2-14] [MQTT-3.3.4-6]
 #[test]
 fn a_message_that_exceeds_the_limits_of_the_zone_closes_the_connection() {
-    let zone =
-        Zone { max_qos_allowed: 1, retain_available: false, max_topic_levels: Some(3), ..Zone::default() };
+    let zone = Zone { max_qos_allowed: 1, retain_available: false, max_topic_levels: Some(3), ..Zone::default() };
     let with_id = properties(&[Property::SubscriptionId(1)]);
     let table = [
         (publish(2, 1, "a"), "qos_not_supported"),
@@ -488,8 +474,7 @@ fn pings_and_subscriptions_are_answered() {
 /// [MQTT-4.7.1-3] (3.1.1) [MQTT-4.7.3-1] (3.1.1)
 #[test]
 fn an_invalid_filter_closes_the_connection() {
-    for filter in ["", "a#", "#/a", "a/#/b", "a+", "a/+b", "$share/g", "$share//a", "$share/g/", "$share/+/a"]
-    {
+    for filter in ["", "a#", "#/a", "a/#/b", "a+", "a/+b", "$share/g", "$share//a", "$share/g/", "$share/+/a"] {
         for version in BOTH {
             let reason = if filter.is_empty() { "malformed_packet" } else { "topic_filter_invalid" };
             let mut expected = vec![format!("DISCONNECT {reason}"), format!("closed {reason}")];
@@ -520,11 +505,7 @@ fn a_client_is_disconnected_after_one_and_a_half_keep_alives_without_a_packet() 
     assert_eq!(client.output(), NOTHING);
     client.session.handle_timeouts(Now(25_000), &mut client.out);
     assert_eq!(client.output(), ["DISCONNECT keepalive_timeout", "closed keepalive_timeout"]);
-    assert_eq!(
-        client.send(Packet::Pingreq),
-        ["closed keepalive_timeout"],
-        "packets after the close are ignored"
-    );
+    assert_eq!(client.send(Packet::Pingreq), ["closed keepalive_timeout"], "packets after the close are ignored");
 }
 
 /// [MQTT-3.1.2-21] [MQTT-3.2.2-21]
@@ -541,18 +522,13 @@ fn the_server_keep_alive_replaces_that_of_5_0_clients_only() {
 /// [MQTT-3.14.4-3] [MQTT-3.1.2-10], [MQTT-3.14.4-3] (3.1.1)
 #[test]
 fn only_a_normal_disconnect_discards_the_will() {
-    let disconnect = |reason, list: &[Property<'_>]| {
-        Packet::Disconnect(Disconnect { reason, properties: properties(list) })
-    };
+    let disconnect =
+        |reason, list: &[Property<'_>]| Packet::Disconnect(Disconnect { reason, properties: properties(list) });
     let error = ["DISCONNECT protocol_error", "closed protocol_error"];
     let expiring = [Property::SessionExpiry(5)];
     let table: [(&[Property<'_>], Packet<'_>, &[&str]); 7] = [
         (&[], disconnect(Reason::Success, &[]), &["disconnect will=false None", "closed by client"]),
-        (
-            &[],
-            disconnect(Reason::DisconnectWithWill, &[]),
-            &["disconnect will=true None", "closed by client"],
-        ),
+        (&[], disconnect(Reason::DisconnectWithWill, &[]), &["disconnect will=true None", "closed by client"]),
         (&[], disconnect(Reason::Unspecified, &[]), &["disconnect will=true None", "closed by client"]),
         (
             &expiring,
@@ -567,18 +543,14 @@ fn only_a_normal_disconnect_discards_the_will() {
         assert_eq!(TestClient::new(V5, list, &Zone::default()).send(packet), expected, "{packet:?}");
     }
     let mut client = TestClient::new(V311, &[], &Zone::default());
-    assert_eq!(
-        client.send(disconnect(Reason::Success, &[])),
-        ["disconnect will=false None", "closed by client"]
-    );
+    assert_eq!(client.send(disconnect(Reason::Success, &[])), ["disconnect will=false None", "closed by client"]);
 }
 
 /// [MQTT-3.1.0-2] [MQTT-4.12.0-7], [MQTT-3.1.0-2] (3.1.1)
 #[test]
 fn packets_that_a_client_may_not_send_close_the_connection() {
     let auth = packet::Auth { reason: Reason::ReAuthenticate, properties: Properties::NONE };
-    let connack =
-        packet::Connack { session_present: false, reason: Reason::Success, properties: Properties::NONE };
+    let connack = packet::Connack { session_present: false, reason: Reason::Success, properties: Properties::NONE };
     let suback = Suback { packet_id: 1, properties: Properties::NONE, codes: &[0] };
     for packet in [
         Packet::Connect(connect(V5, &[])),

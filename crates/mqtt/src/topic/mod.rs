@@ -87,9 +87,7 @@ impl<'a> ParsedFilter<'a> {
         let is_contradictory = match parsed {
             ParsedFilter::Plain(_) => false,
             ParsedFilter::Shared { filter, .. } => filter.starts_with(EXCLUSIVE),
-            ParsedFilter::Exclusive(filter) => {
-                [SHARE, QUEUE, EXCLUSIVE].iter().any(|p| filter.starts_with(p))
-            }
+            ParsedFilter::Exclusive(filter) => [SHARE, QUEUE, EXCLUSIVE].iter().any(|p| filter.starts_with(p)),
         };
         (!is_contradictory && valid_filter(filter, levels_max)).then_some(parsed)
     }
@@ -97,9 +95,9 @@ impl<'a> ParsedFilter<'a> {
     /// Returns the filter to match topics against, without the prefix.
     pub fn filter(&self) -> &'a str {
         match self {
-            ParsedFilter::Plain(filter)
-            | ParsedFilter::Shared { filter, .. }
-            | ParsedFilter::Exclusive(filter) => filter,
+            ParsedFilter::Plain(filter) | ParsedFilter::Shared { filter, .. } | ParsedFilter::Exclusive(filter) => {
+                filter
+            }
         }
     }
 }
@@ -133,8 +131,7 @@ pub(crate) fn contains_any<const N: usize>(bytes: &[u8], sought: [u8; N]) -> boo
 /// Returns whether the text contains characters that §1.5.4 advises against: control characters and Unicode
 /// non-characters.
 pub fn has_discouraged_characters(text: &str) -> bool {
-    text.chars()
-        .any(|c| c.is_control() || matches!(c, '\u{FDD0}'..='\u{FDEF}') || u32::from(c) & 0xFFFE == 0xFFFE)
+    text.chars().any(|c| c.is_control() || matches!(c, '\u{FDD0}'..='\u{FDEF}') || u32::from(c) & 0xFFFE == 0xFFFE)
 }
 
 /// Returns whether the text has at most `levels_max` levels.
@@ -262,21 +259,12 @@ mod tests {
 
     #[test]
     fn a_shared_subscription_needs_a_group_and_a_filter() {
-        assert_eq!(
-            ParsedFilter::parse("$share/g/a/+", None),
-            Some(ParsedFilter::Shared { group: "g", filter: "a/+" })
-        );
-        assert_eq!(
-            ParsedFilter::parse("$queue/a", None),
-            Some(ParsedFilter::Shared { group: "$queue", filter: "a" })
-        );
+        assert_eq!(ParsedFilter::parse("$share/g/a/+", None), Some(ParsedFilter::Shared { group: "g", filter: "a/+" }));
+        assert_eq!(ParsedFilter::parse("$queue/a", None), Some(ParsedFilter::Shared { group: "$queue", filter: "a" }));
         for text in ["$share/g", "$share//a", "$share/+/a", "$share/g#/a", "$share/g/", "$share/g/a#"] {
             assert_eq!(ParsedFilter::parse(text, None), None, "{text}");
         }
-        assert_eq!(
-            ParsedFilter::parse("$share/g//a", None),
-            Some(ParsedFilter::Shared { group: "g", filter: "/a" })
-        );
+        assert_eq!(ParsedFilter::parse("$share/g//a", None), Some(ParsedFilter::Shared { group: "g", filter: "/a" }));
     }
 
     #[test]

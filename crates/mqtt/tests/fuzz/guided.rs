@@ -132,14 +132,12 @@ fn drive<F: FnMut(&[u8])>(arguments: Vec<String>, mut one: F) {
     extern "C" fn call<F: FnMut(&[u8])>(input: *const u8, length: usize) -> c_int {
         // SAFETY: `drive` has stored a pointer to an `F` that lives longer than the driver. The driver makes one call
         // at a time, and `input` points to `length` bytes.
-        let (one, input) = unsafe {
-            (&mut *ONE.load(Ordering::Relaxed).cast::<F>(), std::slice::from_raw_parts(input, length))
-        };
+        let (one, input) =
+            unsafe { (&mut *ONE.load(Ordering::Relaxed).cast::<F>(), std::slice::from_raw_parts(input, length)) };
         one(input);
         0
     }
-    let mut arguments: Vec<*mut c_char> =
-        arguments.into_iter().map(|a| CString::new(a).unwrap().into_raw()).collect();
+    let mut arguments: Vec<*mut c_char> = arguments.into_iter().map(|a| CString::new(a).unwrap().into_raw()).collect();
     let mut count = arguments.len() as c_int;
     arguments.push(std::ptr::null_mut());
     ONE.store((&raw mut one).cast(), Ordering::Relaxed);

@@ -120,8 +120,7 @@ impl Associations {
         let found = [Some(ip), None].into_iter().find_map(|scope| {
             self.roaming.search(scope, record, now, |id| {
                 let candidate = self.all.get_mut(&id)?;
-                let is_tried =
-                    candidate.path == *from || (scope.is_none() && candidate.path.remote.ip() == ip);
+                let is_tried = candidate.path == *from || (scope.is_none() && candidate.path.remote.ip() == ip);
                 if is_tried { None } else { candidate.decrypt_record(record, output) }
             })
         });
@@ -165,13 +164,7 @@ impl Associations {
     }
 
     /// Sets the eviction class of an association, and makes it the last of that class to be evicted.
-    pub fn set_eviction_class(
-        &mut self,
-        id: AssociationId,
-        standing: EvictionClass,
-        now: u64,
-        output: &mut Output,
-    ) {
+    pub fn set_eviction_class(&mut self, id: AssociationId, standing: EvictionClass, now: u64, output: &mut Output) {
         let Some(it) = self.all.get_mut(&id) else { return };
         it.standing = standing;
         self.unverified.remove(id);
@@ -196,10 +189,8 @@ impl Associations {
 
     pub fn expire(&mut self, now: u64, output: &mut Output) {
         for _ in 0..EXPIRING_MAX {
-            let Some(id) = self
-                .unverified
-                .oldest_expired(UNVERIFIED_MS, now)
-                .or(self.known.oldest_expired(KNOWN_MS, now))
+            let Some(id) =
+                self.unverified.oldest_expired(UNVERIFIED_MS, now).or(self.known.oldest_expired(KNOWN_MS, now))
             else {
                 return;
             };
@@ -235,11 +226,7 @@ impl Associations {
 }
 
 impl Association {
-    fn decrypt_record(
-        &mut self,
-        record: &Record<'_>,
-        output: &mut Output,
-    ) -> Option<(AssociationId, DecryptOutcome)> {
+    fn decrypt_record(&mut self, record: &Record<'_>, output: &mut Output) -> Option<(AssociationId, DecryptOutcome)> {
         let opened = self.engine.decrypt_record(record);
         // OpenSSL answers a retransmitted Finished by sending its own last flight again.
         self.engine.flush(&self.path, output);
@@ -248,9 +235,6 @@ impl Association {
 }
 
 /// Returns the associations of a path.
-fn associations_on_path(
-    by_path: &BTreeSet<(Path, AssociationId)>,
-    path: Path,
-) -> impl Iterator<Item = AssociationId> {
+fn associations_on_path(by_path: &BTreeSet<(Path, AssociationId)>, path: Path) -> impl Iterator<Item = AssociationId> {
     by_path.range((path, AssociationId::MIN)..=(path, AssociationId::MAX)).map(|(_, id)| *id)
 }

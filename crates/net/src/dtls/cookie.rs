@@ -11,9 +11,7 @@ const PERIOD_MS: u64 = 60_000;
 /// Returns whether a ClientHello has a cookie that was sent to this address lately.
 pub fn is_valid(from: SocketAddr, hello: &ClientHello<'_>, now: u64) -> bool {
     let Ok(shown) = <&[u8; 16]>::try_from(hello.cookie) else { return false };
-    [now, now.saturating_sub(PERIOD_MS)]
-        .iter()
-        .any(|at| openssl::memcmp::eq(shown, &compute_cookie(from, hello, *at)))
+    [now, now.saturating_sub(PERIOD_MS)].iter().any(|at| openssl::memcmp::eq(shown, &compute_cookie(from, hello, *at)))
 }
 
 /// Returns the HelloVerifyRequest for a ClientHello. Its 44 bytes cannot amplify: a [`ClientHello`] has at least 61.

@@ -43,11 +43,7 @@ pub(super) enum DecryptOutcome {
 
 impl Engine {
     /// Creates an engine that expects a ClientHello with these message and record sequence numbers.
-    pub fn new(
-        context: &SslContext,
-        message_sequence: u16,
-        record_sequence: u64,
-    ) -> Result<Engine, ErrorStack> {
+    pub fn new(context: &SslContext, message_sequence: u16, record_sequence: u64) -> Result<Engine, ErrorStack> {
         let mut ssl = Ssl::new(context)?;
         ssl.set_accept_state();
         ssl.set_mtu(MTU as u32)?;
@@ -78,8 +74,7 @@ impl Engine {
 
     pub fn decrypt_record(&mut self, record: &Record<'_>) -> DecryptOutcome {
         // Drop records that OpenSSL would skip, because it would parse their remaining bytes as further records.
-        if record.bytes[1..3] != VERSION_1_2 || record.body.len() > self.text_bytes_max() + OVERHEAD_BYTES_MAX
-        {
+        if record.bytes[1..3] != VERSION_1_2 || record.body.len() > self.text_bytes_max() + OVERHEAD_BYTES_MAX {
             return DecryptOutcome::Nothing;
         }
         TEXT.with_borrow_mut(|text| {
@@ -96,8 +91,7 @@ impl Engine {
 
     /// Encrypts one record. Returns false if the text is too long for it, which would be fatal in the library.
     pub fn encrypt_record(&mut self, text: &[u8]) -> bool {
-        text.len() <= self.text_bytes_max()
-            && self.call_with_input(Vec::new(), |stream| stream.ssl_write(text)).is_ok()
+        text.len() <= self.text_bytes_max() && self.call_with_input(Vec::new(), |stream| stream.ssl_write(text)).is_ok()
     }
 
     /// Writes close_notify. Without this the library would not let the device resume its session.
@@ -133,8 +127,7 @@ impl Engine {
     }
 
     pub fn credential(&self) -> Option<Credential> {
-        let identity =
-            self.stream.ssl().psk_identity().map(|identity| Credential::PskIdentity(identity.into()));
+        let identity = self.stream.ssl().psk_identity().map(|identity| Credential::PskIdentity(identity.into()));
         identity.or_else(|| self.certificate().map(Credential::Certificate))
     }
 
@@ -152,11 +145,7 @@ impl Engine {
         self.stream.ssl().session().and_then(ffi::max_fragment_length).unwrap_or(TEXT_BYTES_MAX)
     }
 
-    fn call_with_input<T>(
-        &mut self,
-        input: Vec<u8>,
-        call: impl FnOnce(&mut SslStream<MemoryTransport>) -> T,
-    ) -> T {
+    fn call_with_input<T>(&mut self, input: Vec<u8>, call: impl FnOnce(&mut SslStream<MemoryTransport>) -> T) -> T {
         // Clear this thread's error queue, or OpenSSL would report an old error as a failure of this association.
         drop(ErrorStack::get());
         self.stream.get_mut().input = Cursor::new(input);

@@ -63,8 +63,7 @@ mod tests {
     #[test]
     fn a_host_at_its_limit_evicts_only_its_own_entries() {
         let (mut order, ip) = (EvictionOrder::new(4), |text: &str| text.parse().unwrap());
-        for (key, from) in ["192.0.2.1", "2001:db8::1", "2001:db8::2", "2001:db8::3"].into_iter().enumerate()
-        {
+        for (key, from) in ["192.0.2.1", "2001:db8::1", "2001:db8::2", "2001:db8::3"].into_iter().enumerate() {
             assert_eq!(order.eviction_candidates(ip(from)), None);
             order.insert(key, ip(from), key as u64);
         }

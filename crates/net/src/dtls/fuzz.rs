@@ -21,9 +21,8 @@ fn hello(number: u16, cookie: &[u8]) -> Vec<u8> {
 }
 
 fn samples() -> Vec<Vec<u8>> {
-    let record = |kind, epoch, body: &[u8]| {
-        [&[kind, 0xfe, 0xfd, 0, epoch], &[0; 7][..], &[body.len() as u8], body].concat()
-    };
+    let record =
+        |kind, epoch, body: &[u8]| [&[kind, 0xfe, 0xfd, 0, epoch], &[0; 7][..], &[body.len() as u8], body].concat();
     let key_exchange = record(22, 0, &handshake_record(2, 16, 2, b"\0\x01a")[13..]);
     let flight = [key_exchange, record(20, 0, &[1]), record(22, 1, &[9; 40])].concat();
     vec![hello(0, &[]), hello(1, &[3; 16]), flight, record(21, 0, &[2, 40]), record(23, 1, &[9; 30])]

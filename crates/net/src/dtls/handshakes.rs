@@ -61,11 +61,7 @@ pub(super) struct CompletedHandshake {
 
 impl Default for Handshakes {
     fn default() -> Handshakes {
-        Handshakes {
-            under_way: BTreeMap::new(),
-            order: EvictionOrder::new(HANDSHAKES_MAX),
-            backlog: VecDeque::new(),
-        }
+        Handshakes { under_way: BTreeMap::new(), order: EvictionOrder::new(HANDSHAKES_MAX), backlog: VecDeque::new() }
     }
 }
 
@@ -119,11 +115,7 @@ impl Handshakes {
     }
 
     /// Processes the queued records of the next handshake in the backlog. Returns the handshake if it is now complete.
-    pub fn advance(
-        &mut self,
-        context: Option<&SslContext>,
-        output: &mut Output,
-    ) -> Option<CompletedHandshake> {
+    pub fn advance(&mut self, context: Option<&SslContext>, output: &mut Output) -> Option<CompletedHandshake> {
         let path = self.backlog.pop_front()?;
         let handshake = self.under_way.get_mut(&path)?;
         let outcome = handshake.process_queued_records(context);
@@ -139,9 +131,7 @@ impl Handshakes {
         while let Some(path) = self.order.oldest_expired(timeout.as_millis() as u64, now) {
             self.abandon(&path, "timed out", output);
         }
-        for (path, handshake) in
-            self.under_way.iter_mut().filter(|(_, it)| it.unread.is_empty() && !it.is_answered)
-        {
+        for (path, handshake) in self.under_way.iter_mut().filter(|(_, it)| it.unread.is_empty() && !it.is_answered) {
             if let Some(engine) = &mut handshake.engine {
                 // Ignore the result: OpenSSL stops retransmitting only long after the handshake timeout.
                 let _ = engine.advance_handshake(None);
@@ -213,16 +203,13 @@ impl Handshake {
         };
         let (mut is_complete, mut later) = (false, Vec::new());
         for record in parse_records(&unread) {
-            self.is_answered |=
-                record.kind == HANDSHAKE && !record.is_encrypted && record.body[0] != CLIENT_HELLO;
+            self.is_answered |= record.kind == HANDSHAKE && !record.is_encrypted && record.body[0] != CLIENT_HELLO;
             let may_be_finished = record.kind == HANDSHAKE && record.body.len() <= FINISHED_BYTES_MAX;
             if !is_complete && (!record.is_encrypted || may_be_finished) {
                 is_complete = engine.advance_handshake(Some(&record))?;
                 if record.kind == CHANGE_CIPHER_SPEC {
                     self.cipher_change = record.bytes.to_vec();
-                } else if let Some(change) =
-                    parse_records(&self.cipher_change).next().filter(|_| !is_complete)
-                {
+                } else if let Some(change) = parse_records(&self.cipher_change).next().filter(|_| !is_complete) {
                     is_complete = engine.advance_handshake(Some(&change))?;
                 }
             } else if record.is_encrypted {

@@ -33,8 +33,7 @@ pub struct Record<'a> {
 /// Returns the records of a datagram, up to the first that is malformed.
 pub fn parse_records(mut datagram: &[u8]) -> impl Iterator<Item = Record<'_>> {
     std::iter::from_fn(move || {
-        let [kind @ CHANGE_CIPHER_SPEC..=APPLICATION_DATA, 0xfe, _, 0, epoch @ 0..=1, rest @ ..] = datagram
-        else {
+        let [kind @ CHANGE_CIPHER_SPEC..=APPLICATION_DATA, 0xfe, _, 0, epoch @ 0..=1, rest @ ..] = datagram else {
             return None;
         };
         let mut rest = rest;
@@ -119,12 +118,7 @@ impl<'a> ClientHello<'a> {
             .filter(|it| it.kind == CLIENT_HELLO && it.offset == 0 && it.sequence <= COOKIES_MAX)?;
         let (random, mut rest) = first.bytes.get(VERSION_1_2.len()..)?.split_first_chunk()?;
         let (_session, cookie) = (take_length_prefixed(&mut rest, 1)?, take_length_prefixed(&mut rest, 1)?);
-        Some(ClientHello {
-            record_sequence: record.sequence,
-            message_sequence: first.sequence,
-            random,
-            cookie,
-        })
+        Some(ClientHello { record_sequence: record.sequence, message_sequence: first.sequence, random, cookie })
     }
 }
 

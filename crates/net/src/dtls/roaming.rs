@@ -49,8 +49,7 @@ impl RoamingIndex {
     ) -> Option<T> {
         let gained = (now.saturating_sub(self.paid_at) as usize).saturating_mul(TRIALS_PER_MS);
         (self.spent, self.paid_at) = (self.spent.map(|spent| spent.saturating_sub(gained)), now);
-        let (spent, cost) =
-            (&mut self.spent[usize::from(scope.is_some())], 1 + record.body.len() / TRIAL_BYTES);
+        let (spent, cost) = (&mut self.spent[usize::from(scope.is_some())], 1 + record.body.len() / TRIAL_BYTES);
         let lowest = (scope, record.sequence.saturating_sub(GAP_MAX), AssociationId::MIN);
         let candidates = self.expecting.range(lowest..=(scope, record.sequence, AssociationId::MAX)).rev();
         candidates.take(CANDIDATES_MAX.min((TRIALS_MAX - *spent) / cost)).find_map(|(_, _, id)| {
@@ -69,8 +68,7 @@ mod tests {
         let (mut roaming, ip) = (RoamingIndex::default(), IpAddr::from([192, 0, 2, 1]));
         (1..1000).filter_map(AssociationId::new).for_each(|id| roaming.insert(id, ip, 5));
         let mut trials = |scope, sequence, now| {
-            let (record, mut count) =
-                (Record { kind: 23, is_encrypted: true, sequence, body: &[], bytes: &[] }, 0);
+            let (record, mut count) = (Record { kind: 23, is_encrypted: true, sequence, body: &[], bytes: &[] }, 0);
             roaming.search(scope, &record, now, |_| {
                 count += 1;
                 None::<()>

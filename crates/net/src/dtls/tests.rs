@@ -77,8 +77,7 @@ fn a_repeated_hello_and_a_reversed_flight_need_no_timer() {
 
 #[test]
 fn forged_and_damaged_records_end_nothing_with_any_suite() {
-    let certified =
-        ["ECDHE-ECDSA-AES128-GCM-SHA256", "ECDHE-ECDSA-AES128-SHA256", "ECDHE-ECDSA-AES256-SHA384"];
+    let certified = ["ECDHE-ECDSA-AES128-GCM-SHA256", "ECDHE-ECDSA-AES128-SHA256", "ECDHE-ECDSA-AES256-SHA384"];
     let keyed = ["PSK-AES128-CBC-SHA", "ECDHE-PSK-AES128-CBC-SHA256", "PSK-CHACHA20-POLY1305"];
     let mut lab = Lab::new(&certified, &keyed);
     for suite in [&certified[..], &keyed, &[CCM8, "ECDHE-ECDSA-AES128-CCM8"]].concat() {
@@ -130,11 +129,7 @@ fn only_a_complete_handshake_replaces_an_association() {
     let second = lab.connect(&mut new);
     assert!(!lab.echoes(&mut old) && lab.echoes(&mut new));
     let other = lab.connect(&mut Client::new(&firmware(CCM8, "b"), old.path));
-    assert!(
-        first.id != second.id
-            && first.credential == second.credential
-            && first.credential != other.credential
-    );
+    assert!(first.id != second.id && first.credential == second.credential && first.credential != other.credential);
 }
 
 #[test]

@@ -160,8 +160,7 @@ fn prepare_redirect(url: &Url, response: &Response, message: &mut Message) -> Op
         *message.body_mut() = Full::default();
     }
     // Other headers may contain secrets, so they are kept only if the origin stays the same.
-    let stays =
-        |name: &str| if OF_BODY.contains(&name) { !becomes_get } else { next.origin() == url.origin() };
+    let stays = |name: &str| if OF_BODY.contains(&name) { !becomes_get } else { next.origin() == url.origin() };
     let kept = message.headers().iter().filter(|(name, _)| stays(name.as_str()));
     *message.headers_mut() = kept.map(|(name, value)| (name.clone(), value.clone())).collect();
     Some(next)

@@ -88,11 +88,9 @@ fn parse_head(bytes: &[u8], answers: &mut Vec<ResponseHead>) -> Result<(usize, R
         }
     };
     let says = |word: &[u8]| words("connection").any(|it| it.eq_ignore_ascii_case(word));
-    let is_last = body == ResponsePart::UntilClose
-        || says(b"close")
-        || (response.version == Some(0) && !says(b"keep-alive"));
-    let asked =
-        response.headers.iter().find(|it| status >= 400 && it.name.eq_ignore_ascii_case("retry-after"));
+    let is_last =
+        body == ResponsePart::UntilClose || says(b"close") || (response.version == Some(0) && !says(b"keep-alive"));
+    let asked = response.headers.iter().find(|it| status >= 400 && it.name.eq_ignore_ascii_case("retry-after"));
     answers.push(ResponseHead {
         status,
         is_last,

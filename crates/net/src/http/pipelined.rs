@@ -46,8 +46,7 @@ impl Endpoint {
             return Err("the URL must begin with http:// or https://".into());
         }
         let url = Url::parse(url).map_err(|why| format!("the URL is not valid: {why}"))?;
-        let origin =
-            Uri::try_from(url.origin().ascii_serialization()).map_err(|_| "the URL has no valid host")?;
+        let origin = Uri::try_from(url.origin().ascii_serialization()).map_err(|_| "the URL has no valid host")?;
         Ok(Endpoint {
             host: url[Position::BeforeHost..Position::AfterPort].to_owned(),
             path: url.path().to_owned(),
@@ -64,14 +63,7 @@ impl Endpoint {
         let socket = SockRef::from(&tcp).try_clone().map_err(|why| ConnectError::Tcp(why.to_string()))?;
         let round_trip = began.elapsed();
         let stream = self.pool.upgrade_to_tls(tcp).await?;
-        Ok(Connection {
-            stream,
-            socket,
-            round_trip,
-            input: vec![0; INPUT_BYTES],
-            filled: 0,
-            idle_since: None,
-        })
+        Ok(Connection { stream, socket, round_trip, input: vec![0; INPUT_BYTES], filled: 0, idle_since: None })
     }
 }
 
@@ -149,8 +141,7 @@ impl Connection {
             self.input.copy_within(used..self.filled, 0);
             self.filled -= used;
             if answers.len() > known {
-                deadline =
-                    Instant::now() + if is_closing(answers) { LAST_BODY_LIMIT } else { requests.limit };
+                deadline = Instant::now() + if is_closing(answers) { LAST_BODY_LIMIT } else { requests.limit };
             }
             // A server with Nagle's algorithm holds back the rest until this part is acknowledged, which Linux delays by 40 ms.
             let _ = self.socket.set_tcp_quickack(true);

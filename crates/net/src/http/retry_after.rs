@@ -33,9 +33,7 @@ impl RetryAfterPause {
         let Some((until, status)) = *self.0.lock() else { return Ok(()) };
         match until.saturating_duration_since(Instant::now()).as_millis().div_ceil(1_000) {
             0 => Ok(()),
-            seconds => {
-                Err(format!("has answered {status} with Retry-After, and gets no request for {seconds} s"))
-            }
+            seconds => Err(format!("has answered {status} with Retry-After, and gets no request for {seconds} s")),
         }
     }
 }

@@ -58,9 +58,8 @@ async fn text(request: Request<'_>) -> Result<String, String> {
 async fn a_url_gives_the_host_the_login_and_the_escaped_path() {
     let (client, url) = start().await;
     let host = url.trim_start_matches("http://");
-    let expected = format!(
-        "GET /a@b%20c HTTP/1.1\r\nauthorization: Basic dTpwQA==\r\naccept: */*\r\nhost: {host}\r\n\r\n"
-    );
+    let expected =
+        format!("GET /a@b%20c HTTP/1.1\r\nauthorization: Basic dTpwQA==\r\naccept: */*\r\nhost: {host}\r\n\r\n");
     assert_eq!(text(client.get(&format!("http://u:p%40@{host}/a@b c#d"))).await, Ok(expected));
     assert_eq!(text(client.get(&format!("ftp://{host}"))).await, Err("URL scheme is not allowed".into()));
     assert_eq!(text(client.get(&url).header("a", "\n")).await, Err("failed to parse header value".into()));
@@ -83,10 +82,7 @@ async fn the_status_of_a_redirect_decides_about_method_and_body() {
         assert_eq!([echo.ends_with("data"), echo.contains("content-type")], [expected != "GET"; 2], "{echo}");
     }
     assert!(text(client.get(&format!("{url}/302?/302?/302?/"))).await.is_ok());
-    assert_eq!(
-        text(client.get(&format!("{url}/302?/302?/302?/302?/"))).await,
-        Err("too many redirects".into())
-    );
+    assert_eq!(text(client.get(&format!("{url}/302?/302?/302?/302?/"))).await, Err("too many redirects".into()));
 }
 
 #[tokio::test]
@@ -103,13 +99,9 @@ async fn credentials_stay_with_their_origin() {
 #[tokio::test]
 async fn connections_are_reused_and_a_written_request_is_not_repeated() {
     let (client, url) = start().await;
-    for (path, expected) in [
-        ("number", Some("0")),
-        ("cut", None),
-        ("number", Some("1")),
-        ("close", Some("1")),
-        ("number", Some("2")),
-    ] {
+    for (path, expected) in
+        [("number", Some("0")), ("cut", None), ("number", Some("1")), ("close", Some("1")), ("number", Some("2"))]
+    {
         assert_eq!(text(client.post(&format!("{url}/{path}"))).await.ok().as_deref(), expected, "{path}");
     }
 }
@@ -129,8 +121,7 @@ async fn the_limits_include_the_body() {
 async fn a_redirect_takes_no_header_or_query_to_another_origin() {
     let ((client, url), other) = (start().await, server().await);
     for (to, is_same) in [(&url, true), (&other, false)] {
-        let echo =
-            text(client.get(&format!("{url}/307?{to}/echo")).header("x-api-key", "secret")).await.unwrap();
+        let echo = text(client.get(&format!("{url}/307?{to}/echo")).header("x-api-key", "secret")).await.unwrap();
         assert_eq!([echo.contains("secret"), echo.contains("/307?")], [is_same, false], "{echo}");
     }
 }

@@ -63,8 +63,7 @@ pub(super) fn add_intermediates(chain: &mut Vec<X509>, authorities: &[X509]) {
     let issued = |issuer: &X509, subject: &X509| issuer.issued(subject) == X509VerifyResult::OK;
     while let Some(last) = chain.last() {
         let next = authorities.iter().find(|it| issued(it, last) && !issued(it, it));
-        match next.filter(|it| chain.len() <= authorities.len() && !issued(last, last) && !chain.contains(it))
-        {
+        match next.filter(|it| chain.len() <= authorities.len() && !issued(last, last) && !chain.contains(it)) {
             Some(next) => chain.push(next.clone()),
             None => return,
         }
@@ -149,8 +148,7 @@ mod tests {
             "ec -des3 -passout pass:secret",
         ] {
             let file = written(command);
-            let said =
-                |password| read_private_key(file.path(), password).map(drop).map_err(|why| why.to_string());
+            let said = |password| read_private_key(file.path(), password).map(drop).map_err(|why| why.to_string());
             assert_eq!(said(Some("secret")), Ok(()), "{command}");
             for wrong in ["secre", "", "another"] {
                 let why = said(Some(wrong)).expect_err("no other one does");
@@ -167,9 +165,7 @@ mod tests {
         std::fs::write(file.path(), "\u{feff}no PEM\n").expect("written");
         let said = |why: TlsError| why.to_string();
         assert!(said(read_chain(file.path()).expect_err("none")).ends_with("it holds no certificate"));
-        assert!(
-            said(read_private_key(file.path(), None).expect_err("none")).ends_with("it holds no private key")
-        );
+        assert!(said(read_private_key(file.path(), None).expect_err("none")).ends_with("it holds no private key"));
         assert!(said(read_chain(Path::new("/no/such.pem")).expect_err("none")).contains("/no/such.pem"));
     }
 }

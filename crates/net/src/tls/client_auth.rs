@@ -148,8 +148,7 @@ impl Verifier {
         if !may_sign || !self.has_required_usages(own) {
             return refuse(sys::X509_V_ERR_INVALID_PURPOSE);
         }
-        let hash =
-            |it: &X509| it.signature_algorithm().object().nid().signature_algorithms().map(|it| it.digest);
+        let hash = |it: &X509| it.signature_algorithm().object().nid().signature_algorithms().map(|it| it.digest);
         if signed.iter().any(|it| matches!(hash(it), Some(Nid::MD2 | Nid::MD4 | Nid::MD5))) {
             return refuse(sys::X509_V_ERR_CA_MD_TOO_WEAK);
         }
@@ -173,8 +172,7 @@ impl Verifier {
             return false;
         }
         add_intermediates(&mut path, &self.authorities);
-        let is_revoked =
-            |it| self.lists.iter().any(|list| matches!(list.get_by_cert(it), CrlStatus::Revoked(_)));
+        let is_revoked = |it| self.lists.iter().any(|list| matches!(list.get_by_cert(it), CrlStatus::Revoked(_)));
         path.iter().skip(1).any(is_revoked)
     }
 

@@ -96,9 +96,7 @@ fn versions(words: &[String]) -> Result<Vec<&'static SupportedProtocolVersion>, 
         }
     }
     if versions.is_empty() {
-        return Err(TlsError::Config(format!(
-            "none of the versions {words:?} is spoken; use tlsv1.2, tlsv1.3"
-        )));
+        return Err(TlsError::Config(format!("none of the versions {words:?} is spoken; use tlsv1.2, tlsv1.3")));
     }
     Ok(versions)
 }

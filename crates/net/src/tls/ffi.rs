@@ -31,17 +31,13 @@ pub(super) fn set_client_signatures(context: &mut SslContextBuilder, names: &str
     let names = CString::new(names).unwrap_or_default();
     let names = names.as_ptr().cast_mut().cast();
     // SAFETY: the library only reads the names, up to their NUL.
-    check_return_code(unsafe {
-        sys::SSL_CTX_ctrl(context.as_ptr(), SSL_CTRL_SET_CLIENT_SIGALGS_LIST, 0, names)
-    })
+    check_return_code(unsafe { sys::SSL_CTX_ctrl(context.as_ptr(), SSL_CTRL_SET_CLIENT_SIGALGS_LIST, 0, names) })
 }
 
 /// Limits the size of a client's certificate chain. In DTLS the limit also applies to each reassembled handshake message.
 pub(super) fn set_chain_bytes_max(context: &mut SslContextBuilder, bytes: u16) {
     // SAFETY: only sets a field; this command takes no pointer.
-    unsafe {
-        sys::SSL_CTX_ctrl(context.as_ptr(), SSL_CTRL_SET_MAX_CERT_LIST, bytes.into(), std::ptr::null_mut())
-    };
+    unsafe { sys::SSL_CTX_ctrl(context.as_ptr(), SSL_CTRL_SET_MAX_CERT_LIST, bytes.into(), std::ptr::null_mut()) };
 }
 
 /// Frees the record buffers of a connection. With DTLS, `RELEASE_BUFFERS` keeps them after a read that finds no data.
@@ -96,8 +92,7 @@ pub(super) fn clone_store_ref(store: &X509StoreRef) -> X509Store {
 pub(super) fn is_for_host(certificate: &X509Ref, host: &str) -> bool {
     let (name, length) = (host.as_ptr().cast(), host.len());
     // SAFETY: the name is passed with its length, which is not 0 (0 means a C string). The matched name is not requested.
-    length > 0
-        && unsafe { sys::X509_check_host(certificate.as_ptr(), name, length, 0, std::ptr::null_mut()) == 1 }
+    length > 0 && unsafe { sys::X509_check_host(certificate.as_ptr(), name, length, 0, std::ptr::null_mut()) == 1 }
 }
 
 /// Converts a GeneralizedTime to an `Asn1Time`, the type that supports comparison.
@@ -131,8 +126,7 @@ mod tests {
     }
 
     fn issue(host: &str) -> Issued {
-        let (mut own, mut issuing) =
-            (CertificateParams::new([host.into()]).unwrap(), CertificateParams::default());
+        let (mut own, mut issuing) = (CertificateParams::new([host.into()]).unwrap(), CertificateParams::default());
         own.serial_number = Some(7.into());
         own.distinguished_name.push(rcgen::DnType::CommonName, "device");
         issuing.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
@@ -170,10 +164,8 @@ mod tests {
         add_revocation_list(&mut builder, &list).unwrap();
         drop(list);
         let store = clone_store_ref(&builder.build());
-        let verify =
-            |context: &mut openssl::x509::X509StoreContextRef| context.verify_cert().map(|_| context.error());
-        let outcome =
-            X509StoreContext::new().unwrap().init(&store, &certificate, &Stack::new().unwrap(), verify);
+        let verify = |context: &mut openssl::x509::X509StoreContextRef| context.verify_cert().map(|_| context.error());
+        let outcome = X509StoreContext::new().unwrap().init(&store, &certificate, &Stack::new().unwrap(), verify);
         assert_eq!(outcome.unwrap(), verify_result(sys::X509_V_ERR_CERT_REVOKED));
         assert!(verify_result(-1).error_string().contains("unknown"));
     }
@@ -181,8 +173,7 @@ mod tests {
     #[test]
     fn a_host_is_read_only_up_to_its_length() {
         let certificate = issue("*.example.org").certificate;
-        for (host, fits) in
-            [("a.example.org", true), ("a.example.or", false), ("a\0.example.org", false), ("", false)]
+        for (host, fits) in [("a.example.org", true), ("a.example.or", false), ("a\0.example.org", false), ("", false)]
         {
             // The copy ends where its allocation ends.
             assert_eq!(is_for_host(&certificate, &Box::<str>::from(host)), fits, "{host}");
@@ -202,8 +193,7 @@ mod tests {
             let mut context = SslContext::builder(SslMethod::tls()).unwrap();
             context.set_certificate(&certificate).unwrap();
             context.set_private_key(&key).unwrap();
-            context
-                .set_verify_callback(SslVerifyMode::PEER | SslVerifyMode::FAIL_IF_NO_PEER_CERT, |_, _| true);
+            context.set_verify_callback(SslVerifyMode::PEER | SslVerifyMode::FAIL_IF_NO_PEER_CERT, |_, _| true);
             context
         });
         prepare(&mut server);

@@ -7,9 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use config::CertPart;
 use md5::{Digest, Md5};
 use x509_parser::nom::Parser;
-use x509_parser::prelude::{
-    AttributeTypeAndValue, RelativeDistinguishedName, X509CertificateParser, X509Name,
-};
+use x509_parser::prelude::{AttributeTypeAndValue, RelativeDistinguishedName, X509CertificateParser, X509Name};
 
 /// Maximum length of a user name or client id in MQTT.
 const NAME_BYTES_MAX: usize = u16::MAX as usize;
@@ -78,9 +76,7 @@ impl CertNameMapping {
         let mut names = CertNames::default();
         for (wanted, name) in [(self.username, &mut names.username), (self.client_id, &mut names.client_id)] {
             match wanted.and_then(&part) {
-                Some(Some(text)) if text.len() <= NAME_BYTES_MAX && !text.contains('\0') => {
-                    *name = Some(text)
-                }
+                Some(Some(text)) if text.len() <= NAME_BYTES_MAX && !text.contains('\0') => *name = Some(text),
                 Some(_) => names.unusable = true,
                 None => {}
             }

@@ -63,12 +63,7 @@ enum State {
 trait TlsEngine: Send + Sync {
     /// Processes all of `input`. Returns false if the client has ended the stream. Must not be called after that or an
     /// error.
-    fn receive(
-        &mut self,
-        input: &mut [u8],
-        text: &mut PlainTextSink<'_>,
-        output: &mut Vec<u8>,
-    ) -> io::Result<bool>;
+    fn receive(&mut self, input: &mut [u8], text: &mut PlainTextSink<'_>, output: &mut Vec<u8>) -> io::Result<bool>;
     fn send(&mut self, text: &[u8], output: &mut Vec<u8>) -> io::Result<()>;
     /// Sends close_notify.
     fn close(&mut self, output: &mut Vec<u8>);
@@ -177,8 +172,7 @@ impl InboundTls {
                 return Ok(0);
             }
             let mut text = PlainTextSink { buffer, count: 0, overflow: std::mem::take(&mut self.unread) };
-            let (outcome, _) =
-                self.run_and_send(|state, output| state.receive(&mut input[..count], &mut text, output));
+            let (outcome, _) = self.run_and_send(|state, output| state.receive(&mut input[..count], &mut text, output));
             self.unread = text.overflow;
             self.end = match outcome {
                 Ok(true) if self.unsent.len() > UNSENT_BYTES_MAX => {
@@ -198,8 +192,7 @@ impl InboundTls {
         let (mut taken, length) = (0, pieces::total_length(pieces));
         while taken < length && !self.has_unsent() {
             let end = length.min(taken + WRITE_BYTES);
-            let (encrypted, written) =
-                self.run_and_send(|state, output| state.send(pieces, taken..end, output));
+            let (encrypted, written) = self.run_and_send(|state, output| state.send(pieces, taken..end, output));
             encrypted.and(written)?;
             taken = end;
         }
@@ -240,20 +233,13 @@ impl State {
         let State::Served(engine) = self else { return Err(io::ErrorKind::NotConnected.into()) };
         RECORD.with_borrow_mut(|record| {
             range.clone().step_by(RECORD_BYTES).try_for_each(|start| {
-                engine.send(
-                    pieces::contiguous_range(pieces, start..range.end.min(start + RECORD_BYTES), record),
-                    output,
-                )
+                engine
+                    .send(pieces::contiguous_range(pieces, start..range.end.min(start + RECORD_BYTES), record), output)
             })
         })
     }
 
-    fn receive(
-        &mut self,
-        input: &mut [u8],
-        text: &mut PlainTextSink<'_>,
-        output: &mut Vec<u8>,
-    ) -> io::Result<bool> {
+    fn receive(&mut self, input: &mut [u8], text: &mut PlainTextSink<'_>, output: &mut Vec<u8>) -> io::Result<bool> {
         let (config, received) = match self {
             State::Served(engine) => return engine.receive(input, text, output),
             State::Greeting { config, received } => (config, received),

@@ -77,12 +77,10 @@ fn write_certificates(dir: &Path, names: &[String]) -> io::Result<()> {
     server.sort();
     server.dedup();
     let purposes = [ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    let (cert, key) =
-        issue_certificate(&authority, "Server", &server, &purposes).map_err(io::Error::other)?;
+    let (cert, key) = issue_certificate(&authority, "Server", &server, &purposes).map_err(io::Error::other)?;
     write(dir, "cert.pem", 0o644, &cert)?;
     write(dir, "key.pem", 0o600, &key)?;
-    let (cert, key) =
-        issue_certificate(&authority, "Client", &[], &purposes[1..]).map_err(io::Error::other)?;
+    let (cert, key) = issue_certificate(&authority, "Client", &[], &purposes[1..]).map_err(io::Error::other)?;
     write(dir, "client-cert.pem", 0o644, &cert)?;
     write(dir, "client-key.pem", 0o600, &key)
 }
@@ -141,8 +139,7 @@ pub(super) fn fallback_rsa_certificate(own: &ServerCertificate) -> Option<&'stat
         let certificate = X509::from_der(base_cert_params("Server").self_signed(&pair).ok()?.der()).ok()?;
         Some(ServerCertificate { chain: vec![certificate], key })
     });
-    let is_for_tests =
-        own.chain[0].issuer_name().entries().any(|it| it.data().as_slice() == AUTHORITY.as_bytes());
+    let is_for_tests = own.chain[0].issuer_name().entries().any(|it| it.data().as_slice() == AUTHORITY.as_bytes());
     if is_for_tests { RSA.as_ref() } else { None }
 }
 

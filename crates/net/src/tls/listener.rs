@@ -167,10 +167,7 @@ impl ListenerTls {
         } else {
             // rustls would show a certificate to a device that offers a pre-shared key.
             let rustls = rustls.ok().filter(|_| self.psk.is_none()).map(Arc::new);
-            ServerTls::Stream(Arc::new(StreamTls {
-                rustls,
-                openssl: openssl_config::new(self, suites, files)?,
-            }))
+            ServerTls::Stream(Arc::new(StreamTls { rustls, openssl: openssl_config::new(self, suites, files)? }))
         };
         if let Some(stapled) = &self.stapled {
             stapled.staple.certificate.send_replace(own.first().map(|first| first.chain[0].clone()));
@@ -200,10 +197,8 @@ impl ListenerTls {
         let password = self.password.as_ref().map(Secret::reveal);
         // Without `verify_peer` the authorities only complete the chains, so an unusable file is ignored.
         let authorities = self.cacertfile.as_ref().and_then(|file| read_chain(file).ok()).unwrap_or_default();
-        let own = self
-            .certificates
-            .iter()
-            .map(|(cert, key)| ServerCertificate::read(cert, key, password, &authorities));
+        let own =
+            self.certificates.iter().map(|(cert, key)| ServerCertificate::read(cert, key, password, &authorities));
         own.collect()
     }
 

@@ -49,13 +49,11 @@ async fn fetch(stapling: &OcspStapling, certificate: Option<X509>) -> Result<Dur
     let certificate = certificate.ok_or("the listener has no usable certificate")?;
     let issuers = read_chain(&stapling.issuer).map_err(|why| why.to_string())?;
     let issuer = issuers.into_iter().find(|it| it.issued(&certificate) == X509VerifyResult::OK);
-    let issuer = issuer
-        .ok_or_else(|| format!("{} is not the issuer of the certificate", stapling.issuer.display()))?;
+    let issuer = issuer.ok_or_else(|| format!("{} is not the issuer of the certificate", stapling.issuer.display()))?;
     let query = OcspQuery { certificate, issuer };
     let request = query.encode_request().map_err(|why| openssl_error_text(&why))?;
     let client = http::Client::new(&stapling.url, &ClientTls::default())?;
-    let post =
-        client.post(&stapling.url).header("content-type", "application/ocsp-request").timeout(stapling.limit);
+    let post = client.post(&stapling.url).header("content-type", "application/ocsp-request").timeout(stapling.limit);
     let answer = post.body(request).send().await?;
     let response = answer.require_success()?.body(http::BODY_BYTES_MAX).await?;
     let lifetime = query.check_response(&response)?;
@@ -83,8 +81,7 @@ impl OcspQuery {
     /// Checks a response as a client would (RFC 6960 §3.2), and returns the time until it expires.
     fn check_response(&self, der: &[u8]) -> Result<Duration, String> {
         let response = OcspResponse::from_der(der).map_err(|_| "the answer is no OCSP response")?;
-        let refused =
-            |_| format!("the responder refuses the request with status {}", response.status().as_raw());
+        let refused = |_| format!("the responder refuses the request with status {}", response.status().as_raw());
         let response = response.basic().map_err(refused)?;
         self.verify_signer(&response)
             .map_err(|why| format!("the issuer has not signed the response: {}", openssl_error_text(&why)))?;
@@ -96,8 +93,7 @@ impl OcspQuery {
         found
             .check_validity(SKEW_SECONDS, None)
             .map_err(|why| format!("the response is not current: {}", openssl_error_text(&why)))?;
-        let lifetime =
-            found.next_update().map_or(Some(OPEN_ENDED), time_until).ok_or("the response has expired")?;
+        let lifetime = found.next_update().map_or(Some(OPEN_ENDED), time_until).ok_or("the response has expired")?;
         // A "revoked" response is stapled too: keeping the last good response would hide the revocation from clients.
         if found.status == OcspCertStatus::REVOKED {
             tracing::error!("the authority has revoked the certificate of a listener");

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use openssl::error::ErrorStack;
 use openssl::ssl::{
-    NameType, SslContext, SslContextBuilder, SslMethod, SslMode, SslOptions, SslSessionCacheMode,
-    SslVerifyMode, SslVersion,
+    NameType, SslContext, SslContextBuilder, SslMethod, SslMode, SslOptions, SslSessionCacheMode, SslVerifyMode,
+    SslVersion,
 };
 
 use super::certificates::{ServerCertificate, openssl_error_text};
@@ -77,15 +77,9 @@ impl SslContextInputs<'_> {
         } else {
             self.suites.set_versions(&mut context).map_err(to_config_error)?;
         }
-        let rsa = self
-            .own
-            .get(at)
-            .filter(|_| self.tls.is_datagram)
-            .and_then(installation::fallback_rsa_certificate);
+        let rsa = self.own.get(at).filter(|_| self.tls.is_datagram).and_then(installation::fallback_rsa_certificate);
         // The fallback RSA certificate is self-signed, so its suites come last: only for devices without any other suite.
-        self.suites
-            .set_ciphers(&mut context, if rsa.is_some() { "+aRSA" } else { "" })
-            .map_err(to_config_error)?;
+        self.suites.set_ciphers(&mut context, if rsa.is_some() { "+aRSA" } else { "" }).map_err(to_config_error)?;
         if let Some(rsa) = rsa {
             context.set_options(SslOptions::CIPHER_SERVER_PREFERENCE);
             set_server_certificate(&mut context, rsa).map_err(to_config_error)?;
@@ -155,10 +149,7 @@ fn apply_dtls_options(context: &mut SslContextBuilder) -> Result<(), ErrorStack>
     context.set_max_proto_version(Some(SslVersion::DTLS1_2))
 }
 
-fn set_client_verification(
-    context: &mut SslContextBuilder,
-    verifier: Arc<Verifier>,
-) -> Result<(), ErrorStack> {
+fn set_client_verification(context: &mut SslContextBuilder, verifier: Arc<Verifier>) -> Result<(), ErrorStack> {
     let mut mode = SslVerifyMode::PEER;
     mode.set(SslVerifyMode::FAIL_IF_NO_PEER_CERT, verifier.rules.required);
     for authority in &verifier.authorities {
@@ -175,10 +166,7 @@ fn set_client_verification(
     Ok(())
 }
 
-fn set_server_certificate(
-    context: &mut SslContextBuilder,
-    own: &ServerCertificate,
-) -> Result<(), ErrorStack> {
+fn set_server_certificate(context: &mut SslContextBuilder, own: &ServerCertificate) -> Result<(), ErrorStack> {
     context.set_certificate(&own.chain[0])?;
     context.set_private_key(&own.key)?;
     own.chain[1..].iter().try_for_each(|it| ffi::add_to_chain(context, it))

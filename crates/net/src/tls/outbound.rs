@@ -84,11 +84,7 @@ impl OutboundTls {
     ///
     /// # Errors
     /// The reason, such as a refused certificate.
-    pub async fn connect(
-        &self,
-        name: ServerName<'static>,
-        socket: TcpStream,
-    ) -> Result<Box<dyn AsyncStream>, String> {
+    pub async fn connect(&self, name: ServerName<'static>, socket: TcpStream) -> Result<Box<dyn AsyncStream>, String> {
         let stream = TlsConnector::from(self.config.clone()).connect(name, socket).await;
         Ok(Box::new(stream.map_err(|why| why.to_string())?))
     }
@@ -102,13 +98,10 @@ pub fn ca_file_or_system_default(cacertfile: Option<&Path>) -> Result<PathBuf, &
 
 fn load_client_certificate(certfile: &Path, keyfile: &Path) -> Result<Arc<SingleCertAndKey>, TlsError> {
     let chain = pem::read_chain_or_empty(certfile)?;
-    let key =
-        any_supported_type(&pem::read_private_key(keyfile)?).map_err(|why| TlsError::file(keyfile, why))?;
+    let key = any_supported_type(&pem::read_private_key(keyfile)?).map_err(|why| TlsError::file(keyfile, why))?;
     let own = CertifiedKey::new(chain, key);
     match own.keys_match() {
-        Err(why @ Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => {
-            Err(TlsError::file(certfile, why))
-        }
+        Err(why @ Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => Err(TlsError::file(certfile, why)),
         // Other errors mean that key and certificate cannot be compared, as with X.509 version 1. The server checks the
         // match.
         _ => Ok(Arc::new(own.into())),

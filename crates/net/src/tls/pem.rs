@@ -23,16 +23,14 @@ pub fn read_certificates(path: &Path) -> Result<Vec<X509>, TlsError> {
 
 /// Returns the certificates of a file and nothing else of it, for a library that takes PEM.
 pub fn certificates_as_text(path: &Path) -> Result<String, TlsError> {
-    let blocks: Result<Vec<_>, _> =
-        read_certificates(path)?.iter().map(|certificate| certificate.to_pem()).collect();
+    let blocks: Result<Vec<_>, _> = read_certificates(path)?.iter().map(|certificate| certificate.to_pem()).collect();
     Ok(String::from_utf8_lossy(&blocks.map_err(|why| TlsError::file(path, why))?.concat()).into_owned())
 }
 
 /// Returns the private key of a file as PEM text. The key must match the first certificate in `certfile`.
 pub fn key_as_text(keyfile: &Path, certfile: &Path) -> Result<String, TlsError> {
     let key = std::fs::read(keyfile).map_err(|why| TlsError::file(keyfile, why))?;
-    let key =
-        PKey::private_key_from_pem_passphrase(&key, b"").map_err(|why| TlsError::not_pem(keyfile, why))?;
+    let key = PKey::private_key_from_pem_passphrase(&key, b"").map_err(|why| TlsError::not_pem(keyfile, why))?;
     if !read_certificates(certfile)?[0].public_key().is_ok_and(|public| public.public_eq(&key)) {
         return Err(TlsError::file(keyfile, "it is not the key of the certificate"));
     }
@@ -41,11 +39,7 @@ pub fn key_as_text(keyfile: &Path, certfile: &Path) -> Result<String, TlsError> 
 }
 
 fn require_certificates<T>(path: &Path, certificates: Vec<T>) -> Result<Vec<T>, TlsError> {
-    if certificates.is_empty() {
-        Err(TlsError::not_pem(path, "it holds no certificate"))
-    } else {
-        Ok(certificates)
-    }
+    if certificates.is_empty() { Err(TlsError::not_pem(path, "it holds no certificate")) } else { Ok(certificates) }
 }
 
 pub(super) fn read_chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
@@ -107,9 +101,7 @@ mod tests {
         let (one, other) = (authority(), authority());
         let block = |body: &str| format!("-----BEGIN CERTIFICATE-----\n{body}\n-----END CERTIFICATE-----\n");
         let cut = &one[..one.len() / 2];
-        for bad in
-            [block("!!!"), block("MAMCAQE="), block(""), "# a comment\n".into(), other.replace("CERT", "OLD")]
-        {
+        for bad in [block("!!!"), block("MAMCAQE="), block(""), "# a comment\n".into(), other.replace("CERT", "OLD")] {
             assert_eq!(count(&format!("{one}{bad}{other}")), Some(2), "{bad}");
             assert_eq!(count(&bad), None, "{bad}");
         }

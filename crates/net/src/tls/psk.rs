@@ -46,8 +46,7 @@ impl PreSharedKeys {
     fn parse(file: &[u8], delimiter: &str) -> PreSharedKeys {
         // A file of text may have any encoding and line end that editors write.
         let text = text_file::decode(file, Some('#'));
-        let bytes =
-            text.as_ref().map_or(file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file), String::as_bytes);
+        let bytes = text.as_ref().map_or(file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file), String::as_bytes);
         let (mut all, mut form) = (PreSharedKeys::default(), KeyEncoding::Raw);
         for (number, line) in (1_usize..).zip(bytes.split(|byte| *byte == b'\n')) {
             // Trailing white space in a text line is a mistake and is removed. In a binary line it belongs to the key.
@@ -60,9 +59,7 @@ impl PreSharedKeys {
                     Ok((identity, key)) => drop(all.keys.insert(identity.into(), key)),
                     // An identity may begin with `#`, so only an invalid line is a comment.
                     Err(_) if line.starts_with(b"#") => {}
-                    Err(cause) if all.faults.len() < FAULTS_MAX => {
-                        all.faults.push(format!("line {number}: {cause}"))
-                    }
+                    Err(cause) if all.faults.len() < FAULTS_MAX => all.faults.push(format!("line {number}: {cause}")),
                     Err(_) => {}
                 },
             }
@@ -80,11 +77,7 @@ impl PreSharedKeys {
 }
 
 /// Returns the identity and the key of a line.
-fn parse_key_line<'a>(
-    line: &'a [u8],
-    delimiter: &str,
-    form: KeyEncoding,
-) -> Result<(&'a [u8], Vec<u8>), String> {
+fn parse_key_line<'a>(line: &'a [u8], delimiter: &str, form: KeyEncoding) -> Result<(&'a [u8], Vec<u8>), String> {
     let mut places = (0..line.len()).filter(|at| line[*at..].starts_with(delimiter.as_bytes()));
     // A raw key may contain the delimiter. A hexadecimal key cannot, so then the identity may, as in `urn:imei:1`.
     let at = match form {
@@ -95,9 +88,7 @@ fn parse_key_line<'a>(
     let (identity, written) = (&line[..at], &line[at + delimiter.len()..]);
     let key = match form {
         KeyEncoding::Raw => written.to_vec(),
-        KeyEncoding::Hex => {
-            from_hex(written.trim_ascii()).ok_or("the key is not pairs of hexadecimal digits")?
-        }
+        KeyEncoding::Hex => from_hex(written.trim_ascii()).ok_or("the key is not pairs of hexadecimal digits")?,
     };
     match key.len() {
         0 => Err("the key is empty".into()),
@@ -148,8 +139,7 @@ mod tests {
 
     #[test]
     fn an_invalid_line_is_named_without_its_text_and_the_others_count() {
-        let file =
-            format!("a:1\nsecret\nb:\nc:{}\n[hex]\nd:123\ne:+1\nf:31\n", "k".repeat(KEY_BYTES_MAX + 1));
+        let file = format!("a:1\nsecret\nb:\nc:{}\n[hex]\nd:123\ne:+1\nf:31\n", "k".repeat(KEY_BYTES_MAX + 1));
         let keys = PreSharedKeys::parse(file.as_bytes(), ":");
         assert_eq!(["a", "c", "d", "f"].map(|identity| key(&keys, identity).len()), [1, 0, 0, 1]);
         let faults = [

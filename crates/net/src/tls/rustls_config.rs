@@ -37,8 +37,7 @@ pub(super) fn new(
     files: &LoadedTlsFiles,
 ) -> Result<ServerConfig, TlsError> {
     let broken = |why: rustls::Error| TlsError::Config(why.to_string());
-    let provider =
-        CryptoProvider { cipher_suites: suites.select_enabled(&SUITES), ..aws_lc_rs::default_provider() };
+    let provider = CryptoProvider { cipher_suites: suites.select_enabled(&SUITES), ..aws_lc_rs::default_provider() };
     let builder = ServerConfig::builder_with_provider(Arc::new(provider))
         .with_protocol_versions(&suites.versions_of_rustls())
         .map_err(broken)?;
@@ -85,18 +84,14 @@ impl LoadedCertificate {
         let key = own.key.private_key_to_pkcs8().map_err(|why| openssl_error_text(&why))?;
         let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key));
         let key = aws_lc_rs::sign::any_supported_type(&key).map_err(|why| why.to_string())?;
-        Ok(LoadedCertificate {
-            certificate: own.chain[0].clone(),
-            key: Arc::new(CertifiedKey::new(chain, key)),
-        })
+        Ok(LoadedCertificate { certificate: own.chain[0].clone(), key: Arc::new(CertifiedKey::new(chain, key)) })
     }
 }
 
 impl ResolvesServerCert for SniResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let host = hello.server_name().filter(|_| self.certificates.len() > 1);
-        let is_named =
-            |it: &LoadedCertificate| host.is_some_and(|host| ffi::is_for_host(&it.certificate, host));
+        let is_named = |it: &LoadedCertificate| host.is_some_and(|host| ffi::is_for_host(&it.certificate, host));
         let is_any_named = self.certificates.iter().any(is_named);
         let mut candidates = self.certificates.iter().filter(|it| !is_any_named || is_named(it));
         let chosen = candidates.find(|it| it.key.key.choose_scheme(hello.signature_schemes()).is_some())?;

@@ -13,8 +13,7 @@ use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, PeerMisbehaved,
-    SignatureScheme,
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, PeerMisbehaved, SignatureScheme,
 };
 
 use super::client_auth::Verifier;
@@ -134,8 +133,7 @@ fn verify_signature(
     oldest: SchemeClass,
 ) -> Result<HandshakeSignatureValid, Error> {
     let key: PKey<_> = parse(own)?.public_key().map_err(|_| CertificateError::BadEncoding)?;
-    let fits =
-        |(scheme, kind, _, age): &Scheme| *scheme == signed.scheme && *kind == key.id() && *age <= oldest;
+    let fits = |(scheme, kind, _, age): &Scheme| *scheme == signed.scheme && *kind == key.id() && *age <= oldest;
     let (_, kind, hash, age) =
         SCHEMES.into_iter().find(fits).ok_or(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme)?;
     let verify = || -> Result<bool, ErrorStack> {

@@ -51,8 +51,8 @@ impl std::fmt::Debug for Verifier {
 
 impl ServerCertChecks {
     pub fn new(cacertfile: &Path, name: bool) -> Result<ServerCertChecks, TlsError> {
-        let authorities = build_trust_store(pem::read_certificates(cacertfile)?)
-            .map_err(|why| TlsError::file(cacertfile, why))?;
+        let authorities =
+            build_trust_store(pem::read_certificates(cacertfile)?).map_err(|why| TlsError::file(cacertfile, why))?;
         Ok(ServerCertChecks { authorities, name })
     }
 

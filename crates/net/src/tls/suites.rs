@@ -53,8 +53,7 @@ impl VersionsAndCiphers {
                 tls.versions.iter().any(|it| it == word)
             }
         };
-        let mut versions: Vec<&str> =
-            VERSIONS.iter().map(|(word, _)| *word).filter(|it| is_named(it)).collect();
+        let mut versions: Vec<&str> = VERSIONS.iter().map(|(word, _)| *word).filter(|it| is_named(it)).collect();
         if versions.is_empty() {
             return Err(TlsError::Config(format!(
                 "none of the versions {:?} is spoken; use tlsv1.3, tlsv1.2, tlsv1.1, tlsv1",
@@ -65,9 +64,8 @@ impl VersionsAndCiphers {
             versions.retain(|word| USUAL.contains(word));
         }
         let mut is_known = VersionsAndCiphers::known_suite_predicate();
-        let mut known = |names: &[String]| -> Vec<String> {
-            names.iter().filter(|name| is_known(name)).cloned().collect()
-        };
+        let mut known =
+            |names: &[String]| -> Vec<String> { names.iter().filter(|name| is_known(name)).cloned().collect() };
         let (newer, mut older): (Vec<_>, Vec<_>) =
             known(&tls.ciphers).into_iter().partition(|name| SUITES_13.contains(&name.as_str()));
         if !tls.ciphers.is_empty() && newer.is_empty() && older.is_empty() {
@@ -86,13 +84,9 @@ impl VersionsAndCiphers {
         if let Some(psk) = &tls.psk {
             // Suites with pre-shared keys come first: a device that offers a key may be unable to check a certificate. TLS 1.3
             // has no such suites.
-            let keyed =
-                if tls.is_datagram { known(&dtls_psk_suites(&psk.ciphers)) } else { known(&psk.ciphers) };
+            let keyed = if tls.is_datagram { known(&dtls_psk_suites(&psk.ciphers)) } else { known(&psk.ciphers) };
             if keyed.is_empty() {
-                return Err(TlsError::Config(format!(
-                    "none of the cipher suites {:?} is spoken",
-                    psk.ciphers
-                )));
+                return Err(TlsError::Config(format!("none of the cipher suites {:?} is spoken", psk.ciphers)));
             }
             older = [keyed, older].concat();
             versions.retain(|word| *word != "tlsv1.3");
@@ -105,8 +99,7 @@ impl VersionsAndCiphers {
         }
         let at = |word: &&str| VERSIONS.iter().position(|(it, _)| it == word);
         let newest = versions.first().and_then(at).unwrap_or_default();
-        let unbroken =
-            versions.iter().enumerate().take_while(|(after, word)| at(word) == Some(newest + after));
+        let unbroken = versions.iter().enumerate().take_while(|(after, word)| at(word) == Some(newest + after));
         let versions = unbroken.map(|(_, word)| *word).collect();
         Ok(VersionsAndCiphers { versions, older, newer })
     }
@@ -119,8 +112,7 @@ impl VersionsAndCiphers {
             let is_name = name.starts_with(|first: char| first.is_ascii_alphanumeric())
                 && name.contains(['-', '_'])
                 && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-            let takes =
-                |context: &mut SslContextBuilder| context.set_cipher_list(&format!("{name}:{NEVER}")).is_ok();
+            let takes = |context: &mut SslContextBuilder| context.set_cipher_list(&format!("{name}:{NEVER}")).is_ok();
             is_name && (SUITES_13.contains(&name) || context.as_mut().is_ok_and(takes))
         }
     }
@@ -164,14 +156,8 @@ impl VersionsAndCiphers {
 
 /// Returns the PSK cipher suites for DTLS. EMQ X reads two plain PSK names as RSA-PSK, so these enable both variants.
 fn dtls_psk_suites(listed: &[String]) -> Vec<String> {
-    let aliases =
-        listed.iter().filter(|name| matches!(name.as_str(), "PSK-AES128-CBC-SHA" | "PSK-AES256-CBC-SHA"));
-    listed
-        .iter()
-        .cloned()
-        .chain([COAP_PSK.to_owned()])
-        .chain(aliases.map(|name| format!("RSA-{name}")))
-        .collect()
+    let aliases = listed.iter().filter(|name| matches!(name.as_str(), "PSK-AES128-CBC-SHA" | "PSK-AES256-CBC-SHA"));
+    listed.iter().cloned().chain([COAP_PSK.to_owned()]).chain(aliases.map(|name| format!("RSA-{name}"))).collect()
 }
 
 #[cfg(test)]
@@ -192,9 +178,7 @@ mod tests {
         ] {
             assert!(VersionsAndCiphers::known_suite_predicate()(name), "{name}");
         }
-        for name in
-            ["", "ALL", "HIGH", "!RSA", "-ALL", "+AES128-SHA", "NO-SUCH-SUITE", "AES128-SHA:ALL", "@STRENGTH"]
-        {
+        for name in ["", "ALL", "HIGH", "!RSA", "-ALL", "+AES128-SHA", "NO-SUCH-SUITE", "AES128-SHA:ALL", "@STRENGTH"] {
             assert!(!VersionsAndCiphers::known_suite_predicate()(name), "{name}");
         }
     }
@@ -203,12 +187,8 @@ mod tests {
     fn versions_without_a_suite_are_left_out_or_refused() {
         let list = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();
         let spoken = |versions: &[&str], ciphers: &[&str], refuse_weak| {
-            let tls = ListenerTls {
-                versions: list(versions),
-                ciphers: list(ciphers),
-                refuse_weak,
-                ..ListenerTls::default()
-            };
+            let tls =
+                ListenerTls { versions: list(versions), ciphers: list(ciphers), refuse_weak, ..ListenerTls::default() };
             VersionsAndCiphers::new(&tls).map(|it| it.versions).map_err(|why| why.to_string())
         };
         assert_eq!(spoken(&[], &[], false), Ok(vec!["tlsv1.3", "tlsv1.2"]));

@@ -105,12 +105,8 @@ impl Decoder {
             } else if frame.is_final {
                 return Ok(Some(match frame.content {
                     PayloadKind::Plain => CompletedMessage::Plain,
-                    PayloadKind::Compressed => {
-                        CompletedMessage::Compressed(std::mem::take(&mut self.compressed))
-                    }
-                    PayloadKind::Control(kind) => {
-                        CompletedMessage::Control(kind, std::mem::take(&mut self.partial))
-                    }
+                    PayloadKind::Compressed => CompletedMessage::Compressed(std::mem::take(&mut self.compressed)),
+                    PayloadKind::Control(kind) => CompletedMessage::Control(kind, std::mem::take(&mut self.partial)),
                 }));
             }
         }
@@ -136,12 +132,7 @@ impl Decoder {
     }
 
     /// Validates a frame header against the preceding frames, and returns the new frame.
-    fn begin_frame(
-        &mut self,
-        header: &FrameHeader,
-        length: u64,
-        allowed: MessageLimits,
-    ) -> io::Result<Frame> {
+    fn begin_frame(&mut self, header: &FrameHeader, length: u64, allowed: MessageLimits) -> io::Result<Frame> {
         let &FrameHeader { is_final, rsv1, rsv2, rsv3, opcode, mask } = header;
         let mask = mask.ok_or_else(|| invalid_data_error("a WebSocket frame has no mask"))?;
         let bytes_left = usize::try_from(length).unwrap_or(usize::MAX);
@@ -156,10 +147,9 @@ impl Decoder {
             (OpCode::Control(_), _) => {
                 return Err(invalid_data_error("a WebSocket control frame is too long, or fragmented"));
             }
-            (OpCode::Data(Data::Binary), None) => FragmentedMessage {
-                content: if rsv1 { PayloadKind::Compressed } else { PayloadKind::Plain },
-                bytes: 0,
-            },
+            (OpCode::Data(Data::Binary), None) => {
+                FragmentedMessage { content: if rsv1 { PayloadKind::Compressed } else { PayloadKind::Plain }, bytes: 0 }
+            }
             (OpCode::Data(Data::Continue), Some(message)) => message,
             (OpCode::Data(Data::Text), None) if allowed.text => {
                 FragmentedMessage { content: PayloadKind::Plain, bytes: 0 }

@@ -70,13 +70,8 @@ impl OpenWebSocket {
     /// Reads like [`crate::stream::Stream::read`], from the wire at most once.
     pub fn read(&mut self, wire: &mut Wire, buffer: &mut [u8]) -> io::Result<usize> {
         self.is_drained = false;
-        let mut count =
-            if self.end.is_some() || self.holds_input() { 0 } else { self.read_wire(wire, buffer)? };
-        while self.holds_input()
-            && self.end.is_none()
-            && count < buffer.len()
-            && (self.is_logged_in || count == 0)
-        {
+        let mut count = if self.end.is_some() || self.holds_input() { 0 } else { self.read_wire(wire, buffer)? };
+        while self.holds_input() && self.end.is_none() && count < buffer.len() && (self.is_logged_in || count == 0) {
             match self.read_buffered(&mut buffer[count..]) {
                 Ok(more) => count += more,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => break,
@@ -139,9 +134,7 @@ impl OpenWebSocket {
                     compression.inflater.begin(message.into());
                     break;
                 }
-                Ok(Some(CompletedMessage::Control(kind, payload))) => {
-                    self.answer_control_frame(kind, &payload)
-                }
+                Ok(Some(CompletedMessage::Control(kind, payload))) => self.answer_control_frame(kind, &payload),
                 Err(error) => self.end = Some(Err(error)),
             }
         }
@@ -154,9 +147,8 @@ impl OpenWebSocket {
             Control::Ping => self.writer.queue_control_frame(Control::Pong, payload),
             // Answer a close frame with a close frame; otherwise a browser reports a broken connection.
             Control::Close => {
-                self.end = Some(
-                    close_reply_payload(payload).map(|answer| self.writer.queue_control_frame(kind, answer)),
-                )
+                self.end =
+                    Some(close_reply_payload(payload).map(|answer| self.writer.queue_control_frame(kind, answer)))
             }
             Control::Pong | Control::Reserved(_) => {}
         }

@@ -138,8 +138,7 @@ impl Model {
         };
         self.require(is_allowed && !mask.is_empty())?;
         let arrived = bytes.split_off(..length.min(bytes.len()))?;
-        let payload: Vec<u8> =
-            arrived.iter().zip(mask.iter().cycle()).map(|(byte, mask)| byte ^ mask).collect();
+        let payload: Vec<u8> = arrived.iter().zip(mask.iter().cycle()).map(|(byte, mask)| byte ^ mask).collect();
         if let 8..=10 = kind {
             return (payload.len() == length).then(|| self.control(kind, &payload))?;
         }
@@ -201,11 +200,7 @@ struct Reading {
 impl Reading {
     fn random(random: &mut Random) -> Reading {
         let cuts = if random.below(2) == 0 { Cuts::NONE } else { Cuts::random(random) };
-        Reading {
-            cuts,
-            buffer_bytes: random.choose(&[4096, 1, 2, 7, 40, 300]),
-            is_logged_in: random.below(3) > 0,
-        }
+        Reading { cuts, buffer_bytes: random.choose(&[4096, 1, 2, 7, 40, 300]), is_logged_in: random.below(3) > 0 }
     }
 
     /// Compares the server with the model, and returns their outcome.
@@ -246,8 +241,7 @@ fn a_request_has_one_answer_however_it_is_cut() {
         let (from, to) = (random.below(sample.len()), random.below(sample.len()));
         let (from, to) = (from.min(to), from.max(to));
         let middle = random.bytes(&[sample[from..to].into()], b"\r\n:;,=\" /%.");
-        let request =
-            [&sample[..from], &middle, &sample[to..], b"\r\n", &frame(0x82, b"data"), b"\n\n"].concat();
+        let request = [&sample[..from], &middle, &sample[to..], b"\r\n", &frame(0x82, b"data"), b"\n\n"].concat();
         let answer = |cuts, buffer_bytes| -> (Outcome, Option<ForwardedAddress>) {
             let mut connection = Connection::new(rules.clone(), buffer_bytes);
             let ((), peak) = heap_peak(|| connection.send(&request, cuts));
@@ -273,11 +267,9 @@ fn a_request_has_one_answer_however_it_is_cut() {
 #[test]
 fn frames_are_read_as_the_model_reads_them() {
     let samples = [
-        [frame(0x82, b"one"), frame(0x89, b"ping"), frame(0x82, &[7; 130]), frame(0x88, b"\x03\xe8bye")]
-            .concat(),
+        [frame(0x82, b"one"), frame(0x89, b"ping"), frame(0x82, &[7; 130]), frame(0x88, b"\x03\xe8bye")].concat(),
         [frame(0x02, b"a"), frame(0x8a, b""), frame(0x00, &[1; 70]), frame(0x80, b"")].concat(),
-        [frame(0x42, b"\xf2\x48\xcd"), frame(0x80, b"\xc9\xc9\x07\0"), frame(0xc2, b"\xf2\0\x11\0\0")]
-            .concat(),
+        [frame(0x42, b"\xf2\x48\xcd"), frame(0x80, b"\xc9\xc9\x07\0"), frame(0xc2, b"\xf2\0\x11\0\0")].concat(),
         [&[0x82, 0xff, 0, 0, 0, 0, 0, 0, 0, 2, 1, 2, 3, 4, 5, 6][..], &frame(0x88, b"")].concat(),
     ];
     fuzz("websocket frames", 3000, |random| {
@@ -298,12 +290,10 @@ fn compressed_messages_arrive_whole_or_end_the_connection() {
             let letters: Vec<u8> = (0..=random.below(6)).map(|_| random.below(256) as u8).collect();
             let plain = letters.repeat(random.choose(&[1, 3, 20, 100]));
             // A final block ends the stream of the client, but not its window (RFC 7692 §7.2.3.4).
-            let flush =
-                random.choose(&[DeflateFlush::SyncFlush, DeflateFlush::FullFlush, DeflateFlush::Finish]);
+            let flush = random.choose(&[DeflateFlush::SyncFlush, DeflateFlush::FullFlush, DeflateFlush::Finish]);
             let (mut payload, before) = (vec![0; 2 * plain.len() + 64], stream.total_out());
             stream.compress(&plain, &mut payload, flush).unwrap();
-            let (length, is_finished) =
-                ((stream.total_out() - before) as usize, matches!(flush, DeflateFlush::Finish));
+            let (length, is_finished) = ((stream.total_out() - before) as usize, matches!(flush, DeflateFlush::Finish));
             payload.truncate(if is_finished { length + 1 } else { length - 4 });
             if is_finished || !options.client.takeover {
                 stream.reset();
@@ -317,10 +307,8 @@ fn compressed_messages_arrive_whole_or_end_the_connection() {
             all.extend(plain);
         }
         frames.extend(frame(0x82, b"end"));
-        let outcome = reading.check(
-            &frames,
-            WebSocketRules { message_bytes_max: 5000, compression: Some(options), ..rules() },
-        );
+        let outcome =
+            reading.check(&frames, WebSocketRules { message_bytes_max: 5000, compression: Some(options), ..rules() });
         assert!(is_damaged || (outcome.data, outcome.end) == ([all, b"end".into()].concat(), None));
     });
 }

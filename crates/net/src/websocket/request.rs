@@ -50,9 +50,7 @@ pub(super) fn answer_request(bytes: &[u8], rules: &WebSocketRules) -> UpgradeOut
             Err(Refusal(431, "", "The headers of the request are too large."))
         }
         Ok(Status::Complete(length)) => accept_upgrade(&request, rules).map(|accepted| (length, accepted)),
-        Err(_) => {
-            Err(Refusal(400, "", "This is no HTTP request. MQTT without WebSocket has a port of its own."))
-        }
+        Err(_) => Err(Refusal(400, "", "This is no HTTP request. MQTT without WebSocket has a port of its own.")),
     };
     match outcome {
         Ok((length, (response, compression))) => {
@@ -101,8 +99,7 @@ fn accept_upgrade(
 ) -> Result<(Vec<u8>, Option<Deflate>), Refusal> {
     let path = target_path(request.path.unwrap_or_default());
     let is_same = path == rules.path || {
-        let wanted =
-            normalized_segments(path).ok_or(Refusal(400, "", "The path of the request is malformed."))?;
+        let wanted = normalized_segments(path).ok_or(Refusal(400, "", "The path of the request is malformed."))?;
         normalized_segments(&rules.path).is_some_and(|ours| ours == wanted)
     };
     if !is_same {
@@ -120,8 +117,7 @@ fn accept_upgrade(
     if chosen.is_none() && (rules.subprotocol_required || !offered.is_empty()) {
         return Err(Refusal(400, "", "MQTT over WebSocket needs the header Sec-WebSocket-Protocol: mqtt."));
     }
-    let has =
-        |name, wanted: &str| header_list_items(request, name).any(|word| word.eq_ignore_ascii_case(wanted));
+    let has = |name, wanted: &str| header_list_items(request, name).any(|word| word.eq_ignore_ascii_case(wanted));
     if request.version != Some(1) {
         return Err(Refusal(400, "", "WebSocket needs HTTP/1.1. For nginx: proxy_http_version 1.1."));
     }
@@ -142,8 +138,7 @@ fn accept_upgrade(
     let accept = derive_accept_key(key.as_bytes());
     let protocol = chosen.map_or(String::new(), |word| format!("sec-websocket-protocol: {word}\r\n"));
     let offers = header_list_items(request, "sec-websocket-extensions");
-    let (compression, extension) =
-        rules.compression.and_then(|ours| deflate::negotiate(ours, offers)).unzip();
+    let (compression, extension) = rules.compression.and_then(|ours| deflate::negotiate(ours, offers)).unzip();
     let extension = extension.map_or(String::new(), |value| format!("sec-websocket-extensions: {value}\r\n"));
     let response = format!(
         "HTTP/1.1 101 Switching Protocols\r\nconnection: Upgrade\r\nupgrade: websocket\r\nsec-websocket-accept: {accept}\r\n{protocol}{extension}\r\n"
@@ -197,10 +192,7 @@ fn is_origin_allowed(origins: &AllowedOrigins, request: &httparse::Request<'_, '
     }
 }
 
-fn header_values<'a>(
-    request: &'a httparse::Request<'_, '_>,
-    name: &'a str,
-) -> impl Iterator<Item = &'a [u8]> {
+fn header_values<'a>(request: &'a httparse::Request<'_, '_>, name: &'a str) -> impl Iterator<Item = &'a [u8]> {
     let is_meant = move |header: &&Header<'_>| header.name.eq_ignore_ascii_case(name);
     request.headers.iter().filter(is_meant).map(|header| header.value)
 }
@@ -210,10 +202,7 @@ fn header<'a>(request: &'a httparse::Request<'_, '_>, name: &'a str) -> Option<&
 }
 
 /// Returns the elements of a header that is a list and may occur several times.
-fn header_list_items<'a>(
-    request: &'a httparse::Request<'_, '_>,
-    name: &'a str,
-) -> impl Iterator<Item = &'a str> {
+fn header_list_items<'a>(request: &'a httparse::Request<'_, '_>, name: &'a str) -> impl Iterator<Item = &'a str> {
     let lines = header_values(request, name).filter_map(|value| std::str::from_utf8(value).ok());
     lines.flat_map(|line| line.split(',')).map(str::trim).filter(|word| !word.is_empty())
 }
@@ -259,14 +248,9 @@ pub(super) mod tests {
             UpgradeOutcome::Refusal { status, response } => {
                 let text = String::from_utf8(response).unwrap();
                 let (head, body) = text.split_once("\r\n\r\n").unwrap();
-                assert!(
-                    head.starts_with(&format!("HTTP/1.1 {status} ")) && head.contains("connection: close")
-                );
+                assert!(head.starts_with(&format!("HTTP/1.1 {status} ")) && head.contains("connection: close"));
                 assert_eq!(body.is_empty(), line.starts_with("HEAD "), "{line}");
-                assert!(
-                    body.is_empty() || head.contains(&format!("content-length: {}", body.len())),
-                    "{text}"
-                );
+                assert!(body.is_empty() || head.contains(&format!("content-length: {}", body.len())), "{text}");
                 status
             }
         }
@@ -274,8 +258,7 @@ pub(super) mod tests {
 
     #[test]
     fn the_example_of_the_rfc_is_accepted() {
-        let request =
-            format!("GET /mqtt HTTP/1.1\r\n{UPGRADE}X-forwarded-FOR: 10.1.2.3, 10.0.0.1\r\n\r\n\x01\0");
+        let request = format!("GET /mqtt HTTP/1.1\r\n{UPGRADE}X-forwarded-FOR: 10.1.2.3, 10.0.0.1\r\n\r\n\x01\0");
         let UpgradeOutcome::Upgrade { request: length, response, forwarded, .. } =
             answer_request(request.as_bytes(), &rules())
         else {
@@ -322,15 +305,9 @@ pub(super) mod tests {
         let strict = WebSocketRules { origins, ..rules() };
         assert_eq!(status(&strict, "GET /mqtt HTTP/1.1", UPGRADE), 403);
         assert_eq!(status(&strict, "GET /mqtt HTTP/1.1", &format!("{UPGRADE}origin: https://a\r\n")), 101);
-        assert!(matches!(
-            answer_request(b"\x10\x0c\0\x04MQTT", &free),
-            UpgradeOutcome::Refusal { status: 400, .. }
-        ));
+        assert!(matches!(answer_request(b"\x10\x0c\0\x04MQTT", &free), UpgradeOutcome::Refusal { status: 400, .. }));
         let endless = format!("GET /mqtt HTTP/1.1\r\nx: {}", "y".repeat(HEAD_BYTES_MAX));
-        assert!(matches!(
-            answer_request(endless.as_bytes(), &free),
-            UpgradeOutcome::Refusal { status: 431, .. }
-        ));
+        assert!(matches!(answer_request(endless.as_bytes(), &free), UpgradeOutcome::Refusal { status: 431, .. }));
     }
 
     #[test]

@@ -24,10 +24,8 @@ impl Pair {
     /// Sends the upgrade request, and these bytes with it.
     pub fn upgrade(compression: Option<Deflate>, behind: &[u8]) -> Pair {
         let (server, client) = UnixStream::pair().unwrap();
-        let server = WebStream::new(
-            Wire::Plain(Socket::Unix(server)),
-            Arc::new(WebSocketRules { compression, ..rules() }),
-        );
+        let server =
+            WebStream::new(Wire::Plain(Socket::Unix(server)), Arc::new(WebSocketRules { compression, ..rules() }));
         let mut pair = Pair { server, client, capacity: 4096, received: Vec::new() };
         let offer = "Sec-WebSocket-Extensions: other, permessage-deflate; client_max_window_bits";
         let request = format!("GET /mqtt HTTP/1.1\r\n{UPGRADE}{offer}\r\n\r\n");

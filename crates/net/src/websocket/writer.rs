@@ -56,9 +56,7 @@ impl Writer {
         }
         let length = pieces::total_length(pieces).min(MESSAGE_BYTES_MAX);
         let compressed = match deflater {
-            Some(deflater) => {
-                deflater.compress(pieces::contiguous_range(pieces, 0..length, &mut Vec::new()))?
-            }
+            Some(deflater) => deflater.compress(pieces::contiguous_range(pieces, 0..length, &mut Vec::new()))?,
             None => None,
         };
         let opcode = OpCode::Data(Data::Binary);

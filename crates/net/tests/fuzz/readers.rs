@@ -44,23 +44,12 @@ pub struct Script {
 
 impl Script {
     pub fn new(bytes: &[u8], cuts: Cuts) -> Box<Script> {
-        Box::new(Script {
-            bytes: bytes.into(),
-            sent: 0,
-            cuts,
-            has_waited: false,
-            reads_at_end: 0,
-            ends_answer: None,
-        })
+        Box::new(Script { bytes: bytes.into(), sent: 0, cuts, has_waited: false, reads_at_end: 0, ends_answer: None })
     }
 }
 
 impl AsyncRead for Script {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        to: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
+    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, to: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let script = self.get_mut();
         script.has_waited ^= true;
         if script.has_waited {
@@ -68,9 +57,8 @@ impl AsyncRead for Script {
             return Poll::Pending;
         }
         let piece = script.cuts.take(&mut &script.bytes[script.sent..]);
-        let end = script
-            .ends_answer
-            .and_then(|ends| (1..piece.len()).find(|end| ends(&script.bytes[..script.sent + end])));
+        let end =
+            script.ends_answer.and_then(|ends| (1..piece.len()).find(|end| ends(&script.bytes[..script.sent + end])));
         let piece = &piece[..end.unwrap_or(piece.len()).min(to.remaining())];
         script.reads_at_end += usize::from(piece.is_empty());
         assert!(script.reads_at_end < 20, "the reader spins without getting a byte");
@@ -95,15 +83,13 @@ impl AsyncWrite for Script {
 }
 
 /// Gives readers their timers.
-static RUNTIME: LazyLock<Runtime> =
-    LazyLock::new(|| Builder::new_current_thread().enable_time().build().unwrap());
+static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Builder::new_current_thread().enable_time().build().unwrap());
 
 /// Runs a reader of a [`Script`]. A loop polls it, as a turn of the runtime for each piece would take most of the time.
 pub fn finish<T>(reader: impl Future<Output = T>) -> T {
     let (_timers, mut reader) = (RUNTIME.enter(), std::pin::pin!(reader));
     loop {
-        if let Poll::Ready(outcome) = reader.as_mut().poll(&mut Context::from_waker(std::task::Waker::noop()))
-        {
+        if let Poll::Ready(outcome) = reader.as_mut().poll(&mut Context::from_waker(std::task::Waker::noop())) {
             return outcome;
         }
     }

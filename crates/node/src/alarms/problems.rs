@@ -24,11 +24,7 @@ const fn problem_kind(alarm: &'static str, impact: Impact, summary: &'static str
 /// All kinds of problems, most urgent first. An alarm that is not listed, such as `high_cpu_usage`, is only a warning.
 pub static ROWS: &[ProblemKind] = &[
     problem_kind("node_not_joined", Unavailable, "the node has not joined its cluster"),
-    problem_kind(
-        "sessions_no_quorum",
-        Unavailable,
-        "persistent sessions have no quorum, or the disk is stuck",
-    ),
+    problem_kind("sessions_no_quorum", Unavailable, "persistent sessions have no quorum, or the disk is stuck"),
     problem_kind("sessions_no_copy", Unavailable, "the node has no current copy of the persistent sessions"),
     problem_kind("sessions_not_founded", Unavailable, "the replication of persistent sessions has not begun"),
     problem_kind("high_memory_usage", RefusesClients, "memory is short"),

@@ -48,10 +48,7 @@ impl BusSettings {
     /// The certificate for incoming connections.
     pub fn certificate(&self) -> Option<Certificate> {
         let (path, root) = self.tls.as_ref()?;
-        net::tls::installation::read_certificate_info(
-            "cluster",
-            &ssl_dist::read(path, root).ok()?.server.certfile?,
-        )
+        net::tls::installation::read_certificate_info("cluster", &ssl_dist::read(path, root).ok()?.server.certfile?)
     }
 
     /// Checks that the certificate files are usable.
@@ -105,11 +102,7 @@ pub(super) async fn run_handshake(
     let running = async {
         let encrypted = wire.is_tls();
         let broken = |e: io::Error| {
-            if encrypted && e.kind() == io::ErrorKind::InvalidData {
-                Cause::BadCertificate
-            } else {
-                Cause::Closed
-            }
+            if encrypted && e.kind() == io::ErrorKind::InvalidData { Cause::BadCertificate } else { Cause::Closed }
         };
         let mut wire = AsyncWire::new(wire).map_err(|_| Cause::Closed)?;
         let mut buffer = [0; 4096];
@@ -146,9 +139,7 @@ pub(super) async fn run_handshake(
                         }
                         match handshake.receive(&buffer[..count], &mut out) {
                             Progress::More => {}
-                            Progress::Done { peer, used } => {
-                                end = Some(Ok((peer, buffer[used..count].to_vec())))
-                            }
+                            Progress::Done { peer, used } => end = Some(Ok((peer, buffer[used..count].to_vec()))),
                             Progress::Close(cause) => end = Some(Err(cause)),
                         }
                         continue;

@@ -111,10 +111,7 @@ impl NodeData {
             return;
         }
         if let count @ 1.. = self.delayed.count() {
-            tracing::warn!(
-                count,
-                "delayed messages will not be published here, as the node changes its cluster"
-            );
+            tracing::warn!(count, "delayed messages will not be published here, as the node changes its cluster");
         }
         if let Err(error) = self.delayed.wipe() {
             tracing::error!(%error, "delayed messages cannot be deleted, and will be published");

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use broker::routes::{Change, Destination};
+use broker::routing::routes::{Change, Destination};
 use cluster::bus::handshake::Peer;
 use cluster::{NodeId, NodeName};
 use mqtt::Now;
@@ -50,9 +50,7 @@ impl ClusterEffects {
         let key = super::node_key(&name.to_string());
         self.interest.queue_change(Change::NodeKey { destination, key });
         self.holders.set_node_key(destination, key);
-        send_to_all_shards(&self.shards, || {
-            ShardMessage::Peer(PeerChange::Named(destination, name.to_string()))
-        });
+        send_to_all_shards(&self.shards, || ShardMessage::Peer(PeerChange::Named(destination, name.to_string())));
         for shard in 0..shards {
             self.dial_lane(node, name.clone(), shard, Duration::ZERO);
         }
@@ -108,15 +106,13 @@ impl ClusterEffects {
     pub(super) fn handle_incoming_lane(&mut self, peer: &Peer, lane: u16, wire: Wire, rest: Vec<u8>) {
         let destination = self.peer(peer.id).destination;
         let shard = usize::from(lane) % self.shards.len();
-        let lane_in =
-            LaneIn { peer: destination, node: peer.id, incarnation: peer.incarnation, lane, wire, rest };
+        let lane_in = LaneIn { peer: destination, node: peer.id, incarnation: peer.incarnation, lane, wire, rest };
         self.shards[shard].sender.send(ShardMessage::LaneIn(Box::new(lane_in)));
     }
 
     /// Opens the connection for a data lane of a peer that cannot connect to this node. `body` contains the lane number.
     pub(super) fn connect_peer_lane(&mut self, node: NodeId, body: &[u8]) {
-        let (Ok(lane), Some(peer)) = (body.try_into().map(u16::from_be_bytes), self.peers.get_mut(node))
-        else {
+        let (Ok(lane), Some(peer)) = (body.try_into().map(u16::from_be_bytes), self.peers.get_mut(node)) else {
             return;
         };
         let Some(name) = peer.name.clone().filter(|_| peer.is_up) else { return };
@@ -133,7 +129,8 @@ impl ClusterEffects {
 
     /// Returns the peers that are up and have had a data lane without a connection for at least `for_ms`.
     fn peers_with_missing_lanes(&self, now: Now, for_ms: u64) -> BTreeSet<NodeName> {
-        let is_missing = |lane: &LaneState| matches!(lane, LaneState::Missing { since, .. } if now.since(*since) >= for_ms);
+        let is_missing =
+            |lane: &LaneState| matches!(lane, LaneState::Missing { since, .. } if now.since(*since) >= for_ms);
         let peers = self.peers.running().filter(|peer| peer.lanes.iter().any(is_missing));
         peers.filter_map(|peer| peer.name.clone()).collect()
     }
@@ -155,12 +152,7 @@ impl Control {
     }
 
     /// Handles the result of an attempt to open a data lane connection on behalf of a peer.
-    pub(super) fn handle_peer_lane_dialled(
-        &mut self,
-        node: NodeId,
-        lane: u16,
-        made: Option<Box<ControlMessage>>,
-    ) {
+    pub(super) fn handle_peer_lane_dialled(&mut self, node: NodeId, lane: u16, made: Option<Box<ControlMessage>>) {
         if let Some(peer) = self.fx.peers.get_mut(node) {
             peer.connecting_back.remove(&lane);
         }
@@ -198,12 +190,8 @@ impl Control {
 
     /// Updates the alarm about running members whose data lanes lag.
     pub(super) fn update_lag_alarm(&mut self, lags: &[(Destination, u64)]) {
-        let up: BTreeMap<Destination, &NodeName> = self
-            .fx
-            .peers
-            .running()
-            .filter_map(|peer| Some((peer.destination, peer.name.as_ref()?)))
-            .collect();
+        let up: BTreeMap<Destination, &NodeName> =
+            self.fx.peers.running().filter_map(|peer| Some((peer.destination, peer.name.as_ref()?))).collect();
         let lags = lags.iter().filter_map(|(destination, ms)| Some((*ms, *up.get(destination)?)));
         let Some((ms, name)) = lags.max().filter(|(ms, _)| *ms >= LAG_MS / 2) else {
             self.alarms.deactivate(LAG_ALARM);

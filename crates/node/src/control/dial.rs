@@ -38,11 +38,7 @@ impl Dialer {
     }
 
     /// Connects to the node of that name.
-    pub(super) async fn dial(
-        &self,
-        name: NodeName,
-        purpose: ConnectionPurpose,
-    ) -> Result<PeerConnection, Cause> {
+    pub(super) async fn dial(&self, name: NodeName, purpose: ConnectionPurpose) -> Result<PeerConnection, Cause> {
         dial(&self.bus, self.local_identity()?, name, purpose, &self.clock).await
     }
 
@@ -68,13 +64,9 @@ impl Dialer {
             Err(cause) => Err(cause),
         };
         match dialled {
-            Ok(PeerConnection { peer, wire, rest }) => ControlMessage::LinkUp {
-                dial: Some(dial_id),
-                own,
-                peer: Box::new(peer),
-                wire: Box::new(wire),
-                rest,
-            },
+            Ok(PeerConnection { peer, wire, rest }) => {
+                ControlMessage::LinkUp { dial: Some(dial_id), own, peer: Box::new(peer), wire: Box::new(wire), rest }
+            }
             Err(cause) => ControlMessage::DialFailed { dial: dial_id, cause },
         }
     }
@@ -83,9 +75,8 @@ impl Dialer {
     pub(super) async fn dial_lane(self, node: NodeId, name: NodeName, shard: usize) -> ControlMessage {
         let dialled = self.dial(name, ConnectionPurpose::Data(shard as u16)).await;
         let made = dialled.ok().filter(|connection| connection.peer.id == node);
-        let made = made.map(|PeerConnection { peer, wire, rest }| {
-            Box::new(LaneOut { incarnation: peer.incarnation, wire, rest })
-        });
+        let made = made
+            .map(|PeerConnection { peer, wire, rest }| Box::new(LaneOut { incarnation: peer.incarnation, wire, rest }));
         ControlMessage::LaneOut { node, shard, made }
     }
 
@@ -132,8 +123,7 @@ async fn handshake_outgoing(
 ) -> Result<PeerConnection, Cause> {
     let wire = wrap_in_tls_if_enabled(settings, tcp, &name)?;
     let mut out = Vec::new();
-    let handshake =
-        Handshake::dial(local, name, purpose, platform::random::bytes(), clock.cluster_now(), &mut out);
+    let handshake = Handshake::dial(local, name, purpose, platform::random::bytes(), clock.cluster_now(), &mut out);
     run_handshake(wire, handshake, out).await
 }
 
@@ -168,11 +158,7 @@ async fn connect(address: SocketAddr) -> Result<mio::net::TcpStream, Cause> {
     tcp.into_std().map(mio::net::TcpStream::from_std).map_err(|_| Cause::Closed)
 }
 
-fn wrap_in_tls_if_enabled(
-    settings: &BusSettings,
-    tcp: mio::net::TcpStream,
-    name: &NodeName,
-) -> Result<Wire, Cause> {
+fn wrap_in_tls_if_enabled(settings: &BusSettings, tcp: mio::net::TcpStream, name: &NodeName) -> Result<Wire, Cause> {
     let config = settings.tls_client_config().map_err(|error| {
         tracing::error!(%error, "TLS between nodes cannot be used");
         Cause::BadCertificate

@@ -4,13 +4,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use broker::holders::Holders;
-use broker::registry::AbsenceReason;
-use broker::routes::{Change, Destination, GroupCount, Interest};
+use broker::routing::routes::{Change, Destination, GroupCount, Interest};
+use broker::sessions::handoff::holders::Holders;
+use broker::sessions::handoff::registry::AbsenceReason;
 use cluster::bus::handshake::HandshakeIdentity;
 use cluster::{
-    Cause, CommandId, DialId, DownReason, Effects, Event, Identity, Incarnation, IncomingRequest, LinkId,
-    MapId, NodeId, NodeName, Outcome, RankFactors, Records, RequestId, TableId, VisitEntries, WipeReason,
+    Cause, CommandId, DialId, DownReason, Effects, Event, Identity, Incarnation, IncomingRequest, LinkId, MapId,
+    NodeId, NodeName, Outcome, RankFactors, Records, RequestId, TableId, VisitEntries, WipeReason,
 };
 use net::wire::Wire;
 use parking_lot::RwLock;
@@ -31,15 +31,13 @@ use super::peers::{PeerState, Peers};
 use super::sync::PendingSyncs;
 use super::sys_filters::SysFilters;
 use super::wire_ids::{
-    CAN_REPLICATE, CAN_TAKE_OFFERS, CAST_CONNECT_LANE, CAST_MOVES, CLIENTS, EXCLUSIVE, GROUPS, HOLDERS,
-    REQUEST_API, REQUEST_HANDOFF_STATUS, REQUEST_SYNC, ROUTES,
+    CAN_REPLICATE, CAN_TAKE_OFFERS, CAST_CONNECT_LANE, CAST_MOVES, CLIENTS, EXCLUSIVE, GROUPS, HOLDERS, REQUEST_API,
+    REQUEST_HANDOFF_STATUS, REQUEST_SYNC, ROUTES,
 };
 use crate::events::{NodeEvent, NodeEventWatchers};
 use crate::shard::SharedNodeState;
 use crate::shard::message as shard_message;
-use crate::shard::message::{
-    PeerChange, Reply, ShardHandle, ShardMessage, home_shard_index, send_to_all_shards,
-};
+use crate::shard::message::{PeerChange, Reply, ShardHandle, ShardMessage, home_shard_index, send_to_all_shards};
 
 /// The state and I/O resources with which the control thread executes the effects of the cluster state machine.
 pub struct ClusterEffects {
@@ -158,11 +156,7 @@ impl ClusterEffects {
     /// Tells the other shards how many members a shared subscription group has in one shard.
     pub(super) fn announce_group_members(&mut self, shard: usize, key: Arc<str>, count: GroupCount) {
         if self.shards.len() > 1 {
-            self.interest.queue_change(Change::Members {
-                destination: Destination::shard(shard as u16),
-                key,
-                count,
-            });
+            self.interest.queue_change(Change::Members { destination: Destination::shard(shard as u16), key, count });
         }
     }
 
@@ -256,8 +250,7 @@ impl Effects for ClusterEffects {
             self.watchers.notify(NodeEvent::PeerFailed { name: name.as_str(), clients: &clients });
         }
         let destination = self.peer(node).destination;
-        let absence =
-            if how == DownReason::Silent { AbsenceReason::OutOfReach } else { AbsenceReason::Ended };
+        let absence = if how == DownReason::Silent { AbsenceReason::OutOfReach } else { AbsenceReason::Ended };
         self.interest.queue_change(match absence {
             AbsenceReason::OutOfReach => Change::OutOfReach { destination },
             AbsenceReason::Ended => Change::Mask { destination },
@@ -274,9 +267,7 @@ impl Effects for ClusterEffects {
         let destination = self.peer(node).destination;
         self.interest.queue_change(Change::Mask { destination });
         self.holders.end_absence(destination);
-        send_to_all_shards(&self.shards, || {
-            ShardMessage::Peer(PeerChange::Masked(destination, AbsenceReason::Ended))
-        });
+        send_to_all_shards(&self.shards, || ShardMessage::Peer(PeerChange::Masked(destination, AbsenceReason::Ended)));
     }
 
     fn casts_lost(&mut self, node: NodeId) {
@@ -291,9 +282,7 @@ impl Effects for ClusterEffects {
         self.holders.end_absence(destination);
         let ExclusiveFilters { claims, effects, .. } = &mut self.exclusive;
         claims.mark_reachable(destination, effects);
-        send_to_all_shards(&self.shards, || {
-            ShardMessage::Peer(PeerChange::Unmasked(destination, incarnation))
-        });
+        send_to_all_shards(&self.shards, || ShardMessage::Peer(PeerChange::Unmasked(destination, incarnation)));
     }
 
     fn records(&mut self, map: MapId) -> Option<&mut dyn Records> {

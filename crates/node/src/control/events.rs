@@ -17,8 +17,7 @@ const CLOCKS: &str = "clock_skew";
 impl Control {
     /// Updates the clock skew alarm. Call this regularly.
     pub(super) fn update_clock_skew_alarm(&mut self) {
-        let Some((name, ahead)) =
-            self.node.peers_with_clock_skew().max_by_key(|(_, ahead)| ahead.unsigned_abs())
+        let Some((name, ahead)) = self.node.peers_with_clock_skew().max_by_key(|(_, ahead)| ahead.unsigned_abs())
         else {
             self.alarms.deactivate(CLOCKS);
             return;

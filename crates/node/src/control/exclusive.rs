@@ -1,11 +1,11 @@
-//! Exclusive subscriptions: filters that only one client in the cluster may hold. The state machine in [`broker::exclusive`]
+//! Exclusive subscriptions: filters that only one client in the cluster may hold. The state machine in [`broker::routing::exclusive`]
 //! grants them for the whole node, on the control thread. This file executes its effects, and fetches from the peers the
 //! state that a decision needs.
 
 use std::sync::Arc;
 
 use broker::Ticket;
-use broker::exclusive::{ClaimRequester, Effect, ExclusiveClaims, RoundId};
+use broker::routing::exclusive::{ClaimRequester, Effect, ExclusiveClaims, RoundId};
 use cluster::NodeId;
 
 use super::Control;
@@ -45,13 +45,7 @@ impl Control {
     ) {
         let stamp = self.fx.clock.stamp();
         let ExclusiveFilters { claims, effects, .. } = &mut self.fx.exclusive;
-        claims.request_filters(
-            ClaimRequester { shard: shard as u16, ticket },
-            client,
-            filters,
-            stamp,
-            effects,
-        );
+        claims.request_filters(ClaimRequester { shard: shard as u16, ticket }, client, filters, stamp, effects);
         self.execute_exclusive_effects();
     }
 
@@ -77,9 +71,8 @@ impl Control {
         let is_running = |peer: &NodeId| node.is_running(*peer);
         // A round need not wait for a peer that is down, because its claims on exclusive filters are ignored.
         let is_complete = |round: &AnsweredRound| {
-            let is_held = |(peer, sequence): &(NodeId, u64)| {
-                node.held_sequence(*peer).is_some_and(|held| held >= *sequence)
-            };
+            let is_held =
+                |(peer, sequence): &(NodeId, u64)| node.held_sequence(*peer).is_some_and(|held| held >= *sequence);
             !round.silent.iter().any(is_running)
                 && round.sequences.iter().all(|answer| !is_running(&answer.0) || is_held(answer))
         };
@@ -97,12 +90,7 @@ impl Control {
         for effect in std::mem::take(&mut self.fx.exclusive.effects) {
             match effect {
                 Effect::Entry { filter, was, is } => {
-                    self.node.record_table_change(
-                        EXCLUSIVE,
-                        filter.as_bytes(),
-                        was.as_deref(),
-                        is.as_deref(),
-                    );
+                    self.node.record_table_change(EXCLUSIVE, filter.as_bytes(), was.as_deref(), is.as_deref());
                 }
                 // Any effects that the sync causes are executed at the end of the loop iteration.
                 Effect::Round(round) => self.sync_peers(SyncWaiter::Exclusive(round)),

@@ -67,12 +67,10 @@ impl Control {
 
     pub(super) fn catch_up_progress(&self) -> CatchUpProgress {
         let links = self.node.member_links(self.fx.clock.cluster_now());
-        let lacks_tables = |link: &MemberLink| {
-            link.state == LinkState::Connected && self.node.held_sequence(link.id).is_none()
-        };
-        let is_unknown = |link: &MemberLink| {
-            link.state != LinkState::Connected && link.failure.is_none() && !link.is_apart
-        };
+        let lacks_tables =
+            |link: &MemberLink| link.state == LinkState::Connected && self.node.held_sequence(link.id).is_none();
+        let is_unknown =
+            |link: &MemberLink| link.state != LinkState::Connected && link.failure.is_none() && !link.is_apart;
         let lacks_lanes =
             self.fx.peers.running().flat_map(|peer| &peer.lanes).any(|lane| *lane != LaneState::Connected);
         if links.iter().any(lacks_tables) {
@@ -87,7 +85,6 @@ impl Control {
 
 /// Returns whether a member may be running. A member that was silent still counts as down while its new link is set up.
 fn may_be_running(link: &MemberLink) -> bool {
-    let may_return =
-        link.down == Some(DownReason::Silent) && link.failure != Some(Cause::NodeDown) && !link.is_apart;
+    let may_return = link.down == Some(DownReason::Silent) && link.failure != Some(Cause::NodeDown) && !link.is_apart;
     link.state != LinkState::Down || may_return
 }

@@ -1,7 +1,7 @@
-//! Drives [`broker::holders::Holders`], which tracks the persistent sessions behind each route: sends its changes to the
+//! Drives [`broker::sessions::handoff::holders::Holders`], which tracks the persistent sessions behind each route: sends its changes to the
 //! peers, and tells the shards about abandoned routes of silent peers.
 
-use broker::holders::{ClientMove, HolderAnnouncement, HolderChange};
+use broker::sessions::handoff::holders::{ClientMove, HolderAnnouncement, HolderChange};
 use cluster::NodeId;
 
 use super::Control;
@@ -15,12 +15,7 @@ impl Control {
     pub(super) fn apply_route_holder_change(&mut self, change: HolderChange) {
         match self.fx.holders.apply_shard_change(change) {
             Some(HolderAnnouncement::Entry { key, was, is }) => {
-                self.node.record_table_change(
-                    HOLDERS,
-                    &key,
-                    was.as_ref().map(|b| &b[..]),
-                    is.as_ref().map(|b| &b[..]),
-                );
+                self.node.record_table_change(HOLDERS, &key, was.as_ref().map(|b| &b[..]), is.as_ref().map(|b| &b[..]));
             }
             Some(HolderAnnouncement::Move(bytes)) => self.fx.deferred.moves.extend_from_slice(&bytes),
             None => {}

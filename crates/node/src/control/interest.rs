@@ -1,8 +1,8 @@
 //! The subscriptions of all destinations of the cluster, written by the control thread and read by the shards.
 
 use broker::Ticket;
-use broker::routes::{Change, Interest};
-use broker::shrink::Shrink;
+use broker::collections::shrink::Shrink;
+use broker::routing::routes::{Change, Interest};
 use platform::double_buffer::DoubleBuffer;
 
 use crate::shard::message::{ShardHandle, ShardMessage};

@@ -165,8 +165,7 @@ mod tests {
     #[tokio::test]
     async fn the_last_bytes_of_a_peer_arrive_although_a_write_fails() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-        let mut peer =
-            std::net::TcpStream::connect(listener.local_addr().expect("a port")).expect("connects");
+        let mut peer = std::net::TcpStream::connect(listener.local_addr().expect("a port")).expect("connects");
         let (mut tcp, _) = listener.accept().expect("accepts");
         peer.write_all(b"bye").expect("writes");
         tcp.peek(&mut [0]).expect("arrives");
@@ -189,8 +188,7 @@ mod tests {
     #[tokio::test]
     async fn a_link_that_receives_without_a_pause_does_not_block_its_thread() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-        let mut peer =
-            std::net::TcpStream::connect(listener.local_addr().expect("a port")).expect("connects");
+        let mut peer = std::net::TcpStream::connect(listener.local_addr().expect("a port")).expect("connects");
         let (tcp, _) = listener.accept().expect("accepts");
         tcp.set_nonblocking(true).expect("a socket");
         let sending = std::thread::spawn(move || peer.write_all(&vec![0; 100 << 20]));

@@ -32,12 +32,7 @@ pub(super) struct MemberAlarms {
 
 impl MemberAlarms {
     pub fn new(setup: &cluster::Setup, at: u64) -> MemberAlarms {
-        MemberAlarms {
-            absent: BTreeMap::new(),
-            grace_from: at,
-            waits_since: None,
-            discovers: setup.discovers,
-        }
+        MemberAlarms { absent: BTreeMap::new(), grace_from: at, waits_since: None, discovers: setup.discovers }
     }
 
     /// Raises the alarm for a member that goes down, even if it is back before the next [`MemberAlarms::update`].
@@ -85,8 +80,7 @@ impl MemberAlarms {
     }
 
     fn update_not_joined_alarm(&mut self, node: &Node, at: u64, alarms: &mut Alarms) {
-        let Some(member) = node.replaced_member().and_then(|replaced_member| replaced_member.members.first())
-        else {
+        let Some(member) = node.replaced_member().and_then(|replaced_member| replaced_member.members.first()) else {
             if self.waits_since.take().is_some() {
                 alarms.deactivate(NOT_JOINED);
             }

@@ -52,9 +52,7 @@ fn disconnection_reason(link: &MemberLink) -> Option<&'static str> {
         (Some(Cause::NameMismatch), _) => "Another node answers at its address.",
         (Some(Cause::NotAPeer), _) => "Another program answers at its address.",
         (_, Some(DownReason::Stopped)) => "It was stopped.",
-        (Some(Cause::NodeDown), _) | (_, Some(DownReason::Refused)) => {
-            "It does not run: its host refuses connections."
-        }
+        (Some(Cause::NodeDown), _) | (_, Some(DownReason::Refused)) => "It does not run: its host refuses connections.",
         (_, Some(DownReason::Restarted)) => "It restarts.",
         _ => "Nothing arrives from it: its host or the network is down.",
     })

@@ -6,11 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::{Kind, Snapshot};
-use broker::routes::Destination;
+use broker::routing::routes::Destination;
 use cluster::bus::handshake::Peer;
-use cluster::{
-    Cause, ClusterId, Command, DialId, Digest, IncomingRequest, LinkId, NodeId, NodeName, Outcome,
-};
+use cluster::{Cause, ClusterId, Command, DialId, Digest, IncomingRequest, LinkId, NodeId, NodeName, Outcome};
 use mqtt::Message;
 use net::wire::Wire;
 use platform::inbox::Sender;
@@ -229,10 +227,7 @@ pub struct ControlHandle {
 
 impl ControlHandle {
     /// Sends a command. The receiver gets the answer, or an error if the node is stopping.
-    pub fn ask<T, C: Into<ControlCommand>>(
-        &self,
-        command: impl FnOnce(Reply<T>) -> C,
-    ) -> oneshot::Receiver<T> {
+    pub fn ask<T, C: Into<ControlCommand>>(&self, command: impl FnOnce(Reply<T>) -> C) -> oneshot::Receiver<T> {
         let (reply, answer) = oneshot::channel();
         self.tell(command(reply));
         answer

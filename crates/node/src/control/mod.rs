@@ -80,7 +80,8 @@ pub struct ControlParts {
     pub has_stored_sessions: bool,
     pub bus: BusSettings,
     pub shards: Vec<ShardHandle>,
-    pub interest: platform::double_buffer::DoubleBuffer<broker::routes::Interest, broker::routes::Change>,
+    pub interest:
+        platform::double_buffer::DoubleBuffer<broker::routing::routes::Interest, broker::routing::routes::Change>,
     pub shared: Arc<SharedNodeState>,
     pub access: AccessStore,
     pub registrations: crate::registrations::RegistrationStore,
@@ -141,8 +142,7 @@ impl Control {
         let member_alarms = MemberAlarms::new(&setup, now.at);
         let data = data::NodeData::new(&parts.shared, parts.access, parts.registrations, parts.data_dir);
         let mut fx = ClusterEffects::new(parts.bus, parts.shards, parts.interest, &parts.shared, data);
-        let mut node =
-            Node::new(setup, now, &mut fx).map_err(|error| format!("{name} cannot start: {error}"))?;
+        let mut node = Node::new(setup, now, &mut fx).map_err(|error| format!("{name} cannot start: {error}"))?;
         for stamp in &loaded {
             node.observe_stamp(*stamp);
         }
@@ -177,12 +177,7 @@ impl Control {
     }
 
     /// Runs until `stop` is signalled, and then tells the peers that this node stops.
-    pub async fn run(
-        mut self,
-        inbox: Inbox<ControlMessage>,
-        bell: Arc<Notify>,
-        mut stop: oneshot::Receiver<()>,
-    ) {
+    pub async fn run(mut self, inbox: Inbox<ControlMessage>, bell: Arc<Notify>, mut stop: oneshot::Receiver<()>) {
         let _abort_on_panic = AbortOnPanic;
         let mut messages = Vec::new();
         let mut is_stopping = false;
@@ -262,9 +257,7 @@ impl Control {
                 let is_running = self.node.member(node).is_some() && self.node.is_running(node);
                 self.fx.handle_outgoing_lane(node, shard, made, is_running);
             }
-            ControlMessage::PeerLaneDialled { node, lane, made } => {
-                self.handle_peer_lane_dialled(node, lane, made)
-            }
+            ControlMessage::PeerLaneDialled { node, lane, made } => self.handle_peer_lane_dialled(node, lane, made),
             ControlMessage::Shrink(pools) => self.release_spare_memory(pools),
             ControlMessage::Command(command) => self.execute(command),
         }
@@ -336,9 +329,8 @@ impl Control {
     fn metrics(&self) -> ClusterMetrics {
         let status = self.node.status();
         let digests = self.node.table_digests();
-        let of_running = digests
-            .iter()
-            .filter(|d| status.running.contains(&d.node) && [ROUTES, GROUPS].contains(&d.table));
+        let of_running =
+            digests.iter().filter(|d| status.running.contains(&d.node) && [ROUTES, GROUPS].contains(&d.table));
         ClusterMetrics {
             routes: of_running.map(|d| d.digest.count).sum(),
             nodes_running: status.running.len() as u64,

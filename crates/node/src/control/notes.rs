@@ -24,7 +24,7 @@ impl Control {
                 self.fx.announce_group_members(shard, key, count);
             }
             ShardNotification::Lasting { key, on } => {
-                let table = if broker::routes::split_shared_filter(&key).is_some() {
+                let table = if broker::routing::routes::split_shared_filter(&key).is_some() {
                     PERSISTENT_GROUPS
                 } else {
                     ROUTES
@@ -66,9 +66,7 @@ impl Control {
             ShardNotification::AskExclusive { client, filters, ticket } => {
                 self.request_exclusive_filters(shard, &client, filters, ticket);
             }
-            ShardNotification::GiveBack { filter, ticket } => {
-                self.release_exclusive_filter(shard, &filter, ticket)
-            }
+            ShardNotification::GiveBack { filter, ticket } => self.release_exclusive_filter(shard, &filter, ticket),
             ShardNotification::Retained { topic, stamp } => {
                 self.node.announce_map_record(RETAINED, topic.as_bytes(), stamp, &mut self.fx);
             }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
-use broker::routes::GroupCount;
-use broker::sorted::SortedSet;
+use broker::collections::sorted::SortedSet;
+use broker::routing::routes::GroupCount;
 use cluster::{Stamp, TableId, VisitEntries};
 
 use super::wire_ids::{CLIENTS, GROUPS, PERSISTENT, PERSISTENT_GROUPS, ROUTES};
@@ -48,7 +48,7 @@ impl OwnEntries {
             self.persistent.resize_with(shard + 1, SortedSet::default);
         }
         let is_route = self.routes.iter().any(|filters| filters.get(key.as_bytes()).is_some());
-        let is_group = broker::routes::split_shared_filter(key).is_some();
+        let is_group = broker::routing::routes::split_shared_filter(key).is_some();
         let value = |own: &OwnEntries| match (own.route_value(key), is_group) {
             (PERSISTENT, true) => Some(&[][..]),
             (_, true) => None,
@@ -60,11 +60,7 @@ impl OwnEntries {
     }
 
     fn route_value(&self, filter: &str) -> &'static [u8] {
-        if self.persistent.iter().any(|of_shard| of_shard.get(filter.as_bytes()).is_some()) {
-            PERSISTENT
-        } else {
-            &[]
-        }
+        if self.persistent.iter().any(|of_shard| of_shard.get(filter.as_bytes()).is_some()) { PERSISTENT } else { &[] }
     }
 
     /// Sets the number of members that a group has in a shard. Returns the node's count before and after.
@@ -108,7 +104,7 @@ impl OwnEntries {
             PERSISTENT_GROUPS => {
                 let parts = self.persistent.iter().map(|part| part.iter_from(from.map(str::as_bytes)));
                 let mut groups =
-                    merge_sorted(parts).filter(|key| broker::routes::split_shared_filter(key).is_some());
+                    merge_sorted(parts).filter(|key| broker::routing::routes::split_shared_filter(key).is_some());
                 let _ = groups.all(|key| visit(key.as_bytes(), &[]));
             }
             GROUPS => {

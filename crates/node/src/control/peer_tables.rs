@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker::Stamp;
-use broker::routes::{Change, Destination, GroupCount};
+use broker::routing::routes::{Change, Destination, GroupCount};
 use cluster::{NodeId, TableId};
 
 use super::effects::ClusterEffects;

@@ -4,8 +4,8 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use broker::routes::{Change, Destination};
-use broker::shrink::Shrink;
+use broker::collections::shrink::Shrink;
+use broker::routing::routes::{Change, Destination};
 use cluster::{NodeId, NodeName, TableId};
 use mqtt::Now;
 use slab::Slab;

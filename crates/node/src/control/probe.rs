@@ -49,15 +49,9 @@ impl Dialer {
     }
 
     /// Sends one probe request to the node at an address. Returns the node's name and its answer.
-    async fn send_probe(
-        &self,
-        address: SocketAddr,
-        name: &str,
-        query: u8,
-    ) -> Result<(String, ProbeAnswer), Cause> {
+    async fn send_probe(&self, address: SocketAddr, name: &str, query: u8) -> Result<(String, ProbeAnswer), Cause> {
         let name = NodeName::parse(name).map_err(|_| Cause::NameMismatch)?;
-        let PeerConnection { peer, wire, rest } =
-            self.dial_address(address, name, ConnectionPurpose::Probe).await?;
+        let PeerConnection { peer, wire, rest } = self.dial_address(address, name, ConnectionPurpose::Probe).await?;
         let mut wire = AsyncWire::new(wire).map_err(|_| Cause::Closed)?;
         let answer = tokio::time::timeout(ANSWER_LIMIT, async {
             write_and_flush(&mut wire, &[query]).await?;
@@ -82,9 +76,7 @@ impl Dialer {
                     Some(bytes) if encrypted && bytes.starts_with(&MAGIC) => ProbeError::OnlyWeUseTls,
                     // A TLS record of the type alert or handshake.
                     Some([0x15 | 0x16, 3, ..]) if !encrypted => ProbeError::OnlyPeerUsesTls,
-                    _ if cause == Cause::BadCertificate => {
-                        ProbeError::Certificate("this node's, or that one's".into())
-                    }
+                    _ if cause == Cause::BadCertificate => ProbeError::Certificate("this node's, or that one's".into()),
                     _ => ProbeError::NotANode("something that is no node of this product".into()),
                 }
             }

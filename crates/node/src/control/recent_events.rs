@@ -64,9 +64,7 @@ impl RecentEvents {
         let (word, text) = match why {
             WipeReason::Join(name) => ("joined", format!("{own} joins the cluster of {name}.")),
             WipeReason::Leave => ("left", format!("{own} leaves its cluster.")),
-            WipeReason::ForcedOut { by } => {
-                ("left", format!("{own} was removed from its cluster, says {by}."))
-            }
+            WipeReason::ForcedOut { by } => ("left", format!("{own} was removed from its cluster, says {by}.")),
         };
         self.push(ClusterEvent { at, node: own.to_string(), event: word.to_owned(), text });
     }

@@ -34,8 +34,7 @@ impl Control {
                 let (expired, last) =
                     self.fx.data.registrations.scan_expired(after.as_deref(), self.agreed_cluster_time().0);
                 for key in expired {
-                    let stamp =
-                        self.fx.data.registrations.remove_low_priority(&key, self.fx.clock.stamp().node);
+                    let stamp = self.fx.data.registrations.remove_low_priority(&key, self.fx.clock.stamp().node);
                     self.node.announce_map_record(REGISTRATIONS, &key, stamp, &mut self.fx);
                 }
                 send_reply(reply, last);

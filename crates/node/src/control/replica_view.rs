@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use broker::replicated::member_standings;
+use broker::replica::member_standings;
 use cluster::NodeId;
 use cluster::bus::handshake::Peer;
 use cluster::member::State;

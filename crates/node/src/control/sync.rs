@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use broker::Ticket;
-use broker::exclusive::RoundId;
+use broker::routing::exclusive::RoundId;
 use cluster::{Cause, IncomingRequest, NodeId, RequestId};
 
 use super::Control;
@@ -110,12 +110,7 @@ impl PendingSyncs {
             self.incoming.remove(0);
         }
         let sequence = u64::from_be_bytes(*sequence);
-        self.incoming.push(IncomingSync {
-            request,
-            sequence,
-            after_delivery: !rest.is_empty(),
-            edition: None,
-        });
+        self.incoming.push(IncomingSync { request, sequence, after_delivery: !rest.is_empty(), edition: None });
     }
 
     /// True if a peer's sync request waits for changes that have arrived but that some shard does not see yet.
@@ -157,13 +152,8 @@ impl Control {
             query.push(1);
         }
         let deadline = now.at + LIMIT.as_millis() as u64;
-        let sync = OutgoingSync {
-            waiter,
-            deadline,
-            unanswered: peers.len(),
-            sequences: Vec::new(),
-            silent: Vec::new(),
-        };
+        let sync =
+            OutgoingSync { waiter, deadline, unanswered: peers.len(), sequences: Vec::new(), silent: Vec::new() };
         if peers.is_empty() {
             return self.fx.syncs.answered.push(sync);
         }
@@ -180,9 +170,7 @@ impl Control {
 
     /// Ends the syncs that every peer has answered.
     pub(super) fn finish_syncs(&mut self) {
-        for OutgoingSync { waiter, deadline, sequences, silent, .. } in
-            std::mem::take(&mut self.fx.syncs.answered)
-        {
+        for OutgoingSync { waiter, deadline, sequences, silent, .. } in std::mem::take(&mut self.fx.syncs.answered) {
             match waiter {
                 SyncWaiter::Shards(tickets) => self.answer_shard_syncs(tickets),
                 SyncWaiter::ShardsAfterDelivery(tickets) => self.flush_lanes(FlushWaiter::Shards(tickets)),
@@ -252,8 +240,7 @@ mod tests {
         let [a, b, c] = [1, 2, 3].map(|n| NodeId([n; 16]));
         let mut pending = PendingSyncs::default();
         let waiter = SyncWaiter::Exclusive(RoundId(1));
-        let sync =
-            OutgoingSync { waiter, deadline: 9, unanswered: 3, sequences: Vec::new(), silent: Vec::new() };
+        let sync = OutgoingSync { waiter, deadline: 9, unanswered: 3, sequences: Vec::new(), silent: Vec::new() };
         pending.syncs.insert(7, sync);
         pending.requests.extend([(RequestId(1), (7, a)), (RequestId(2), (7, b))]);
         assert!(pending.receive_answer(RequestId(1), Ok(&5u64.to_be_bytes())));

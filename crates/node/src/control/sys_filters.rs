@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use broker::routes::{Change, Destination};
+use broker::routing::routes::{Change, Destination};
 
 /// Counts the filters that can match `$SYS` topics. While there are none, features need not build `$SYS` messages.
 pub(super) struct SysFilters {

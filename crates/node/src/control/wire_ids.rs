@@ -12,7 +12,7 @@ pub const CLIENTS: TableId = TableId(3);
 pub const EXCLUSIVE: TableId = TableId(4);
 /// Table of shared groups that have persistent sessions. The key is `$share/group/filter`; the value is empty.
 pub const PERSISTENT_GROUPS: TableId = TableId(5);
-/// Persistent sessions and their subscriptions: see [`broker::holders`].
+/// Persistent sessions and their subscriptions: see [`broker::sessions::handoff::holders`].
 pub const HOLDERS: TableId = TableId(6);
 /// All owned tables.
 pub const TABLES: [TableId; 6] = [ROUTES, GROUPS, CLIENTS, EXCLUSIVE, PERSISTENT_GROUPS, HOLDERS];
@@ -39,7 +39,7 @@ pub const CAST_HANDOFF_PIECE: u16 = 2;
 /// One-way message that asks the receiver to connect to the sender, for the data lane of the shard number in the body. Old
 /// releases ignore it.
 pub const CAST_CONNECT_LANE: u16 = 3;
-/// One-way message: clients of silent nodes have connected to the sender ([`broker::holders::Move`]). Old releases ignore
+/// One-way message: clients of silent nodes have connected to the sender ([`broker::sessions::handoff::holders::Move`]). Old releases ignore
 /// it.
 pub const CAST_MOVES: u16 = 6;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use broker::replicated::{DelayedCopyAnswer, DelayedCopyQuery, DelayedSyncTasks, INHERIT_MS};
+use broker::replica::{DelayedCopyAnswer, DelayedCopyQuery, DelayedSyncTasks, INHERIT_MS};
 use mqtt::{Epoch, Message};
 use platform::Clock;
 use platform::disk::Change;
@@ -34,11 +34,7 @@ pub fn query_replica(shard: &ShardHandle, query: DelayedCopyQuery) -> oneshot::R
 }
 
 async fn query_keys(shard: &ShardHandle, which: DelayedCopyQuery) -> Option<Vec<Key>> {
-    if let DelayedCopyAnswer::Keys(keys) = query_replica(shard, which).await.ok()? {
-        Some(keys)
-    } else {
-        None
-    }
+    if let DelayedCopyAnswer::Keys(keys) = query_replica(shard, which).await.ok()? { Some(keys) } else { None }
 }
 
 /// Prevents a node that was absent from publishing delayed messages that other nodes have taken over.
@@ -64,8 +60,7 @@ impl InheritanceFence {
                 Err(_) => self.overdue = Some(barrier),
             }
         }
-        let inherited =
-            query_keys(shard, DelayedCopyQuery::Inherited(batch.keys.clone())).await.unwrap_or_default();
+        let inherited = query_keys(shard, DelayedCopyQuery::Inherited(batch.keys.clone())).await.unwrap_or_default();
         let mut keys = batch.keys.iter();
         batch.messages.retain(|_| keys.next().is_none_or(|key| !inherited.contains(key)));
     }
@@ -86,9 +81,7 @@ impl CopySynchronizer {
         let (mut is_restored, mut uncopied) = (false, None);
         while settings.wait_for(|settings| settings.modules.delayed).await.is_ok() {
             let mut has_more = false;
-            if let Ok(DelayedCopyAnswer::Chores(chores)) =
-                query_replica(&self.shard, DelayedCopyQuery::Chores).await
-            {
+            if let Ok(DelayedCopyAnswer::Chores(chores)) = query_replica(&self.shard, DelayedCopyQuery::Chores).await {
                 uncopied = (chores.wants_all && self.delayed.has_copies).then_some(0).or(uncopied);
                 let has_orphans = chores.orphans.is_some();
                 is_restored = (is_restored || self.restore_all_from_raft_log().await.is_some())
@@ -118,8 +111,7 @@ impl CopySynchronizer {
         let Some((owner, old)) = orphans else { return Some(()) };
         // New keys must not be earlier than now, or the scheduler would read again records that it has not removed yet.
         let now = Clock::epoch().0;
-        let new: Vec<Key> =
-            old.iter().map(|old| key(Epoch(due_time(*old).0.max(now)), self.clock.stamp())).collect();
+        let new: Vec<Key> = old.iter().map(|old| key(Epoch(due_time(*old).0.max(now)), self.clock.stamp())).collect();
         self.propose(DelayedCopyQuery::Inherit(owner, old.into_iter().zip(new.clone()).collect())).await?;
         self.restore_from_raft_log(new).await
     }
@@ -198,9 +190,7 @@ impl CopySynchronizer {
         self.wait_for_pending_writes().await?;
         let delayed = Arc::clone(&self.delayed);
         let result = tokio::task::spawn_blocking(move || read(&delayed)).await.ok()?;
-        result
-            .inspect_err(|error| tracing::error!(%error, "delayed messages cannot be read, trying again"))
-            .ok()
+        result.inspect_err(|error| tracing::error!(%error, "delayed messages cannot be read, trying again")).ok()
     }
 
     async fn wait_for_pending_writes(&self) -> Option<()> {

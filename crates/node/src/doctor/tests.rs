@@ -72,13 +72,9 @@ async fn two_healthy_nodes_have_no_faults() {
     let (_listener, name) = listening().await;
     let text = run(own(), FakeProbe(Ok(good()), Ok(())), &name).await;
     assert!(!text.contains("Wrong") && !text.contains("Skipped"), "{text}");
-    for words in [
-        "127.0.0.1 is this machine",
-        "accepts connections",
-        "version 1.2.3",
-        "0.500 s apart",
-        "reaches this node",
-    ] {
+    for words in
+        ["127.0.0.1 is this machine", "accepts connections", "version 1.2.3", "0.500 s apart", "reaches this node"]
+    {
         assert!(text.contains(words), "{words}: {text}");
     }
 }
@@ -91,10 +87,7 @@ async fn a_failed_step_is_named_and_the_following_steps_are_skipped() {
         (ProbeError::OnlyPeerUsesTls, "Wrong tls: it uses TLS, this node does not"),
         (ProbeError::OnlyWeUseTls, "Wrong tls: this node uses TLS, it does not"),
         (ProbeError::Certificate("unknown issuer".into()), "Wrong certificate: unknown issuer"),
-        (
-            ProbeError::Version(4..=5),
-            "Wrong version: it speaks versions 4 to 5 of the protocol, this node 1 to 2",
-        ),
+        (ProbeError::Version(4..=5), "Wrong version: it speaks versions 4 to 5 of the protocol, this node 1 to 2"),
         (ProbeError::Cookie, "Wrong cookie: the cookies differ"),
         (ProbeError::Name("b@h".into()), "Wrong name: the node there is called b@h"),
     ];
@@ -134,9 +127,6 @@ async fn closed_ports_unknown_hosts_and_invalid_names_have_different_findings() 
 async fn the_address_of_another_machine_and_an_expired_certificate_are_reported() {
     let own = LocalNode { name: "emqx@192.0.2.1".into(), certificate_until_ms: Some(1), ..own() };
     let text = run(own, FakeProbe(Ok(good()), Ok(())), "em!qx@h").await;
-    assert!(
-        text.contains("Wrong own name: 192.0.2.1 is 192.0.2.1, which is no address of this machine"),
-        "{text}"
-    );
+    assert!(text.contains("Wrong own name: 192.0.2.1 is 192.0.2.1, which is no address of this machine"), "{text}");
     assert!(text.contains("Wrong own certificate: it ended 19"), "{text}");
 }

@@ -1,6 +1,6 @@
 //! Access to the sink buffers in the Raft log, for the features that deliver their records (ADR 0043).
 
-use broker::replicated::{BufferAnswer, BufferQuery};
+use broker::replica::{BufferAnswer, BufferQuery};
 use tokio::sync::oneshot;
 
 use crate::replica::ReplicaMessage;

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use broker::routes::Destination;
+use broker::routing::routes::Destination;
 use broker::{EvictionOptions, Occupancy, SessionMoveCounts};
 use tokio::time::MissedTickBehavior;
 
@@ -45,11 +45,8 @@ impl Node {
     pub async fn evict_clients(&self, count: usize, will_grace: Duration) -> usize {
         let server_reference = self.shared.service.read().server_reference();
         let will_grace_secs = u32::try_from(will_grace.as_millis().div_ceil(1_000)).unwrap_or(u32::MAX);
-        let eviction = EvictionOptions {
-            is_stop: self.phase() == LifecyclePhase::Stopping,
-            server_reference,
-            will_grace_secs,
-        };
+        let eviction =
+            EvictionOptions { is_stop: self.phase() == LifecyclePhase::Stopping, server_reference, will_grace_secs };
         let shares = self.split_among_shards(count, |shard| shard.connections).await;
         let asked = self.shards.iter().zip(shares).map(|(shard, count)| {
             shard.ask(|reply| ClientCommand::SendAway { count, eviction: eviction.clone(), reply })
@@ -92,12 +89,7 @@ impl Node {
 
     /// Offers up to `count` offline sessions of all shards to `recipients`. `moves` is up to date even if the call is
     /// cancelled.
-    pub(crate) async fn push_sessions(
-        &self,
-        count: usize,
-        recipients: &[Destination],
-        moves: &mut SessionMoveCounts,
-    ) {
+    pub(crate) async fn push_sessions(&self, count: usize, recipients: &[Destination], moves: &mut SessionMoveCounts) {
         let shares = self.split_among_shards(count, |shard| shard.sessions).await;
         for (shard, count) in self.shards.iter().zip(shares) {
             shard.tell(ClientCommand::BeginPush { count, recipients: recipients.to_vec() });

@@ -50,14 +50,9 @@ impl Node {
         }
         if let Err(cause) = listener.admit_connection(peer.ip(), second) {
             tracing::debug!(listener = %listener.id, %peer, cause, "a client was turned away");
-            return Err(if listener.allows_address(peer.ip()) {
-                Reason::ServerBusy
-            } else {
-                Reason::NotAuthorized
-            });
+            return Err(if listener.allows_address(peer.ip()) { Reason::ServerBusy } else { Reason::NotAuthorized });
         }
-        let names =
-            credential.map(|credential| Arc::new(listener.identity.names_from_credential(credential)));
+        let names = credential.map(|credential| Arc::new(listener.identity.names_from_credential(credential)));
         let gateway = GatewayLogin {
             endpoint: listener.endpoint_for(version),
             acts_as: acts_as.map(Arc::from),

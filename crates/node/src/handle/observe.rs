@@ -38,18 +38,13 @@ impl<O: Observer + Clone> Subscriber<O> {
     /// Replaces the observer and its filters, without a gap. Waits as a SUBACK does: until all nodes know the filters.
     pub async fn subscribe(&self, observer: O, filters: Vec<String>) {
         self.0.update(|old| *old = observer);
-        let _ =
-            self.0.shards[0].ask(|routed| ShardCommand::Subscribe { id: self.0.id, filters, routed }).await;
+        let _ = self.0.shards[0].ask(|routed| ShardCommand::Subscribe { id: self.0.id, filters, routed }).await;
     }
 }
 
 impl<O: Observer> Drop for Subscriber<O> {
     fn drop(&mut self) {
-        drop(self.0.shards[0].ask(|routed| ShardCommand::Subscribe {
-            id: self.0.id,
-            filters: Vec::new(),
-            routed,
-        }));
+        drop(self.0.shards[0].ask(|routed| ShardCommand::Subscribe { id: self.0.id, filters: Vec::new(), routed }));
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::replicated::{long_wait_ms, short_wait_ms};
+use broker::replica::{long_wait_ms, short_wait_ms};
 use mqtt::Message;
 use tokio::sync::oneshot;
 
@@ -26,23 +26,19 @@ pub struct PublishReceipt(oneshot::Receiver<()>);
 
 impl Publisher {
     /// Publishes all messages or none.
-    pub async fn publish(
-        &self,
-        messages: Vec<Message>,
-        admission: Admission,
-    ) -> Result<PublishReceipt, Busy> {
+    pub async fn publish(&self, messages: Vec<Message>, admission: Admission) -> Result<PublishReceipt, Busy> {
         let published = self.shard.ask(|reply| ShardCommand::PublishAll { messages, admission, reply });
         published.await.ok().flatten().map(PublishReceipt).ok_or(Busy)
     }
 
     /// Appends records to their sink buffers in the Raft log, unless one of the buffers is full or the log has no quorum.
-    pub async fn append_records(&self, records: broker::replicated::Records) -> Result<PublishReceipt, Busy> {
+    pub async fn append_records(&self, records: broker::replica::Records) -> Result<PublishReceipt, Busy> {
         let logged = self.shard.ask(|reply| ShardCommand::LogAllRecords(records, reply));
         logged.await.ok().flatten().map(PublishReceipt).ok_or(Busy)
     }
 
     /// Appends records to their buffers in the Raft log, without an acknowledgement.
-    pub fn append_records_unconfirmed(&self, records: broker::replicated::Records) {
+    pub fn append_records_unconfirmed(&self, records: broker::replica::Records) {
         self.shard.tell(ShardCommand::LogRecords(records));
     }
 
@@ -71,8 +67,7 @@ impl PublishReceipt {
                 true => view.shard.may_wait_for_log(setting, since, view.now),
                 false => view.now.since(since) < long_wait_ms(setting),
             };
-            if setting.is_some() || node.shared.disk.is_stuck() || !node.query(may_wait).await.contains(&true)
-            {
+            if setting.is_some() || node.shared.disk.is_stuck() || !node.query(may_wait).await.contains(&true) {
                 return false;
             }
             wait_ms = LOOK_MS;

@@ -8,9 +8,7 @@ use net::listen;
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 
-use super::entry::{
-    BoundSockets, ListenerEntry, ListenerState, bind, bind_additional, describe_bind_error, quic_port,
-};
+use super::entry::{BoundSockets, ListenerEntry, ListenerState, bind, bind_additional, describe_bind_error, quic_port};
 use super::gateway::GatewayListener;
 use super::settings::{build_listener, have_address_conflict, invalid_gateways, overlap, routing_quotas};
 use super::tls::ListenerTlsState;
@@ -56,10 +54,8 @@ impl ListenerChange {
         let mut change = ListenerChange { listeners, settings, shards, next, entries: Vec::new(), changing };
         let known = change.listeners.invalid_gateways.lock().clone();
         let invalid = invalid_gateways(&change.settings).into_iter();
-        let mut faults: Vec<String> = invalid
-            .filter(|(plugin, _)| known.iter().all(|it| it.0 != *plugin))
-            .map(|(_, why)| why)
-            .collect();
+        let mut faults: Vec<String> =
+            invalid.filter(|(plugin, _)| known.iter().all(|it| it.0 != *plugin)).map(|(_, why)| why).collect();
         for from in change.settings.all_listeners() {
             match change.prepare_listener(from).await {
                 Ok(entry) => change.entries.push(entry),
@@ -69,10 +65,7 @@ impl ListenerChange {
         if faults.is_empty() { Ok(change) } else { Err(faults) }
     }
 
-    async fn prepare_listener(
-        &self,
-        from: &config::Listener,
-    ) -> Result<(Arc<ListenerEntry>, SocketChange), String> {
+    async fn prepare_listener(&self, from: &config::Listener) -> Result<(Arc<ListenerEntry>, SocketChange), String> {
         let before = self.listeners.find(&from.full_name()).ok();
         let unmoved = before.as_deref().filter(|before| before.listener.address == from.address);
         let is_rival = |other: &&config::Listener| have_address_conflict(from, other);
@@ -81,8 +74,7 @@ impl ListenerChange {
         }
         let tls = self.prepare_tls(from, before.as_ref().and_then(|before| before.tls.as_ref())).await?;
         let current = tls.as_ref().map(|tls| tls.current.clone());
-        let mut listener =
-            build_listener(&self.settings, from, current, &self.next.quotas, self.shards.len());
+        let mut listener = build_listener(&self.settings, from, current, &self.next.quotas, self.shards.len());
         listener.generation = self.next.generation;
         let state = match &before {
             Some(before) => {
@@ -126,10 +118,9 @@ impl ListenerChange {
         match ports.find(|port| port.is_bound() && listen::addresses_conflict(port.address, new.address)) {
             None => Ok(new),
             Some(port) if port.address == new.address => Ok(port),
-            Some(port) => Err(format!(
-                "QUIC still uses {}. Choose another port, or remove the listener first",
-                port.address
-            )),
+            Some(port) => {
+                Err(format!("QUIC still uses {}. Choose another port, or remove the listener first", port.address))
+            }
         }
     }
 
@@ -152,9 +143,7 @@ impl ListenerChange {
             _ if !self.listeners.entries().any(has_it) => {
                 bind(&entry.listener, self.shards.len()).map(SocketChange::New)
             }
-            (None, ListenAddress::Socket(address)) => {
-                listen::check_additional(*address).map(|()| SocketChange::Shared)
-            }
+            (None, ListenAddress::Socket(address)) => listen::check_additional(*address).map(|()| SocketChange::Shared),
             (None, ListenAddress::Path(_)) => Ok(SocketChange::Shared),
         }
     }
@@ -166,9 +155,7 @@ impl ListenerChange {
         *changing = next;
         let (faults, mut ports) = (listeners.faults(), listeners.quic_ports());
         let before = listeners.all.send_replace(entries.iter().map(|(entry, _)| entry.clone()).collect());
-        ports.retain(|port| {
-            !entries.iter().flat_map(|(entry, _)| &entry.quic).any(|it| Arc::ptr_eq(it, port))
-        });
+        ports.retain(|port| !entries.iter().flat_map(|(entry, _)| &entry.quic).any(|it| Arc::ptr_eq(it, port)));
         *listeners.retired.lock() = ports;
         *listeners.invalid_gateways.lock() = invalid_gateways(&settings);
         for (entry, sockets) in entries {
@@ -219,9 +206,7 @@ async fn install_sockets(entry: &ListenerEntry, sockets: SocketChange, shards: &
     match bound {
         Ok(bound) => *entry.state.lock() = ListenerState::Bound(bound),
         Err(why) => {
-            entry
-                .close(entry.state_after_error(describe_bind_error(&why, &entry.listener.address)), shards)
-                .await
+            entry.close(entry.state_after_error(describe_bind_error(&why, &entry.listener.address)), shards).await
         }
     }
 }

@@ -31,11 +31,7 @@ pub async fn fetch_all_crls(listeners: &Arc<Listeners>, pace: RevocationPace) ->
             match download(&url, pace.limit).await {
                 Ok(bytes) => install_crl(&listeners, &id, &url, bytes.into()).await,
                 Err(why) => {
-                    tracing::warn!(
-                        url = split_credentials(&url).0,
-                        why,
-                        "a revocation list cannot be fetched"
-                    );
+                    tracing::warn!(url = split_credentials(&url).0, why, "a revocation list cannot be fetched");
                     false
                 }
             }
@@ -45,11 +41,7 @@ pub async fn fetch_all_crls(listeners: &Arc<Listeners>, pace: RevocationPace) ->
 }
 
 /// Fetches the certificate revocation lists periodically.
-pub async fn refresh_crls_periodically(
-    listeners: Arc<Listeners>,
-    pace: RevocationPace,
-    mut is_complete: bool,
-) {
+pub async fn refresh_crls_periodically(listeners: Arc<Listeners>, pace: RevocationPace, mut is_complete: bool) {
     loop {
         let every = pace.every.max(Duration::from_secs(1));
         tokio::time::sleep(if is_complete { every } else { every.min(RETRY_MAX) }).await;
@@ -66,8 +58,7 @@ pub(super) async fn preload_crls(
 ) -> Result<(), String> {
     let Some(lists) = tls.revocation_lists() else { return Ok(()) };
     for url in &lists.urls {
-        let failed =
-            |why| format!("the revocation list {} cannot be fetched: {why}", split_credentials(url).0);
+        let failed = |why| format!("the revocation list {} cannot be fetched: {why}", split_credentials(url).0);
         let list = match before.and_then(|before| before.revocation_lists()?.fetched.list(url)) {
             Some(list) => list,
             None => download(url, limit).await.map_err(failed)?.into(),

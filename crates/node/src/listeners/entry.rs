@@ -55,8 +55,7 @@ impl ListenerEntry {
             Err(why @ TlsError::Config(_)) if from.gateway.is_none() => return Err(why.to_string()),
             Err(why) => Some(ListenerState::BadFiles(why.to_string())),
         };
-        let listener =
-            build_listener(settings, from, tls.as_ref().map(|tls| tls.current.clone()), quotas, shards);
+        let listener = build_listener(settings, from, tls.as_ref().map(|tls| tls.current.clone()), quotas, shards);
         let listener = Arc::new(listener);
         let (quic, gateway) = (quic_port(from)?, GatewayListener::new(from, &listener));
         let bound = match (&quic, &gateway) {
@@ -67,9 +66,7 @@ impl ListenerEntry {
         };
         let state = match (bound, &listener.address) {
             (Ok(bound), _) => bad_files.unwrap_or(ListenerState::Bound(bound)),
-            (Err(why), ListenAddress::Socket(_))
-                if why.kind() == io::ErrorKind::AddrInUse || gateway.is_some() =>
-            {
+            (Err(why), ListenAddress::Socket(_)) if why.kind() == io::ErrorKind::AddrInUse || gateway.is_some() => {
                 ListenerState::PortTaken(describe_bind_error(&why, &listener.address))
             }
             (Err(why), address) => return Err(describe_bind_error(&why, address)),
@@ -213,7 +210,8 @@ pub(super) fn bind_additional(listener: &Listener, shards: usize) -> io::Result<
         ListenAddress::Socket(address) => {
             listen::bind_additional(*address, listener.backlog, shards).map(|sockets| (None, sockets))
         }
-        ListenAddress::Path(path) => listen::bind_unix_replacing(path, listener.backlog, shards)
-            .map(|(file, sockets)| (Some(file), sockets)),
+        ListenAddress::Path(path) => {
+            listen::bind_unix_replacing(path, listener.backlog, shards).map(|(file, sockets)| (Some(file), sockets))
+        }
     }
 }

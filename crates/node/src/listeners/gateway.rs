@@ -24,12 +24,7 @@ impl GatewayListener {
     /// Returns an unbound port; `None` for a listener of MQTT.
     pub(super) fn new(from: &config::Listener, rules: &Arc<Listener>) -> Option<Arc<GatewayListener>> {
         let (kind, &ListenAddress::Socket(address)) = (from.gateway?, &from.address) else { return None };
-        Some(Arc::new(GatewayListener {
-            kind,
-            address,
-            current: Mutex::new(rules.clone()),
-            socket: OnceLock::new(),
-        }))
+        Some(Arc::new(GatewayListener { kind, address, current: Mutex::new(rules.clone()), socket: OnceLock::new() }))
     }
 
     /// Returns the current listener rules, which apply to new clients.

@@ -15,9 +15,7 @@ use net::tls::listener::ServerTls;
 use parking_lot::Mutex;
 use platform::Clock;
 use quinn::crypto::rustls::QuicServerConfig;
-use quinn::{
-    Connecting, Connection, Endpoint, EndpointConfig, RecvStream, SendStream, TransportConfig, VarInt,
-};
+use quinn::{Connecting, Connection, Endpoint, EndpointConfig, RecvStream, SendStream, TransportConfig, VarInt};
 use rustls::pki_types::CertificateDer;
 use socket2::SockRef;
 use tokio::runtime::Runtime;
@@ -106,12 +104,7 @@ impl QuicPort {
     }
 
     /// Accepts clients by the rules of this listener from now on.
-    pub fn open(
-        &self,
-        threads: &QuicRuntime,
-        listener: &Arc<Listener>,
-        shards: &[ShardHandle],
-    ) -> Result<(), String> {
+    pub fn open(&self, threads: &QuicRuntime, listener: &Arc<Listener>, shards: &[ShardHandle]) -> Result<(), String> {
         let (socket, [recv_bytes, send_bytes]) = self.socket.get().ok_or("the port is not bound")?;
         let config = quic_server_config(listener, None)?;
         // Ignore errors: clients can be served without these socket options.
@@ -127,9 +120,7 @@ impl QuicPort {
         let transport = Arc::new(quinn::TokioRuntime);
         let made = socket
             .try_clone()
-            .and_then(|socket| {
-                Endpoint::new(EndpointConfig::default(), Some(config.clone()), socket, transport)
-            })
+            .and_then(|socket| Endpoint::new(EndpointConfig::default(), Some(config.clone()), socket, transport))
             .map_err(|why| why.to_string())?;
         *endpoint = Some(made.clone());
         let acceptor = Acceptor {
@@ -175,10 +166,7 @@ impl Drop for QuicPort {
 }
 
 /// Returns the configuration for new connections. `base` holds the key for tokens that clients may still present.
-fn quic_server_config(
-    listener: &Listener,
-    base: Option<&quinn::ServerConfig>,
-) -> Result<quinn::ServerConfig, String> {
+fn quic_server_config(listener: &Listener, base: Option<&quinn::ServerConfig>) -> Result<quinn::ServerConfig, String> {
     let tls = listener.tls.as_ref().and_then(|tls| tls.load_full());
     let Some(ServerTls::Quic(tls)) = tls.as_deref() else {
         return Err("the listener has no certificates".into());
@@ -186,8 +174,7 @@ fn quic_server_config(
     // Initial packets always use this cipher suite [RFC 9001 §5.2].
     let initial = rustls::crypto::aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256;
     let initial = initial.tls13().and_then(|suite| suite.quic_suite()).ok_or("TLS has no suite for QUIC")?;
-    let crypto =
-        Arc::new(QuicServerConfig::with_initial(tls.clone(), initial).map_err(|why| why.to_string())?);
+    let crypto = Arc::new(QuicServerConfig::with_initial(tls.clone(), initial).map_err(|why| why.to_string())?);
     if let Some(base) = base {
         let mut config = base.clone();
         config.crypto = crypto;
@@ -319,12 +306,8 @@ impl QuicClient {
             .await
             .map_err(|_| "idle_timeout")?
             .map_err(|_| "tcp_closed")?;
-        let pipe = self.shard.connect_via_pipe(
-            self.listener.clone(),
-            self.peer,
-            self.certificate_names(&connection),
-            None,
-        );
+        let pipe =
+            self.shard.connect_via_pipe(self.listener.clone(), self.peer, self.certificate_names(&connection), None);
         Ok((connection, send, recv, pipe))
     }
 

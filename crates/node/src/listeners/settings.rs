@@ -30,10 +30,10 @@ pub(super) fn build_listener(
             subprotocols: web.subprotocols.clone(),
             subprotocol_required: web.fail_if_no_subprotocol,
             message_bytes_max: web.max_frame_size.map_or(1 << 24, |bytes| bytes as usize),
-            origins: web.origins.as_ref().map(|origins| AllowedOrigins {
-                allowed: origins.allowed.clone(),
-                absence: origins.allow_absence,
-            }),
+            origins: web
+                .origins
+                .as_ref()
+                .map(|origins| AllowedOrigins { allowed: origins.allowed.clone(), absence: origins.allow_absence }),
             // The forwarded address and port headers are ignored if the load balancer sends a PROXY protocol header.
             address_header: forwarded_header_name(&web.proxy_address_header, from),
             port_header: forwarded_header_name(&web.proxy_port_header, from),
@@ -64,11 +64,7 @@ pub(super) fn build_listener(
         send_buffer_bytes: from.sndbuf,
         proxy_timeout: from.proxy_protocol,
         handshake_timeout: from.tls.as_ref().map_or(from.zone.idle_timeout, |tls| tls.handshake_timeout),
-        connect_timeout: from
-            .websocket
-            .as_ref()
-            .and_then(|web| web.idle_timeout)
-            .unwrap_or(from.zone.idle_timeout),
+        connect_timeout: from.websocket.as_ref().and_then(|web| web.idle_timeout).unwrap_or(from.zone.idle_timeout),
         send_timeout: from.send_timeout_close.then_some(from.send_timeout),
         rate_limits: RateLimits {
             messages: from.zone.conn_messages_in.or(from.zone.publish_limit),
@@ -147,22 +143,15 @@ impl UnusableListeners {
         if found.closed.len() == settings.listeners.len() {
             found.fatal.append(&mut found.closed);
         }
-        found
-            .closed
-            .extend(invalid_gateways(settings).iter().map(|(plugin, why)| format!("{plugin}: {why}")));
+        found.closed.extend(invalid_gateways(settings).iter().map(|(plugin, why)| format!("{plugin}: {why}")));
         for gateway in &settings.gateways {
-            let UnusableListeners { fatal, closed } =
-                UnusableListeners::check_tls_files(settings, &gateway.listeners);
+            let UnusableListeners { fatal, closed } = UnusableListeners::check_tls_files(settings, &gateway.listeners);
             found.closed.extend([fatal, closed].concat());
         }
         for (at, from) in settings.all_listeners().enumerate().skip(settings.listeners.len()) {
-            if let Some(rival) =
-                settings.all_listeners().take(at).find(|other| have_address_conflict(from, other))
-            {
+            if let Some(rival) = settings.all_listeners().take(at).find(|other| have_address_conflict(from, other)) {
                 let (name, rival) = (from.full_name(), rival.full_name());
-                found
-                    .closed
-                    .push(format!("{name} listener on {}: {rival} has this address too", from.address));
+                found.closed.push(format!("{name} listener on {}: {rival} has this address too", from.address));
             }
         }
         found
@@ -178,12 +167,9 @@ impl UnusableListeners {
             if tls.certificates.iter().any(|(cert, key)| is_created_later(cert) || is_created_later(key)) {
                 continue;
             }
-            let message = |why: &dyn std::fmt::Display| {
-                format!("{} listener on {}: {why}", from.full_name(), from.address)
-            };
-            match tls_settings(tls, from.protocol)
-                .map(|tls| tls.build_config(from.protocol == Protocol::Quic))
-            {
+            let message =
+                |why: &dyn std::fmt::Display| format!("{} listener on {}: {why}", from.full_name(), from.address);
+            match tls_settings(tls, from.protocol).map(|tls| tls.build_config(from.protocol == Protocol::Quic)) {
                 Ok(Ok(_)) => {}
                 Ok(Err(why @ TlsError::File { .. })) => found.closed.push(message(&why)),
                 Ok(Err(why @ TlsError::Config(_))) => found.fatal.push(message(&why)),

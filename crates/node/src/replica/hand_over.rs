@@ -48,8 +48,7 @@ pub async fn replicate_before_mode_switch(shards: &[ShardHandle], settings: &Set
 async fn is_enabled_in_config_files(settings: &Settings, deadline: Instant) -> bool {
     let root = settings.root.clone();
     let read = move || {
-        config::load(&root, &config::Environment::from_process())
-            .is_ok_and(|next| is_replication_enabled(&next))
+        config::load(&root, &config::Environment::from_process()).is_ok_and(|next| is_replication_enabled(&next))
     };
     matches!(timeout_at(deadline, tokio::task::spawn_blocking(read)).await, Ok(Ok(true)))
 }

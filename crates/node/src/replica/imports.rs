@@ -9,7 +9,7 @@ use std::sync::mpsc::Receiver;
 use std::time::Duration;
 use std::{io, thread};
 
-use broker::replicated::DivergedState;
+use broker::replica::DivergedState;
 use consensus::{Blob, Bytes, Effect, Fork};
 use store::segments::Segments;
 use tokio::sync::oneshot;
@@ -111,10 +111,7 @@ fn read_set_aside_journal(dir: &Path, fork: Fork) -> io::Result<(Segments, Diver
 }
 
 /// Repeats an import request until the replica accepts it.
-fn ask_until_accepted<T>(
-    tell: &ReplicaSender,
-    query: impl Fn(Reply<Option<T>>) -> ReplicaMessage,
-) -> io::Result<T> {
+fn ask_until_accepted<T>(tell: &ReplicaSender, query: impl Fn(Reply<Option<T>>) -> ReplicaMessage) -> io::Result<T> {
     loop {
         let (reply, answer) = oneshot::channel();
         tell(query(reply));

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::{fs, io, thread};
 
-use broker::replicated::Sessions;
+use broker::replica::Sessions;
 use consensus::{Capacity, Effect, Recovery};
 use parking_lot::Mutex;
 use platform::disk::Callback;
@@ -51,14 +51,11 @@ impl Journal {
     /// Returns the reason why the node cannot start.
     pub fn open(data_dir: &Path, shards: usize) -> Result<(Journal, Recovery<Sessions>), String> {
         let dir = data_dir.join(DIR);
-        let failure =
-            |what: &str, error| format!("The replicated sessions in {} {what}: {error}", dir.display());
-        conversion::convert_old_journal(data_dir).map_err(|error| {
-            failure("cannot be converted to format 2, which needs room for a copy", error)
-        })?;
+        let failure = |what: &str, error| format!("The replicated sessions in {} {what}: {error}", dir.display());
+        conversion::convert_old_journal(data_dir)
+            .map_err(|error| failure("cannot be converted to format 2, which needs room for a copy", error))?;
         let keep = || create_backup_dir(data_dir).and_then(|backup| back_up(data_dir, &backup));
-        let (segments, mut recovery) =
-            recover(&dir, shards, keep).map_err(|error| failure("cannot be read", error))?;
+        let (segments, mut recovery) = recover(&dir, shards, keep).map_err(|error| failure("cannot be read", error))?;
         if stamp::is_copy(&dir) {
             recovery.mark_copied();
         }
@@ -77,15 +74,11 @@ impl Journal {
     /// and the shards limit their reads.
     pub fn queue_jobs(&mut self, mut jobs: Vec<JournalJob>, tell: impl FnOnce() -> ReplicaSender) {
         if let Some(writer) = self.unstarted.take_if(|_| !jobs.is_empty()) {
-            self.threads = writer
-                .start(&tell())
-                .inspect_err(|error| self.state.lock().error = Some(error.to_string()))
-                .ok();
+            self.threads =
+                writer.start(&tell()).inspect_err(|error| self.state.lock().error = Some(error.to_string())).ok();
         }
         let Some((writer, reader)) = &self.threads else { return };
-        for job in jobs
-            .extract_if(.., |job| matches!(job, JournalJob::Effect(Effect::Read(..) | Effect::Repair(..))))
-        {
+        for job in jobs.extract_if(.., |job| matches!(job, JournalJob::Effect(Effect::Read(..) | Effect::Repair(..)))) {
             if let JournalJob::Effect(effect) = job {
                 let _ = reader.send(effect);
             }
@@ -116,13 +109,10 @@ pub(super) fn recover(
                 );
             }
             let mut failure = Ok(());
-            let first = recovery
-                .load_checkpoint(pieces.map_while(|piece| piece.map_err(|error| failure = Err(error)).ok()));
             let first =
-                failure.and(first.ok_or_else(|| io::Error::other("a later version has written them")))?;
-            segments
-                .catalog
-                .scan(first..u64::MAX, |address, record| recovery.replay_record(address, record))?;
+                recovery.load_checkpoint(pieces.map_while(|piece| piece.map_err(|error| failure = Err(error)).ok()));
+            let first = failure.and(first.ok_or_else(|| io::Error::other("a later version has written them")))?;
+            segments.catalog.scan(first..u64::MAX, |address, record| recovery.replay_record(address, record))?;
         }
         (None, 0) => {}
         (None, _) => {

@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use broker::replicated::{
-    BufferAnswer, BufferQuery, DelayedCopyAnswer, DelayedCopyQuery, RequestBatch, SurvivingQueues,
-};
-use broker::routes::Destination;
+use broker::replica::{BufferAnswer, BufferQuery, DelayedCopyAnswer, DelayedCopyQuery, RequestBatch, SurvivingQueues};
+use broker::routing::routes::Destination;
 use consensus::{Bytes, Fork, MemberState, NodeKey};
 
 use crate::shard::message::Reply;

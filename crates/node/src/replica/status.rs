@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker::replicated::{QueueMetrics, ReplicaMetrics};
+use broker::replica::{QueueMetrics, ReplicaMetrics};
 use consensus::{Event, NodeKey, Now, Shortage, SlowDisk};
 use platform::format::size;
 use serde_json::json;
@@ -130,8 +130,7 @@ impl ReplicaHost {
             }
             lasts
         });
-        let Some(ReplicaStatus { unheard, copies, copies_wanted, applied, lag, queues_high, .. }) = status
-        else {
+        let Some(ReplicaStatus { unheard, copies, copies_wanted, applied, lag, queues_high, .. }) = status else {
             return;
         };
         self.alarms.ends[0] = applied + lag;
@@ -200,9 +199,7 @@ impl ReplicaHost {
             _ => "",
         };
         Some(match &*status.unheard {
-            [] => format!(
-                "{REFUSED}: the nodes find no leader. `emqx_ctl durable status` shows whose disk is stuck"
-            ),
+            [] => format!("{REFUSED}: the nodes find no leader. `emqx_ctl durable status` shows whose disk is stuck"),
             unheard => format!(
                 "{REFUSED}: it has no quorum without {}. Start these nodes or mend the network. If they are lost for good, \
                  `emqx_ctl cluster force-leave` lets the others go on without the messages that only they had{hint}",
@@ -248,8 +245,7 @@ impl ReplicaHost {
                 control.activate_alarm(DIVERGED, json!({}), message);
             }
             Event::Alone { without } => {
-                let without =
-                    self.running.as_ref().map(|(_, view)| view.node_name(without)).unwrap_or_default();
+                let without = self.running.as_ref().map(|(_, view)| view.node_name(without)).unwrap_or_default();
                 tracing::warn!(without, "this node goes on with the replicated sessions alone");
             }
             Event::Merged => tracing::warn!(
@@ -272,8 +268,7 @@ impl ReplicaHost {
                 control.update_alarm(DAMAGED, json!({}), message);
             }
             Event::Recovered { gone } => {
-                let gone =
-                    self.running.as_ref().map(|(_, view)| view.sorted_node_names(&gone)).unwrap_or_default();
+                let gone = self.running.as_ref().map(|(_, view)| view.sorted_node_names(&gone)).unwrap_or_default();
                 let message = format!(
                     "The copies of the sessions on {} are removed, damaged or restored from a backup, and the others were no quorum. The cluster goes on with \
                      the longest copy that is left. Messages and subscriptions that only the former had are lost. This alarm stays \
@@ -350,8 +345,7 @@ fn copy_missing_message(status: &ReplicaStatus) -> Option<String> {
     }
     let silent = unheard.iter().map(|node| format!("{node} does not answer"));
     let late = voters.iter().filter(|node| !copies.contains(node) && !unheard.contains(node));
-    let causes: Vec<String> =
-        silent.chain(late.map(|node| format!("{node} is behind or its disk is stuck"))).collect();
+    let causes: Vec<String> = silent.chain(late.map(|node| format!("{node} is behind or its disk is stuck"))).collect();
     let causes = if causes.is_empty() { "a member has no vote yet".into() } else { causes.join(", ") };
     Some(format!(
         "The replicated sessions have {} of {copies_wanted} copies: {causes}. A further failure may stop them or lose messages",

@@ -4,7 +4,7 @@
 use std::io;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-use broker::replicated::ReplicaOutput;
+use broker::replica::ReplicaOutput;
 use cluster::NodeId;
 use consensus::{Bytes, Now};
 use platform::allocator::release_free_memory;

@@ -41,11 +41,7 @@ pub fn verify_challenge_response(
         return Err(Reason::ProtocolError);
     };
     Ok(Some((
-        finish_scram_exchange(
-            &auth,
-            authentication_method(&connect.properties).unwrap_or_default(),
-            exchange,
-        )?,
+        finish_scram_exchange(&auth, authentication_method(&connect.properties).unwrap_or_default(), exchange)?,
         frame.length,
     )))
 }
@@ -105,14 +101,10 @@ fn begin_scram_exchange(
 }
 
 fn finish_scram_exchange(auth: &Auth<'_>, name: &str, exchange: &ScramExchange) -> Result<Vec<u8>, Reason> {
-    if auth.reason != Reason::ContinueAuthentication || authentication_method(&auth.properties) != Some(name)
-    {
+    if auth.reason != Reason::ContinueAuthentication || authentication_method(&auth.properties) != Some(name) {
         return Err(Reason::ProtocolError);
     }
-    exchange
-        .finish(authentication_data(&auth.properties))
-        .map(String::into_bytes)
-        .ok_or(Reason::NotAuthorized)
+    exchange.finish(authentication_data(&auth.properties)).map(String::into_bytes).ok_or(Reason::NotAuthorized)
 }
 
 fn authentication_data<'a>(properties: &Properties<'a>) -> &'a [u8] {

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use broker::routes::Destination;
+use broker::routing::routes::Destination;
 use mqtt::Now;
 use mqtt::message::IN_PLACE_BYTES_MIN;
 use mqtt::session::LARGE_PAYLOAD_BYTES;

@@ -79,8 +79,7 @@ impl WakeupCoalescer {
         if self.clients < CLIENTS_MIN {
             return None;
         }
-        let wanted =
-            (READS_PER_TURN * PERIOD_MS * 1_000 / self.reads).clamp(INTERVAL_US_MIN, INTERVAL_US_MAX);
+        let wanted = (READS_PER_TURN * PERIOD_MS * 1_000 / self.reads).clamp(INTERVAL_US_MIN, INTERVAL_US_MAX);
         [wanted, INTERVAL_US_MIN].into_iter().find(|it| self.slows_no_client(*it))
     }
 
@@ -131,10 +130,7 @@ mod tests {
             shard.end_turn(0, Now(1_100)).map(|pause| pause.as_micros())
         };
         assert_eq!([9, 16, 21, 100].map(|per_turn| micros(per_turn, 0)), [350, 210, 150, 150].map(Some));
-        assert_eq!(
-            [9, 10, 19, 20].map(|requests| micros(9, requests)),
-            [Some(350), Some(150), Some(150), None]
-        );
+        assert_eq!([9, 10, 19, 20].map(|requests| micros(9, requests)), [Some(350), Some(150), Some(150), None]);
     }
 
     #[test]

@@ -81,9 +81,7 @@ impl Conn {
     pub fn local_address(&mut self) -> std::net::SocketAddr {
         let bound = self.listener.endpoint.address;
         match self.stream.socket() {
-            Some(net::socket::Socket::Tcp(tcp)) if bound.ip().is_unspecified() => {
-                tcp.local_addr().unwrap_or(bound)
-            }
+            Some(net::socket::Socket::Tcp(tcp)) if bound.ip().is_unspecified() => tcp.local_addr().unwrap_or(bound),
             _ => bound,
         }
     }
@@ -114,11 +112,8 @@ impl Conn {
 
     /// Returns the maximum input that is buffered before the login. An already decoded CONNECT counts against this limit.
     pub fn pending_bytes_max(&self) -> usize {
-        let decoded = if let ConnectionPhase::Pending(pending) = &self.phase {
-            pending.step.decoded_bytes()
-        } else {
-            0
-        };
+        let decoded =
+            if let ConnectionPhase::Pending(pending) = &self.phase { pending.step.decoded_bytes() } else { 0 };
         self.listener.connect_bytes_max().saturating_sub(decoded)
     }
 
@@ -148,8 +143,7 @@ impl Conn {
             // Names from a PROXY header have priority: the certificate of this TLS connection may be the load balancer's own.
             if pending.names.is_none() {
                 let certificate = self.stream.peer_certificate();
-                pending.names =
-                    certificate.map(|der| Arc::new(self.listener.identity.names_from_certificate(&der)));
+                pending.names = certificate.map(|der| Arc::new(self.listener.identity.names_from_certificate(&der)));
             }
         }
         if let Some(forwarded) = self.stream.take_forwarded_address() {

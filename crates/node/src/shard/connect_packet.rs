@@ -4,9 +4,7 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
-use auth::{
-    AccessControl, AclRequest, ClientProfile, Decision, Denial, Grant, LoginRequest, SlowCheck, Sources,
-};
+use auth::{AccessControl, AclRequest, ClientProfile, Decision, Denial, Grant, LoginRequest, SlowCheck, Sources};
 use broker::access::{Operation, Verdict};
 use broker::{ConnInfo, Pressure, Zone};
 use config::gateways::Kind;
@@ -55,9 +53,8 @@ pub fn read_connect_packet(
     }
     // Names from the certificate have priority over those in the CONNECT.
     let username = names.and_then(|names| names.username.as_deref());
-    let named = username
-        .or(connect.username)
-        .filter(|_| listener.zone.use_username_as_clientid && pending.acts_as().is_none());
+    let named =
+        username.or(connect.username).filter(|_| listener.zone.use_username_as_clientid && pending.acts_as().is_none());
     let client_id = match named.or(names.and_then(|names| names.client_id.as_deref())) {
         None if connect.client_id.is_empty() => generate_client_id(listener, shard, shared),
         name => name.unwrap_or(connect.client_id).to_owned(),
@@ -99,9 +96,8 @@ pub fn admit_client(
     }
     // A certificate that only contains a client id does not authenticate a user name given in the CONNECT.
     let is_certified = listener.identity.is_login
-        && names.is_some_and(|names| {
-            names.username.is_some() || (names.client_id.is_some() && connect.username.is_none())
-        });
+        && names
+            .is_some_and(|names| names.username.is_some() || (names.client_id.is_some() && connect.username.is_none()));
     let request = LoginRequest {
         client_id: pending.acts_as().map_or(login.client_id.as_str(), |id| id),
         username: connect.username,

@@ -7,13 +7,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use broker::holders::HolderChange;
+use broker::collections::shrink::Shrink;
 use broker::retained::RetainedSearch;
-use broker::routes::{Destination, Interest};
-use broker::shrink::Shrink;
+use broker::routing::routes::{Destination, Interest};
+use broker::sessions::handoff::holders::HolderChange;
 use broker::{
-    AllowedPackets, Completion, ConnId, ConnectionEndCause, DropReason, Drops, Effects, Event,
-    InterestChange, Pressure, RouteSyncScope, Stamp, Ticket,
+    AllowedPackets, Completion, ConnId, ConnectionEndCause, DropReason, Drops, Effects, Event, InterestChange,
+    Pressure, RouteSyncScope, Stamp, Ticket,
 };
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Frame, Message, MessageRef, Now, QoS, Version};
@@ -172,11 +172,7 @@ impl ShardEffects {
     /// wake-up for each.
     pub(super) fn send_all(&mut self, now: Now) {
         self.send_frames();
-        self.retaining.end_turn(
-            &self.shared.disk,
-            &self.siblings[usize::from(self.destination.number())],
-            now,
-        );
+        self.retaining.end_turn(&self.shared.disk, &self.siblings[usize::from(self.destination.number())], now);
         if self.notes.is_empty() {
             return;
         }
@@ -185,10 +181,7 @@ impl ShardEffects {
         let can_wait = self.notes.len() < NOTES_MAX
             && now.since(self.notes_sent_at) < NOTES_WAIT_MS
             && self.notes.iter().all(|note| {
-                matches!(
-                    note,
-                    ShardNotification::Claim { .. } | ShardNotification::Holders(HolderChange::Entry(..))
-                )
+                matches!(note, ShardNotification::Claim { .. } | ShardNotification::Holders(HolderChange::Entry(..)))
             });
         if !can_wait {
             self.notes_sent_at = now;
@@ -254,10 +247,7 @@ impl Effects for ShardEffects {
     fn hold_until_routed(&mut self, conn: ConnId) {
         let has_peers = self.shared.has_peers.load(Ordering::Relaxed);
         if has_peers || self.shared.shards > 1 {
-            self.hold_output_until_routed(
-                conn,
-                if has_peers { RouteSyncScope::Cluster } else { RouteSyncScope::Node },
-            );
+            self.hold_output_until_routed(conn, if has_peers { RouteSyncScope::Cluster } else { RouteSyncScope::Node });
         }
     }
 
@@ -265,10 +255,7 @@ impl Effects for ShardEffects {
         self.observers.list.iter().find_map(|(_, it)| it.rewrite(original, by).transpose()).transpose()
     }
 
-    fn auto_subscriptions(
-        &self,
-        client: broker::Profile<'_>,
-    ) -> Vec<(String, mqtt::packet::SubscriptionOptions)> {
+    fn auto_subscriptions(&self, client: broker::Profile<'_>) -> Vec<(String, mqtt::packet::SubscriptionOptions)> {
         self.observers.list.iter().flat_map(|(_, it)| it.auto_subscriptions(client)).collect()
     }
 
@@ -277,9 +264,7 @@ impl Effects for ShardEffects {
     }
 
     fn hold_until_stored(&mut self, conn: ConnId) {
-        if std::mem::replace(&mut self.output(conn).stored_after, StoredAfter::THIS_TURN)
-            != StoredAfter::THIS_TURN
-        {
+        if std::mem::replace(&mut self.output(conn).stored_after, StoredAfter::THIS_TURN) != StoredAfter::THIS_TURN {
             self.unstored.push(conn.0);
         }
     }
@@ -299,10 +284,7 @@ impl Effects for ShardEffects {
     fn is_being_read(&self, conn: ConnId, now: Now) -> bool {
         let output = &self.outs[conn.0 as usize];
         let is_held = output.stored_after.is_earlier_turn();
-        output.paused_until <= now
-            && output.pause == InputPause::None
-            && !is_held
-            && self.accepts_client_messages()
+        output.paused_until <= now && output.pause == InputPause::None && !is_held && self.accepts_client_messages()
     }
 
     fn pressure(&self) -> Pressure {
@@ -348,17 +330,14 @@ impl Effects for ShardEffects {
     fn interest_changed(&mut self, change: InterestChange<'_>) {
         self.notes.push(match change {
             InterestChange::Add(filter) => ShardNotification::Route { filter: Arc::clone(filter), on: true },
-            InterestChange::Remove(filter) => {
-                ShardNotification::Route { filter: Arc::clone(filter), on: false }
-            }
+            InterestChange::Remove(filter) => ShardNotification::Route { filter: Arc::clone(filter), on: false },
             InterestChange::Members(key, count) => ShardNotification::Members { key: key.into(), count },
             InterestChange::Persistent(key, on) => ShardNotification::Lasting { key: key.into(), on },
         });
     }
 
     fn await_route_sync(&mut self, extent: RouteSyncScope, ticket: Ticket) -> Completion {
-        let extent =
-            if self.shared.has_peers.load(Ordering::Relaxed) { extent } else { RouteSyncScope::Node };
+        let extent = if self.shared.has_peers.load(Ordering::Relaxed) { extent } else { RouteSyncScope::Node };
         if extent == RouteSyncScope::Node && self.shared.shards == 1 {
             return Completion::Over;
         }
@@ -404,12 +383,7 @@ impl Effects for ShardEffects {
         self.notes.push(ShardNotification::Handoff { peer, bytes: session });
     }
 
-    fn retain(
-        &mut self,
-        message: &Message,
-        at: Option<Stamp>,
-        ticket: Ticket,
-    ) -> (Completion, Option<Stamp>) {
+    fn retain(&mut self, message: &Message, at: Option<Stamp>, ticket: Ticket) -> (Completion, Option<Stamp>) {
         let MessageRef { topic, qos, .. } = message.view();
         let written = match at {
             Some(stamp) => self.shared.retained.write().write_at(message, stamp),
@@ -475,7 +449,7 @@ impl Effects for ShardEffects {
         Some(message)
     }
 
-    fn drain_records(&mut self, take: impl FnMut(&mut broker::replicated::Records)) {
+    fn drain_records(&mut self, take: impl FnMut(&mut broker::replica::Records)) {
         self.observers.take_records(take);
     }
 
@@ -520,15 +494,9 @@ impl Effects for ShardEffects {
             }
             Event::Disconnected { client, cause, .. } => {
                 disconnects::log_client_disconnected(&client.identity(), cause, self.bad_packet.take());
-                self.record_client_history(
-                    client.id(),
-                    PastEventKind::Disconnected(cause),
-                    client.identity().peer,
-                );
+                self.record_client_history(client.id(), PastEventKind::Disconnected(cause), client.identity().peer);
             }
-            Event::Connack { request: &broker::ConnectRequest { client, .. }, reason }
-                if reason.is_error() =>
-            {
+            Event::Connack { request: &broker::ConnectRequest { client, .. }, reason } if reason.is_error() => {
                 self.traffic.turned_away += u64::from(reason == mqtt::Reason::ServerBusy);
                 self.record_client_history(client.client_id, PastEventKind::Refused(reason), client.peer);
                 disconnects::log_client_refused(&client, reason);
@@ -536,11 +504,7 @@ impl Effects for ShardEffects {
             Event::Denied { client, operation, topic } => {
                 self.denials.record_denial(client.id(), operation, topic, self.epoch.0);
                 let operation = if operation.is_publish() { "publish" } else { "subscribe" };
-                tracing::warn!(
-                    clientid = client.id(),
-                    topic,
-                    "the rules do not allow a client to {operation}"
-                );
+                tracing::warn!(clientid = client.id(), topic, "the rules do not allow a client to {operation}");
             }
             Event::ExclusiveLost { client, filter } => {
                 tracing::warn!(

@@ -79,11 +79,8 @@ mod tests {
 
     #[test]
     fn connections_are_counted_per_client_within_a_time() {
-        let policy = FlappingPolicy {
-            connects_max: 3,
-            within: Duration::from_secs(1),
-            banned_for: Duration::from_secs(9),
-        };
+        let policy =
+            FlappingPolicy { connects_max: 3, within: Duration::from_secs(1), banned_for: Duration::from_secs(9) };
         let mut flapping = FlappingDetector::default();
         assert!(!flapping.count_connect_and_check("a", policy, Now(1)));
         assert!(!flapping.count_connect_and_check("a", policy, Now(2)));
@@ -97,11 +94,8 @@ mod tests {
 
     #[test]
     fn connections_of_many_other_clients_do_not_reset_a_count() {
-        let policy = FlappingPolicy {
-            connects_max: 3,
-            within: Duration::from_secs(60),
-            banned_for: Duration::from_secs(9),
-        };
+        let policy =
+            FlappingPolicy { connects_max: 3, within: Duration::from_secs(60), banned_for: Duration::from_secs(9) };
         let mut flapping = FlappingDetector::default();
         for round in 0..2 {
             assert!(!flapping.count_connect_and_check("a", policy, Now(round)));

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::shrink::Shrink;
+use broker::collections::shrink::Shrink;
 use mio::{Events, Interest, Poll, Token, Waker};
 use mqtt::Now;
 use platform::allocator::{RELEASE_EVERY, release_free_memory};
@@ -82,8 +82,7 @@ impl HandshakeThread {
         let at = self.under_way.insert(handshake);
         let both = Interest::READABLE | Interest::WRITABLE;
         let socket = self.under_way[at].conn.stream.socket();
-        if let Some(Err(error)) = socket.map(|socket| self.poll.registry().register(socket, Token(at), both))
-        {
+        if let Some(Err(error)) = socket.map(|socket| self.poll.registry().register(socket, Token(at), both)) {
             self.end(at, Err(error));
         }
     }

@@ -141,12 +141,9 @@ mod tests {
             history.record_event("busy", event(number));
         }
         assert!(
-            history.events_of_client("early").is_empty()
-                && history.events_of_client("busy").len() == OF_CLIENT_MAX
+            history.events_of_client("early").is_empty() && history.events_of_client("busy").len() == OF_CLIENT_MAX
         );
         assert_eq!(history.lists.iter().map(|list| list.events.len()).sum::<usize>(), 2_560);
-        assert!(
-            (19_600..20_000).all(|number| history.events_of_client(&format!("{number}")) == [event(number)])
-        );
+        assert!((19_600..20_000).all(|number| history.events_of_client(&format!("{number}")) == [event(number)]));
     }
 }

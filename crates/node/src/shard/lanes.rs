@@ -6,7 +6,7 @@ mod data_lane;
 mod kinds;
 mod reader;
 
-use broker::routes::Destination;
+use broker::routing::routes::Destination;
 use cluster::bus::lane::{Lane, LaneFull, Limits};
 use cluster::{Incarnation, NodeId};
 use consensus::Bytes;
@@ -111,9 +111,7 @@ impl ReceivedFrames {
     pub fn drain(&mut self, mut handle: impl FnMut(Destination, &mut FrameBatch)) {
         for (peer, mut frames) in self.runs.drain(..) {
             handle(peer, &mut frames);
-            if self.spare.iter().chain([&frames]).map(FrameBatch::capacity).sum::<usize>()
-                <= RECEIVED_BUFFER_MAX
-            {
+            if self.spare.iter().chain([&frames]).map(FrameBatch::capacity).sum::<usize>() <= RECEIVED_BUFFER_MAX {
                 self.spare.push(frames);
             }
         }
@@ -171,9 +169,7 @@ impl Lanes {
     /// Queues a replica frame, or drops it if the lane is disconnected or too full. The replica retransmits lost frames.
     pub fn push_replica_frame(&mut self, peer: Destination, frame: Vec<u8>) {
         let Some(lane) = self.outgoing_index(peer).map(|at| &mut self.lanes[at]) else { return };
-        if lane.wire.is_some()
-            && (frame.len() <= REPLICA_SMALL_BYTES || lane.lane.capacity() >= 2 * FREE_BYTES_MIN)
-        {
+        if lane.wire.is_some() && (frame.len() <= REPLICA_SMALL_BYTES || lane.lane.capacity() >= 2 * FREE_BYTES_MIN) {
             let _ = match frame.len() {
                 ..IN_PLACE_BYTES_MIN => lane.lane.push(REPLICA, &frame),
                 _ => lane.lane.push_shared(REPLICA, &[], frame.into()),
@@ -187,8 +183,7 @@ impl Lanes {
 
     /// Probes whether the peer is alive. If no frame awaits an acknowledgement, an empty frame is sent to trigger one.
     pub fn probe_liveness(&mut self, peer: Destination) {
-        let Some(lane) =
-            self.outgoing_index(peer).map(|at| &mut self.lanes[at]).filter(|lane| lane.wire.is_some())
+        let Some(lane) = self.outgoing_index(peer).map(|at| &mut self.lanes[at]).filter(|lane| lane.wire.is_some())
         else {
             return;
         };
@@ -286,10 +281,7 @@ impl Lanes {
         frames: &mut FrameBatch,
     ) {
         let super::message::LaneIn { peer, node, incarnation, lane, wire, rest } = lane_in;
-        let known = self
-            .lanes
-            .iter()
-            .find(|(_, l)| l.from.is_some_and(|(of, _, number)| of == node && number == lane));
+        let known = self.lanes.iter().find(|(_, l)| l.from.is_some_and(|(of, _, number)| of == node && number == lane));
         let known = known.map(|(at, l)| (at, l.from.is_some_and(|(_, of, _)| of == incarnation)));
         let at = match known {
             Some((at, true)) => at,
@@ -350,8 +342,7 @@ impl Lanes {
         (lane.readable, lane.writable, lane.has_ended) = (true, true, false);
         lane.reader = LaneReader::default();
         lane.wire = Some(wire);
-        let mut sink =
-            FrameCollector { forwarded: frames, from: lane.sender(), replica: &mut self.replica_frames };
+        let mut sink = FrameCollector { forwarded: frames, from: lane.sender(), replica: &mut self.replica_frames };
         if let Err(why) = lane.lane.receive(rest, now, &mut sink) {
             lane.log_protocol_error(why);
             lane.wire = None;
@@ -398,8 +389,7 @@ impl Lanes {
         lost: &mut Vec<Destination>,
         alive: &mut Vec<Destination>,
     ) -> bool {
-        let has_input =
-            |lane: &DataLane| lane.readable && lane.wire.is_some() && (with_frames || lane.from.is_none());
+        let has_input = |lane: &DataLane| lane.readable && lane.wire.is_some() && (with_frames || lane.from.is_none());
         if !self.is_full && !self.lanes.iter().any(|(_, lane)| has_input(lane)) {
             return false;
         }
@@ -408,11 +398,8 @@ impl Lanes {
         let waiting = self.read_paused_lanes();
         for (_, lane) in self.lanes.iter_mut().filter(|(at, lane)| has_input(lane) && !waiting.contains(at)) {
             let (mut batch, before) = (received.spare.pop().unwrap_or_default(), self.bytes.received);
-            let mut frames = FrameCollector {
-                forwarded: &mut batch,
-                from: lane.sender(),
-                replica: &mut self.replica_frames,
-            };
+            let mut frames =
+                FrameCollector { forwarded: &mut batch, from: lane.sender(), replica: &mut self.replica_frames };
             let outcome = lane.read(&mut self.buffer, now, &mut frames, &mut self.bytes.received);
             if self.bytes.received > before && std::mem::take(&mut lane.is_alive_asked) {
                 alive.push(lane.peer);
@@ -435,13 +422,11 @@ impl Lanes {
     /// Returns the lanes that must not be read until another lane of the same peer has completed a large frame. This keeps
     /// the memory for one peer's incomplete frames close to the size of one frame.
     fn read_paused_lanes(&self) -> Vec<usize> {
-        let unfinished =
-            |l: &DataLane| if l.from.is_some() { l.reader.incomplete_frame_bytes(&l.lane) } else { 0 };
+        let unfinished = |l: &DataLane| if l.from.is_some() { l.reader.incomplete_frame_bytes(&l.lane) } else { 0 };
         if self.lanes.iter().map(|(_, l)| unfinished(l)).sum::<usize>() <= PEER_UNFINISHED_MAX {
             return Vec::new();
         }
-        let of_peer =
-            |peer: Destination| self.lanes.iter().filter(move |(_, l)| l.peer == peer && l.from.is_some());
+        let of_peer = |peer: Destination| self.lanes.iter().filter(move |(_, l)| l.peer == peer && l.from.is_some());
         let is_held_back = |(at, lane): &(usize, &DataLane)| {
             let all: usize = of_peer(lane.peer).map(|(_, l)| unfinished(l)).sum();
             let first = of_peer(lane.peer).max_by_key(|(at, l)| (unfinished(l), *at)).map(|(at, _)| at);

@@ -77,8 +77,7 @@ mod tests {
     fn messages_from_siblings_count_from_the_time_when_those_read_them() {
         let mut meter = LatencyMeter::new();
         meter.begin_turn(10);
-        let long_ago =
-            meter.turn_began().checked_sub(Duration::from_secs(100)).expect("the clock runs longer");
+        let long_ago = meter.turn_began().checked_sub(Duration::from_secs(100)).expect("the clock runs longer");
         meter.record_sibling_batch(long_ago, 3);
         meter.end_turn(15);
         meter.begin_turn(15);

@@ -6,8 +6,8 @@ use std::time::Instant;
 
 use auth::{AclAnswer, ClientProfile, Kind, SlowAnswer};
 use broker::access::Grant;
-use broker::registry::AbsenceReason;
-use broker::routes::Destination;
+use broker::routing::routes::Destination;
+use broker::sessions::handoff::registry::AbsenceReason;
 use broker::stats::{Gauges, Stats};
 use broker::{ClientInfo, ReviewResult, RouteSyncScope, Stamp, StoredSession, Ticket, Zone};
 use cluster::{Incarnation, NodeId};
@@ -116,7 +116,7 @@ pub enum ShardMessage {
     /// The session replica has finished a turn on its own thread, and shard 0 can take it back.
     ReplicaTurnEnded,
     /// Notifications from the session replica to this shard.
-    Notices(broker::replicated::Notices),
+    Notices(broker::replica::Notices),
     /// The result of a slow authentication check that ran on another thread.
     LoginChecked {
         connection: u32,
@@ -295,9 +295,9 @@ pub enum ShardCommand {
     /// Frees the shard's spare capacity after a load peak, and returns the freed memory to the operating system.
     Shrink(BufferPoolPolicy),
     /// Appends sink records that were made outside the shards to the Raft log, without a confirmation.
-    LogRecords(broker::replicated::Records),
+    LogRecords(broker::replica::Records),
     /// Appends sink records to the Raft log, with a confirmation. See [`crate::Publisher::append_records`].
-    LogAllRecords(broker::replicated::Records, Reply<Option<oneshot::Receiver<()>>>),
+    LogAllRecords(broker::replica::Records, Reply<Option<oneshot::Receiver<()>>>),
 }
 
 /// The listeners after a change of the settings.
@@ -372,11 +372,11 @@ pub enum ShardNotification {
     /// The first session of this shard has subscribed a filter, or the last one has unsubscribed it.
     Route { filter: Arc<str>, on: bool },
     /// Number of members that a shared group has in this shard.
-    Members { key: Arc<str>, count: broker::routes::GroupCount },
+    Members { key: Arc<str>, count: broker::routing::routes::GroupCount },
     /// The shard has got its first persistent session with this filter (`on`), or has lost its last one.
     Lasting { key: Arc<str>, on: bool },
     /// A change of the persistent sessions that subscribe to this node's routes.
-    Holders(broker::holders::HolderChange),
+    Holders(broker::sessions::handoff::holders::HolderChange),
     /// This node claims a client id, or releases it.
     Claim { client: Arc<str>, stamp: Option<Stamp> },
     /// A handoff message for the home shard of a client id at a peer.
@@ -384,7 +384,7 @@ pub enum ShardNotification {
     /// Asks for [`ShardMessage::RoutesIn`] once all earlier notifications of this shard have taken effect.
     Routes { extent: RouteSyncScope, ticket: Ticket },
     /// Changes of the routes to the replicated sessions. Asks for [`ShardMessage::RoutesIn`] once all shards see them.
-    LogRoutes { changes: Vec<broker::routes::Change>, ticket: Ticket },
+    LogRoutes { changes: Vec<broker::routing::routes::Change>, ticket: Ticket },
     /// Asks for exclusive filters for a client.
     AskExclusive { client: Arc<str>, filters: Vec<Arc<str>>, ticket: Ticket },
     /// Releases an exclusive filter.
@@ -443,14 +443,8 @@ impl ShardHandle {
         gateway: Option<GatewayLogin>,
     ) -> ClientEnd {
         let (client, server) = pipe();
-        let adopted = TransferredConnection {
-            stream: Stream::Pipe(server),
-            listener,
-            peer,
-            names,
-            gateway,
-            bytes: Vec::new(),
-        };
+        let adopted =
+            TransferredConnection { stream: Stream::Pipe(server), listener, peer, names, gateway, bytes: Vec::new() };
         self.sender.send(ShardMessage::Adopt(Box::new(adopted)));
         client
     }

@@ -36,7 +36,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use auth::AccessControl;
-use broker::routes::Interest;
+use broker::routing::routes::Interest;
 use parking_lot::{Mutex, RwLock};
 use platform::Clock;
 use platform::disk::Disk;

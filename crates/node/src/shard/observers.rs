@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use broker::replicated::{Buffer, Records};
+use broker::replica::{Buffer, Records};
 use broker::{
-    ClientIdentity, ClientNames, DropReason, Event, EventKind, Interception, Profile, Rewritable, Rewritten,
-    Selection, Selector,
+    ClientIdentity, ClientNames, DropReason, Event, EventKind, Interception, Profile, Rewritable, Rewritten, Selection,
+    Selector,
 };
 use mqtt::packet::SubscriptionOptions;
 use mqtt::session::OutputBuffer;
@@ -56,12 +56,7 @@ pub trait Observer: Any + Send {
     /// Makes a message wait for a check by another process, after all interceptions (ADR 0040). Requires selecting
     /// [`Event::Publishing`]. The first observer that returns a review decides. Also called for wills and the messages of
     /// [`crate::Publisher::publish`].
-    fn review(
-        &mut self,
-        _client: Option<Profile<'_>>,
-        _message: &MessageRef<'_>,
-        _now: Epoch,
-    ) -> Option<Review> {
+    fn review(&mut self, _client: Option<Profile<'_>>, _message: &MessageRef<'_>, _now: Epoch) -> Option<Review> {
         None
     }
 
@@ -168,8 +163,7 @@ impl Observers {
         self.have_buffers = observers().any(|observer| observer.has_buffers());
         self.last_time = needs_times.then(|| self.last_time.unwrap_or(0));
         self.watch_input = needs_times || self.selection.has(EventKind::PacketsReceived);
-        self.watch_output =
-            self.selection.has(EventKind::PacketsSent) || self.selection.has(EventKind::Closed);
+        self.watch_output = self.selection.has(EventKind::PacketsSent) || self.selection.has(EventKind::Closed);
         self.clients.clear();
         self.reported_bytes.retain(|_, _| self.watch_output);
     }
@@ -188,8 +182,7 @@ impl Observers {
                 && self.selection.has(EventKind::RuleRan)
                 && !self.selection.observers(EventKind::RuleRan, None, Some(message)).is_empty()
             {
-                let texts: Vec<_> =
-                    selected.iter().flat_map(|at| self.list[*at].1.rule_trace_texts()).collect();
+                let texts: Vec<_> = selected.iter().flat_map(|at| self.list[*at].1.rule_trace_texts()).collect();
                 texts.iter().for_each(|text| self.notify(&Event::RuleRan { message, text }, now));
             }
         }
@@ -209,12 +202,7 @@ impl Observers {
         next
     }
 
-    pub(super) fn backpressure(
-        &self,
-        event: &Event<'_>,
-        now: Epoch,
-        of: BackpressureOf<'_>,
-    ) -> Option<DropReason> {
+    pub(super) fn backpressure(&self, event: &Event<'_>, now: Epoch, of: BackpressureOf<'_>) -> Option<DropReason> {
         let (client, message) = event.client_and_message();
         self.selection
             .observers(event.kind(), client, message)
@@ -240,12 +228,7 @@ impl Observers {
 
     /// Passes a message through the observers that have selected it, until one refuses it.
     #[inline(never)]
-    pub(super) fn intercept(
-        &mut self,
-        client: Profile<'_>,
-        original: &MessageRef<'_>,
-        now: Epoch,
-    ) -> Interception {
+    pub(super) fn intercept(&mut self, client: Profile<'_>, original: &MessageRef<'_>, now: Epoch) -> Interception {
         let mut outcome = Interception::Pass;
         for at in self.selection.observers(EventKind::Publishing, Some(client.identity()), Some(original)) {
             let message = if let Interception::Replace(other) = &outcome { other.view() } else { *original };
@@ -264,20 +247,12 @@ impl Observers {
         message: &MessageRef<'_>,
         now: Epoch,
     ) -> Option<Review> {
-        let selected =
-            self.selection.observers(EventKind::Publishing, client.map(Profile::identity), Some(message));
+        let selected = self.selection.observers(EventKind::Publishing, client.map(Profile::identity), Some(message));
         selected.into_iter().find_map(|at| self.list[at].1.review(client, message, now))
     }
 
-    pub(super) fn review_skipped(
-        &mut self,
-        client: Option<Profile<'_>>,
-        message: &MessageRef<'_>,
-        now: Epoch,
-    ) {
-        for at in
-            self.selection.observers(EventKind::Publishing, client.map(Profile::identity), Some(message))
-        {
+    pub(super) fn review_skipped(&mut self, client: Option<Profile<'_>>, message: &MessageRef<'_>, now: Epoch) {
+        for at in self.selection.observers(EventKind::Publishing, client.map(Profile::identity), Some(message)) {
             self.list[at].1.review_skipped(client, message, now);
         }
     }

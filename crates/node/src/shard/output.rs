@@ -2,7 +2,7 @@
 
 use std::ops::{Index, IndexMut};
 
-use broker::shrink::Shrink;
+use broker::collections::shrink::Shrink;
 use broker::{AllowedPackets, ConnectionEndCause};
 use mqtt::Now;
 use mqtt::packet::kind;

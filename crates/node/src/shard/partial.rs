@@ -33,9 +33,7 @@ pub fn incomplete_publish_frame(start: &[u8]) -> Option<Frame<'_>> {
 
 impl UnhandledInput {
     pub fn new(large: Option<LargePublish>, bytes: Vec<u8>) -> UnhandledInput {
-        UnhandledInput(
-            (large.is_some() || !bytes.is_empty()).then(|| Box::new(BufferedInput { large, bytes })),
-        )
+        UnhandledInput((large.is_some() || !bytes.is_empty()).then(|| Box::new(BufferedInput { large, bytes })))
     }
 
     pub fn is_empty(&self) -> bool {

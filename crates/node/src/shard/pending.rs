@@ -102,18 +102,14 @@ impl PendingStep {
     /// Takes the login out if the step is the expected one. The caller sets the next step or ends the connection.
     pub fn take_login_if(&mut self, is_expected: impl FnOnce(&PendingStep) -> bool) -> Option<Box<Login>> {
         match is_expected(self).then(|| std::mem::replace(self, PendingStep::Connect))? {
-            PendingStep::Queued(login) | PendingStep::Auth(login, _) | PendingStep::Check { login, .. } => {
-                Some(login)
-            }
+            PendingStep::Queued(login) | PendingStep::Auth(login, _) | PendingStep::Check { login, .. } => Some(login),
             PendingStep::ProxyHeader | PendingStep::Tls | PendingStep::Connect => None,
         }
     }
 
     pub fn decoded_bytes(&self) -> usize {
         match self {
-            PendingStep::Queued(login) | PendingStep::Auth(login, _) | PendingStep::Check { login, .. } => {
-                login.bytes
-            }
+            PendingStep::Queued(login) | PendingStep::Auth(login, _) | PendingStep::Check { login, .. } => login.bytes,
             PendingStep::ProxyHeader | PendingStep::Tls | PendingStep::Connect => 0,
         }
     }

@@ -112,8 +112,7 @@ pub struct PublishQuota {
 impl PublishQuota {
     /// Returns `None` if there is no quota.
     pub fn new(limits: &RateLimits) -> Option<Box<PublishQuota>> {
-        let quota =
-            PublishQuota { own: limits.routing.map(TokenBucket::new), all: limits.routing_all.clone() };
+        let quota = PublishQuota { own: limits.routing.map(TokenBucket::new), all: limits.routing_all.clone() };
         (quota.own.is_some() || quota.all.is_some()).then(|| Box::new(quota))
     }
 
@@ -147,15 +146,13 @@ mod tests {
     #[test]
     fn the_strictest_limit_determines_the_pause() {
         let rate = |amount, secs| Some(Rate { amount, per: Duration::from_secs(secs) });
-        let limits =
-            RateLimits { messages: rate(1, 1), bytes: [rate(100, 1), None], ..RateLimits::default() };
+        let limits = RateLimits { messages: rate(1, 1), bytes: [rate(100, 1), None], ..RateLimits::default() };
         let mut limiter = RateLimiter::new(&limits).unwrap();
         assert_eq!(limiter.count_packet(true, 10, Now(1000)), None);
         assert_eq!(limiter.count_packet(true, 10, Now(1000)), Some(Now(2000)));
         assert_eq!(limiter.count_packet(false, 280, Now(1000)), Some(Now(3000)));
         assert!(
-            RateLimiter::new(&RateLimits::default()).is_none()
-                && PublishQuota::new(&RateLimits::default()).is_none()
+            RateLimiter::new(&RateLimits::default()).is_none() && PublishQuota::new(&RateLimits::default()).is_none()
         );
     }
 }

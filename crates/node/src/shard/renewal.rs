@@ -34,11 +34,7 @@ impl SettingsRollout {
 
     /// Returns the new listener rules for a connection. Connections with the same old rules and fixed values share the
     /// result.
-    pub fn new_rules_for(
-        &mut self,
-        before: &Arc<Listener>,
-        fixed: FixedSettingReasons,
-    ) -> Option<Arc<Listener>> {
+    pub fn new_rules_for(&mut self, before: &Arc<Listener>, fixed: FixedSettingReasons) -> Option<Arc<Listener>> {
         let current = self.current_listener(before)?;
         let pair = || [before.clone(), Arc::new(current.for_existing_connection(before, fixed))];
         let [_, after] = self.successors.entry((Arc::as_ptr(before).addr(), fixed)).or_insert_with(pair);

@@ -53,11 +53,7 @@ impl PendingReviews {
         self.started += 1;
         self.bytes += review_memory_bytes(&postponed);
         let id = ReviewId(postponed.message.view().publisher.into(), self.started);
-        self.open.entry(id.0.clone()).or_default().push_back(PendingReview {
-            number: id.1,
-            postponed,
-            revision: None,
-        });
+        self.open.entry(id.0.clone()).or_default().push_back(PendingReview { number: id.1, postponed, revision: None });
         Some(id)
     }
 

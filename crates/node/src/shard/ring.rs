@@ -27,11 +27,8 @@ pub struct Ring(Option<IoUring>);
 impl Ring {
     /// Opens a ring for the calling thread. Fails before Linux 6.1, and in most containers.
     pub fn open() -> io::Result<Ring> {
-        let ring = IoUring::builder()
-            .setup_single_issuer()
-            .setup_defer_taskrun()
-            .setup_submit_all()
-            .build(BATCH_MAX as u32);
+        let ring =
+            IoUring::builder().setup_single_issuer().setup_defer_taskrun().setup_submit_all().build(BATCH_MAX as u32);
         Ok(Ring(Some(ring?)))
     }
 
@@ -40,10 +37,7 @@ impl Ring {
     }
 
     /// Reads from each socket into its buffer.
-    pub fn receive<'a>(
-        &mut self,
-        reads: impl Iterator<Item = (BorrowedFd<'a>, &'a mut [u8])>,
-    ) -> BatchByteCounts {
+    pub fn receive<'a>(&mut self, reads: impl Iterator<Item = (BorrowedFd<'a>, &'a mut [u8])>) -> BatchByteCounts {
         let operations = reads.map(|(socket, buffer)| {
             let read = opcode::Recv::new(Fd(socket.as_raw_fd()), buffer.as_mut_ptr(), buffer.len() as u32);
             read.flags(libc::MSG_DONTWAIT).build()
@@ -124,8 +118,7 @@ mod tests {
         let Ok(mut ring) = Ring::open() else { return };
         let [(full, _far), (other, mut far), _] = pairs();
         let large = vec![7; 16 << 20];
-        let counts =
-            ring.send([(full.as_fd(), &large[..]), (full.as_fd(), b"x"), (other.as_fd(), b"hi")].into_iter());
+        let counts = ring.send([(full.as_fd(), &large[..]), (full.as_fd(), b"x"), (other.as_fd(), b"hi")].into_iter());
         assert!((1..large.len()).contains(&counts[0]) && counts[1..3] == [0, 2], "{counts:?}");
         let mut got = [0; 2];
         far.read_exact(&mut got).expect("they were sent");

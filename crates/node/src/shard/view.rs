@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use broker::linked::FilterPage;
-use broker::replicated::Replica;
+use broker::replica::Replica;
+use broker::routing::linked::FilterPage;
 use broker::stats::Gauges;
 use broker::{ClientListFields, Shard, SubscriptionInfo};
 use mqtt::Now;
@@ -66,10 +66,8 @@ impl ShardView<'_> {
         mut matches: impl FnMut(&ClientListFields<'_>) -> bool,
     ) -> (Vec<IndexEntry>, Option<u32>) {
         let (mut found, next) = self.shard.scan_clients(from, INDEX_STEP, &mut matches);
-        let (absent, further) = self
-            .replica
-            .map(|replica| replica.scan_clients(from, INDEX_STEP, &mut matches))
-            .unwrap_or_default();
+        let (absent, further) =
+            self.replica.map(|replica| replica.scan_clients(from, INDEX_STEP, &mut matches)).unwrap_or_default();
         found.extend(absent);
         (found, next.or(further))
     }
@@ -85,9 +83,7 @@ impl ShardView<'_> {
 
     /// Returns the subscriptions of the listed clients that are on this shard.
     pub fn subscriptions(self, ids: &[Arc<str>]) -> Vec<SubscriptionInfo> {
-        let of = |id: &Arc<str>| {
-            self.shard.client_subscriptions(id).or_else(|| self.replica?.client_subscriptions(id))
-        };
+        let of = |id: &Arc<str>| self.shard.client_subscriptions(id).or_else(|| self.replica?.client_subscriptions(id));
         ids.iter().filter_map(of).flatten().collect()
     }
 

@@ -53,9 +53,7 @@ impl WakeTimer {
             it_value: libc::timespec { tv_sec, tv_nsec: wait.subsec_nanos() as _ },
         };
         // SAFETY: the kernel reads `once` during the call, and accepts null for the old value.
-        unsafe {
-            libc::timerfd_settime(self.timer.as_raw_fd(), 0, &raw const once, std::ptr::null_mut()) == 0
-        }
+        unsafe { libc::timerfd_settime(self.timer.as_raw_fd(), 0, &raw const once, std::ptr::null_mut()) == 0 }
     }
 }
 

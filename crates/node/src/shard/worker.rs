@@ -45,8 +45,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use auth::{Ban, Kind};
-use broker::routes::Destination;
-use broker::slots::{Slots, page_slots};
+use broker::collections::slots::{Slots, page_slots};
+use broker::routing::routes::Destination;
 use broker::{ConnId, ConnectionEndCause, Effects as _, PacketInput, Pressure, Shard, ShardConfig};
 use mio::{Events, Interest, Poll, Token};
 use mqtt::packet::{Packet, kind};
@@ -222,8 +222,7 @@ impl Worker {
         // If the timer cannot be created, each poll uses a timeout instead.
         let mut timer = WakeTimer::open(self.poll.registry(), WAKE).ok();
         while !self.stopping {
-            let wait =
-                if has_more || !self.inbox.may_sleep() { Some(Duration::ZERO) } else { self.poll_timeout() };
+            let wait = if has_more || !self.inbox.may_sleep() { Some(Duration::ZERO) } else { self.poll_timeout() };
             let wait = wait.filter(|wait| !timer.as_mut().is_some_and(|timer| timer.wakes_within(*wait)));
             if let Err(error) = self.poll.poll(&mut events, wait)
                 && error.kind() != io::ErrorKind::Interrupted
@@ -304,9 +303,9 @@ impl Worker {
         }
         self.replicate(now);
         self.store_sessions(now);
-        self.effects.notes.extend(
-            self.effects.lanes.take_completed_flushes().into_iter().map(ShardNotification::LanesFlushed),
-        );
+        self.effects
+            .notes
+            .extend(self.effects.lanes.take_completed_flushes().into_iter().map(ShardNotification::LanesFlushed));
         self.flush(now);
         if !self.bulk.links.is_empty() {
             self.resume_paced_publishers(now);
@@ -329,10 +328,7 @@ impl Worker {
 
     fn work_done(&self) -> u64 {
         let stats = self.shard.stats();
-        BulkScheduler::work_units(
-            stats.messages_received + stats.messages_sent,
-            self.effects.traffic.bytes_received,
-        )
+        BulkScheduler::work_units(stats.messages_received + stats.messages_sent, self.effects.traffic.bytes_received)
     }
 
     fn receive_messages(&mut self, now: Now) {
@@ -429,9 +425,7 @@ impl Worker {
     fn apply_peer_change(&mut self, change: PeerChange, now: Now) {
         let (shard, fx) = (&mut self.shard, &mut self.effects);
         match change {
-            PeerChange::Claim { peer, client, stamp } => {
-                shard.handle_peer_claim(peer, &client, stamp, now, fx)
-            }
+            PeerChange::Claim { peer, client, stamp } => shard.handle_peer_claim(peer, &client, stamp, now, fx),
             PeerChange::Release { peer, client } => shard.handle_peer_release(peer, &client, now),
             PeerChange::Masked(peer, absence) => {
                 fx.lanes.handle_peer_down(peer, absence);

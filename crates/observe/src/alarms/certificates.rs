@@ -31,11 +31,7 @@ pub async fn watch(control: ControlHandle, in_use: impl Fn() -> Vec<Certificate>
             let name = format!("certificate_expires/{user}");
             control.deactivate_alarm(&name);
             if due > 0 {
-                control.activate_alarm(
-                    &name,
-                    json!({ "expires_at": end / 1000 }),
-                    expiry_message(&user, end, due),
-                );
+                control.activate_alarm(&name, json!({ "expires_at": end / 1000 }), expiry_message(&user, end, due));
             }
         }
         tokio::time::sleep(CHECK_EVERY).await;
@@ -65,11 +61,7 @@ mod tests {
     fn a_certificate_is_reported_30_and_7_days_before_its_end_and_after_it() {
         let now = 100 * DAY_MS;
         for (days_left, due) in [(31, 0), (30, 1), (8, 1), (7, 2), (1, 2), (0, 3), (-1, 3)] {
-            assert_eq!(
-                warnings_due(now.saturating_add_signed(days_left * DAY_MS as i64), now),
-                due,
-                "{days_left}"
-            );
+            assert_eq!(warnings_due(now.saturating_add_signed(days_left * DAY_MS as i64), now), due, "{days_left}");
         }
     }
 }

@@ -28,8 +28,7 @@ pub async fn watch(node: &Node) {
         if node.shared.has_peers.load(Ordering::Relaxed) {
             node.control.tell(ControlCommand::LaneLags(node.ask_all(ShardCommand::LaneLags).await.concat()));
         }
-        let watches_clients =
-            node.settings().listeners.iter().any(|listener| listener.zone.conn_congestion_alarm);
+        let watches_clients = node.settings().listeners.iter().any(|listener| listener.zone.conn_congestion_alarm);
         if watches_clients || !congested.is_empty() {
             check_clients(&mut congested, &node.shards, &node.control).await;
         }
@@ -39,9 +38,7 @@ pub async fn watch(node: &Node) {
 /// `full` has the listeners with an alarm. An alarm ends only when 1 % of the connections are free, so that it does not
 /// flap.
 fn check_listeners(full: &mut BTreeSet<Arc<String>>, listeners: &Listeners, control: &ControlHandle) {
-    for removed in
-        full.extract_if(.., |id| listeners.all_with_status().all(|(listener, _)| listener.id != *id))
-    {
+    for removed in full.extract_if(.., |id| listeners.all_with_status().all(|(listener, _)| listener.id != *id)) {
         control.deactivate_alarm(&format!("listener_full/{removed}"));
     }
     for (listener, is_open) in listeners.all_with_status() {
@@ -49,11 +46,7 @@ fn check_listeners(full: &mut BTreeSet<Arc<String>>, listeners: &Listeners, cont
         if is_open && current >= max {
             full.insert(id.clone());
             let message = format!("{id} has reached max_connections ({max}) and refuses new clients");
-            control.activate_alarm(
-                &format!("listener_full/{id}"),
-                json!({ "max_connections": max }),
-                message,
-            );
+            control.activate_alarm(&format!("listener_full/{id}"), json!({ "max_connections": max }), message);
         } else if (!is_open || current < max - max / 100) && full.remove(id) {
             control.deactivate_alarm(&format!("listener_full/{id}"));
         }

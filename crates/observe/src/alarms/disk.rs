@@ -31,8 +31,7 @@ pub async fn watch(store: Store, disk: Disk, data_dir: PathBuf, control: Control
             control.activate_alarm("store_damaged", details, describe_damage(&damage));
         }
         let mut write_error = disk.write_error();
-        let is_full =
-            || rustix::fs::statvfs(&data_dir).is_ok_and(|fs| fs.f_bavail * fs.f_frsize < FULL_BYTES);
+        let is_full = || rustix::fs::statvfs(&data_dir).is_ok_and(|fs| fs.f_bavail * fs.f_frsize < FULL_BYTES);
         let mut sync_error = disk.take_sync_error();
         if sync_error.take_if(|_| is_full()).is_some() {
             write_error.get_or_insert_with(|| "No space left on device".into());
@@ -82,7 +81,8 @@ fn describe_damage(damage: &Damage) -> String {
     let files: Vec<_> = damage.files.iter().map(|file| file.display().to_string()).collect();
     let files = files.join(", ");
     let kinds = record_kind_names(damage.spaces.as_deref());
-    let peers = "Other members of the cluster supply theirs, except delayed messages and sessions, which only this node has";
+    let peers =
+        "Other members of the cluster supply theirs, except delayed messages and sessions, which only this node has";
     let found = if kinds.is_empty() {
         format!("The record store was damaged ({files}) and is mended. No record is missing")
     } else if damage.only_last_write {
@@ -133,9 +133,7 @@ mod tests {
         assert!(text.ends_with("The damaged parts are in /data/backup/1-store"), "{text}");
         let text = describe_damage(&damage(None, true));
         assert!(
-            text.contains(
-                "delayed messages, messages and subscriptions of sessions, users, bans and rights of its"
-            ),
+            text.contains("delayed messages, messages and subscriptions of sessions, users, bans and rights of its"),
             "{text}"
         );
         for nothing in [&[][..], &["rest"]] {

@@ -51,8 +51,7 @@ async fn watch_memory(settings: HostAlarms, control: &ControlHandle) {
         tokio::time::sleep(settings.mem_check_interval).await;
         let (total, used) = host::memory_in_use();
         // A container with a limit cannot use the rest of the host's memory.
-        let of_group =
-            groups.lowest_limit(total).and_then(|(group, limit)| Some((limit, group.used_bytes()?)));
+        let of_group = groups.lowest_limit(total).and_then(|(group, limit)| Some((limit, group.used_bytes()?)));
         let (total, used) = of_group.unwrap_or((total, used));
         let usage = used as f64 * 100.0 / total.max(1) as f64;
         if usage > high {

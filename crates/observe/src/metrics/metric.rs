@@ -104,12 +104,11 @@ impl Values {
                 }
             }
             Values::Series(series) => {
-                let escaped =
-                    |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
+                let escaped = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
                 for (own, values) in series {
-                    let labels = own.iter().fold(labels.to_owned(), |all, (label, text)| {
-                        format!("{all}{label}=\"{}\",", escaped(text))
-                    });
+                    let labels = own
+                        .iter()
+                        .fold(labels.to_owned(), |all, (label, text)| format!("{all}{label}=\"{}\",", escaped(text)));
                     values.write_to(name, &labels, out);
                 }
             }

@@ -75,8 +75,7 @@ impl Snapshot {
         let active = ROWS.iter().map(|row| (row.alarm, f64::from(u8::from(self.problems.contains(&row)))));
         let help = "1 while the node has this alarm, which affects clients or data; otherwise 0.";
         all.push(Metric::new("problems", Kind::Gauge, help, Values::Labelled("alarm", active.collect())));
-        let count =
-            |reason: DropReason| (reason.short_name(), self.drops.get(&reason).copied().unwrap_or(0) as f64);
+        let count = |reason: DropReason| (reason.short_name(), self.drops.get(&reason).copied().unwrap_or(0) as f64);
         let help = "Messages that were dropped or refused although a subscriber may want them.";
         let values = Values::Labelled("reason", DropReason::with_alarm().map(count).collect());
         all.push(Metric::new("messages.undelivered", Kind::Counter, help, values));
@@ -113,8 +112,7 @@ impl Snapshot {
     }
 
     fn add_replica(&self, all: &mut Vec<Metric>) {
-        let replica =
-            self.replica.clone().unwrap_or(ReplicaStatus { has_quorum: true, ..ReplicaStatus::default() });
+        let replica = self.replica.clone().unwrap_or(ReplicaStatus { has_quorum: true, ..ReplicaStatus::default() });
         for (name, kind, value, help) in [
             ("count", Kind::Gauge, replica.sessions, "Sessions on a quorum of disks, in the whole cluster."),
             ("queued", Kind::Gauge, replica.queued, "Messages that wait in them or are not acknowledged."),
@@ -124,12 +122,7 @@ impl Snapshot {
                 replica.dropped,
                 "Messages dropped from the full queues of absent clients while this node led.",
             ),
-            (
-                "no_quorum",
-                Kind::Gauge,
-                u64::from(!replica.has_quorum),
-                "1 while this node cannot write to them.",
-            ),
+            ("no_quorum", Kind::Gauge, u64::from(!replica.has_quorum), "1 while this node cannot write to them."),
             ("leader", Kind::Gauge, u64::from(replica.role == Role::Leader), "1 on the leader of their log."),
             ("term", Kind::Gauge, replica.term, "Grows with each election of a leader."),
             ("voters", Kind::Gauge, replica.voters.len() as u64, "Nodes whose disks count for the quorum."),
@@ -147,23 +140,14 @@ impl Snapshot {
                 "Size of the files of the replica: queued messages, log and checkpoints.",
             ),
         ] {
-            all.push(Metric::new(
-                format!("sessions.replicated.{name}"),
-                kind,
-                help,
-                Values::One(value as f64),
-            ));
+            all.push(Metric::new(format!("sessions.replicated.{name}"), kind, help, Values::One(value as f64)));
         }
     }
 
     fn add_replica_sizes(&self, all: &mut Vec<Metric>) {
         let replica = self.replica.clone().unwrap_or_default();
         for (name, value, help) in [
-            (
-                "disk_free_bytes",
-                replica.disk_free_bytes.unwrap_or(0),
-                "Free space on the disk of these files.",
-            ),
+            ("disk_free_bytes", replica.disk_free_bytes.unwrap_or(0), "Free space on the disk of these files."),
             (
                 "queued_bytes",
                 replica.queued_bytes,
@@ -204,16 +188,8 @@ impl Snapshot {
     fn add_counters(&self, all: &mut Vec<Metric>) {
         let stats = &self.stats;
         let derived = [
-            (
-                "client.auth.success.anonymous",
-                "The same as client.auth.anonymous.",
-                stats.client_auth_anonymous,
-            ),
-            (
-                "client.authenticate",
-                "Logins that were checked.",
-                stats.client_auth_success + stats.client_auth_failure,
-            ),
+            ("client.auth.success.anonymous", "The same as client.auth.anonymous.", stats.client_auth_anonymous),
+            ("client.authenticate", "Logins that were checked.", stats.client_auth_success + stats.client_auth_failure),
             (
                 "client.check_acl",
                 "ACL checks, without answers from the cache.",
@@ -221,11 +197,7 @@ impl Snapshot {
             ),
             ("lanes.bytes_received", "Bytes of messages from other nodes.", self.lanes.bytes_received),
             ("lanes.bytes_sent", "Bytes of messages to other nodes.", self.lanes.bytes_sent),
-            (
-                "messages.dropped.expired",
-                "The same as delivery.dropped.expired.",
-                stats.delivery_dropped_expired,
-            ),
+            ("messages.dropped.expired", "The same as delivery.dropped.expired.", stats.delivery_dropped_expired),
         ];
         let mut counters: Vec<_> = stats.named().chain(self.traffic.named()).chain(derived).collect();
         counters.sort_unstable_by_key(|(name, ..)| *name);
@@ -260,22 +232,14 @@ impl Snapshot {
                 self.lanes.bytes_waiting as f64,
                 "Bytes of messages that other nodes have not acknowledged.",
             ),
-            (
-                "disk.bytes_waiting",
-                self.disk_bytes_waiting as f64,
-                "Bytes of records that wait for the disk.",
-            ),
+            ("disk.bytes_waiting", self.disk_bytes_waiting as f64, "Bytes of records that wait for the disk."),
             (
                 "disk.failing",
                 f64::from(u8::from(self.is_disk_failing)),
                 "1 while the disk takes no records, otherwise 0.",
             ),
             ("sessions.stored", self.gauges.sessions_stored as f64, "Sessions on the disk of the node."),
-            (
-                "sessions.log_bytes",
-                self.gauges.session_log_bytes as f64,
-                "Size of the log of these sessions.",
-            ),
+            ("sessions.log_bytes", self.gauges.session_log_bytes as f64, "Size of the log of these sessions."),
             ("alarms.active", self.cluster.alarms as f64, "Active alarms."),
             ("uptime_seconds", self.cluster.uptime.as_secs_f64(), "Time since the start of the process."),
         ] {
@@ -301,9 +265,7 @@ impl Snapshot {
     fn add_back_ends(&self, all: &mut Vec<Metric>) {
         type BackEndValueFn = fn(&BackEndMetrics) -> f64;
         let rows: [(&str, Kind, &str, BackEndValueFn); 5] = [
-            ("back_end.questions", Kind::Counter, "Authentication and ACL requests.", |of| {
-                of.requests as f64
-            }),
+            ("back_end.questions", Kind::Counter, "Authentication and ACL requests.", |of| of.requests as f64),
             ("back_end.errors", Kind::Counter, "Requests without an answer.", |of| of.errors as f64),
             ("back_end.answer_seconds", Kind::Counter, "Time that the answers have taken together.", |of| {
                 of.microseconds as f64 / 1e6
@@ -366,8 +328,7 @@ and so has [an evacuation](../guide/draining.md#progress).
             let label = match &metric.values {
                 Values::Labelled(label, values) => {
                     let words: Vec<_> = values.iter().map(|(word, _)| format!("`{word}`")).collect();
-                    let words =
-                        if words.is_empty() { String::new() } else { format!(": {}", words.join(", ")) };
+                    let words = if words.is_empty() { String::new() } else { format!(": {}", words.join(", ")) };
                     format!(" By `{label}`{words}.")
                 }
                 _ => String::new(),
@@ -389,10 +350,8 @@ and so has [an evacuation](../guide/draining.md#progress).
     #[test]
     fn prometheus_finds_every_metric_of_4_4_under_its_name_and_type_and_each_only_once() {
         let all = Snapshot::default().metrics(&mut BTreeMap::new());
-        let mut names: Vec<_> = all
-            .iter()
-            .map(|metric| format!("{} {}", metric.prometheus_name(), metric.prometheus_type()))
-            .collect();
+        let mut names: Vec<_> =
+            all.iter().map(|metric| format!("{} {}", metric.prometheus_name(), metric.prometheus_type())).collect();
         for line in OF_4_4.lines() {
             assert!(names.iter().any(|name| name == line), "{line} is missing");
         }
@@ -409,8 +368,7 @@ and so has [an evacuation](../guide/draining.md#progress).
         snapshot.metrics(&mut peaks);
         snapshot.retained = 2;
         let all = snapshot.metrics(&mut peaks);
-        let value =
-            |name: &str| all.iter().find(|metric| metric.name == name).map(|metric| metric.values.clone());
+        let value = |name: &str| all.iter().find(|metric| metric.name == name).map(|metric| metric.values.clone());
         assert_eq!(value("retained.count"), Some(Values::One(2.0)));
         assert_eq!(value("retained.max"), Some(Values::One(5.0)));
     }

@@ -67,11 +67,9 @@ impl<'a> OtlpEndpoint<'a> {
                 ExportOutcome::Partial => {
                     tracing::warn!(url, why, "the receiver of OpenTelemetry reports a partial success")
                 }
-                ExportOutcome::Rejected => tracing::warn!(
-                    url,
-                    why,
-                    "the receiver of OpenTelemetry takes nothing; the data is dropped"
-                ),
+                ExportOutcome::Rejected => {
+                    tracing::warn!(url, why, "the receiver of OpenTelemetry takes nothing; the data is dropped")
+                }
                 ExportOutcome::Retry => {
                     tracing::warn!(url, why, "the receiver of OpenTelemetry takes nothing")
                 }
@@ -98,12 +96,7 @@ impl<'a> OtlpEndpoint<'a> {
             let body = answer.body(ANSWER_BYTES_MAX).await.unwrap_or_default();
             partial_success(&body).map_or((ExportOutcome::Accepted, why), |why| (ExportOutcome::Partial, why))
         } else if RETRYABLE.contains(&answer.status().as_u16()) {
-            self.pause(
-                answer
-                    .headers()
-                    .get("retry-after")
-                    .and_then(|value| http::parse_retry_after(value.as_bytes())),
-            );
+            self.pause(answer.headers().get("retry-after").and_then(|value| http::parse_retry_after(value.as_bytes())));
             (ExportOutcome::Retry, why)
         } else {
             (ExportOutcome::Rejected, why)

@@ -71,9 +71,7 @@ fn write_queued_lines(file: File, lines: &Receiver<String>, dropped: &AtomicU64)
         }
         match dropped.swap(0, Ordering::Relaxed) {
             0 => {}
-            count => {
-                writeln!(out, "{count} lines are missing: they came faster than they could be written.")?
-            }
+            count => writeln!(out, "{count} lines are missing: they came faster than they could be written.")?,
         }
         out.flush()?;
     }

@@ -172,8 +172,7 @@ mod tests {
 
     #[test]
     fn valid_and_invalid_packets_are_shown_without_secrets() {
-        let connect =
-            b"\x10\x2a\0\x04MQTT\x05\xc2\0\x3c\x0b\x15\0\x01m\x16\0\x04keep\0\x01c\0\x01u\0\x04pass";
+        let connect = b"\x10\x2a\0\x04MQTT\x05\xc2\0\x3c\x0b\x15\0\x01m\x16\0\x04keep\0\x01c\0\x01u\0\x04pass";
         let mut connect = connect.to_vec();
         connect[1] = connect.len() as u8 - 2;
         let valid = text(Version::V5, &connect);

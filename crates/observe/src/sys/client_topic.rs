@@ -44,10 +44,7 @@ mod tests {
             ("\u{fdd0}\u{ffff}\u{10fffe}", "%EF%B7%90%EF%BF%BF%F4%8F%BF%BE"),
             (&"/".repeat(101), &"%2F".repeat(101)),
         ] {
-            assert_eq!(
-                client_topic("n@h", id, "connected"),
-                format!("$SYS/brokers/n@h/clients/{level}/connected")
-            );
+            assert_eq!(client_topic("n@h", id, "connected"), format!("$SYS/brokers/n@h/clients/{level}/connected"));
         }
     }
 

@@ -45,13 +45,7 @@ impl Observer for PresenceObserver {
     }
 }
 
-fn publish_presence_event(
-    node: &Node,
-    about: &ClientInfo,
-    port: u16,
-    cause: Option<ConnectionEndCause>,
-    qos: QoS,
-) {
+fn publish_presence_event(node: &Node, about: &ClientInfo, port: u16, cause: Option<ConnectionEndCause>, qos: QoS) {
     let mut payload = json!({
         "clientid": about.client_id,
         "username": about.username.as_deref().unwrap_or("undefined"),

@@ -57,20 +57,13 @@ impl Pipeline {
             outcomes[0] = Outcome::Retry("the sink has made no attempt".into());
         }
         if let Some(scan) = self.scan.take_if(|scan| scan.is_in_flight && scan.stream == stream) {
-            self.end_scan_attempt(
-                scan,
-                (numbers[0], batch.records.remove(0)),
-                outcomes.remove(0),
-                attempt,
-                out,
-            );
+            self.end_scan_attempt(scan, (numbers[0], batch.records.remove(0)), outcomes.remove(0), attempt, out);
             return self.make_room(out);
         }
         // The streams are set aside, so that one of them and the machine can be changed together.
         let mut streams = std::mem::take(&mut self.streams);
         let by_lane = self.limits.order == KeyOrdering::ByLane;
-        if let (true, StreamId::Main(_), [Outcome::Failed(_) | Outcome::Blocked(_)]) =
-            (by_lane, stream, &outcomes[..])
+        if let (true, StreamId::Main(_), [Outcome::Failed(_) | Outcome::Blocked(_)]) = (by_lane, stream, &outcomes[..])
         {
             // Only the failed record leaves the lane now. Later records of its key are moved when they reach the front of
             // the lane.
@@ -106,9 +99,7 @@ impl Pipeline {
                 (suspects, last_suspect) = (suspects + 1, number);
             }
             next = match (next, step) {
-                (NextStep::BackOff, _) | (_, NextStep::Skipped) | (NextStep::Search, NextStep::Answered) => {
-                    next
-                }
+                (NextStep::BackOff, _) | (_, NextStep::Skipped) | (NextStep::Search, NextStep::Answered) => next,
                 _ => step,
             };
         }
@@ -134,8 +125,7 @@ impl Pipeline {
             NextStep::Answered => (stream.failures, stream.is_stuck) = (0, false),
             NextStep::GivenUp | NextStep::RepeatAt(_) => (stream.failures, stream.is_stuck) = (0, by_key),
             NextStep::BackOff => {
-                let is_own_fault =
-                    stream.suspicion.is_some() && self.health.has_recent_passed_probe(time.now);
+                let is_own_fault = stream.suspicion.is_some() && self.health.has_recent_passed_probe(time.now);
                 if stream.failures == 0 && !is_own_fault {
                     self.health.record_new_failure();
                 }
@@ -148,9 +138,7 @@ impl Pipeline {
         }
         stream.phase = match step {
             // The back-off counts from the start of the attempt, so it includes any wait for a timeout.
-            NextStep::BackOff => {
-                Phase::Retrying(sent.plus(self.health.back_off_ms(stream.failures)).max(time.now))
-            }
+            NextStep::BackOff => Phase::Retrying(sent.plus(self.health.back_off_ms(stream.failures)).max(time.now)),
             NextStep::RepeatAt(at) => Phase::Retrying(at),
             NextStep::Search => Phase::Retrying(time.now),
             NextStep::Answered | NextStep::GivenUp | NextStep::Skipped => {
@@ -215,8 +203,7 @@ impl Pipeline {
                     is_blocked,
                     waiting: stream.count(),
                     has_room,
-                    is_spared: has_room
-                        && self.would_evict_recent_letter(record.memory_bytes() + cause.len() as u64),
+                    is_spared: has_room && self.would_evict_recent_letter(record.memory_bytes() + cause.len() as u64),
                     sent,
                     now: time.now,
                     patience_ms,

@@ -62,10 +62,7 @@ impl Pipeline {
     }
 
     fn record_inconclusive_scan(&mut self, scan: &LookaheadScan) {
-        self.health
-            .stall
-            .iter_mut()
-            .for_each(|stall| stall.record_inconclusive_scan(scan.began, scan.failed_at));
+        self.health.stall.iter_mut().for_each(|stall| stall.record_inconclusive_scan(scan.began, scan.failed_at));
     }
 
     pub(super) fn end_scan_attempt(

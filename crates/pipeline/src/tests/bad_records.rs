@@ -82,10 +82,8 @@ impl World {
 
     fn with(order: KeyOrdering, lanes: usize, window: Option<u64>, ttl_ms: Option<u64>) -> World {
         let capacity = window.map_or(Capacity::Buffer(1 << 30), Capacity::Window);
-        let options =
-            Options { capacity, ttl_ms, batch_size: 100, keeps_dead_letters: false, ..super::OPTIONS };
-        let limits =
-            SinkLimits { lanes, batch_max: if order == KeyOrdering::ByKey { 1 } else { 100 }, order };
+        let options = Options { capacity, ttl_ms, batch_size: 100, keeps_dead_letters: false, ..super::OPTIONS };
+        let limits = SinkLimits { lanes, batch_max: if order == KeyOrdering::ByKey { 1 } else { 100 }, order };
         let (stored, attempts, fates, last_of_key) = Default::default();
         let machine = Pipeline::new(options, limits, 7);
         World {
@@ -161,10 +159,7 @@ impl World {
             other => other,
         };
         for record in batch.records.iter().filter(|_| outcome == Outcome::Delivered) {
-            assert!(
-                self.last_of_key.insert(record.key, number(record)) < Some(number(record)),
-                "the order of a key"
-            );
+            assert!(self.last_of_key.insert(record.key, number(record)) < Some(number(record)), "the order of a key");
             assert!(self.limits.order == KeyOrdering::ByKey || batch.lane == self.limits.lane_of(record));
             self.fates[number(record)].delivered = Some(self.now + took);
         }
@@ -180,11 +175,8 @@ impl World {
             self.fates.iter().filter(|it| it.kind != Kind::Good).map(|it| it.key),
         );
         for fate in &self.fates {
-            let (end, other) = if fate.kind == Kind::Good {
-                (fate.delivered, fate.rejected)
-            } else {
-                (fate.rejected, fate.delivered)
-            };
+            let (end, other) =
+                if fate.kind == Kind::Good { (fate.delivered, fate.rejected) } else { (fate.rejected, fate.delivered) };
             let limit = if bad_keys.contains(&fate.key) { dead_letter_ms } else { healthy_ms };
             let is_in_time = end.is_some_and(|end| end - fate.created <= limit);
             assert!(is_in_time && other.is_none(), "{fate:?} with {:?}", self.limits);
@@ -199,8 +191,7 @@ impl World {
 
 #[test]
 fn a_bad_record_ends_in_time_without_other_traffic_and_with_one_lane() {
-    for (order, kind) in ORDERS.into_iter().flat_map(|order| [(order, Kind::Refused), (order, Kind::Hanging)])
-    {
+    for (order, kind) in ORDERS.into_iter().flat_map(|order| [(order, Kind::Refused), (order, Kind::Hanging)]) {
         for place in [0, 1, 70, 99] {
             let mut world = World::new(order, 1);
             (0..100).for_each(|at| world.push(1, if at == place { kind } else { Kind::Good }));
@@ -229,9 +220,7 @@ fn five_of_37_devices_with_refused_records_delay_no_other() {
 fn a_hanging_record_delays_other_keys_only_until_it_has_failed_alone() {
     let mut world = World::new(KeyOrdering::ByLane, 1);
     for second in 0..40 {
-        (0..20).for_each(|key| {
-            world.push(key, if (second, key) == (0, 7) { Kind::Hanging } else { Kind::Good })
-        });
+        (0..20).for_each(|key| world.push(key, if (second, key) == (0, 7) { Kind::Hanging } else { Kind::Good }));
         world.run(1_000);
     }
     world.check(DEAD_LETTER_MS, 2 * TIME_OUT_MS + HEALTHY_MS);
@@ -321,8 +310,7 @@ fn a_receiver_that_only_passes_its_probes_gets_few_records_rejected() {
 fn an_outage_that_passes_for_bad_records_overflows_no_dead_letters() {
     for (order, keys) in ORDERS.into_iter().flat_map(|order| [(order, 1), (order, 3_000)]) {
         let mut world = World::new(order, 8);
-        let options =
-            Options { capacity: Capacity::Buffer(1 << 30), keeps_dead_letters: true, ..super::OPTIONS };
+        let options = Options { capacity: Capacity::Buffer(1 << 30), keeps_dead_letters: true, ..super::OPTIONS };
         (world.machine, world.state) = (Pipeline::new(options, world.limits, 7), State::Deceptive);
         (0..3_000).for_each(|at| world.push(at % keys, Kind::Good));
         world.run(120_000);
@@ -345,9 +333,7 @@ fn the_records_behind_a_bad_one_do_not_expire_with_it() {
 
 #[test]
 fn an_operator_skips_the_oldest_record_also_during_its_attempt() {
-    for (order, state) in
-        ORDERS.into_iter().flat_map(|order| [(order, State::Closed), (order, State::Frozen)])
-    {
+    for (order, state) in ORDERS.into_iter().flat_map(|order| [(order, State::Closed), (order, State::Frozen)]) {
         let mut world = World::new(order, 2);
         assert!(!world.machine.skip_oldest());
         world.state = state;
@@ -386,11 +372,7 @@ fn random_traffic_loses_nothing_keeps_its_order_and_delays_no_healthy_key() {
             }
             world.run(100_000);
             world.check(DEAD_LETTER_MS, HEALTHY_MS);
-            outage(
-                &mut world,
-                [State::Away, State::Sick, State::Frozen, State::Closed][below(4) as usize],
-                below(200),
-            );
+            outage(&mut world, [State::Away, State::Sick, State::Frozen, State::Closed][below(4) as usize], below(200));
         }
     }
 }

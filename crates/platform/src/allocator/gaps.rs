@@ -30,12 +30,7 @@ type Visitor = extern "C" fn(*const c_void, &HeapArea, *mut c_void, usize, &mut 
 // The two functions below are declared in `mimalloc.h`, but are missing from the Rust bindings.
 unsafe extern "C" {
     fn mi_theap_get_default() -> *mut c_void;
-    fn mi_theap_visit_blocks(
-        heap: *const c_void,
-        all_blocks: bool,
-        visitor: Visitor,
-        gaps: &mut HeapGaps,
-    ) -> bool;
+    fn mi_theap_visit_blocks(heap: *const c_void, all_blocks: bool, visitor: Visitor, gaps: &mut HeapGaps) -> bool;
 }
 
 /// The unused page ends and free blocks found by a heap walk. It has a fixed size, as the walk must not allocate.
@@ -79,13 +74,7 @@ fn reclaim_abandoned_pages() {
     }
 }
 
-extern "C" fn visit(
-    _: *const c_void,
-    area: &HeapArea,
-    _: *mut c_void,
-    _: usize,
-    gaps: &mut HeapGaps,
-) -> bool {
+extern "C" fn visit(_: *const c_void, area: &HeapArea, _: *mut c_void, _: usize, gaps: &mut HeapGaps) -> bool {
     if area.committed < area.reserved && gaps.ends < CALLS_MAX {
         gaps.ends += 1;
         // SAFETY: the end of the page has no blocks yet, only bytes of a former page. No other thread creates blocks there.

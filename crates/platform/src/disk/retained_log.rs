@@ -238,10 +238,7 @@ impl RetainedLog {
     }
 
     /// Hands the next records of the checkpoint to `commit`.
-    pub(super) fn copy_next_records(
-        &mut self,
-        mut commit: impl FnMut(&Space, Vec<Record>) -> Result<(), StoreError>,
-    ) {
+    pub(super) fn copy_next_records(&mut self, mut commit: impl FnMut(&Space, Vec<Record>) -> Result<(), StoreError>) {
         for _ in 0..=std::mem::take(&mut self.appended_bytes).min(LOG_BYTES as usize) / STEP_BYTES {
             let Some(mut walk) = self.checkpoint.clone().filter(|walk| !walk.is_complete) else { return };
             let records = walk.next_records(&*self.memory.read());

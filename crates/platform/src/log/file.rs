@@ -18,12 +18,10 @@ pub(super) struct LogFile {
 impl LogFile {
     /// Opens the log file that was written last. `rotation` is the maximum file size in bytes and the number of files.
     pub(super) fn open(base: &Path, rotation: Option<(u64, u32)>) -> io::Result<Self> {
-        let name_path =
-            |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", base.display()));
+        let name_path = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", base.display()));
         let number = rotation.map_or(0, |(_, count)| newest_file_number(base, count));
         let opened = base.parent().map_or(Ok(()), super::make_dir);
-        let out = match opened.and_then(|()| open_for_append(&numbered_path(base, number)).map_err(name_path))
-        {
+        let out = match opened.and_then(|()| open_for_append(&numbered_path(base, number)).map_err(name_path)) {
             // A full disk must not prevent the start. Log to `/dev/null` for now; later lines try to open the file again.
             Err(error) if super::is_disk_full(&error) => open_for_append(Path::new("/dev/null"))?,
             opened => opened?,
@@ -66,12 +64,8 @@ impl LogFile {
         let _ = self.out.flush();
         let next = self.number % count + 1;
         let path = numbered_path(&self.base, next);
-        let made = OpenOptions::new()
-            .create(true)
-            .write(true)
-            .truncate(true)
-            .open(&path)
-            .and_then(|_| open_for_append(&path));
+        let made =
+            OpenOptions::new().create(true).write(true).truncate(true).open(&path).and_then(|_| open_for_append(&path));
         // If the next file cannot be created, the log continues in the current file.
         if let Ok(file) = made {
             self.out = BufWriter::new(file);
@@ -96,8 +90,7 @@ fn open_for_append(path: &Path) -> io::Result<File> {
 
 /// Returns the number of the file that was written last, or 1 if there is none.
 fn newest_file_number(base: &Path, count: u32) -> u32 {
-    let written =
-        |number: u32| fs::metadata(numbered_path(base, number)).and_then(|found| found.modified()).ok();
+    let written = |number: u32| fs::metadata(numbered_path(base, number)).and_then(|found| found.modified()).ok();
     let known = (1..=count).filter_map(|number| Some((written(number)?, number)));
     known.max().map_or(1, |(_, number)| number)
 }

@@ -75,12 +75,11 @@ pub(super) fn format_text(level: Level, target: &str, fields: &Fields, chars_lim
     for (i, (name, value)) in fields.values.iter().enumerate() {
         let comma = if i == 0 && !body.is_empty() { "," } else { "" };
         let (Value::Text(value) | Value::Bare(value)) = value;
-        let value =
-            if value.is_empty() || value.contains([' ', '"', '=', ',']) || value.contains(char::is_control) {
-                format!("{value:?}")
-            } else {
-                value.clone()
-            };
+        let value = if value.is_empty() || value.contains([' ', '"', '=', ',']) || value.contains(char::is_control) {
+            format!("{value:?}")
+        } else {
+            value.clone()
+        };
         // Writing into a String cannot fail.
         let _ = write!(body, "{comma} {name}={}", truncate_chars(value, Some(FIELD_CHARS_MAX)));
     }
@@ -116,16 +115,12 @@ pub fn one_line(text: &str) -> String {
     if !text.contains(char::is_control) {
         return text.to_owned();
     }
-    text.chars()
-        .flat_map(|c| if c.is_control() { c.escape_default().collect::<Vec<_>>() } else { vec![c] })
-        .collect()
+    text.chars().flat_map(|c| if c.is_control() { c.escape_default().collect::<Vec<_>>() } else { vec![c] }).collect()
 }
 
 fn truncate_chars(text: String, chars_limit: Option<usize>) -> String {
     match chars_limit {
-        Some(limit) if text.chars().count() > limit => {
-            text.chars().take(limit).chain("...".chars()).collect()
-        }
+        Some(limit) if text.chars().count() > limit => text.chars().take(limit).chain("...".chars()).collect(),
         _ => text,
     }
 }
@@ -186,10 +181,9 @@ mod tests {
     fn long_fields_are_cut() {
         let long = Value::Text("\u{80} ".repeat(30_000));
         let fields = Fields { message: "m".into(), values: vec![("a", long.clone()), ("b", long)] };
-        for line in [
-            format_text(Level::Warning, "here", &fields, None),
-            format_json(Level::Warning, "here", &fields, None),
-        ] {
+        for line in
+            [format_text(Level::Warning, "here", &fields, None), format_json(Level::Warning, "here", &fields, None)]
+        {
             assert!(line.chars().count() < 2 * FIELD_CHARS_MAX + 100 && line.contains("b"), "{}", line.len());
         }
     }

@@ -111,8 +111,7 @@ mod tests {
     #[test]
     fn gaps_short_blocks_and_excess_are_refused() {
         let mut assembly = BlockAssembly::default();
-        let mut add =
-            |number, payload: &[u8]| assembly.add(Block { number, more: true, exponent: 0 }, payload, 40);
+        let mut add = |number, payload: &[u8]| assembly.add(Block { number, more: true, exponent: 0 }, payload, 40);
         assert_eq!(add(1, &[1; 16]), Err(code::INCOMPLETE));
         assert_eq!(add(0, &[0; 15]), Err(code::BAD_REQUEST));
         assert_eq!([add(0, &[0; 16]), add(1, &[1; 16]), add(1, &[1; 16])], [Ok(None), Ok(None), Ok(None)]);

@@ -70,13 +70,8 @@ impl Duplicates {
         if table.len() == table.capacity() && table.len() >= TABLE_ENTRIES_MAX / 2 {
             evict_oldest_entries(table, now);
         }
-        let entry = SeenMessage {
-            hash: key.hash,
-            tick: wrapping_millis(now),
-            port: key.port,
-            round: key.round as u8,
-            code,
-        };
+        let entry =
+            SeenMessage { hash: key.hash, tick: wrapping_millis(now), port: key.port, round: key.round as u8, code };
         table.entry(key.hash, |entry| entry.hash == key.hash, |entry| entry.hash).insert(entry);
         self.sweep_at.get_or_insert_with(|| now.plus(EXCHANGE_LIFETIME_MS));
     }
@@ -90,9 +85,7 @@ impl Duplicates {
 
     /// Makes the next copy of a message count as new.
     pub fn forget(&mut self, key: Key) {
-        if let Ok(entry) =
-            self.tables[usize::from(key.table)].find_entry(key.hash, |entry| entry.hash == key.hash)
-        {
+        if let Ok(entry) = self.tables[usize::from(key.table)].find_entry(key.hash, |entry| entry.hash == key.hash) {
             entry.remove();
         }
     }
@@ -105,9 +98,8 @@ impl Duplicates {
         let table = &mut self.tables[self.sweep_next];
         table.retain(|entry| entry.age_ms(now) <= EXCHANGE_LIFETIME_MS);
         table.shrink_to_fit(|entry| entry.hash);
-        let next = (1..=TABLES)
-            .map(|step| (self.sweep_next + step) % TABLES)
-            .find(|&index| self.tables[index].capacity() > 0);
+        let next =
+            (1..=TABLES).map(|step| (self.sweep_next + step) % TABLES).find(|&index| self.tables[index].capacity() > 0);
         (self.sweep_next, self.sweep_at) = (next.unwrap_or(0), next.map(|_| now.plus(SWEEP_INTERVAL_MS)));
     }
 
@@ -187,22 +179,15 @@ mod tests {
     fn a_duplicate_has_the_same_bytes_and_host_and_comes_in_time() {
         let mut memory = Duplicates::new(Seed([1; 16]));
         let key = |address: &str, datagram| memory.key(&Peer::plain(address.parse().unwrap(), 0), datagram);
-        let [first, moved, unverified, other] = [
-            key("10.0.0.1:1", b"a"),
-            key("10.0.0.1:2", b"a"),
-            key("10.0.0.2:1", b"a"),
-            key("10.0.0.1:1", b"b"),
-        ];
+        let [first, moved, unverified, other] =
+            [key("10.0.0.1:1", b"a"), key("10.0.0.1:2", b"a"), key("10.0.0.2:1", b"a"), key("10.0.0.1:1", b"b")];
         memory.remember(first, 7, Now(0));
         assert_eq!(
             [first, moved, unverified, other].map(|key| memory.find(key, Now(45_000))),
             [Some(7), Some(7), None, None]
         );
         assert_eq!([first, moved].map(|key| memory.find(key, Now(247_000))), [Some(7), None]);
-        assert_eq!(
-            [20_000, 65_535].map(|count| memory.find(first.with_message_count(count), Now(9))),
-            [Some(7), None]
-        );
+        assert_eq!([20_000, 65_535].map(|count| memory.find(first.with_message_count(count), Now(9))), [Some(7), None]);
         while let Some(at) = memory.wake_at() {
             memory.expire(at);
         }

@@ -77,9 +77,7 @@ impl Message {
             {
                 Message::parse(&[first & 0xF0, code::EMPTY, high, low])
             }
-            [ref head @ .., 0xFF] => {
-                Message::parse(head).ok().filter(|it| !it.needs_payload()).ok_or(refusal)
-            }
+            [ref head @ .., 0xFF] => Message::parse(head).ok().filter(|it| !it.needs_payload()).ok_or(refusal),
             _ => Err(refusal),
         })
     }
@@ -90,8 +88,7 @@ impl Message {
             code::PUT | code::CONTENT => true,
             // The only POST that needs no payload is the update of an LwM2M registration.
             code::POST => {
-                let segments =
-                    self.option_values(CoapOption::UriPath).flat_map(|it| it.split(|byte| *byte == b'/'));
+                let segments = self.option_values(CoapOption::UriPath).flat_map(|it| it.split(|byte| *byte == b'/'));
                 self.content_format().is_some()
                     || self.block_option(CoapOption::Block1).is_some()
                     || segments.filter(|it| !it.is_empty()).count() < 2
@@ -115,8 +112,7 @@ impl Message {
                 CoapOption::IfNoneMatch => 0,
                 _ => return Some(code::BAD_OPTION),
             };
-            (values.len() > 1 || values.iter().any(|value| value.len() > bytes_max))
-                .then_some(code::BAD_OPTION)
+            (values.len() > 1 || values.iter().any(|value| value.len() > bytes_max)).then_some(code::BAD_OPTION)
         })
     }
 
@@ -321,9 +317,8 @@ mod tests {
     fn long_messages_and_high_block_numbers_survive() {
         let header = Header { kind: Kind::Confirmable, code: code::PUT, id: 7, token: [1; 8].into() };
         let block = Block { number: 0xF_FFFF, more: true, exponent: 0 };
-        let message = Message::new(header)
-            .with_block(CoapOption::Block1, block)
-            .with_number(CoapOption::ContentFormat, 0);
+        let message =
+            Message::new(header).with_block(CoapOption::Block1, block).with_number(CoapOption::ContentFormat, 0);
         let read = Message::parse(&message.with_payload(&[9; 60_000]).encode()).unwrap();
         assert_eq!(
             (read.header, read.block_option(CoapOption::Block1), read.content_format()),

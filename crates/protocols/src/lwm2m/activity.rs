@@ -57,8 +57,7 @@ impl DeviceActivity {
         reply: ReplyTarget,
         turn: &mut DeviceEnvironment,
     ) {
-        if !self.receipts.has_capacity(turn)
-            || (operation != DeviceRequestKind::Send && turn.shared.storage.is_busy())
+        if !self.receipts.has_capacity(turn) || (operation != DeviceRequestKind::Send && turn.shared.storage.is_busy())
         {
             // A confirmable request is ignored, because there may be capacity when the device retransmits it.
             if request.header.kind == Kind::NonConfirmable {
@@ -78,12 +77,7 @@ impl DeviceActivity {
     }
 
     /// Handles an ACK, a reset or a response that is no duplicate. Returns false if nothing awaits it.
-    pub fn receive_response(
-        &mut self,
-        message: &Message,
-        reply: ReplyTarget,
-        turn: &mut DeviceEnvironment,
-    ) -> bool {
+    pub fn receive_response(&mut self, message: &Message, reply: ReplyTarget, turn: &mut DeviceEnvironment) -> bool {
         let Some(found) = self.inflight.find(message) else { return false };
         if !self.receipts.has_capacity(turn) {
             // Only a NON is lost for good. Retransmission brings every other kind of message again.
@@ -129,12 +123,8 @@ impl DeviceActivity {
     pub fn send_due_commands(&mut self, turn: &mut DeviceEnvironment) -> Now {
         self.inflight.send_deferred_request(turn);
         let next_command = self.queue.dispatch(&mut self.inflight, turn);
-        let times = [
-            next_command,
-            self.inflight.wake_at(),
-            self.receipts.wake_at(),
-            self.upload.as_ref().map(|it| it.until),
-        ];
+        let times =
+            [next_command, self.inflight.wake_at(), self.receipts.wake_at(), self.upload.as_ref().map(|it| it.until)];
         times.into_iter().flatten().fold(turn.endpoint.expires_at, Now::min)
     }
 
@@ -179,21 +169,17 @@ impl DeviceActivity {
         turn: &mut DeviceEnvironment,
     ) -> Result<(), RequestRefusal> {
         let joined = self.assemble_body(operation, request, turn);
-        let Some(body) =
-            joined.map_err(|code| (code, "a block is missing or cut, or the body is too long"))?
-        else {
+        let Some(body) = joined.map_err(|code| (code, "a block is missing or cut, or the body is too long"))? else {
             reply.send(code::CONTINUE, turn);
             return Ok(());
         };
         let settings = &turn.shared.settings;
         let (registration, report) = match operation {
-            DeviceRequestKind::Register => (
-                Registration::default().updated(request, &body, settings)?,
-                Some((DeviceTopic::Register, "register")),
-            ),
+            DeviceRequestKind::Register => {
+                (Registration::default().updated(request, &body, settings)?, Some((DeviceTopic::Register, "register")))
+            }
             DeviceRequestKind::Update => {
-                let is_reported =
-                    !body.is_empty() || settings.update_msg_publish_condition == UpdateCondition::Always;
+                let is_reported = !body.is_empty() || settings.update_msg_publish_condition == UpdateCondition::Always;
                 (
                     turn.endpoint.registration.updated(request, &body, settings)?,
                     is_reported.then_some((DeviceTopic::Update, "update")),
@@ -217,8 +203,7 @@ impl DeviceActivity {
                 return Ok(());
             }
         };
-        let report = report
-            .map(|(topic, msg_type)| (topic, registration.encode_uplink(msg_type, &turn.endpoint.name)));
+        let report = report.map(|(topic, msg_type)| (topic, registration.encode_uplink(msg_type, &turn.endpoint.name)));
         if report.as_ref().is_some_and(|(_, json)| json.len() > turn.uplink_bytes_max()) {
             return Err((code::TOO_LARGE, "its uplink exceeds max_packet_size"));
         }
@@ -248,10 +233,8 @@ impl DeviceActivity {
     ) -> Result<Option<Cow<'a, [u8]>>, u8> {
         let payload = request.payload();
         let Some(block) = request.block_option(CoapOption::Block1) else { return Ok(Some(payload.into())) };
-        let mut body =
-            self.upload.take_if(|it| it.operation == operation).map(|it| it.body).unwrap_or_default();
-        let bytes_max =
-            if operation == DeviceRequestKind::Send { turn.uplink_bytes_max() } else { LINKS_BYTES_MAX };
+        let mut body = self.upload.take_if(|it| it.operation == operation).map(|it| it.body).unwrap_or_default();
+        let bytes_max = if operation == DeviceRequestKind::Send { turn.uplink_bytes_max() } else { LINKS_BYTES_MAX };
         if request.option_number(CoapOption::Size1).is_some_and(|bytes| bytes as usize > bytes_max)
             || !turn.has_memory_for(payload.len())
         {
@@ -259,8 +242,7 @@ impl DeviceActivity {
         }
         let whole = body.add(block, payload, bytes_max)?;
         if whole.is_none() {
-            self.upload =
-                Some(Box::new(Upload { operation, body, until: turn.now.plus(EXCHANGE_LIFETIME_MS) }));
+            self.upload = Some(Box::new(Upload { operation, body, until: turn.now.plus(EXCHANGE_LIFETIME_MS) }));
         }
         Ok(whole.map(Cow::Owned))
     }

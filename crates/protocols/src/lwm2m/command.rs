@@ -102,9 +102,7 @@ impl Command {
         fields.0.remove("msgType");
         let data_json = fields.0.remove("data").ok_or("data is missing")?.get();
         let data = CommandData {
-            fields: serde_json::from_str(data_json)
-                .map(RawJsonFields)
-                .map_err(|_| "data must be an object")?,
+            fields: serde_json::from_str(data_json).map(RawJsonFields).map_err(|_| "data must be an object")?,
             is_hex: kind.operation != Operation::Create
                 && fields.required_text("encoding").is_ok_and(|name| name == "hex"),
         };
@@ -169,9 +167,7 @@ impl CommandData<'_> {
     fn request(&self, operation: Operation) -> Result<Request, InvalidCommand> {
         let to_path = |method| Request::new(method, &self.fields.required_text("path")?);
         Ok(match operation {
-            Operation::Read => {
-                Request { accept: self.format()?.map(|format| format as u16), ..to_path(GET)? }
-            }
+            Operation::Read => Request { accept: self.format()?.map(|format| format as u16), ..to_path(GET)? },
             Operation::Discover => Request { accept: Some(link::FORMAT), ..to_path(GET)? },
             Operation::Write => self.write_request()?,
             Operation::WriteAttributes => Request { query: self.attribute_query()?, ..to_path(PUT)? },
@@ -217,17 +213,14 @@ impl CommandData<'_> {
                 content => (base, self.parse_entries(base, content)?),
             },
         };
-        let (method, format) =
-            (if target.has_value() { PUT } else { POST }, self.format()?.unwrap_or(Format::Tlv));
+        let (method, format) = (if target.has_value() { PUT } else { POST }, self.format()?.unwrap_or(Format::Tlv));
         Ok(Request::new(method, &target.to_string())?.with_payload(format, format.write(target, &values)?))
     }
 
     fn create_request(&self) -> Result<Request, InvalidCommand> {
-        let (target, content, format) =
-            (self.base_path()?, self.content()?, self.format()?.unwrap_or(Format::Tlv));
-        let is_resource_id = |entry: &RawJsonFields| {
-            entry.required_text("path").is_ok_and(|path| segments(&path).count() == 1)
-        };
+        let (target, content, format) = (self.base_path()?, self.content()?, self.format()?.unwrap_or(Format::Tlv));
+        let is_resource_id =
+            |entry: &RawJsonFields| entry.required_text("path").is_ok_and(|path| segments(&path).count() == 1);
         let base = match target.depth() {
             0 => return Err("the basePath of a create must name an object".into()),
             // The device chooses the instance id. TLV does not encode the base path, so any id will do here.
@@ -253,9 +246,7 @@ impl CommandData<'_> {
                 None => {}
                 // A name without a value removes the attribute.
                 Some(value) if value.is_empty() => query.push(name.to_owned()),
-                Some(value) if name.len() + value.len() < OPTION_BYTES_MAX => {
-                    query.push(format!("{name}={value}"))
-                }
+                Some(value) if name.len() + value.len() < OPTION_BYTES_MAX => query.push(format!("{name}={value}")),
                 Some(_) => return Err(InvalidCommand(format!("{name} is too long"))),
             }
         }
@@ -264,11 +255,7 @@ impl CommandData<'_> {
 
     fn format(&self) -> Result<Option<Format>, InvalidCommand> {
         let unknown = "contentFormat must be text, opaque, tlv, json, cbor, senml+json or senml+cbor";
-        Ok(self
-            .fields
-            .text("contentFormat")?
-            .map(|name| Format::from_name(&name).ok_or(unknown))
-            .transpose()?)
+        Ok(self.fields.text("contentFormat")?.map(|name| Format::from_name(&name).ok_or(unknown)).transpose()?)
     }
 
     fn base_path(&self) -> Result<Path, InvalidCommand> {
@@ -288,14 +275,9 @@ impl CommandData<'_> {
         Ok(entries.map_err(|_| "content must be a list of objects")?.into_iter().map(RawJsonFields).collect())
     }
 
-    fn parse_entries(
-        &self,
-        base: Path,
-        content: &[RawJsonFields],
-    ) -> Result<Vec<(Path, Value)>, InvalidCommand> {
+    fn parse_entries(&self, base: Path, content: &[RawJsonFields]) -> Result<Vec<(Path, Value)>, InvalidCommand> {
         let entry = |(entry, number)| {
-            self.parse_entry(base, entry)
-                .map_err(|cause| InvalidCommand(format!("entry {number} of content: {cause}")))
+            self.parse_entry(base, entry).map_err(|cause| InvalidCommand(format!("entry {number} of content: {cause}")))
         };
         content.iter().zip(1_usize..).map(entry).collect()
     }
@@ -335,8 +317,9 @@ impl RawJsonFields<'_> {
     fn text(&self, name: &str) -> Result<Option<String>, InvalidCommand> {
         match self.json(name) {
             "null" => Ok(None),
-            json if json.starts_with(['"', '[', '{']) => serde_json::from_str(json)
-                .map_err(|_| InvalidCommand(format!("{name} must be a text or a number"))),
+            json if json.starts_with(['"', '[', '{']) => {
+                serde_json::from_str(json).map_err(|_| InvalidCommand(format!("{name} must be a text or a number")))
+            }
             json => Ok(Some(json.to_owned())),
         }
     }

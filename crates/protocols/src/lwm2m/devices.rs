@@ -90,19 +90,15 @@ impl Devices {
     /// Returns the device whose name has this tag and which the peer may act for. Two names may have the same tag.
     pub fn find_by_tag(&self, tag: u32, token: Token, from: &Peer) -> Option<SessionId> {
         let device = |it: &SessionId| &self.slots[it.0 as usize];
-        let knows =
-            |it: &SessionId| device(it).activity.as_ref().is_some_and(|it| it.inflight.has_token(token));
-        let is_fit = |it: &SessionId| {
-            device(it).endpoint.peer.may_move_to(from) && name_tag(&device(it).endpoint.name) == tag
-        };
+        let knows = |it: &SessionId| device(it).activity.as_ref().is_some_and(|it| it.inflight.has_token(token));
+        let is_fit =
+            |it: &SessionId| device(it).endpoint.peer.may_move_to(from) && name_tag(&device(it).endpoint.name) == tag;
         let all = self.by_name.iter_hash(self.seed.hash_one(tag)).copied().filter(is_fit);
         all.reduce(|first, other| if knows(&first) { first } else { other })
     }
 
     pub fn find_by_peer(&self, peer: &Peer) -> Option<SessionId> {
-        self.by_address
-            .find(self.seed.hash_one(peer), |it| self.slots[it.0 as usize].endpoint.peer == *peer)
-            .copied()
+        self.by_address.find(self.seed.hash_one(peer), |it| self.slots[it.0 as usize].endpoint.peer == *peer).copied()
     }
 
     /// Adds a device to the index by name. No other device in that index may have the same name.

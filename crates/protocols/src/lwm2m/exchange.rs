@@ -111,16 +111,10 @@ impl Exchange {
     /// Sends the datagram that is due next.
     pub fn send(&mut self, turn: &mut DeviceEnvironment) {
         let request = &self.order.request;
-        let header = Header {
-            kind: Kind::Confirmable,
-            code: request.method,
-            id: turn.new_message_id(),
-            token: self.token,
-        };
-        let path = segments(turn.endpoint.registration.alternate_path())
-            .chain(request.path.iter().map(String::as_str));
-        let message =
-            path.fold(Message::new(header), |it, part| it.with_option(CoapOption::UriPath, part.as_bytes()));
+        let header =
+            Header { kind: Kind::Confirmable, code: request.method, id: turn.new_message_id(), token: self.token };
+        let path = segments(turn.endpoint.registration.alternate_path()).chain(request.path.iter().map(String::as_str));
+        let message = path.fold(Message::new(header), |it, part| it.with_option(CoapOption::UriPath, part.as_bytes()));
         let message = (request.query.iter())
             .fold(message, |it, word| it.with_option(CoapOption::UriQuery, word.as_bytes()))
             .with_number(CoapOption::ContentFormat, request.format.map(u32::from))
@@ -129,20 +123,16 @@ impl Exchange {
         let (message, is_first) = match &self.transfer {
             TransferState::Whole => (message.with_payload(&request.payload), true),
             TransferState::Request(block) => {
-                let (block, part) =
-                    block.slice_body(&request.payload).expect("the last block has no successor");
+                let (block, part) = block.slice_body(&request.payload).expect("the last block has no successor");
                 let size = u32::try_from(request.payload.len()).ok().filter(|_| block.number == 0);
-                let message =
-                    message.with_block(CoapOption::Block1, block).with_number(CoapOption::Size1, size);
+                let message = message.with_block(CoapOption::Block1, block).with_number(CoapOption::Size1, size);
                 (message.with_payload(part), block.number == 0)
             }
             TransferState::Answer(download) => {
                 // The payload of a FETCH selects the answer, so it is repeated unless it went in blocks (§3.3).
                 let selection = Some(&*request.payload).filter(|it| it.len() <= Block::FIRST.size());
                 (
-                    message
-                        .with_block(CoapOption::Block2, download.wanted)
-                        .with_payload(selection.unwrap_or_default()),
+                    message.with_block(CoapOption::Block2, download.wanted).with_payload(selection.unwrap_or_default()),
                     false,
                 )
             }
@@ -222,8 +212,7 @@ impl Exchange {
         let (is_whole, until) =
             (!self.is_downloading() && self.unfinished_block().is_none(), now.plus(EXCHANGE_LIFETIME_MS));
         // No other request may come between two blocks.
-        let patience =
-            if matches!(self.transfer, TransferState::Whole) { now.plus(PATIENCE_MS) } else { until };
+        let patience = if matches!(self.transfer, TransferState::Whole) { now.plus(PATIENCE_MS) } else { until };
         self.wait = ExchangeWait::Answer { until, patience: Some(patience) };
         is_whole
     }
@@ -251,10 +240,8 @@ impl Exchange {
             return None;
         }
         let (code, observe) = (message.header.code, message.option_number(CoapOption::Observe));
-        let response =
-            Response { code, format: message.content_format(), observe, payload: message.payload() };
-        let is_part =
-            message.block_option(CoapOption::Block2).is_some_and(|block| block.more || block.number > 0);
+        let response = Response { code, format: message.content_format(), observe, payload: message.payload() };
+        let is_part = message.block_option(CoapOption::Block2).is_some_and(|block| block.more || block.number > 0);
         let reads = matches!(self.order.request.method, code::GET | code::FETCH);
         let outcome = if !code::is_success(code) {
             Err(code)
@@ -278,8 +265,7 @@ impl Exchange {
         // In a more compact format the body is shorter, so the requested block may be beyond its end.
         let may_differ = matches!(response.header.code, code::BAD_OPTION | code::BAD_REQUEST)
             || (code::is_success(response.header.code) && download.differs_in_format(response));
-        let restarts =
-            may_differ && download.wanted.number > 0 && self.accept.is_none() && download.format.is_some();
+        let restarts = may_differ && download.wanted.number > 0 && self.accept.is_none() && download.format.is_some();
         if restarts {
             self.accept = download.format;
             self.restart_download();
@@ -367,15 +353,11 @@ impl Exchange {
                 TransferState::Request(Block { number: 0, ..wish })
             }
             // The device does not support blocks, so it gets the request in one datagram, as EMQ X 4.4 sends it.
-            (code::BAD_OPTION | code::NOT_IMPLEMENTED, _)
-                if self.is_uploading() && bytes <= whole_bytes_max =>
-            {
+            (code::BAD_OPTION | code::NOT_IMPLEMENTED, _) if self.is_uploading() && bytes <= whole_bytes_max => {
                 TransferState::Whole
             }
             // The device may have ignored the Block1 option, and found the value truncated.
-            (code::BAD_REQUEST, None) if self.is_uploading() && bytes <= FRAME_BYTES_MAX => {
-                TransferState::Whole
-            }
+            (code::BAD_REQUEST, None) if self.is_uploading() && bytes <= FRAME_BYTES_MAX => TransferState::Whole,
             _ => return None,
         };
         self.restarts += 1;
@@ -383,11 +365,7 @@ impl Exchange {
     }
 
     /// Adds a block of the answer. The error is the CoAP code to report in an uplink message without content.
-    fn receive_block(
-        &mut self,
-        message: &Message,
-        turn: &mut DeviceEnvironment,
-    ) -> Result<Option<Uplink>, u8> {
+    fn receive_block(&mut self, message: &Message, turn: &mut DeviceEnvironment) -> Result<Option<Uplink>, u8> {
         let block = message.block_option(CoapOption::Block2).unwrap_or(Block::FIRST);
         let (tag, format) =
             (message.option_values(CoapOption::ETag).next().and_then(Token::new), message.content_format());
@@ -398,8 +376,7 @@ impl Exchange {
             }
             let (wanted, body, observe) =
                 (Block::FIRST, BlockAssembly::default(), message.option_number(CoapOption::Observe));
-            self.transfer =
-                TransferState::Answer(Box::new(BlockwiseResponse { wanted, body, tag, format, observe }));
+            self.transfer = TransferState::Answer(Box::new(BlockwiseResponse { wanted, body, tag, format, observe }));
             return self.receive_block(message, turn);
         };
         if block.offset() != download.wanted.offset() {
@@ -407,9 +384,7 @@ impl Exchange {
         }
         if block.number == 0 {
             (download.tag, download.format) = (tag, format);
-        } else if tag.zip(download.tag).is_some_and(|(new, old)| new != old)
-            || download.differs_in_format(message)
-        {
+        } else if tag.zip(download.tag).is_some_and(|(new, old)| new != old) || download.differs_in_format(message) {
             self.restart_download();
             return if self.restarts <= RESTARTS_MAX { Ok(None) } else { Err(code::INCOMPLETE) };
         }

@@ -21,9 +21,7 @@ use super::registration::{Registration, RequestRefusal, endpoint_name};
 use super::report::RegisteredDevice;
 use super::store::Store;
 use super::topics::DeviceTopic;
-use super::turn::{
-    ContactLevel, DeviceEnvironment, Endpoint, GatewayTables, RegistrationPhase, tag_from_token,
-};
+use super::turn::{ContactLevel, DeviceEnvironment, Endpoint, GatewayTables, RegistrationPhase, tag_from_token};
 use super::{identity, saving};
 use crate::coap::code;
 use crate::coap::duplicates::Key;
@@ -83,15 +81,9 @@ impl Machine for Gateway {
                     // The device has already run the retained commands, at its original registration.
                     options.retain_handling = RetainHandling::Never;
                 }
-                let filter = turn.shared.topics.render(
-                    DeviceTopic::Command,
-                    &turn.endpoint.name,
-                    turn.endpoint.first_ip,
-                );
-                turn.fx.request(
-                    session,
-                    Request::Subscribe { packet_id, filter, options, subscription_id: None },
-                );
+                let filter =
+                    turn.shared.topics.render(DeviceTopic::Command, &turn.endpoint.name, turn.endpoint.first_ip);
+                turn.fx.request(session, Request::Subscribe { packet_id, filter, options, subscription_id: None });
             }),
             Event::Subscribed { outcome: Ok(_), .. } if self.restorations.contains(session) => {
                 self.complete_restored_login(session, now, fx)
@@ -118,9 +110,7 @@ impl Machine for Gateway {
                 fx.request(session, ack(AckKind::Pubcomp, packet_id))
             }
             Event::Ack { packet_id, reason, .. } => {
-                self.run_device(session, now, fx, |activity, turn| {
-                    activity.handle_broker_ack(packet_id, reason, turn)
-                });
+                self.run_device(session, now, fx, |activity, turn| activity.handle_broker_ack(packet_id, reason, turn));
             }
             Event::Ended(reason) => {
                 if let Some(heir) = self.activity(session).and_then(|activity| activity.successor) {
@@ -184,8 +174,7 @@ impl Gateway {
             version: registration.version(),
             objects: registration.objects().map(Into::into).collect(),
         };
-        let registered =
-            self.devices.endpoints(first).filter(|(_, it)| it.phase == RegistrationPhase::Registered);
+        let registered = self.devices.endpoints(first).filter(|(_, it)| it.phase == RegistrationPhase::Registered);
         registered.map(move |(position, endpoint)| (position, channel(endpoint)))
     }
 
@@ -205,14 +194,7 @@ impl Gateway {
         self.shared.storage.poll(now, fx);
     }
 
-    fn receive_request(
-        &mut self,
-        from: &Peer,
-        datagram: &[u8],
-        request: &Message,
-        now: Now,
-        fx: &mut dyn Effects,
-    ) {
+    fn receive_request(&mut self, from: &Peer, datagram: &[u8], request: &Message, now: Now, fx: &mut dyn Effects) {
         let (path, mut sender) = (request_path(request), self.devices.find_by_peer(from));
         if sender.is_none() {
             let name = match (request.header.code, &*path) {
@@ -269,9 +251,8 @@ impl Gateway {
     /// Decides how to handle a request. Requests that LwM2M does not define get the same response codes as in EMQ X 4.4.
     fn route_request(&self, from: &Peer, sender: Option<SessionId>, request: &Message) -> RequestRoute {
         // A registration as the first message over a new association begins a new session.
-        let has_spoken = sender
-            .and_then(|it| self.devices.endpoint(it))
-            .is_some_and(|it| it.contact != ContactLevel::Handshake);
+        let has_spoken =
+            sender.and_then(|it| self.devices.endpoint(it)).is_some_and(|it| it.contact != ContactLevel::Handshake);
         let is_registered = |session: &SessionId| {
             self.devices.endpoint(*session).is_some_and(|it| it.phase == RegistrationPhase::Registered)
         };
@@ -284,8 +265,7 @@ impl Gateway {
         let unknown = RequestRoute::Answer(if sender.is_some() { code::NOT_FOUND } else { code::FORBIDDEN });
         match (request.header.code, &*request_path(request)) {
             (code::POST, ["rd"]) => {
-                let continues =
-                    request.block_option(CoapOption::Block1).is_some_and(|block| block.number > 0);
+                let continues = request.block_option(CoapOption::Block1).is_some_and(|block| block.number > 0);
                 match own(endpoint_name(request)) {
                     Some(session) if continues || has_spoken => {
                         RequestRoute::Device(session, DeviceRequestKind::Register)
@@ -295,14 +275,9 @@ impl Gateway {
                 }
             }
             (method @ (code::POST | code::DELETE), ["rd", name]) => {
-                let operation = if method == code::POST {
-                    DeviceRequestKind::Update
-                } else {
-                    DeviceRequestKind::Deregister
-                };
-                own(name)
-                    .filter(is_registered)
-                    .map_or(unknown, |session| RequestRoute::Device(session, operation))
+                let operation =
+                    if method == code::POST { DeviceRequestKind::Update } else { DeviceRequestKind::Deregister };
+                own(name).filter(is_registered).map_or(unknown, |session| RequestRoute::Device(session, operation))
             }
             (code::POST | code::DELETE, ["rd", ..]) => unknown,
             (code::GET, ["rd", ..]) if request.option_number(CoapOption::Observe) != Some(0) => {
@@ -317,14 +292,7 @@ impl Gateway {
         }
     }
 
-    fn receive_response(
-        &mut self,
-        from: &Peer,
-        datagram: &[u8],
-        message: &Message,
-        now: Now,
-        fx: &mut dyn Effects,
-    ) {
+    fn receive_response(&mut self, from: &Peer, datagram: &[u8], message: &Message, now: Now, fx: &mut dyn Effects) {
         let header = message.header;
         let session = match tag_from_token(header.token) {
             Some(tag) => self.devices.find_by_tag(tag, header.token, from),
@@ -341,16 +309,15 @@ impl Gateway {
         {
             return;
         }
-        let messages = session
-            .and_then(|session| self.endpoint_if_movable_to(session, from))
-            .map(|endpoint| endpoint.messages);
+        let messages =
+            session.and_then(|session| self.endpoint_if_movable_to(session, from)).map(|endpoint| endpoint.messages);
         let key = self.shared.duplicates.key(from, datagram).with_message_count(messages.unwrap_or(0));
         let reply = ReplyTarget::new(from, message, key);
         let mut is_known = true;
         match (messages.and(session), self.shared.duplicates.find(key, now)) {
-            (Some(session), Some(PENDING)) => self.run_device(session, now, fx, |activity, turn| {
-                activity.receipts.handle_retransmission(reply, turn)
-            }),
+            (Some(session), Some(PENDING)) => {
+                self.run_device(session, now, fx, |activity, turn| activity.receipts.handle_retransmission(reply, turn))
+            }
             (_, Some(code)) => reply.encode(code, "", |datagram| fx.answer_unverified(datagram)),
             (Some(session), None) => {
                 self.run_device(session, now, fx, |activity, turn| {
@@ -382,8 +349,7 @@ impl Gateway {
             return Err((code::BAD_REQUEST, "ep is missing, or is not valid as one topic level"));
         }
         identity::check_name(name, from, fx.dtls_credential(from).as_ref(), &mut self.shared, now)?;
-        let current =
-            self.devices.find_by_name(name).and_then(|it| self.devices.endpoint(it)).map(|it| it.peer);
+        let current = self.devices.find_by_name(name).and_then(|it| self.devices.endpoint(it)).map(|it| it.peer);
         identity::check_without_credential(name, from, current, &self.shared)?;
         if !self.logins.has_capacity(datagram) {
             return Err(refusal_for_reason(Reason::ServerBusy));
@@ -393,9 +359,7 @@ impl Gateway {
         // either.
         endpoint.messages = self.shared.duplicates.count_after_id_wrap(self.registration_key(from, datagram));
         let session = self.devices.insert(endpoint);
-        if let Err(reason) =
-            fx.open(session, from, &Login { client_id: name, version: &version, ..Login::default() })
-        {
+        if let Err(reason) = fx.open(session, from, &Login { client_id: name, version: &version, ..Login::default() }) {
             self.devices.remove(session);
             return Err(refusal_for_reason(reason));
         }
@@ -410,9 +374,7 @@ impl Gateway {
     /// request.
     fn complete_login(&mut self, session: SessionId, now: Now, fx: &mut dyn Effects) {
         let Some((peer, datagram)) = self.take_login(session) else { return };
-        if let Some(earlier) =
-            self.devices.endpoint(session).and_then(|it| self.devices.find_by_name(&it.name))
-        {
+        if let Some(earlier) = self.devices.endpoint(session).and_then(|it| self.devices.find_by_name(&it.name)) {
             self.transfer_queued_commands(earlier, session, now, fx);
             self.remove_device(earlier, refusal_for_reason(Reason::SessionTakenOver), now, fx);
         }
@@ -432,13 +394,7 @@ impl Gateway {
     }
 
     /// Passes unsent commands to a new registration that has the same name, credential and subscription.
-    fn transfer_queued_commands(
-        &mut self,
-        earlier: SessionId,
-        heir: SessionId,
-        now: Now,
-        fx: &mut dyn Effects,
-    ) {
+    fn transfer_queued_commands(&mut self, earlier: SessionId, heir: SessionId, now: Now, fx: &mut dyn Effects) {
         let [old, new] = [earlier, heir].map(|session| {
             let Endpoint { name, peer, first_ip, .. } = self.devices.endpoint(session)?;
             let filter = self.shared.topics.render(DeviceTopic::Command, name, *first_ip).to_owned();
@@ -507,10 +463,7 @@ impl Gateway {
             return self.devices.remove(session);
         }
         let wake_at = activity.send_due_commands(turn);
-        self.timers.wake_by(
-            session.0,
-            saving::save_if_changed(activity, turn).map_or(wake_at, |at| at.min(wake_at)),
-        );
+        self.timers.wake_by(session.0, saving::save_if_changed(activity, turn).map_or(wake_at, |at| at.min(wake_at)));
         let (bytes, new) = (activity.shrink_and_count_bytes(), address(turn.endpoint));
         turn.set_memory_used(bytes);
         if bytes == 0 {

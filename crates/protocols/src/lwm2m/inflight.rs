@@ -67,18 +67,14 @@ impl Inflight {
         if matches!(header.kind, Kind::Acknowledgement | Kind::Reset) {
             // As in EMQ X 4.4, an ACK with a response code may also have an empty token.
             let fits = |it: &Exchange| {
-                it.unacknowledged_id() == Some(header.id)
-                    && [it.token, Token::default()].contains(&header.token)
+                it.unacknowledged_id() == Some(header.id) && [it.token, Token::default()].contains(&header.token)
             };
-            let ping = || {
-                self.exchanges.iter().position(|it| it.ping_id == Some(header.id)).map(ResponseTarget::Ping)
-            };
+            let ping = || self.exchanges.iter().position(|it| it.ping_id == Some(header.id)).map(ResponseTarget::Ping);
             return self.exchanges.iter().position(fits).map(ResponseTarget::Exchange).or_else(ping);
         }
         let is_observed = self.observations.find(header.token).is_some();
         // A notification is not the answer to a cancellation, nor to a request whose ACK may still bring the answer.
-        let notifies =
-            is_observed && message.option_number(CoapOption::Observe).is_some_and(|number| number > 0);
+        let notifies = is_observed && message.option_number(CoapOption::Observe).is_some_and(|number| number > 0);
         let fits = |it: &Exchange| {
             it.token == header.token
                 && (!notifies || (it.order.command.starts_observation() && it.unacknowledged_id().is_none()))
@@ -163,10 +159,9 @@ impl Inflight {
         }
         match &uplink {
             Some(_) if is_late => {}
-            Some(uplink) => turn
-                .shared
-                .last_answers
-                .store((&turn.endpoint.name, uplink.msg_type, command.path()), &uplink.json),
+            Some(uplink) => {
+                turn.shared.last_answers.store((&turn.endpoint.name, uplink.msg_type, command.path()), &uplink.json)
+            }
             None => {
                 // A device may serve the next block only after this ACK.
                 reply.send(code::CHANGED, turn);

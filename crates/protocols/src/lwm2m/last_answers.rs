@@ -28,8 +28,7 @@ impl LastAnswers {
 
     pub fn find(&self, key: Key) -> Option<&[u8]> {
         let hash = self.seed.hash_one(key);
-        let (_, json) =
-            [&self.young, &self.old].iter().find_map(|table| table.find(hash, |entry| entry.0 == hash))?;
+        let (_, json) = [&self.young, &self.old].iter().find_map(|table| table.find(hash, |entry| entry.0 == hash))?;
         (!json.is_empty()).then_some(json)
     }
 
@@ -62,9 +61,6 @@ mod tests {
             answers.store((name, "read", "/3"), &vec![1; GENERATION_BYTES / 2]);
         }
         answers.store(("d", "read", "/3"), &[]);
-        assert_eq!(
-            names.map(|name| answers.find((name, "read", "/3")).is_some()),
-            [false, false, true, false, true]
-        );
+        assert_eq!(names.map(|name| answers.find((name, "read", "/3")).is_some()), [false, false, true, false, true]);
     }
 }

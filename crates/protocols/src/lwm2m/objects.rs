@@ -55,9 +55,8 @@ impl Objects {
     pub fn add_file(&mut self, file: &[u8]) -> Result<(), String> {
         let text = decode_file_text(file);
         let options = ParsingOptions { allow_dtd: true, ..ParsingOptions::default() };
-        let document =
-            Document::parse_with_options(text.trim_start_matches('\u{feff}').trim_start(), options)
-                .map_err(|error| format!("invalid XML: {error}"))?;
+        let document = Document::parse_with_options(text.trim_start_matches('\u{feff}').trim_start(), options)
+            .map_err(|error| format!("invalid XML: {error}"))?;
         let mut added = Objects::default();
         children(document.root_element(), "Object").try_for_each(|object| added.add_object(object))?;
         if added.names.is_empty() {
@@ -76,11 +75,8 @@ impl Objects {
         keep_newest(&mut self.names, object, (version, child_text(node, "Name")));
         for item in children(node, "Resources").flat_map(|resources| children(resources, "Item")) {
             let id = parse_id(item, "ID", item.attribute("ID").unwrap_or_default())?;
-            let resource = Resource::new(
-                &child_text(item, "Name"),
-                &child_text(item, "Operations"),
-                &child_text(item, "Type"),
-            );
+            let resource =
+                Resource::new(&child_text(item, "Name"), &child_text(item, "Operations"), &child_text(item, "Type"));
             keep_newest(&mut self.resources, (object, id), (version, resource));
         }
         Ok(())
@@ -155,9 +151,7 @@ mod tests {
 
     fn file(object: u16, version: &str, items: &[(&str, &str)]) -> String {
         let item = |(id, data_type): &(&str, &str)| {
-            format!(
-                "<Item ID='{id}'><Name>°C</Name><Operations>R</Operations><Type>{data_type}</Type></Item>\n"
-            )
+            format!("<Item ID='{id}'><Name>°C</Name><Operations>R</Operations><Type>{data_type}</Type></Item>\n")
         };
         format!(
             "<?xml version='1.0' encoding='utf-8'?>\n<LWM2M><Object><Name>Meter</Name><ObjectID>{object}</ObjectID>\n\

@@ -36,11 +36,7 @@ pub struct Observation {
 impl Observations {
     /// Returns the token for a request, and adds or updates its observation, if any. Returns `None` if there are too many
     /// observations.
-    pub fn assign_token(
-        &mut self,
-        order: &Arc<PreparedCommand>,
-        turn: &mut DeviceEnvironment,
-    ) -> Option<Token> {
+    pub fn assign_token(&mut self, order: &Arc<PreparedCommand>, turn: &mut DeviceEnvironment) -> Option<Token> {
         let command = &order.command;
         if order.request.observe.is_some()
             && let Some(known) =

@@ -29,11 +29,9 @@ pub struct CommandFailure(pub LossReason, pub &'static str);
 
 impl CommandFailure {
     pub const MALFORMED: CommandFailure = CommandFailure(LossReason::Rejected, "the command is malformed");
-    pub const RESET: CommandFailure =
-        CommandFailure(LossReason::Rejected, "the device has answered with a reset");
+    pub const RESET: CommandFailure = CommandFailure(LossReason::Rejected, "the device has answered with a reset");
     pub const TIMED_OUT: CommandFailure = CommandFailure(LossReason::Expired, "the device has not answered");
-    pub const EXPIRED: CommandFailure =
-        CommandFailure(LossReason::Expired, "the command has expired in the queue");
+    pub const EXPIRED: CommandFailure = CommandFailure(LossReason::Expired, "the command has expired in the queue");
     pub const ENDED: CommandFailure = CommandFailure(LossReason::Expired, "the registration has ended");
     pub const QUEUE_FULL: CommandFailure = CommandFailure(LossReason::QueueFull, "too many commands wait");
     pub const OBSERVATIONS_FULL: CommandFailure =

@@ -48,9 +48,7 @@ impl CommandQueue {
             Ok((command, request)) => PreparedCommand { command, request, origin: Some((topic.into(), qos)) },
             Err(invalid) => return turn.drop_command(Some((topic, qos)), CommandFailure::MALFORMED, invalid),
         };
-        turn.shared
-            .last_answers
-            .store((&turn.endpoint.name, order.command.msg_type(), order.command.path()), &[]);
+        turn.shared.last_answers.store((&turn.endpoint.name, order.command.msg_type(), order.command.path()), &[]);
         if turn.fx.zone().max_mqueue_len.is_some_and(|max| self.waiting.len() >= max)
             || !turn.has_memory_for(order.bytes())
         {
@@ -61,11 +59,7 @@ impl CommandQueue {
             _ => None,
         });
         self.bytes += order.bytes();
-        self.waiting.push_back(QueuedCommand {
-            order: Arc::new(order),
-            expires_at,
-            is_retained: message.retain,
-        });
+        self.waiting.push_back(QueuedCommand { order: Arc::new(order), expires_at, is_retained: message.retain });
         if !turn.endpoint.registration.is_queue_mode || turn.now < turn.endpoint.awake_until {
             self.released = self.waiting.len();
         }
@@ -125,8 +119,7 @@ impl CommandQueue {
     pub fn begin_auto_observe(&mut self, turn: &DeviceEnvironment) {
         if turn.shared.settings.auto_observe != AutoObserve::Off {
             // As in EMQ X 4.4, auto-observe is delayed only after the first registration of a session.
-            let delay_ms =
-                if turn.endpoint.phase == RegistrationPhase::Registered { 0 } else { AUTO_OBSERVE_DELAY_MS };
+            let delay_ms = if turn.endpoint.phase == RegistrationPhase::Registered { 0 } else { AUTO_OBSERVE_DELAY_MS };
             self.auto_observe = Some((turn.now.plus(delay_ms), 0));
         }
     }
@@ -149,8 +142,7 @@ impl CommandQueue {
                 self.next_at = turn.now.plus(pace_ms);
             }
         }
-        if let Some((_, from)) =
-            self.auto_observe.take_if(|(at, _)| *at <= turn.now && inflight.has_capacity())
+        if let Some((_, from)) = self.auto_observe.take_if(|(at, _)| *at <= turn.now && inflight.has_capacity())
             && let Some((position, order)) = next_auto_observe_command(from, turn)
         {
             inflight.start(order, turn);
@@ -177,10 +169,7 @@ impl CommandQueue {
 }
 
 /// Returns the next entry of the object list that `auto_observe` selects: its position, and the command that observes it.
-fn next_auto_observe_command(
-    from: usize,
-    turn: &mut DeviceEnvironment,
-) -> Option<(usize, Arc<PreparedCommand>)> {
+fn next_auto_observe_command(from: usize, turn: &mut DeviceEnvironment) -> Option<(usize, Arc<PreparedCommand>)> {
     let orders = &mut turn.shared.automatic_orders;
     if orders.len() >= AUTOMATIC_ORDERS_MAX {
         orders.clear();

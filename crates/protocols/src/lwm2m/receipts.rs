@@ -36,13 +36,7 @@ impl UnconfirmedUplinks {
     }
 
     /// Publishes an uplink, and holds back the reply if the device expects one.
-    pub fn publish(
-        &mut self,
-        topic: DeviceTopic,
-        json: Vec<u8>,
-        reply: ReplyTarget,
-        turn: &mut DeviceEnvironment,
-    ) {
+    pub fn publish(&mut self, topic: DeviceTopic, json: Vec<u8>, reply: ReplyTarget, turn: &mut DeviceEnvironment) {
         if json.len() > turn.uplink_bytes_max() {
             turn.drop_uplink("it exceeds max_packet_size");
             reply.send(code::TOO_LARGE, turn);
@@ -59,12 +53,7 @@ impl UnconfirmedUplinks {
     }
 
     /// Sends the device the reply that follows from the broker's acknowledgement or refusal, and returns its code.
-    pub fn handle_broker_ack(
-        &mut self,
-        packet_id: u16,
-        reason: Reason,
-        turn: &mut DeviceEnvironment,
-    ) -> Option<u8> {
+    pub fn handle_broker_ack(&mut self, packet_id: u16, reason: Reason, turn: &mut DeviceEnvironment) -> Option<u8> {
         let index = self.0.iter().position(|it| it.packet_id == packet_id && it.kept_until.is_none())?;
         let receipt = &mut self.0[index];
         let code = match reason {
@@ -147,8 +136,7 @@ impl ReplyTarget {
     pub fn encode(&self, code: u8, name: &str, send: impl FnOnce(&[u8])) {
         let (header, is_success) = (self.header, code::is_success(code));
         if code::is_request(header.code) {
-            let mut response =
-                header.response(code).with_block(CoapOption::Block1, self.block.filter(|_| is_success));
+            let mut response = header.response(code).with_block(CoapOption::Block1, self.block.filter(|_| is_success));
             if code == code::CREATED {
                 response = response
                     .with_option(CoapOption::LocationPath, b"rd")

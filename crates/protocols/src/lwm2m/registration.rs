@@ -41,12 +41,7 @@ pub struct Registration {
 
 impl Registration {
     /// Returns a copy of this registration, updated with the query and the body of a request.
-    pub fn updated(
-        &self,
-        request: &Message,
-        body: &[u8],
-        settings: &Lwm2m,
-    ) -> Result<Registration, RequestRefusal> {
+    pub fn updated(&self, request: &Message, body: &[u8], settings: &Lwm2m) -> Result<Registration, RequestRefusal> {
         let bad = |cause| (code::BAD_REQUEST, cause);
         let mut parameters = self.parameters();
         for word in request.option_texts(CoapOption::UriQuery).ok_or(bad("the query is not UTF-8"))? {
@@ -83,12 +78,7 @@ impl Registration {
             [] => self.links.clone(),
             _ => read_links(body).ok_or(bad("the object list is not in link format"))?,
         };
-        Ok(Registration {
-            parameters,
-            links,
-            lifetime: lifetime.try_into().unwrap_or(u32::MAX),
-            is_queue_mode,
-        })
+        Ok(Registration { parameters, links, lifetime: lifetime.try_into().unwrap_or(u32::MAX), is_queue_mode })
     }
 
     /// The time until the registration ends without an update. A device may begin its update at the very end of the lifetime, and
@@ -129,8 +119,7 @@ impl Registration {
 
 /// Returns the `ep` of a request; empty if it has none.
 pub fn endpoint_name(request: &Message) -> &str {
-    let name =
-        request.option_values(CoapOption::UriQuery).filter_map(|word| word.strip_prefix(b"ep=")).last();
+    let name = request.option_values(CoapOption::UriQuery).filter_map(|word| word.strip_prefix(b"ep=")).last();
     name.and_then(|name| str::from_utf8(name).ok()).unwrap_or_default()
 }
 

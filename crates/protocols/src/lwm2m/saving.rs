@@ -35,11 +35,9 @@ fn build_record(activity: &DeviceActivity, turn: &mut DeviceEnvironment) -> Opti
     let (endpoint, storage) = (&*turn.endpoint, &turn.shared.storage);
     let peer = endpoint.peer;
     // A device may close its association while it sleeps.
-    let earlier = || {
-        storage.find_by_name(&endpoint.name).filter(|(_, it)| it.peer.credential == peer.credential)?.1.proof
-    };
-    let proof =
-        if peer.credential.is_some() { Some(turn.fx.dtls_credential(&peer).or_else(earlier)?) } else { None };
+    let earlier =
+        || storage.find_by_name(&endpoint.name).filter(|(_, it)| it.peer.credential == peer.credential)?.1.proof;
+    let proof = if peer.credential.is_some() { Some(turn.fx.dtls_credential(&peer).or_else(earlier)?) } else { None };
     let source = storage.unheard.get(&turn.session);
     let snapshot = Snapshot {
         peer,
@@ -54,11 +52,7 @@ fn build_record(activity: &DeviceActivity, turn: &mut DeviceEnvironment) -> Opti
         key: record_key(&endpoint.name),
         left_ms: endpoint.expires_at.since(turn.now),
         home: source.map_or(storage.store.as_ref()?.home(), |source| source.home),
-        address: if endpoint.owns_address && peer.association.is_none() {
-            address_hash(peer.address())
-        } else {
-            0
-        },
+        address: if endpoint.owns_address && peer.association.is_none() { address_hash(peer.address()) } else { 0 },
         written: 0,
         body: snapshot.encode(),
     })

@@ -24,8 +24,7 @@ type StoredDtlsState = (bool, Option<(NonZeroU64, String, Value)>);
 type StoredRegistration = (String, String, u32, bool);
 /// The token, the command as JSON, and the topic and the QoS of the MQTT message that carried the command.
 pub type StoredObservation = (u64, String, Option<(String, u8)>);
-type SnapshotFields =
-    (StoredAddresses, StoredDtlsState, StoredRegistration, Option<usize>, Vec<StoredObservation>);
+type SnapshotFields = (StoredAddresses, StoredDtlsState, StoredRegistration, Option<usize>, Vec<StoredObservation>);
 
 /// The state of a device that is stored, and so survives a restart of its gateway.
 pub struct Snapshot {
@@ -62,9 +61,7 @@ impl Snapshot {
         let ((address, local, first_ip), (is_secure, credential), texts, auto_observe, observations) = fields;
         let (parameters, links, lifetime, is_queue_mode) = texts;
         let (credential, proof) = match credential {
-            Some((hash, name, bytes)) => {
-                (Some(hash), Some(DtlsCredential { name, bytes: bytes.into_bytes().ok()? }))
-            }
+            Some((hash, name, bytes)) => (Some(hash), Some(DtlsCredential { name, bytes: bytes.into_bytes().ok()? })),
             None => (None, None),
         };
         let association = is_secure.then_some(NO_ASSOCIATION);
@@ -73,12 +70,7 @@ impl Snapshot {
             local: local.parse().ok()?,
             first_ip: first_ip.parse().ok()?,
             proof,
-            registration: Registration {
-                parameters: parameters.into(),
-                links: links.into(),
-                lifetime,
-                is_queue_mode,
-            },
+            registration: Registration { parameters: parameters.into(), links: links.into(), lifetime, is_queue_mode },
             auto_observe,
             observations,
         })

@@ -117,13 +117,7 @@ impl Storage {
     }
 
     /// Begins a write to the store. The datagrams in `held` are sent when the write has finished.
-    pub fn write(
-        &mut self,
-        session: SessionId,
-        key: String,
-        record: Option<Record>,
-        held: WithheldDatagrams,
-    ) {
+    pub fn write(&mut self, session: SessionId, key: String, record: Option<Record>, held: WithheldDatagrams) {
         let Some(store) = &mut self.store else { return };
         if let Some((source, record)) = self.unheard.get_mut(&session).zip(record.as_ref()) {
             *source = RecordVersion::from_record(record);

@@ -34,8 +34,7 @@ pub struct TopicTemplates {
 impl TopicTemplates {
     pub fn new(settings: &Lwm2m) -> TopicTemplates {
         let Lwm2m { mountpoint, command, response, notify, register, update, .. } = settings;
-        let templates =
-            [command, response, notify, register, update].map(|topic| format!("{mountpoint}{topic}"));
+        let templates = [command, response, notify, register, update].map(|topic| format!("{mountpoint}{topic}"));
         TopicTemplates { templates, buffer: String::new() }
     }
 
@@ -63,8 +62,7 @@ impl TopicTemplates {
             && !is_reserved
             && !name.contains(['+', '#', '/', '\0'])
             && !topic::has_discouraged_characters(name)
-            && ParsedFilter::parse(self.render(DeviceTopic::Command, name, ip), zone.max_topic_levels)
-                .is_some()
+            && ParsedFilter::parse(self.render(DeviceTopic::Command, name, ip), zone.max_topic_levels).is_some()
             && DeviceTopic::UPLINKS
                 .into_iter()
                 .all(|uplink| topic::valid_name(self.render(uplink, name, ip), zone.max_topic_levels))

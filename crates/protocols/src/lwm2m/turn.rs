@@ -52,9 +52,8 @@ impl DeviceEnvironment<'_> {
     pub fn update_address(&mut self, from: &Peer) {
         let Endpoint { peer, owns_address, phase, .. } = *self.endpoint;
         // The address of a DTLS device is not saved, because it is useless after a restart.
-        self.endpoint.has_moved |= phase == RegistrationPhase::Registered
-            && from.association.is_none()
-            && (peer != *from || !owns_address);
+        self.endpoint.has_moved |=
+            phase == RegistrationPhase::Registered && from.association.is_none() && (peer != *from || !owns_address);
         self.endpoint.owns_address = true;
         self.record_contact(ContactLevel::Heard);
         if self.endpoint.peer != *from {
@@ -74,9 +73,7 @@ impl DeviceEnvironment<'_> {
     /// Returns a token of 32 random bits (RFC 7252 §5.3.1) and the name's tag, which identifies the device on any port and
     /// any node.
     pub fn new_token(&mut self) -> Token {
-        ((self.shared.random.next_u64() << 32) | u64::from(name_tag(&self.endpoint.name)))
-            .to_be_bytes()
-            .into()
+        ((self.shared.random.next_u64() << 32) | u64::from(name_tag(&self.endpoint.name))).to_be_bytes().into()
     }
 
     pub fn new_message_id(&mut self) -> u16 {
@@ -91,8 +88,7 @@ impl DeviceEnvironment<'_> {
 
     /// The largest uplink that the broker accepts on each topic of the device.
     pub fn uplink_bytes_max(&self) -> usize {
-        packet_bytes_max(self.fx.zone())
-            .saturating_sub(usize::from(self.endpoint.topic_bytes) + PUBLISH_HEADER_BYTES)
+        packet_bytes_max(self.fx.zone()).saturating_sub(usize::from(self.endpoint.topic_bytes) + PUBLISH_HEADER_BYTES)
     }
 
     pub fn publish(&mut self, topic: DeviceTopic, json: &[u8], packet_id: Option<u16>) {
@@ -118,11 +114,7 @@ impl DeviceEnvironment<'_> {
     /// Counts and logs a command that gets no answer. Applications written for EMQ X 4.4 expect no uplink message for it.
     pub fn drop_prepared_command(&mut self, order: &PreparedCommand, failure: CommandFailure) {
         let origin = order.origin.as_ref().map(|(topic, qos)| (&**topic, *qos));
-        self.drop_command(
-            origin,
-            failure,
-            format_args!("{} {}", order.command.msg_type(), order.command.path()),
-        );
+        self.drop_command(origin, failure, format_args!("{} {}", order.command.msg_type(), order.command.path()));
     }
 
     pub fn drop_command(
@@ -279,13 +271,8 @@ mod tests {
         let shared = &mut GatewayTables::new(Arc::default(), Arc::new(Objects::standard()), Seed([7; 16]));
         let (peer, now) = (Peer::plain(([10, 0, 0, 1], 1).into(), 0), Now(0));
         let [endpoint, other] = &mut ["a", "b"].map(|name| Endpoint::new(name, peer, now, shared));
-        let turn = &mut DeviceEnvironment {
-            session: SessionId(0),
-            endpoint,
-            shared,
-            now,
-            fx: &mut Recorder::default(),
-        };
+        let turn =
+            &mut DeviceEnvironment { session: SessionId(0), endpoint, shared, now, fx: &mut Recorder::default() };
         turn.set_memory_used(GATEWAY_BYTES_MAX + DEVICE_BYTES_GRANTED);
         std::mem::swap(turn.endpoint, other);
         assert!(turn.has_memory_for(DEVICE_BYTES_GRANTED) && !turn.has_memory_for(DEVICE_BYTES_GRANTED + 1));

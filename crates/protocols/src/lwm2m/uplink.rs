@@ -64,12 +64,10 @@ pub fn from_response(command: &Command, response: &Response, objects: &Objects, 
     let before_code = json.len();
     append_code(&mut json, response.code);
     let outcome = match command.kind.operation {
-        Operation::Read | Operation::ReadComposite if is_success => {
-            append_content(&mut json, bytes_max, |out| {
-                let format = response.format.map_or(Some(Format::Text), Format::from_number);
-                format.ok_or(ContentError::Malformed)?.read(command.path(), response.payload, objects, out)
-            })
-        }
+        Operation::Read | Operation::ReadComposite if is_success => append_content(&mut json, bytes_max, |out| {
+            let format = response.format.map_or(Some(Format::Text), Format::from_number);
+            format.ok_or(ContentError::Malformed)?.read(command.path(), response.payload, objects, out)
+        }),
         Operation::Discover if is_success => {
             append_content(&mut json, bytes_max, |out| append_links(out.json, response.payload))
         }
@@ -91,8 +89,7 @@ pub fn from_send_request(
     objects: &Objects,
     bytes_max: usize,
 ) -> Result<Uplink, u8> {
-    let format =
-        format.and_then(Format::from_number).filter(|format| format.is_senml()).ok_or(UNSUPPORTED_FORMAT)?;
+    let format = format.and_then(Format::from_number).filter(|format| format.is_senml()).ok_or(UNSUPPORTED_FORMAT)?;
     if payload.is_empty() {
         return Err(BAD_REQUEST);
     }

@@ -160,12 +160,7 @@ impl Device {
         }
     }
 
-    pub fn receive(
-        &mut self,
-        packet: Packet<'_>,
-        datagram: &[u8],
-        io: &mut DeviceIo<'_>,
-    ) -> Result<(), EndReason> {
+    pub fn receive(&mut self, packet: Packet<'_>, datagram: &[u8], io: &mut DeviceIo<'_>) -> Result<(), EndReason> {
         io.trust.credit_received_datagram(datagram.len());
         if self.state == State::Accepted {
             self.state = State::Active;
@@ -173,11 +168,7 @@ impl Device {
         if !matches!(self.state, State::Asleep { .. }) {
             self.heard_at = io.now;
         }
-        if let Packet::Regack { .. }
-        | Packet::Puback { .. }
-        | Packet::Pubrec { .. }
-        | Packet::Pubcomp { .. } = packet
-        {
+        if let Packet::Regack { .. } | Packet::Puback { .. } | Packet::Pubrec { .. } | Packet::Pubcomp { .. } = packet {
             if !self.is_logging_in() {
                 self.outgoing.get_or_insert_default().receive(packet, &mut self.topics, io);
             }
@@ -189,8 +180,7 @@ impl Device {
             if !(fits && self.backlog.get_or_insert_default().push(datagram)) {
                 tracing::debug!(peer = %self.peer.address(), "too many MQTT-SN datagrams wait for a login");
             }
-        } else if !(io.has_memory_for(datagram.len()) && self.backlog.get_or_insert_default().push(datagram))
-        {
+        } else if !(io.has_memory_for(datagram.len()) && self.backlog.get_or_insert_default().push(datagram)) {
             incoming::refuse_congested(packet, &self.topics, io);
         }
         Ok(())
@@ -202,9 +192,7 @@ impl Device {
             && match packet {
                 Packet::Pingreq { .. } => true,
                 // Otherwise the next connection would begin with a PUBREL that the device does not expect.
-                Packet::Disconnect { .. }
-                    if self.outgoing.as_deref().is_some_and(OutgoingMessages::owes_pubcomp) =>
-                {
+                Packet::Disconnect { .. } if self.outgoing.as_deref().is_some_and(OutgoingMessages::owes_pubcomp) => {
                     false
                 }
                 Packet::Disconnect { .. } => self.incoming.is_idle(),
@@ -243,9 +231,7 @@ impl Device {
                 io.send(Packet::WillMsgResp { code });
             }
             // QoS -1 messages are not retained, as in EMQ X 4.4.
-            (Packet::Publish { flags, topic_id, id, payload }, _)
-                if self.reach == Reachability::Connectionless =>
-            {
+            (Packet::Publish { flags, topic_id, id, payload }, _) if self.reach == Reachability::Connectionless => {
                 let flags = flags.with(Flags::RETAIN, false);
                 self.incoming.receive(Packet::Publish { flags, topic_id, id, payload }, &mut self.topics, io);
             }
@@ -259,8 +245,7 @@ impl Device {
         if !will.is_valid(io.fx.zone()) {
             return code::NOT_SUPPORTED;
         }
-        if will.bytes() > self.will.as_deref().map_or(0, WillParts::bytes) && !io.has_memory_for(will.bytes())
-        {
+        if will.bytes() > self.will.as_deref().map_or(0, WillParts::bytes) && !io.has_memory_for(will.bytes()) {
             return code::CONGESTION;
         }
         io.request(Request::SetWill(will.complete_will()));
@@ -325,8 +310,8 @@ impl Device {
             }
             self.release_held_messages(io)?;
         }
-        let is_next = self.can_receive_messages(io)
-            && !self.outgoing.as_deref().is_some_and(OutgoingMessages::is_blocked);
+        let is_next =
+            self.can_receive_messages(io) && !self.outgoing.as_deref().is_some_and(OutgoingMessages::is_blocked);
         if !(is_next && outgoing::try_send_directly(message, &self.topics, io)) {
             self.outgoing.get_or_insert_default().push(message, io);
         }
@@ -344,8 +329,7 @@ impl Device {
         if self.can_receive_messages(io)
             && let Some(outgoing) = &mut self.outgoing
         {
-            let pace =
-                if let State::Awake { .. } = self.state { SendPace::InBatches } else { SendPace::AtOnce };
+            let pace = if let State::Awake { .. } = self.state { SendPace::InBatches } else { SendPace::AtOnce };
             outgoing.flush(pace, &mut self.topics, io)?;
         }
         Ok(())
@@ -372,11 +356,7 @@ impl Device {
     }
 
     /// Resumes the session of a device that went to sleep on another node, or before a restart.
-    fn resume_sleeping_session(
-        &mut self,
-        session_present: bool,
-        io: &mut DeviceIo<'_>,
-    ) -> Result<(), EndReason> {
+    fn resume_sleeping_session(&mut self, session_present: bool, io: &mut DeviceIo<'_>) -> Result<(), EndReason> {
         if session_present {
             self.topics = TopicIdTable::load(&self.client_id, true, io);
         }
@@ -415,15 +395,9 @@ impl Device {
         }
         io.shared.storage.save(io.session, &self.client_id, || self.topics.encode());
         self.incoming.repeats.expire(io.now);
-        let retry_at = self
-            .outgoing
-            .as_deref()
-            .filter(|_| self.can_receive_messages(io))
-            .and_then(OutgoingMessages::wake_at);
-        Ok([deadline.map(|(at, _)| at), retry_at, self.incoming.repeats.wake_at(io.now)]
-            .into_iter()
-            .flatten()
-            .min())
+        let retry_at =
+            self.outgoing.as_deref().filter(|_| self.can_receive_messages(io)).and_then(OutgoingMessages::wake_at);
+        Ok([deadline.map(|(at, _)| at), retry_at, self.incoming.repeats.wake_at(io.now)].into_iter().flatten().min())
     }
 
     /// Returns whether messages may be sent to the device now. They also wait for a SUBACK, which tells the device their
@@ -441,17 +415,12 @@ impl Device {
             State::LoggingIn { .. } => return None,
             State::Asleep { .. } if io.is_saving() => return None,
             State::Asleep { seconds } => (sleep::timeout_ms(seconds), EndReason::Overslept),
-            State::Awake { seconds } => {
-                (sleep::timeout_ms(seconds).max(2 * io.retry_ms()), EndReason::Overslept)
-            }
+            State::Awake { seconds } => (sleep::timeout_ms(seconds).max(2 * io.retry_ms()), EndReason::Overslept),
             _ if self.reach == Reachability::Connectionless && self.backlog.is_none() => {
                 (io.shared.settings.idle_timeout.as_millis() as u64, EndReason::Normal)
             }
             _ if self.keep_alive == 0 => return None,
-            _ => (
-                (f64::from(self.keep_alive) * 2_000.0 * io.fx.zone().keepalive_backoff) as u64,
-                EndReason::TimedOut,
-            ),
+            _ => ((f64::from(self.keep_alive) * 2_000.0 * io.fx.zone().keepalive_backoff) as u64, EndReason::TimedOut),
         };
         Some((self.heard_at.plus(ms), end))
     }

@@ -60,9 +60,7 @@ impl DeviceDirectory {
     }
 
     pub fn find_by_client_id(&self, client_id: &[u8]) -> Option<(SessionId, &Device)> {
-        self.find(&self.by_client, self.seed.hash_one(client_id), |device| {
-            device.client_id.as_bytes() == client_id
-        })
+        self.find(&self.by_client, self.seed.hash_one(client_id), |device| device.client_id.as_bytes() == client_id)
     }
 
     pub fn connectionless_session(&self, ip: IpAddr) -> Option<SessionId> {

@@ -63,9 +63,8 @@ impl Gateway {
             }
             _ if new.flags.has(Flags::WILL) => {
                 // A duplicate of the CONNECT may arrive after WILLTOPIC, so keep the parts of the will received so far.
-                new.will = earlier
-                    .filter(|earlier| earlier.client_id == new.client_id)
-                    .and_then(|earlier| earlier.will);
+                new.will =
+                    earlier.filter(|earlier| earlier.client_id == new.client_id).and_then(|earlier| earlier.will);
                 self.request_will_part(Packet::WillTopicReq, from, new, now, fx);
             }
             _ => self.log_in(from, new, now, fx),
@@ -104,19 +103,16 @@ impl Gateway {
         now: Now,
         fx: &mut dyn Effects,
     ) {
-        self.handshakes.insert(
-            *from,
-            handshake,
-            now.plus(self.shared.settings.idle_timeout.as_millis() as u64),
-        );
+        self.handshakes.insert(*from, handshake, now.plus(self.shared.settings.idle_timeout.as_millis() as u64));
         self.answer_unverified(request, fx);
     }
 
     fn log_in(&mut self, from: &Peer, new: Handshake, now: Now, fx: &mut dyn Effects) {
         let repeated = self.devices.find_by_peer(from).filter(|(_, device)| device.is_repeated_connect(&new));
-        let woken = self.devices.find_by_client_id(new.client_id.as_bytes()).filter(|(_, device)| {
-            device.is_sleeper() && device.peer.may_move_to(from) && !new.flags.has(Flags::CLEAN)
-        });
+        let woken = self
+            .devices
+            .find_by_client_id(new.client_id.as_bytes())
+            .filter(|(_, device)| device.is_sleeper() && device.peer.may_move_to(from) && !new.flags.has(Flags::CLEAN));
         if let Some((session, _)) = repeated.or(woken) {
             self.move_to_address(session, from, fx);
             self.run_device(session, now, fx, |device, io| device.reconnect(new, io));
@@ -162,8 +158,7 @@ impl Gateway {
             ..Login::default()
         };
         fx.open(session, from, &login)?;
-        let displaced =
-            self.devices.find_by_peer(from).filter(|_| reach == Reachability::Attached).map(|(old, _)| old);
+        let displaced = self.devices.find_by_peer(from).filter(|_| reach == Reachability::Attached).map(|(old, _)| old);
         self.devices.insert(Device::new(*from, reach, new, displaced, now));
         self.run_device(session, now, fx, |_, _| {});
         Ok(session)
@@ -182,14 +177,10 @@ impl Gateway {
         if !self.shared.settings.enable_qos3 {
             return None;
         }
-        let own = self
-            .devices
-            .find_by_peer(from)
-            .filter(|(_, device)| !device.is_sleeper())
-            .map(|(session, _)| session);
+        let own =
+            self.devices.find_by_peer(from).filter(|(_, device)| !device.is_sleeper()).map(|(session, _)| session);
         own.or(self.devices.connectionless_session(from.ip)).or_else(|| {
-            topic_name(flags, &topic_id.to_be_bytes(), &TopicIdTable::default(), &self.shared.settings)
-                .ok()?;
+            topic_name(flags, &topic_id.to_be_bytes(), &TopicIdTable::default(), &self.shared.settings).ok()?;
             if let Some(surplus) = self.devices.connectionless_to_evict(from.ip) {
                 self.try_run_device(surplus, now, fx, |_, _| Err(EndReason::Normal));
             }
@@ -198,10 +189,8 @@ impl Gateway {
     }
 
     fn move_to_address(&mut self, session: SessionId, to: &Peer, fx: &mut dyn Effects) {
-        if let Some(device) = self
-            .devices
-            .device(session)
-            .filter(|device| (device.peer, device.reach) != (*to, Reachability::Attached))
+        if let Some(device) =
+            self.devices.device(session).filter(|device| (device.peer, device.reach) != (*to, Reachability::Attached))
         {
             device.retransmit_now();
             self.devices.assign_address(session, to);
@@ -215,27 +204,17 @@ impl Gateway {
 
     /// Returns the device that has lost its address to the pending login of `session`.
     fn displaced_by(&mut self, session: SessionId) -> Option<(SessionId, &mut Device)> {
-        let Device {
-            state: State::LoggingIn { displaced: Some(old) },
-            reach: Reachability::Attached,
-            peer,
-            ..
-        } = *self.devices.device(session)?
+        let Device { state: State::LoggingIn { displaced: Some(old) }, reach: Reachability::Attached, peer, .. } =
+            *self.devices.device(session)?
         else {
             return None;
         };
-        Some((
-            old,
-            self.devices
-                .device(old)
-                .filter(|old| (old.peer, old.reach) == (peer, Reachability::Displaced))?,
-        ))
+        Some((old, self.devices.device(old).filter(|old| (old.peer, old.reach) == (peer, Reachability::Displaced))?))
     }
 
     fn handle_session_end(&mut self, session: SessionId, now: Now, fx: &mut dyn Effects) {
         let displaced = self.displaced_by(session).map(|(old, _)| old);
-        let Some(device) = self.remove(session).filter(|device| device.reach == Reachability::Attached)
-        else {
+        let Some(device) = self.remove(session).filter(|device| device.reach == Reachability::Attached) else {
             return;
         };
         let packet = if device.is_logging_in() && !device.is_waking { REFUSAL } else { Packet::DISCONNECT };
@@ -271,8 +250,7 @@ impl Gateway {
         let (state, bytes, trust) = (device.state, device.counted_bytes as usize, device.trust);
         let peer = (device.reach == Reachability::Attached).then_some(device.peer);
         let io = &mut DeviceIo { session, peer, bytes, trust, now, shared: &mut self.shared, fx };
-        let outcome =
-            input(device, io).and_then(|()| device.advance(io)).inspect_err(|end| device.close(*end, io));
+        let outcome = input(device, io).and_then(|()| device.advance(io)).inspect_err(|end| device.close(*end, io));
         (device.counted_bytes, device.trust) = (device.bytes() as u32, io.trust);
         *memory_counter(&mut self.shared, state) -= bytes;
         *memory_counter(&mut self.shared, device.state) += device.counted_bytes as usize;
@@ -306,10 +284,8 @@ impl Machine for Gateway {
             && !self.devices.find_by_peer(from).is_some_and(|(_, device)| device.is_logging_in())
         {
             let client_id = client_id_text(client_id);
-            let known = self
-                .devices
-                .find_by_client_id(client_id.as_bytes())
-                .filter(|(_, it)| it.peer.may_move_to(from));
+            let known =
+                self.devices.find_by_client_id(client_id.as_bytes()).filter(|(_, it)| it.peer.may_move_to(from));
             match known.map(|(session, _)| session) {
                 Some(session) => self.move_to_address(session, from, fx),
                 None if self.wake_stored_sleeper(from, &client_id, now, fx) => return,
@@ -325,12 +301,7 @@ impl Machine for Gateway {
             }
             Packet::Connect { flags, keep_alive, client_id, .. } => {
                 let client_id = client_id_text(client_id).into();
-                return self.connect(
-                    from,
-                    Handshake { client_id, flags, keep_alive, ..Handshake::default() },
-                    now,
-                    fx,
-                );
+                return self.connect(from, Handshake { client_id, flags, keep_alive, ..Handshake::default() }, now, fx);
             }
             Packet::WillTopic { .. } | Packet::WillMsg { .. } => {
                 return self.receive_will(from, packet, now, fx);
@@ -346,9 +317,7 @@ impl Machine for Gateway {
             }
             // Answer with DISCONNECT: after a PINGRESP, a device without a session would never learn that it gets no
             // messages (§5.4.21).
-            (None, Packet::Pingreq { .. } | Packet::Pubrel { .. }) => {
-                self.answer_unverified(Packet::DISCONNECT, fx)
-            }
+            (None, Packet::Pingreq { .. } | Packet::Pubrel { .. }) => self.answer_unverified(Packet::DISCONNECT, fx),
             (None, _) if packet.needs_connection() => self.answer_unverified(Packet::DISCONNECT, fx),
             (None, _) => {}
         }

@@ -67,23 +67,15 @@ impl IncomingRequests {
             Packet::Subscribe { flags, id, topic } => {
                 if let Err(code) = self.subscribe(flags, id, topic, topics, io) {
                     let topic_id = predefined_id(flags, topic).unwrap_or(0);
-                    io.send(Packet::Suback {
-                        flags: Flags::new(flags.qos(), TopicKind::Normal),
-                        topic_id,
-                        id,
-                        code,
-                    });
+                    io.send(Packet::Suback { flags: Flags::new(flags.qos(), TopicKind::Normal), topic_id, id, code });
                 }
             }
             Packet::Unsubscribe { flags, id, topic } => {
                 let Ok(filter) = &topic_filter(flags, topic, topics, io) else {
                     return io.send(Packet::Unsuback { id });
                 };
-                let packet_id = self.add_pending(
-                    ExpectedAnswer::Unsuback,
-                    topics.id(filter.as_bytes(), io).unwrap_or(0),
-                    id,
-                );
+                let packet_id =
+                    self.add_pending(ExpectedAnswer::Unsuback, topics.id(filter.as_bytes(), io).unwrap_or(0), id);
                 io.request(Request::Unsubscribe { packet_id, filter });
             }
             _ => {}
@@ -112,8 +104,7 @@ impl IncomingRequests {
         if qos > QoS::AtMostOnce {
             let hash = io.shared.seed.hash_one((flags.with(Flags::DUP, false), topic_id, payload)) as u32;
             let print = Fingerprint { hash, id, is_dup: dup, awaits_release: qos == QoS::ExactlyOnce };
-            let answer =
-                ExpectedAnswer::Ack(if print.awaits_release { AckKind::Pubrec } else { AckKind::Puback });
+            let answer = ExpectedAnswer::Ack(if print.awaits_release { AckKind::Pubrec } else { AckKind::Puback });
             let is_original = |old: &PendingRequest| {
                 (old.answer, to_packet_id(old.print.id)) == (answer, to_packet_id(id))
                     && (print.awaits_release || old.print.hash == hash)
@@ -127,12 +118,9 @@ impl IncomingRequests {
             }
             self.pending.push(PendingRequest { answer, topic_id, print });
         }
-        let (packet_id, properties) =
-            (if qos == QoS::AtMostOnce { 0 } else { to_packet_id(id) }, Properties::NONE);
-        io.fx.request(
-            io.session,
-            Request::Publish(Publish { dup, qos, retain, topic, packet_id, properties, payload }),
-        );
+        let (packet_id, properties) = (if qos == QoS::AtMostOnce { 0 } else { to_packet_id(id) }, Properties::NONE);
+        io.fx
+            .request(io.session, Request::Publish(Publish { dup, qos, retain, topic, packet_id, properties, payload }));
         Ok(())
     }
 
@@ -166,13 +154,11 @@ impl IncomingRequests {
             Event::Unsubscribed { packet_id } => (ExpectedAnswer::Unsuback, packet_id),
             _ => return,
         };
-        let Some(index) =
-            self.pending.iter().position(|old| (old.answer, to_packet_id(old.print.id)) == answered)
+        let Some(index) = self.pending.iter().position(|old| (old.answer, to_packet_id(old.print.id)) == answered)
         else {
             return;
         };
-        let PendingRequest { topic_id, print: print @ Fingerprint { id, .. }, .. } =
-            self.pending.remove(index);
+        let PendingRequest { topic_id, print: print @ Fingerprint { id, .. }, .. } = self.pending.remove(index);
         if self.pending.is_empty() {
             self.pending = Vec::new();
         }
@@ -189,12 +175,7 @@ impl IncomingRequests {
             Event::Ack { .. } => Packet::Puback { topic_id, id, code: code::CONGESTION },
             Event::Subscribed { outcome: Ok(qos), .. } => {
                 topics.mark(topic_id, TopicFlag::Subscribed, io);
-                Packet::Suback {
-                    flags: Flags::new(qos, TopicKind::Normal),
-                    topic_id,
-                    id,
-                    code: code::ACCEPTED,
-                }
+                Packet::Suback { flags: Flags::new(qos, TopicKind::Normal), topic_id, id, code: code::ACCEPTED }
             }
             Event::Subscribed { .. } => {
                 topics.unmark(topic_id, TopicFlag::Subscribed, io);
@@ -228,11 +209,7 @@ impl IncomingRequests {
     }
 
     fn add_pending(&mut self, answer: ExpectedAnswer, topic_id: u16, id: u16) -> u16 {
-        self.pending.push(PendingRequest {
-            answer,
-            topic_id,
-            print: Fingerprint { id, ..Fingerprint::default() },
-        });
+        self.pending.push(PendingRequest { answer, topic_id, print: Fingerprint { id, ..Fingerprint::default() } });
         to_packet_id(id)
     }
 }
@@ -243,10 +220,7 @@ pub fn refuse_congested(packet: Packet<'_>, topics: &TopicIdTable, io: &mut Devi
     if flags.qos() > QoS::AtMostOnce {
         io.send(Packet::Puback { topic_id, id, code: code::CONGESTION });
     } else if let Ok(topic) = topic_name(flags, &topic_id.to_be_bytes(), topics, &io.shared.settings) {
-        io.fx.request(
-            io.session,
-            Request::Dropped { topic, qos: QoS::AtMostOnce, loss: LossReason::QueueFull },
-        );
+        io.fx.request(io.session, Request::Dropped { topic, qos: QoS::AtMostOnce, loss: LossReason::QueueFull });
     }
 }
 

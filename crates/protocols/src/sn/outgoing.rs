@@ -120,9 +120,7 @@ impl Delivery {
     fn send(&mut self, io: &mut DeviceIo<'_>) {
         let Delivery { flags, topic_id, id, .. } = *self;
         match self.step {
-            DeliveryState::Publish => {
-                io.send(Packet::Publish { flags, topic_id, id, payload: &self.payload })
-            }
+            DeliveryState::Publish => io.send(Packet::Publish { flags, topic_id, id, payload: &self.payload }),
             DeliveryState::Release => io.send(Packet::Pubrel { id }),
             DeliveryState::TooLarge | DeliveryState::Received | DeliveryState::Finished => {}
         }
@@ -134,15 +132,9 @@ impl Delivery {
 pub fn try_send_directly(message: &Publish<'_>, topics: &TopicIdTable, io: &mut DeviceIo<'_>) -> bool {
     let Publish { qos: qos @ QoS::AtMostOnce, topic, payload, retain, .. } = *message else { return false };
     let address = topics.topic_id_for_publish(topic.as_bytes(), io);
-    let address =
-        address.filter(|_| payload.len() <= PAYLOAD_BYTES_MAX && io.try_charge_datagram(payload.len()));
+    let address = address.filter(|_| payload.len() <= PAYLOAD_BYTES_MAX && io.try_charge_datagram(payload.len()));
     if let Some((kind, topic_id)) = address {
-        io.send(Packet::Publish {
-            flags: Flags::new(qos, kind).with(Flags::RETAIN, retain),
-            topic_id,
-            id: 0,
-            payload,
-        });
+        io.send(Packet::Publish { flags: Flags::new(qos, kind).with(Flags::RETAIN, retain), topic_id, id: 0, payload });
     }
     address.is_some()
 }
@@ -165,8 +157,7 @@ impl OutgoingMessages {
     pub fn push(&mut self, message: &Publish<'_>, io: &mut DeviceIo<'_>) {
         let Publish { dup, qos, retain, topic, packet_id, properties, payload } = *message;
         let fits = payload.len().max(topic.len()) <= PAYLOAD_BYTES_MAX;
-        let expiry =
-            properties.find(|p| if let Property::MessageExpiry(seconds) = p { Some(seconds) } else { None });
+        let expiry = properties.find(|p| if let Property::MessageExpiry(seconds) = p { Some(seconds) } else { None });
         let before = self.queue_bytes;
         self.enqueue(Delivery {
             topic: topic.into(),
@@ -250,8 +241,7 @@ impl OutgoingMessages {
 
     fn challenge_address(&mut self, topics: &TopicIdTable, io: &mut DeviceIo<'_>) {
         self.paused_until = Some(io.now.plus(UNPAID_PAUSE_MS));
-        let challenge =
-            self.challenge.get_or_insert_with(|| AddressChallenge { id: io.random_id(), due: io.now });
+        let challenge = self.challenge.get_or_insert_with(|| AddressChallenge { id: io.random_id(), due: io.now });
         let (topic_id, topic) = topics.any_known_topic(CHALLENGE_BYTES_MAX).unwrap_or(CHALLENGE_TOPIC);
         if challenge.due <= io.now && (io.trust.take_challenge() || io.try_charge_datagram(topic.len())) {
             challenge.due = io.now.plus(CHALLENGE_PAUSE_MS);
@@ -296,19 +286,10 @@ impl OutgoingMessages {
         self.inflight = next.map(|step| Delivery { id, step, ..Delivery::default() });
     }
 
-    fn handle_rejection(
-        &mut self,
-        topic_id: u16,
-        id: u16,
-        code: u8,
-        topics: &mut TopicIdTable,
-        io: &mut DeviceIo<'_>,
-    ) {
-        let may_register = code == code::INVALID_TOPIC_ID
-            && topics.name(TopicKind::Normal, topic_id, &io.shared.settings).is_some();
-        if let Some(mut sent) =
-            self.inflight.take_if(|sent| (sent.id, sent.step) == (id, DeliveryState::Publish))
-        {
+    fn handle_rejection(&mut self, topic_id: u16, id: u16, code: u8, topics: &mut TopicIdTable, io: &mut DeviceIo<'_>) {
+        let may_register =
+            code == code::INVALID_TOPIC_ID && topics.name(TopicKind::Normal, topic_id, &io.shared.settings).is_some();
+        if let Some(mut sent) = self.inflight.take_if(|sent| (sent.id, sent.step) == (id, DeliveryState::Publish)) {
             // A duplicate of this PUBACK may arrive while the topic is being registered, and is not counted.
             sent.rejections += u8::from(self.registration.is_none());
             if !may_register || sent.rejections >= TRIES_MAX {
@@ -323,14 +304,7 @@ impl OutgoingMessages {
         }
     }
 
-    fn handle_regack(
-        &mut self,
-        topic_id: u16,
-        id: u16,
-        code: u8,
-        topics: &mut TopicIdTable,
-        io: &mut DeviceIo<'_>,
-    ) {
+    fn handle_regack(&mut self, topic_id: u16, id: u16, code: u8, topics: &mut TopicIdTable, io: &mut DeviceIo<'_>) {
         let is_answered = |sent: &mut PendingRegister| {
             (sent.topic_id == topic_id || (topic_id, id) == (0, sent.id))
                 && (code != code::CONGESTION || sent.id == RESUME_ID)
@@ -343,8 +317,7 @@ impl OutgoingMessages {
             self.drop_topic(sent.topic_id, qos_max, LossReason::Rejected, topics, io);
         }
         if sent.id == RESUME_ID {
-            self.registration =
-                topics.next_subscribed_id(sent.topic_id).map(PendingRegister::for_subs_resume);
+            self.registration = topics.next_subscribed_id(sent.topic_id).map(PendingRegister::for_subs_resume);
         }
     }
 
@@ -393,12 +366,7 @@ impl OutgoingMessages {
     }
 
     /// Sends all packets that are due. The device must be able to receive messages.
-    pub fn flush(
-        &mut self,
-        pace: SendPace,
-        topics: &mut TopicIdTable,
-        io: &mut DeviceIo<'_>,
-    ) -> Result<(), EndReason> {
+    pub fn flush(&mut self, pace: SendPace, topics: &mut TopicIdTable, io: &mut DeviceIo<'_>) -> Result<(), EndReason> {
         self.paused_until.take_if(|until| *until <= io.now);
         let mut count = 0;
         while self.paused_until.is_none() && !io.is_saving() {
@@ -527,9 +495,7 @@ impl OutgoingMessages {
 
     /// The time for the next [`OutgoingMessages::flush`].
     pub fn wake_at(&self) -> Option<Now> {
-        self.paused_until
-            .or(self.registration.map(|sent| sent.due))
-            .or(self.inflight.as_ref().map(|_| self.retry_at))
+        self.paused_until.or(self.registration.map(|sent| sent.due)).or(self.inflight.as_ref().map(|_| self.retry_at))
     }
 
     pub fn bytes(&self) -> usize {

@@ -42,9 +42,6 @@ impl StoredSleep {
         }
         let (flags, length) = (Flags(u8::read(rest)?), usize::from(u16::read(rest)?));
         let (topic, payload) = rest.split_at_checked(length)?;
-        Some(StoredSleep {
-            seconds,
-            will: WillParts { flags, topic: topic.into(), payload: Some(payload.into()) },
-        })
+        Some(StoredSleep { seconds, will: WillParts { flags, topic: topic.into(), payload: Some(payload.into()) } })
     }
 }

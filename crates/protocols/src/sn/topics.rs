@@ -65,10 +65,8 @@ impl TopicIdTable {
         let stored = store.read(client_id).and_then(|record| TopicIdTable::decode(&record, io.shared.seed));
         let is_in_doubt = !store.is_complete() || stored.as_ref().is_some_and(|topics| topics.is_in_doubt);
         if session_present {
-            return stored.map_or(TopicIdTable { is_in_doubt: true, ..empty }, |topics| TopicIdTable {
-                is_in_doubt,
-                ..topics
-            });
+            return stored
+                .map_or(TopicIdTable { is_in_doubt: true, ..empty }, |topics| TopicIdTable { is_in_doubt, ..topics });
         }
         if stored.is_some() || store.has_capacity() {
             io.shared.storage.schedule_write(io.session);
@@ -79,8 +77,7 @@ impl TopicIdTable {
 
     /// Returns the topic of an id. Normal and predefined ids are one space; `kind` matters only if an id is both.
     pub fn name<'a>(&'a self, kind: TopicKind, id: u16, settings: &'a Sn) -> Option<&'a [u8]> {
-        let own =
-            || self.position(id).ok().filter(|_| id != SLEEP_ID).map(|index| &*self.entries[index].name);
+        let own = || self.position(id).ok().filter(|_| id != SLEEP_ID).map(|index| &*self.entries[index].name);
         let predefined = || settings.predefined.get(&id).map(String::as_bytes);
         if kind == TopicKind::Predefined { predefined().or_else(own) } else { own().or_else(predefined) }
     }
@@ -88,9 +85,7 @@ impl TopicIdTable {
     /// Returns how a PUBLISH names a topic to the device; `None` if that needs a REGISTER.
     pub fn topic_id_for_publish(&self, name: &[u8], io: &DeviceIo<'_>) -> Option<(TopicKind, u16)> {
         match self.find(name, io) {
-            Some(entry) => {
-                (entry.marks & TopicFlag::Known as u8 != 0).then_some((TopicKind::Normal, entry.id))
-            }
+            Some(entry) => (entry.marks & TopicFlag::Known as u8 != 0).then_some((TopicKind::Normal, entry.id)),
             None => match io.shared.predefined_ids.get(name) {
                 Some(id) => Some((TopicKind::Predefined, *id)),
                 None => Some((TopicKind::Short, u16::from_be_bytes(name.try_into().ok()?))),
@@ -135,9 +130,7 @@ impl TopicIdTable {
             let random = io.shared.seed.hash_one((io.session, io.now)) as u16;
             start += u32::from(PERSISTENT_IDS_MAX + random % (6 * PERSISTENT_IDS_MAX));
         }
-        (start..start + ids)
-            .map(|step| predefined + 1 + (step % ids) as u16)
-            .find(|id| self.position(*id).is_err())
+        (start..start + ids).map(|step| predefined + 1 + (step % ids) as u16).find(|id| self.position(*id).is_err())
     }
 
     pub fn mark(&mut self, id: u16, mark: TopicFlag, io: &mut DeviceIo<'_>) {
@@ -167,8 +160,7 @@ impl TopicIdTable {
     /// shorter.
     pub fn record_sleep(&mut self, seconds: u16, will: Option<&WillParts>, io: &mut DeviceIo<'_>) {
         let Some(store) = io.shared.storage.store.as_ref().filter(|_| self.is_persistent) else { return };
-        let stored =
-            self.last_sleep().map(|old| old.seconds).filter(|old| (old / 2..=*old).contains(&seconds));
+        let stored = self.last_sleep().map(|old| old.seconds).filter(|old| (old / 2..=*old).contains(&seconds));
         let mut new = StoredSleep::encode(stored.unwrap_or(seconds), will);
         let old = self.position(SLEEP_ID).ok();
         if old.map_or(&[][..], |index| &self.entries[index].name) == new {
@@ -198,9 +190,8 @@ impl TopicIdTable {
 
     /// Returns any topic whose id the device knows, and whose name has at most `bytes_max` bytes.
     pub fn any_known_topic(&self, bytes_max: usize) -> Option<(u16, &[u8])> {
-        let fits = |entry: &&RegisteredTopic| {
-            entry.marks & TopicFlag::Known as u8 != 0 && entry.name.len() <= bytes_max
-        };
+        let fits =
+            |entry: &&RegisteredTopic| entry.marks & TopicFlag::Known as u8 != 0 && entry.name.len() <= bytes_max;
         self.entries.iter().find(fits).map(|entry| (entry.id, &*entry.name))
     }
 
@@ -231,12 +222,7 @@ impl TopicIdTable {
         };
         while !rest.is_empty() && topics.bytes() <= PERSISTENT_BYTES_MAX {
             let (id, marks, length) = (u16::read(rest)?, u8::read(rest)?, usize::from(u16::read(rest)?));
-            topics.insert(
-                id,
-                marks,
-                rest.split_off(..length).filter(|_| length <= PAYLOAD_BYTES_MAX)?,
-                seed,
-            )?;
+            topics.insert(id, marks, rest.split_off(..length).filter(|_| length <= PAYLOAD_BYTES_MAX)?, seed)?;
         }
         rest.is_empty().then_some(topics)
     }
@@ -246,10 +232,7 @@ impl TopicIdTable {
         if self.entries.len() == self.entries.capacity() {
             self.entries.reserve_exact(1 + self.entries.len() / 4);
         }
-        self.entries.insert(
-            index,
-            RegisteredTopic { name: name.into(), hash: seed.hash_one(name) as u32, id, marks },
-        );
+        self.entries.insert(index, RegisteredTopic { name: name.into(), hash: seed.hash_one(name) as u32, id, marks });
         self.bytes += (ENTRY_BYTES + name.len()) as u32;
         Some(())
     }

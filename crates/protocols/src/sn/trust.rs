@@ -36,11 +36,8 @@ enum VerificationState {
 }
 
 impl AddressVerification {
-    pub const NEW: AddressVerification = AddressVerification {
-        credit_bytes: 0,
-        challenges: CHALLENGES_MAX,
-        proof: VerificationState::Open(16),
-    };
+    pub const NEW: AddressVerification =
+        AddressVerification { credit_bytes: 0, challenges: CHALLENGES_MAX, proof: VerificationState::Open(16) };
 
     pub fn credit_received_datagram(&mut self, bytes: usize) {
         let credit = usize::from(self.credit_bytes) + CREDIT_FACTOR * (HEADER_BYTES + bytes);
@@ -68,11 +65,7 @@ impl DeviceIo<'_> {
             Some(left) => self.trust.credit_bytes = left as u16,
             None => {
                 let factor = if self.trust.challenges == 0 { SILENCE_FACTOR } else { 1 };
-                return self.shared.allowance.try_spend(
-                    peer.ip,
-                    (factor * bytes).min(BURST_BYTES as usize),
-                    self.now,
-                );
+                return self.shared.allowance.try_spend(peer.ip, (factor * bytes).min(BURST_BYTES as usize), self.now);
             }
         }
         true

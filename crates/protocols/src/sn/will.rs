@@ -26,8 +26,7 @@ impl WillParts {
 
     pub fn is_valid(&self, zone: &Zone) -> bool {
         self.bytes() + HEADER_BYTES <= mqtt::session::packet_bytes_max(zone)
-            && (self.topic.is_empty()
-                || self.with_payload(&[]).is_some_and(|will| check_will(&will, zone).is_ok()))
+            && (self.topic.is_empty() || self.with_payload(&[]).is_some_and(|will| check_will(&will, zone).is_ok()))
     }
 
     pub fn bytes(&self) -> usize {

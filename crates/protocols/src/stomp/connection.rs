@@ -82,9 +82,7 @@ impl Connection {
                 frame.header("heart-beat", &terms.beats.connected_header()).finish_with_body(&[]);
                 self.state = State::Open(Box::new(Session::new(self.id, assigned_id, terms)));
             }
-            (State::LoggingIn(_), Event::Ended(reason)) => {
-                self.refuse(login::refusal_fault(reason), None, now)
-            }
+            (State::LoggingIn(_), Event::Ended(reason)) => self.refuse(login::refusal_fault(reason), None, now),
             (State::Open(session), Event::Ended(reason)) => {
                 session.handle_broker_end(reason, &mut self.output, now);
                 self.enter_closed();
@@ -128,9 +126,7 @@ impl Connection {
             State::Greeting { .. } if self.input.len() > GREETING_BYTES_MAX => {
                 self.refuse(Fault::Rule("The first frame exceeds 32 kB"), None, now);
             }
-            State::Open(session) if self.has_input_ended && self.wants_input => {
-                session.end(EndReason::Lost, now)
-            }
+            State::Open(session) if self.has_input_ended && self.wants_input => session.end(EndReason::Lost, now),
             _ => {}
         }
     }
@@ -167,8 +163,7 @@ impl Connection {
     }
 
     fn refuse(&mut self, fault: Fault, frame: Option<Frame<'_>>, now: Now) {
-        let receipt =
-            frame.and_then(|frame| self.output.version.unescape(frame.header_values(["receipt"])[0]?).ok());
+        let receipt = frame.and_then(|frame| self.output.version.unescape(frame.header_values(["receipt"])[0]?).ok());
         if let State::Open(session) = &mut self.state {
             return session.refuse(receipt.map(Into::into), fault, now);
         }

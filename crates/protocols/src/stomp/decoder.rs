@@ -89,8 +89,7 @@ impl Decoder {
         if self.headers > limits.max_headers {
             return Err(Fault::Limit("stomp.frame.max_headers", limits.max_headers));
         }
-        if let Some(digits) = line.strip_prefix(b"content-length:").filter(|_| self.content_length.is_none())
-        {
+        if let Some(digits) = line.strip_prefix(b"content-length:").filter(|_| self.content_length.is_none()) {
             let length = std::str::from_utf8(digits.trim_ascii()).ok().and_then(|text| text.parse().ok());
             self.content_length = Some(length.ok_or(Fault::Rule("content-length is not a number of bytes"))?);
         }

@@ -115,9 +115,7 @@ impl Version {
                     Some('c') => ':',
                     Some('\\') => '\\',
                     _ => {
-                        return Err(Fault::Rule(
-                            r"A header has an undefined escape; a backslash is written \\",
-                        ));
+                        return Err(Fault::Rule(r"A header has an undefined escape; a backslash is written \\"));
                     }
                 },
                 other => other,
@@ -127,11 +125,7 @@ impl Version {
     }
 
     /// Unescapes the value of a header that a frame must have.
-    pub fn unescape_required<'a>(
-        self,
-        name: &'static str,
-        value: Option<&'a str>,
-    ) -> Result<Cow<'a, str>, Fault> {
+    pub fn unescape_required<'a>(self, name: &'static str, value: Option<&'a str>) -> Result<Cow<'a, str>, Fault> {
         self.unescape(value.ok_or(Fault::Missing(name))?)
     }
 
@@ -185,11 +179,7 @@ impl<'a> FrameWriter<'a> {
 
     fn write_header_value(&mut self, value: &str) -> &mut Self {
         self.out.push(b':');
-        self.version.escape(
-            value.as_bytes(),
-            if self.version == Version::V10 { b":" } else { br"\c" },
-            self.out,
-        );
+        self.version.escape(value.as_bytes(), if self.version == Version::V10 { b":" } else { br"\c" }, self.out);
         self.out.push(b'\n');
         self
     }

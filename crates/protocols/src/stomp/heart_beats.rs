@@ -19,9 +19,8 @@ impl HeartBeats {
     /// Parses the `heart-beat` header of a CONNECT.
     pub fn parse(header: &str, now: Now) -> Option<HeartBeats> {
         let (incoming, outgoing) = header.split_once(',')?;
-        let interval = |text: &str| {
-            text.trim().parse().ok().map(|ms: u64| if ms == 0 { 0 } else { ms.max(INTERVAL_MS_MIN) })
-        };
+        let interval =
+            |text: &str| text.trim().parse().ok().map(|ms: u64| if ms == 0 { 0 } else { ms.max(INTERVAL_MS_MIN) });
         let (incoming, outgoing) = (interval(incoming)?, interval(outgoing)?);
         Some(HeartBeats { incoming, outgoing, heard_at: now, sent_at: now })
     }

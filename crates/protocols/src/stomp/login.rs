@@ -41,21 +41,15 @@ pub(super) fn begin(
     if !matches!(frame.command, Command::Connect | Command::Stomp) {
         return Err(Fault::Rule("The first frame must be CONNECT"));
     }
-    let [accepted, beats, name, passcode, client_id, clean] = frame.header_values([
-        "accept-version",
-        "heart-beat",
-        "login",
-        "passcode",
-        "client-id",
-        "clean-session",
-    ]);
+    let [accepted, beats, name, passcode, client_id, clean] =
+        frame.header_values(["accept-version", "heart-beat", "login", "passcode", "client-id", "clean-session"]);
     let version = accepted.map_or(Some(Version::V10), Version::negotiate).ok_or(Fault::Version)?;
     let beats = HeartBeats::parse(beats.unwrap_or("0,0"), now)
         .ok_or(Fault::Rule("heart-beat is not two numbers, such as 10000,10000"))?;
     // The standard exempts only the CONNECT frame from escaping, but some clients do not escape the STOMP frame either.
     let escapes = if frame.command == Command::Stomp { version } else { Version::V10 };
-    let [name, passcode, client_id] = [name, passcode, client_id]
-        .map(|text| text.map(|text| escapes.unescape(text).unwrap_or(text.into())));
+    let [name, passcode, client_id] =
+        [name, passcode, client_id].map(|text| text.map(|text| escapes.unescape(text).unwrap_or(text.into())));
     // `client-id` is ignored without `clean-session`: applications for other brokers may use the same id for several
     // connections.
     let (client_id, is_persistent) = match (client_id.as_deref().unwrap_or_default(), clean.map(str::trim)) {

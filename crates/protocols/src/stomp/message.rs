@@ -24,19 +24,13 @@ pub(super) struct Message<'a> {
 
 impl<'a> Message<'a> {
     /// Converts a SEND frame, and makes the broker's checks in advance, except for the ACL.
-    pub fn new(
-        topic: Cow<'a, str>,
-        frame: &Frame<'a>,
-        version: Version,
-        zone: &Zone,
-    ) -> Result<Message<'a>, Fault> {
+    pub fn new(topic: Cow<'a, str>, frame: &Frame<'a>, version: Version, zone: &Zone) -> Result<Message<'a>, Fault> {
         if !topic::valid_name(&topic, zone.max_topic_levels)
             || (zone.strict_mode && topic::has_discouraged_characters(&topic))
         {
             return Err(Fault::Rule("The destination is not a valid topic"));
         }
-        let message =
-            Message { topic, properties: headers_to_properties(frame, version)?, payload: frame.body.into() };
+        let message = Message { topic, properties: headers_to_properties(frame, version)?, payload: frame.body.into() };
         // The length of the topic and the packet id take two bytes each.
         let remaining = message.bytes() + 4 + varint_len(message.properties.len());
         if 1 + varint_len(remaining) + remaining > packet_bytes_max(zone) {
@@ -91,19 +85,9 @@ fn headers_to_properties(frame: &Frame<'_>, version: Version) -> Result<Vec<u8>,
 /// Returns whether a header name is reserved by STOMP. Like some clients, the check trims the name and ignores its case.
 fn is_reserved(name: &str) -> bool {
     let name = name.trim_matches(|c: char| c <= ' ' || c.is_whitespace() || c == '\u{FEFF}');
-    [
-        "destination",
-        "content-length",
-        "content-type",
-        "receipt",
-        "transaction",
-        "subscription",
-        "message-id",
-        "ack",
-        "",
-    ]
-    .iter()
-    .any(|reserved| name.eq_ignore_ascii_case(reserved))
+    ["destination", "content-length", "content-type", "receipt", "transaction", "subscription", "message-id", "ack", ""]
+        .iter()
+        .any(|reserved| name.eq_ignore_ascii_case(reserved))
 }
 
 /// Ends a MESSAGE frame with the parts that are the same for all subscribers.

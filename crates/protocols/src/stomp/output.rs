@@ -64,8 +64,7 @@ impl Output {
         };
         // `FrameWriter::finish_with_body` writes `content-length` as the last header, and only if there is a body.
         let last_line = bytes[..head].rsplit(|byte| *byte == b'\n').next().unwrap_or_default();
-        let digits =
-            last_line.strip_prefix(b"content-length:").and_then(|digits| str::from_utf8(digits).ok());
+        let digits = last_line.strip_prefix(b"content-length:").and_then(|digits| str::from_utf8(digits).ok());
         let body: usize = digits.and_then(|digits| digits.parse().ok()).unwrap_or(0);
         &bytes[..bytes.len().min(head + body + b"\n\n\0".len())]
     }

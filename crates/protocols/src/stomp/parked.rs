@@ -43,8 +43,7 @@ impl ParkedMessages {
     /// Parks a message. `window` is the size of the broker's inflight window.
     pub fn add(&mut self, identifier: u32, publish: &Publish<'_>, window: usize, now: Now) {
         let Publish { dup, qos, retain, topic, packet_id, properties, payload } = *publish;
-        let head =
-            Publish { dup, qos, retain, topic: "", packet_id, properties: Properties::NONE, payload: &[] };
+        let head = Publish { dup, qos, retain, topic: "", packet_id, properties: Properties::NONE, payload: &[] };
         let (topic, properties, payload) = (topic.into(), properties.raw().into(), payload.into());
         self.push(ParkedMessage { identifier, head, topic, properties, payload });
         if self.is_full() || self.in_flight >= window {

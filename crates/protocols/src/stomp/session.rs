@@ -106,10 +106,7 @@ impl Session {
             }
             FrameStep::Subscribe(filter, AddedSubscription { identifier, options, .. }, receipt) => {
                 let (packet_id, subscription_id) = (self.receipts.push_pending(receipt), Some(identifier));
-                fx.request(
-                    self.id,
-                    Request::Subscribe { packet_id, filter: &filter, options, subscription_id },
-                );
+                fx.request(self.id, Request::Subscribe { packet_id, filter: &filter, options, subscription_id });
             }
             FrameStep::Answer(answer) => self.unacknowledged.handle_ack_or_nack(answer, fx),
             FrameStep::Confirm(receipt) => self.receipts.push_confirmed(receipt),
@@ -133,18 +130,13 @@ impl Session {
         match frame.command {
             Command::Send if transaction.is_some() => {
                 let message = Message::new(destination()?, frame, version, fx.zone())?;
-                return self.transactions.add(
-                    &name()?,
-                    TransactionAction::Send(message.into_owned()),
-                    receipt,
-                );
+                return self.transactions.add(&name()?, TransactionAction::Send(message.into_owned()), receipt);
             }
             Command::Send => {
                 let topic = destination()?;
                 // A name such as `sms/+49` gets an ERROR: EMQ X 4.4 delivers to it, MQTT cannot, and a RECEIPT would hide
                 // that loss.
-                if !(topic::has_wildcard(&topic) && topic.split('/').any(|level| matches!(level, "+" | "#")))
-                {
+                if !(topic::has_wildcard(&topic) && topic.split('/').any(|level| matches!(level, "+" | "#"))) {
                     let message = Message::new(topic, frame, version, fx.zone())?;
                     fx.request(self.id, message.publish_request(self.receipts.push_pending(receipt)));
                     return Ok(());
@@ -180,11 +172,8 @@ impl Session {
                     .or_else(|| frame.header_values(["message-id"])[0])
                     .and_then(|id| id.trim().parse().ok())
                     .unwrap_or(0);
-                let answer = if frame.command == Command::Ack {
-                    AckOrNack::Ack(number)
-                } else {
-                    AckOrNack::Nack(number)
-                };
+                let answer =
+                    if frame.command == Command::Ack { AckOrNack::Ack(number) } else { AckOrNack::Nack(number) };
                 if transaction.is_some() {
                     return self.transactions.add(&name()?, TransactionAction::Answer(answer), receipt);
                 }
@@ -208,8 +197,7 @@ impl Session {
         for (action, receipt) in transaction.actions {
             match action {
                 TransactionAction::Send(message) => {
-                    if !matches!(self.steps.back(), Some(FrameStep::Authorize(last)) if **last == *message.topic)
-                    {
+                    if !matches!(self.steps.back(), Some(FrameStep::Authorize(last)) if **last == *message.topic) {
                         self.steps.push_back(FrameStep::Authorize((*message.topic).into()));
                     }
                     frames.push(FrameStep::Publish(message, receipt));
@@ -270,9 +258,7 @@ impl Session {
 
     fn deliver_or_park(&mut self, publish: &Publish<'_>, out: &mut Output, now: Now, fx: &mut dyn Sessions) {
         self.deliver_parked(out, fx);
-        match subscription_identifier(publish)
-            .filter(|identifier| self.subscriptions.is_inherited(*identifier))
-        {
+        match subscription_identifier(publish).filter(|identifier| self.subscriptions.is_inherited(*identifier)) {
             Some(identifier) => {
                 let window = fx.zone().max_inflight.unwrap_or(u16::MAX).min(PERSISTENT_INFLIGHT_MAX);
                 self.parked.add(identifier, publish, window.into(), now);
@@ -301,8 +287,8 @@ impl Session {
     fn deliver(&mut self, publish: &Publish<'_>, out: &mut Output, fx: &mut dyn Sessions) {
         let dropped = |loss| Request::Dropped { topic: publish.topic, qos: publish.qos, loss };
         let identifier = subscription_identifier(publish);
-        let stays = publish.qos > QoS::AtMostOnce
-            && identifier.is_some_and(|it| self.subscriptions.keeps_undelivered(it));
+        let stays =
+            publish.qos > QoS::AtMostOnce && identifier.is_some_and(|it| self.subscriptions.keeps_undelivered(it));
         let receivers = match identifier {
             Some(identifier) => self.subscriptions.receivers(identifier, publish),
             // A message without an identifier comes from a subscription that the node has made for the client.

@@ -102,8 +102,8 @@ impl Subscriptions {
 
     /// Adds a subscription. A repeated subscription goes to the broker too, which may have removed it without notice.
     pub fn add(&mut self, id: &str, filter: &str, mode: AckMode) -> Result<AddedSubscription, Fault> {
-        let parsed = ParsedFilter::parse(filter, None)
-            .ok_or(Fault::Rule("The destination is not a valid topic filter"))?;
+        let parsed =
+            ParsedFilter::parse(filter, None).ok_or(Fault::Rule("The destination is not a valid topic filter"))?;
         let known = self.by_filter.get(filter_key(filter)).copied();
         if let Some(destination) = known.and_then(|number| self.destinations.get(&number))
             && let Some(same) = destination.subscriptions.iter().find(|one| *one.id == *id)
@@ -187,9 +187,7 @@ impl Subscriptions {
 
     /// Returns the subscriptions that get a message. The ids of a shared destination take turns.
     pub fn receivers(&mut self, identifier: u32, publish: &Publish<'_>) -> &[Subscription] {
-        let Some(Destination { subscriptions, is_shared, .. }) =
-            self.destinations.get_mut(&(identifier >> 8))
-        else {
+        let Some(Destination { subscriptions, is_shared, .. }) = self.destinations.get_mut(&(identifier >> 8)) else {
             return &[];
         };
         if *is_shared {

@@ -10,8 +10,7 @@ use super::Connection;
 use crate::recorder::{Call, Recorder};
 use crate::session::{EndReason, Event, LossReason, SessionId};
 
-const CONNECTED: Event<'_> =
-    Event::Connected { session_present: false, assigned_id: Some("c"), mountpoint: "" };
+const CONNECTED: Event<'_> = Event::Connected { session_present: false, assigned_id: Some("c"), mountpoint: "" };
 
 struct Client {
     machine: Connection,
@@ -71,9 +70,7 @@ impl Client {
     /// Returns the subscription identifier.
     fn subscribe(&mut self, headers: &str) -> u32 {
         let calls = self.send(&format!("SUBSCRIBE|{headers}||@"));
-        let [Call::Subscribe { packet_id, qos, subscription_id, .. }] = calls[..] else {
-            panic!("{calls:?}")
-        };
+        let [Call::Subscribe { packet_id, qos, subscription_id, .. }] = calls[..] else { panic!("{calls:?}") };
         self.event(Event::Subscribed { packet_id, outcome: Ok(qos) });
         subscription_id.unwrap()
     }
@@ -125,10 +122,7 @@ fn the_highest_common_version_is_chosen() {
         let mut client = Client::with(Stomp::default());
         client.send(&format!("\r|STOMP\r|{header}heart-beat:1000,2000|\r|@"));
         client.event(CONNECTED);
-        assert_eq!(
-            client.read(),
-            format!("CONNECTED|server:emqx-stomp/1.2|version:{version}|heart-beat:2000,1000||@")
-        );
+        assert_eq!(client.read(), format!("CONNECTED|server:emqx-stomp/1.2|version:{version}|heart-beat:2000,1000||@"));
     }
 }
 
@@ -220,8 +214,7 @@ fn a_frame_at_all_limits_passes_byte_by_byte() {
 
 #[test]
 fn headers_become_properties() {
-    let frame =
-        r"SEND|destination:a\cb|k:1\n\\|k:2|ack:9|content-type:a/b|content-type:c|content-length:3||x@y@";
+    let frame = r"SEND|destination:a\cb|k:1\n\\|k:2|ack:9|content-type:a/b|content-type:c|content-length:3||x@y@";
     for (version, topic, value) in [("1.0", r"a\cb", r"1\n\\"), ("1.1", "a:b", "1\n\\")] {
         let properties = [Property::User(("k", value)), Property::ContentType("a/b")];
         assert_eq!(Client::connected(version).send(frame), [published(1, topic, "x\0y", &properties)]);
@@ -238,26 +231,17 @@ fn topics_and_properties_inject_no_header() {
         let list = list(&[&[identifier, Property::ContentType(text)], &users[..]].concat());
         client.event(Event::Message(Publish { topic: text, ..message(&list, 0) }));
         let headers = format!(r"destination:{escaped}|ack\c1:{escaped}|content-type:{escaped}");
-        assert_eq!(
-            client.read(),
-            format!("MESSAGE|subscription:s|message-id:1|{headers}|content-length:1||x@")
-        );
+        assert_eq!(client.read(), format!("MESSAGE|subscription:s|message-id:1|{headers}|content-length:1||x@"));
     }
 }
 
 #[test]
 fn frames_wait_for_the_login_and_for_capacity_also_after_the_client_has_left() {
     let mut client = Client::with(Stomp::default());
-    assert_eq!(
-        client.send("CONNECT|heart-beat:10,0||@SEND|destination:t||whole@SEND|destination:t||cu").len(),
-        1
-    );
+    assert_eq!(client.send("CONNECT|heart-beat:10,0||@SEND|destination:t||whole@SEND|destination:t||cu").len(), 1);
     client.machine.end_input();
     client.fx.is_full = true;
-    assert_eq!(
-        (client.event(CONNECTED), client.at(5_000), client.machine.wants_input()),
-        (vec![], vec![], false)
-    );
+    assert_eq!((client.event(CONNECTED), client.at(5_000), client.machine.wants_input()), (vec![], vec![], false));
     client.fx.is_full = false;
     assert_eq!(client.event(Event::Capacity), [published(1, "t", "whole", &[])]);
     assert_eq!(client.verdict(1, Reason::Success), [Call::Close(EndReason::Lost)]);
@@ -266,9 +250,7 @@ fn frames_wait_for_the_login_and_for_capacity_also_after_the_client_has_left() {
 #[test]
 fn receipts_follow_the_broker_in_the_order_of_the_frames() {
     let mut client = Client::connected("1.2");
-    client.send(
-        "SEND|destination:t|receipt:a||@SEND|destination:t|receipt:b||@SEND|destination:+|receipt:c||@",
-    );
+    client.send("SEND|destination:t|receipt:a||@SEND|destination:t|receipt:b||@SEND|destination:+|receipt:c||@");
     assert_eq!(client.send("SEND|destination:t||@DISCONNECT|receipt:d||@SEND|destination:late||@").len(), 1);
     client.verdict(2, Reason::NoMatchingSubscribers);
     assert_eq!(client.read(), "");
@@ -287,10 +269,7 @@ fn a_receipt_precedes_the_own_message_and_an_error_ends_all() {
     client.verdict(2, Reason::Success);
     assert!(client.read().starts_with("RECEIPT|receipt-id:a||@MESSAGE|subscription:t|"));
     client.verdict(3, Reason::NotAuthorized);
-    assert_eq!(
-        client.read(),
-        "ERROR|receipt-id:b|content-type:text/plain|content-length:14||Not Authorized@"
-    );
+    assert_eq!(client.read(), "ERROR|receipt-id:b|content-type:text/plain|content-length:14||Not Authorized@");
 }
 
 #[test]
@@ -323,19 +302,13 @@ fn two_ids_share_the_subscription_of_the_broker() {
     let mut client = Client::connected("1.2");
     let [_, second] = ["a", "b"].map(|id| client.subscribe(&format!("id:{id}|destination:t|ack:client")));
     client.deliver(second, 7);
-    client.event(Event::Message(Publish {
-        retain: true,
-        ..message(&list(&[Property::SubscriptionId(second)]), 0)
-    }));
+    client.event(Event::Message(Publish { retain: true, ..message(&list(&[Property::SubscriptionId(second)]), 0) }));
     assert_eq!(client.receivers(), ["a", "b", "b"]);
     assert_eq!((client.send("ACK|id:1||@"), client.send("ACK|id:2||@")), (vec![], vec![puback(7)]));
     assert_eq!(client.send("UNSUBSCRIBE|id:b||@"), []);
     client.deliver(second, 0);
     assert_eq!(client.receivers(), ["a"]);
-    assert_eq!(
-        client.send("UNSUBSCRIBE|destination:t||@"),
-        [Call::Unsubscribe { packet_id: 3, filter: "t".into() }]
-    );
+    assert_eq!(client.send("UNSUBSCRIBE|destination:t||@"), [Call::Unsubscribe { packet_id: 3, filter: "t".into() }]);
     assert_eq!(client.deliver(second, 8), [], "a message that nobody has got is not acknowledged");
     assert_eq!((client.read(), client.machine.bytes()), (String::new(), 0));
 }
@@ -375,8 +348,8 @@ fn the_ids_of_a_shared_destination_take_turns_and_an_id_has_one_destination() {
 #[test]
 fn an_acknowledgement_covers_earlier_messages_only_with_ack_client() {
     let mut client = Client::connected("1.1");
-    let [all, one] = ["client", "client-individual"]
-        .map(|mode| client.subscribe(&format!("destination:{mode}|ack:{mode}")));
+    let [all, one] =
+        ["client", "client-individual"].map(|mode| client.subscribe(&format!("destination:{mode}|ack:{mode}")));
     for (identifier, packet_id) in [(all, 11), (one, 12), (one, 13), (all, 14), (all, 0), (all, 16)] {
         assert_eq!(client.deliver(identifier, packet_id), []);
     }
@@ -430,14 +403,8 @@ fn committing() -> Client {
 #[test]
 fn a_commit_authorizes_then_publishes_then_acknowledges() {
     let mut client = committing();
-    assert_eq!(
-        client.verdict(3, Reason::Success),
-        [published(4, "a", "1", &[]), published(5, "b", "2", &[])]
-    );
-    assert_eq!(
-        (client.verdict(4, Reason::Success), client.verdict(5, Reason::Success)),
-        (vec![], vec![puback(9)])
-    );
+    assert_eq!(client.verdict(3, Reason::Success), [published(4, "a", "1", &[]), published(5, "b", "2", &[])]);
+    assert_eq!((client.verdict(4, Reason::Success), client.verdict(5, Reason::Success)), (vec![], vec![puback(9)]));
     assert_eq!(client.read(), "RECEIPT|receipt-id:a||@RECEIPT|receipt-id:c||@");
 }
 

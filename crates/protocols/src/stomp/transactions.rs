@@ -40,9 +40,7 @@ impl Transactions {
 
     pub fn add(&mut self, name: &str, action: TransactionAction, receipt: Receipt) -> Result<(), Fault> {
         let bytes = if let TransactionAction::Send(message) = &action { message.bytes() } else { 0 };
-        self.reserve_bytes(name, bytes + receipt.as_deref().map_or(0, str::len))?
-            .actions
-            .push((action, receipt));
+        self.reserve_bytes(name, bytes + receipt.as_deref().map_or(0, str::len))?.actions.push((action, receipt));
         Ok(())
     }
 
@@ -50,11 +48,7 @@ impl Transactions {
         let transaction = self.open.get_mut(name).ok_or_else(|| Fault::UnknownTransaction(name.into()))?;
         transaction.bytes += ENTRY_BYTES + bytes;
         self.bytes += ENTRY_BYTES + bytes;
-        if self.bytes > BYTES_MAX {
-            Err(Fault::Rule("The open transactions exceed 16 MB"))
-        } else {
-            Ok(transaction)
-        }
+        if self.bytes > BYTES_MAX { Err(Fault::Rule("The open transactions exceed 16 MB")) } else { Ok(transaction) }
     }
 
     pub fn take(&mut self, name: &str) -> Result<Transaction, Fault> {

@@ -129,10 +129,10 @@ impl UnacknowledgedFrames {
             && let Some((&oldest, sent)) = self.frames.first_key_value()
         {
             let is_full = fx.zone().max_inflight.is_some_and(|max| self.messages.len() >= usize::from(max));
-            let is_overdue = is_full
-                && (sent.subscription.is_none() || now >= *self.patience.get_or_insert(now.plus(STALL_MS)));
-            let is_too_much = self.frames.len() > FRAMES_MAX
-                || (self.message_bytes > MESSAGE_BYTES_MAX && self.messages.len() > 1);
+            let is_overdue =
+                is_full && (sent.subscription.is_none() || now >= *self.patience.get_or_insert(now.plus(STALL_MS)));
+            let is_too_much =
+                self.frames.len() > FRAMES_MAX || (self.message_bytes > MESSAGE_BYTES_MAX && self.messages.len() > 1);
             if !is_overdue && !is_too_much {
                 self.is_stalled = is_full;
                 return;
@@ -147,8 +147,7 @@ impl UnacknowledgedFrames {
         if let Some(identifier) = subscription {
             self.cumulative.remove(&(identifier, number));
         }
-        let Some((packet_id, message)) = packet_id.and_then(|id| Some((id, self.messages.get_mut(&id)?)))
-        else {
+        let Some((packet_id, message)) = packet_id.and_then(|id| Some((id, self.messages.get_mut(&id)?))) else {
             return;
         };
         if let Some(loss) = loss {

@@ -39,12 +39,8 @@ fn a_datagram_is_read_without_loss_or_refused_briefly() {
 fn the_gateway_keeps_its_contract_and_comes_to_rest() {
     let samples = samples();
     fuzz("coap gateway", 300, |random| {
-        let mut run = Run {
-            gateway: Gateway::new(Seed([1; 16])),
-            fx: Recorder::default(),
-            now: Now(0),
-            connected: Vec::new(),
-        };
+        let mut run =
+            Run { gateway: Gateway::new(Seed([1; 16])), fx: Recorder::default(), now: Now(0), connected: Vec::new() };
         run.fx.zone.max_mqueue_len = Some(3);
         random.list(400, |random| {
             let peer = Peer::plain(([10, 0, 0, 1], random.choose(&[1, 1, 2])).into(), 0);
@@ -71,20 +67,15 @@ fn the_gateway_keeps_its_contract_and_comes_to_rest() {
 
 fn request(random: &mut Random) -> Vec<u8> {
     let kind = random.choose(&[Kind::Confirmable, Kind::NonConfirmable]);
-    let code =
-        random.choose(&[code::GET, code::GET, code::GET, code::PUT, code::PUT, code::POST, code::DELETE]);
-    let blocks =
-        [None, None, None, None, Some(0), Some(0x08), Some(0x10), Some(0x18), Some(0x16), Some(0xFF_FFF6)];
+    let code = random.choose(&[code::GET, code::GET, code::GET, code::PUT, code::PUT, code::POST, code::DELETE]);
+    let blocks = [None, None, None, None, Some(0), Some(0x08), Some(0x10), Some(0x18), Some(0x16), Some(0xFF_FFF6)];
     Message::new(Header { kind, code, id: random.below(4) as u16, token: [random.below(2) as u8; 8].into() })
         .with_option(CoapOption::UriPath, random.choose(&["mqtt", "ps"]).as_bytes())
         .with_option(CoapOption::UriPath, random.choose(&["a", "a", "a/b", "#"]).as_bytes())
         .with_option(CoapOption::UriQuery, random.choose(&["c=d", "c=d", "c=d", "c=e", "x"]).as_bytes())
         .with_number(CoapOption::Observe, random.choose(&[None, Some(0), Some(0), Some(1)]))
         .with_number(CoapOption::ContentFormat, random.choose(&[42, 42, 40, 50]))
-        .with_number(
-            if code == code::GET { CoapOption::Block2 } else { CoapOption::Block1 },
-            random.choose(&blocks),
-        )
+        .with_number(if code == code::GET { CoapOption::Block2 } else { CoapOption::Block1 }, random.choose(&blocks))
         .with_payload(random.choose(&[&[0; 16][..], &[1; 1100], b"<b>;ct=42"]))
         .encode()
 }
@@ -116,11 +107,7 @@ impl Run {
         let Some((session, call)) = (!self.fx.calls.is_empty()).then(|| self.fx.calls.remove(0)) else {
             return;
         };
-        assert_ne!(
-            matches!(call, Call::Open { .. }),
-            self.connected.contains(&session),
-            "requests follow the login"
-        );
+        assert_ne!(matches!(call, Call::Open { .. }), self.connected.contains(&session), "requests follow the login");
         let refusal = (random.below(8) == 0).then_some(Reason::NotAuthorized);
         let event = match call {
             Call::Open { .. } => {
@@ -146,15 +133,8 @@ impl Run {
         let mut list = Vec::new();
         Property::SubscriptionId(1 + random.below(3) as u32).write(&mut list);
         let (properties, payload) = (Properties::trusted(&list), &[2; 1100][..random.choose(&[0, 20, 1100])]);
-        let message = Publish {
-            dup: false,
-            qos: QoS::AtMostOnce,
-            retain: false,
-            topic: "a",
-            packet_id: 0,
-            properties,
-            payload,
-        };
+        let message =
+            Publish { dup: false, qos: QoS::AtMostOnce, retain: false, topic: "a", packet_id: 0, properties, payload };
         self.fx.is_full = random.below(8) == 0;
         self.handle(
             session,

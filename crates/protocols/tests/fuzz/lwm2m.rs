@@ -51,9 +51,7 @@ impl World {
         for _ in 0..rounds {
             for (session, call) in std::mem::take(&mut self.fx.calls) {
                 let event = match call {
-                    Call::Open { .. } => {
-                        Event::Connected { session_present: false, assigned_id: None, mountpoint: "" }
-                    }
+                    Call::Open { .. } => Event::Connected { session_present: false, assigned_id: None, mountpoint: "" },
                     Call::Subscribe { packet_id, qos, filter, .. } => {
                         assert!(filter.split('/').count() == 4 && !filter.contains('+'));
                         Event::Subscribed { packet_id, outcome: Ok(qos) }
@@ -80,23 +78,14 @@ impl World {
         let (port, session) = (random.choose(&[1, 1, 1, 2, 3]), SessionId(random.choose(&[0, 0, 1, 2])));
         match random.below(20) {
             0..=2 => {
-                let uris = [
-                    "rd ep=a lwm2m=1",
-                    "rd ep=a lwm2m=1 Q",
-                    "rd ep=b lwm2m=1 lt=5",
-                    "rd/a",
-                    "rd/b b=UQ",
-                    "dp",
-                ];
-                let message = request(
-                    random.choose(&[POST, POST, POST, DELETE]),
-                    random.below(9) as u16,
-                    random.choose(&uris),
-                );
+                let uris = ["rd ep=a lwm2m=1", "rd ep=a lwm2m=1 Q", "rd ep=b lwm2m=1 lt=5", "rd/a", "rd/b b=UQ", "dp"];
+                let message =
+                    request(random.choose(&[POST, POST, POST, DELETE]), random.below(9) as u16, random.choose(&uris));
                 self.receive(port, &message.with_block(CoapOption::Block1, block(random)).encode());
             }
             3..=6 => {
-                let data = json!({"path": "/3/0/0", "type": "String", "value": "x".repeat(random.choose(&[1, 40, 1100]))});
+                let data =
+                    json!({"path": "/3/0/0", "type": "String", "value": "x".repeat(random.choose(&[1, 40, 1100]))});
                 let msg_type = random.choose(&["read", "write", "observe", "observe", "cancel-observe", "?"]);
                 let command = json!({"msgType": msg_type, "data": data}).to_string();
                 if let Request::Publish(message) = Request::publish("dn", command.as_bytes(), None) {
@@ -104,10 +93,8 @@ impl World {
                 }
             }
             7..=13 => {
-                let sent =
-                    self.fx.sent.iter().rev().map(|(_, datagram)| Message::parse(datagram).unwrap().header);
-                if let Some(request) = sent.filter(|it| is_request(it.code)).nth(random.choose(&[0, 0, 1, 2]))
-                {
+                let sent = self.fx.sent.iter().rev().map(|(_, datagram)| Message::parse(datagram).unwrap().header);
+                if let Some(request) = sent.filter(|it| is_request(it.code)).nth(random.choose(&[0, 0, 1, 2])) {
                     self.receive(port, &response(request, random).encode());
                 }
             }

@@ -14,8 +14,7 @@ const SPECIAL: &[u8] = b"\0\xff\x9f\xc1\"\\/,;:<>[]{}-.0e";
 /// Returns the lines of the unit tests' exchanges that start with these words, without them.
 fn samples(start: &str) -> Vec<Vec<u8>> {
     let exchanges = include_str!("../../src/lwm2m/uplink/exchanges.txt").replace("\n          ", "");
-    let bytes =
-        |line: &str| line.strip_prefix("hex ").map_or_else(|| line.trim_start_matches("text ").into(), unhex);
+    let bytes = |line: &str| line.strip_prefix("hex ").map_or_else(|| line.trim_start_matches("text ").into(), unhex);
     exchanges.lines().filter_map(|line| line.strip_prefix(start)).map(bytes).collect()
 }
 
@@ -32,11 +31,8 @@ fn each_accepted_command_has_uplinks_in_valid_json() {
     fuzz("lwm2m commands", 20_000, |random| {
         let Ok((command, request)) = Command::parse(&random.bytes(&samples, SPECIAL)) else { return };
         assert!(request.path.iter().chain(&request.query).all(|option| (1..=255).contains(&option.len())));
-        let response =
-            Response { code: 0x45, format: request.format, observe: Some(1), payload: &request.payload };
-        for json in
-            [uplink::encode_ack(&command), uplink::from_response(&command, &response, &objects, 600).json]
-        {
+        let response = Response { code: 0x45, format: request.format, observe: Some(1), payload: &request.payload };
+        for json in [uplink::encode_ack(&command), uplink::from_response(&command, &response, &objects, 600).json] {
             serde_json::from_slice::<&RawValue>(&json).unwrap();
         }
     });
@@ -47,8 +43,7 @@ fn any_content_gives_a_bounded_uplink_or_an_error_without_content() {
     let objects = Objects::standard();
     let mut formats = vec![(0, samples("response 2.05 text "))];
     formats.extend(
-        [42, 60, 110, 112, 11542, 11543]
-            .map(|format| (format, samples(&format!("response 2.05 format={format} ")))),
+        [42, 60, 110, 112, 11542, 11543].map(|format| (format, samples(&format!("response 2.05 format={format} ")))),
     );
     fuzz("lwm2m content", 20_000, |random| {
         let path = random.choose(&["/", "/1", "/3/0", "/1/0/6", "/6/0/0", "/3/0/22/1", "/9/0/0", "/a"]);
@@ -73,8 +68,7 @@ fn a_written_value_is_read_back_in_each_format() {
             _ => ("/3/0/0", "String", json!(String::from_utf8_lossy(&bits.to_be_bytes()))),
         };
         let data = json!({"path": path, "type": data_type, "value": value, "contentFormat": format});
-        let (_, request) =
-            Command::parse(json!({"msgType": "write", "data": data}).to_string().as_bytes()).unwrap();
+        let (_, request) = Command::parse(json!({"msgType": "write", "data": data}).to_string().as_bytes()).unwrap();
         let content = &read(path, format, &request.payload, &objects)["content"];
         assert_eq!(*content, json!([{"path": path, "value": value}]), "{data}");
     });

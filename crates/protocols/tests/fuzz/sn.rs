@@ -87,8 +87,7 @@ impl TopicStore for Store {
 fn run(record: Option<Vec<u8>>, random: &mut Random) {
     let settings = Sn { enable_qos3: true, subs_resume: random.below(2) == 0, ..Sn::default() };
     let (mut fx, mut now, mut logins) = (Recorder::default(), Now(0), BTreeSet::new());
-    let mut gateway =
-        Gateway::new(Arc::new(settings), Seed([1; 16]), now).with_store(Box::new(Store(record, 0)));
+    let mut gateway = Gateway::new(Arc::new(settings), Seed([1; 16]), now).with_store(Box::new(Store(record, 0)));
     for _ in 0..300 {
         match (random.below(40), fx.open.iter().nth(random.below(fx.open.len())).copied()) {
             (0, Some(session)) => {
@@ -96,17 +95,9 @@ fn run(record: Option<Vec<u8>>, random: &mut Random) {
                 gateway.handle(session, Event::Ended(Reason::Unspecified), now, &mut fx);
             }
             (1..14, Some(session)) => {
-                let connected = Event::Connected {
-                    session_present: random.below(4) > 0,
-                    assigned_id: None,
-                    mountpoint: "",
-                };
-                gateway.handle(
-                    session,
-                    if logins.remove(&session) { connected } else { event(random) },
-                    now,
-                    &mut fx,
-                );
+                let connected =
+                    Event::Connected { session_present: random.below(4) > 0, assigned_id: None, mountpoint: "" };
+                gateway.handle(session, if logins.remove(&session) { connected } else { event(random) }, now, &mut fx);
             }
             (14..20, _) => {
                 (now, fx.is_full) = (now.plus(random.choose(&[5, 5, 5_000, 30_000])), random.below(8) == 0);
@@ -116,12 +107,7 @@ fn run(record: Option<Vec<u8>>, random: &mut Random) {
             _ => {
                 let (host, port) = random.choose(&[(1, 1), (1, 1), (1, 2), (2, 1)]);
                 let datagram = datagram(random);
-                gateway.receive(
-                    &Peer::plain(SocketAddr::from(([10, 0, 0, host], port)), 0),
-                    &datagram,
-                    now,
-                    &mut fx,
-                );
+                gateway.receive(&Peer::plain(SocketAddr::from(([10, 0, 0, host], port)), 0), &datagram, now, &mut fx);
                 assert!(std::mem::take(&mut fx.answers).concat().len() <= datagram.len());
             }
         }

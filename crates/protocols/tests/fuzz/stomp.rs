@@ -83,8 +83,7 @@ impl World {
                 Property::SubscriptionId(random.choose(&self.identifiers)).write(&mut list);
                 let qos = if self.in_flight.insert(packet_id) { QoS::AtLeastOnce } else { QoS::AtMostOnce };
                 let (properties, retain) = (Properties::trusted(&list), random.below(4) == 0);
-                let publish =
-                    Publish { dup: false, qos, retain, topic: "t", packet_id, properties, payload: b"x" };
+                let publish = Publish { dup: false, qos, retain, topic: "t", packet_id, properties, payload: b"x" };
                 machine.handle(Event::Message(publish), *now, fx);
             }
             _ => machine.receive(random.choose(&FRAMES).as_bytes(), *now, fx),
@@ -108,9 +107,7 @@ impl World {
                     self.identifiers.extend(subscription_id);
                     self.asked.push(packet_id);
                 }
-                Call::Unsubscribe { packet_id, .. } | Call::Authorize { packet_id, .. } => {
-                    self.asked.push(packet_id)
-                }
+                Call::Unsubscribe { packet_id, .. } | Call::Authorize { packet_id, .. } => self.asked.push(packet_id),
                 Call::Ack { packet_id, .. } => {
                     assert!(self.in_flight.remove(&packet_id), "acknowledged twice")
                 }
@@ -129,13 +126,8 @@ fn a_stomp_connection_keeps_the_contract_and_ends_after_its_input() {
         let mut machine = Connection::new(SessionId(0), settings.clone(), now);
         let greeting = format!("STOMP\naccept-version:1.{}\nheart-beat:20000,1\n\n\0", random.below(3));
         machine.receive((greeting + "BEGIN\ntransaction:T\n\n\0").as_bytes(), now, &mut fx);
-        machine.handle(
-            Event::Connected { session_present: false, assigned_id: None, mountpoint: "" },
-            now,
-            &mut fx,
-        );
-        let mut world =
-            World { machine, fx, now, asked: Vec::new(), in_flight: BTreeSet::new(), identifiers: vec![1] };
+        machine.handle(Event::Connected { session_present: false, assigned_id: None, mountpoint: "" }, now, &mut fx);
+        let mut world = World { machine, fx, now, asked: Vec::new(), in_flight: BTreeSet::new(), identifiers: vec![1] };
         random.list(100, |random| world.step(random));
         world.fx.is_full = false;
         world.machine.end_input();

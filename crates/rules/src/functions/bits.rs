@@ -31,8 +31,7 @@ fn shift_left(value: &Value, bits: i64) -> CallResult<'static> {
         (Value::Int(it), ..64) => Ok((i128::from(*it) << bits).into()),
         (Value::Int(0), _) => Ok(Value::Int(0)),
         (_, ..0) => Ok((value.to_big_int()? >> bits.unsigned_abs()).into()),
-        _ => number::check_bits(bits as usize)
-            .and_then(|()| number::checked_integer(value.to_big_int()? << bits)),
+        _ => number::check_bits(bits as usize).and_then(|()| number::checked_integer(value.to_big_int()? << bits)),
     }
 }
 
@@ -63,10 +62,8 @@ fn subbits(call: &Call, from: i64, length: i64) -> CallResult<'static> {
     let Some(start) = usize::try_from(from.saturating_sub(1)).ok().filter(|start| *start < size) else {
         return Ok(Value::Missing);
     };
-    let kind = call.choice(
-        3,
-        &[("integer", SubbitsType::Integer), ("float", SubbitsType::Float), ("bits", SubbitsType::Bits)],
-    )?;
+    let kind = call
+        .choice(3, &[("integer", SubbitsType::Integer), ("float", SubbitsType::Float), ("bits", SubbitsType::Bits)])?;
     let is_signed = call.choice(4, &[("unsigned", false), ("signed", true)])?;
     let order = call.choice(5, &[("big", ByteOrder::Big), ("little", ByteOrder::Little)])?;
     let length = usize::try_from(length).unwrap_or(usize::MAX).min(size - start);

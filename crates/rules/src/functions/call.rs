@@ -103,11 +103,7 @@ impl<'r, 'c> Call<'r, 'c> {
     }
 
     pub(super) fn int(&self, index: usize) -> Result<i64, Fault> {
-        if let Value::Int(it) = self.value(index) {
-            Ok(*it)
-        } else {
-            Err(self.value(index).type_error("an integer"))
-        }
+        if let Value::Int(it) = self.value(index) { Ok(*it) } else { Err(self.value(index).type_error("an integer")) }
     }
 
     pub(super) fn non_negative_int(&self, index: usize) -> Result<usize, Fault> {
@@ -129,8 +125,7 @@ impl<'r, 'c> Call<'r, 'c> {
     /// Reads an argument that must be one of the keywords in `choices`. The first keyword is the default.
     pub(super) fn choice<T: Copy>(&self, index: usize, choices: &[(&str, T)]) -> Result<T, Fault> {
         let word = self.value(index).as_bytes();
-        let found =
-            choices.iter().find(|(name, _)| !self.has_argument(index) || word == Some(name.as_bytes()));
+        let found = choices.iter().find(|(name, _)| !self.has_argument(index) || word == Some(name.as_bytes()));
         found.map(|(_, choice)| *choice).ok_or_else(|| {
             let names: Vec<_> = choices.iter().map(|(name, _)| *name).collect();
             Fault::new(format!("argument {} must be '{}'", index + 1, names.join("' or '")))

@@ -15,10 +15,8 @@ use crate::fault::Fault;
 use crate::json;
 use crate::value::Value;
 
-const BASE64: GeneralPurpose = GeneralPurpose::new(
-    &base64::alphabet::STANDARD,
-    GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true),
-);
+const BASE64: GeneralPurpose =
+    GeneralPurpose::new(&base64::alphabet::STANDARD, GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true));
 const LEVEL: Compression = Compression::new(6);
 /// The cost, in budget steps, of setting up the tables for deflate compression.
 const STREAM_STEPS: usize = 1000;
@@ -54,11 +52,7 @@ rows! {
 }
 
 fn encode_hex(bytes: &[u8]) -> Vec<u8> {
-    bytes
-        .iter()
-        .flat_map(|byte| [byte >> 4, byte & 15])
-        .map(|digit| b"0123456789abcdef"[usize::from(digit)])
-        .collect()
+    bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]).map(|digit| b"0123456789abcdef"[usize::from(digit)]).collect()
 }
 
 fn decode_hex<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {

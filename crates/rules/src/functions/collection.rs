@@ -28,8 +28,8 @@ fn require_element<'r>(element: Option<&Value<'r>>) -> CallResult<'r> {
 }
 
 pub(crate) fn sublist<'r>(items: &[Value<'r>], from: i64, length: i64) -> CallResult<'r> {
-    let start = usize::try_from(from.saturating_sub(1))
-        .map_err(|_| Fault::new("a range begins before the first element"))?;
+    let start =
+        usize::try_from(from.saturating_sub(1)).map_err(|_| Fault::new("a range begins before the first element"))?;
     let Some(rest) = items.get(start..) else { return Ok(Value::array([])) };
     let length = usize::try_from(length).map_err(|_| Fault::new("a range runs backwards"))?;
     Ok(Value::array(rest.iter().take(length).cloned()))
@@ -46,8 +46,7 @@ fn map_get<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
 }
 
 fn map_put<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
-    let mut target =
-        if let object @ Value::Object(_) = call.value(2) { object.clone() } else { Value::Missing };
+    let mut target = if let object @ Value::Object(_) = call.value(2) { object.clone() } else { Value::Missing };
     let path: Vec<PathSegment> = parse_dotted_path(call.bytes(0)?)?;
     path::put(&mut target, path, call.value(1).clone(), call.budget)?;
     Ok(target)

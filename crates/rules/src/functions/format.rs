@@ -80,9 +80,8 @@ impl<'v> FormatReader<'v> {
     }
 
     fn next_integer(&mut self) -> Result<i64, Fault> {
-        self.next_value().and_then(|value| {
-            if let Value::Int(it) = value { Ok(*it) } else { Err(value.type_error("an integer")) }
-        })
+        self.next_value()
+            .and_then(|value| if let Value::Int(it) = value { Ok(*it) } else { Err(value.type_error("an integer")) })
     }
 
     fn next_string(&mut self) -> Result<Text<'v>, Fault> {
@@ -107,10 +106,7 @@ impl ControlSequence {
             b'i' => return reader.next_value().map(|_| Vec::new()),
             b'n' => return Ok(vec![b'\n'; self.width.unwrap_or(1)]),
             b'p' => return Ok(format_erlang_term(reader.next_value()?, StringStyle::Quoted)),
-            b'w' => asterisks_if_too_long(
-                format_erlang_term(reader.next_value()?, StringStyle::Codes),
-                self.precision,
-            ),
+            b'w' => asterisks_if_too_long(format_erlang_term(reader.next_value()?, StringStyle::Codes), self.precision),
             b'~' | b'c' | b's' if self.width.is_some() && count > self.width => {
                 return Err(invalid_control_sequence());
             }

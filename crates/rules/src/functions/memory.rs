@@ -20,8 +20,7 @@ rows! {
 type MemoryResult = Result<Option<Value<'static>>, Fault>;
 
 fn get<'r>(call: &mut Call<'r, '_>, scope: MemoryScope) -> CallResult<'r> {
-    Ok(access_memory(call, scope, |memory, key, _| Ok(memory.get(key)))?
-        .unwrap_or_else(|| call.value(1).clone()))
+    Ok(access_memory(call, scope, |memory, key, _| Ok(memory.get(key)))?.unwrap_or_else(|| call.value(1).clone()))
 }
 
 fn remove<'r>(call: &mut Call<'r, '_>, scope: MemoryScope) -> CallResult<'r> {

@@ -65,10 +65,8 @@ fn write_big(number: &BigInt, out: &mut Vec<u8>) {
 }
 
 fn write_list(items: &[Value], out: &mut Vec<u8>) {
-    let bytes: Option<Vec<u8>> = items
-        .iter()
-        .map(|item| if let Value::Int(it) = item { u8::try_from(*it).ok() } else { None })
-        .collect();
+    let bytes: Option<Vec<u8>> =
+        items.iter().map(|item| if let Value::Int(it) = item { u8::try_from(*it).ok() } else { None }).collect();
     match (bytes, items.len()) {
         (_, 0) => out.push(NIL),
         (Some(bytes), length @ ..=0xFFFF) => write_header(STRING, length, 2, out).extend(bytes),
@@ -112,23 +110,16 @@ impl<'b> TermReader<'b> {
                 _ => return None,
             },
             NIL => Value::array([]),
-            STRING => {
-                Value::array(self.read_length_prefixed(2)?.iter().map(|byte| Value::Int((*byte).into())))
-            }
+            STRING => Value::array(self.read_length_prefixed(2)?.iter().map(|byte| Value::Int((*byte).into()))),
             SMALL_TUPLE => self.read_array(1, depth.checked_sub(1)?)?,
-            LIST => self
-                .read_array(4, depth.checked_sub(1)?)
-                .filter(|_| self.0.split_off_first() == Some(&NIL))?,
+            LIST => self.read_array(4, depth.checked_sub(1)?).filter(|_| self.0.split_off_first() == Some(&NIL))?,
             MAP => self.read_map(depth.checked_sub(1)?)?,
             _ => return None,
         })
     }
 
     fn read_array(&mut self, width: usize, depth: usize) -> Option<Value<'static>> {
-        (0..self.read_unsigned(width)?)
-            .map(|_| self.read_term(depth))
-            .collect::<Option<_>>()
-            .map(Value::Array)
+        (0..self.read_unsigned(width)?).map(|_| self.read_term(depth)).collect::<Option<_>>().map(Value::Array)
     }
 
     /// Reads a map, and converts its keys to texts. A key cannot be a map, as each nesting level would double the escapes.

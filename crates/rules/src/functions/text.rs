@@ -73,8 +73,7 @@ const SPLITS: [(&str, (Side, EmptyParts)); 5] = [
 
 fn trim<'r>(call: &Call<'r, '_>, side: Side) -> CallResult<'r> {
     // Unicode's Pattern_White_Space, which lacks the no-break space.
-    let is_blank =
-        |it| matches!(it, '\t'..='\r' | ' ' | '\u{85}' | '\u{200E}' | '\u{200F}' | '\u{2028}' | '\u{2029}');
+    let is_blank = |it| matches!(it, '\t'..='\r' | ' ' | '\u{85}' | '\u{200E}' | '\u{200F}' | '\u{2028}' | '\u{2029}');
     let text = call.str(0)?;
     let text = if side == Side::Leading { text } else { text.trim_end_matches(is_blank) };
     let kept = if side == Side::Trailing { text } else { text.trim_start_matches(is_blank) };
@@ -90,9 +89,7 @@ fn substr<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
         ends.nth(count).map_or_else(|| call.str(0).map(str::len), Ok)
     };
     let start = skip(0, call.non_negative_int(1)?)?;
-    Ok(call.substring(
-        start..if call.has_argument(2) { skip(start, call.non_negative_int(2)?)? } else { bytes.len() },
-    ))
+    Ok(call.substring(start..if call.has_argument(2) { skip(start, call.non_negative_int(2)?)? } else { bytes.len() }))
 }
 
 /// Returns the ranges between the matches of a separator. An empty separator never matches.
@@ -121,8 +118,7 @@ fn array_of_parts<'r>(call: &Call<'r, '_>, parts: impl Iterator<Item = Range<usi
 fn split<'r>(call: &Call<'r, '_>, (side, empty): (Side, EmptyParts)) -> CallResult<'r> {
     array_of_parts(
         call,
-        split_ranges(call.bytes(0)?, call.bytes(1)?, side)
-            .filter(|part| empty == EmptyParts::Keep || !part.is_empty()),
+        split_ranges(call.bytes(0)?, call.bytes(1)?, side).filter(|part| empty == EmptyParts::Keep || !part.is_empty()),
     )
 }
 
@@ -138,8 +134,7 @@ fn tokens<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
         (_, [b'\r', b'\n', ..]) | ([.., b'\r'], [b'\n', ..]) => false,
         (_, [byte, ..]) => is_separator[usize::from(*byte)],
     };
-    let parts =
-        (0..=text.len()).filter(separates).scan(0, |start, end| Some(std::mem::replace(start, end + 1)..end));
+    let parts = (0..=text.len()).filter(separates).scan(0, |start, end| Some(std::mem::replace(start, end + 1)..end));
     array_of_parts(call, parts.filter(|part| !part.is_empty()))
 }
 
@@ -154,8 +149,7 @@ fn find<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
 
 fn replace<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
     let (text, old, new) = (call.bytes(0)?, call.bytes(1)?, call.bytes(2)?);
-    let side =
-        call.choice(3, &[("all", Side::Both), ("leading", Side::Leading), ("trailing", Side::Trailing)])?;
+    let side = call.choice(3, &[("all", Side::Both), ("leading", Side::Leading), ("trailing", Side::Trailing)])?;
     let mut out = Vec::with_capacity(text.len());
     for part in split_ranges(text, old, side) {
         if part.start > 0 {

@@ -37,10 +37,7 @@ const DATE_AND_TIME: &[u8] = b"%Y-%m-%dT%H:%M:%S";
 
 /// Reads a time unit argument, and returns the number of such units in a second.
 fn units_per_second(call: &Call, index: usize) -> Result<i128, Fault> {
-    call.choice(
-        index,
-        &[("second", 1), ("millisecond", 1000), ("microsecond", 1_000_000), ("nanosecond", NANOSECONDS)],
-    )
+    call.choice(index, &[("second", 1), ("millisecond", 1000), ("microsecond", 1_000_000), ("nanosecond", NANOSECONDS)])
 }
 
 fn now(call: &Call, unit: i128) -> i128 {
@@ -80,9 +77,7 @@ fn parse_offset(text: &[u8]) -> Option<i128> {
     let (hours, minutes, seconds) = match parts[..] {
         [both @ [_, _, _, _]] => (parse_integer(&both[..2])?, parse_integer(&both[2..])?, 0),
         [hours, minutes] => (parse_integer(hours)?, parse_integer(minutes)?, 0),
-        [hours, minutes, seconds] => {
-            (parse_integer(hours)?, parse_integer(minutes)?, parse_integer(seconds)?)
-        }
+        [hours, minutes, seconds] => (parse_integer(hours)?, parse_integer(minutes)?, parse_integer(seconds)?),
         _ => return None,
     };
     (hours < 24 && minutes < 60 && seconds < 60).then_some(sign * (hours * 3600 + minutes * 60 + seconds))
@@ -178,12 +173,8 @@ fn write_date(format: &[u8], time: i128, unit: i128, offset: i128) -> CallResult
                 format_args!("{:0width$}", time.abs() % unit * 10_i128.pow(width as u32) / unit),
             ),
             (DateFormatItem::Zone, _) if hours > 23 => return Err(Fault::new("the offset is a day or more")),
-            (DateFormatItem::Zone, 5) => {
-                append_formatted(&mut out, format_args!("{sign}{hours:02}{minutes:02}"))
-            }
-            (DateFormatItem::Zone, 6) => {
-                append_formatted(&mut out, format_args!("{sign}{hours:02}:{minutes:02}"))
-            }
+            (DateFormatItem::Zone, 5) => append_formatted(&mut out, format_args!("{sign}{hours:02}{minutes:02}")),
+            (DateFormatItem::Zone, 6) => append_formatted(&mut out, format_args!("{sign}{hours:02}:{minutes:02}")),
             (DateFormatItem::Zone, _) => {
                 append_formatted(&mut out, format_args!("{sign}{hours:02}:{minutes:02}:{seconds:02}"))
             }
@@ -218,16 +209,14 @@ fn read_date(format: &[u8], mut text: &[u8]) -> Option<i128> {
     }
     let [year, month @ 1..=12, day, hour, minute, second] = fields else { return None };
     Some(
-        (days_since_epoch([year, month, day]) * DAY + hour * 3600 + minute * 60 + second - offset)
-            * NANOSECONDS
+        (days_since_epoch([year, month, day]) * DAY + hour * 3600 + minute * 60 + second - offset) * NANOSECONDS
             + nanoseconds,
     )
 }
 
 fn from_rfc3339(text: &[u8], unit: i128) -> Option<i128> {
     let (head, rest) = text.split_first_chunk::<19>()?;
-    let (fraction, zone) =
-        rest.split_at(rest.iter().take_while(|it| matches!(it, b'0'..=b'9' | b'.')).count());
+    let (fraction, zone) = rest.split_at(rest.iter().take_while(|it| matches!(it, b'0'..=b'9' | b'.')).count());
     let date = [parse_integer(&head[..4])?, parse_integer(&head[5..7])?, parse_integer(&head[8..10])?];
     let seconds = read_date(DATE_AND_TIME, head)? / NANOSECONDS - parse_offset(zone)?;
     let has_separators =
@@ -237,9 +226,8 @@ fn from_rfc3339(text: &[u8], unit: i128) -> Option<i128> {
         [b'.', ..] => (str::from_utf8(fraction).ok()?.parse::<f64>().ok()? * unit as f64).round() as i128,
         _ => return None,
     };
-    let is_valid = has_separators
-        && date_from_epoch_days(days_since_epoch(date)) == date
-        && FOUR_DIGIT_YEARS.contains(&seconds);
+    let is_valid =
+        has_separators && date_from_epoch_days(days_since_epoch(date)) == date && FOUR_DIGIT_YEARS.contains(&seconds);
     is_valid.then_some(seconds * unit + if seconds < 0 { -units } else { units })
 }
 

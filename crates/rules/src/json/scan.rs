@@ -72,13 +72,7 @@ impl Tape {
     }
 
     #[inline(always)]
-    fn scan_value(
-        &mut self,
-        text: &[u8],
-        at: usize,
-        node: TapeEntry,
-        depth: usize,
-    ) -> Result<usize, JsonError> {
+    fn scan_value(&mut self, text: &[u8], at: usize, node: TapeEntry, depth: usize) -> Result<usize, JsonError> {
         let (at, first) = next_token(text, at);
         let word = |word: &[u8]| text[at..].starts_with(word).then_some(at + word.len());
         let end = match first {
@@ -154,10 +148,7 @@ fn scan_key(text: &[u8], at: usize) -> Option<(usize, TapeEntry)> {
     let (start, b'"') = next_token(text, at) else { return None };
     let (end, key_has_escapes) = scan_string(text, start + 1)?;
     let (colon, b':') = next_token(text, end) else { return None };
-    Some((
-        colon + 1,
-        TapeEntry { key: [start as u32 + 1, end as u32 - 1], key_has_escapes, ..TapeEntry::default() },
-    ))
+    Some((colon + 1, TapeEntry { key: [start as u32 + 1, end as u32 - 1], key_has_escapes, ..TapeEntry::default() }))
 }
 
 /// Scans a string, starting after its opening quote. Returns its end, and whether it has escapes.
@@ -206,9 +197,7 @@ fn skip_plain_characters(text: &[u8], mut at: usize) -> usize {
 fn decode_escape(text: &[u8], at: usize) -> Option<(usize, char)> {
     let unit = |at: usize| {
         let digits = text.get(at..at + 6)?.strip_prefix(b"\\u")?;
-        digits
-            .iter()
-            .try_fold(0, |unit: u16, digit| Some(unit << 4 | char::from(*digit).to_digit(16)? as u16))
+        digits.iter().try_fold(0, |unit: u16, digit| Some(unit << 4 | char::from(*digit).to_digit(16)? as u16))
     };
     let character = match byte_at(text, at + 1) {
         same @ (b'"' | b'\\' | b'/') => same.into(),

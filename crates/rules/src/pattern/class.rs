@@ -18,9 +18,7 @@ impl ByteClass {
     }
 
     pub(super) fn in_both_cases(self) -> ByteClass {
-        ByteClass::from_bytes(
-            (0..=255).filter(|byte| self.contains(*byte) || self.contains(other_case(*byte))),
-        )
+        ByteClass::from_bytes((0..=255).filter(|byte| self.contains(*byte) || self.contains(other_case(*byte))))
     }
 
     /// Returns a class such as `\d`. An upper-case letter means the complement.

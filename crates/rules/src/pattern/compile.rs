@@ -69,9 +69,7 @@ impl Bytecode {
                 self.has_references = true;
                 self.push(Instruction::Reference { group, ignores_case });
             }
-            Node::Group(group @ Group::Plain, ref alternatives) => {
-                self.compile_alternatives(group, alternatives)?
-            }
+            Node::Group(group @ Group::Plain, ref alternatives) => self.compile_alternatives(group, alternatives)?,
             Node::Group(group @ Group::Capture(number), ref alternatives) => {
                 self.push(Instruction::Save(2 * number));
                 self.compile_alternatives(group, alternatives)?;
@@ -150,10 +148,8 @@ impl Bytecode {
                     self.lookbehind_length(std::slice::from_ref(node))?.saturating_mul(*min)
                 }
                 Node::Group(_, alternatives) => {
-                    let mut lengths = alternatives
-                        .iter()
-                        .map(|it| self.lookbehind_length(it))
-                        .collect::<ParseResult<Vec<_>>>()?;
+                    let mut lengths =
+                        alternatives.iter().map(|it| self.lookbehind_length(it)).collect::<ParseResult<Vec<_>>>()?;
                     lengths.dedup();
                     if let [length] = lengths[..] { length } else { return Err(VARIES) }
                 }

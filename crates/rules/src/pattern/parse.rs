@@ -67,11 +67,7 @@ pub(super) fn parse(text: &[u8]) -> ParseResult<Tree> {
     }
     let mut parser = Parser { rest: text, flags: Flags::default(), names: vec![b""], depth: 0 };
     let root = Node::Group(Group::Plain, parser.parse_alternatives()?);
-    if parser.rest.is_empty() {
-        Ok(Tree { root, groups: parser.names.len() })
-    } else {
-        Err("a `)` has no `(`")
-    }
+    if parser.rest.is_empty() { Ok(Tree { root, groups: parser.names.len() }) } else { Err("a `)` has no `(`") }
 }
 
 /// Parses leading decimal digits, and returns their value and the remaining text.
@@ -127,9 +123,7 @@ impl<'p> Parser<'p> {
             [b'(', b'?', b'#', ..] => _ = self.take_until(")")?,
             [b'\\', b'E', rest @ ..] => self.rest = rest,
             [b'\t'..=b'\r' | b' ', rest @ ..] if self.flags.is_extended => self.rest = rest,
-            [b'#', ..] if self.flags.is_extended => {
-                self.rest = self.take_until("\n").map_or(b"", |_| self.rest)
-            }
+            [b'#', ..] if self.flags.is_extended => self.rest = self.take_until("\n").map_or(b"", |_| self.rest),
             _ => return Ok(false),
         }
         Ok(true)
@@ -193,10 +187,7 @@ impl<'p> Parser<'p> {
 
     fn group_kind(&mut self) -> ParseResult<Option<Group>> {
         if let Some(prefix) = ["?=", "?!", "?<=", "?<!"].into_iter().find(|prefix| self.accept(prefix)) {
-            return Ok(Some(Group::Look {
-                is_behind: prefix.contains('<'),
-                is_negative: prefix.contains('!'),
-            }));
+            return Ok(Some(Group::Look { is_behind: prefix.contains('<'), is_negative: prefix.contains('!') }));
         }
         let name = if self.accept("?>") {
             return Ok(Some(Group::Atomic));
@@ -260,16 +251,12 @@ impl<'p> Parser<'p> {
 
     fn parse_backreference(&mut self, end: &str) -> ParseResult<Node> {
         let name = self.take_until(end)?;
-        let group = match (parse_leading_number(name), name.strip_prefix(b"-").and_then(parse_leading_number))
-        {
+        let group = match (parse_leading_number(name), name.strip_prefix(b"-").and_then(parse_leading_number)) {
             (Some((group, [])), _) => Some(group),
             (_, Some((back, []))) => self.names.len().checked_sub(back),
             _ => self.names.iter().position(|other| *other == name),
         };
-        Ok(Node::Reference {
-            group: group.ok_or("a reference names no group")?,
-            ignores_case: self.flags.ignores_case,
-        })
+        Ok(Node::Reference { group: group.ok_or("a reference names no group")?, ignores_case: self.flags.ignores_case })
     }
 
     /// Parses the escape sequences that are valid both inside and outside a character class.
@@ -300,17 +287,14 @@ impl<'p> Parser<'p> {
             }
             _ if b"CGKLQUXgklou".contains(&letter) => return Err(UNSUPPORTED),
             _ => {
-                return Ok(
-                    ByteClass::from_escape(letter).map_or(ClassMember::Byte(letter), ClassMember::Class)
-                );
+                return Ok(ByteClass::from_escape(letter).map_or(ClassMember::Byte(letter), ClassMember::Class));
             }
         }))
     }
 
     fn parse_character_code(&mut self, mut code: u8, base: u32, digits_max: usize) -> ParseResult<u8> {
         for digit in self.rest.iter().take(digits_max).map_while(|byte| char::from(*byte).to_digit(base)) {
-            code =
-                (u32::from(code) * base + digit).try_into().map_err(|_| "a character code is above 255")?;
+            code = (u32::from(code) * base + digit).try_into().map_err(|_| "a character code is above 255")?;
             self.next_byte()?;
         }
         Ok(code)
@@ -322,8 +306,7 @@ impl<'p> Parser<'p> {
         let (mut bytes, mut classes) = (ByteClass::default(), ByteClass::default());
         loop {
             let first = self.parse_class_member()?;
-            let is_range =
-                matches!(first, ClassMember::Byte(_)) && !self.rest.starts_with(b"-]") && self.accept("-");
+            let is_range = matches!(first, ClassMember::Byte(_)) && !self.rest.starts_with(b"-]") && self.accept("-");
             (bytes, classes) = match (first, is_range.then(|| self.parse_class_member()).transpose()?) {
                 (ClassMember::Class(other), _) => (bytes, classes | other),
                 (ClassMember::Byte(byte), None) => (bytes | ByteClass::from_bytes([byte]), classes),

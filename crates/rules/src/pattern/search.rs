@@ -56,9 +56,7 @@ impl<'t> Search<'t> {
         for start in self.last.as_ref().map_or(0, |last| last.end)..=self.text.len() {
             match &self.code.instructions[0] {
                 Instruction::Anchor(Anchor::Start) if start > 0 => break,
-                Instruction::Byte(class)
-                    if !self.text.get(start).is_some_and(|byte| class.contains(*byte)) =>
-                {
+                Instruction::Byte(class) if !self.text.get(start).is_some_and(|byte| class.contains(*byte)) => {
                     continue;
                 }
                 _ => {}
@@ -97,9 +95,7 @@ impl<'t> Search<'t> {
                         .filter(|wanted| wanted.iter().zip(&self.text[at..]).all(same))
                         .map(|wanted| (next, at + wanted.len()))
                 }
-                Instruction::Fork { number, .. } if is_outermost && self.test_and_set_tried(number, at) => {
-                    None
-                }
+                Instruction::Fork { number, .. } if is_outermost && self.test_and_set_tried(number, at) => None,
                 Instruction::Fork { first, second, .. } => {
                     budget.check_bytes(self.stack.len() * size_of::<BacktrackEntry>())?;
                     self.stack.push(BacktrackEntry::Retry { instruction: second as u32, at });
@@ -107,10 +103,8 @@ impl<'t> Search<'t> {
                 }
                 Instruction::Jump(to) => Some((to, at)),
                 Instruction::Save(register) => {
-                    self.stack.push(BacktrackEntry::Restore {
-                        register: register as u32,
-                        value: self.registers[register],
-                    });
+                    self.stack
+                        .push(BacktrackEntry::Restore { register: register as u32, value: self.registers[register] });
                     self.registers[register] = at;
                     Some((next, at))
                 }
@@ -147,11 +141,7 @@ impl<'t> Search<'t> {
             self.stack.drain(base..).filter(|undo| matches!(undo, BacktrackEntry::Restore { .. })).collect();
         budget.spend_steps(captures.len())?;
         self.stack.extend(captures);
-        Ok(if let Group::Look { is_negative, .. } = group {
-            (end.is_some() != is_negative).then_some(at)
-        } else {
-            end
-        })
+        Ok(if let Group::Look { is_negative, .. } = group { (end.is_some() != is_negative).then_some(at) } else { end })
     }
 
     fn backtrack(&mut self, base: usize) -> Option<(usize, usize)> {
@@ -183,8 +173,7 @@ impl<'t> Search<'t> {
 
     fn anchor_matches(&self, anchor: Anchor, at: usize) -> bool {
         let (before, after) = self.text.split_at(at);
-        let is_boundary =
-            || before.last().copied().is_some_and(is_word) != after.first().copied().is_some_and(is_word);
+        let is_boundary = || before.last().copied().is_some_and(is_word) != after.first().copied().is_some_and(is_word);
         match anchor {
             Anchor::Start => before.is_empty(),
             Anchor::End => after.is_empty(),

@@ -1,8 +1,8 @@
 //! Splits a statement into tokens.
 
 const KEYWORDS: [&str; 18] = [
-    "SELECT", "FOREACH", "DO", "INCASE", "FROM", "WHERE", "AS", "CASE", "WHEN", "THEN", "ELSE", "END", "IF",
-    "ELSIF", "AND", "OR", "NOT", "IN",
+    "SELECT", "FOREACH", "DO", "INCASE", "FROM", "WHERE", "AS", "CASE", "WHEN", "THEN", "ELSE", "END", "IF", "ELSIF",
+    "AND", "OR", "NOT", "IN",
 ];
 /// Operators and punctuation. A longer symbol such as `<=` must be listed before its prefix `<`.
 const SYMBOLS: [&str; 19] =
@@ -58,8 +58,7 @@ pub(super) fn tokenize(sql: &str) -> Vec<Lexeme<'_>> {
 /// Returns the first token and its length.
 fn first_token(text: &str) -> (Token<'_>, usize) {
     let Some(first) = text.chars().next() else { return (Token::End, 0) };
-    let symbol =
-        || SYMBOLS.into_iter().find(|it| text.starts_with(it)).map(|it| (Token::Fixed(it), it.len()));
+    let symbol = || SYMBOLS.into_iter().find(|it| text.starts_with(it)).map(|it| (Token::Fixed(it), it.len()));
     let found = match first {
         '\'' => quoted_prefix(text, first).map(|all| (Token::Text(all.trim_matches(first)), all.len())),
         '"' => quoted_prefix(text, first).map(|all| (Token::Name(all.trim_matches(first)), all.len())),
@@ -83,10 +82,7 @@ fn lex_name_or_keyword(text: &str) -> (Token<'_>, usize) {
     let length = text.bytes().take_while(|it| it.is_ascii_alphanumeric() || b"_$@~".contains(it)).count();
     let token = match &text[..length] {
         "div" => Token::Fixed("div"),
-        word => KEYWORDS
-            .into_iter()
-            .find(|it| it.eq_ignore_ascii_case(word))
-            .map_or(Token::Name(word), Token::Fixed),
+        word => KEYWORDS.into_iter().find(|it| it.eq_ignore_ascii_case(word)).map_or(Token::Name(word), Token::Fixed),
     };
     (token, length)
 }

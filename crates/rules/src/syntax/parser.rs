@@ -2,8 +2,8 @@
 
 use super::lexer::{Lexeme, Token, tokenize};
 use super::{
-    Case, ExprKind, ExprNode, FIELDS_MAX, Field, ForeachClauses, NESTING_MAX, Path, Query, SQL_BYTES_MAX,
-    Segment, SyntaxError,
+    Case, ExprKind, ExprNode, FIELDS_MAX, Field, ForeachClauses, NESTING_MAX, Path, Query, SQL_BYTES_MAX, Segment,
+    SyntaxError,
 };
 use crate::operator::{Arithmetic, Comparison};
 use crate::path::PathSegment;
@@ -13,11 +13,7 @@ type ParseResult<T> = Result<T, SyntaxError>;
 
 pub(crate) fn parse(sql: &str) -> ParseResult<Query<'_>> {
     if sql.len() > SQL_BYTES_MAX {
-        return Err(SyntaxError::new(
-            sql,
-            0,
-            format!("expected a statement of at most {SQL_BYTES_MAX} bytes"),
-        ));
+        return Err(SyntaxError::new(sql, 0, format!("expected a statement of at most {SQL_BYTES_MAX} bytes")));
     }
     Parser { sql, lexemes: tokenize(sql), next: 0, depth: 0 }.query()
 }
@@ -89,9 +85,7 @@ impl Infix {
             Infix::Or => (Precedence::Or, Precedence::And),
             Infix::And => (Precedence::And, Precedence::Compare),
             Infix::In | Infix::NotIn | Infix::Compare(_) => (Precedence::Compare, Precedence::Sum),
-            Infix::Arithmetic(Arithmetic::Add | Arithmetic::Subtract) => {
-                (Precedence::Sum, Precedence::Product)
-            }
+            Infix::Arithmetic(Arithmetic::Add | Arithmetic::Subtract) => (Precedence::Sum, Precedence::Product),
             Infix::Arithmetic(_) => (Precedence::Product, Precedence::Sign),
         }
     }
@@ -175,18 +169,15 @@ impl<'s> Parser<'s> {
     fn expression(&mut self, power_min: Precedence, place: ExprPosition) -> ParseResult<ExprNode<'s>> {
         let mut left = self.with_depth_limit(|parser| parser.operand(place))?;
         // Only `AND` and `OR` can follow a boolean expression.
-        let mut is_truth = place == ExprPosition::Condition
-            && (left.is_logical() || matches!(left.kind, ExprKind::Compare(..)));
+        let mut is_truth =
+            place == ExprPosition::Condition && (left.is_logical() || matches!(left.kind, ExprKind::Compare(..)));
         while let Some(infix) = Infix::from_token(self.peek().token, place) {
             let (power, _) = infix.precedences();
             if power < power_min || (is_truth && power >= Precedence::Compare) {
                 break;
             }
             self.advance();
-            left = ExprNode {
-                at: left.at,
-                kind: self.with_depth_limit(|parser| parser.infix(left, infix, place))?,
-            };
+            left = ExprNode { at: left.at, kind: self.with_depth_limit(|parser| parser.infix(left, infix, place))? };
             is_truth = power <= Precedence::Compare;
         }
         Ok(left)
@@ -259,8 +250,8 @@ impl<'s> Parser<'s> {
     fn call(&mut self, name: &'s str) -> ParseResult<ExprKind<'s>> {
         let mut arguments = Vec::new();
         if !self.accept(")") {
-            arguments = self
-                .comma_separated(|parser| parser.expression(Precedence::Compare, ExprPosition::Argument))?;
+            arguments =
+                self.comma_separated(|parser| parser.expression(Precedence::Compare, ExprPosition::Argument))?;
             self.expect(")", "a comma or `)`")?;
         }
         Ok(ExprKind::Call(name, arguments))
@@ -286,8 +277,7 @@ impl<'s> Parser<'s> {
         let kind = match token {
             Token::Text(text) => ExprKind::Constant(text.to_owned().into()),
             Token::Integer | Token::Decimal => ExprKind::Constant(
-                number::parse_literal(text.as_bytes())
-                    .map_err(|_| self.unexpected_token_error("a smaller number"))?,
+                number::parse_literal(text.as_bytes()).map_err(|_| self.unexpected_token_error("a smaller number"))?,
             ),
             Token::Name(_) if matches!(text, "true" | "false") => ExprKind::Constant((text == "true").into()),
             Token::Range(first, last) => ExprKind::Range(first, last),
@@ -335,9 +325,9 @@ impl<'s> Parser<'s> {
             Token::Name(key) | Token::Text(key) => key,
             Token::Integer => self.peek().text,
             _ => {
-                return Err(self.unexpected_token_error(
-                    "a key (in quotes, if it is a keyword or has special characters)",
-                ));
+                return Err(
+                    self.unexpected_token_error("a key (in quotes, if it is a keyword or has special characters)")
+                );
             }
         };
         self.advance();

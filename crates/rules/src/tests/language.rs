@@ -92,10 +92,7 @@ fn fields_see_earlier_aliases_and_build_nested_results() {
 fn a_star_gives_all_columns_and_the_rule_id() {
     let all = outcome("SELECT *, 2 AS payload.b FROM t", r#"{"a":1}"#);
     assert!(EventType::MessagePublish.columns().iter().all(|column| all.contains(column.name())), "{all}");
-    assert!(
-        all.contains(r#""payload":{"b":2,"a":1}"#) && all.contains(r#""metadata":{"rule_id":"rule:1"}"#),
-        "{all}"
-    );
+    assert!(all.contains(r#""payload":{"b":2,"a":1}"#) && all.contains(r#""metadata":{"rule_id":"rule:1"}"#), "{all}");
     let each = outcome("FOREACH payload[1] FROM t", "[[9],0]");
     assert!(each.contains(r#""payload":"[[9],0]""#) && each.contains(r#""item":9"#), "{each}");
     assert!(Column::ALL.is_sorted_by_key(|column| column.name()));

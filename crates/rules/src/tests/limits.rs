@@ -41,12 +41,10 @@ fn growth_ends_with_a_fault() {
 
 #[test]
 fn large_ordinary_work_fits_the_limits() {
-    let payload =
-        format!(r#"{{"data": {{"rows": [{}], "site": 1}}}}"#, vec![r#"{"v": 1}"#; 20_000].join(","));
+    let payload = format!(r#"{{"data": {{"rows": [{}], "site": 1}}}}"#, vec![r#"{"v": 1}"#; 20_000].join(","));
     let results = outcome("FOREACH payload.data.rows DO item.v + payload.data.site AS v FROM t", payload);
     assert_eq!(results.matches(r#"{"v":2}"#).count(), 20_000);
-    let long =
-        format!("SELECT 0{} AS v FROM t WHERE {}qos = 2", "+1".repeat(9000), "qos = 0 OR ".repeat(9000));
+    let long = format!("SELECT 0{} AS v FROM t WHERE {}qos = 2", "+1".repeat(9000), "qos = 0 OR ".repeat(9000));
     assert_eq!(outcome(&long, ""), r#"{"v":9000}"#);
 }
 
@@ -54,19 +52,13 @@ fn large_ordinary_work_fits_the_limits() {
 fn the_deepest_nesting_fits_half_of_a_default_stack() {
     let deepest = || {
         let payload = nested(r#"{"a":"#, "1", "}", DEPTH_MAX);
-        let uses_value =
-            "strlen(sprintf('~p', term_decode(term_encode(json_decode(json_encode(payload.a))))))";
+        let uses_value = "strlen(sprintf('~p', term_decode(term_encode(json_decode(json_encode(payload.a))))))";
         let uses_pattern = format!("int(regex_match('a', '' + '{}'))", nested("(?=", "a", ")*+", 32));
-        let forms = [
-            ("(", ")"),
-            ("-", ""),
-            ("abs(", "+1)"),
-            ("abs(CASE WHEN ", "+1 = 0 AND 1 = 1 OR 1 = 1 THEN 1 END)"),
-        ];
+        let forms =
+            [("(", ")"), ("-", ""), ("abs(", "+1)"), ("abs(CASE WHEN ", "+1 = 0 AND 1 = 1 OR 1 = 1 THEN 1 END)")];
         for (open, close) in forms {
             for inside in [uses_value, &uses_pattern] {
-                let mut outcomes =
-                    (1..70).rev().map(|depth| value_of(&nested(open, inside, close, depth), &payload));
+                let mut outcomes = (1..70).rev().map(|depth| value_of(&nested(open, inside, close, depth), &payload));
                 let accepted = outcomes.find(|it| !it.contains("levels of nesting")).unwrap();
                 assert!(accepted.parse::<i64>().is_ok(), "{accepted}");
             }
@@ -79,9 +71,7 @@ fn the_deepest_nesting_fits_half_of_a_default_stack() {
         }
         assert!(value_of("payload.a", "[".repeat(99_999)).contains("nested deeper"));
         assert!(value_of("regex_match('', payload)", "(".repeat(9999)).contains("too deeply"));
-        assert!(
-            value_of("term_decode(payload)", [vec![131], [104, 1].repeat(99_999)].concat()).starts_with('!')
-        );
+        assert!(value_of("term_decode(payload)", [vec![131], [104, 1].repeat(99_999)].concat()).starts_with('!'));
         assert_eq!(Value::decode(&[vec![1], b"[\x01\0\0\0".repeat(99_999)].concat()), None);
     };
     std::thread::Builder::new().stack_size(1 << 20).spawn(deepest).unwrap().join().unwrap();

@@ -11,9 +11,9 @@ const TEXT: &str = include_str!("reference.md.in");
 
 fn functions() -> String {
     let sections = GROUPS.map(|(heading, functions)| {
-        let rows = functions.iter().map(|it| {
-            format!("| `{}` | {} | `{}` | `{}` |", it.signature, it.description, it.example.0, it.example.1)
-        });
+        let rows = functions
+            .iter()
+            .map(|it| format!("| `{}` | {} | `{}` | `{}` |", it.signature, it.description, it.example.0, it.example.1));
         format!(
             "### {heading}\n\n| function | result | example | value |\n|---|---|---|---|\n{}",
             rows.collect::<Vec<_>>().join("\n")
@@ -23,11 +23,8 @@ fn functions() -> String {
 }
 
 fn event(event: EventType) -> String {
-    let from = if event == EventType::MessagePublish {
-        "a topic filter".into()
-    } else {
-        format!("`\"{}\"`", event.topic())
-    };
+    let from =
+        if event == EventType::MessagePublish { "a topic filter".into() } else { format!("`\"{}\"`", event.topic()) };
     let columns: Vec<_> = event.columns().iter().map(|column| column.name()).collect();
     format!("| {from} | {} | `{}` |", event.description()[0], columns.join(" "))
 }
@@ -65,8 +62,7 @@ fn each_function_gives_the_value_of_its_example() {
     for function in GROUPS.iter().flat_map(|(_, functions)| *functions) {
         let (example, value) = function.example;
         assert!(example.contains(&format!("{}(", function.name())), "{example}");
-        let result =
-            Statement::compile(&format!("SELECT {example} AS v FROM '#'")).unwrap().test("{}", &mut host);
+        let result = Statement::compile(&format!("SELECT {example} AS v FROM '#'")).unwrap().test("{}", &mut host);
         assert_eq!(result, Ok(Some(format!(r#"{{"v":{value}}}"#))), "{example}");
     }
 }

@@ -52,16 +52,10 @@ fn a_json_body_keeps_its_structure() {
 
 #[test]
 fn a_body_of_several_json_values_keeps_its_lines() {
-    let result = Value::object([
-        ("note", "5\" pipe\nleaks".into()),
-        ("pretty", "{\r\n\"a\": 1}\n".into()),
-        ("n", 7_i64.into()),
-    ]);
+    let result =
+        Value::object([("note", "5\" pipe\nleaks".into()), ("pretty", "{\r\n\"a\": 1}\n".into()), ("n", 7_i64.into())]);
     for (template, expected) in [
-        (
-            "{\"index\": {}}\n{\"note\": \"${note}\"}\n",
-            "{\"index\": {}}\n{\"note\": \"5\\\" pipe\\nleaks\"}\n",
-        ),
+        ("{\"index\": {}}\n{\"note\": \"${note}\"}\n", "{\"index\": {}}\n{\"note\": \"5\\\" pipe\\nleaks\"}\n"),
         ("{}\r\n\r\n{\"p\": ${pretty}, \"t\": ${n}000}", "{}\r\n\r\n{\"p\": {  \"a\": 1} , \"t\": 7000}"),
         ("{}\n${pretty}\n", "{}\n{  \"a\": 1} \n"),
         ("{}\n${note}", "{}\n\"5\\\" pipe\\nleaks\""),
@@ -141,9 +135,7 @@ fn urls_headers_and_topics_escape_or_refuse() {
 #[test]
 fn the_output_has_a_limit() {
     let result = Value::object([("p", vec![0; 1 << 20].into())]);
-    let error = Template::new(&"${p}".repeat(9999), Escape::Plain)
-        .unwrap()
-        .render(&result, &mut Vec::new())
-        .unwrap_err();
+    let error =
+        Template::new(&"${p}".repeat(9999), Escape::Plain).unwrap().render(&result, &mut Vec::new()).unwrap_err();
     assert!(error.contains("more than"), "{error}");
 }

@@ -72,17 +72,15 @@ impl<'a> Reader<'a> {
             b'i' => Value::Int(i64::from_le_bytes(self.read_array()?)),
             b'.' => number::checked_float(f64::from_le_bytes(self.read_array()?)).ok()?,
             b'd' => Value::Date(i64::from_le_bytes(self.read_array()?)),
-            b'I' => {
-                number::checked_integer(BigInt::from_signed_bytes_le(self.read_length_prefixed()?)).ok()?
-            }
+            b'I' => number::checked_integer(BigInt::from_signed_bytes_le(self.read_length_prefixed()?)).ok()?,
             b's' => self.read_length_prefixed()?.into(),
             b'b' => match (self.read_array()?, self.read_length_prefixed()?) {
                 ([unused @ 1..8], bytes @ [_, ..]) => Value::Bits(bytes.into(), unused),
                 _ => return None,
             },
-            b'[' if depth > 0 => Value::Array(
-                (0..self.read_length()?).map(|_| self.read_value(depth - 1)).collect::<Option<_>>()?,
-            ),
+            b'[' if depth > 0 => {
+                Value::Array((0..self.read_length()?).map(|_| self.read_value(depth - 1)).collect::<Option<_>>()?)
+            }
             b'{' if depth > 0 => {
                 let members = (0..self.read_length()?)
                     .map(|_| Some((self.read_length_prefixed()?.into(), self.read_value(depth - 1)?)));

@@ -64,9 +64,7 @@ pub(crate) fn parse(text: &[u8]) -> Result<Value<'static>, Fault> {
     match unsigned.split_at(digits) {
         ([], _) => Err(not_a_number()),
         (_, [] | [b'.', b'0'..=b'9', ..]) => parse_literal(text),
-        (_, [b',', b'0'..=b'9', ..]) => {
-            parse_literal(String::from_utf8_lossy(text).replace(',', ".").as_bytes())
-        }
+        (_, [b',', b'0'..=b'9', ..]) => parse_literal(String::from_utf8_lossy(text).replace(',', ".").as_bytes()),
         _ => Err(not_a_number()),
     }
 }
@@ -102,11 +100,7 @@ fn parse_short(text: &[u8]) -> Option<Value<'static>> {
             _ => return None,
         }
     }
-    Some(if divisor == 0 {
-        Value::Int(sign * digits)
-    } else {
-        Value::Float(digits as f64 / (sign * divisor) as f64)
-    })
+    Some(if divisor == 0 { Value::Int(sign * digits) } else { Value::Float(digits as f64 / (sign * divisor) as f64) })
 }
 
 fn not_a_number() -> Fault {

@@ -13,9 +13,7 @@ impl Value<'_> {
         match (self, other) {
             (Int(a), Int(b)) | (Date(a), Date(b)) => a.cmp(b),
             (Float(a), Float(b)) => compare_floats(*a, *b),
-            (Float(a), Int(b)) if b.unsigned_abs() < 1 << f64::MANTISSA_DIGITS => {
-                compare_floats(*a, *b as f64)
-            }
+            (Float(a), Int(b)) if b.unsigned_abs() < 1 << f64::MANTISSA_DIGITS => compare_floats(*a, *b as f64),
             // The integer is too large for an exact `f64`. Floats of that size have no fraction, so both are compared as
             // integers.
             (Float(a), Int(_) | BigInt(_)) => number::truncate(*a).compare(other),
@@ -25,9 +23,7 @@ impl Value<'_> {
             (Text(a), Text(b)) => a.cmp(b),
             (Bits(a, a_unused), Bits(b, b_unused)) => a.cmp(b).then(b_unused.cmp(a_unused)),
             (Bits(a, _), Text(b)) => (**a).cmp(b).then(Ordering::Less),
-            (Int(_) | BigInt(_), Float(_)) | (Int(_), BigInt(_)) | (Text(_), Bits(..)) => {
-                other.compare(self).reverse()
-            }
+            (Int(_) | BigInt(_), Float(_)) | (Int(_), BigInt(_)) | (Text(_), Bits(..)) => other.compare(self).reverse(),
             (Array(a), Array(b)) => {
                 first_difference(a.iter().zip(b).map(|(a, b)| a.compare(b))).then(a.len().cmp(&b.len()))
             }

@@ -73,11 +73,7 @@ impl Value<'_> {
 
     /// Returns the value as a byte if it is an integer that is the code of a printable Latin-1 character.
     pub(crate) fn as_printable_byte(&self) -> Option<u8> {
-        if let Value::Int(code @ (8..=13 | 27 | 32..=126 | 160..=255)) = self {
-            Some(*code as u8)
-        } else {
-            None
-        }
+        if let Value::Int(code @ (8..=13 | 27 | 32..=126 | 160..=255)) = self { Some(*code as u8) } else { None }
     }
 }
 

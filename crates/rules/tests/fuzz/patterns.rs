@@ -149,8 +149,7 @@ fn replaced(regex: &Regex, groups: usize, text: &[u8]) -> (Vec<u8>, bool) {
 
 #[test]
 fn matches_and_groups_are_those_of_the_crate_regex() {
-    let sql =
-        "SELECT regex_match(payload, topic) AS found, regex_replace(payload, topic, clientid) AS new FROM t";
+    let sql = "SELECT regex_match(payload, topic) AS found, regex_replace(payload, topic, clientid) AS new FROM t";
     let statement = Statement::compile(sql).unwrap();
     fuzz("patterns", 3000, |random| {
         let mut pattern = Pattern::default();
@@ -159,8 +158,7 @@ fn matches_and_groups_are_those_of_the_crate_regex() {
         let replacement: String = (0..=pattern.groups).map(|group| format!(r"<\g{{{group}}}>")).collect();
         // Long texts of few letters make the search backtrack until it remembers its forks.
         for (length_max, letters) in [(4, BYTES.len()), (12, BYTES.len()), (10, 8), (60, 5)] {
-            let mut text: Vec<u8> =
-                (0..random.below(length_max)).map(|_| random.choose(&BYTES[..letters])).collect();
+            let mut text: Vec<u8> = (0..random.below(length_max)).map(|_| random.choose(&BYTES[..letters])).collect();
             // In PCRE, `^` and `$` treat a line end specially if it is the last byte.
             if text.ends_with(b"\n") && pattern.text.contains(['^', '$']) {
                 text.push(b'a');

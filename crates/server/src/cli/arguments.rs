@@ -60,14 +60,10 @@ mod tests {
             assert_eq!(outcome(command), Ok(None));
             assert_eq!(outcome(&format!("{command} ")), Ok(None));
             assert!(outcome(&format!("{command} -c my.conf")).unwrap_err().contains("got `-c`"));
-            assert!(
-                outcome(&format!("{command} -noshell")).unwrap().unwrap().contains("-noshell has no effect")
-            );
+            assert!(outcome(&format!("{command} -noshell")).unwrap().unwrap().contains("-noshell has no effect"));
         }
         assert!(!outcome("start --cookie=s3cret").unwrap_err().contains("s3cret"));
         assert!(["init a b", "init --force"].iter().all(|line| outcome(line).is_err()));
-        assert!(
-            ["init", "init a", "ctl a b", "import-4.4 --yes"].iter().all(|line| outcome(line) == Ok(None))
-        );
+        assert!(["init", "init a", "ctl a b", "import-4.4 --yes"].iter().all(|line| outcome(line) == Ok(None)));
     }
 }

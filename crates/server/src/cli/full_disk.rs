@@ -15,15 +15,13 @@ const LISTED_MAX: usize = 10;
 /// Adds the advice to the error text of a failed start, if the cause is a full disk.
 pub(super) fn with_advice(why: String, data_dir: &Path, log: &config::Log) -> String {
     // The libraries that write the data report their errors as text.
-    let is_cause =
-        |code: i32| why.contains(&format!("os error {code})")) || why.contains(&format!("code: {code},"));
+    let is_cause = |code: i32| why.contains(&format!("os error {code})")) || why.contains(&format!("code: {code},"));
     if !is_cause(libc::ENOSPC) && !is_cause(libc::EDQUOT) {
         return why;
     }
     // A repair or a flush of the record store writes a copy of its records.
-    let needed = format::size(
-        START_BYTES + size_on_disk(&data_dir.join("store")) + size_on_disk(&data_dir.join("retained")),
-    );
+    let needed =
+        format::size(START_BYTES + size_on_disk(&data_dir.join("store")) + size_on_disk(&data_dir.join("retained")));
     let mut text = format!(
         "{why}\nThe disk of {} is full. The node needs {needed} of free space and 100 free inodes there to start.\n",
         data_dir.display()

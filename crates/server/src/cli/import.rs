@@ -46,9 +46,7 @@ impl Arguments {
                 "--json" => arguments.json = true,
                 option if option.starts_with('-') => return Err(USAGE.to_owned()),
                 path if Path::new(path).is_dir() => dirs.push(PathBuf::from(path)),
-                path if Path::new(path).is_file() && arguments.export.is_none() => {
-                    arguments.export = Some(path.into())
-                }
+                path if Path::new(path).is_file() && arguments.export.is_none() => arguments.export = Some(path.into()),
                 path => return Err(format!("{path} is no directory and no file\n{USAGE}")),
             }
         }
@@ -56,8 +54,7 @@ impl Arguments {
             Ok([etc, data]) if etc.join("emqx.conf").exists() => {
                 let failed = |path: &Path, error| format!("{}: {error}", path.display());
                 let etc = fs::canonicalize(&etc).map_err(|error| failed(&etc, error))?;
-                arguments.old =
-                    Some((etc, OldDataDir::from_path(&data).map_err(|error| failed(&data, error))?));
+                arguments.old = Some((etc, OldDataDir::from_path(&data).map_err(|error| failed(&data, error))?));
             }
             Ok([etc, _]) => return Err(format!("There is no {}/emqx.conf\n{USAGE}", etc.display())),
             Err(none) if none.is_empty() => {}
@@ -108,8 +105,7 @@ fn plan_import(install: &Installation, arguments: &Arguments) -> Result<ImportPl
     let settings = config::load(root, &install.environment)
         .map_err(|problems| format!("Nothing was changed, as the settings are not valid:\n{problems}"))?;
     let own = &settings.node.data_dir;
-    let (data_dir, database) =
-        arguments.old.as_ref().map_or((own, own), |(_, data)| (&data.dir, &data.database));
+    let (data_dir, database) = arguments.old.as_ref().map_or((own, own), |(_, data)| (&data.dir, &data.database));
     let shown = |text: &str| text.replace(&root.display().to_string(), &install.root.display().to_string());
     let of_5 = run::emqx5::unapplied_access_control(&settings, data_dir);
     if !of_5.is_empty() {
@@ -125,8 +121,7 @@ fn plan_import(install: &Installation, arguments: &Arguments) -> Result<ImportPl
         data = database.read_all();
         report.notes.extend(report::missing_list_notes(&settings));
         // A missing plugin list is no problem for an import in place, because the old node ran without the list too.
-        report.missing_plugins =
-            files.as_ref().and_then(|_| report::missing_plugins_advice(&settings, data_dir));
+        report.missing_plugins = files.as_ref().and_then(|_| report::missing_plugins_advice(&settings, data_dir));
         report.notes.extend(database.is_from_emqx5().then(|| OF_5.to_owned()));
         report.running = process_with_open_file(&database.dir.join("LATEST.LOG"));
         report.notes.extend(database.damaged);
@@ -177,8 +172,7 @@ impl ImportPlan {
         if let Some(files) = files {
             report.backup = files.write(&install.root)?;
         }
-        let settings =
-            config::load(&install.root, &install.environment).map_err(|problems| problems.to_string())?;
+        let settings = config::load(&install.root, &install.environment).map_err(|problems| problems.to_string())?;
         let dir = &settings.node.data_dir;
         let failed = |why: String| format!("The data directory {} cannot be used: {why}", dir.display());
         fs::create_dir_all(dir).map_err(|error| failed(error.to_string()))?;

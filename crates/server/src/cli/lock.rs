@@ -47,9 +47,7 @@ pub fn take(data_dir: &Path) -> Result<DataLock, LockError> {
     loop {
         match file.try_lock() {
             Ok(()) => break,
-            Err(TryLockError::WouldBlock) if Instant::now() < give_up => {
-                std::thread::sleep(Duration::from_millis(10))
-            }
+            Err(TryLockError::WouldBlock) if Instant::now() < give_up => std::thread::sleep(Duration::from_millis(10)),
             Err(TryLockError::WouldBlock) => return Err(LockError::Held(read_pid(&path))),
             Err(TryLockError::Error(error)) => return Err(LockError::Io(error)),
         }
@@ -115,9 +113,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("other"), "kept").unwrap();
         std::os::unix::fs::symlink("other", dir.path().join(NAME)).unwrap();
-        assert!(
-            matches!(take(dir.path()), Err(LockError::Io(why)) if why.to_string().contains("symbolic link"))
-        );
+        assert!(matches!(take(dir.path()), Err(LockError::Io(why)) if why.to_string().contains("symbolic link")));
         assert_eq!(fs::read_to_string(dir.path().join("other")).unwrap(), "kept");
     }
 }

@@ -72,8 +72,7 @@ fn data_dir_in_use_message(install: &Installation, pid: Option<u32>, node: Optio
     let mut facts: Vec<String> = Vec::new();
     if let Some(pid) = pid {
         let dir = lock::working_dir(data_dir, pid);
-        let of_container =
-            if lock::is_foreign_pid(data_dir, pid) { " of another container or host" } else { "" };
+        let of_container = if lock::is_foreign_pid(data_dir, pid) { " of another container or host" } else { "" };
         facts.push(format!("pid {pid}{of_container}"));
         facts.extend(dir.map(|dir| format!("started in {}", dir.display())));
     }
@@ -88,8 +87,7 @@ fn data_dir_in_use_message(install: &Installation, pid: Option<u32>, node: Optio
 
 /// Starts the process of the node. Returns the text that it writes to its standard output, a pipe: the outcome of the start.
 fn spawn_node_process(install: &Installation, settings: &Settings) -> Result<String, String> {
-    let program =
-        std::env::current_exe().map_err(|error| format!("This program cannot be found: {error}"))?;
+    let program = std::env::current_exe().map_err(|error| format!("This program cannot be found: {error}"))?;
     let stderr = match open_stderr(&settings.log.dir) {
         Ok(file) => Stdio::from(file),
         Err(error) if platform::log::is_disk_full(&error) => {
@@ -208,23 +206,19 @@ fn print_warnings(settings: &Settings) {
 fn raise_open_file_limit() -> u64 {
     let limit = rustix::process::getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
-    let now = if rustix::process::setrlimit(Resource::Nofile, raised).is_ok() {
-        limit.maximum
-    } else {
-        limit.current
-    };
+    let now = if rustix::process::setrlimit(Resource::Nofile, raised).is_ok() { limit.maximum } else { limit.current };
     now.unwrap_or(u64::MAX)
 }
 
 fn load_settings_and_run(install: &Installation, node: RunNodeFn, ready: StartupReporter) -> ExitCode {
-    let ended = config::load(&install.root, &install.environment)
-        .map_err(|problems| problems.to_string())
-        .and_then(|settings| {
+    let ended = config::load(&install.root, &install.environment).map_err(|problems| problems.to_string()).and_then(
+        |settings| {
             let (data_dir, log) = (settings.node.data_dir.clone(), settings.log.clone());
             let way_out = settings.recovery_advice().map(|advice| format!("\n{advice}")).unwrap_or_default();
             let ended = prepare_and_run(install, settings, node, &ready);
             ended.map_err(|StartError(why)| full_disk::with_advice(why, &data_dir, &log) + &way_out)
-        });
+        },
+    );
     match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
@@ -245,9 +239,8 @@ fn prepare_and_run(
         .map_err(|error| StartError(format!("{}: {error}", install.root.display())))?;
     platform::host::reserve_descriptors(raise_open_file_limit());
     let data_dir = &settings.node.data_dir;
-    let unusable = |error: io::Error| {
-        StartError(format!("The data directory {} cannot be used: {error}", data_dir.display()))
-    };
+    let unusable =
+        |error: io::Error| StartError(format!("The data directory {} cannot be used: {error}", data_dir.display()));
     fs::create_dir_all(data_dir).map_err(unusable)?;
     // The directory stays locked until the process ends, also if the node ends with an error.
     let lock = match lock::take(data_dir) {
@@ -317,9 +310,7 @@ pub(super) fn stop(install: &Installation) -> Result<(), String> {
     };
     let pid = pid.ok_or(NOT_RUNNING_YET)?;
     if lock::is_foreign_pid(data_dir, pid) {
-        return Err(format!(
-            "The node runs where {pid} is another process, such as in a container: stop it there"
-        ));
+        return Err(format!("The node runs where {pid} is another process, such as in a container: stop it there"));
     }
     let process = i32::try_from(pid).ok().and_then(rustix::process::Pid::from_raw).ok_or(NOT_RUNNING_YET)?;
     let mut progress = ProgressReader::new(data_dir);

@@ -97,9 +97,7 @@ pub(super) fn unknown_command(command: &str) -> String {
     let hint = match command {
         option if option.starts_with('-') => format!(" {NO_ARGUMENTS}"),
         "status" => " Did you mean `emqx ctl status`?".to_owned(),
-        _ => config::nearest_word(command, commands)
-            .map(|word| format!(" Did you mean `{word}`?"))
-            .unwrap_or_default(),
+        _ => config::nearest_word(command, commands).map(|word| format!(" Did you mean `{word}`?")).unwrap_or_default(),
     };
     format!("Unknown command `{}`.{hint}", command.split('=').next().unwrap_or_default())
 }
@@ -109,8 +107,7 @@ pub(super) fn help(command: &str) -> Option<String> {
     let named = |help: &&CommandHelp| help.words.split(' ').next() == Some(command);
     let CommandHelp { words, about, more } = COMMANDS.iter().find(named)?;
     let mut text = format!("Usage: emqx {words}\n\n{}{}.\n", about[..1].to_uppercase(), &about[1..]);
-    let variables =
-        ["start", "restart", "console", "foreground"].contains(&command).then_some(START_VARIABLES);
+    let variables = ["start", "restart", "console", "foreground"].contains(&command).then_some(START_VARIABLES);
     for line in [*more].into_iter().chain(variables).filter(|line| !line.is_empty()) {
         text.push_str(&format!("{line}\n"));
     }
@@ -141,8 +138,7 @@ pub(super) fn default_cookie_warning(root: &Path) -> String {
 
 /// The warning about a low limit of open files; `None` if the limit is high enough.
 pub fn ulimit_warning(files_max: u64) -> Option<String> {
-    (files_max < 1024)
-        .then(|| format!("!!!! WARNING: ulimit -n is {files_max}; 1024 is the recommended minimum."))
+    (files_max < 1024).then(|| format!("!!!! WARNING: ulimit -n is {files_max}; 1024 is the recommended minimum."))
 }
 
 /// The message after a start that takes too long.
@@ -159,8 +155,7 @@ pub(super) fn start_timeout_message(seconds: u64, log_dir: &Path) -> String {
 /// The message `etc/emqx.conf is ok`, which also lists the included files.
 pub(super) fn conf_is_ok(settings: &Settings) -> String {
     let included = settings.files.get(1..).unwrap_or_default();
-    let include =
-        if included.is_empty() { String::new() } else { format!("(include {})", included.join(" ")) };
+    let include = if included.is_empty() { String::new() } else { format!("(include {})", included.join(" ")) };
     format!("{}{include} is ok", settings.root.join("etc/emqx.conf").display())
 }
 

@@ -28,8 +28,7 @@ fn switch_to_lock_owner(data_dir: &Path) -> Result<(), String> {
         Ok(lock) if !lock.is_file() => return Err(format!("{shown} is a link, or else no plain file")),
         Ok(lock) if lock.uid() != 0 => {
             let user = lock.uid();
-            return set_user(user, lock.gid())
-                .map_err(|error| format!("it cannot become the user {user}: {error}"));
+            return set_user(user, lock.gid()).map_err(|error| format!("it cannot become the user {user}: {error}"));
         }
         Ok(_) => "belongs to root",
         Err(error) if error.kind() == io::ErrorKind::NotFound => "does not exist yet",
@@ -79,9 +78,7 @@ mod tests {
             std::os::unix::fs::chown(directory, Some(54_321), None).unwrap();
         }
         assert!(
-            switch_to_lock_owner(directory)
-                .unwrap_err()
-                .contains("does not exist yet, although its directory belongs")
+            switch_to_lock_owner(directory).unwrap_err().contains("does not exist yet, although its directory belongs")
         );
         std::os::unix::fs::symlink("other", directory.join(lock::NAME)).unwrap();
         assert!(switch_to_lock_owner(directory).unwrap_err().contains("is a link"));

@@ -11,8 +11,9 @@ pub fn unapplied_access_control(settings: &Settings, data_dir: &Path) -> Vec<Una
     let mut found = settings.unapplied_access_settings(data_dir);
     for mut database in Database::find_all(data_dir) {
         let source = database.dir.display().to_string();
-        found.extend(database.emqx5_access_tables().into_iter().map(|(table, content)| {
-            UnappliedAccessSetting { source: source.clone(), cause: format!("has {content} (table {table})") }
+        found.extend(database.emqx5_access_tables().into_iter().map(|(table, content)| UnappliedAccessSetting {
+            source: source.clone(),
+            cause: format!("has {content} (table {table})"),
         }));
     }
     found

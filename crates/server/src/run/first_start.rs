@@ -15,8 +15,7 @@ const DIAL_GAP: Duration = Duration::from_secs(4);
 /// Returns how long clients wait in case a cluster connects to this new node. Zero with automatic discovery or a loopback
 /// name.
 pub(super) fn client_delay(settings: &Settings, name: &NodeName, saved: &SavedState) -> Duration {
-    let is_loopback =
-        name.host() == "localhost" || name.host().parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    let is_loopback = name.host() == "localhost" || name.host().parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
     let may_be_member = saved.bytes().is_none() && !is_loopback && !settings.cluster.discovery.is_automatic();
     if may_be_member && node::replica::is_replication_enabled(settings) {
         DIAL_GAP.min(settings.cluster.join_wait)

@@ -111,10 +111,8 @@ fn store_all(settings: &Settings, data: &Data) -> Result<RecordCounts, String> {
     let mut access = AccessStore::open(&store, disk.clone(), clock.clone(), |_| {}).map_err(text)?;
     let retainer = settings.retainer.clone();
     let retained =
-        RetainedStore::open(&settings.node.data_dir, &store, disk.clone(), clock, retainer, |_| {})
-            .map_err(text)?;
-    let delayed =
-        DelayedStore::open(&store, disk.clone(), settings.modules.max_delayed_messages).map_err(text)?;
+        RetainedStore::open(&settings.node.data_dir, &store, disk.clone(), clock, retainer, |_| {}).map_err(text)?;
+    let delayed = DelayedStore::open(&store, disk.clone(), settings.modules.max_delayed_messages).map_err(text)?;
     let delayed = Arc::new(delayed);
 
     let mut stored = RecordCounts::default();
@@ -141,8 +139,7 @@ fn store_all(settings: &Settings, data: &Data) -> Result<RecordCounts, String> {
         // again.
         let is_wanted = is_new || message.due > now;
         let stamp = Stamp { time: message.id, node: 0 };
-        let is_stored =
-            is_wanted && delayed.write(&message.message.view(), message.due, stamp, Box::new(|| ()));
+        let is_stored = is_wanted && delayed.write(&message.message.view(), message.due, stamp, Box::new(|| ()));
         stored.delayed_messages += usize::from(is_stored);
     }
     let synced = sync(&disk);

@@ -18,8 +18,7 @@ pub(super) fn mark_unused_if_new(data_dir: &Path) -> Result<(), String> {
     if exists(data_dir) {
         return Ok(());
     }
-    fs::write(data_dir.join(UNUSED), "")
-        .map_err(|error| format!("{} cannot be written: {error}", data_dir.display()))
+    fs::write(data_dir.join(UNUSED), "").map_err(|error| format!("{} cannot be written: {error}", data_dir.display()))
 }
 
 /// Removes the marker of an unused store, because the store may have data from now on.

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use broker::StoredSession;
-use broker::routes::Interest;
+use broker::routing::routes::Interest;
 use cluster::NodeName;
 use config::{SessionDurability, Settings};
 use discovery::DiscoveryHandle;
@@ -62,18 +62,8 @@ impl PreparedNode {
         let unapplied = emqx5::check(settings).map_err(StartError)?;
         let count = shard_count(settings);
         let Sockets { name, bus, peers, registration, listeners } = Sockets::bind(settings, count).await?;
-        let Storage {
-            clock,
-            store,
-            disk,
-            retained,
-            delayed,
-            access,
-            access_control,
-            registrations,
-            alarms,
-            stamps,
-        } = Storage::open(settings)?;
+        let Storage { clock, store, disk, retained, delayed, access, access_control, registrations, alarms, stamps } =
+            Storage::open(settings)?;
         let (session_logs, stored_sessions) =
             SessionLogs::open(&store, disk.disk(), count).map_err(|e| StartError(e.to_string()))?;
         let (journal, recovery) = Journal::open(&settings.node.data_dir, count).map_err(StartError)?;

@@ -29,8 +29,7 @@ impl Sockets {
         let name = NodeName::parse(&settings.node.name)
             .map_err(|_| StartError(format!("{} is no valid node name", settings.node.name)))?;
         let bus = bus_settings(settings);
-        bus.check_certificates()
-            .map_err(|why| StartError(format!("TLS between nodes cannot be used: {why}")))?;
+        bus.check_certificates().map_err(|why| StartError(format!("TLS between nodes cannot be used: {why}")))?;
         let peers = bind_for_peers(settings)?;
         let registration = register_with_epmd(settings, &name, &peers).await?;
         let listeners = Arc::new(Listeners::bind(settings, shards)?);
@@ -75,9 +74,9 @@ async fn register_with_epmd(
     let ipv6 = settings.cluster.proto_dist == config::ProtoDist::Inet6Tcp;
     match Registration::new(name.short(), port, epmd, ipv6).await {
         Ok(registration) => Ok(Some(registration)),
-        Err(epmd::RegisterError::NameTaken) => Err(StartError(format!(
-            "Protocol 'inet_tcp': the name {name} seems to be in use by another Erlang node"
-        ))),
+        Err(epmd::RegisterError::NameTaken) => {
+            Err(StartError(format!("Protocol 'inet_tcp': the name {name} seems to be in use by another Erlang node")))
+        }
         Err(epmd::RegisterError::NoEpmd(why)) => {
             Err(StartError(format!("The port mapper (epmd) on port {epmd} does not answer: {why}")))
         }

@@ -51,9 +51,8 @@ impl RunningNode {
 
         stop::set_current_step("other nodes to take over clients and sessions");
         let show = |Occupancy { connections, sessions, wills }| {
-            progress.show(format!(
-                "Handing over: {connections} clients, {sessions} sessions and {wills} wills are left"
-            ));
+            progress
+                .show(format!("Handing over: {connections} clients, {sessions} sessions and {wills} wills are left"));
         };
         let left = time_left();
         let loss = hand_over::run(&self.node, left - stop::LAST_STEPS.min(left / 3), &show).await;

@@ -43,9 +43,8 @@ impl Storage {
         let disk = disk::start(store.clone()).map_err(|e| StartError(format!("The disk thread: {e}")))?;
         let mut stamps = Vec::new();
         let retainer = settings.retainer.clone();
-        let retained = RetainedStore::open(data_dir, &store, disk.disk(), clock.clone(), retainer, |stamp| {
-            stamps.push(stamp)
-        });
+        let retained =
+            RetainedStore::open(data_dir, &store, disk.disk(), clock.clone(), retainer, |stamp| stamps.push(stamp));
         let retained = retained.map_err(unreadable)?;
         let delayed = DelayedStore::open(&store, disk.disk(), settings.modules.max_delayed_messages);
         let mut delayed = delayed.map_err(unreadable)?;
@@ -63,17 +62,6 @@ impl Storage {
         let registrations = RegistrationStore::open(&store, disk.disk(), |stamp| stamps.push(stamp));
         let registrations = registrations.map_err(unreadable)?;
         let alarms = Alarms::open(&store, disk.disk(), settings.alarms).map_err(unreadable)?;
-        Ok(Storage {
-            clock,
-            store,
-            disk,
-            retained,
-            delayed,
-            access,
-            access_control,
-            registrations,
-            alarms,
-            stamps,
-        })
+        Ok(Storage { clock, store, disk, retained, delayed, access, access_control, registrations, alarms, stamps })
     }
 }

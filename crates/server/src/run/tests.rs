@@ -24,8 +24,7 @@ fn with_node(feature: impl AsyncFnOnce(&Node)) {
         std::fs::create_dir(root.path().join(directory)).expect("a directory");
     }
     std::fs::write(root.path().join("etc/emqx.conf"), file).expect("a file");
-    let mut settings =
-        config::load(root.path(), &Default::default()).unwrap_or_else(|problems| panic!("{problems}"));
+    let mut settings = config::load(root.path(), &Default::default()).unwrap_or_else(|problems| panic!("{problems}"));
     settings.management.listeners.clear();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     task::LocalSet::new().block_on(&runtime, async {
@@ -70,8 +69,7 @@ async fn exchange(client: &ClientEnd, request: &[u8], expected: &[u8]) {
 
 fn message(topic: &str, payload: &[u8]) -> Message {
     let (properties, qos, created) = (Properties::NONE, QoS::AtLeastOnce, Clock::epoch());
-    MessageRef { topic, payload, properties, qos, retain: false, created, expiry: None, publisher: b"" }
-        .to_message()
+    MessageRef { topic, payload, properties, qos, retain: false, created, expiry: None, publisher: b"" }.to_message()
 }
 
 #[test]

@@ -45,14 +45,9 @@ fn samples(data_dir: &Path) -> Vec<Vec<u8>> {
     let mut samples = SAMPLES.map(Vec::from).to_vec();
     for (path, methods) in index["paths"].as_object().unwrap() {
         for method in methods.as_object().unwrap().keys() {
-            let line = format!(
-                "{} {}?_page=1",
-                method.to_uppercase(),
-                path.replace("{node}", "self").replace(['{', '}'], "")
-            );
-            samples.push(
-                format!("{line} HTTP/1.1\r\nhost: n\r\ncontent-length: {}\r\n\r\n{body}", body.len()).into(),
-            );
+            let line =
+                format!("{} {}?_page=1", method.to_uppercase(), path.replace("{node}", "self").replace(['{', '}'], ""));
+            samples.push(format!("{line} HTTP/1.1\r\nhost: n\r\ncontent-length: {}\r\n\r\n{body}", body.len()).into());
         }
     }
     samples

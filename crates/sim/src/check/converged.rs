@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use broker::routes::{Destination, GroupCount};
+use broker::routing::routes::{Destination, GroupCount};
 use cluster::Records;
 
 use crate::control::{GROUPS, ROUTES};
@@ -21,8 +21,7 @@ pub fn at_rest(world: &mut World) {
 
 /// Describes the first difference between nodes of the same cluster.
 pub fn first_difference(world: &World) -> Option<String> {
-    let running: Vec<_> =
-        (0..world.hosts.len()).filter_map(|n| Some((n, world.hosts[n].process.as_ref()?))).collect();
+    let running: Vec<_> = (0..world.hosts.len()).filter_map(|n| Some((n, world.hosts[n].process.as_ref()?))).collect();
     running.iter().find_map(|(n, process)| {
         let in_cluster = |(_, p): &&(usize, &Process)| p.identity().cluster == process.identity().cluster;
         let members: Vec<_> = running.iter().filter(in_cluster).copied().collect();
@@ -31,12 +30,7 @@ pub fn first_difference(world: &World) -> Option<String> {
 }
 
 /// Compares a node's members, tables and retained messages with those of the first node of its cluster.
-fn different_state(
-    world: &World,
-    n: usize,
-    process: &Process,
-    members: &[(usize, &Process)],
-) -> Option<String> {
+fn different_state(world: &World, n: usize, process: &Process, members: &[(usize, &Process)]) -> Option<String> {
     let mut names: Vec<_> = members.iter().map(|(m, _)| world.hosts[*m].name.clone()).collect();
     names.sort();
     let status = process.node.status();
@@ -54,9 +48,8 @@ fn different_state(
     if digest(process) != digest(first) {
         return Some(format!("n{n} and n{m} have different maps"));
     }
-    let retained = |p: &Process| -> Vec<_> {
-        p.control.store.retained.iter().map(|(m, s)| (m.as_bytes().to_vec(), s)).collect()
-    };
+    let retained =
+        |p: &Process| -> Vec<_> { p.control.store.retained.iter().map(|(m, s)| (m.as_bytes().to_vec(), s)).collect() };
     if retained(process) != retained(first) {
         return Some(format!("n{n} and n{m} retain different messages"));
     }
@@ -87,11 +80,10 @@ fn different_interest(n: usize, process: &Process, members: &[(usize, &Process)]
     }
     let interest = &process.control.interest;
     let logs = [Destination::LOG, Destination::LOG_ACKNOWLEDGED];
-    let known =
-        interest.iter().filter(|(_, share)| !logs.contains(&share.destination)).map(|(filter, share)| {
-            let group = share.group.map_or(String::new(), |group| interest.group_name(group).to_owned());
-            (filter.to_owned(), share.destination, group, share.count.to_bytes())
-        });
+    let known = interest.iter().filter(|(_, share)| !logs.contains(&share.destination)).map(|(filter, share)| {
+        let group = share.group.map_or(String::new(), |group| interest.group_name(group).to_owned());
+        (filter.to_owned(), share.destination, group, share.count.to_bytes())
+    });
     let known: BTreeSet<Share> = known.collect();
     let surplus: Vec<_> = known.difference(&wanted).collect();
     let missing: Vec<_> = wanted.difference(&known).collect();
@@ -103,8 +95,7 @@ fn plain_share(filter: &str, destination: Destination) -> Share {
 }
 
 fn group_share(key: &str, destination: Destination, count: GroupCount) -> Share {
-    let (group, filter) =
-        broker::routes::split_shared_filter(key).expect("the table has only shared filters");
+    let (group, filter) = broker::routing::routes::split_shared_filter(key).expect("the table has only shared filters");
     (filter.to_owned(), destination, group.to_owned(), count.to_bytes())
 }
 

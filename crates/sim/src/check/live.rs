@@ -33,8 +33,7 @@ fn undelivered(world: &World, operations: &Operations) -> Option<String> {
             JOBS => operations.workers.iter().any(|worker| has(worker, number)),
             _ => true,
         };
-        (!message.acknowledged || !is_delivered)
-            .then(|| format!("message {number} {message:?} did not get through"))
+        (!message.acknowledged || !is_delivered).then(|| format!("message {number} {message:?} did not get through"))
     })
 }
 
@@ -47,9 +46,5 @@ fn needless_route(world: &World, operations: &Operations) -> Option<String> {
     };
     let expected = [(READINGS, true), (ORDERS, false)];
     let (topic, must_wait) = expected.into_iter().find(|(topic, must_wait)| waits(topic) != *must_wait)?;
-    Some(format!(
-        "messages to {topic} must{} wait for n{}",
-        if must_wait { "" } else { " not" },
-        operations.doomed
-    ))
+    Some(format!("messages to {topic} must{} wait for n{}", if must_wait { "" } else { " not" }, operations.doomed))
 }

@@ -14,11 +14,10 @@ pub fn delivered(oracle: &mut Oracle, client: usize, message: u64, topic: &str, 
         return oracle.violate("matching", what);
     };
     let Some(receipt) = known.receipt.filter(|_| known.topic == topic) else {
-        return oracle
-            .violate("matching", format!("message {message} {known:?} came on {topic} to c{client}"));
+        return oracle.violate("matching", format!("message {message} {known:?} came on {topic} to c{client}"));
     };
     let matches = |filter: &str| {
-        let plain = broker::routes::split_shared_filter(filter).map_or(filter, |(_, filter)| filter);
+        let plain = broker::routing::routes::split_shared_filter(filter).map_or(filter, |(_, filter)| filter);
         mqtt::topic::matches(plain, topic)
     };
     let session = &oracle.sessions[client];

@@ -17,7 +17,7 @@ pub fn delivered(oracle: &mut Oracle, client: usize, message: u64, qos: QoS) {
     deliveries.not_repeatable += 1;
     let count = deliveries.not_repeatable as usize;
     let shared =
-        |filter: &str| broker::routes::split_shared_filter(filter).map(|(_, filter)| filter.to_owned());
+        |filter: &str| broker::routing::routes::split_shared_filter(filter).map(|(_, filter)| filter.to_owned());
     let matches = |filter: &str| {
         let filter = shared(filter).unwrap_or_else(|| filter.to_owned());
         mqtt::topic::matches(&filter, &known.topic)

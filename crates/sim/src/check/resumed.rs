@@ -8,8 +8,7 @@ pub fn connected(world: &mut World, client: usize, host: usize, clean: bool, ses
     let (now, keeps_sessions, oracle) = (world.now, world.keeps_sessions, &mut world.oracle);
     let session = &oracle.sessions[client];
     if clean && session_present {
-        return oracle
-            .violate("resumed", format!("c{client} wanted a new session at n{host} and got an old one"));
+        return oracle.violate("resumed", format!("c{client} wanted a new session at n{host} and got an old one"));
     }
     let must_resume = session.exists && !session.may_be_stale && !clean;
     if (oracle.is_settled(now) || keeps_sessions) && same_cluster && must_resume && !session_present {

@@ -24,8 +24,7 @@ pub(super) enum Condition {
 }
 
 impl Condition {
-    pub const FAULTS: [Condition; 5] =
-        [Self::Slow, Self::Unreachable, Self::Broken, Self::Flapping, Self::Hanging];
+    pub const FAULTS: [Condition; 5] = [Self::Slow, Self::Unreachable, Self::Broken, Self::Flapping, Self::Hanging];
 }
 
 pub(super) struct Receiver {
@@ -41,8 +40,7 @@ impl Receiver {
             KeyOrdering::ByLane => vec![self.take(batch, rng, oracle); batch.len()],
             KeyOrdering::ByKey => {
                 // The server may close the connection after any answer.
-                let answered =
-                    if rng.random_bool(0.1) { rng.random_range(1..=batch.len()) } else { batch.len() };
+                let answered = if rng.random_bool(0.1) { rng.random_range(1..=batch.len()) } else { batch.len() };
                 batch[..answered].chunks(1).map(|one| self.take(one, rng, oracle)).collect()
             }
         };
@@ -72,9 +70,7 @@ impl Receiver {
             Condition::Broken => Outcome::Failed(ERROR.into()),
             Condition::Flapping | Condition::Hanging if rng.random() => Outcome::Failed(ERROR.into()),
             _ if has(Kind::Poison) => Outcome::Failed(ERROR.into()),
-            _ if has(Kind::Invalid) && self.order == KeyOrdering::ByLane => {
-                Outcome::BatchRejected(ERROR.into())
-            }
+            _ if has(Kind::Invalid) && self.order == KeyOrdering::ByLane => Outcome::BatchRejected(ERROR.into()),
             _ if has(Kind::Invalid) => Outcome::Rejected(ERROR.into()),
             _ => Outcome::Delivered,
         };

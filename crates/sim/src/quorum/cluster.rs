@@ -1,6 +1,6 @@
 //! The nodes of a run, as their operator sees them: their starts and ends, their joins, and their health.
 
-use broker::replicated::ReplicaMetrics;
+use broker::replica::ReplicaMetrics;
 use cluster::Command;
 use consensus::Role;
 use rand::RngExt;
@@ -49,12 +49,10 @@ impl Run<'_> {
     /// Runs `cluster join` on each node that is outside the cluster, again and again.
     pub(super) fn join_outsiders(&mut self) {
         let world = &self.world;
-        self.joins
-            .retain(|host, (command, run)| world.runs(*host, *run) && !world.outcomes.contains_key(command));
+        self.joins.retain(|host, (command, run)| world.runs(*host, *run) && !world.outcomes.contains_key(command));
         for host in 0..self.plan.hosts {
-            let is_idle =
-                self.world.hosts[host].process.as_ref().is_some_and(|process| !process.node.is_joining())
-                    && self.world.hosts[host].paused_until <= self.world.now;
+            let is_idle = self.world.hosts[host].process.as_ref().is_some_and(|process| !process.node.is_joining())
+                && self.world.hosts[host].paused_until <= self.world.now;
             if !is_idle || self.is_member(host) || self.is_retired[host] || self.joins.contains_key(&host) {
                 continue;
             }
@@ -77,12 +75,11 @@ impl Run<'_> {
     }
 
     pub(super) fn is_only_voter(&self, host: usize) -> bool {
-        self.metrics(host)
-            .is_some_and(|metrics| metrics.group.role == Role::Leader && metrics.group.voters.len() == 1)
+        self.metrics(host).is_some_and(|metrics| metrics.group.role == Role::Leader && metrics.group.voters.len() == 1)
     }
 
     pub(super) fn is_ready(&self, host: usize) -> bool {
-        let is_ready = |replica: &broker::replicated::Replica| replica.is_ready(self.world.log_clock(host));
+        let is_ready = |replica: &broker::replica::Replica| replica.is_ready(self.world.log_clock(host));
         self.is_member(host)
             && self.world.admits_clients(host)
             && self.world.hosts[host].replica().is_some_and(is_ready)
@@ -112,8 +109,7 @@ impl Run<'_> {
         for host in 0..self.plan.hosts {
             let metrics = self.metrics(host).map(|metrics| (metrics.queued, metrics.group));
             let (is_member, admits) = (self.is_member(host), self.world.admits_clients(host));
-            self.world
-                .log(|| format!("n{host}: member {is_member}, open {admits}, queued and group {metrics:?}"));
+            self.world.log(|| format!("n{host}: member {is_member}, open {admits}, queued and group {metrics:?}"));
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The clients of a run. They connect to any member, lose their connections, and report what they see to the history and the checks.
 
 use broker::ConnectionEndCause;
-use broker::replicated::ReplicaMetrics;
+use broker::replica::ReplicaMetrics;
 use config::OverflowPolicy;
 use mqtt::{QoS, Version};
 use rand::RngExt;
@@ -63,8 +63,7 @@ impl Device {
     /// After a connection, a session that expires soon gets the time to do so, or nearly.
     fn go_away(&mut self, world: &mut World) {
         if self.role == Role::Brief {
-            self.away_until =
-                world.now + world.rng.random_range(0..u64::from(self.client.expiry_secs) * 1_300);
+            self.away_until = world.now + world.rng.random_range(0..u64::from(self.client.expiry_secs) * 1_300);
         }
     }
 
@@ -84,24 +83,18 @@ impl Run<'_> {
         let subscribers = audiences.into_iter().chain((0..self.plan.crowd).map(Crowd)).map(Role::Subscriber);
         let presence = [true, true, false].map(|keeps_id| Role::Presence { keeps_id });
         let brief = std::iter::repeat_n(Role::Brief, if self.plan.is_pair { 4 } else { 1 });
-        let optional =
-            [self.sink.is_some().then_some(Role::Clean), (self.plan.crowd > 0).then_some(Role::Broadcaster)];
+        let optional = [self.sink.is_some().then_some(Role::Clean), (self.plan.crowd > 0).then_some(Role::Broadcaster)];
         let others = [Role::Mortal, Role::Delayer, Role::Feeder].into_iter().chain(presence).chain(brief);
         for (n, role) in subscribers.chain(others).chain(optional.into_iter().flatten()).enumerate() {
-            let version =
-                if role == Role::Brief || self.world.rng.random() { Version::V5 } else { Version::V311 };
+            let version = if role == Role::Brief || self.world.rng.random() { Version::V5 } else { Version::V311 };
             let mut client = Client::new(format!("c{n}"), version, role != Role::Clean);
             match role {
                 Role::Subscriber(audience) => _ = self.history.audiences.insert(audience),
                 Role::Brief => client.expiry_secs = self.world.rng.random_range(4..12),
                 Role::Presence { keeps_id } => {
                     client.persistent = keeps_id && self.world.rng.random();
-                    client.will = Some(LastWill {
-                        topic: format!("p/{n}"),
-                        payload: OFFLINE,
-                        retain: true,
-                        delay_secs: 0,
-                    });
+                    client.will =
+                        Some(LastWill { topic: format!("p/{n}"), payload: OFFLINE, retain: true, delay_secs: 0 });
                 }
                 _ => {}
             }
@@ -118,8 +111,7 @@ impl Run<'_> {
             });
             self.after(1..50, Timer::Act(n));
         }
-        let is_prepared =
-            |device: &Device| device.has_subscribed && !(device.is_awake && device.stays_away());
+        let is_prepared = |device: &Device| device.has_subscribed && !(device.is_awake && device.stays_away());
         self.run_until("all clients have subscribed", |run| run.devices.iter().all(is_prepared));
     }
 
@@ -143,8 +135,7 @@ impl Run<'_> {
     pub(super) fn note_client(&mut self, host: usize) {
         // A node may need a second for its election after it has gone on alone. Its clients wait for that.
         let has_own_history = |own: ReplicaMetrics| own.group.is_alone && own.group.voters.len() == 1;
-        if self.plan.is_pair && (self.is_only_voter(host) || self.metrics(host).is_some_and(has_own_history))
-        {
+        if self.plan.is_pair && (self.is_only_voter(host) || self.metrics(host).is_some_and(has_own_history)) {
             self.history.forks.note_service(host);
         }
     }
@@ -159,9 +150,7 @@ impl Run<'_> {
         let (device, is_chaos) = (&self.devices[n], self.phase == Phase::Chaos);
         let has_traffic = is_chaos || self.phase == Phase::Switching;
         let is_wanted = match device.role {
-            Role::Subscriber(_) if device.stays_away() => {
-                !device.has_subscribed || self.phase == Phase::Recovery
-            }
+            Role::Subscriber(_) if device.stays_away() => !device.has_subscribed || self.phase == Phase::Recovery,
             Role::Subscriber(_) | Role::Clean => true,
             Role::Mortal => is_chaos,
             _ => !matches!(self.phase, Phase::Subscribing | Phase::Switching),
@@ -203,8 +192,7 @@ impl Run<'_> {
 
     fn connect(&mut self, n: usize) {
         let (host, now) = (self.world.rng.random_range(0..self.plan.hosts), self.world.now);
-        let settings =
-            self.world.hosts[host].replicated().filter(|_| self.is_member(host)).map(|own| own.settings);
+        let settings = self.world.hosts[host].replicated().filter(|_| self.is_member(host)).map(|own| own.settings);
         let Some(settings) = settings else { return };
         self.history.counts.connects += 1;
         self.note_client(host);
@@ -224,9 +212,8 @@ impl Run<'_> {
         let device = &mut self.devices[n];
         (device.connected_at, device.is_announced) = (now, false);
         self.world.open(host, zone, |attempt| device.client.connect(attempt, host, false));
-        self.world.log(|| {
-            format!("c{n} ({role:?}) connects to n{host} as {}: {:?}", device.client.id, device.client.conn)
-        });
+        self.world
+            .log(|| format!("c{n} ({role:?}) connects to n{host} as {}: {:?}", device.client.id, device.client.conn));
     }
 
     fn draw_will(&mut self, n: usize) {
@@ -251,9 +238,7 @@ impl Run<'_> {
             Role::Subscriber(_) if n < PUBLISHERS => rng.random_range(0..=capacity.min(3)),
             Role::Clean => rng.random_range(0..=capacity.min(3)),
             Role::Brief | Role::Feeder | Role::Delayer if rng.random_ratio(1, 3) => capacity.min(1),
-            Role::Broadcaster if pending == 0 && rng.random_ratio(1, 25) => {
-                rng.random_range(1..BROADCAST_MAX)
-            }
+            Role::Broadcaster if pending == 0 && rng.random_ratio(1, 25) => rng.random_range(1..BROADCAST_MAX),
             _ => 0,
         };
         let mut bytes = Vec::new();
@@ -275,11 +260,7 @@ impl Run<'_> {
             Role::Feeder => ("q", QoS::ExactlyOnce, None),
             Role::Broadcaster => ("b", QoS::AtLeastOnce, None),
             _ => {
-                let qos = if rng.random() || self.phase != Phase::Chaos {
-                    QoS::AtLeastOnce
-                } else {
-                    QoS::ExactlyOnce
-                };
+                let qos = if rng.random() || self.phase != Phase::Chaos { QoS::AtLeastOnce } else { QoS::ExactlyOnce };
                 (if self.sink.is_some() && rng.random() { "r" } else { "t" }, qos, None)
             }
         };
@@ -304,14 +285,10 @@ impl Run<'_> {
         for event in self.devices[n].client.receive(bytes, &mut out, &mut acks) {
             self.world.log(|| format!("c{n} {event:?}"));
             match (event, self.devices[n].role) {
-                (ClientEvent::Connected { session_present }, _) => {
-                    out.extend(self.connected(n, session_present))
-                }
+                (ClientEvent::Connected { session_present }, _) => out.extend(self.connected(n, session_present)),
                 (ClientEvent::Subscribed(_), _) => self.devices[n].has_subscribed = true,
                 (ClientEvent::Acknowledged { message }, _) => self.acknowledged(n, message),
-                (ClientEvent::Rejected { message }, _) => {
-                    self.refused(n, format!("message {message} was refused"))
-                }
+                (ClientEvent::Rejected { message }, _) => self.refused(n, format!("message {message} was refused")),
                 (ClientEvent::Message { topic, payload, packet_id, .. }, Role::Subscriber(audience)) => {
                     self.delivered(audience, &topic, &payload, packet_id)
                 }
@@ -342,12 +319,7 @@ impl Run<'_> {
             }
             (Role::Brief, Some(alive_at)) if !is_present => {
                 self.history.counts.expired_sessions += 1;
-                expiry::has_expired(
-                    &client.id,
-                    client.expiry_secs,
-                    [alive_at, *connected_at, now],
-                    &self.history.forks,
-                )
+                expiry::has_expired(&client.id, client.expiry_secs, [alive_at, *connected_at, now], &self.history.forks)
             }
             (Role::Subscriber(_), _) => expiry::is_kept(&client.id, is_present),
             _ => Ok(()),
@@ -362,8 +334,7 @@ impl Run<'_> {
             return device.is_announced = true;
         }
         let message = &mut self.history.messages[number as usize];
-        (message.acknowledged_at, device.alive_at) =
-            (Some(self.world.now), device.alive_at.max(Some(message.sent_at)));
+        (message.acknowledged_at, device.alive_at) = (Some(self.world.now), device.alive_at.max(Some(message.sent_at)));
         self.history.counts.acknowledged += 1;
         self.judge(self.checks.order.holds_for(&self.history, number));
     }
@@ -376,8 +347,7 @@ impl Run<'_> {
             counts.clean_wills += u64::from(kind == Some(wills::Kind::Clean));
             counts.delayed_wills += u64::from(matches!(kind, Some(wills::Kind::Delayed(_))));
             assert!(audience.wants(topic), "{audience:?} has a filter for {topic}");
-            let verdict =
-                self.checks.wills.delivered(topic, packet_id, &self.history.forks, &self.troubles, now);
+            let verdict = self.checks.wills.delivered(topic, packet_id, &self.history.forks, &self.troubles, now);
             return self.judge(verdict);
         }
         let number = number_of(payload);

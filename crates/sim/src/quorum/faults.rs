@@ -81,8 +81,7 @@ impl Run<'_> {
 
     fn disturb_network(&mut self, fault: Fault, n: usize) {
         let (world, count) = (&mut *self.world, self.plan.hosts);
-        let links =
-            (0..count).flat_map(|from| (0..count).map(move |to| (from, to))).filter(|(from, to)| from != to);
+        let links = (0..count).flat_map(|from| (0..count).map(move |to| (from, to))).filter(|(from, to)| from != to);
         match fault {
             Fault::Isolate => world.network.cuts.extend(links.filter(|(from, to)| *from == n || *to == n)),
             Fault::CutLinks => world.network.cuts.extend(links.filter(|_| world.rng.random_ratio(1, 3))),
@@ -143,8 +142,7 @@ impl Run<'_> {
         for n in 0..self.plan.hosts {
             // The crowd takes all its messages now, within the time limit of a run. So applying is quick from now on.
             let Host { replication, process, .. } = &mut self.world.hosts[n];
-            let running =
-                process.iter_mut().flat_map(|process| &mut process.replicated).map(|own| &mut own.settings);
+            let running = process.iter_mut().flat_map(|process| &mut process.replicated).map(|own| &mut own.settings);
             running.chain(replication).for_each(|settings| settings.item_micros = 1);
             // A delayed message is due by the clock that has been furthest ahead.
             self.world.hosts[n].skew = self.world.hosts[n].skew.max(self.skew_max);
@@ -153,8 +151,7 @@ impl Run<'_> {
             }
             self.start(n);
         }
-        let until =
-            self.world.hosts.iter().map(|host| host.paused_until.max(host.disk.journal.busy_until)).max();
+        let until = self.world.hosts.iter().map(|host| host.paused_until.max(host.disk.journal.busy_until)).max();
         self.run_for(until.unwrap_or(0).saturating_sub(self.world.now) + 1_500);
     }
 }

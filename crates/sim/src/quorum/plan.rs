@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::replicated::Sessions;
+use broker::replica::Sessions;
 use broker::{SessionDurability, Zone};
 use config::OverflowPolicy;
 use rand::RngExt;
@@ -106,9 +106,7 @@ impl Plan {
         let has_shipped_times = rng.random_ratio(1, if is_pair { 4 } else { 2 });
         let (quorum_wait, alone_after) = match has_shipped_times {
             true => (None, SHIPPED_ALONE_MS[usize::from(seed.is_multiple_of(3))]),
-            false => {
-                (Some(Duration::from_millis(rng.random_range(1_000..3_000))), rng.random_range(500..2_500))
-            }
+            false => (Some(Duration::from_millis(rng.random_range(1_000..3_000))), rng.random_range(500..2_500)),
         };
         let replication = Replication {
             durability: SessionDurability::Quorum,

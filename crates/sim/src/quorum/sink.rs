@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use broker::replicated::DeadLetterQuery;
+use broker::replica::DeadLetterQuery;
 use pipeline::Outcome;
 use rand::RngExt;
 
@@ -82,8 +82,7 @@ impl Run<'_> {
 
     /// Changes the state of the sink, or acts as its operator.
     pub(super) fn disturb_sink(&mut self) {
-        let (n, choice) =
-            (self.world.rng.random_range(0..self.plan.hosts), self.world.rng.random_range(0..10));
+        let (n, choice) = (self.world.rng.random_range(0..self.plan.hosts), self.world.rng.random_range(0..10));
         let Some(sink) = self.sink.as_mut().filter(|_| self.phase == Phase::Chaos) else { return };
         match choice {
             0 => sink.state = State::Down,
@@ -101,19 +100,14 @@ impl Run<'_> {
 
     /// Kills the sending node of a whole group.
     pub(super) fn check_fail_over(&mut self) {
-        self.run_until("rows arrive", |run| {
-            run.is_whole() && run.history.counts.rows > 10 && run.owner().is_some()
-        });
+        self.run_until("rows arrive", |run| run.is_whole() && run.history.counts.rows > 10 && run.owner().is_some());
         assert_eq!(self.history.counts.repeated_rows, 0, "no record comes twice without a fault");
         let Some(victim) = self.owner().filter(|_| self.plan.hosts >= 3) else { return };
         self.is_retired[victim] = true;
         self.kill(victim);
         self.run_for(FAIL_OVER_MS);
         assert!(self.owner().is_some(), "another node goes on in time");
-        assert!(
-            self.history.counts.repeated_rows <= 2 * UNCONFIRMED_MAX as u64,
-            "only unconfirmed batches come twice"
-        );
+        assert!(self.history.counts.repeated_rows <= 2 * UNCONFIRMED_MAX as u64, "only unconfirmed batches come twice");
         self.is_retired[victim] = false;
         self.start(victim);
     }
@@ -159,11 +153,7 @@ impl Run<'_> {
     }
 
     fn tasks(&self) -> impl Iterator<Item = (usize, &SinkTask)> {
-        self.world
-            .hosts
-            .iter()
-            .enumerate()
-            .filter_map(|(n, host)| Some((n, host.replicated()?.sink_task.as_ref()?)))
+        self.world.hosts.iter().enumerate().filter_map(|(n, host)| Some((n, host.replicated()?.sink_task.as_ref()?)))
     }
 
     fn owner(&self) -> Option<usize> {

@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use broker::SessionDurability;
-use broker::replicated::Sessions;
+use broker::replica::Sessions;
 use cluster::{Command, NodeName};
 use consensus::Capacity;
 use rand::RngExt;

@@ -54,11 +54,7 @@ pub(super) struct Troubles {
 
 impl Troubles {
     pub fn new(hosts: usize) -> Troubles {
-        Troubles {
-            hosts: vec![Seen::default(); hosts],
-            is_impaired: vec![false; hosts],
-            ..Troubles::default()
-        }
+        Troubles { hosts: vec![Seen::default(); hosts], is_impaired: vec![false; hosts], ..Troubles::default() }
     }
 
     pub fn impair(&mut self, host: usize, now: u64) {
@@ -81,18 +77,14 @@ impl Troubles {
             self.network.note(now);
         }
         for (n, host) in world.hosts.iter().enumerate() {
-            let is_bad = !world.admits_clients(n)
-                || host.paused_until > now
-                || host.disk.journal.busy_until > now + STUCK_MS;
+            let is_bad =
+                !world.admits_clients(n) || host.paused_until > now || host.disk.journal.busy_until > now + STUCK_MS;
             self.is_impaired[n] = is_bad || (self.is_impaired[n] && !is_whole);
             let own = host.replicated();
             let is_short = own.is_some_and(|own| own.is_memory_short());
             self.had_backlog |= own.is_some_and(|own| own.was_memory_short());
-            let is_old = host
-                .replication
-                .iter()
-                .chain(own.map(|own| &own.settings))
-                .any(|settings| !settings.is_current());
+            let is_old =
+                host.replication.iter().chain(own.map(|own| &own.settings)).any(|settings| !settings.is_current());
             let seen = [
                 (self.is_impaired[n], &mut self.hosts[n]),
                 (host.sync_ms.1 >= SLOW_SYNC_MS, &mut self.slow_disk),
@@ -110,8 +102,7 @@ impl Troubles {
 
     /// True if a node may have lacked a quorum, or the space for a request, since that time.
     pub fn any_since(&self, time: u64) -> bool {
-        let others =
-            [self.network, self.slow_disk, self.shortage, self.backlog, self.broadcast, self.old_node];
+        let others = [self.network, self.slow_disk, self.shortage, self.backlog, self.broadcast, self.old_node];
         self.hosts.iter().chain(&others).any(|seen| seen.since(time))
     }
 }

@@ -34,14 +34,7 @@ impl World {
         self.open_stream(self.last_id, host, None, zone, connect(self.last_id));
     }
 
-    fn open_stream(
-        &mut self,
-        attempt: u64,
-        host: usize,
-        client: Option<usize>,
-        zone: Arc<Zone>,
-        connect: Vec<u8>,
-    ) {
+    fn open_stream(&mut self, attempt: u64, host: usize, client: Option<usize>, zone: Arc<Zone>, connect: Vec<u8>) {
         let run = self.hosts[host].run;
         let (greeting, last_arrival) = (Vec::new(), [0; 2]);
         let stream = ClientStream { client, zone, host, run, shard: None, greeting, last_arrival };
@@ -71,8 +64,7 @@ impl World {
         let at = stream.last_arrival[1];
         if stream.client.is_none() {
             let host = stream.host;
-            self.reports
-                .push_back(cause.map_or(Report::Served { host }, |cause| Report::Closed { attempt, cause }));
+            self.reports.push_back(cause.map_or(Report::Served { host }, |cause| Report::Closed { attempt, cause }));
         }
         self.push(at, Event::ToClient { attempt, bytes, end: cause.is_some() });
     }
@@ -115,8 +107,7 @@ impl World {
                 let io = &mut process.workers[shard].io;
                 let Some(conn) = io.conn_of(attempt) else { return };
                 if end {
-                    process
-                        .shard_input(shard, now, |shard, now, fx| shard.on_connection_closed(conn, now, fx));
+                    process.shard_input(shard, now, |shard, now, fx| shard.on_connection_closed(conn, now, fx));
                     process.workers[shard].io.sockets[conn.0 as usize] = None;
                 } else if let Some(socket) = &mut io.sockets[conn.0 as usize] {
                     socket.input.extend_from_slice(bytes);
@@ -131,9 +122,7 @@ impl World {
         let Some(stream) = self.client_streams.get_mut(&attempt) else { return };
         let (host, greeting) = (stream.host, std::mem::take(&mut stream.greeting));
         let frame = mqtt::frame(&greeting, 1 << 20).expect("clients send packets").expect("in one piece");
-        let Ok(connect) = mqtt::packet::Connect::decode(frame.body) else {
-            unreachable!("the CONNECT is valid")
-        };
+        let Ok(connect) = mqtt::packet::Connect::decode(frame.body) else { unreachable!("the CONNECT is valid") };
         let (id, zone) = (connect.client_id, stream.zone.clone());
         let Some((process, now)) = self.process(host) else { return };
         let shard = process.home_shard(id);
@@ -193,8 +182,7 @@ impl World {
                 traffic::node_receives(self, host, message, attempt);
             }
             let bytes = if self.has_bursts { &input } else { &input[..frame.length] };
-            let used =
-                self.take_packets(host, shard, conn, packet, PacketInput { bytes, packet: frame.length });
+            let used = self.take_packets(host, shard, conn, packet, PacketInput { bytes, packet: frame.length });
             self.keep_input(host, shard, conn, &input[used..]);
             if let (Some(message), Some(process)) = (published, &self.hosts[host].process)
                 && let Some(known) = self.oracle.messages.get_mut(&message)
@@ -208,21 +196,17 @@ impl World {
 
     fn keep_input(&mut self, host: usize, shard: usize, conn: ConnId, rest: &[u8]) {
         let Some(process) = &mut self.hosts[host].process else { return };
-        process.workers[shard].io.sockets[conn.0 as usize]
-            .iter_mut()
-            .for_each(|socket| socket.input = rest.to_vec());
+        process.workers[shard].io.sockets[conn.0 as usize].iter_mut().for_each(|socket| socket.input = rest.to_vec());
     }
 
     /// Returns true if a PUBLISH has to wait, as the buffer of its rule takes no records. After `session_quorum_wait` the shard refuses
     /// it. Every second connection runs into a full buffer instead, like a message whose record the node has not foreseen.
     fn awaits_buffer(&mut self, host: usize, shard: usize, conn: ConnId, packet: &Packet<'_>) -> bool {
-        let Some(Worker { shard, io }) =
-            self.hosts[host].process.as_mut().map(|process| &mut process.workers[shard])
+        let Some(Worker { shard, io }) = self.hosts[host].process.as_mut().map(|process| &mut process.workers[shard])
         else {
             return false;
         };
-        let (Some(rule), Some(socket), Packet::Publish(publish)) =
-            (&io.rule, &mut io.sockets[conn.0 as usize], packet)
+        let (Some(rule), Some(socket), Packet::Publish(publish)) = (&io.rule, &mut io.sockets[conn.0 as usize], packet)
         else {
             return false;
         };
@@ -230,9 +214,9 @@ impl World {
         let is_full = backpressure == Some(DropReason::BufferFull);
         let backpressure = backpressure.filter(|_| !is_full || conn.0.is_multiple_of(2));
         socket.blocked_since = backpressure.map(|_| socket.blocked_since.unwrap_or(self.now));
-        let waits = socket.blocked_since.is_some_and(|since| {
-            shard.may_wait_for_buffer(socket.quorum_wait, mqtt::Now(since), mqtt::Now(self.now))
-        });
+        let waits = socket
+            .blocked_since
+            .is_some_and(|since| shard.may_wait_for_buffer(socket.quorum_wait, mqtt::Now(since), mqtt::Now(self.now)));
         shard.refuse_next_publish(backpressure.filter(|_| !waits));
         self.reports.extend((is_full && !waits).then_some(Report::BufferFull));
         waits
@@ -255,8 +239,7 @@ impl World {
             shard.stats().durable_refused > refused
         });
         // Before 5.0 a refusal ends the connection.
-        let version =
-            process.workers[shard].io.sockets[conn.0 as usize].as_ref().map(|socket| socket.version);
+        let version = process.workers[shard].io.sockets[conn.0 as usize].as_ref().map(|socket| socket.version);
         if is_refused && version == Some(Version::V5) {
             self.reports.extend(payloads(&bytes[..used]).map(Report::Refused));
         }

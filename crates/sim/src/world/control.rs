@@ -2,16 +2,15 @@
 
 use std::time::Duration;
 
-use broker::exclusive::ClaimRequester;
-use broker::holders::{HolderAnnouncement, HolderChange};
-use broker::routes::{Change, Destination, GroupCount};
+use broker::routing::exclusive::ClaimRequester;
+use broker::routing::routes::{Change, Destination, GroupCount};
+use broker::sessions::handoff::holders::{HolderAnnouncement, HolderChange};
 use broker::{RouteSyncScope, Stamp, Ticket};
 use cluster::{NodeId, Now, RequestId};
 
 use super::{Event, World};
 use crate::control::{
-    CLIENTS, Control, GROUPS, HANDOFF, HOLDERS, LASTING_GROUPS, MOVES, NodeEffect, ROUTES, SYNC,
-    ShardMessage, Waiter,
+    CLIENTS, Control, GROUPS, HANDOFF, HOLDERS, LASTING_GROUPS, MOVES, NodeEffect, ROUTES, SYNC, ShardMessage, Waiter,
 };
 use crate::network::{Role, Segment};
 use crate::process::Process;
@@ -47,13 +46,7 @@ impl World {
                 let control = &mut process.control;
                 let stamp = control.clock.tick(process.node.identity().id, None, now);
                 let asker = ClaimRequester { shard: shard as u16, ticket };
-                control.exclusive.request_filters(
-                    asker,
-                    &client,
-                    filters,
-                    stamp,
-                    &mut control.exclusive_effects,
-                );
+                control.exclusive.request_filters(asker, &client, filters, stamp, &mut control.exclusive_effects);
             }
             ControlMessage::GiveBack { filter, ticket } => {
                 let control = &mut process.control;
@@ -109,10 +102,7 @@ impl World {
                 }
                 NodeEffect::Event(event) => {
                     self.log(|| format!("n{host}: {event:?}"));
-                    self.hosts[host]
-                        .replicated_mut()
-                        .into_iter()
-                        .for_each(|own| own.members_may_differ = true);
+                    self.hosts[host].replicated_mut().into_iter().for_each(|own| own.members_may_differ = true);
                 }
                 NodeEffect::Persist(state) => self.hosts[host].disk.state = Some(state),
             }
@@ -160,7 +150,7 @@ fn set_lasting(process: &mut Process, shard: usize, key: &str, on: bool) {
     let has_changed = if on { shards.insert(shard as u16) } else { shards.remove(&(shard as u16)) };
     assert!(has_changed, "a shard reports only changes: {key} {on} of shard {shard}");
     let is_lasting = !shards.is_empty();
-    if broker::routes::split_shared_filter(key).is_some() {
+    if broker::routing::routes::split_shared_filter(key).is_some() {
         process.set_own(LASTING_GROUPS, key.as_bytes(), is_lasting.then_some(&b""[..]));
     } else if control.own_tables[&ROUTES].contains_key(key.as_bytes()) {
         let value = control.route_value(key);
@@ -171,9 +161,7 @@ fn set_lasting(process: &mut Process, shard: usize, key: &str, on: bool) {
 /// Passes a change of the holders on to the peers.
 fn change_holders(process: &mut Process, change: HolderChange, now: Now) {
     match process.control.holders.apply_shard_change(change) {
-        Some(HolderAnnouncement::Entry { key, is, .. }) => {
-            process.set_own(HOLDERS, &key, is.as_ref().map(|b| &b[..]))
-        }
+        Some(HolderAnnouncement::Entry { key, is, .. }) => process.set_own(HOLDERS, &key, is.as_ref().map(|b| &b[..])),
         Some(HolderAnnouncement::Move(bytes)) => {
             // The changes of the own tables are sent first, so that the move arrives after them.
             process.node_input(now, |node, fx| node.expire(now, fx));
@@ -207,9 +195,7 @@ fn sync_routes(process: &mut Process, shard: usize, extent: RouteSyncScope, tick
 /// Handles a peer's answer to a sync request, or its failure.
 fn sync_answered(control: &mut Control, request: RequestId, sequence: Option<u64>) {
     match control.waiters.remove(&request) {
-        Some(waiter @ Waiter::Shard(shard, ticket))
-            if !control.waiters.values().any(|other| *other == waiter) =>
-        {
+        Some(waiter @ Waiter::Shard(shard, ticket)) if !control.waiters.values().any(|other| *other == waiter) => {
             control.effects.push(NodeEffect::ToShard(shard, ShardMessage::RoutesIn(ticket)));
         }
         Some(Waiter::Round(round, peer)) => {

@@ -30,13 +30,7 @@ pub enum Event {
     /// A node with a replica goes on with its stop.
     StopStep { host: usize, run: u64 },
     /// Records are on disk. The tickets are those of the shards that wait for them. A delayed message asks for a sync.
-    Stored {
-        host: usize,
-        run: u64,
-        records: Vec<DiskRecord>,
-        tickets: Vec<(usize, broker::Ticket)>,
-        is_synced: bool,
-    },
+    Stored { host: usize, run: u64, records: Vec<DiskRecord>, tickets: Vec<(usize, broker::Ticket)>, is_synced: bool },
     /// Bytes of a client reach its node; `end` closes the connection.
     ToNode { attempt: u64, bytes: Vec<u8>, end: bool },
     /// Bytes of a node reach a client; `end` closes the connection.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::exclusive::{ClaimRequester, Effect, RoundId};
+use broker::routing::exclusive::{ClaimRequester, Effect, RoundId};
 use cluster::Now;
 
 use super::World;

@@ -212,11 +212,8 @@ impl World {
 
     /// True if the network or a node has a fault now.
     fn has_fault(&self) -> bool {
-        let is_down =
-            |host: &Host| (host.process.is_none() && !host.is_scrapped) || host.paused_until > self.now;
-        !self.network.cuts.is_empty()
-            || self.network.conditions != Conditions::GOOD
-            || self.hosts.iter().any(is_down)
+        let is_down = |host: &Host| (host.process.is_none() && !host.is_scrapped) || host.paused_until > self.now;
+        !self.network.cuts.is_empty() || self.network.conditions != Conditions::GOOD || self.hosts.iter().any(is_down)
     }
 
     /// Returns the time until which an event waits, as its process is paused or its shard is busy.
@@ -341,8 +338,7 @@ impl World {
     /// True if a node other than that of `host` has a session of the client.
     pub fn has_session_elsewhere(&self, client: usize, host: usize) -> bool {
         let id = &self.clients[client].id;
-        let others =
-            self.hosts.iter().enumerate().filter(|(n, _)| *n != host).filter_map(|(_, h)| h.process.as_ref());
+        let others = self.hosts.iter().enumerate().filter(|(n, _)| *n != host).filter_map(|(_, h)| h.process.as_ref());
         others.flat_map(|process| &process.workers).any(|worker| worker.shard.client(id).is_some())
     }
 

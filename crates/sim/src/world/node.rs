@@ -26,8 +26,7 @@ impl World {
             process.node_input(now, |node, fx| node.expire(now, fx));
         }
         for n in 0..process.workers.len() {
-            if process.workers[n].shard.wake_at().is_some_and(|wake| wake.0.max(process.busy_until(n)) <= at)
-            {
+            if process.workers[n].shard.wake_at().is_some_and(|wake| wake.0.max(process.busy_until(n)) <= at) {
                 process.shard_input(n, now, |shard, now, fx| shard.expire(now, fx));
             }
             let io = &mut process.workers[n].io;
@@ -67,8 +66,7 @@ impl World {
             ShardMessage::PeerInterrupted(peer) => shard.peer_interrupted(peer, fx),
             ShardMessage::PeerMasked(peer, absence) => {
                 shard.handle_peer_down(peer, absence, now, fx);
-                let frames =
-                    fx.io.lanes_out.get(&peer.number()).into_iter().flat_map(|out| out.lane.frames());
+                let frames = fx.io.lanes_out.get(&peer.number()).into_iter().flat_map(|out| out.lane.frames());
                 for frame in frames.map(|(_, body)| body.concat()).collect::<Vec<_>>() {
                     shard.frame_unacknowledged(peer, &frame, fx);
                 }
@@ -138,11 +136,7 @@ impl World {
             for (message, stamp) in retained {
                 let (view, at) = (message.view(), stamp.map(|stamp| stamp.unix_millis()));
                 self.log(|| {
-                    format!(
-                        "n{host}.{shard} retains {} {} as of {at:?}",
-                        view.topic,
-                        view.payload.escape_ascii()
-                    )
+                    format!("n{host}.{shard} retains {} {} as of {at:?}", view.topic, view.payload.escape_ascii())
                 });
             }
             if !messages.is_empty() {
@@ -192,11 +186,7 @@ impl World {
         let is_synced = process.workers.iter().any(|worker| !worker.io.delayed.is_empty());
         let mut tickets = Vec::new();
         for (shard, worker) in process.workers.iter_mut().enumerate() {
-            worker
-                .io
-                .delayed
-                .drain(..)
-                .for_each(|(key, message)| disk.delayed.insert(key, message, self.now));
+            worker.io.delayed.drain(..).for_each(|(key, message)| disk.delayed.insert(key, message, self.now));
             tickets.extend(worker.io.storing.drain(..).map(|ticket| (shard, ticket)));
         }
         if !records.is_empty() || !tickets.is_empty() {
@@ -227,13 +217,12 @@ impl World {
                     dials.push((shard, *slot));
                 }
             }
-            let out = io
-                .lanes_out
+            let out =
+                io.lanes_out.iter_mut().map(|(slot, l)| (l.stream, Role::LaneOut { shard, slot: *slot }, &mut l.lane));
+            let ins = io
+                .lanes_in
                 .iter_mut()
-                .map(|(slot, l)| (l.stream, Role::LaneOut { shard, slot: *slot }, &mut l.lane));
-            let ins = io.lanes_in.iter_mut().map(|((peer, lane), l)| {
-                (l.stream, Role::LaneIn { shard, peer: *peer, lane: *lane }, &mut l.lane)
-            });
+                .map(|((peer, lane), l)| (l.stream, Role::LaneIn { shard, peer: *peer, lane: *lane }, &mut l.lane));
             for (stream, role, lane) in out.chain(ins) {
                 let Some(stream) = stream.filter(|_| lane.has_output()) else { continue };
                 let mut all = Vec::new();

@@ -1,6 +1,6 @@
 //! Shard 0 drives the replica of its node: between the shards, the members that control sees, the data lanes and the journal.
 
-use broker::replicated::{BufferAnswer, ReplicaOutput, member_standings};
+use broker::replica::{BufferAnswer, ReplicaOutput, member_standings};
 use cluster::{LinkState, WipeReason};
 use consensus::{Effect, Fork, NodeKey};
 use pipeline::Time;
@@ -30,10 +30,7 @@ impl World {
     pub fn admits_clients(&self, host: usize) -> bool {
         let Some(Process { node, replicated, .. }) = &self.hosts[host].process else { return false };
         replicated.as_ref().is_none_or(|own| {
-            own.is_open
-                && own.stop.is_none()
-                && node.replaced_member().is_none()
-                && !node.awaits_map(RETAINED)
+            own.is_open && own.stop.is_none() && node.replaced_member().is_none() && !node.awaits_map(RETAINED)
         })
     }
 
@@ -116,8 +113,7 @@ impl World {
             self.carry_out(host, output);
         }
         let now = self.log_clock(host);
-        let Host { process: Some(Process { replicated: Some(own), control, .. }), disk, .. } =
-            &mut self.hosts[host]
+        let Host { process: Some(Process { replicated: Some(own), control, .. }), disk, .. } = &mut self.hosts[host]
         else {
             return;
         };
@@ -132,9 +128,7 @@ impl World {
                 disk.journal.sync(address);
                 replica.on_synced(address);
             }
-            (ReplicaInput::Read(ticket, read), Some(replica)) => {
-                replica.on_read_done(ticket, disk.journal.read(&read))
-            }
+            (ReplicaInput::Read(ticket, read), Some(replica)) => replica.on_read_done(ticket, disk.journal.read(&read)),
             (ReplicaInput::CheckpointWritten(ticket, is_done), Some(replica)) => {
                 replica.checkpoint_written(ticket, is_done, now)
             }
@@ -142,18 +136,11 @@ impl World {
             (ReplicaInput::Buffer(number, _), None) => {
                 self.tell_sink_task(host, 1, SinkInput::Answer(number, BufferAnswer::Unavailable))
             }
-            (
-                ReplicaInput::Synced(_) | ReplicaInput::Read(..) | ReplicaInput::CheckpointWritten(..),
-                None,
-            ) => {}
+            (ReplicaInput::Synced(_) | ReplicaInput::Read(..) | ReplicaInput::CheckpointWritten(..), None) => {}
         }
     }
 
-    fn carry_out(
-        &mut self,
-        host: usize,
-        ReplicaOutput { effects, notices, routes, imported }: ReplicaOutput,
-    ) {
+    fn carry_out(&mut self, host: usize, ReplicaOutput { effects, notices, routes, imported }: ReplicaOutput) {
         effects.into_iter().for_each(|effect| self.replica_effect(host, effect));
         self.continue_import(host, imported);
         if !routes.is_empty() {
@@ -227,8 +214,7 @@ impl World {
 
     /// Proposes all of the oldest journal that was set aside, and removes it when all is applied.
     fn continue_import(&mut self, host: usize, imported: usize) {
-        let Host { process: Some(Process { replicated: Some(own), .. }), disk, .. } = &mut self.hosts[host]
-        else {
+        let Host { process: Some(Process { replicated: Some(own), .. }), disk, .. } = &mut self.hosts[host] else {
             return;
         };
         own.importing -= imported;
@@ -238,9 +224,7 @@ impl World {
         if imported > 0 {
             disk.journal.set_aside.remove(0);
         } else if let Some(replica) = own.replica.as_mut().filter(|replica| replica.may_import()) {
-            for proposal in
-                disk.journal.import(replica.sessions().surviving_queues()).into_iter().chain([Vec::new()])
-            {
+            for proposal in disk.journal.import(replica.sessions().surviving_queues()).into_iter().chain([Vec::new()]) {
                 replica.import(proposal);
                 own.importing += 1;
             }
@@ -255,12 +239,8 @@ impl World {
         };
         for output in task.receive(input, Time { now: mqtt::Now(now.at), epoch: mqtt::Epoch(now.unix) }) {
             match output {
-                SinkOutput::Query(number, query) => {
-                    self.tell_replica(host, SINKS, ReplicaInput::Buffer(number, query))
-                }
-                SinkOutput::Attempt(number, rows) => {
-                    self.reports.push_back(Report::Attempt { host, number, rows })
-                }
+                SinkOutput::Query(number, query) => self.tell_replica(host, SINKS, ReplicaInput::Buffer(number, query)),
+                SinkOutput::Attempt(number, rows) => self.reports.push_back(Report::Attempt { host, number, rows }),
                 SinkOutput::Check => self.reports.push_back(Report::SinkCheck { host }),
             }
         }
@@ -268,22 +248,16 @@ impl World {
 
     fn step_delayed(&mut self, host: usize) -> bool {
         let (now, log_now) = (self.clock(host), self.log_clock(host));
-        let Host {
-            process: Some(Process { replicated: Some(own), workers, control, node, .. }), disk, ..
-        } = &mut self.hosts[host]
+        let Host { process: Some(Process { replicated: Some(own), workers, control, node, .. }), disk, .. } =
+            &mut self.hosts[host]
         else {
             return false;
         };
         let (Some(replica), Worker { shard, io }) = (&mut own.replica, &mut workers[0]) else { return false };
         control.now = now;
         let fx = &mut ShardEffects { now, io, control, node };
-        let has_worked = own.delayed.step(&mut delayed::Node {
-            replica,
-            store: &mut disk.delayed,
-            shard,
-            fx,
-            now: log_now,
-        });
+        let has_worked =
+            own.delayed.step(&mut delayed::Node { replica, store: &mut disk.delayed, shard, fx, now: log_now });
         if has_worked {
             own.turn_at = Some(0);
         }
@@ -299,9 +273,7 @@ impl World {
         }
         own.is_open = node.member_links(now).iter().all(|link| match link.state {
             LinkState::Connected => node.held_sequence(link.id).is_some(),
-            LinkState::Silent | LinkState::Down => {
-                link.failure.is_some() || now.at >= own.started_at + CONNECT_MS
-            }
+            LinkState::Silent | LinkState::Down => link.failure.is_some() || now.at >= own.started_at + CONNECT_MS,
         });
     }
 
@@ -314,8 +286,7 @@ impl World {
         self.serve_shards(host);
         self.flush_replica_inputs(host);
         let import = matches!(why, WipeReason::Join(_)).then(Fork::default);
-        let Host { process: Some(Process { replicated: Some(own), .. }), disk, .. } = &mut self.hosts[host]
-        else {
+        let Host { process: Some(Process { replicated: Some(own), .. }), disk, .. } = &mut self.hosts[host] else {
             return;
         };
         if import.is_none() {
@@ -335,7 +306,8 @@ impl World {
     /// Gives the replica all messages that are on their way to it.
     fn flush_replica_inputs(&mut self, host: usize) {
         let run = self.hosts[host].run;
-        let is_own = |event: &Event| matches!(event, Event::ToReplica { host: to, run: of, .. } if (*to, *of) == (host, run));
+        let is_own =
+            |event: &Event| matches!(event, Event::ToReplica { host: to, run: of, .. } if (*to, *of) == (host, run));
         if let Some(output) = self.hosts[host].replicated_mut().and_then(|own| own.output.take()) {
             self.carry_out(host, output);
         }

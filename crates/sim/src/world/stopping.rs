@@ -2,7 +2,7 @@
 //! its vote in the same way.
 
 use broker::EvictionOptions;
-use broker::routes::Destination;
+use broker::routing::routes::Destination;
 use cluster::Command;
 
 use super::{Event, Report, World};
@@ -66,18 +66,12 @@ impl World {
     /// Sends the clients and their wills to the nodes that stay. Returns true if there are none left, or no node stays.
     fn hand_over_clients(&mut self, host: usize) -> bool {
         let stays = |other: &&Host| other.replicated().is_some_and(|own| own.stop.is_none());
-        let staying: Vec<_> = self
-            .hosts
-            .iter()
-            .filter(stays)
-            .flat_map(|other| &other.process)
-            .map(|p| p.identity().id)
-            .collect();
+        let staying: Vec<_> =
+            self.hosts.iter().filter(stays).flat_map(|other| &other.process).map(|p| p.identity().id).collect();
         let Some((process, now)) = self.process(host) else { return true };
         let peers = staying.iter().filter(|peer| process.control.serving.contains_key(peer));
         let recipients: Vec<_> = peers.map(|peer| Destination::peer(process.control.slots[peer])).collect();
-        let eviction =
-            EvictionOptions { is_stop: true, server_reference: None, will_grace_secs: WILL_GRACE_SECS };
+        let eviction = EvictionOptions { is_stop: true, server_reference: None, will_grace_secs: WILL_GRACE_SECS };
         let left = (0..process.workers.len()).filter(|_| !recipients.is_empty()).map(|shard| {
             process.shard_input(shard, now, |shard, now, fx| {
                 shard.evict_clients(usize::MAX, &eviction, now, fx);

@@ -1,6 +1,6 @@
 //! Streams between nodes: dials, handshakes, arriving segments, and the end of a stream.
 
-use broker::routes::Destination;
+use broker::routing::routes::Destination;
 use cluster::bus::handshake::{ConnectionPurpose, Handshake, HandshakeIdentity, Peer, Progress};
 use cluster::bus::lane::Lane;
 use cluster::{Cause, DialId, Identity, LinkId, NodeName, Now};
@@ -30,8 +30,7 @@ impl World {
     /// Breaks the streams between the pairs of hosts that `hit` selects. Segments in flight are lost.
     pub fn break_streams_between(&mut self, hit: impl Fn(usize, usize) -> bool) {
         let hit = |stream: &Stream| hit(stream.ends[0].host, stream.ends[1].host);
-        let streams: Vec<_> =
-            self.network.streams.iter().filter(|(_, s)| hit(s)).map(|(id, _)| *id).collect();
+        let streams: Vec<_> = self.network.streams.iter().filter(|(_, s)| hit(s)).map(|(id, _)| *id).collect();
         self.break_streams(&streams);
     }
 
@@ -89,8 +88,7 @@ impl World {
         match end.role {
             Role::Control(id) => process.node_input(now, |node, fx| node.receive(id, bytes, now, fx)),
             Role::LaneOut { shard, .. } | Role::LaneIn { shard, .. } => {
-                let Some((from, frames)) = receive_on_lane(process, shard, stream, end.role, bytes, now)
-                else {
+                let Some((from, frames)) = receive_on_lane(process, shard, stream, end.role, bytes, now) else {
                     return;
                 };
                 if let (Role::LaneIn { peer, .. }, Some(replicated)) = (end.role, &mut process.replicated) {
@@ -162,12 +160,7 @@ impl World {
     }
 
     /// Runs the real handshake between two nodes, without delay.
-    fn handshake(
-        &mut self,
-        from: usize,
-        name: &NodeName,
-        purpose: ConnectionPurpose,
-    ) -> Result<Handshaken, Cause> {
+    fn handshake(&mut self, from: usize, name: &NodeName, purpose: ConnectionPurpose) -> Result<Handshaken, Cause> {
         let to = self.hosts.iter().position(|host| host.name == *name).ok_or(Cause::NodeDown)?;
         let (ours, theirs) = (self.local(from), self.local(to));
         let (Some(ours), Some(theirs)) = (ours, theirs) else { return Err(Cause::NodeDown) };
@@ -207,11 +200,8 @@ impl World {
             let event = Event::Dialled { host, run, dial, name: name.clone(), timed_out: true };
             return self.push(self.now + DIAL_LIMIT, event);
         }
-        let result = if timed_out {
-            Err(Cause::TimedOut)
-        } else {
-            self.handshake(host, name, ConnectionPurpose::Control)
-        };
+        let result =
+            if timed_out { Err(Cause::TimedOut) } else { self.handshake(host, name, ConnectionPurpose::Control) };
         match result {
             Err(cause) => {
                 let Some((process, now)) = self.process(host) else { return };
@@ -338,9 +328,7 @@ fn receive_on_lane(
     };
     let io = &mut process.workers[shard].io;
     let (current, lane) = match role {
-        Role::LaneIn { peer, lane, .. } => {
-            io.lanes_in.get_mut(&(peer, lane)).map(|l| (l.stream, &mut l.lane))?
-        }
+        Role::LaneIn { peer, lane, .. } => io.lanes_in.get_mut(&(peer, lane)).map(|l| (l.stream, &mut l.lane))?,
         _ => io.lanes_out.get_mut(&slot).map(|l| (l.stream, &mut l.lane))?,
     };
     if current != Some(stream) {

@@ -33,13 +33,8 @@ impl World {
         }
         let control = &mut process.control;
         // The id of a replicated session stays claimed until the Raft log has confirmed the end of its connection.
-        let mut tables =
-            control.own_tables.iter().filter(|(id, _)| **id != CLIENTS || process.replicated.is_none());
-        assert!(
-            tables.all(|(_, table)| table.is_empty()),
-            "an empty node owns nothing: {:?}",
-            control.own_tables
-        );
+        let mut tables = control.own_tables.iter().filter(|(id, _)| **id != CLIENTS || process.replicated.is_none());
+        assert!(tables.all(|(_, table)| table.is_empty()), "an empty node owns nothing: {:?}", control.own_tables);
         control.forget_peers();
         control.waiters.clear();
         control.sync_requests.clear();
@@ -58,13 +53,12 @@ impl World {
     fn handle_control_messages(&mut self, host: usize) -> bool {
         let is_inside = |event: &Event| match event {
             Event::ToShard { message: ShardMessage::Notices(_), .. } => false,
-            Event::ToControl { host: of, .. }
-            | Event::ToShard { host: of, .. }
-            | Event::Stored { host: of, .. } => *of == host,
+            Event::ToControl { host: of, .. } | Event::ToShard { host: of, .. } | Event::Stored { host: of, .. } => {
+                *of == host
+            }
             _ => false,
         };
-        let events: Vec<_> =
-            self.events.extract_if(.., |_, event| is_inside(event)).map(|(_, event)| *event).collect();
+        let events: Vec<_> = self.events.extract_if(.., |_, event| is_inside(event)).map(|(_, event)| *event).collect();
         let Some(process) = &mut self.hosts[host].process else { return false };
         let mut new = Vec::new();
         for (shard, worker) in process.workers.iter_mut().enumerate() {

@@ -239,12 +239,7 @@ fn a_batch_forged_inside_a_damaged_value_is_ignored() {
     let path = copy.path().join("0.jnl");
     let at = fs::read(&path).expect("reads").windows(6).position(|bytes| bytes == b"forged").expect("there");
     // Damages the start of the surrounding batch.
-    OpenOptions::new()
-        .write(true)
-        .open(&path)
-        .expect("opens")
-        .write_all_at(&[9], at as u64 - 34)
-        .expect("writes");
+    OpenOptions::new().write(true).open(&path).expect("opens").write_all_at(&[9], at as u64 - 34).expect("writes");
     let (records, damage) = copy.open("a forged batch");
     assert!(!records.contains_key(key) && damage.len() == 1);
 }

@@ -46,9 +46,7 @@ impl Catalog {
                     found.push(JournalFile { start, end: start.saturating_add(bytes), salt, bytes })
                 }
                 (Some("packed"), _) if bytes == 0 => remove(&path)?,
-                (Some("packed"), [Some(start), Some(end)]) => {
-                    found.push(JournalFile { start, end, salt: None, bytes })
-                }
+                (Some("packed"), [Some(start), Some(end)]) => found.push(JournalFile { start, end, salt: None, bytes }),
                 (Some("spare" | "new"), _) => remove(&path)?,
                 _ => {}
             }
@@ -92,8 +90,7 @@ impl Catalog {
     /// The size of all files.
     pub fn bytes(&self) -> u64 {
         let checkpoints = super::checkpoint::COPIES.iter().flat_map(|name| fs::metadata(self.dir.join(name)));
-        let others =
-            checkpoints.map(|file| file.len()).sum::<u64>() + self.spare.lock().len() as u64 * SEGMENT_BYTES;
+        let others = checkpoints.map(|file| file.len()).sum::<u64>() + self.spare.lock().len() as u64 * SEGMENT_BYTES;
         others + self.files.lock().values().map(|entry| entry.bytes).sum::<u64>()
     }
 
@@ -153,9 +150,7 @@ impl Catalog {
 /// Creates the directory `to` with hard links to the journal files. Fails if a file is removed or renamed meanwhile.
 pub fn hard_link_journal(from: &Path, to: &Path) -> io::Result<()> {
     crate::create_private_folder(to)?;
-    for name in
-        file_names(from)?.iter().filter(|name| !name.starts_with("spare-") && !name.starts_with("new-"))
-    {
+    for name in file_names(from)?.iter().filter(|name| !name.starts_with("spare-") && !name.starts_with("new-")) {
         let (from, to) = (from.join(name), to.join(name));
         if fs::hard_link(&from, &to).is_err() {
             fs::copy(&from, &to)?;

@@ -37,10 +37,7 @@ impl NewCheckpoint {
     pub fn commit(mut self, catalog: &Catalog) -> io::Result<()> {
         self.add(&[])?;
         self.files.iter().try_for_each(|(_, file)| file.sync_data())?;
-        self.files
-            .iter()
-            .zip(COPIES)
-            .try_for_each(|((path, _), name)| fs::rename(path, catalog.dir.join(name)))?;
+        self.files.iter().zip(COPIES).try_for_each(|((path, _), name)| fs::rename(path, catalog.dir.join(name)))?;
         catalog.sync_directories()
     }
 }
@@ -82,12 +79,10 @@ impl Catalog {
         let digest = |path| open(path)?.try_fold(0, |sum, piece| Ok(xxh3_64_with_seed(&piece?, sum)));
         let digests: [Result<u64, ErrorKind>; 2] =
             paths.each_ref().map(|path| digest(path).map_err(|e: io::Error| e.kind()));
-        let damaged =
-            digests.iter().filter(|digest| digest.is_err_and(|kind| kind != ErrorKind::NotFound)).count();
+        let damaged = digests.iter().filter(|digest| digest.is_err_and(|kind| kind != ErrorKind::NotFound)).count();
         let Some(good) = digests.iter().position(Result::is_ok) else {
             let mut errors = digests.into_iter().filter_map(Result::err);
-            let unreadable =
-                errors.find(|kind| !matches!(kind, ErrorKind::NotFound | ErrorKind::InvalidData));
+            let unreadable = errors.find(|kind| !matches!(kind, ErrorKind::NotFound | ErrorKind::InvalidData));
             return unreadable.map_or(Ok((None, damaged)), |kind| Err(kind.into()));
         };
         if digests[0] != digests[1] {

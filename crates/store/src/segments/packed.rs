@@ -30,12 +30,7 @@ struct FilesToMerge {
 impl Catalog {
     /// Frees the bytes below the address `before`, except for the sorted `live` ranges. If `must_yield` returns true, the
     /// remaining copying is left to the next call.
-    pub fn compact(
-        &self,
-        before: u64,
-        live: &[Range<u64>],
-        mut must_yield: impl FnMut() -> bool,
-    ) -> io::Result<()> {
+    pub fn compact(&self, before: u64, live: &[Range<u64>], mut must_yield: impl FnMut() -> bool) -> io::Result<()> {
         let mut files: Vec<JournalFile> = self.files.lock().values().copied().collect();
         // Never compact the last file: at start-up it shows where the journal ends.
         files.pop();
@@ -52,8 +47,7 @@ impl Catalog {
             let stays = 2 * bytes >= entry.bytes && entry.bytes >= SMALL_BYTES;
             // Do not merge across a lost file with live bytes: its address range must stay free for a repair.
             let gap = live.partition_point(|extent| extent.end <= last_end);
-            let follows_loss =
-                last_end < entry.start && live.get(gap).is_some_and(|extent| extent.start < entry.start);
+            let follows_loss = last_end < entry.start && live.get(gap).is_some_and(|extent| extent.start < entry.start);
             last_end = entry.end;
             if stays || follows_loss || open.bytes + bytes > SEGMENT_BYTES / 2 {
                 runs.push(std::mem::take(&mut open));
@@ -64,9 +58,7 @@ impl Catalog {
                 open.bytes += bytes;
             }
         }
-        let pays = |run: &FilesToMerge| {
-            run.files.len() > 1 || run.files.iter().any(|file| file.bytes >= SMALL_BYTES)
-        };
+        let pays = |run: &FilesToMerge| run.files.len() > 1 || run.files.iter().any(|file| file.bytes >= SMALL_BYTES);
         let runs = runs.into_iter().chain([open]).filter(pays).enumerate();
         runs.take_while(|(done, _)| *done < FILES_MIN || !must_yield())
             .try_for_each(|(_, run)| self.write_packed_file(&run))
@@ -75,8 +67,7 @@ impl Catalog {
     fn write_packed_file(&self, FilesToMerge { files, extents, .. }: &FilesToMerge) -> io::Result<()> {
         let path = self.dir.join("new-packed");
         let write = |file| {
-            write_extents(&file, extents, |some| self.read(some))
-                .and_then(|bytes| file.sync_data().map(|()| bytes))
+            write_extents(&file, extents, |some| self.read(some)).and_then(|bytes| file.sync_data().map(|()| bytes))
         };
         let bytes = create_new(&path).and_then(write).inspect_err(|_| drop(remove(&path)))?;
         let entry = JournalFile { start: files[0].start, end: files[files.len() - 1].end, salt: None, bytes };
@@ -89,11 +80,9 @@ impl Catalog {
     pub(super) fn fill_gap(&self, start: u64, bytes: &[u8]) -> io::Result<()> {
         let range = start..start + bytes.len() as u64;
         let is_before = |entry: &JournalFile| entry.salt.is_some() && entry.start < start;
-        if self.files_overlapping(&range).iter().all(is_before)
-            && self.files.lock().range(range.end..).next().is_some()
+        if self.files_overlapping(&range).iter().all(is_before) && self.files.lock().range(range.end..).next().is_some()
         {
-            let (entry, path) =
-                (JournalFile { start, end: range.end, salt: None, bytes: 0 }, self.dir.join("new-gap"));
+            let (entry, path) = (JournalFile { start, end: range.end, salt: None, bytes: 0 }, self.dir.join("new-gap"));
             let bytes = write_extents(&create_new(&path)?, &[range], |_| Ok(vec![bytes.to_vec()]))?;
             fs::rename(path, self.path(entry))?;
             self.push(JournalFile { bytes, ..entry });
@@ -110,9 +99,7 @@ impl Catalog {
             files.extend(new.map(|new| (new.start, new)));
         }
         let new = new.map(|new| self.path(new));
-        old.iter()
-            .filter(|entry| Some(self.path(**entry)) != new)
-            .try_for_each(|entry| self.recycle_or_remove(*entry))
+        old.iter().filter(|entry| Some(self.path(**entry)) != new).try_for_each(|entry| self.recycle_or_remove(*entry))
     }
 }
 

@@ -24,17 +24,14 @@ impl Catalog {
         for run in ranges.chunk_by(|a, b| (a.end..a.end + GAP_BYTES).contains(&b.start)) {
             let (start, end) = (run[0].start, run[run.len() - 1].end);
             let mut bytes = vec![0; (end - start) as usize];
-            self.for_each_stored_part(
-                start..end,
-                File::options().read(true),
-                &mut last,
-                |file, offset, part| read_until_full_or_eof(file, &mut bytes[part], offset),
-            )?;
+            self.for_each_stored_part(start..end, File::options().read(true), &mut last, |file, offset, part| {
+                read_until_full_or_eof(file, &mut bytes[part], offset)
+            })?;
             match run {
                 [_] => all.push(bytes),
-                _ => all.extend(
-                    run.iter().map(|r| bytes[(r.start - start) as usize..(r.end - start) as usize].to_vec()),
-                ),
+                _ => {
+                    all.extend(run.iter().map(|r| bytes[(r.start - start) as usize..(r.end - start) as usize].to_vec()))
+                }
             }
         }
         Ok(all)
@@ -83,11 +80,7 @@ impl Catalog {
             let later = &extents[extents.partition_point(|(extent, _)| extent.end <= range.start)..];
             for (extent, offset) in later.iter().take_while(|(extent, _)| extent.start < range.end) {
                 let Range { start, end } = intersection(&range, extent);
-                act(
-                    file,
-                    offset + start - extent.start,
-                    (start - range.start) as usize..(end - range.start) as usize,
-                )?;
+                act(file, offset + start - extent.start, (start - range.start) as usize..(end - range.start) as usize)?;
             }
         }
         Ok(())
@@ -98,8 +91,7 @@ impl Catalog {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             other => other?,
         };
-        let extents =
-            if entry.salt.is_some() { vec![(entry.start..entry.end, 0)] } else { packed::read_index(&file)? };
+        let extents = if entry.salt.is_some() { vec![(entry.start..entry.end, 0)] } else { packed::read_index(&file)? };
         Ok(Some(OpenJournalFile { entry, file, extents }))
     }
 }

@@ -35,11 +35,9 @@ pub(crate) fn parse_header(bytes: &[u8]) -> Option<(u64, usize)> {
 /// Parses the record at the start of `bytes`, if it is intact. `is_plausible` checks the record number first, so that a
 /// search after a damaged part does not compute a checksum at every byte.
 pub(crate) fn parse(bytes: &[u8], salt: u64, is_plausible: impl Fn(u64) -> bool) -> Option<(u64, &[u8])> {
-    let (number, length) =
-        parse_header(bytes).filter(|header| *header != (0, 0) && is_plausible(header.0))?;
+    let (number, length) = parse_header(bytes).filter(|header| *header != (0, 0) && is_plausible(header.0))?;
     let (sum, checked) = bytes.get(..HEADER_BYTES + length)?.split_first_chunk()?;
-    (xxh3_64_with_seed(checked, salt) == u64::from_be_bytes(*sum))
-        .then(|| (number, &checked[HEADER_BYTES - 8..]))
+    (xxh3_64_with_seed(checked, salt) == u64::from_be_bytes(*sum)).then(|| (number, &checked[HEADER_BYTES - 8..]))
 }
 
 /// Calls `record` with each intact record in `bytes`, a part of a segment that begins at address `start`. Returns the

@@ -59,14 +59,11 @@ fn damage_everywhere(damage: impl Fn(&mut Vec<u8>, usize)) {
             let (mut bytes, mut found) = (whole.clone(), Vec::new());
             damage(&mut bytes, at);
             fs::write(path, &bytes).unwrap();
-            let both = (0..)
-                .step_by(RECORD_BYTES)
-                .zip(bytes.chunks(RECORD_BYTES).zip(whole[..records].chunks(RECORD_BYTES)));
-            let intact: Vec<usize> =
-                both.filter(|(_, (is, was))| is == was).map(|(address, _)| address).collect();
+            let both =
+                (0..).step_by(RECORD_BYTES).zip(bytes.chunks(RECORD_BYTES).zip(whole[..records].chunks(RECORD_BYTES)));
+            let intact: Vec<usize> = both.filter(|(_, (is, was))| is == was).map(|(address, _)| address).collect();
             let end = intact.last().map_or(0, |last| last + RECORD_BYTES);
-            let is_torn =
-                !bytes[end..].starts_with(&written[records..]) && bytes[end..].iter().any(|byte| *byte != 0);
+            let is_torn = !bytes[end..].starts_with(&written[records..]) && bytes[end..].iter().any(|byte| *byte != 0);
             let opened = open(dir.path());
             opened.catalog.scan(0..u64::MAX, |address, _| found.push(address as usize)).unwrap();
             assert_eq!((found, opened.end, opened.is_torn), (intact, end as u64, is_torn), "byte {at}");
@@ -94,8 +91,7 @@ fn live_bytes_keep_their_addresses_and_little_else_stays() {
     let (dir, backup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (dir, mut segments) = (dir.path(), filled(dir.path(), 6));
     hard_link_journal(dir, backup.path()).unwrap();
-    let live =
-        [part(0, 50..90), part(0, 9_000..900_000), part(2, 20..30), part(3, 20..6 << 20), part(4, 70..99)];
+    let live = [part(0, 50..90), part(0, 9_000..900_000), part(2, 20..30), part(3, 20..6 << 20), part(4, 70..99)];
     segments.catalog.compact(segments.end, &live, || false).unwrap();
     assert_eq!([paths(dir, "log").len(), paths(dir, "packed").len()], [2, 2]);
     // A crash may keep the files that a packed one has replaced.
@@ -121,8 +117,7 @@ fn the_bytes_of_a_lost_file_can_be_put_back() {
     let dir = tempfile::tempdir().unwrap();
     drop(filled(dir.path(), 3));
     fs::remove_file(&paths(dir.path(), "log")[1]).unwrap();
-    let (segments, live) =
-        (open(dir.path()), [part(0, 20..SEGMENT_BYTES), part(1, 20..90), part(1, 500..900)]);
+    let (segments, live) = (open(dir.path()), [part(0, 20..SEGMENT_BYTES), part(1, 20..90), part(1, 500..900)]);
     live[1..].iter().for_each(|range| segments.catalog.repair(range.start, &expected(range)).unwrap());
     assert!(has(dir.path(), &live));
     segments.catalog.compact(segments.end, &live, || false).unwrap();
@@ -183,9 +178,7 @@ fn records_with_large_pieces_have_the_same_bytes_on_disk_as_copied_ones() {
     let (dir, mut copied) = (tempfile::tempdir().unwrap(), Vec::new());
     let [small, large] = [0..9, 9..100_000].map(|range| Bytes::from(expected(&range)));
     let mut segments = open(dir.path());
-    for (n, pieces) in
-        [[&small, &large], [&small, &small], [&large, &large], [&large, &small]].iter().enumerate()
-    {
+    for (n, pieces) in [[&small, &large], [&small, &small], [&large, &large], [&large, &small]].iter().enumerate() {
         record::encode(&mut copied, 7, segments.end, pieces);
         segments.append(segments.end, &pieces.map(Bytes::clone));
         if n % 2 == 0 {

@@ -45,10 +45,8 @@ impl UnsyncedRecords {
     /// Returns the buffered bytes after the first `skipped` bytes, as pieces with their offsets.
     pub fn pieces(&self, skipped: usize) -> impl Iterator<Item = (usize, &[u8])> {
         let (mut next, mut end) = (0, 0);
-        let shared =
-            self.shared.iter().map(|(at, piece)| (*at, &piece[..])).chain([(self.copied.len(), &[][..])]);
-        let all =
-            shared.flat_map(move |(at, piece)| [&self.copied[std::mem::replace(&mut next, at)..at], piece]);
+        let shared = self.shared.iter().map(|(at, piece)| (*at, &piece[..])).chain([(self.copied.len(), &[][..])]);
+        let all = shared.flat_map(move |(at, piece)| [&self.copied[std::mem::replace(&mut next, at)..at], piece]);
         all.filter_map(move |piece| {
             let rest = piece.get(skipped.saturating_sub(end)..);
             end += piece.len();

@@ -31,20 +31,14 @@ pub(super) struct Segment {
 
 impl Segment {
     pub fn new(directory: &Path, first: u64, salt: u64) -> Segment {
-        Segment {
-            path: directory.join(file_name(first, 0, salt)),
-            numbers: first..first,
-            salt,
-            ..Segment::default()
-        }
+        Segment { path: directory.join(file_name(first, 0, salt)), numbers: first..first, salt, ..Segment::default() }
     }
 
     /// Opens a segment. Returns `None` if `path` is not a spool file. A torn end counts as one damaged record.
     pub fn open(path: PathBuf, damaged: &mut u64) -> io::Result<Option<Segment>> {
         let Some([first, end, salt]) = parse_name(&path).filter(|_| path.is_file()) else { return Ok(None) };
         let (written, numbers, is_synced) = (path.metadata()?.len(), first..end.max(first), end != 0);
-        let mut segment =
-            Segment { path, numbers, salt, written, is_sealed: true, is_synced, ..Segment::default() };
+        let mut segment = Segment { path, numbers, salt, written, is_sealed: true, is_synced, ..Segment::default() };
         if !is_synced {
             let bytes = segment.unread_bytes()?;
             let mut rest = &bytes[..];
@@ -82,8 +76,7 @@ impl Segment {
         }
         self.open_for_write()?.sync_data()?;
         if self.is_sealed && self.unwritten.is_empty() {
-            let complete =
-                self.path.with_file_name(file_name(self.numbers.start, self.numbers.end, self.salt));
+            let complete = self.path.with_file_name(file_name(self.numbers.start, self.numbers.end, self.salt));
             fs::rename(&self.path, &complete)?;
             self.path = complete;
         }
@@ -112,8 +105,7 @@ impl Segment {
     /// Takes the next intact record whose number is in `numbers` from the unread bytes `rest`.
     pub fn next_record<'a>(&mut self, rest: &mut &'a [u8], numbers: Range<u64>) -> Option<(u64, &'a [u8])> {
         let bytes = *rest;
-        let parse =
-            |at| Some((at, record::parse(&bytes[at..], self.salt, |number| numbers.contains(&number))?));
+        let parse = |at| Some((at, record::parse(&bytes[at..], self.salt, |number| numbers.contains(&number))?));
         let (at, (number, body)) = (0..bytes.len()).find_map(parse)?;
         let length = at + HEADER_BYTES + body.len();
         self.read += length as u64;
@@ -140,6 +132,5 @@ fn parse_name(path: &Path) -> Option<[u64; 3]> {
 }
 
 pub(super) fn remove_file(path: &Path) -> io::Result<()> {
-    fs::remove_file(path)
-        .or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
+    fs::remove_file(path).or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }

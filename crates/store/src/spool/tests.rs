@@ -22,9 +22,7 @@ fn read(spool: &mut Spool, count: usize) -> Vec<u8> {
 }
 
 fn files(directory: &Path) -> Vec<PathBuf> {
-    Vec::from_iter(
-        fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect::<BTreeSet<_>>(),
-    )
+    Vec::from_iter(fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect::<BTreeSet<_>>())
 }
 
 #[test]
@@ -43,10 +41,7 @@ fn a_restart_gives_exactly_the_unfinished_records_and_finished_files_go() {
 
     let mut spool = open(directory.path());
     append(&mut spool, 36..37);
-    assert_eq!(
-        (spool.unread_count(), read(&mut spool, 99), spool.damaged),
-        (6, vec![4, 32, 33, 34, 35, 36], 0)
-    );
+    assert_eq!((spool.unread_count(), read(&mut spool, 99), spool.damaged), (6, vec![4, 32, 33, 34, 35, 36], 0));
     (0..37).for_each(|number| spool.finish(number));
     spool.sync().unwrap();
     assert_eq!(files(directory.path()), [directory.path().join(POSITION)]);
@@ -60,12 +55,7 @@ fn a_file_that_is_torn_anywhere_keeps_its_whole_records() {
         append(&mut spool, 0..3);
         spool.write().unwrap();
         drop(spool);
-        File::options()
-            .write(true)
-            .open(&files(directory.path())[0])
-            .unwrap()
-            .set_len(length as u64)
-            .unwrap();
+        File::options().write(true).open(&files(directory.path())[0]).unwrap().set_len(length as u64).unwrap();
         let mut spool = Spool::open(directory.path(), 1 << 20, 6).unwrap();
         append(&mut spool, 9..10);
         assert_eq!(read(&mut spool, 99), Vec::from_iter((0..(length / RECORD_BYTES) as u8).chain([9])));
@@ -99,10 +89,7 @@ fn the_oldest_segments_go_beyond_the_limit() {
     spool.write().unwrap();
     read(&mut spool, 3);
     spool.evict(|body| dropped.push(body[0])).unwrap();
-    assert_eq!(
-        (dropped, spool.first_record_number(), read(&mut spool, 1)),
-        (Vec::from_iter(3..20), 20, vec![20])
-    );
+    assert_eq!((dropped, spool.first_record_number(), read(&mut spool, 1)), (Vec::from_iter(3..20), 20, vec![20]));
     assert_eq!(files(directory.path()).len(), 16);
 }
 
@@ -125,8 +112,8 @@ fn records_that_a_full_disk_refuses_are_readable_and_are_written_later() {
 #[test]
 fn foreign_files_are_left_alone() {
     let directory = tempfile::tempdir().unwrap();
-    let foreign = ["0000000001.replaylog", "COMMIT", "spool1-0-1-2", "spool2-position"]
-        .map(|name| directory.path().join(name));
+    let foreign =
+        ["0000000001.replaylog", "COMMIT", "spool1-0-1-2", "spool2-position"].map(|name| directory.path().join(name));
     foreign.iter().for_each(|path| fs::write(path, "theirs").unwrap());
     let mut spool = open(directory.path());
     append(&mut spool, 0..1);

@@ -47,12 +47,7 @@ impl Server {
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/sinks/sql/clickhouse.py");
         command.args([script, "data", &port.to_string()]).env("TZ", "UTC");
         command.env("PYTHONPATH", Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("chdb"));
-        Server {
-            process: Process::spawn(command, dir.path(), "server").listening(port),
-            port,
-            tls_port: 0,
-            dir,
-        }
+        Server { process: Process::spawn(command, dir.path(), "server").listening(port), port, tls_port: 0, dir }
     }
 
     fn sql(&self, statement: &str) -> String {
@@ -85,8 +80,7 @@ fn clickhouse_takes_the_example_and_usual_statements() {
     story.outage(&mut db, |db| db.process.freeze(), |db| db.process.thaw());
 
     let (server, authority) = (format!("https://localhost:{}", db.tls_port), db.dir.path().join("ca.pem"));
-    let config =
-        json!({"server": server, "user": "broker", "key": "secret", "verify": true, "cacertfile": authority});
+    let config = json!({"server": server, "user": "broker", "key": "secret", "verify": true, "cacertfile": authority});
     let error = |changes| resource_error(&node, "backend_clickhouse", &with(config.clone(), changes));
     assert_eq!(error(json!({})), None);
     assert!(error(json!({"key": "other"})).unwrap().contains("password"));

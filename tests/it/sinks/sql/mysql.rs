@@ -25,14 +25,14 @@ fn mysql_takes_the_example_and_usual_statements() {
 
 #[test]
 fn texts_stay_utf8_and_commits_wait_for_a_replica_on_a_server_with_other_settings() {
-    let options =
-        "--skip-character-set-client-handshake --character-set-server=latin1 --log-bin=log --server-id=1";
+    let options = "--skip-character-set-client-handshake --character-set-server=latin1 --log-bin=log --server-id=1";
     let (db, node) = (Server::mariadb_with(options), started());
     let run = |sql: &str| db.sql(&format!("use mqtt; {sql}"));
     run(
         "create table notes (t text) character set utf8mb4; create table waits (n int); grant insert on mqtt.* to broker",
     );
-    let config = json!({"server": format!("127.0.0.1:{}", db.port), "database": "mqtt", "user": "broker", "password": "secret"});
+    let config =
+        json!({"server": format!("127.0.0.1:{}", db.port), "database": "mqtt", "user": "broker", "password": "secret"});
     let resource = Resource::new(&node, "backend_mysql", "data_to_mysql", config.clone());
     resource.write("notes", "insert into notes values (${item})", json!(["21 °C 🌡"]), 0);
     assert_eq!(from_hex(&run("select hex(t) from notes")), ["21 °C 🌡"]);
@@ -42,29 +42,19 @@ fn texts_stay_utf8_and_commits_wait_for_a_replica_on_a_server_with_other_setting
     );
     let config = with(config, json!({"pool_size": 2, "request_timeout": "2s"}));
     let resource = Resource::as_given(&node, "backend_mysql", "data_to_mysql", config);
-    let sessions =
-        "select count(*) from information_schema.processlist where user = 'broker' and command != 'Sleep'";
-    resource.write_without_the_standby(run, sessions, || {
-        drop(run("set global rpl_semi_sync_master_enabled = 0"))
-    });
+    let sessions = "select count(*) from information_schema.processlist where user = 'broker' and command != 'Sleep'";
+    resource.write_without_the_standby(run, sessions, || drop(run("set global rpl_semi_sync_master_enabled = 0")));
 }
 
 #[test]
 fn a_refused_or_slow_row_is_a_dead_letter_but_none_waits_for_a_table() {
     let (db, node) = (Server::mariadb(), started());
-    db.sql(
-        "create database other; create user writer identified by 'secret'; grant all on other.* to writer",
-    );
+    db.sql("create database other; create user writer identified by 'secret'; grant all on other.* to writer");
     let run = |sql: &str| db.sql(&format!("use other;\n{sql}"));
     run("create table slow (v int)");
     let config = json!({"server": format!("127.0.0.1:{}", db.port), "database": "other", "username": "writer", "password": "secret"});
     let resource = Resource::new(&node, "backend_mysql", "data_to_mysql", config.clone());
-    resource.write_with_time_limit(
-        "backend_mysql",
-        config,
-        "slow",
-        "insert into slow values (sleep(8 * ${item}))",
-    );
+    resource.write_with_time_limit("backend_mysql", config, "slow", "insert into slow values (sleep(8 * ${item}))");
     let trigger = |time: &str, table: &str, condition: &str| {
         format!(
             "delimiter //\ncreate trigger refuse_{table} {time} insert on {table} for each row
@@ -87,11 +77,7 @@ fn example<'a>(node: &'a Node, db: &mut Server) -> Story<'a, Server> {
     story.refusal(db, r#"{"celsius": "hot"}"#, "error 1");
     db.sql("alter table mqtt.readings modify celsius text");
     story.resend(db);
-    story.outage(
-        db,
-        |db| drop(db.sql("set global read_only = 1")),
-        |db| drop(db.sql("set global read_only = 0")),
-    );
+    story.outage(db, |db| drop(db.sql("set global read_only = 1")), |db| drop(db.sql("set global read_only = 0")));
     story
 }
 
@@ -102,19 +88,10 @@ fn statements(node: &Node, db: &Server) {
     );
     let run = |sql: &str| db.sql(&format!("use other;\n{sql}"));
     let config = json!({"server": format!("127.0.0.1:{}", db.port), "database": "other", "username": "writer", "password": "secret", "ssl": true});
-    crate::sinks::refuses_login(
-        node,
-        "backend_mysql",
-        &super::with(config.clone(), json!({"password": "wrong"})),
-    );
+    crate::sinks::refuses_login(node, "backend_mysql", &super::with(config.clone(), json!({"password": "wrong"})));
     let resource = Resource::new(node, "backend_mysql", "data_to_mysql", config);
     let cases = [
-        (
-            "datetime(3)",
-            "FROM_UNIXTIME(${item}/1000)",
-            json!(1_700_000_000_123_u64),
-            "2023-11-14 22:13:20.123",
-        ),
+        ("datetime(3)", "FROM_UNIXTIME(${item}/1000)", json!(1_700_000_000_123_u64), "2023-11-14 22:13:20.123"),
         ("datetime", "FROM_UNIXTIME(${item})", json!(1_700_000_000), "2023-11-14 22:13:20"),
         ("datetime", "${item}", json!("2023-11-14 22:13:20"), "2023-11-14 22:13:20"),
         ("double", "${item} * 2", json!(1.25), "2.5"),
@@ -140,12 +117,7 @@ fn statements(node: &Node, db: &Server) {
     let upsert = "insert into latest values (${clientid}, ${item}) on duplicate key update";
     resource.write("upsert", &format!("{upsert} n = values(n)"), json!([1, "x", "1x", 1e30, 3, 2]), 3);
     resource.write("each", &format!("{upsert} n = n * 10 + ${{item}}"), json!([3, 4, "x", 5]), 1);
-    resource.write(
-        "update",
-        "update latest set n = n * 10 where k = ${item}",
-        json!([0, false, "device"]),
-        0,
-    );
+    resource.write("update", "update latest set n = n * 10 where k = ${item}", json!([0, false, "device"]), 0);
     assert_eq!(run("select n from latest"), "23450");
 
     resource.write_wide_rows(run);

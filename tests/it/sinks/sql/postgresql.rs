@@ -19,9 +19,8 @@ fn the_example_survives_refusals_locks_a_hang_and_a_standby() {
     db.sql(&example.code("sql"));
     db.sql("alter table readings add arrival int generated always as identity");
     example.run(&node);
-    let mut story = Story::new(&node, |db: &Server| {
-        readings(&db.sql("select clientid, celsius from readings order by arrival"))
-    });
+    let mut story =
+        Story::new(&node, |db: &Server| readings(&db.sql("select clientid, celsius from readings order by arrival")));
     story.texts_stay_texts(AWKWARD, || {
         from_hex(&db.sql("select encode(convert_to(note, 'UTF8'), 'hex') from readings"))
     });
@@ -43,12 +42,9 @@ fn the_example_survives_refusals_locks_a_hang_and_a_standby() {
 
     // The server itself ends an attempt that waits, so none is left to commit later.
     db.sql("create function stall() returns trigger language plpgsql as 'begin perform pg_sleep(600); end'");
-    let stall = |db: &mut Server| {
-        drop(db.sql("create trigger stall before insert on readings execute function stall()"))
-    };
-    story.outage(&mut db, stall, |db| {
-        drop(db.sql("set lock_timeout = '60s'; drop trigger stall on readings"))
-    });
+    let stall =
+        |db: &mut Server| drop(db.sql("create trigger stall before insert on readings execute function stall()"));
+    story.outage(&mut db, stall, |db| drop(db.sql("set lock_timeout = '60s'; drop trigger stall on readings")));
 }
 
 #[test]
@@ -124,14 +120,9 @@ fn with_sync_the_acknowledgement_waits_for_the_row_or_for_its_time_limit() {
     let mut device = node.client("device");
     for (topic, seconds, limit_ms) in [("slow", 1, 600_000), ("stuck", 200, 100)] {
         let sql = format!("insert into t select ${{topic}}::text from pg_sleep({seconds})");
-        let params =
-            json!({"$resource": resource.id, "sql": sql, "insert_mode": "sync", "sync_timeout": limit_ms});
+        let params = json!({"$resource": resource.id, "sql": sql, "insert_mode": "sync", "sync_timeout": limit_ms});
         let actions = json!([{"name": resource.action, "params": params}]);
-        data(
-            &node,
-            "POST rules",
-            json!({"rawsql": format!("SELECT * FROM \"{topic}\""), "actions": actions}),
-        );
+        data(&node, "POST rules", json!({"rawsql": format!("SELECT * FROM \"{topic}\""), "actions": actions}));
         device.publish(topic, "", 1);
         assert_eq!(db.sql("select v from t"), "slow");
     }
@@ -189,23 +180,13 @@ fn values_fit_their_columns(resource: &Resource, db: &Server) {
     db.sql("create domain blob as bytea; create table raw (a bytea, b blob, t text, n int)");
     resource.write_payload("raw", "insert into raw values (${payload}, '${payload}') returning a", BYTES, 0);
     resource.write_payload("text", "insert into raw (t) values (${payload})", BYTES, 1);
-    resource.write_payload(
-        "long",
-        "insert into raw (n) values ('${payload}${payload}')",
-        &vec![b'x'; 600_000],
-        1,
-    );
+    resource.write_payload("long", "insert into raw (n) values ('${payload}${payload}')", &vec![b'x'; 600_000], 1);
     assert_eq!(db.sql("select a, b from raw"), r"\x5c783431ff0027|\x5c783431ff0027");
 }
 
 fn any_statement_makes_batches(resource: &Resource, db: &Server) {
     db.sql("create table latest (clientid text primary key, celsius int)");
-    resource.write(
-        "upsert",
-        &Example::of("sql").with("payload.celsius", "item").code("sql"),
-        json!([1, 3, 2]),
-        0,
-    );
+    resource.write("upsert", &Example::of("sql").with("payload.celsius", "item").code("sql"), json!([1, 3, 2]), 0);
     let update = "UPDATE latest SET celsius = celsius * 10 + ${item} WHERE clientid = '${clientid}'";
     resource.write("update", update, json!([3, 4, "x", 5]), 1);
     assert_eq!(db.sql("select celsius from latest"), "2345");

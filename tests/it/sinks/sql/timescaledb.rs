@@ -13,10 +13,7 @@ struct Server {
 }
 
 fn program(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_TARGET_TMPDIR"))
-        .with_file_name("timescaledb")
-        .join("usr/lib/postgresql/17/bin")
-        .join(name)
+    Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("timescaledb").join("usr/lib/postgresql/17/bin").join(name)
 }
 
 /// The server refuses to run as root, and another user may have no access to its programs. A namespace gives root another number.
@@ -31,9 +28,7 @@ fn command(name: &str, arguments: &str, dir: &Path) -> Command {
 
 impl Server {
     fn start(dir: &Path) -> Server {
-        let made = command("initdb", "-D timescale -U postgres -A trust -E UTF8 --no-locale -N", dir)
-            .output()
-            .unwrap();
+        let made = command("initdb", "-D timescale -U postgres -A trust -E UTF8 --no-locale -N", dir).output().unwrap();
         assert!(made.status.success(), "{made:?}");
         let port = free_port();
         let options = format!(
@@ -46,8 +41,7 @@ impl Server {
     }
 
     fn sql(&self, statements: &str) -> String {
-        let arguments =
-            ["-XAtq", "-h", "127.0.0.1", "-U", "postgres", "-p", &self.port.to_string(), "-c", statements];
+        let arguments = ["-XAtq", "-h", "127.0.0.1", "-U", "postgres", "-p", &self.port.to_string(), "-c", statements];
         let output = Command::new(program("psql")).args(arguments).output().unwrap();
         assert!(output.status.success(), "{statements}: {output:?}");
         String::from_utf8(output.stdout).unwrap().trim().to_owned()
@@ -73,9 +67,8 @@ fn a_hypertable_takes_the_example() {
         .with("backend_pgsql", "timescaledb")
         .with("data_to_pgsql", "data_to_timescaledb")
         .run(&node);
-    let mut story = Story::new(&node, |db: &Server| {
-        readings(&db.sql("select clientid, celsius from readings order by arrival"))
-    });
+    let mut story =
+        Story::new(&node, |db: &Server| readings(&db.sql("select clientid, celsius from readings order by arrival")));
     story.texts_stay_texts(AWKWARD, || {
         from_hex(&db.sql("select encode(convert_to(note, 'UTF8'), 'hex') from readings"))
     });

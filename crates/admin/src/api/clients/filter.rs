@@ -99,11 +99,7 @@ impl ClientFilter {
                 Some("false") => Some(false),
                 Some(other) => return Err(conversion_error(other, "atom")),
             },
-            proto_ver: if proto_ver_text.is_some() {
-                Some(TEXT_VERSION.into())
-            } else {
-                number("proto_ver")?
-            },
+            proto_ver: if proto_ver_text.is_some() { Some(TEXT_VERSION.into()) } else { number("proto_ver")? },
             proto_ver_text,
             like_clientid: text("_like_clientid"),
             like_username: text("_like_username"),
@@ -120,9 +116,7 @@ impl ClientFilter {
     /// True if the client fulfils all conditions.
     pub fn matches(&self, client: &ClientListFields<'_>) -> bool {
         let is = |wanted: &Option<String>, value: &str| wanted.as_ref().is_none_or(|wanted| wanted == value);
-        let has = |part: &Option<String>, value: &str| {
-            part.as_ref().is_none_or(|part| value.contains(part.as_str()))
-        };
+        let has = |part: &Option<String>, value: &str| part.as_ref().is_none_or(|part| value.contains(part.as_str()));
         let within = |(least, most): Range, value: u64| {
             least.is_none_or(|least| value >= least) && most.is_none_or(|most| value <= most)
         };
@@ -140,9 +134,7 @@ impl ClientFilter {
             && self.proto_ver.is_none_or(|wanted| self.matches_version(wanted, client.protocol.version))
             && within(self.created_at, client.created_at)
             && within(self.connected_at, client.connected_at)
-            && client
-                .disconnected_at
-                .map_or(is_unlimited(&self.disconnected_at), |at| within(self.disconnected_at, at))
+            && client.disconnected_at.map_or(is_unlimited(&self.disconnected_at), |at| within(self.disconnected_at, at))
             && within(self.mqueue_bytes, client.mqueue_bytes)
             && within(self.mqueue_len, client.mqueue_len as u64)
             && within(self.mqueue_dropped, client.mqueue_dropped)

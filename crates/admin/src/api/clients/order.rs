@@ -70,8 +70,8 @@ impl SortOrder {
                 return Err(Refusal::bad_parameter(format!("_order must be asc or desc, not {other}")));
             }
         };
-        let field = serde_json::from_value(name.into())
-            .map_err(|error| Refusal::bad_parameter(format!("_sort: {error}")))?;
+        let field =
+            serde_json::from_value(name.into()).map_err(|error| Refusal::bad_parameter(format!("_sort: {error}")))?;
         Ok(Some(SortOrder { field, is_descending }))
     }
 
@@ -134,8 +134,7 @@ pub(super) async fn local_sort_keys(
     part: ListRange,
 ) -> ListSlice<SortKey> {
     let depth = part.skip.saturating_add(part.limit).min(DEPTH_MAX);
-    let mut ranking =
-        TopClients { node: node.name.clone(), order, depth, ranks: BTreeSet::new(), offered: 0 };
+    let mut ranking = TopClients { node: node.name.clone(), order, depth, ranks: BTreeSet::new(), offered: 0 };
     let filter = Arc::new(filter);
     for shard in node.shards.iter() {
         let mut next = Some(0);

@@ -15,21 +15,14 @@ use crate::rule_engine::secrets;
 use crate::state::Admin;
 
 /// Tests a rule on the event in `ctx`. Event and result stay JSON text, because integers may have more than 64 bits.
-pub(super) async fn run(
-    admin: &Admin,
-    rule: Rule,
-    request: Request,
-    warnings: Vec<String>,
-) -> Result<Answer> {
+pub(super) async fn run(admin: &Admin, rule: Rule, request: Request, warnings: Vec<String>) -> Result<Answer> {
     let (engine, rule) = (admin.integration.engine.clone(), secrets::hide_in_rule(rule));
     let test = move || {
-        let (statement, ctx) =
-            (Statement::compile(&rule.rawsql).map_err(syntax_error)?, request.raw_field("ctx"));
+        let (statement, ctx) = (Statement::compile(&rule.rawsql).map_err(syntax_error)?, request.raw_field("ctx"));
         let refusal = match engine.test_rule(&statement, &rule, ctx.as_ref().map_or("{}", |ctx| ctx.get())) {
             Ok(Some((data, mut actions))) => {
                 secrets::hide_in_previews(&mut actions);
-                let rest =
-                    json_member_suffix("actions", &actions) + &json_member_suffix("warnings", &warnings);
+                let rest = json_member_suffix("actions", &actions) + &json_member_suffix("warnings", &warnings);
                 return Ok(Answer::Json(format!(r#"{{"code":0,"data":{data}{rest}}}"#).into_bytes()));
             }
             Ok(None) => Refusal::new(Code::NotFound, "no_match", "SQL Not Match"),

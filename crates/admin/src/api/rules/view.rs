@@ -49,8 +49,7 @@ impl RuleView {
         by_node: &[(String, BTreeMap<String, RuleStatus>)],
     ) -> RuleView {
         let statement = admin.integration.engine.statement(&rule.id);
-        let mut warnings =
-            statement.as_deref().map(|it| warnings_of(it, &rule.actions, resources)).unwrap_or_default();
+        let mut warnings = statement.as_deref().map(|it| warnings_of(it, &rule.actions, resources)).unwrap_or_default();
         let unrecorded = disabled_rule_warning(&rule);
         let Rule { id, rawsql, actions, enabled, on_action_failed, description, created_at } =
             secrets::hide_in_rule(rule);
@@ -62,18 +61,7 @@ impl RuleView {
         warnings.extend(unrecorded.map(str::to_owned));
         let metrics = statuses.iter().map(|(node, status)| OfNode::new(node, &status.metrics)).collect();
         let actions = action_views(actions, &statuses);
-        RuleView {
-            id,
-            rawsql,
-            topics,
-            actions,
-            enabled,
-            on_action_failed,
-            description,
-            created_at,
-            metrics,
-            warnings,
-        }
+        RuleView { id, rawsql, topics, actions, enabled, on_action_failed, description, created_at, metrics, warnings }
     }
 }
 
@@ -92,10 +80,8 @@ pub(super) fn disabled_rule_warning(rule: &Rule) -> Option<&'static str> {
 
 fn action_views(actions: Vec<Action>, statuses: &[(&String, &RuleStatus)]) -> Vec<ActionView> {
     let view = |Action { id, name, params, fallbacks }| {
-        let metrics = statuses
-            .iter()
-            .filter_map(|(node, status)| Some(OfNode::new(node, status.actions.get(&id)?)))
-            .collect();
+        let metrics =
+            statuses.iter().filter_map(|(node, status)| Some(OfNode::new(node, status.actions.get(&id)?))).collect();
         ActionView { id, name, params, fallbacks: action_views(fallbacks, statuses), metrics }
     };
     actions.into_iter().map(view).collect()

@@ -103,12 +103,7 @@ pub(super) async fn change(admin: &Admin, request: Request) -> Result<Answer> {
     answer(edit_settings(admin, edits, Requester::from_request(&request), dry_run.into()).await)
 }
 
-async fn edit_settings(
-    admin: &Admin,
-    request: EditRequest,
-    requester: Requester,
-    mode: ApplyMode,
-) -> Outcome {
+async fn edit_settings(admin: &Admin, request: EditRequest, requester: Requester, mode: ApplyMode) -> Outcome {
     let request = request.validate()?;
     if !requester.owns_node {
         request.check_paths(&admin.node.settings())?;
@@ -117,14 +112,9 @@ async fn edit_settings(
 }
 
 /// Applies the settings of an export as one change. The error has a line for each fault.
-pub async fn import(
-    admin: &Admin,
-    set: ClusterValues,
-    requester: Requester,
-) -> std::result::Result<(), Vec<String>> {
+pub async fn import(admin: &Admin, set: ClusterValues, requester: Requester) -> std::result::Result<(), Vec<String>> {
     let outcome =
-        edit_settings(admin, EditRequest { set, ..EditRequest::default() }, requester, ApplyMode::Apply)
-            .await;
+        edit_settings(admin, EditRequest { set, ..EditRequest::default() }, requester, ApplyMode::Apply).await;
     outcome.map(drop).map_err(|faults| fault_lines(&faults))
 }
 
@@ -160,8 +150,7 @@ pub(super) async fn history(admin: &Admin, _: Request) -> Result<Answer> {
 /// Reloads the configuration files after each SIGHUP, and writes the result to the log file.
 pub async fn reload_on_sighup(mut hangup: Signal, admin: Arc<Admin>) {
     while hangup.recv().await.is_some() {
-        let (code, answer) = match admin.plugins.run_settings_job(SettingsJob::Reload(ApplyMode::Apply)).await
-        {
+        let (code, answer) = match admin.plugins.run_settings_job(SettingsJob::Reload(ApplyMode::Apply)).await {
             // Log rotation also sends SIGHUP, so a reload without changes is normal.
             Ok(report) if report.changes.is_empty() => {
                 tracing::info!("SIGHUP: the files have not changed");
@@ -203,8 +192,6 @@ fn answer(outcome: Outcome) -> Result<Answer> {
 
 fn refusal(faults: Faults) -> Refusal {
     let mut lines = fault_lines(&faults);
-    lines.extend(
-        faults.iter().all(|fault| !fault.may_have_changed).then(|| "Nothing has changed.".to_owned()),
-    );
+    lines.extend(faults.iter().all(|fault| !fault.may_have_changed).then(|| "Nothing has changed.".to_owned()));
     Refusal::new(Code::BadRequest, "settings_refused", lines.join("\n")).with_field("problems", json!(faults))
 }

@@ -80,9 +80,8 @@ pub(super) async fn compare_nodes(admin: &Admin, request: Request) -> Result<Ans
 
 fn compare_setting(all: &[(String, ComparableSettings)], key: &str) -> Option<ComparedSetting> {
     let (first, hash) = all.iter().find_map(|(_, rows)| rows.get(key))?;
-    let agree = all
-        .iter()
-        .all(|(_, rows)| rows.get(key).is_some_and(|(its, other)| its.value == first.value && other == hash));
+    let agree =
+        all.iter().all(|(_, rows)| rows.get(key).is_some_and(|(its, other)| its.value == first.value && other == hash));
     let of_node = |(node, rows): &(String, ComparableSettings)| {
         let its = rows.get(key).map(|(setting, _)| setting);
         NodeValue {
@@ -95,8 +94,7 @@ fn compare_setting(all: &[(String, ComparableSettings)], key: &str) -> Option<Co
     let mut nodes: Vec<NodeValue> = all.iter().map(of_node).collect();
     // Two sources that differ only in the line number count as equal.
     let is_alike = |its: &NodeValue| {
-        its.source.split(':').next() == first.source.split(':').next()
-            && its.after_restart == first.after_restart
+        its.source.split(':').next() == first.source.split(':').next() && its.after_restart == first.after_restart
     };
     if agree && nodes.iter().all(is_alike) {
         nodes.clear();

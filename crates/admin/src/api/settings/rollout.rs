@@ -50,10 +50,8 @@ pub async fn submit_change(admin: &Admin, order: ChangeRequest, account: String,
     let first = Members::survey(admin, Scope::Cluster).await.require_all_capable()?.running.into_iter().min();
     let first = first.ok_or_else(|| Fault::single("the node stops"))?;
     let query = Coordinate(order, Author { node: admin.node.name.clone(), account }, mode);
-    let reply = query_nodes(admin, std::slice::from_ref(&first), CHANGE_LIMIT, query)
-        .await
-        .pop()
-        .and_then(|(_, reply)| reply);
+    let reply =
+        query_nodes(admin, std::slice::from_ref(&first), CHANGE_LIMIT, query).await.pop().and_then(|(_, reply)| reply);
     reply.ok_or_else(|| {
         vec![Fault::after_possible_change(format!(
             "{first} does not answer. The history shows whether it has made the change"
@@ -71,15 +69,12 @@ pub async fn reload(admin: &Admin, scope: Scope, mode: ApplyMode) -> Outcome {
     if has_two_steps {
         run_job_on_nodes(admin, &running, SettingsJob::Reload(ApplyMode::DryRun)).await?;
     }
-    let report =
-        run_job_on_nodes(admin, &running, SettingsJob::Reload(mode)).await.map_err(|mut faults| {
-            faults.extend(
-                has_two_steps.then(|| {
-                    Fault::after_possible_change("The other nodes have read their files".to_owned())
-                }),
-            );
-            faults
-        })?;
+    let report = run_job_on_nodes(admin, &running, SettingsJob::Reload(mode)).await.map_err(|mut faults| {
+        faults.extend(
+            has_two_steps.then(|| Fault::after_possible_change("The other nodes have read their files".to_owned())),
+        );
+        faults
+    })?;
     Ok(Report { away, dry_run: mode == ApplyMode::DryRun, ..report })
 }
 
@@ -113,8 +108,7 @@ pub async fn apply_received_changes(admin: &Admin) {
 async fn coordinate_change(admin: &Admin, order: ChangeRequest, author: Author, mode: ApplyMode) -> Outcome {
     let turn = timeout(2 * STEP_LIMIT, admin.settings_turn.lock()).await;
     let _turn = turn.map_err(|_| Fault::single("other changes are in progress: try again"))?;
-    let Members { running, away, digests, .. } =
-        Members::survey_until_in_sync(admin).await.require_all_capable()?;
+    let Members { running, away, digests, .. } = Members::survey_until_in_sync(admin).await.require_all_capable()?;
     if digests.len() > 1 {
         return Err(Fault::single("the nodes still exchange earlier changes: try again"));
     }
@@ -149,8 +143,7 @@ fn check_removed(request: &EditRequest, edits: &Edits, report: &Report) -> Resul
     };
     let mut removed = edits.keys().filter_map(|key| removed_object(key));
     let unknown = removed.find(|object| {
-        request.remove.iter().any(|name| removed_object(name).unwrap_or(name.as_str()) == *object)
-            && !is_known(object)
+        request.remove.iter().any(|name| removed_object(name).unwrap_or(name.as_str()) == *object) && !is_known(object)
     });
     unknown.map_or(Ok(()), |object| Err(Fault::single(format!("no running node has {object}"))))
 }
@@ -166,13 +159,9 @@ async fn commit(admin: &Admin, record: ChangeRecord, mut report: Report) -> Outc
     let replies = query_nodes(admin, &running, STEP_LIMIT, confirm.clone()).await;
     let outcomes: Vec<_> = replies.into_iter().filter_map(|(node, reply)| Some((node, reply?))).collect();
     for node in report.nodes.iter().filter(|node| outcomes.iter().all(|(other, _)| other != *node)) {
-        report
-            .warnings
-            .insert(format!("{node} has not confirmed the change, and applies it as soon as it can"));
+        report.warnings.insert(format!("{node} has not confirmed the change, and applies it as soon as it can"));
     }
-    report
-        .warnings
-        .extend((digests.len() > 1).then(|| "the change has not reached all nodes yet".to_owned()));
+    report.warnings.extend((digests.len() > 1).then(|| "the change has not reached all nodes yet".to_owned()));
     let Err(mut faults) = combine_outcomes(outcomes) else {
         return Ok(Report { id: Some(record.id), ..report });
     };
@@ -188,8 +177,7 @@ async fn commit(admin: &Admin, record: ChangeRecord, mut report: Report) -> Outc
 
 async fn run_job_on_nodes(admin: &Admin, nodes: &[String], job: SettingsJob) -> Outcome {
     let may_have_changed = matches!(job, SettingsJob::Reload(ApplyMode::Apply));
-    let silent =
-        || Err(vec![Fault { may_have_changed, ..Fault::from("the node does not answer".to_owned()) }]);
+    let silent = || Err(vec![Fault { may_have_changed, ..Fault::from("the node does not answer".to_owned()) }]);
     let replies = query_nodes(admin, nodes, STEP_LIMIT, Perform(job)).await;
     combine_outcomes(replies.into_iter().map(|(node, reply)| (node, reply.unwrap_or_else(silent))).collect())
 }
@@ -262,13 +250,9 @@ impl Members {
 
     /// Fails if a running node cannot check a change, because it runs an older release or does not answer.
     fn require_all_capable(self) -> Result<Members, Faults> {
-        let older =
-            "the node runs an older release, which cannot change settings while it runs: upgrade it first";
+        let older = "the node runs an older release, which cannot change settings while it runs: upgrade it first";
         let unable = [(&self.older, older), (&self.silent, "the node does not answer")];
-        let fault = |(nodes, why): (&Vec<String>, &str)| Fault {
-            nodes: nodes.clone(),
-            ..Fault::from(why.to_owned())
-        };
+        let fault = |(nodes, why): (&Vec<String>, &str)| Fault { nodes: nodes.clone(), ..Fault::from(why.to_owned()) };
         let faults: Faults = unable.into_iter().filter(|(nodes, _)| !nodes.is_empty()).map(fault).collect();
         if faults.is_empty() { Ok(self) } else { Err(faults) }
     }

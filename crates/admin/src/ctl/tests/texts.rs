@@ -327,8 +327,7 @@ const CASES: &[(&str, u8, &str)] = &[
 
 /// The cases whose output is put together.
 fn composed_cases(harness: &Harness) -> Vec<(&'static str, u8, String)> {
-    let load =
-        "cpu/load1               : 0.25\ncpu/load5               : 0.10\ncpu/load15              : 0.01\n";
+    let load = "cpu/load1               : 0.25\ncpu/load5               : 0.10\ncpu/load15              : 0.01\n";
     let memory = "memory/total            : 19000000\nmemory/used             : 18000000\n";
     let process = "process/limit           : 63000\nprocess/count           : 5\n";
     let io = "io/max_fds              : 1048576\nio/active_fds           : 12\n";
@@ -365,21 +364,9 @@ fn composed_cases(harness: &Harness) -> Vec<(&'static str, u8, String)> {
         ),
         ("cluster heal", 0, format!("Heal the cluster successfully.\n{STATUS_LINE}")),
         ("clients list", 0, format!("{CLIENT_LINE}{DISCONNECTED_LINE}")),
-        (
-            "modules unload emqx_mod_delayed",
-            0,
-            format!("Module emqx_mod_delayed unloaded successfully.\n{next_start}"),
-        ),
-        (
-            "plugins unload emqx_retainer",
-            0,
-            format!("Plugin emqx_retainer unloaded successfully.\n{next_start}"),
-        ),
-        (
-            "plugins reload emqx_retainer",
-            0,
-            format!("Plugin emqx_retainer reloaded successfully.\n{next_start}"),
-        ),
+        ("modules unload emqx_mod_delayed", 0, format!("Module emqx_mod_delayed unloaded successfully.\n{next_start}")),
+        ("plugins unload emqx_retainer", 0, format!("Plugin emqx_retainer unloaded successfully.\n{next_start}")),
+        ("plugins reload emqx_retainer", 0, format!("Plugin emqx_retainer reloaded successfully.\n{next_start}")),
         ("telemetry get data", 0, telemetry),
         ("data export", 0, exported.clone()),
         ("data export --retained", 0, exported),
@@ -393,9 +380,7 @@ fn composed_cases(harness: &Harness) -> Vec<(&'static str, u8, String)> {
         (
             "log set-level loud",
             1,
-            format!(
-                "[error] set overall log level failed: loud is no level of the log; there are {levels}\n"
-            ),
+            format!("[error] set overall log level failed: loud is no level of the log; there are {levels}\n"),
         ),
         ("log primary-level x", 1, format!("[error] x is no level of the log; there are {levels}\n")),
         (

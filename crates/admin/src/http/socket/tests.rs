@@ -50,10 +50,7 @@ fn malformed_requests_end_only_their_own_connection() {
         endless.as_bytes(),
     ] {
         let answer = exchange(data_dir.path(), bytes);
-        assert!(
-            answer.is_empty() || answer.starts_with("HTTP/1.1 4") || answer.starts_with("HTTP/1.0 4"),
-            "{answer}"
-        );
+        assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 4") || answer.starts_with("HTTP/1.0 4"), "{answer}");
     }
     assert!(is_served(data_dir.path()));
 }

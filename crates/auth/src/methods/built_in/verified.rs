@@ -30,8 +30,7 @@ impl VerifiedPasswordCache {
             let entry = self.cache_key(hash, password);
             self.generations.lock().iter().any(|generation| generation.contains(&entry))
         };
-        let matching =
-            hashes.iter().find(is_known).or_else(|| hashes.iter().find(|hash| verify(hash, password)));
+        let matching = hashes.iter().find(is_known).or_else(|| hashes.iter().find(|hash| verify(hash, password)));
         matching.inspect(|hash| self.remember(self.cache_key(hash, password))).is_some()
     }
 

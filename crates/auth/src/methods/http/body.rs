@@ -49,12 +49,10 @@ impl Body {
             text if text.starts_with('{') && inner.is_none() => {
                 serde_json::from_str(text).unwrap_or_else(|_| fields_of_broken_json(text))
             }
-            word if decision_for_word(word) != Decision::Allow => {
-                Map::from_iter([(RESULT.to_owned(), word.into())])
+            word if decision_for_word(word) != Decision::Allow => Map::from_iter([(RESULT.to_owned(), word.into())]),
+            text => {
+                fields_of_form(text).filter(|fields| !fields.is_empty()).unwrap_or_else(|| fields_in_mixed_output(text))
             }
-            text => fields_of_form(text)
-                .filter(|fields| !fields.is_empty())
-                .unwrap_or_else(|| fields_in_mixed_output(text)),
         };
         Body { fields, is_cut_json: bytes.len() > BODY_BYTES_MAX && text.starts_with('{') }
     }
@@ -63,9 +61,7 @@ impl Body {
         let result = self.fields.iter().find(|(name, _)| name.eq_ignore_ascii_case(RESULT));
         match result.map(|(_, value)| value) {
             Some(Value::String(word)) if word.trim().eq_ignore_ascii_case("allow") => Decision::Allow,
-            Some(Value::String(word)) if decision_for_word(word) != Decision::Allow => {
-                decision_for_word(word)
-            }
+            Some(Value::String(word)) if decision_for_word(word) != Decision::Allow => decision_for_word(word),
             Some(Value::Bool(false)) => Decision::Deny,
             // Open Policy Agent puts its decision in an object under `result`.
             Some(Value::Object(inner)) if has_false_flag(inner) => Decision::Deny,
@@ -194,8 +190,7 @@ mod tests {
                 }
             }
         }
-        let utf16: Vec<u8> =
-            "\u{feff}{\"result\":\"deny\"}".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let utf16: Vec<u8> = "\u{feff}{\"result\":\"deny\"}".encode_utf16().flat_map(u16::to_le_bytes).collect();
         for bytes in [
             &utf16[..],
             b"{\"why\":\"\xb4\xed\",\"result\":\"deny\"}",
@@ -245,8 +240,7 @@ mod tests {
 
     #[test]
     fn a_client_can_be_allowed_and_no_superuser() {
-        let objects =
-            ["false", "\"false\"", "0", "\"0\"", "null"].map(|no| format!("{{\"is_superuser\":{no}}}"));
+        let objects = ["false", "\"false\"", "0", "\"0\"", "null"].map(|no| format!("{{\"is_superuser\":{no}}}"));
         for text in objects.iter().map(String::as_str).chain(["result=allow&is_superuser=false"]) {
             let body = Body::parse(text.as_bytes());
             assert_eq!((body.decision(), body.grants_superuser()), (Decision::Allow, false), "{text}");

@@ -41,22 +41,8 @@ pub(super) fn decode(mut body: Bytes, encoding: &[u8]) -> Result<Bytes, String> 
 }
 
 fn is_compression(name: &str) -> bool {
-    [
-        "gzip",
-        "x-gzip",
-        "deflate",
-        "br",
-        "zstd",
-        "compress",
-        "x-compress",
-        "dcb",
-        "dcz",
-        "bzip2",
-        "xz",
-        "lz4",
-        "snappy",
-    ]
-    .contains(&name)
+    ["gzip", "x-gzip", "deflate", "br", "zstd", "compress", "x-compress", "dcb", "dcz", "bzip2", "xz", "lz4", "snappy"]
+        .contains(&name)
 }
 
 fn decompress_limited(decoder: impl Read) -> Option<Bytes> {

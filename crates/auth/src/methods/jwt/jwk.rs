@@ -30,9 +30,7 @@ pub(crate) fn parse_keys(entry: &Value) -> Result<Vec<Key>, String> {
         (Some("OKP"), Some("Ed25519")) => from_public_key(&base64_field(entry, "x")?)?,
         (Some("OKP"), Some("Ed448")) => {
             let key = PKey::public_key_from_raw_bytes(&base64_field(entry, "x")?, Id::ED448);
-            from_public_key(
-                &key.and_then(|key| key.public_key_to_der()).map_err(|_| "its x has a wrong length")?,
-            )?
+            from_public_key(&key.and_then(|key| key.public_key_to_der()).map_err(|_| "its x has a wrong length")?)?
         }
         _ => return Err(format!("kty {} with crv {} is not supported", entry["kty"], entry["crv"])),
     };
@@ -52,8 +50,7 @@ fn base64_field(entry: &Value, name: &str) -> Result<Vec<u8>, String> {
 /// Returns the entry's RSA key as a DER-encoded `SubjectPublicKeyInfo`.
 fn rsa_public_key_der(entry: &Value) -> Result<Vec<u8>, String> {
     let (n, e) = (base64_field(entry, "n")?, base64_field(entry, "e")?);
-    let encode =
-        || Rsa::from_public_components(BigNum::from_slice(&n)?, BigNum::from_slice(&e)?)?.public_key_to_der();
+    let encode = || Rsa::from_public_components(BigNum::from_slice(&n)?, BigNum::from_slice(&e)?)?.public_key_to_der();
     encode().map_err(|why| why.to_string())
 }
 
@@ -62,8 +59,7 @@ fn uncompressed_point(entry: &Value, coordinate_bytes: usize) -> Result<Vec<u8>,
     let mut point = vec![4];
     for name in ["x", "y"] {
         let digits: Vec<u8> = base64_field(entry, name)?.into_iter().skip_while(|byte| *byte == 0).collect();
-        let zeros =
-            coordinate_bytes.checked_sub(digits.len()).ok_or_else(|| format!("its {name} is too long"))?;
+        let zeros = coordinate_bytes.checked_sub(digits.len()).ok_or_else(|| format!("its {name} is too long"))?;
         point.extend(std::iter::repeat_n(0, zeros).chain(digits));
     }
     Ok(point)

@@ -62,11 +62,8 @@ impl KeySet {
         let client = Client::new(text, &ClientTls::default());
         // The query may hold a secret. An `@` after the `?` may be in the query or end a password, so then show nothing.
         let (address, query) = text.split_once('?').unwrap_or((text, ""));
-        let shown = if query.contains('@') {
-            "auth.jwt.jwks".to_owned()
-        } else {
-            config::value::split_credentials(address).0
-        };
+        let shown =
+            if query.contains('@') { "auth.jwt.jwks".to_owned() } else { config::value::split_credentials(address).0 };
         let source = KeySetFetcher {
             url: url.clone(),
             shown,

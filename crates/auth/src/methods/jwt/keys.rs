@@ -100,9 +100,7 @@ pub(crate) fn read(path: &Path) -> Result<Vec<Key>, String> {
     let rsa = || Rsa::public_key_from_pem_pkcs1(&text).and_then(PKey::from_rsa);
     let certificate = || X509::from_pem(&text)?.public_key();
     let private = || PKey::private_key_from_pem_passphrase(&text, b"")?.public_key_to_der();
-    let public = || {
-        PKey::public_key_from_pem(&text).or_else(|_| rsa()).or_else(|_| certificate())?.public_key_to_der()
-    };
+    let public = || PKey::public_key_from_pem(&text).or_else(|_| rsa()).or_else(|_| certificate())?.public_key_to_der();
     let no_key = |_| {
         foreign_file::explain(&text, ExpectedFormat::Pem)
             .unwrap_or_else(|| "it has no public key in PEM format".to_owned())
@@ -136,9 +134,7 @@ pub(crate) fn from_public_key(bytes: &[u8]) -> Result<Vec<Key>, String> {
     });
     let keys: Vec<Key> = fitting.collect();
     if keys.is_empty() {
-        return Err(
-            "it is no key for RSA with 1,024 to 8,192 bits, P-256, P-384, P-521, secp256k1 or EdDSA".into()
-        );
+        return Err("it is no key for RSA with 1,024 to 8,192 bits, P-256, P-384, P-521, secp256k1 or EdDSA".into());
     }
     Ok(keys)
 }

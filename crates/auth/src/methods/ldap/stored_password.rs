@@ -41,9 +41,7 @@ async fn matches(stored: &[u8], password: &[u8]) -> Result<bool, Fault> {
     };
     let scheme = scheme.to_ascii_uppercase();
     let unknown = || {
-        Fault::BadAnswer(format!(
-            "the password hash in the entry has the scheme {{{scheme}}}, which is not supported"
-        ))
+        Fault::BadAnswer(format!("the password hash in the entry has the scheme {{{scheme}}}, which is not supported"))
     };
     if scheme == "CRYPT" {
         if !hash.starts_with("$2") {
@@ -69,8 +67,7 @@ async fn matches(stored: &[u8], password: &[u8]) -> Result<bool, Fault> {
         .decode(hash.trim())
         .map_err(|_| Fault::BadAnswer(format!("the {{{scheme}}} in the entry is not Base64")))?;
     let length = digest(b"", b"").len();
-    let Some((hash, salt)) = hash.split_at_checked(length).filter(|(_, salt)| salted || salt.is_empty())
-    else {
+    let Some((hash, salt)) = hash.split_at_checked(length).filter(|(_, salt)| salted || salt.is_empty()) else {
         return Err(Fault::BadAnswer(format!("the {{{scheme}}} in the entry has a wrong length")));
     };
     Ok(constant_time_eq(&digest(password, salt), hash))

@@ -10,8 +10,7 @@ use crate::process::conda;
 use crate::process::mongo::Server;
 use crate::requests::back_end;
 
-const NAMESPACES: [&str; 6] =
-    ["--map-root-user", "--net", "--mount", "--pid", "--kill-child", "--mount-proc"];
+const NAMESPACES: [&str; 6] = ["--map-root-user", "--net", "--mount", "--pid", "--kill-child", "--mount-proc"];
 /// A variable that is set inside the namespaces.
 const INSIDE: &str = "SRV_TEST_IN_NAMESPACES";
 
@@ -27,8 +26,7 @@ async fn records_name_the_servers_and_options() {
     fill(&server).await;
     server.add_account("accounts", "node", "SCRAM-SHA-256").await;
 
-    let base =
-        format!("{SELECTORS}{ACCOUNT}auth.mongo.srv_record = true\nauth.mongo.server = fleet.emqx.io\n");
+    let base = format!("{SELECTORS}{ACCOUNT}auth.mongo.srv_record = true\nauth.mongo.server = fleet.emqx.io\n");
     let early = back_end(PLUGIN, &format!("{base}{SHORT_LIMIT}"));
     comes_to(&*early, "_mongodb._tcp.fleet.emqx.io").await;
     // Nothing listens at the first port.

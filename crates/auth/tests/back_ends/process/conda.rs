@@ -28,10 +28,9 @@ pub fn report_skipped(why: &str) {
     let line = format!("SKIP {}: {why}\n", std::thread::current().name().unwrap_or_default());
     // Test runners hide the output of a test that passes, so `tools/test.sh` names a file for these lines.
     let written = match std::env::var_os("SKIPPED_TESTS") {
-        Some(path) => std::fs::File::options()
-            .append(true)
-            .open(path)
-            .and_then(|mut file| file.write_all(line.as_bytes())),
+        Some(path) => {
+            std::fs::File::options().append(true).open(path).and_then(|mut file| file.write_all(line.as_bytes()))
+        }
         None => std::io::stderr().write_all(line.as_bytes()),
     };
     written.expect("writes the line");

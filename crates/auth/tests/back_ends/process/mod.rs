@@ -153,16 +153,10 @@ pub fn openssl(dir: &Path, arguments: &str) {
 /// Creates certificates as guides do, all with the key `key.pem`: `self.pem`, signed by itself for `localhost`, the authority
 /// `ca.pem`, and `server.pem` for `localhost`, signed by it, of version 1 and without alternative names.
 pub fn certificates(dir: &Path) {
-    openssl(
-        dir,
-        "req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out self.pem -days 2 -subj /CN=localhost",
-    );
+    openssl(dir, "req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out self.pem -days 2 -subj /CN=localhost");
     openssl(dir, "req -x509 -key key.pem -out ca.pem -days 2 -subj /CN=Private-CA");
     openssl(dir, "req -new -key key.pem -out server.csr -subj /CN=localhost");
-    openssl(
-        dir,
-        "x509 -req -in server.csr -CA ca.pem -CAkey key.pem -CAcreateserial -out server.pem -days 2",
-    );
+    openssl(dir, "x509 -req -in server.csr -CA ca.pem -CAkey key.pem -CAcreateserial -out server.pem -days 2");
 }
 
 /// Returns whether the test runs as root. Some servers refuse that.

@@ -43,10 +43,7 @@ impl Server {
     /// Runs a command and waits until its change is on the disks of all members.
     pub async fn write(&self, database: &str, mut command: Document) {
         let members = self.run("admin", doc! { "hello": 1 }).await.get_array("hosts").map_or(1, Vec::len);
-        command.insert(
-            "writeConcern",
-            doc! { "w": i32::try_from(members).unwrap(), "wtimeout": 60_000, "j": true },
-        );
+        command.insert("writeConcern", doc! { "w": i32::try_from(members).unwrap(), "wtimeout": 60_000, "j": true });
         self.run(database, command).await;
     }
 
@@ -57,8 +54,7 @@ impl Server {
     /// Creates an account with the password `secret` that may read the database `mqtt`.
     pub async fn add_account(&self, database: &str, name: &str, mechanism: &str) {
         let role = doc! { "role": "read", "db": "mqtt" };
-        let command =
-            doc! { "createUser": name, "pwd": "secret", "roles": [role], "mechanisms": [mechanism] };
+        let command = doc! { "createUser": name, "pwd": "secret", "roles": [role], "mechanisms": [mechanism] };
         self.write(database, command).await;
     }
 
@@ -68,11 +64,7 @@ impl Server {
             (0_i32..).zip(members).map(|(id, host)| doc! { "_id": id, "host": host }).collect();
         // Only `elect` starts an election, so a busy machine causes none.
         let settings = doc! { "electionTimeoutMillis": 600_000, "heartbeatIntervalMillis": 200 };
-        self.run(
-            "admin",
-            doc! { "replSetInitiate": { "_id": "rs", "members": members, "settings": settings } },
-        )
-        .await;
+        self.run("admin", doc! { "replSetInitiate": { "_id": "rs", "members": members, "settings": settings } }).await;
         self.elect().await;
     }
 

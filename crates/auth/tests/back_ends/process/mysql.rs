@@ -40,8 +40,7 @@ impl Server {
     pub fn mariadb_with(more: &str) -> Server {
         let dir = tempfile::tempdir().expect("a directory");
         certificates(dir.path());
-        let install =
-            "--no-defaults --auth-root-authentication-method=normal --skip-test-db --skip-name-resolve";
+        let install = "--no-defaults --auth-root-authentication-method=normal --skip-test-db --skip-name-resolve";
         let installed = Command::new("mariadb-install-db")
             .args(install.split(' '))
             .arg(format!("--datadir={}", dir.path().join("data").display()))
@@ -81,8 +80,7 @@ impl Server {
     }
 
     fn with_tables(program: &str, options: &str, dir: TempDir) -> Server {
-        let command: Vec<String> =
-            [program].into_iter().chain(options.split(' ')).map(str::to_owned).collect();
+        let command: Vec<String> = [program].into_iter().chain(options.split(' ')).map(str::to_owned).collect();
         let port = free_port();
         let server = Server { process: Server::start(&command, &dir, port), port, command, dir };
         server.sql(TABLES);

@@ -114,11 +114,8 @@ impl Server {
     fn try_sql(&self, statements: &str) -> Result<String, String> {
         let mut psql = Command::new(programs().join("psql"));
         psql.args(["-XAtq", "-v", "ON_ERROR_STOP=1", "-U", "postgres", "-p", &self.port.to_string(), "-h"]);
-        let output = psql
-            .arg(self.dir.path().join("data"))
-            .args(["-c", statements])
-            .output()
-            .expect("the program runs");
+        let output =
+            psql.arg(self.dir.path().join("data")).args(["-c", statements]).output().expect("the program runs");
         match output.status.success() {
             true => Ok(String::from_utf8(output.stdout).expect("UTF-8").trim().to_owned()),
             false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),

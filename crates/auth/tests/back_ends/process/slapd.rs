@@ -30,8 +30,7 @@ access to * by * read
 /// Fills the directory with entries for clients, which belong below `ou=device,dc=emqx,dc=io`.
 pub fn fill(dir: &Path, more_configuration: &str, clients: &str) {
     std::fs::create_dir(dir.join("data")).expect("creates a directory");
-    std::fs::write(dir.join("slapd.conf"), format!("{more_configuration}{CONFIGURATION}"))
-        .expect("writes a file");
+    std::fs::write(dir.join("slapd.conf"), format!("{more_configuration}{CONFIGURATION}")).expect("writes a file");
     let tree = "dn: dc=emqx,dc=io\nobjectClass: organization\nobjectClass: dcObject\no: emqx\ndc: emqx\n\n\
                 dn: ou=device,dc=emqx,dc=io\nobjectClass: organizationalUnit\nou: device\n\n";
     std::fs::write(dir.join("clients.ldif"), format!("{tree}{clients}")).expect("writes a file");
@@ -43,6 +42,5 @@ pub fn fill(dir: &Path, more_configuration: &str, clients: &str) {
 
 pub fn server(dir: &Path, scheme: &str, port: u16) -> Process {
     let address = format!("{scheme}://127.0.0.1:{port}/");
-    Process::start("/usr/sbin/slapd", &["-d", "0", "-f", "slapd.conf", "-h", &address], dir, "slapd")
-        .listening(port)
+    Process::start("/usr/sbin/slapd", &["-d", "0", "-f", "slapd.conf", "-h", &address], dir, "slapd").listening(port)
 }

@@ -33,11 +33,7 @@ pub fn children(pid: u32) -> Vec<u32> {
 
 /// A process that has ended meanwhile is no error.
 pub fn signal(name: &str, pids: &[u32]) {
-    Command::new("kill")
-        .args(["-s", name])
-        .args(pids.iter().map(u32::to_string))
-        .output()
-        .expect("kill runs");
+    Command::new("kill").args(["-s", name]).args(pids.iter().map(u32::to_string)).output().expect("kill runs");
 }
 
 fn all_threads_are(pid: u32, states: &str) -> bool {

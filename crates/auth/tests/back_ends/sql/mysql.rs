@@ -5,22 +5,17 @@ use broker::access::Operation;
 use super::{check_acl, check_acl_of_4_4, check_kinds_of_faults, check_login};
 use crate::process::free_port;
 use crate::process::mysql::Server;
-use crate::requests::{
-    authorize, back_end, client, documented, is_expected, login, login_in_time, try_back_end,
-};
+use crate::requests::{authorize, back_end, client, documented, is_expected, login, login_in_time, try_back_end};
 
 const PLUGIN: &str = "emqx_auth_mysql";
 const AUTH: &str = "auth.mysql.auth_query = select password from mqtt_user where username = '%u' limit 1\n\
                     auth.mysql.password_hash = plain\n";
-const SUPER: &str =
-    "auth.mysql.super_query = select is_superuser from mqtt_user where username = '%u' limit 1\n";
+const SUPER: &str = "auth.mysql.super_query = select is_superuser from mqtt_user where username = '%u' limit 1\n";
 const ACL: &str = "auth.mysql.acl_query = select allow, ipaddr, username, clientid, access, topic from mqtt_acl \
                    where ipaddr = '%a' or username = '%u' or username = '$all' or clientid = '%c'\n";
 
 fn settings(port: u16) -> String {
-    format!(
-        "auth.mysql.server = localhost:{port}\nauth.mysql.username = broker\nauth.mysql.password = secret\n"
-    )
+    format!("auth.mysql.server = localhost:{port}\nauth.mysql.username = broker\nauth.mysql.password = secret\n")
 }
 
 #[tokio::test]
@@ -103,8 +98,7 @@ async fn check_answers(server: &Server) {
         ),
         ("set @a = 1", "plain", "", "unknown"),
     ] {
-        let lines =
-            format!("{}auth.mysql.pool = 1\nauth.mysql.password_hash = {hash}\n", settings(server.port));
+        let lines = format!("{}auth.mysql.pool = 1\nauth.mysql.password_hash = {hash}\n", settings(server.port));
         check_login(PLUGIN, lines, [auth, superuser], &known, expected).await;
     }
     server.sql("insert into mqtt.mqtt_acl (allow, username, access, topic) values (1, 'u', 4, 'a')");
@@ -163,8 +157,7 @@ async fn check_procedures_and_types(server: &Server) {
 async fn the_second_server_answers_while_the_first_hangs() {
     let [first, second] = [Server::mariadb(), Server::mariadb()];
     let servers = format!("auth.mysql.server = 127.0.0.1:{},127.0.0.1:{}\n", first.port, second.port);
-    let database =
-        back_end(PLUGIN, &format!("{}{AUTH}{servers}auth.mysql.query_timeout = 1h\n", settings(first.port)));
+    let database = back_end(PLUGIN, &format!("{}{AUTH}{servers}auth.mysql.query_timeout = 1h\n", settings(first.port)));
     assert_eq!(login(&*database, &client("u"), Some("p")).await, "in");
     first.process.signal("STOP");
     assert_eq!(login(&*database, &client("u"), Some("p")).await, "in");
@@ -202,16 +195,14 @@ async fn lost_and_hanging_servers_are_faults_until_they_answer_again() {
 }
 
 async fn check_faults(server: &mut Server) {
-    let lines =
-        format!("{}{AUTH}auth.mysql.pool = 3\nauth.mysql.query_timeout = 1m\n", settings(server.port));
+    let lines = format!("{}{AUTH}auth.mysql.pool = 3\nauth.mysql.query_timeout = 1m\n", settings(server.port));
     let database = back_end(PLUGIN, &lines);
     let u = client("u");
     let ask = || async { login(&*database, &u, Some("p")).await };
     for answer in futures_util::future::join_all((0..50).map(|_| ask())).await {
         assert_eq!(answer, "in");
     }
-    let kills = server
-        .sql("select concat('kill ', id, ';') from information_schema.processlist where user = 'broker'");
+    let kills = server.sql("select concat('kill ', id, ';') from information_schema.processlist where user = 'broker'");
     assert_eq!(kills.lines().count(), 3);
     server.sql(&kills);
     assert_eq!(ask().await, "in");
@@ -219,10 +210,7 @@ async fn check_faults(server: &mut Server) {
     let hasty = back_end(PLUGIN, &format!("{lines}auth.mysql.query_timeout = 500ms\n"));
     assert_eq!(login_in_time(&*hasty, &u, Some("p")).await, "in");
     server.process.signal("STOP");
-    assert_eq!(
-        login(&*hasty, &u, Some("p")).await,
-        format!("fault: localhost:{}: no answer in 0.5 s", server.port)
-    );
+    assert_eq!(login(&*hasty, &u, Some("p")).await, format!("fault: localhost:{}: no answer in 0.5 s", server.port));
     server.process.signal("CONT");
     assert_eq!(login_in_time(&*hasty, &u, Some("p")).await, "in");
 
@@ -286,27 +274,21 @@ async fn tls_and_accounts_are_used() {
 async fn login_methods_of_mysql_work_with_and_without_tls() {
     let Some(server) = Server::mysql() else { return };
     let check = async |lines: &str, expected: &str| {
-        let lines = format!(
-            "{AUTH}auth.mysql.server = localhost:{}\nauth.mysql.username = broker\n{lines}",
-            server.port
-        );
+        let lines =
+            format!("{AUTH}auth.mysql.server = localhost:{}\nauth.mysql.username = broker\n{lines}", server.port);
         let answer = login(&*back_end(PLUGIN, &lines), &client("u"), Some("p")).await;
         assert!(is_expected(&answer, expected) && !answer.contains("pw-x"), "{lines}: {answer}");
     };
     // MySQL 9 has no mysql_native_password.
-    let methods =
-        server.sql("select plugin_name from information_schema.plugins where plugin_type = 'authentication'");
+    let methods = server.sql("select plugin_name from information_schema.plugins where plugin_type = 'authentication'");
     assert!(methods.contains("caching_sha2_password"), "{methods}");
     for method in methods.lines() {
         for password in ["secret", "longer-than-the-20-bytes-of-the-nonce-ü", ""] {
             server.sql(&format!("alter user broker identified with {method} by '{password}'"));
             for tls in ["off", "on"] {
                 let base = format!("# {method}\nauth.mysql.ssl = {tls}\n");
-                let line = if password.is_empty() {
-                    String::new()
-                } else {
-                    format!("auth.mysql.password = {password}\n")
-                };
+                let line =
+                    if password.is_empty() { String::new() } else { format!("auth.mysql.password = {password}\n") };
                 // This empties the cache of caching_sha2_password. The first round fills it for the second.
                 server.sql("flush privileges");
                 for _ in 0..2 {

@@ -5,15 +5,12 @@ use broker::access::Operation;
 use super::{check_acl, check_acl_of_4_4, check_kinds_of_faults, check_login};
 use crate::process::postgresql::Server;
 use crate::process::{free_port, wait_for};
-use crate::requests::{
-    authorize, back_end, client, documented, eventually, is_expected, login, try_back_end,
-};
+use crate::requests::{authorize, back_end, client, documented, eventually, is_expected, login, try_back_end};
 
 const PLUGIN: &str = "emqx_auth_pgsql";
 const AUTH: &str = "auth.pgsql.auth_query = select password from mqtt_user where username = '%u' limit 1\n\
                     auth.pgsql.password_hash = plain\n";
-const SUPER: &str =
-    "auth.pgsql.super_query = select is_superuser from mqtt_user where username = '%u' limit 1\n";
+const SUPER: &str = "auth.pgsql.super_query = select is_superuser from mqtt_user where username = '%u' limit 1\n";
 const ACL: &str = "auth.pgsql.acl_query = select allow, ipaddr, username, clientid, access, topic from mqtt_acl \
                    where ipaddr = '%a' or username = '%u' or username = '$all' or clientid = '%c'\n";
 
@@ -91,14 +88,12 @@ async fn answers_of_postgresql_decide() {
         ("select repeat('p', 9) from generate_series(1, 1000000)", "plain", "", "more than 10000 rows"),
         ("", "plain", "", "unknown"),
     ] {
-        let lines =
-            format!("{}auth.pgsql.pool = 1\nauth.pgsql.password_hash = {hash}\n", settings(server.port));
+        let lines = format!("{}auth.pgsql.pool = 1\nauth.pgsql.password_hash = {hash}\n", settings(server.port));
         check_login(PLUGIN, lines, [auth, superuser], &known, expected).await;
     }
     // A client id that is no number must not hide the rows of the user.
     let query = "select 0, null, name, null, 3, 'a' from odd where number = '%c' or name = '%u'";
-    let numeric =
-        back_end(PLUGIN, &format!("{}{AUTH}auth.pgsql.acl_query = {query}\n", settings(server.port)));
+    let numeric = back_end(PLUGIN, &format!("{}{AUTH}auth.pgsql.acl_query = {query}\n", settings(server.port)));
     assert_eq!(authorize(&*numeric, &known, Operation::PUBLISH, "a").await, "deny");
     server.sql("insert into mqtt_acl (allow, username, access, topic) values (1, 'u', 4, 'a')");
     let fault = authorize(&*shipped, &client("u"), Operation::PUBLISH, "a").await;
@@ -140,8 +135,7 @@ async fn lost_and_silent_servers_are_faults_until_they_answer_again() {
         ),
     );
     let sleeper = client("slow");
-    let hangs =
-        async || server.sql("select count(*) from pg_stat_activity where wait_event = 'PgSleep'") == "1";
+    let hangs = async || server.sql("select count(*) from pg_stat_activity where wait_event = 'PgSleep'") == "1";
     tokio::select! {
         answer = login(&*slow, &sleeper, Some("p")) => panic!("{answer}"),
         () = eventually("the hanging query", hangs) => {}
@@ -174,9 +168,7 @@ async fn tls_and_accounts_are_used() {
     };
     let verified = |ssl: &str, key: &str, authority: &str| {
         let path = server.path(authority);
-        format!(
-            "auth.pgsql.ssl = {ssl}\nauth.pgsql.ssl.verify = true\nauth.pgsql.{key}.cacertfile = {path}\n"
-        )
+        format!("auth.pgsql.ssl = {ssl}\nauth.pgsql.ssl.verify = true\nauth.pgsql.{key}.cacertfile = {path}\n")
     };
     for (lines, expected) in [
         (verified("on", "ssl", "ca.pem"), "in"),
@@ -199,10 +191,8 @@ async fn tls_and_accounts_are_used() {
 
     // The server wants TLS, and a certificate of the client.
     let rules = "hostssl all all 127.0.0.1/32 scram-sha-256 clientcert=verify-ca\n";
-    std::fs::write(server.dir.path().join("data/pg_hba.conf"), format!("local all all trust\n{rules}"))
-        .unwrap();
-    std::fs::write(server.dir.path().join("data/postgresql.auto.conf"), "ssl_ca_file = '../ca.pem'\n")
-        .unwrap();
+    std::fs::write(server.dir.path().join("data/pg_hba.conf"), format!("local all all trust\n{rules}")).unwrap();
+    std::fs::write(server.dir.path().join("data/postgresql.auto.conf"), "ssl_ca_file = '../ca.pem'\n").unwrap();
     server.stop("fast");
     server.start();
     let (certificate, key) = (server.path("server.pem"), server.path("key.pem"));
@@ -228,9 +218,8 @@ async fn pgbouncer_may_be_between() {
     let _proxy = server.pgbouncer(port);
     let database = back_end(PLUGIN, &format!("{}{AUTH}{SUPER}{ACL}", settings(port)));
     let (u, root) = (client("u"), client("root"));
-    let many: Vec<_> = (0..100)
-        .map(|number| login(&*database, if number % 2 == 0 { &u } else { &root }, Some("p")))
-        .collect();
+    let many: Vec<_> =
+        (0..100).map(|number| login(&*database, if number % 2 == 0 { &u } else { &root }, Some("p"))).collect();
     for (number, answer) in futures_util::future::join_all(many).await.into_iter().enumerate() {
         assert_eq!(answer, if number % 2 == 0 { "in" } else { "superuser" });
     }
@@ -321,7 +310,9 @@ async fn columns_may_have_any_type_and_accounts_any_kind_of_password() {
 async fn the_second_server_answers_while_the_first_is_in_trouble() {
     let [first, second] = [Server::new(), Server::new()];
     let function = "create function hash(code text) returns text language plpgsql as";
-    first.sql(&format!("{function} $$ begin if code = 'hang' then perform pg_sleep(3600); end if; raise using errcode = code; end $$"));
+    first.sql(&format!(
+        "{function} $$ begin if code = 'hang' then perform pg_sleep(3600); end if; raise using errcode = code; end $$"
+    ));
     second.sql(&format!("{function} $$ begin return 'p'; end $$"));
     let lines = settings(first.port) + AUTH;
     let faults = [

@@ -127,20 +127,12 @@ async fn a_compressed_answer_counts_and_an_unreadable_one_admits_nobody() {
         location = /br {{ gzip off; add_header Content-Encoding br; return 200 unreadable; }}"#
     );
     let _nginx = nginx::start(dir.path(), port, &server);
-    let headers =
-        ["auth", "super", "acl"].map(|it| format!("\nauth.http.{it}_req.headers.accept_encoding = gzip"));
+    let headers = ["auth", "super", "acl"].map(|it| format!("\nauth.http.{it}_req.headers.accept_encoding = gzip"));
     let open_with = |login, others| {
-        open(
-            dir.path(),
-            &(conf(&format!("http://127.0.0.1:{port}/"), login, others, others) + &headers.concat()),
-        )
+        open(dir.path(), &(conf(&format!("http://127.0.0.1:{port}/"), login, others, others) + &headers.concat()))
     };
     for (path, expected, verdict) in [
-        (
-            "yes",
-            Some(LoginAnswer::Allow(Grant { is_superuser: true, ..Grant::default() })),
-            Some(Some(Verdict::Allow)),
-        ),
+        ("yes", Some(LoginAnswer::Allow(Grant { is_superuser: true, ..Grant::default() })), Some(Some(Verdict::Allow))),
         ("no", Some(LoginAnswer::Deny(Denial::NotAuthorized)), Some(Some(Verdict::Deny))),
         ("br", None, None),
     ] {
@@ -183,9 +175,8 @@ async fn certificates_are_checked_if_the_settings_say_so() {
              location / {{ return 200; }} location /no {{ return 403; }}"
         );
         let _nginx = nginx::start(path, port, &server);
-        let verify = |authority: &str| {
-            format!("auth.http.ssl.verify = true\nauth.http.ssl.cacertfile = {authority}.pem\n")
-        };
+        let verify =
+            |authority: &str| format!("auth.http.ssl.verify = true\nauth.http.ssl.cacertfile = {authority}.pem\n");
         let named = |name: &str| format!("auth.http.ssl.server_name_indication = {name}\n");
         let cases = [
             ("localhost", String::new(), None),
@@ -204,10 +195,7 @@ async fn certificates_are_checked_if_the_settings_say_so() {
                 None => assert_eq!(answer, allowed(), "{certificate} {host} {tls}"),
                 Some(word) => {
                     let why = answer.unwrap_err().reason().to_owned();
-                    assert!(
-                        why.contains(word) && why.contains("TLS failed"),
-                        "{certificate} {host} {tls}: {why}"
-                    );
+                    assert!(why.contains(word) && why.contains("TLS failed"), "{certificate} {host} {tls}: {why}");
                 }
             }
         }
@@ -288,11 +276,7 @@ async fn requests_look_as_in_4_4() {
 
     let back_end = open(dir.path(), &(lines + get));
     assert_eq!(back_end.login(&client(Some(odd)), Some(b"1")).await, allowed());
-    assert!(
-        last().starts_with("GET /login?key=1?u=a%22b%5C+c%2C%2B%26%3D%25u%2A%C3%BC&c=pump+7&P=1&"),
-        "{}",
-        last()
-    );
+    assert!(last().starts_with("GET /login?key=1?u=a%22b%5C+c%2C%2B%26%3D%25u%2A%C3%BC&c=pump+7&P=1&"), "{}", last());
     assert!(!last().contains("content-type") && body().is_empty(), "{}", last());
 
     let url = format!("http://127.0.0.1:{port}");
@@ -378,9 +362,7 @@ async fn a_slow_service_answers_one_after_the_other() {
         let url = format!("http://127.0.0.1:{}/", service.port);
         open(
             dir.path(),
-            &format!(
-                "auth.http.auth_req.url = {url}\nauth.http.timeout = {limit}\nauth.http.pool_size = 1\n"
-            ),
+            &format!("auth.http.auth_req.url = {url}\nauth.http.timeout = {limit}\nauth.http.pool_size = 1\n"),
         )
     };
     // The time limit does not run while a login waits for the connection. The first one keeps that, as it is not polled again.
@@ -432,24 +414,15 @@ fn settings_without_a_sense_stop_the_start_and_are_named() {
     let dir = tempfile::tempdir().unwrap();
     let url = "auth.http.auth_req.url = http://h/\n";
     for (line, cause) in [
-        (
-            "auth.http.auth_req.url = h/auth",
-            "auth.http.auth_req.url invalid, must begin with http:// or https://",
-        ),
+        ("auth.http.auth_req.url = h/auth", "auth.http.auth_req.url invalid, must begin with http:// or https://"),
         ("auth.http.auth_req.url = http://", "auth.http.auth_req.url"),
         ("auth.http.auth_req.params = a", "auth.http.auth_req.params invalid, must be a list of NAME=VALUE"),
-        (
-            "auth.http.auth_req.headers.content_type = text/plain",
-            "must be application/x-www-form-urlencoded or",
-        ),
+        ("auth.http.auth_req.headers.content_type = text/plain", "must be application/x-www-form-urlencoded or"),
         (
             "auth.http.auth_req.headers.content_length = 5",
             "auth.http.auth_req.headers.content_length invalid, is set by the node",
         ),
-        (
-            "auth.http.auth_req.headers.x = a\tb\u{1}",
-            "auth.http.auth_req.url: header x: failed to parse header value",
-        ),
+        ("auth.http.auth_req.headers.x = a\tb\u{1}", "auth.http.auth_req.url: header x: failed to parse header value"),
         ("auth.http.pool_size = 0", "auth.http.pool_size invalid, must be at least 1"),
         ("auth.http.timeout = 0", "auth.http.timeout invalid, must be more than 0"),
     ] {
@@ -462,8 +435,8 @@ fn settings_without_a_sense_stop_the_start_and_are_named() {
 #[tokio::test]
 async fn the_example_of_the_manual_works() {
     let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
-    let [program, lines] = ["python", "conf"]
-        .map(|language| example("Back end HTTP", language).replace("8099", &port.to_string()));
+    let [program, lines] =
+        ["python", "conf"].map(|language| example("Back end HTTP", language).replace("8099", &port.to_string()));
     std::fs::write(dir.path().join("service.py"), program).unwrap();
     let _service = Process::start("python3", &["service.py"], dir.path(), "service").listening(port);
     let back_end = open(dir.path(), &lines);
@@ -483,9 +456,7 @@ async fn the_status_decides_at_any_length() {
         match kind {
             "yes" => Reaction::Answer("200 OK", filler),
             "no" => Reaction::Answer("403 Forbidden", filler),
-            "headers" => {
-                Reaction::Answer(format!("403 Forbidden{}", "\r\nx: y".repeat(filler.len())).leak(), filler)
-            }
+            "headers" => Reaction::Answer(format!("403 Forbidden{}", "\r\nx: y".repeat(filler.len())).leak(), filler),
             "broken" => Reaction::Answer("403 Forbidden\r\ntransfer-encoding: chunked", filler),
             _ => Reaction::Answer("200 OK", format!(r#"{{"more":"{filler}","mountpoint":"m/"}}"#)),
         }
@@ -508,19 +479,13 @@ async fn the_status_decides_at_any_length() {
         let url = format!("http://127.0.0.1:{}/{path}", service.port);
         let back_end = open(
             dir.path(),
-            &format!(
-                "auth.http.auth_req.url = {url}\nauth.http.acl_req.url = {url}\nauth.http.timeout = 1m\n"
-            ),
+            &format!("auth.http.auth_req.url = {url}\nauth.http.acl_req.url = {url}\nauth.http.timeout = 1m\n"),
         );
         for _ in 0..2 {
             let answer = login(&*back_end).await;
             assert!(!matches!(answer, Err(Fault::NoAnswer(_))), "{path}: {answer:?}");
             assert_eq!(answer.ok(), expected, "{path}");
         }
-        assert_eq!(
-            back_end.authorize(&client(None), Operation::PUBLISH, "a").await,
-            Ok(Some(verdict)),
-            "{path}"
-        );
+        assert_eq!(back_end.authorize(&client(None), Operation::PUBLISH, "a").await, Ok(Some(verdict)), "{path}");
     }
 }

@@ -111,8 +111,7 @@ async fn tokens_of_py_jwt_are_accepted_and_changed_ones_refused() {
     let service = Service::start(move |_, _| Reaction::Answer("200 OK", set.clone())).await;
     let dir = tempfile::tempdir().unwrap();
     let secret = "a shared secret of more than sixty-four bytes, so that it is long enough";
-    let lines =
-        format!("auth.jwt.jwks = http://127.0.0.1:{}/keys\nauth.jwt.secret = {secret}\n", service.port);
+    let lines = format!("auth.jwt.jwks = http://127.0.0.1:{}/keys\nauth.jwt.secret = {secret}\n", service.port);
     let back_end = open(dir.path(), &lines);
     let tokens = made["tokens"].as_object().unwrap();
     assert_eq!(tokens.len(), 12);
@@ -138,8 +137,7 @@ async fn a_key_serves_its_own_algorithms_only() {
     openssl(path, "ecparam -name secp521r1 -genkey -noout -out ec.key");
     openssl(path, "ec -in ec.key -pubout -out ec.pem");
     let claims = json!({"exp": now() + 60.0});
-    let rsa =
-        ["RS256", "RS384", "RS512"].map(|name| sign(path, &json!({"alg": name}), &claims, "-sign rsa.key"));
+    let rsa = ["RS256", "RS384", "RS512"].map(|name| sign(path, &json!({"alg": name}), &claims, "-sign rsa.key"));
     let ec = sign(path, &json!({"alg": "ES512"}), &claims, "-sign ec.key");
     for file in ["rsa.pem", "pkcs1.pem", "certificate.pem", "rsa.key"] {
         // The shipped secret does not count beside a public key.
@@ -151,8 +149,7 @@ async fn a_key_serves_its_own_algorithms_only() {
         let shipped = sign(path, &json!({"alg": "HS256"}), &claims, "-hmac emqxsecret");
         assert_eq!(login(&*back_end, &shipped).await, REFUSED);
         // The public key is no secret: a token that is signed with its text is forged.
-        let key: String =
-            std::fs::read(path.join(file)).unwrap().iter().map(|byte| format!("{byte:02x}")).collect();
+        let key: String = std::fs::read(path.join(file)).unwrap().iter().map(|byte| format!("{byte:02x}")).collect();
         let forged = format!("-mac HMAC -macopt hexkey:{key}");
         assert_eq!(login(&*back_end, &sign(path, &json!({"alg": "HS256"}), &claims, &forged)).await, REFUSED);
         let none = unsigned(&json!({"alg": "none"}), &claims) + ".";
@@ -207,10 +204,7 @@ async fn claims_decide_as_in_4_4() {
         assert_eq!(login(&*back_end, text).await, LoginAnswer::Unknown, "{text} is no token");
     }
     assert_eq!(back_end.login(&client(None), None).await, Ok(LoginAnswer::Unknown));
-    assert_eq!(
-        login(&*open(dir.path(), ""), &with_secret(dir.path(), &json!({}))).await,
-        LoginAnswer::Unknown
-    );
+    assert_eq!(login(&*open(dir.path(), ""), &with_secret(dir.path(), &json!({}))).await, LoginAnswer::Unknown);
     assert!(!back_end.has_acl());
 }
 
@@ -219,8 +213,7 @@ fn allowed_topics(answer: &LoginAnswer) -> String {
     let LoginAnswer::Allow(Grant { acl: Some(rights), .. }) = answer else { panic!("{answer:?}") };
     let client = ClientProfile::new("me".into(), None, ([127, 0, 0, 1], 1).into());
     let allowed = |operation| {
-        let is_allowed =
-            |topic: &&str| rights.verdict(&client.as_subject(), operation, topic, now()) == Verdict::Allow;
+        let is_allowed = |topic: &&str| rights.verdict(&client.as_subject(), operation, topic, now()) == Verdict::Allow;
         ["a", "b", "c", "me/x"].into_iter().filter(is_allowed).collect::<Vec<_>>().join(" ")
     };
     format!("{} | {}", allowed(Operation::PUBLISH), allowed(Operation::SUBSCRIBE)).trim().to_owned()
@@ -257,7 +250,8 @@ async fn rights_in_a_claim_are_lists_or_rules() {
 #[tokio::test]
 async fn claims_of_the_settings_must_be_there() {
     let dir = tempfile::tempdir().unwrap();
-    let wanted = "auth.jwt.verify_claims.sub = %u\nauth.jwt.verify_claims.id = %c\nauth.jwt.verify_claims.of = it's us\n";
+    let wanted =
+        "auth.jwt.verify_claims.sub = %u\nauth.jwt.verify_claims.id = %c\nauth.jwt.verify_claims.of = it's us\n";
     let on = open(dir.path(), &format!("auth.jwt.secret = s3cret\nauth.jwt.verify_claims = on\n{wanted}"));
     let off = open(dir.path(), &format!("auth.jwt.secret = s3cret\n{wanted}"));
     for (claims, expected) in [
@@ -303,14 +297,9 @@ async fn an_unknown_key_causes_a_fetch_every_few_seconds() {
     let service = key_source(&stage).await;
     let dir = tempfile::tempdir().unwrap();
     let lines = format!("auth.jwt.jwks = http://joe:hidden@127.0.0.1:{}/keys?hidden\n", service.port);
-    let [p256, p384] =
-        ["ES256", "ES384"].map(|algorithm| made()["tokens"][algorithm].as_str().unwrap().to_owned());
-    let why = open(dir.path(), &lines)
-        .login(&client(None), Some(p256.as_bytes()))
-        .await
-        .unwrap_err()
-        .reason()
-        .to_owned();
+    let [p256, p384] = ["ES256", "ES384"].map(|algorithm| made()["tokens"][algorithm].as_str().unwrap().to_owned());
+    let why =
+        open(dir.path(), &lines).login(&client(None), Some(p256.as_bytes())).await.unwrap_err().reason().to_owned();
     assert!(why.contains("/keys cannot be fetched: the answer is 500") && !why.contains("hidden"), "{why}");
     let shipped = open(dir.path(), &format!("{lines}auth.jwt.secret = emqxsecret\n"));
     let token = sign(dir.path(), &json!({"alg": "HS256"}), &json!({}), "-hmac emqxsecret");
@@ -343,8 +332,7 @@ async fn a_key_set_is_renewed_and_stays_while_its_source_is_away() {
         service.port
     );
     let back_end = open(dir.path(), &lines);
-    let [p256, p384] =
-        ["ES256", "ES384"].map(|algorithm| made()["tokens"][algorithm].as_str().unwrap().to_owned());
+    let [p256, p384] = ["ES256", "ES384"].map(|algorithm| made()["tokens"][algorithm].as_str().unwrap().to_owned());
     assert_eq!(login(&*back_end, &p256).await, allowed());
     stage.store(2, Ordering::Relaxed);
     until(&*back_end, &p256, LoginAnswer::Unknown).await;
@@ -380,8 +368,7 @@ async fn the_example_of_the_manual_works() {
     let back_end = open(dir.path(), &example(heading, "conf"));
     let answer = back_end.login(&client(Some("pump-7")), Some(token.trim().as_bytes())).await;
     let Ok(LoginAnswer::Allow(Grant { acl: Some(rights), .. })) = answer else { panic!("{answer:?}") };
-    let may =
-        |operation, topic| rights.verdict(&client(Some("pump-7")).as_subject(), operation, topic, now());
+    let may = |operation, topic| rights.verdict(&client(Some("pump-7")).as_subject(), operation, topic, now());
     assert_eq!(may(Operation::PUBLISH, "plant/pump-7/state"), Verdict::Allow);
     assert_eq!(may(Operation::PUBLISH, "plant/alarm"), Verdict::Deny);
     assert_eq!(may(Operation::SUBSCRIBE, "plant/alarm"), Verdict::Allow);
@@ -401,14 +388,10 @@ async fn tokens_may_have_padding_and_several_audiences() {
         (json!({"sub": ["joe"], "aud": "mqtt"}), REFUSED),
     ] {
         for encoding in [BASE64_URL_SAFE_NO_PAD, BASE64_URL_SAFE, BASE64_STANDARD] {
-            let message =
-                [r#"{"alg": "HS256"}"#, &claims.to_string()].map(|part| encoding.encode(part)).join(".");
+            let message = [r#"{"alg": "HS256"}"#, &claims.to_string()].map(|part| encoding.encode(part)).join(".");
             std::fs::write(dir.path().join("message"), &message).unwrap();
             openssl(dir.path(), "dgst -sha256 -hmac s3cret -binary -out signature message");
-            let token = format!(
-                "{message}.{}",
-                encoding.encode(std::fs::read(dir.path().join("signature")).unwrap())
-            );
+            let token = format!("{message}.{}", encoding.encode(std::fs::read(dir.path().join("signature")).unwrap()));
             assert_eq!(login(&*back_end, &token).await, expected, "{token}");
         }
     }
@@ -472,12 +455,9 @@ async fn keys_of_all_kinds_serve_the_purposes_that_they_name() {
 #[tokio::test]
 async fn a_handshake_may_take_the_whole_time_limit_of_the_key_set() {
     let (dir, silent) = (tempfile::tempdir().unwrap(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
-    let lines =
-        format!("auth.jwt.jwks = https://{}/\nauth.jwt.jwks.timeout = 2s\n", silent.local_addr().unwrap());
+    let lines = format!("auth.jwt.jwks = https://{}/\nauth.jwt.jwks.timeout = 2s\n", silent.local_addr().unwrap());
     let (back_end, began) = (open(dir.path(), &lines), Instant::now());
-    let answer =
-        within(10, back_end.login(&client(None), made()["tokens"]["ES256"].as_str().map(str::as_bytes)))
-            .await;
+    let answer = within(10, back_end.login(&client(None), made()["tokens"]["ES256"].as_str().map(str::as_bytes))).await;
     assert!(answer.unwrap_err().reason().contains("no answer in time"));
     assert!(began.elapsed() >= Duration::from_secs(2), "{:?}", began.elapsed());
 }

@@ -58,8 +58,7 @@ fn acknowledged_messages_of_one_topic_keep_their_order() {
 #[test]
 fn the_sink_gets_each_acknowledged_message_in_the_order_of_its_client_and_with_an_id_of_its_own() {
     let verdict = |rows: &[(usize, u128)]| {
-        let (mut checker, message) =
-            (Checker::default().with_sink(), |number| Message { publisher: QOS_2, number });
+        let (mut checker, message) = (Checker::default().with_sink(), |number| Message { publisher: QOS_2, number });
         (0..3).for_each(|number| checker.record("p", Event::Published(message(number))));
         (0..2).for_each(|number| checker.record("p", Event::Acknowledged(message(number))));
         for &(number, record_id) in rows {
@@ -96,9 +95,7 @@ fn a_delivery_needs_a_filter_a_publisher_and_the_right_qos() {
 /// The events of the changing subscriber before a message is published, before it is acknowledged, and afterwards.
 fn around_a_message([before, during, after]: [&[Event]; 3]) -> Checker {
     let (mut checker, message) = (Checker::default(), Message { publisher: QOS_2, number: 0 });
-    for event in
-        [before, &[Event::Published(message)], during, &[Event::Acknowledged(message)], after].concat()
-    {
+    for event in [before, &[Event::Published(message)], during, &[Event::Acknowledged(message)], after].concat() {
         checker.record(SUBSCRIBERS[CHANGING].login.client_id, event);
     }
     checker
@@ -120,8 +117,7 @@ fn a_message_is_owed_if_the_subscription_is_in_force_until_its_acknowledgement()
 #[test]
 fn a_message_must_not_come_if_the_subscription_has_ended_until_its_acknowledgement() {
     use Event::{Changing, Subscribed, Unsubscribed};
-    let got =
-        Event::Delivered { subscriber: CHANGING, message: Message { publisher: QOS_2, number: 0 }, qos: 2 };
+    let got = Event::Delivered { subscriber: CHANGING, message: Message { publisher: QOS_2, number: 0 }, qos: 2 };
     let rules = |events: [&[Event]; 3]| broken(&around_a_message(events));
     assert_eq!(rules([&[Unsubscribed], &[], &[Changing, Subscribed, got]]), [Rule::NoMatchingFilter]);
     assert_eq!(rules([&[Unsubscribed], &[Changing], &[got]]), []);

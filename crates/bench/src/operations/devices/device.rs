@@ -59,8 +59,7 @@ impl Stamp {
     }
 
     pub fn decode(payload: &[u8]) -> Option<Stamp> {
-        let [receiver, number, sent_at] =
-            payload.as_chunks::<8>().0.first_chunk::<3>()?.map(u64::from_le_bytes);
+        let [receiver, number, sent_at] = payload.as_chunks::<8>().0.first_chunk::<3>()?.map(u64::from_le_bytes);
         Some(Stamp { receiver: receiver as usize, number: number as usize, sent_at })
             .filter(|it| it.encode() == payload)
     }

@@ -53,8 +53,7 @@ impl MemberList {
         {
             self.dials.pop_first();
             let turn = index + self.devices[index].counts.failed_connects as usize;
-            self.by_connection
-                .insert(connections.dial(self.addresses.start + turn % self.addresses.len())?, index);
+            self.by_connection.insert(connections.dial(self.addresses.start + turn % self.addresses.len())?, index);
         }
         Ok(())
     }
@@ -68,8 +67,7 @@ impl MemberList {
         let publisher = self.publisher_of(receiver);
         self.check_answer(connections, publisher);
         let Some(id) = self.devices[publisher].outlet() else { return false };
-        let stamp =
-            Stamp { receiver, number: self.devices[receiver].ledger.add(), sent_at: connections.now() };
+        let stamp = Stamp { receiver, number: self.devices[receiver].ledger.add(), sent_at: connections.now() };
         let topic = self.devices[receiver].name.clone();
         self.devices[publisher].publish(connections.version(), &topic, stamp, connections.out(id));
         true
@@ -80,8 +78,7 @@ impl MemberList {
         if let Some(id) = self.devices[self.publisher_of(receiver)].outlet()
             && !device.is_reachable
         {
-            PublishTemplate::new(connections.version(), &device.name, 0, false, PROBE)
-                .write(connections.out(id), 0);
+            PublishTemplate::new(connections.version(), &device.name, 0, false, PROBE).write(connections.out(id), 0);
         }
     }
 
@@ -96,9 +93,7 @@ impl MemberList {
     pub fn check_answer(&mut self, connections: &mut Connections, index: usize) {
         let device = &self.devices[index];
         if let State::Online(id) | State::Greeting(id) = device.state
-            && device
-                .waits_since
-                .is_some_and(|since| Duration::from_nanos(connections.now() - since) > ANSWER_LIMIT)
+            && device.waits_since.is_some_and(|since| Duration::from_nanos(connections.now() - since) > ANSWER_LIMIT)
         {
             eprintln!("{} got no answer for {ANSWER_LIMIT:?}", device.name);
             self.hang_up(connections, id);
@@ -146,9 +141,7 @@ impl Callbacks for MemberList {
                 device.resume(connections.version(), connections.out(id));
             }
             Packet::SubAck { reasons: [1], .. } => device.has_session = true,
-            Packet::ConnAck { .. } | Packet::SubAck { .. } | Packet::Disconnect { .. } => {
-                self.hang_up(connections, id)
-            }
+            Packet::ConnAck { .. } | Packet::SubAck { .. } | Packet::Disconnect { .. } => self.hang_up(connections, id),
             Packet::Ack { id: packet_id, reason, .. } => {
                 let position = device.unacknowledged.iter().position(|sent| sent.packet_id == packet_id);
                 match position.and_then(|at| device.unacknowledged.remove(at)) {

@@ -4,8 +4,8 @@ use mqtt::{Now, Reason};
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5};
 use crate::drops::DropReason;
-use crate::group_backlog::BYTES_MAX;
-use crate::routes::Change;
+use crate::routing::group_backlog::BYTES_MAX;
+use crate::routing::routes::Change;
 
 const PATIENT: ConnectOptions<'static> = ConnectOptions { keep_alive: 0, ..PERSISTENT };
 
@@ -37,9 +37,7 @@ fn waits(harness: &mut Harness, p: Conn, topic: &str, payload: &str) -> bool {
 #[test]
 fn no_message_waits_for_a_client_that_has_connected_elsewhere() {
     for at in [1, 2] {
-        for how in
-            ["subscribes again", "subscribes and goes", "starts clean", "starts clean and goes", "ends"]
-        {
+        for how in ["subscribes again", "subscribes and goes", "starts clean", "starts clean and goes", "ends"] {
             let (mut harness, p) = silent(&["t"]);
             assert!(waits(&mut harness, p, "t", "x"));
             let new = match how {
@@ -176,8 +174,5 @@ fn a_full_backlog_drops_the_oldest_messages_of_its_busiest_group_and_reports_the
     m.driver.interest.apply(&Change::Forget { destination });
     m.shard.handle_peer_left(destination, Now(harness.now), &mut m.driver);
     harness.wait(100);
-    assert_eq!(
-        harness.machines[2].driver.dropped,
-        [4, 1].map(|count| (destination, DropReason::NodeGone, count))
-    );
+    assert_eq!(harness.machines[2].driver.dropped, [4, 1].map(|count| (destination, DropReason::NodeGone, count)));
 }

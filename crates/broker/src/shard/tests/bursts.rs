@@ -4,7 +4,7 @@ use mqtt::{Now, Properties, Reason, Version};
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5, q};
 use crate::PacketInput;
-use crate::groups::Rng;
+use crate::routing::groups::Rng;
 
 const V3: ConnectOptions<'static> = ConnectOptions { version: Version::V311, ..V5 };
 
@@ -12,10 +12,9 @@ const V3: ConnectOptions<'static> = ConnectOptions { version: Version::V311, ..V
 fn subscribers_of_all_kinds() -> (Harness, Vec<Conn>) {
     let mut harness = Harness::new(2, 2);
     let mut clients = Vec::new();
-    for (n, options) in
-        [V3, V5, V5, V3, V3, V5, ConnectOptions { packet_max: 40, ..V5 }, PERSISTENT, PERSISTENT]
-            .into_iter()
-            .enumerate()
+    for (n, options) in [V3, V5, V5, V3, V3, V5, ConnectOptions { packet_max: 40, ..V5 }, PERSISTENT, PERSISTENT]
+        .into_iter()
+        .enumerate()
     {
         harness.zone.mountpoint = (n == 2).then(|| "m/".to_owned());
         // The last one is absent, and the harness compares its whole queue with the session log after each step.
@@ -54,8 +53,7 @@ fn some_packets(rng: &mut Rng, version: Version) -> Vec<u8> {
         let length = [0, 5, 30, 130, 130, 900, 900, 1_500, 1_500][rng.next() as usize % 9];
         let (packet_id, payload) = (if qos > 0 { 100 + u16::from(n) } else { 0 }, vec![n; length]);
         let properties = Properties::NONE;
-        let publish =
-            Publish { dup: false, qos: q(qos), retain, topic, packet_id, properties, payload: &payload };
+        let publish = Publish { dup: false, qos: q(qos), retain, topic, packet_id, properties, payload: &payload };
         Packet::Publish(publish).encode(version, &mut bytes);
     }
     bytes
@@ -140,15 +138,8 @@ fn a_topic_that_is_too_long_with_its_mountpoint_reaches_no_subscriber() {
     let (topic, payload, mut bytes) = ("t".repeat(5_000), b"payload", Vec::new());
     for _ in 0..3 {
         let properties = Properties::NONE;
-        let publish = Publish {
-            dup: false,
-            qos: q(0),
-            retain: false,
-            topic: &topic,
-            packet_id: 0,
-            properties,
-            payload,
-        };
+        let publish =
+            Publish { dup: false, qos: q(0), retain: false, topic: &topic, packet_id: 0, properties, payload };
         Packet::Publish(publish).encode(Version::V311, &mut bytes);
     }
     for together in [false, true] {

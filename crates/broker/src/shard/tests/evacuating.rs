@@ -5,8 +5,8 @@ use std::sync::Arc;
 use mqtt::{Now, Reason, Version};
 
 use super::harness::*;
-use crate::registry::AbsenceReason;
-use crate::routes::Destination;
+use crate::routing::routes::Destination;
+use crate::sessions::handoff::registry::AbsenceReason;
 use crate::{EvictionOptions, SessionMoveCounts, Settings, StoredSessions};
 
 const NOTHING: [&str; 0] = [];
@@ -15,8 +15,7 @@ const NOTHING: [&str; 0] = [];
 fn cluster() -> (Harness, Conn) {
     let mut harness = Harness::new(3, 1);
     harness.zone.exclusive_subscription = true;
-    let settings =
-        Settings { zones: [(String::new(), Arc::new(harness.zone.clone()))].into(), ..Settings::default() };
+    let settings = Settings { zones: [(String::new(), Arc::new(harness.zone.clone()))].into(), ..Settings::default() };
     harness.machines.iter_mut().for_each(|m| m.shard.set_settings(settings.clone()));
     let other = harness.connect(2, "other", ConnectOptions { keep_alive: 0, ..V5 });
     harness.got(other);
@@ -47,8 +46,7 @@ fn outcome(harness: &mut Harness) -> (u64, u64) {
         harness.settle();
         harness.wait(100);
         let m = &mut harness.machines[0];
-        let Some(SessionMoveCounts { moved, failed }) =
-            m.shard.continue_push(10, Now(harness.now), &mut m.driver)
+        let Some(SessionMoveCounts { moved, failed }) = m.shard.continue_push(10, Now(harness.now), &mut m.driver)
         else {
             return sum;
         };

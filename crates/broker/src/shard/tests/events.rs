@@ -28,8 +28,7 @@ fn is_burst(harness: &mut Harness, from: Conn, topic: &str, qos: u8) -> bool {
     let mut bytes = Vec::new();
     for n in [1, 2] {
         let (packet_id, properties, payload) = (u16::from(n * qos), Properties::NONE, &[b'0' + n]);
-        let publish =
-            Publish { dup: false, qos: q(qos), retain: false, topic, packet_id, properties, payload };
+        let publish = Publish { dup: false, qos: q(qos), retain: false, topic, packet_id, properties, payload };
         Packet::Publish(publish).encode(from.version, &mut bytes);
     }
     send(harness, from, &bytes, true) > 0
@@ -44,10 +43,7 @@ fn an_observer_of_one_topic_leaves_bursts_on_for_other_topics() {
     assert!(is_burst(&mut harness, publisher, "a/b", 0));
     select(&mut harness, 0, &[Published, Delivered], SelectorScope::Topics(vec!["a/+".into(), "a/#".into()]));
     assert!(!is_burst(&mut harness, publisher, "a/b", 0));
-    assert_eq!(
-        selected(&mut harness, 0),
-        ["Published p 1", "Delivered s 1", "Published p 2", "Delivered s 2"]
-    );
+    assert_eq!(selected(&mut harness, 0), ["Published p 1", "Delivered s 1", "Published p 2", "Delivered s 2"]);
 
     harness.machines[0].driver.events.clear();
     assert!(is_burst(&mut harness, publisher, "other", 0));
@@ -94,10 +90,7 @@ fn connections_and_subscriptions_are_reported() {
     harness.unsubscribe(client, "$share/g/t");
     harness.unsubscribe(client, "unknown");
     harness.disconnect(client, Reason::Success);
-    assert_eq!(
-        selected(&mut harness, 0),
-        ["Connected c -", "Subscribed c -", "Unsubscribed c -", "Disconnected c -"]
-    );
+    assert_eq!(selected(&mut harness, 0), ["Connected c -", "Subscribed c -", "Unsubscribed c -", "Disconnected c -"]);
     let events = &harness.machines[0].driver.events;
     assert!(events[2..4].iter().all(|event| event.contains(r#"filter: "$share/g/t""#)), "{events:?}");
 }
@@ -106,8 +99,7 @@ fn connections_and_subscriptions_are_reported() {
 fn a_drop_reaches_the_counters_the_tally_and_the_observers() {
     let mut harness = Harness::new(1, 1);
     (harness.zone.max_mqueue_len, harness.zone.mqueue_store_qos0) = (Some(1), false);
-    let (publisher, subscriber) =
-        (connect(&mut harness, 0, "p", V5), connect(&mut harness, 0, "s", PERSISTENT));
+    let (publisher, subscriber) = (connect(&mut harness, 0, "p", V5), connect(&mut harness, 0, "s", PERSISTENT));
     harness.subscribe(subscriber, "t", 1);
     harness.lose(subscriber);
     select(&mut harness, 0, &[Queued, Dropped], SelectorScope::All);
@@ -120,10 +112,7 @@ fn a_drop_reaches_the_counters_the_tally_and_the_observers() {
     );
     let machine = &mut harness.machines[0];
     let (stats, missed) = (machine.shard.stats(), machine.shard.client("s").unwrap().messages_out.dropped);
-    assert_eq!(
-        (stats.delivery_dropped, stats.delivery_dropped_queue_full, stats.messages_dropped),
-        (2, 1, 1)
-    );
+    assert_eq!((stats.delivery_dropped, stats.delivery_dropped_queue_full, stats.messages_dropped), (2, 1, 1));
     assert_eq!((missed.total, missed.queue_full), (2, 1));
     let drops = machine.shard.take_drops(&mut machine.driver);
     let tallies: Vec<_> = drops.iter().map(|(reason, tally)| (reason, tally.top_clients())).collect();
@@ -137,10 +126,7 @@ fn a_session_that_moves_is_taken_over_on_one_node_and_resumed_on_the_other() {
     harness.connect(0, "c", PERSISTENT);
     harness.connect(1, "c", PERSISTENT);
     harness.wait(1_000);
-    assert_eq!(
-        selected(&mut harness, 0),
-        ["Created c -", "success c -", "Disconnected c -", "TakenOver c -"]
-    );
+    assert_eq!(selected(&mut harness, 0), ["Created c -", "success c -", "Disconnected c -", "TakenOver c -"]);
     assert_eq!(selected(&mut harness, 1), ["Resumed c -", "success c -"]);
 
     let last = harness.connect(0, "c", ConnectOptions { expiry: 1, ..V5 });
@@ -168,10 +154,7 @@ fn a_will_has_its_client_and_comes_before_the_end_of_the_session() {
     );
     harness.lose(second);
     harness.connect(0, "b", V5);
-    assert_eq!(
-        selected(&mut harness, 0),
-        ["Published b bye", "NoSubscribers b bye", "Discarded b -", "Created b -"]
-    );
+    assert_eq!(selected(&mut harness, 0), ["Published b bye", "NoSubscribers b bye", "Discarded b -", "Created b -"]);
 }
 
 #[test]
@@ -191,10 +174,7 @@ fn each_acl_check_is_reported_before_its_request() {
     select(&mut harness, 0, &[AclChecked, Subscribing, Subscribed, Unsubscribing], SelectorScope::All);
     harness.subscribe(client, "s", 0);
     harness.unsubscribe(client, "unknown");
-    assert_eq!(
-        selected(&mut harness, 0),
-        ["AclChecked c -", "Subscribing c -", "Subscribed c -", "Unsubscribing c -"]
-    );
+    assert_eq!(selected(&mut harness, 0), ["AclChecked c -", "Subscribing c -", "Subscribed c -", "Unsubscribing c -"]);
     assert!(!is_burst(&mut harness, client, "t", 0));
     assert_eq!(selected(&mut harness, 0), ["AclChecked c -", "Cached c -"]);
 }
@@ -202,17 +182,11 @@ fn each_acl_check_is_reported_before_its_request() {
 #[test]
 fn retained_shared_repeated_and_queued_messages_are_reported_when_they_are_sent() {
     let mut harness = Harness::new(1, 1);
-    let (publisher, subscriber) =
-        (connect(&mut harness, 0, "p", V5), connect(&mut harness, 0, "s", PERSISTENT));
+    let (publisher, subscriber) = (connect(&mut harness, 0, "p", V5), connect(&mut harness, 0, "s", PERSISTENT));
     select(&mut harness, 0, &[Delivered], SelectorScope::All);
     harness.publish_only(publisher, "t", "retained", 1, true);
     harness.settle();
-    harness.subscribe_with(
-        subscriber,
-        "t",
-        mqtt::packet::SubscriptionOptions { qos: q(1), ..Default::default() },
-        0,
-    );
+    harness.subscribe_with(subscriber, "t", mqtt::packet::SubscriptionOptions { qos: q(1), ..Default::default() }, 0);
     harness.settle();
     harness.got(subscriber);
     harness.subscribe(subscriber, "$share/g/u", 0);

@@ -3,7 +3,7 @@ use mqtt::{Properties, Reason, Version};
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5, q};
 use crate::access::{Access, AclSubject, Operation, Verdict};
-use crate::routes::Destination;
+use crate::routing::routes::Destination;
 
 fn harness(nodes: usize, shards: u16) -> Harness {
     let mut harness = Harness::new(nodes, shards);
@@ -113,8 +113,7 @@ fn subscribing_again_changes_the_options_and_a_plain_subscription_releases_the_f
     harness.publish_only(b, "t", "kept", 0, true);
     harness.subscribe(a, "$exclusive/t", 0);
     harness.got(a);
-    let options =
-        SubscriptionOptions { qos: q(2), retain_handling: RetainHandling::IfNew, ..Default::default() };
+    let options = SubscriptionOptions { qos: q(2), retain_handling: RetainHandling::IfNew, ..Default::default() };
     harness.subscribe_with(a, "$exclusive/t", options, 9);
     assert_eq!(harness.got(a), ["SUBACK 2"]);
     harness.publish(b, "t", "x", 1);
@@ -279,10 +278,7 @@ fn exclusive_filters_include_the_mountpoint_and_count_as_subscriptions_while_the
     harness.zone.max_subscriptions = Some(2);
     let (a, b) = (open(&mut harness, 0, "a", V5), open(&mut harness, 0, "b", V5));
     assert_eq!(subscribe(&mut harness, a, &["$exclusive/t"]), ["SUBACK 1"]);
-    assert_eq!(
-        subscribe(&mut harness, b, &["$exclusive/t", "$exclusive/u", "$exclusive/v"]),
-        ["SUBACK 1 1 151"]
-    );
+    assert_eq!(subscribe(&mut harness, b, &["$exclusive/t", "$exclusive/u", "$exclusive/v"]), ["SUBACK 1 1 151"]);
     assert_eq!(harness.exclusive_filters().len(), 3);
     assert_eq!(harness.exclusive_filters()[0], (0, "a/t".into(), "a".into()));
 }

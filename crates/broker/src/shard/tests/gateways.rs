@@ -107,8 +107,7 @@ fn packets_in_a_row_are_all_lowered_and_answered_also_under_a_new_zone() {
         while let Some(frame) = mqtt::frame(bytes, 100).unwrap() {
             let (packet, input) =
                 (Packet::decode(Version::V5, &frame).unwrap(), PacketInput { bytes, packet: frame.length });
-            bytes = &bytes
-                [frame.length + m.shard.handle_packets(device.conn, packet, input, Now(0), &mut m.driver)..];
+            bytes = &bytes[frame.length + m.shard.handle_packets(device.conn, packet, input, Now(0), &mut m.driver)..];
         }
         assert_eq!(harness.got(device), ["PUBACK 1 SUCCESS", "PUBACK 2 SUCCESS"]);
         assert_eq!(harness.got(watcher), ["PUBLISH t a q0", "PUBLISH t b q0"]);
@@ -122,10 +121,7 @@ fn the_keep_alive_is_listed_but_not_checked() {
     let (device, _) = connect(&mut harness, Kind::Sn, V5);
     assert!(!harness.machines[0].shard.set_keep_alive("d", 1, Now(0)));
     harness.wait(3_600_000);
-    assert_eq!(
-        (harness.closed(device), harness.machines[0].shard.client("d").unwrap().keepalive),
-        (None, 60)
-    );
+    assert_eq!((harness.closed(device), harness.machines[0].shard.client("d").unwrap().keepalive), (None, 60));
 }
 
 #[test]
@@ -198,10 +194,7 @@ fn the_acl_answers_a_gateway_by_the_present_address_of_its_client() {
     }
     let reasons = ["SUCCESS", "SUCCESS", "TOPIC_NAME_INVALID", "NOT_AUTHORIZED"];
     assert_eq!(harness.got(device), reasons.map(|reason| format!("PUBACK 4 {reason}")));
-    assert_eq!(
-        (harness.got(watcher).len(), harness.machines[0].shard.client("d").unwrap().subscriptions),
-        (0, 0)
-    );
+    assert_eq!((harness.got(watcher).len(), harness.machines[0].shard.client("d").unwrap().subscriptions), (0, 0));
 }
 
 #[test]
@@ -224,11 +217,7 @@ fn a_drop_counts_for_its_client_and_only_a_gateway_may_report_it() {
     let mut harness = Harness::new(1, 1);
     let (device, watcher) = connect(&mut harness, Kind::Coap, V5);
     for conn in [device, watcher] {
-        control(
-            &mut harness,
-            conn,
-            Control::Dropped { topic: "t", qos: QoS::AtMostOnce, loss: LossReason::TooLarge },
-        );
+        control(&mut harness, conn, Control::Dropped { topic: "t", qos: QoS::AtMostOnce, loss: LossReason::TooLarge });
     }
     let shard = &harness.machines[0].shard;
     assert_eq!(

@@ -28,11 +28,11 @@ pub use driver::Driver;
 pub use packets::{Conn, ConnectOptions, PERSISTENT, V5, q};
 
 use crate::access::AllowAll;
-use crate::exclusive::{ExclusiveClaims, RoundId};
-use crate::holders::{HolderAnnouncement, Holders};
-use crate::registry::AbsenceReason;
-use crate::routes::{Change, Destination, GroupCount, Interest};
-use crate::session_log::LogEntry;
+use crate::routing::exclusive::{ExclusiveClaims, RoundId};
+use crate::routing::routes::{Change, Destination, GroupCount, Interest};
+use crate::sessions::handoff::holders::{HolderAnnouncement, Holders};
+use crate::sessions::handoff::registry::AbsenceReason;
+use crate::sessions::local::session_log::LogEntry;
 use crate::settings::Settings;
 use crate::shard::{Shard, ShardConfig};
 
@@ -66,17 +66,7 @@ impl Machine {
             interest.apply(&Change::NodeKey { destination: peer(other), key: other as u64 + 1 });
         }
         let (known, lasting, claimed, log) = Default::default();
-        Machine {
-            node,
-            number,
-            shard,
-            driver: Driver::new(node, interest),
-            known,
-            lasting,
-            claimed,
-            log,
-            up: true,
-        }
+        Machine { node, number, shard, driver: Driver::new(node, interest), known, lasting, claimed, log, up: true }
     }
 }
 
@@ -117,8 +107,7 @@ impl Harness {
 
     pub fn with(nodes: usize, shards: u16, settings: Settings) -> Harness {
         let all = (0..nodes).flat_map(|node| (0..shards).map(move |number| (node, number))).zip(77..);
-        let machines =
-            all.map(|((node, number), seed)| Machine::new(node, number, nodes, seed, &settings)).collect();
+        let machines = all.map(|((node, number), seed)| Machine::new(node, number, nodes, seed, &settings)).collect();
         let mut exclusive: Vec<ExclusiveClaims> = (0..nodes).map(|_| ExclusiveClaims::default()).collect();
         for (node, exclusive) in exclusive.iter_mut().enumerate() {
             for other in (0..nodes).filter(|other| *other != node) {

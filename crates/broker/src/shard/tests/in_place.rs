@@ -22,15 +22,8 @@ fn subscribers_get_the_very_buffer_unless_its_head_is_outdated() {
         }
         // An expiry and a payload format.
         let (properties, packet_id) = (Properties::trusted(&[2, 0, 0, 0, 9, 1, 1]), qos.into());
-        let publish = Publish {
-            dup: false,
-            qos: q(qos),
-            retain: false,
-            topic: "t",
-            packet_id,
-            properties,
-            payload: &[],
-        };
+        let publish =
+            Publish { dup: false, qos: q(qos), retain: false, topic: "t", packet_id, properties, payload: &[] };
         let m = &mut harness.machines[0];
         let epoch = Epoch(m.driver.epoch().0 + u64::from(is_outdated));
         let head = m.shard.message_head(publisher.conn, &publish, epoch).unwrap();

@@ -4,7 +4,7 @@ use mqtt::packet::{Ack, AckKind};
 use mqtt::{Now, Reason, Version};
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5};
-use crate::registry::AbsenceReason;
+use crate::sessions::handoff::registry::AbsenceReason;
 
 /// Three nodes. The client x has a session on node 0 that has subscribed `filter`. Nodes 0 and 2 have a publisher each.
 fn harness(filter: &str) -> (Harness, Conn, [Conn; 2]) {
@@ -31,8 +31,7 @@ fn exactly_once(harness: &mut Harness, c: Conn, payload: &str) {
 }
 
 fn sessions(harness: &Harness) -> Vec<u64> {
-    let of =
-        |node: usize| harness.machines[node].shard.clients().filter(|c| c.client_id == "x").count() as u64;
+    let of = |node: usize| harness.machines[node].shard.clients().filter(|c| c.client_id == "x").count() as u64;
     (0..3).map(of).collect()
 }
 
@@ -276,8 +275,7 @@ fn acknowledged_messages_wait_only_for_persistent_sessions_out_of_reach() {
     }
     harness.lose(lasting);
     harness.split(&[0, 1]);
-    let answers =
-        ["kept/1", "shared", "zero", "volatile", "nobody"].map(|topic| told(&mut harness, p, topic).concat());
+    let answers = ["kept/1", "shared", "zero", "volatile", "nobody"].map(|topic| told(&mut harness, p, topic).concat());
     let (taken, nobody) = ("PUBACK 9 SUCCESS", "PUBACK 9 NO_MATCHING_SUBSCRIBERS");
     assert_eq!(answers, [taken, taken, nobody, nobody, nobody]);
     harness.publish(p, "kept/1", "not-acknowledged", 0);

@@ -7,7 +7,7 @@ use mqtt::{Now, Reason};
 use super::harness::nodes::{Client, Cluster, Connect, Node, SILENT_MS};
 use super::harness::{ConnectOptions, Harness, PERSISTENT, V5};
 use crate::Gateway;
-use crate::migration::HandoffMessage;
+use crate::sessions::handoff::migration::HandoffMessage;
 
 const REFUSED: Reason = Reason::ClientIdNotValid;
 const DURABILITIES: [SessionDurability; 3] =
@@ -157,8 +157,7 @@ fn the_raft_log_refuses_a_stranger_whose_replica_has_not_seen_the_session() {
     nodes.wait(2 * SILENT_MS);
     leave_session(&nodes, owner(&nodes[0]), "t");
     let thief = nodes[2].connect("id").user("thief").expiry(600);
-    let mut thief =
-        thief.zone(|zone| zone.session_quorum_wait = Some(std::time::Duration::from_secs(25))).send();
+    let mut thief = thief.zone(|zone| zone.session_quorum_wait = Some(std::time::Duration::from_secs(25))).send();
     nodes.wait(100);
     nodes.heal();
     assert_eq!(thief.packet(), super::harness::nodes::Packet::Connack { is_present: false, reason: REFUSED });
@@ -170,8 +169,7 @@ fn a_client_never_resumes_the_session_of_another_mount_point() {
     for durability in DURABILITIES {
         for n in [0, 1] {
             let nodes = cluster(2, durability, SessionOwner::Any);
-            let tenant =
-                |n: usize, user| owner(&nodes[n]).user(user).zone(|it| it.mountpoint = Some("%u/".into()));
+            let tenant = |n: usize, user| owner(&nodes[n]).user(user).zone(|it| it.mountpoint = Some("%u/".into()));
             leave_session(&nodes, tenant(0, "acme"), "acme/t");
             finds_its_message(tenant(n, "acme")).close();
             leave_session(&nodes, tenant(0, "acme"), "acme/t");

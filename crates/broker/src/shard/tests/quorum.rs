@@ -92,8 +92,7 @@ fn gets(node: &Node, client: &mut Client, numbers: RangeInclusive<u32>) {
 /// The next messages of the client are these numbers, in any order.
 #[track_caller]
 fn gets_each_once(client: &mut Client, numbers: RangeInclusive<u32>) {
-    let mut got: Vec<u32> =
-        client.texts(numbers.clone().count()).iter().map(|text| text.parse().unwrap()).collect();
+    let mut got: Vec<u32> = client.texts(numbers.clone().count()).iter().map(|text| text.parse().unwrap()).collect();
     got.sort_unstable();
     assert_eq!(got, Vec::from_iter(numbers));
 }

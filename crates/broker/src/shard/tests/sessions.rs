@@ -8,9 +8,9 @@ use mqtt::{Now, Reason, Version};
 use super::harness::{ConnectOptions, Harness, PERSISTENT, V5, q};
 use crate::access::Verdict;
 use crate::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
-use crate::migration::HandoffMessage;
-use crate::registry::AbsenceReason;
-use crate::routes::Destination;
+use crate::routing::routes::Destination;
+use crate::sessions::handoff::migration::HandoffMessage;
+use crate::sessions::handoff::registry::AbsenceReason;
 use crate::{Completion, ConnectionEndCause, RouteSyncScope};
 
 const OLD: ConnectOptions<'static> = ConnectOptions { version: Version::V311, ..V5 };
@@ -55,8 +55,7 @@ fn unacknowledged_messages_are_sent_again_before_queued_ones() {
 fn messages_are_kept_if_a_connection_ends_with_its_first_answer() {
     let mut harness = Harness::new(1, 1);
     // Without these limits a CONNACK takes five bytes.
-    (harness.zone.max_packet_size, harness.zone.max_awaiting_rel, harness.zone.max_topic_alias) =
-        (None, None, 0);
+    (harness.zone.max_packet_size, harness.zone.max_awaiting_rel, harness.zone.max_topic_alias) = (None, None, 0);
     let (p, c) = (harness.connect(0, "p", V5), harness.connect(0, "c", PERSISTENT));
     harness.got(c);
     harness.subscribe(c, "t", 1);
@@ -83,8 +82,7 @@ fn messages_are_kept_if_a_connection_ends_with_its_first_answer() {
 #[test]
 fn a_suback_that_is_too_large_ends_the_connection_and_a_session_without_expiry() {
     let mut harness = Harness::new(1, 1);
-    (harness.zone.max_packet_size, harness.zone.max_awaiting_rel, harness.zone.max_topic_alias) =
-        (None, None, 0);
+    (harness.zone.max_packet_size, harness.zone.max_awaiting_rel, harness.zone.max_topic_alias) = (None, None, 0);
     for routes in [Completion::Over, Completion::Later] {
         harness.machines[0].driver.routes = routes;
         let c = harness.connect(0, "c", ConnectOptions { packet_max: 5, ..V5 });
@@ -275,10 +273,7 @@ fn a_message_from_the_old_node_does_not_come_again_over_a_slower_link() {
     harness.publish_only(p, "t", "both", 1, false);
     let slow = harness.destination(2, 1);
     let forwards = &mut harness.machines[2].driver.forwards;
-    let at = forwards
-        .iter()
-        .position(|(destination, _)| *destination == slow)
-        .expect("both nodes get the message");
+    let at = forwards.iter().position(|(destination, _)| *destination == slow).expect("both nodes get the message");
     let late = forwards.remove(at).expect("it is there");
     harness.step_without_routes();
     harness.wait(1_000);
@@ -341,11 +336,7 @@ fn clients_that_connect_and_disconnect_leave_no_timers_behind() {
         harness.lose(c);
         harness.wait(1);
     }
-    assert!(
-        harness.machines[0].shard.clients.timers() < 1_100,
-        "{}",
-        harness.machines[0].shard.clients.timers()
-    );
+    assert!(harness.machines[0].shard.clients.timers() < 1_100, "{}", harness.machines[0].shard.clients.timers());
 }
 
 #[test]
@@ -644,8 +635,7 @@ fn the_client_with_the_most_kept_bytes_is_evicted_first() {
     harness.publish(publisher, "t", "12345", 1);
     harness.publish(publisher, "u", "12345", 1);
     let m = &mut harness.machines[0];
-    let greediest: Vec<_> =
-        m.shard.top_memory_users(9, |_| 0).0.into_iter().map(|(id, _)| id.to_string()).collect();
+    let greediest: Vec<_> = m.shard.top_memory_users(9, |_| 0).0.into_iter().map(|(id, _)| id.to_string()).collect();
     assert_eq!(greediest, ["more", "less"]);
     m.shard.evict("more", Now(0), &mut m.driver);
     assert!(m.shard.client("more").is_none() && m.shard.stats().overload_clients == 1);
@@ -711,8 +701,7 @@ fn a_message_with_upgraded_qos_is_kept_where_qos_0_messages_are_not() {
 #[test]
 fn a_session_does_not_get_a_message_again_on_its_new_node() {
     let mut harness = Harness::new(2, 1);
-    let (p, other, c) =
-        (harness.connect(0, "p", V5), harness.connect(1, "o", V5), harness.connect(0, "c", PERSISTENT));
+    let (p, other, c) = (harness.connect(0, "p", V5), harness.connect(1, "o", V5), harness.connect(0, "c", PERSISTENT));
     harness.got(c);
     harness.got(other);
     harness.subscribe(c, "t", 1);
@@ -939,10 +928,7 @@ fn the_last_connection_is_accepted_whatever_handoffs_are_under_way() {
         harness.settle();
         harness.wait(40_000);
         let got = harness.got(last);
-        assert!(
-            got[0].starts_with("CONNACK success") && harness.closed(last).is_none(),
-            "{connections:?} {got:?}"
-        );
+        assert!(got[0].starts_with("CONNACK success") && harness.closed(last).is_none(), "{connections:?} {got:?}");
     }
 }
 
@@ -950,13 +936,7 @@ fn the_last_connection_is_accepted_whatever_handoffs_are_under_way() {
 fn only_joe_has_t() -> Box<Rules> {
     let rule = |verdict, clients| {
         let topics = vec![Topics::Exact("t".to_owned())];
-        Rule {
-            verdict,
-            clients,
-            operations: Operations::Subscribe,
-            conditions: Conditions::default(),
-            topics,
-        }
+        Rule { verdict, clients, operations: Operations::Subscribe, conditions: Conditions::default(), topics }
     };
     let joe = ClientMatcher::User("joe".to_owned());
     Box::new(Rules([rule(Verdict::Allow, joe), rule(Verdict::Deny, ClientMatcher::All)].into()))

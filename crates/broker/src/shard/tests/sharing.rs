@@ -6,8 +6,7 @@ use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5};
 use crate::settings::Settings;
 
 fn group(harness: &mut Harness, destinations: &[(usize, &str)]) -> Vec<Conn> {
-    let members: Vec<Conn> =
-        destinations.iter().map(|(at, id)| harness.connect(*at, id, PERSISTENT)).collect();
+    let members: Vec<Conn> = destinations.iter().map(|(at, id)| harness.connect(*at, id, PERSISTENT)).collect();
     for c in &members {
         harness.got(*c);
         harness.subscribe(*c, "$share/g/t/#", 1);
@@ -58,10 +57,8 @@ fn hash_topic_picks_the_same_member_on_every_node() {
     let mut harness =
         Harness::with(2, 2, Settings { shared_strategy: SharedStrategy::HashTopic, ..Settings::default() });
     let members = group(&mut harness, SPREAD);
-    let publishers: Vec<Conn> = [(0, "p0"), (1, "q1"), (2, "r0"), (3, "s1")]
-        .iter()
-        .map(|(at, id)| harness.connect(*at, id, V5))
-        .collect();
+    let publishers: Vec<Conn> =
+        [(0, "p0"), (1, "q1"), (2, "r0"), (3, "s1")].iter().map(|(at, id)| harness.connect(*at, id, V5)).collect();
     for n in 0..20 {
         let mut seen = BTreeMap::new();
         for p in &publishers {
@@ -91,8 +88,7 @@ fn a_group_can_have_its_own_strategy() {
 
 #[test]
 fn a_sticky_publisher_changes_its_member_only_when_that_has_gone() {
-    let mut harness =
-        Harness::with(2, 1, Settings { shared_strategy: SharedStrategy::Sticky, ..Settings::default() });
+    let mut harness = Harness::with(2, 1, Settings { shared_strategy: SharedStrategy::Sticky, ..Settings::default() });
     harness.zone.max_inflight = None;
     let members = group(&mut harness, &[(0, "a"), (0, "b"), (1, "c"), (1, "d")]);
     let p = harness.connect(0, "p", V5);
@@ -102,10 +98,7 @@ fn a_sticky_publisher_changes_its_member_only_when_that_has_gone() {
             harness.publish(p, "t/1", "x", 0);
         }
         let got = counts(&mut harness, &left);
-        let at = got
-            .iter()
-            .position(|n| *n == 10)
-            .unwrap_or_else(|| panic!("one member gets all messages: {got:?}"));
+        let at = got.iter().position(|n| *n == 10).unwrap_or_else(|| panic!("one member gets all messages: {got:?}"));
         let gone = left.remove(at);
         harness.unsubscribe(gone, "$share/g/t/#");
         harness.got(gone);
@@ -225,11 +218,7 @@ fn a_group_message_for_a_member_that_moves_is_not_lost_when_it_unsubscribes_or_e
         let old = harness.connect(0, "x", PERSISTENT);
         harness.got(old);
         harness.subscribe(old, "$share/g/t", 1);
-        let new = harness.connect_only(
-            1,
-            "x",
-            ConnectOptions { expiry: if ends { 0 } else { 1000 }, ..PERSISTENT },
-        );
+        let new = harness.connect_only(1, "x", ConnectOptions { expiry: if ends { 0 } else { 1000 }, ..PERSISTENT });
         for _ in 0..2 {
             harness.step_without_routes();
         }
@@ -365,9 +354,7 @@ fn a_member_that_unsubscribes_right_after_a_move_leaves_its_whole_queue_to_the_g
 #[test]
 fn a_busy_member_that_unsubscribes_and_ends_takes_no_message_of_its_group_along() {
     for (qos, expected) in [(1, &["2", "3", "4", "0", "1"][..]), (2, &["2", "3", "4"])] {
-        for how in
-            ["disconnects", "stays away", "is kicked", "is evicted", "moves", "starts clean", "node stops"]
-        {
+        for how in ["disconnects", "stays away", "is kicked", "is evicted", "moves", "starts clean", "node stops"] {
             for heir_at in [0, 1, 2] {
                 let mut harness = Harness::new(2, 2);
                 let options = if how == "disconnects" { V5 } else { PERSISTENT };

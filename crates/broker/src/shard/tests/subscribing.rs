@@ -10,9 +10,8 @@ fn a_message_reaches_every_subscriber_on_every_shard_and_node_once_per_subscript
     let mut harness = Harness::new(3, 2);
     // The last digit decides the home shard.
     let publisher = harness.connect(0, "p0", V5);
-    let subscribers: Vec<_> = [(0, "a0"), (1, "b1"), (2, "c0"), (3, "d1"), (5, "e1")]
-        .map(|(at, id)| harness.connect(at, id, V5))
-        .into();
+    let subscribers: Vec<_> =
+        [(0, "a0"), (1, "b1"), (2, "c0"), (3, "d1"), (5, "e1")].map(|(at, id)| harness.connect(at, id, V5)).into();
     for (n, c) in subscribers.iter().enumerate() {
         harness.got(*c);
         harness.subscribe(*c, ["t/1", "t/+", "t/#", "#", "+/1"][n], 1);
@@ -100,13 +99,7 @@ fn a_suback_does_not_overtake_earlier_ones() {
         let options = SubscriptionOptions { qos: q(qos), ..Default::default() };
         let filters = [mqtt::packet::SubscribeFilter { filter, options }];
         let mut bytes = Vec::new();
-        mqtt::packet::Subscribe::encode_with_filters(
-            Version::V5,
-            1,
-            Default::default(),
-            &filters,
-            &mut bytes,
-        );
+        mqtt::packet::Subscribe::encode_with_filters(Version::V5, 1, Default::default(), &filters, &mut bytes);
         harness.send(c, &bytes);
     }
     assert!(harness.got(c).is_empty());
@@ -361,9 +354,7 @@ fn each_filter_of_a_subscribe_has_its_own_reason_code() {
     harness.zone.max_qos_allowed = 1;
     let c = harness.connect(0, "c", V5);
     harness.got(c);
-    for (filter, code) in
-        [("a/#", 0xA2), ("$share/g/a", 0x9E), ("$exclusive/a", 0x8F), ("ok", 1), ("more", 0x97)]
-    {
+    for (filter, code) in [("a/#", 0xA2), ("$share/g/a", 0x9E), ("$exclusive/a", 0x8F), ("ok", 1), ("more", 0x97)] {
         harness.subscribe_with(c, filter, SubscriptionOptions { qos: q(2), ..Default::default() }, 0);
         assert_eq!(harness.got(c), [format!("SUBACK {code}")], "{filter}");
     }
@@ -441,8 +432,8 @@ fn hostile_frames_are_counted_and_dropped() {
     let mut harness = Harness::new(2, 1);
     let m = &mut harness.machines[0];
     for bytes in [&[][..], &[1, 0], &[1; 40], b"\x01\0\0\0\0\0\0\0\0\0\0\0nonsense"] {
-        m.shard.receive_forwarded(crate::routes::Destination::peer(1), bytes, &mut m.driver);
-        m.shard.receive_handoff(crate::routes::Destination::peer(1), bytes, Now(0), &mut m.driver);
+        m.shard.receive_forwarded(crate::routing::routes::Destination::peer(1), bytes, &mut m.driver);
+        m.shard.receive_handoff(crate::routing::routes::Destination::peer(1), bytes, Now(0), &mut m.driver);
     }
     assert_eq!(m.shard.stats().frames_bad, 8);
 }

@@ -4,9 +4,9 @@ use config::SessionDurability;
 use mqtt::{Now, Reason, Version};
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5};
-use crate::replicated::Notices;
-use crate::replicated::notice::{Notice, ReplicaMode};
-use crate::routes::{Change, Destination};
+use crate::replica::Notices;
+use crate::replica::notice::{Notice, ReplicaMode};
+use crate::routing::routes::{Change, Destination};
 use crate::{Completion, ConnectionEndCause, Ticket};
 
 const OLD: ConnectOptions<'_> = ConnectOptions { version: Version::V311, ..PERSISTENT };
@@ -53,11 +53,7 @@ fn an_acknowledgement_waits_for_disk_quorum_and_a_further_hold_in_any_order() {
         harness.machines[0].shard.tickets().add_hold(Some(ticket));
         for step in 0..3 {
             assert!(harness.got(p).is_empty());
-            if step == quorum_at {
-                confirm(&mut harness)
-            } else {
-                release(&mut harness, ticket, Reason::Success)
-            }
+            if step == quorum_at { confirm(&mut harness) } else { release(&mut harness, ticket, Reason::Success) }
         }
         assert_eq!(harness.got(p), ["PUBACK 9 SUCCESS"]);
     }

@@ -13,8 +13,7 @@ impl Model {
             let session = self.session(id);
             let Some(line) = &session.line else { return };
             let sent = session.window.iter().filter(|f| f.sent).count();
-            let Some(next) = session.window.iter().position(|f| !f.sent).filter(|_| sent < line.capacity)
-            else {
+            let Some(next) = session.window.iter().position(|f| !f.sent).filter(|_| sent < line.capacity) else {
                 return;
             };
             let unacknowledged = &mut session.window[next];
@@ -127,12 +126,7 @@ impl Model {
             return;
         }
         if let Some(id) = packet_id {
-            session.window.push(Unacknowledged {
-                id,
-                delivery: delivery.clone(),
-                released: false,
-                sent: true,
-            });
+            session.window.push(Unacknowledged { id, delivery: delivery.clone(), released: false, sent: true });
         }
         let text = publish(&delivery, packet_id, false, line, now);
         self.say(id, text);
@@ -267,15 +261,11 @@ impl Model {
         // [MQTT-3.3.1-12] [MQTT-3.3.1-13]
         let retain = options.retain_as_published && message.retain;
         let is_ordered = message.is_will && message.qos > 0;
-        self.deliver(
-            id,
-            Delivery { is_ordered, ..Delivery::new(message.clone(), options, retain, &self.rules) },
-        );
+        self.deliver(id, Delivery { is_ordered, ..Delivery::new(message.clone(), options, retain, &self.rules) });
     }
 
     fn members(&self, group: &Filter) -> Vec<(&'static str, SubscribeOptions)> {
-        let options_of =
-            |s: &Session| s.subscriptions.iter().find(|(f, _)| f == group).map(|(_, options)| *options);
+        let options_of = |s: &Session| s.subscriptions.iter().find(|(f, _)| f == group).map(|(_, options)| *options);
         self.sessions.iter().filter_map(|(id, s)| Some((*id, options_of(s)?))).collect()
     }
 
@@ -304,25 +294,13 @@ impl Model {
     }
 
     /// Delivers a message that another member has left. It does not count against the queue limit of a connected member.
-    pub(super) fn inherit(
-        &mut self,
-        id: &'static str,
-        group: &Filter,
-        options: &SubscribeOptions,
-        message: &Message,
-    ) {
+    pub(super) fn inherit(&mut self, id: &'static str, group: &Filter, options: &SubscribeOptions, message: &Message) {
         let session = self.session(id);
         session.queue.allowance += usize::from(session.line.is_some() && session.queue.len() > 0);
         self.deliver_shared(id, group, options, message);
     }
 
-    fn deliver_shared(
-        &mut self,
-        id: &'static str,
-        group: &Filter,
-        options: &SubscribeOptions,
-        message: &Message,
-    ) {
+    fn deliver_shared(&mut self, id: &'static str, group: &Filter, options: &SubscribeOptions, message: &Message) {
         let retain = options.retain_as_published && message.retain;
         let delivery = Delivery::new(message.clone(), options, retain, &self.rules);
         self.deliver(id, Delivery { group: Some(group.clone()), ..delivery });

@@ -87,13 +87,7 @@ pub fn publish_line(
     format!("PUBLISH {topic} '{payload}' q{qos} {id:?} retain={retain} dup={dup} {identifier:?} {expiry:?}")
 }
 
-pub(super) fn publish(
-    delivery: &Delivery,
-    id: Option<u16>,
-    dup: bool,
-    line: &Connection,
-    now: u64,
-) -> String {
+pub(super) fn publish(delivery: &Delivery, id: Option<u16>, dup: bool, line: &Connection, now: u64) -> String {
     let message = &delivery.message;
     let passed = ((now - message.created) / 1000) as u32;
     let expiry = message.expiry.map(|s| s.saturating_sub(passed));

@@ -84,9 +84,7 @@ impl Model {
         let ignore_loop = self.rules.ignore_loop;
         let options = match v5 {
             true => options,
-            false => {
-                SubscribeOptions { qos: options.qos, no_local: ignore_loop, ..SubscribeOptions::default() }
-            }
+            false => SubscribeOptions { qos: options.qos, no_local: ignore_loop, ..SubscribeOptions::default() },
         };
         let filter = Filter::new(filter, self.mount(id));
         let session = self.session(id);
@@ -131,10 +129,7 @@ impl Model {
             return self.say(id, format!("PUBREC {packet_id} success"));
         }
         let counts = options.qos == 2 || (options.qos == 1 && v5);
-        if counts
-            && rules.awaiting_rel_max > 0
-            && session.received.len() >= usize::from(rules.awaiting_rel_max)
-        {
+        if counts && rules.awaiting_rel_max > 0 && session.received.len() >= usize::from(rules.awaiting_rel_max) {
             // [MQTT-3.3.4-7]
             return self.close(id, "receive_maximum_exceeded", "Refused(ReceiveMaximumExceeded)", choices);
         }

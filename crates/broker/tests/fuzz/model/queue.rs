@@ -49,9 +49,7 @@ impl Queue {
 
     /// Messages of QoS 0 that wait for a will do not count.
     fn limit(&self, rules: &Rules) -> usize {
-        rules.queue_max
-            + self.allowance
-            + self.deliveries.iter().filter(|(_, it)| it.qos == 0 && it.is_ordered).count()
+        rules.queue_max + self.allowance + self.deliveries.iter().filter(|(_, it)| it.qos == 0 && it.is_ordered).count()
     }
 
     fn has_will_of(&self, publisher: &str) -> bool {
@@ -67,8 +65,7 @@ impl Queue {
 
     pub(super) fn has_capacity(&self, topic: &str, rules: &Rules) -> bool {
         let rank = Rank::of(topic, rules);
-        rules.queue_max == 0
-            || self.deliveries.iter().filter(|(of, _)| *of == rank).count() < self.limit(rules)
+        rules.queue_max == 0 || self.deliveries.iter().filter(|(of, _)| *of == rank).count() < self.limit(rules)
     }
 
     /// Adds a message. If there is no capacity, the oldest one of the same priority is dropped.

@@ -6,10 +6,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use broker::retained::{Retained, RetainedSearch};
-use broker::routes::{Change, Destination, Interest};
-use broker::{
-    Completion, ConnId, ConnectionEndCause, Effects, Event, InterestChange, RouteSyncScope, Stamp, Ticket,
-};
+use broker::routing::routes::{Change, Destination, Interest};
+use broker::{Completion, ConnId, ConnectionEndCause, Effects, Event, InterestChange, RouteSyncScope, Stamp, Ticket};
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message};
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use mqtt::packet::{
-    Ack, AckKind, Connect, Disconnect, Publish, RetainHandling, Subscribe, SubscribeFilter,
-    SubscriptionOptions, Unsubscribe, Will,
+    Ack, AckKind, Connect, Disconnect, Publish, RetainHandling, Subscribe, SubscribeFilter, SubscriptionOptions,
+    Unsubscribe, Will,
 };
 use mqtt::{Packet, Properties, Property, QoS, Reason, Version};
 
@@ -64,8 +64,8 @@ pub(super) fn encoded(op: &Op, version: Version, payload: &str) -> Vec<u8> {
         Op::Subscribe { filter, options, .. } => {
             let identifier = options.identifier;
             let list = list(&[(identifier > 0).then_some(Property::SubscriptionId(identifier))]);
-            let retain_handling = [RetainHandling::Always, RetainHandling::IfNew, RetainHandling::Never]
-                [usize::from(options.handling)];
+            let retain_handling =
+                [RetainHandling::Always, RetainHandling::IfNew, RetainHandling::Never][usize::from(options.handling)];
             let options = SubscriptionOptions {
                 qos: qos(options.qos),
                 no_local: options.no_local,
@@ -166,10 +166,8 @@ fn line(packet: &Packet<'_>, receiver: &mut Receiver) -> String {
         }
         Packet::Publish(p) => {
             let id = (p.qos > QoS::AtMostOnce).then_some(p.packet_id);
-            let identifier =
-                p.properties.find(|p| if let Property::SubscriptionId(n) = p { Some(n) } else { None });
-            let expiry =
-                p.properties.find(|p| if let Property::MessageExpiry(n) = p { Some(n) } else { None });
+            let identifier = p.properties.find(|p| if let Property::SubscriptionId(n) = p { Some(n) } else { None });
+            let expiry = p.properties.find(|p| if let Property::MessageExpiry(n) = p { Some(n) } else { None });
             let payload = String::from_utf8_lossy(p.payload);
             publish_line(&receiver.topic(p), &payload, p.qos as u8, id, (p.retain, p.dup), identifier, expiry)
         }

@@ -20,14 +20,7 @@ fn name(text: &str) -> NodeName {
 fn run(a: HandshakeIdentity, b: HandshakeIdentity, dialled_name: &str, step: usize) -> (Progress, Progress) {
     let mut to_b = Vec::new();
     let mut to_a = Vec::new();
-    let mut a = Handshake::dial(
-        a,
-        name(dialled_name),
-        ConnectionPurpose::Data(3),
-        [1; 32],
-        Now::default(),
-        &mut to_b,
-    );
+    let mut a = Handshake::dial(a, name(dialled_name), ConnectionPurpose::Data(3), [1; 32], Now::default(), &mut to_b);
     let mut b = Handshake::accept(b, [2; 32], Now::default());
     let (mut seen_a, mut seen_b) = (Progress::More, Progress::More);
     while !to_a.is_empty() || !to_b.is_empty() {
@@ -53,10 +46,7 @@ fn both_sides_identify_each_other_for_any_size_of_reads() {
             panic!("not done")
         };
         assert_eq!((b_seen.name.as_str(), b_seen.id), ("b@h", NodeId([2; 16])));
-        assert_eq!(
-            (a_seen.name.as_str(), a_seen.incarnation, a_seen.purpose),
-            ("a@h", 1, ConnectionPurpose::Data(3))
-        );
+        assert_eq!((a_seen.name.as_str(), a_seen.incarnation, a_seen.purpose), ("a@h", 1, ConnectionPurpose::Data(3)));
         assert!(!a_seen.by_further_cookie);
     }
 }
@@ -93,14 +83,8 @@ fn a_proof_is_invalid_on_another_tls_channel() {
     for (theirs, fits) in [("channel", true), ("other channel", false)] {
         let (mut sent, mut answer) = (Vec::new(), Vec::new());
         let now = Now::default();
-        let mut dialler = Handshake::dial(
-            local("a@h", 1, &["s"]),
-            name("b@h"),
-            ConnectionPurpose::Control,
-            [1; 32],
-            now,
-            &mut sent,
-        );
+        let mut dialler =
+            Handshake::dial(local("a@h", 1, &["s"]), name("b@h"), ConnectionPurpose::Control, [1; 32], now, &mut sent);
         let mut acceptor = Handshake::accept(local("b@h", 2, &["s"]), [2; 32], now);
         dialler.bind_to_tls_channel(b"channel");
         acceptor.bind_to_tls_channel(theirs.as_bytes());
@@ -117,14 +101,8 @@ fn a_proof_is_invalid_on_another_tls_channel() {
 fn a_probe_learns_the_name_of_the_node_that_answers() {
     let (mut sent, mut answer) = (Vec::new(), Vec::new());
     let now = Now::default();
-    let mut dialler = Handshake::dial(
-        local("a@h", 1, &["s"]),
-        name("c@h"),
-        ConnectionPurpose::Probe,
-        [1; 32],
-        now,
-        &mut sent,
-    );
+    let mut dialler =
+        Handshake::dial(local("a@h", 1, &["s"]), name("c@h"), ConnectionPurpose::Probe, [1; 32], now, &mut sent);
     let mut acceptor = Handshake::accept(local("b@h", 2, &["s"]), [2; 32], now);
     acceptor.receive(&sent, &mut answer);
     sent.clear();

@@ -27,12 +27,7 @@ struct Pair {
 
 impl Pair {
     fn new(limits: Limits) -> Self {
-        Self {
-            a: Lane::new(1, limits),
-            b: Lane::new(2, limits),
-            at_a: Seen::default(),
-            at_b: Seen::default(),
-        }
+        Self { a: Lane::new(1, limits), b: Lane::new(2, limits), at_a: Seen::default(), at_b: Seen::default() }
     }
 
     fn connect(&mut self) {
@@ -125,8 +120,7 @@ fn broken_connections_neither_lose_nor_duplicate_frames() {
                     up = true;
                 }
                 3..20 => {
-                    let body: Vec<u8> =
-                        (0..=255).cycle().skip(now as usize).take(rng.random_range(0..200)).collect();
+                    let body: Vec<u8> = (0..=255).cycle().skip(now as usize).take(rng.random_range(0..200)).collect();
                     let kind = rng.random_range(16..=255);
                     let pushed = match body.split_at_checked(rng.random_range(0..300)) {
                         Some((head, tail)) => pair.a.push_shared(kind, head, Bytes::copy_from_slice(tail)),
@@ -305,8 +299,7 @@ fn acknowledgements_are_sent_between_frames_for_any_size_of_writes() {
         pair.b.push(17, &vec![2; 2_000 + n as usize]).expect("capacity");
     }
     let mut now = 0;
-    while pair.a.backlog() + pair.b.backlog() > 0 || pair.a.wake_at().is_some() || pair.b.wake_at().is_some()
-    {
+    while pair.a.backlog() + pair.b.backlog() > 0 || pair.a.wake_at().is_some() || pair.b.wake_at().is_some() {
         now += 3;
         pair.step(7 + now as usize % 900, now);
         assert!(now < 3_000_000, "does not settle");
@@ -360,10 +353,7 @@ fn a_lane_without_a_connection_can_drop_its_oldest_frames_and_resumes_behind_the
         pair.disconnect();
         (2..5).for_each(|n| pair.a.push(KIND_MIN, &[n]).expect("room in the lane"));
         (0..dropped).for_each(|_| assert_eq!(pair.a.drop_oldest(), Some(KIND_MIN)));
-        assert_eq!(
-            pair.a.frames().map(|(_, [body, _])| body[0]).collect::<Vec<_>>(),
-            Vec::from_iter(dropped..5)
-        );
+        assert_eq!(pair.a.frames().map(|(_, [body, _])| body[0]).collect::<Vec<_>>(), Vec::from_iter(dropped..5));
         pair.connect();
         while pair.step(100, 0) {}
         let received: Vec<u8> = pair.at_b.frames.iter().map(|(_, body)| body[0]).collect();
@@ -381,8 +371,7 @@ fn a_shared_tail_is_written_from_its_buffer_and_held_until_it_is_acknowledged() 
     pair.a.push(18, b"behind").expect("capacity");
     assert!(pair.a.pieces_to_write().any(|piece| std::ptr::eq(piece, &*tail)));
     while pair.step(100, 0) {}
-    let kept: [(u8, [&[u8]; 2]); 3] =
-        [(16, [b"before", b""]), (17, [b"head", &tail]), (18, [b"behind", b""])];
+    let kept: [(u8, [&[u8]; 2]); 3] = [(16, [b"before", b""]), (17, [b"head", &tail]), (18, [b"behind", b""])];
     assert!(pair.a.frames().eq(kept) && !tail.is_unique());
     pair.settle();
     assert_eq!(pair.at_b.frames, kept.map(|(kind, body)| (kind, body.concat())));

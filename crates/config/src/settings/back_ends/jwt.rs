@@ -52,10 +52,7 @@ fn key_set([url, refresh]: &[Setting; 2]) -> Option<(Secret, Duration)> {
 }
 
 fn from_username(setting: &Setting) -> bool {
-    setting.require(
-        setting.has_value("password") || setting.has_value("username"),
-        "must be password or username",
-    );
+    setting.require(setting.has_value("password") || setting.has_value("username"), "must be password or username");
     setting.has_value("username")
 }
 

@@ -147,10 +147,7 @@ fn query([collection, only]: &[Setting; 2]) -> MongoQuery {
 
 fn acl_query([collection, first, more]: &[Setting; 3]) -> MongoQuery {
     let more = more.instances().into_iter().filter_map(|(_, it)| selector(&it));
-    MongoQuery {
-        collection: string(collection),
-        selectors: selector(first).into_iter().chain(more).collect(),
-    }
+    MongoQuery { collection: string(collection), selectors: selector(first).into_iter().chain(more).collect() }
 }
 
 /// Parses `field=%u, field2=%c`. As in 4.4, a part without `=` means `username=%u`.

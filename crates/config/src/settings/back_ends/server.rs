@@ -59,8 +59,7 @@ impl BackEndTls {
 
 /// Reads a list of at least one server.
 pub(super) fn addresses(setting: &Setting, default_port: u16) -> Vec<ServerAddress> {
-    let parsed: Option<Vec<_>> =
-        list(setting).iter().map(|text| ServerAddress::parse(text, default_port)).collect();
+    let parsed: Option<Vec<_>> = list(setting).iter().map(|text| ServerAddress::parse(text, default_port)).collect();
     let addresses = parsed.unwrap_or_default();
     setting.require(!addresses.is_empty(), "must be a list of servers as HOST:PORT");
     addresses

@@ -171,16 +171,10 @@ pub(super) fn read(reader: &Reader, kind: Kind, zones: &Zones, publish_qos: u8) 
     all.into_iter().map(listener).collect()
 }
 
-fn read_bindings(
-    [sn, stomp, ssl, web, web_ssl, udp, dtls]: &[Setting; 7],
-    kind: Kind,
-) -> Vec<ListenerBinding> {
+fn read_bindings([sn, stomp, ssl, web, web_ssl, udp, dtls]: &[Setting; 7], kind: Kind) -> Vec<ListenerBinding> {
     let port = |protocol, name: &str, line: &Setting| {
         let address = line.parse(value::parse_listen_address)?;
-        line.require(
-            matches!(address, ListenAddress::Socket(_)),
-            "must be a port, or an address with a port",
-        );
+        line.require(matches!(address, ListenAddress::Socket(_)), "must be a port, or an address with a port");
         Some((protocol, name.to_owned(), address))
     };
     let numbered = |protocol, lines: &Setting| -> Vec<ListenerBinding> {
@@ -190,9 +184,7 @@ fn read_bindings(
         Kind::Sn => Vec::from_iter(port(Protocol::Udp, "1", sn)),
         Kind::Stomp => {
             let stream = port(if flag(ssl) { Protocol::Ssl } else { Protocol::Tcp }, "1", stomp);
-            let web = web
-                .text()
-                .and_then(|_| port(if flag(web_ssl) { Protocol::Wss } else { Protocol::Ws }, "1", web));
+            let web = web.text().and_then(|_| port(if flag(web_ssl) { Protocol::Wss } else { Protocol::Ws }, "1", web));
             stream.into_iter().chain(web).collect()
         }
         Kind::Coap | Kind::Lwm2m => [numbered(Protocol::Udp, udp), numbered(Protocol::Dtls, dtls)].concat(),
@@ -205,13 +197,10 @@ fn read_cert_name_part(setting: &Setting) -> CertPart {
 
 fn read_gateway_zone(setting: &Setting, kind: Kind, zones: &Zones) -> Zone {
     let name = string(setting);
-    setting
-        .require(setting.written.is_none() || zones.contains_key(&name), &format!("there is no zone {name}"));
+    setting.require(setting.written.is_none() || zones.contains_key(&name), &format!("there is no zone {name}"));
     let mut zone = match zones.get(&name) {
         Some(zone) if !name.is_empty() => Zone::clone(zone),
-        _ => {
-            Zone { enable_acl: true, enable_ban: true, ignore_loop_deliver: false, ..Zone::clone(&zones[""]) }
-        }
+        _ => Zone { enable_acl: true, enable_ban: true, ignore_loop_deliver: false, ..Zone::clone(&zones[""]) },
     };
     if kind == Kind::Stomp {
         // The gateway itself admits anonymous clients. A user name that no back end knows is refused, as in EMQ X 4.4.
@@ -238,16 +227,8 @@ fn read_websocket(reader: &Reader) -> WebSocket {
 }
 
 fn read_listener_tls(reader: &Reader, kind: Kind) -> ListenerTls {
-    let Encryption {
-        older: _older,
-        certfile,
-        keyfile,
-        verify_peer,
-        fail_if_no_peer_cert,
-        cacertfile,
-        ciphers,
-        psk,
-    } = Encryption::read(reader, kind);
+    let Encryption { older: _older, certfile, keyfile, verify_peer, fail_if_no_peer_cert, cacertfile, ciphers, psk } =
+        Encryption::read(reader, kind);
     let certificates = Vec::from_iter(certfile.zip(keyfile));
     let tls = ListenerTls {
         certificates,
@@ -272,7 +253,6 @@ fn read_listener_tls(reader: &Reader, kind: Kind) -> ListenerTls {
     if tls.certificates.is_empty() {
         reader.report_invalid("stomp.listener.certfile", "must be set, as the listener speaks TLS");
     }
-    let StreamTls { versions, handshake_timeout, reuse_sessions, honor_cipher_order } =
-        StreamTls::read(reader);
+    let StreamTls { versions, handshake_timeout, reuse_sessions, honor_cipher_order } = StreamTls::read(reader);
     ListenerTls { versions, handshake_timeout, reuse_sessions, honor_cipher_order, ..tls }
 }

@@ -178,9 +178,7 @@ fn topic_filter(setting: &Setting) -> String {
     let is_valid = |(from_end, level): (usize, &str)| {
         level == "+" || (level == "#" && from_end == 0) || !level.contains(['+', '#'])
     };
-    setting.require(
-        filter.rsplit('/').enumerate().all(is_valid),
-        "+ must be a whole level, and # the whole last level",
-    );
+    setting
+        .require(filter.rsplit('/').enumerate().all(is_valid), "+ must be a whole level, and # the whole last level");
     filter
 }

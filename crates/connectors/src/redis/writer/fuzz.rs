@@ -49,11 +49,7 @@ fn replies_are_the_same_however_they_are_cut() {
         assert!(is_damaged || answer.as_ref() == Ok(&bytes));
         if let Ok(answer) = answer {
             let mut replies = Replies(&answer);
-            assert!(
-                bytes.starts_with(&answer)
-                    && replies.skip_replies(commands) == Some(0)
-                    && replies.0.is_empty()
-            );
+            assert!(bytes.starts_with(&answer) && replies.skip_replies(commands) == Some(0) && replies.0.is_empty());
         }
     });
 }

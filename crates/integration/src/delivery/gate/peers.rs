@@ -38,9 +38,7 @@ impl Peers {
         // `admin/src/api/resources.rs` answers this query.
         let body = json!({"FirstStamps": [resource, keys]}).to_string().into_bytes();
         let mut all = FirstStamps::default();
-        for (peer, answer) in
-            peers.iter().zip(join_all(peers.iter().map(|peer| self.query_peer(peer, &body))).await)
-        {
+        for (peer, answer) in peers.iter().zip(join_all(peers.iter().map(|peer| self.query_peer(peer, &body))).await) {
             match answer {
                 Some(firsts) => all.merge(firsts),
                 None => _ = self.silent_since.lock().insert(peer.clone(), Instant::now()),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker::replicated::{BufferAnswer, BufferQuery, BufferReadResult, BufferRecordId};
+use broker::replica::{BufferAnswer, BufferQuery, BufferReadResult, BufferRecordId};
 use pipeline::format;
 
 use super::firsts::{ANSWER_LIMIT, FirstStamps};
@@ -47,11 +47,7 @@ impl LogStampCache {
             let record = stored.and_then(|(created, bytes)| format::decode(created, created, &bytes));
             let entry = record.map(|record| {
                 let stamp = stamp_of(&record);
-                CachedStamp {
-                    key: record.key,
-                    stamp,
-                    time: stamp.unwrap_or(record.created.0.saturating_mul(1_000)),
-                }
+                CachedStamp { key: record.key, stamp, time: stamp.unwrap_or(record.created.0.saturating_mul(1_000)) }
             });
             self.known.insert(mark, entry.unwrap_or_default());
         }

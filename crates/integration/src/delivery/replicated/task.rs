@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::replicated::BufferAnswer;
+use broker::replica::BufferAnswer;
 use futures_util::future::{BoxFuture, OptionFuture};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -97,10 +97,7 @@ impl ConsumerTask {
     }
 
     /// Passes an input to the consumer while it is locked, and then executes the resulting effects without the lock.
-    fn with_consumer<T>(
-        &mut self,
-        input: impl FnOnce(&mut Consumer, Time, &mut Vec<ConsumerEffect>) -> T,
-    ) -> T {
+    fn with_consumer<T>(&mut self, input: impl FnOnce(&mut Consumer, Time, &mut Vec<ConsumerEffect>) -> T) -> T {
         let time = Time { now: Now(self.started.elapsed().as_millis() as u64), epoch: Clock::epoch() };
         let mut effects = Vec::new();
         let result = input(&mut self.shared.replicated.consumer.lock(), time, &mut effects);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker::linked::{PUBLISHER, RETAINED_AT};
+use broker::routing::linked::{PUBLISHER, RETAINED_AT};
 use connectors::mqtt::Consumer;
 use mqtt::{Epoch, Message, MessageRef, Properties, Property};
 

@@ -18,9 +18,7 @@ pub(super) async fn track_wanted_filters(channel: &SourceChannel, topics: &LinkT
     loop {
         let (versions, began) = (channel.node.query(|view| view.filters_version()).await, Instant::now());
         if versions != scanned {
-            channel.set_wanted_filters(
-                scan_filters(&channel.node, topics).await.unwrap_or_else(|| topics.all()),
-            );
+            channel.set_wanted_filters(scan_filters(&channel.node, topics).await.unwrap_or_else(|| topics.all()));
             scanned = versions;
         }
         tokio::time::sleep(POLL_INTERVAL.max(began.elapsed() * PAUSE_FACTOR)).await;

@@ -130,10 +130,8 @@ impl LingeringFilters {
 
     /// Replaces the wanted filters. Returns true if a new filter has to be subscribed.
     pub fn set_wanted(&mut self, wanted: BTreeSet<String>, now: Instant) -> bool {
-        let new =
-            wanted.difference(&self.wanted).filter(|filter| self.leaving.remove(*filter).is_none()).count();
-        self.leaving
-            .extend(self.wanted.difference(&wanted).map(|filter| (filter.clone(), now + self.linger)));
+        let new = wanted.difference(&self.wanted).filter(|filter| self.leaving.remove(*filter).is_none()).count();
+        self.leaving.extend(self.wanted.difference(&wanted).map(|filter| (filter.clone(), now + self.linger)));
         self.wanted = wanted;
         new > 0
     }
@@ -193,13 +191,9 @@ mod tests {
         let (start, mut filters) = (Instant::now(), LingeringFilters::new(Duration::from_secs(10)));
         let at = |seconds| start + Duration::from_secs(seconds);
         let steps = [(Some("a"), 0), (None, 1), (Some("a"), 2), (None, 20)];
-        let are_new = steps.map(|(filter, second)| {
-            filters.set_wanted(filter.map(String::from).into_iter().collect(), at(second))
-        });
+        let are_new = steps
+            .map(|(filter, second)| filters.set_wanted(filter.map(String::from).into_iter().collect(), at(second)));
         assert_eq!(are_new, [true, false, false, false]);
-        assert_eq!(
-            [29, 30].map(|second| (filters.expire(at(second)), filters.all().count())),
-            [(false, 1), (true, 0)]
-        );
+        assert_eq!([29, 30].map(|second| (filters.expire(at(second)), filters.all().count())), [(false, 1), (true, 0)]);
     }
 }

@@ -94,16 +94,13 @@ fn compile(params: &Params, _resource: &Params, _: &Environment) -> Result<Box<d
 }
 
 pub(super) fn compile_templates(params: &Params) -> Result<RequestTemplates, String> {
-    let template =
-        |field, text: &str, escape| Template::new(text, escape).map_err(|why| format!("{field}: {why}"));
-    let (mut constant, mut headers, mut taken_names) =
-        (Vec::new(), Vec::new(), vec!["authorization".to_owned()]);
+    let template = |field, text: &str, escape| Template::new(text, escape).map_err(|why| format!("{field}: {why}"));
+    let (mut constant, mut headers, mut taken_names) = (Vec::new(), Vec::new(), vec!["authorization".to_owned()]);
     // The dashboard of EMQ X 4.4 also stores the empty row of its header form.
     for (name, value) in params.pairs("headers").filter(|pair| *pair != ("", "")) {
         let value_template = template("headers", value, Escape::HeaderValue)?;
         if name.contains("${") {
-            headers
-                .push((HeaderName::Template(template("headers", name, Escape::HeaderName)?), value_template));
+            headers.push((HeaderName::Template(template("headers", name, Escape::HeaderName)?), value_template));
             continue;
         }
         let name = normalize_header_name(name);
@@ -118,10 +115,8 @@ pub(super) fn compile_templates(params: &Params) -> Result<RequestTemplates, Str
     let sends_id = params.is_at_least_once() && !taken_names.iter().any(|name| name == IDEMPOTENCY_KEY);
     taken_names.extend(sends_id.then(|| IDEMPOTENCY_KEY.to_owned()));
     let mut head = RequestHead::new(params.text("method"), [])?;
-    let constant = RequestHead::new(
-        params.text("method"),
-        constant.iter().map(|(name, value)| (name.as_str(), *value)),
-    )?;
+    let constant =
+        RequestHead::new(params.text("method"), constant.iter().map(|(name, value)| (name.as_str(), *value)))?;
     for (name, _) in &headers {
         if let HeaderName::Constant(name) = name {
             head.declare_header(name);
@@ -149,11 +144,7 @@ impl RequestTemplates {
         let mut bytes = Vec::new();
         template.render(result, &mut bytes)?;
         let name = normalize_header_name(&String::from_utf8_lossy(&bytes));
-        if self.taken_names.contains(&name) {
-            Err(format!("a value would set the header {name}"))
-        } else {
-            Ok(name)
-        }
+        if self.taken_names.contains(&name) { Err(format!("a value would set the header {name}")) } else { Ok(name) }
     }
 }
 

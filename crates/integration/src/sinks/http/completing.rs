@@ -24,10 +24,8 @@ impl RequestCompletingSink {
 impl Sink for RequestCompletingSink {
     fn send<'a>(&'a self, lane: usize, batch: &'a [Record]) -> BoxFuture<'a, Vec<Outcome>> {
         let mut buffer = Vec::new();
-        let requests: Vec<_> = batch
-            .iter()
-            .map(|it| Record::new(it.key, it.created, self.request(&it.data, &mut buffer)))
-            .collect();
+        let requests: Vec<_> =
+            batch.iter().map(|it| Record::new(it.key, it.created, self.request(&it.data, &mut buffer))).collect();
         Box::pin(async move { self.http.send(lane, &requests).await })
     }
 

@@ -42,8 +42,7 @@ impl PipelineDepth {
 
     pub fn suspend(&mut self, now: Instant) {
         if self.suspended_until.is_none_or(|until| now >= until) {
-            self.suspended_until =
-                Some(now + if self.is_proven { SHORT_SUSPENSION } else { LONG_SUSPENSION });
+            self.suspended_until = Some(now + if self.is_proven { SHORT_SUSPENSION } else { LONG_SUSPENSION });
         }
         (self.requests, self.is_proven) = (1, false);
     }

@@ -25,18 +25,14 @@ enum SkipReason {
 pub fn merge_legacy_params(own: &Params, resource: &Params) -> (Params, Vec<String>) {
     let Ok(mut params) = own.complete(DATA_TO_WEBSERVER.fields) else { return (own.clone(), Vec::new()) };
     let mut warnings = Vec::new();
-    let mut is_set = BTreeSet::from_iter(
-        ["body", "method", "path"].into_iter().filter(|it| non_empty_value(own, it).is_some()),
-    );
+    let mut is_set =
+        BTreeSet::from_iter(["body", "method", "path"].into_iter().filter(|it| non_empty_value(own, it).is_some()));
     let mut has_default_type = non_empty_value(own, "headers").is_none();
     let mut note = |name: &str, outcome| match outcome {
         Ok(()) => {}
         Err(SkipReason::Invalid) => warnings.push(invalid_value_warning(name)),
         Err(SkipReason::Overridden) => {
-            warnings.push(format!(
-                "`{}` has no effect, because the action has another value",
-                shorten_name(name)
-            ));
+            warnings.push(format!("`{}` has no effect, because the action has another value", shorten_name(name)));
         }
     };
     for (from, name, field) in [
@@ -56,10 +52,7 @@ pub fn merge_legacy_params(own: &Params, resource: &Params) -> (Params, Vec<Stri
     match non_empty_value(resource, "headers") {
         Some(Value::Object(headers)) if headers.len() <= HEADERS_MAX => {
             for (name, value) in headers {
-                note(
-                    &format!("headers.{name}"),
-                    merge_header(&mut params, name, value, &mut has_default_type),
-                );
+                note(&format!("headers.{name}"), merge_header(&mut params, name, value, &mut has_default_type));
             }
         }
         // Erlang writes an empty object as an empty array.
@@ -102,12 +95,7 @@ fn merge_field<'a>(
     Ok(())
 }
 
-fn merge_header(
-    params: &mut Params,
-    name: &str,
-    value: &Value,
-    has_default_type: &mut bool,
-) -> Result<(), SkipReason> {
+fn merge_header(params: &mut Params, name: &str, value: &Value, has_default_type: &mut bool) -> Result<(), SkipReason> {
     let (mut headers, normal) =
         (params.0["headers"].as_object().cloned().unwrap_or_default(), normalize_header_name(name));
     headers.retain(|own, text| {

@@ -38,10 +38,7 @@ pub struct RequestHead {
 impl RequestHead {
     /// # Errors
     /// A header has an invalid name or value.
-    pub fn new<'a>(
-        method: &str,
-        headers: impl IntoIterator<Item = (&'a str, &'a str)>,
-    ) -> Result<RequestHead, String> {
+    pub fn new<'a>(method: &str, headers: impl IntoIterator<Item = (&'a str, &'a str)>) -> Result<RequestHead, String> {
         let mut head = RequestHead { method: method.to_owned(), flags: 0, headers: Vec::new() };
         for (name, value) in headers {
             let name = name.to_ascii_lowercase();
@@ -76,14 +73,7 @@ impl RequestHead {
         };
         append(
             out,
-            [
-                &[FORMAT, flags | self.flags],
-                method,
-                target,
-                b"\r\n",
-                &self.headers,
-                rest.get(2..).unwrap_or_default(),
-            ],
+            [&[FORMAT, flags | self.flags], method, target, b"\r\n", &self.headers, rest.get(2..).unwrap_or_default()],
         );
     }
 
@@ -92,8 +82,7 @@ impl RequestHead {
     }
 
     pub(super) fn allows_header(&self, name: &[u8]) -> bool {
-        IGNORED.iter().all(|ignored| ignored.as_bytes() != name)
-            && (self.has_body() || name != b"content-type")
+        IGNORED.iter().all(|ignored| ignored.as_bytes() != name) && (self.has_body() || name != b"content-type")
     }
 
     /// Sets the flag for a header with a constant name and a variable value. The caller writes the header itself.
@@ -180,10 +169,8 @@ pub(super) struct BaseUrlParts {
 
 impl BaseUrlParts {
     pub fn new(endpoint: &Endpoint) -> BaseUrlParts {
-        let login = endpoint
-            .login
-            .as_ref()
-            .map(|(name, password)| BASE64_STANDARD.encode(format!("{name}:{password}")));
+        let login =
+            endpoint.login.as_ref().map(|(name, password)| BASE64_STANDARD.encode(format!("{name}:{password}")));
         BaseUrlParts {
             path: endpoint.path.clone(),
             query: endpoint.query.clone(),
@@ -199,18 +186,13 @@ impl BaseUrlParts {
             + self.host.len()
             + self.authorization.len()
             + "DELETE ? HTTP/1.1".len();
-        let mut out =
-            Vec::with_capacity(requests.iter().map(|it| own + it.target.len() + it.rest.len()).sum());
+        let mut out = Vec::with_capacity(requests.iter().map(|it| own + it.target.len() + it.rest.len()).sum());
         for request in requests {
             append(&mut out, self.request_line_start(request));
             if let Some(query) = &self.query {
-                append(
-                    &mut out,
-                    [if request.target.contains(&b'?') { b"&" } else { b"?" }, query.as_bytes()],
-                );
+                append(&mut out, [if request.target.contains(&b'?') { b"&" } else { b"?" }, query.as_bytes()]);
             }
-            let unless =
-                |flag: u8, header| if request.flags & flag == 0 { String::as_bytes(header) } else { b"" };
+            let unless = |flag: u8, header| if request.flags & flag == 0 { String::as_bytes(header) } else { b"" };
             append(
                 &mut out,
                 [
@@ -225,12 +207,7 @@ impl BaseUrlParts {
     }
 
     pub fn method_and_path(&self, request: &Request<'_>) -> String {
-        self.request_line_start(request)
-            .concat()
-            .into_iter()
-            .take_while(|byte| *byte != b'?')
-            .map(char::from)
-            .collect()
+        self.request_line_start(request).concat().into_iter().take_while(|byte| *byte != b'?').map(char::from).collect()
     }
 
     fn request_line_start<'a>(&'a self, request: &Request<'a>) -> [&'a [u8]; 3] {

@@ -69,8 +69,7 @@ fn a_request_joins_the_url_and_the_templates() {
             "PUT /in/d HTTP/1.1|host: v|x-a_b: 1|authorization: T A/b|content-length: 3||A/b",
         ),
     ] {
-        let bytes =
-            sink(url).unwrap().base.encode(&[Request::parse(&encode(params, "A/b").unwrap()).unwrap()]);
+        let bytes = sink(url).unwrap().base.encode(&[Request::parse(&encode(params, "A/b").unwrap()).unwrap()]);
         assert_eq!(String::from_utf8(bytes).unwrap().replace("\r\n", "|"), expected);
     }
 }
@@ -84,10 +83,7 @@ fn a_value_cannot_add_or_replace_a_header() {
     }
     assert!(encode(json!({"headers": {"a": "${x}"}}), "1\r\nb: 2").is_err());
     assert!(encode(json!({"headers": {"host": "${x}"}}), "h").is_err());
-    assert!(
-        RequestHead::new("POST", [("a", "1\n")]).is_err()
-            && RequestHead::new("POST", [("a b", "1")]).is_err()
-    );
+    assert!(RequestHead::new("POST", [("a", "1\n")]).is_err() && RequestHead::new("POST", [("a b", "1")]).is_err());
 }
 
 #[test]
@@ -95,8 +91,7 @@ fn errors_and_dead_letters_show_no_secret() {
     for url in ["u:secret@h", "ftp://u:secret@h", "http://u:secret@", "http://u:secret@h:99999", ""] {
         assert!(!sink(url).err().unwrap().contains("secret"));
     }
-    let data =
-        encode(json!({"path": "d?key=secret", "headers": {"key": "secret"}, "body": "${x}"}), "1").unwrap();
+    let data = encode(json!({"path": "d?key=secret", "headers": {"key": "secret"}, "body": "${x}"}), "1").unwrap();
     assert_eq!(
         sink("http://u:secret@h/in?secret").unwrap().describe(&data),
         json!({"target": "POST /in/d", "payload": "1"})
@@ -154,19 +149,15 @@ impl Server {
             match self.habit {
                 Habit::RejectsPipelining if !stream.buffer().is_empty() => status = 400,
                 Habit::IgnoresPipelining => stream.consume(stream.buffer().len()),
-                Habit::FailsEvery(nth)
-                    if self.requests.fetch_add(1, Ordering::Relaxed).is_multiple_of(nth) =>
-                {
+                Habit::FailsEvery(nth) if self.requests.fetch_add(1, Ordering::Relaxed).is_multiple_of(nth) => {
                     status = 500
                 }
                 Habit::WaitsForAll => _ = self.barrier.wait().await,
                 _ => {}
             }
             self.accepted.lock().extend((status == 200).then_some(number));
-            let connection =
-                if status == 400 || self.habit == Habit::Closes(answers) { "close" } else { "keep-alive" };
-            let answer =
-                format!("HTTP/1.1 {status} X\r\nconnection: {connection}\r\ncontent-length: 2\r\n\r\nok");
+            let connection = if status == 400 || self.habit == Habit::Closes(answers) { "close" } else { "keep-alive" };
+            let answer = format!("HTTP/1.1 {status} X\r\nconnection: {connection}\r\ncontent-length: 2\r\n\r\nok");
             stream.write_all(answer.as_bytes()).await.ok()?;
             if connection == "close" || self.habit == Habit::ClosesSilently(answers) {
                 break;
@@ -225,10 +216,7 @@ async fn pipelining_ends_if_the_server_does_not_answer_all_requests() {
         } else {
             assert!(outcomes.iter().any(|outcome| matches!(outcome, Outcome::Retry(_))));
             sink.options.request_timeout = LIMIT;
-            assert_eq!(
-                (sink.send(0, &[record(2, 2)]).await, sink.limits().batch_max),
-                (vec![Outcome::Delivered], 1)
-            );
+            assert_eq!((sink.send(0, &[record(2, 2)]).await, sink.limits().batch_max), (vec![Outcome::Delivered], 1));
         }
     }
 }

@@ -63,13 +63,9 @@ const PRECISION: Field = Field::new(
     ["The unit of `timestamp` in the actions.", "动作中 `timestamp` 的单位。"],
 )
 .default("ms");
-const HTTPS: Field = Field::new(
-    "https_enabled",
-    FieldKind::Flag,
-    ["HTTPS", "HTTPS"],
-    ["Connects with TLS.", "使用 TLS 连接。"],
-)
-.default("false");
+const HTTPS: Field =
+    Field::new("https_enabled", FieldKind::Flag, ["HTTPS", "HTTPS"], ["Connects with TLS.", "使用 TLS 连接。"])
+        .default("false");
 
 #[rustfmt::skip]
 pub const DATA_TO_INFLUXDB: ActionType = ActionType {
@@ -98,12 +94,10 @@ pub const DATA_TO_INFLUXDB: ActionType = ActionType {
 };
 
 fn open_v1(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
-    let api =
-        api_client(config, environment)?.with_basic_auth(config.text("username"), config.text("password"))?;
+    let api = api_client(config, environment)?.with_basic_auth(config.text("username"), config.text("password"))?;
     let database = required_text(config, "database")?;
     let policy = required_text(config, "retention_policy").map(|policy| ("rp", policy));
-    let target =
-        format!("/write?{}", encode_query(&Vec::from_iter([("db", database)].into_iter().chain(policy))));
+    let target = format!("/write?{}", encode_query(&Vec::from_iter([("db", database)].into_iter().chain(policy))));
     Ok(Arc::new(InfluxSink::new(api, target, database, pool_size(config))))
 }
 
@@ -134,7 +128,5 @@ fn pool_size(config: &Params) -> usize {
 }
 
 fn required_text<'a>(config: &'a Params, field: &str) -> Result<&'a str, String> {
-    Some(config.text(field).trim())
-        .filter(|text| !text.is_empty())
-        .ok_or_else(|| format!("{field} is missing"))
+    Some(config.text(field).trim()).filter(|text| !text.is_empty()).ok_or_else(|| format!("{field} is missing"))
 }

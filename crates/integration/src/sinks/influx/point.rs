@@ -83,16 +83,13 @@ impl PointTemplate {
     }
 
     fn write<'a>(&'a self, values: &mut SlotValues<'a, '_>, out: &mut Vec<u8>) -> Result<(), String> {
-        write_measurement(&*values.next_value(&self.measurement)?, out)
-            .map_err(|why| format!("measurement: {why}"))?;
+        write_measurement(&*values.next_value(&self.measurement)?, out).map_err(|why| format!("measurement: {why}"))?;
         self.write_pairs(&self.tags, values, out)?;
         let fields = out.len();
         self.write_pairs(&self.fields, values, out)?;
         *out.get_mut(fields).ok_or("fields: none has a value")? = b' ';
-        let time = self
-            .times
-            .nanoseconds(&*values.next_value(&self.timestamp)?)
-            .map_err(|why| format!("timestamp: {why}"))?;
+        let time =
+            self.times.nanoseconds(&*values.next_value(&self.timestamp)?).map_err(|why| format!("timestamp: {why}"))?;
         append(format_args!(" {time}"), out);
         Ok(())
     }
@@ -104,8 +101,7 @@ impl PointTemplate {
         values: &mut SlotValues<'a, '_>,
         out: &mut Vec<u8>,
     ) -> Result<(), String> {
-        let (names_vary, mut names) =
-            (pairs.iter().any(|pair| !matches!(pair.name, Slot::Constant(_))), Vec::new());
+        let (names_vary, mut names) = (pairs.iter().any(|pair| !matches!(pair.name, Slot::Constant(_))), Vec::new());
         for pair in pairs {
             let (name, value) = (values.next_value(&pair.name)?, values.next_value(&pair.value)?);
             if is_absent(&value) || (pair.kind == ValueType::Tag && value.as_bytes() == Some(b"")) {
@@ -117,10 +113,8 @@ impl PointTemplate {
                 return Err(labelled("the point has this name twice"));
             }
             names.extend(names_vary.then_some((start, out.len())));
-            let is_whole =
-                pair.kind == ValueType::OfValue && matches!(*value, Value::Int(_) | Value::BigInt(_));
-            write_value(&value, if is_whole { self.whole_numbers } else { pair.kind }, out)
-                .map_err(labelled)?;
+            let is_whole = pair.kind == ValueType::OfValue && matches!(*value, Value::Int(_) | Value::BigInt(_));
+            write_value(&value, if is_whole { self.whole_numbers } else { pair.kind }, out).map_err(labelled)?;
         }
         Ok(())
     }
@@ -154,9 +148,7 @@ fn split_type_marker(text: &str) -> (&str, ValueType) {
     if let Some(rest) = text.strip_suffix('f').filter(|rest| is_placeholder(rest)) {
         return (rest, ValueType::Float);
     }
-    let number = |suffix| {
-        text.strip_suffix(suffix).filter(|rest| is_placeholder(rest) || rest.parse::<i128>().is_ok())
-    };
+    let number = |suffix| text.strip_suffix(suffix).filter(|rest| is_placeholder(rest) || rest.parse::<i128>().is_ok());
     match (number('i'), number('u'), text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'))) {
         (Some(rest), ..) => (rest, ValueType::Integer),
         (_, Some(rest), _) => (rest, ValueType::Unsigned),
@@ -166,9 +158,7 @@ fn split_type_marker(text: &str) -> (&str, ValueType) {
 }
 
 fn is_placeholder(text: &str) -> bool {
-    text.strip_prefix("${")
-        .and_then(|rest| rest.strip_suffix('}'))
-        .is_some_and(|name| !name.contains(['}', '\n']))
+    text.strip_prefix("${").and_then(|rest| rest.strip_suffix('}')).is_some_and(|name| !name.contains(['}', '\n']))
 }
 
 impl Slot {
@@ -216,9 +206,7 @@ fn write_name(name: &Value<'_>, out: &mut Vec<u8>) -> Result<(), &'static str> {
 fn write_value(value: &Value<'_>, kind: ValueType, out: &mut Vec<u8>) -> Result<(), &'static str> {
     match (kind, value) {
         (ValueType::Tag, _) => write_unquoted(&value_as_text(value)?, b",= ", out)?,
-        (ValueType::Float, _) => {
-            Value::Float(to_float(value).ok_or("the value is no number")?).write_json(out)
-        }
+        (ValueType::Float, _) => Value::Float(to_float(value).ok_or("the value is no number")?).write_json(out),
         (ValueType::Integer, _) => {
             let number: i64 = to_integer(value).ok_or("the value is no integer of 64 bits")?;
             append(format_args!("{number}i"), out);
@@ -227,10 +215,9 @@ fn write_value(value: &Value<'_>, kind: ValueType, out: &mut Vec<u8>) -> Result<
             let number: u64 = to_integer(value).ok_or("the value is no unsigned integer of 64 bits")?;
             append(format_args!("{number}u"), out);
         }
-        (
-            ValueType::OfValue,
-            Value::Bool(_) | Value::Int(_) | Value::BigInt(_) | Value::Float(_) | Value::Date(_),
-        ) => value.write_json(out),
+        (ValueType::OfValue, Value::Bool(_) | Value::Int(_) | Value::BigInt(_) | Value::Float(_) | Value::Date(_)) => {
+            value.write_json(out)
+        }
         _ => {
             out.push(b'"');
             write_escaped(&value_as_text(value)?, b"\"\\", out);
@@ -257,8 +244,7 @@ fn write_unquoted(text: &[u8], special: &[u8], out: &mut Vec<u8>) -> Result<(), 
     if text.is_empty() || text.iter().any(u8::is_ascii_control) {
         return Err("the text is empty or has a control character");
     }
-    if text.ends_with(b"\\") || text.windows(2).any(|pair| matches!(pair, [b'\\', b',' | b'=' | b' ' | b'"']))
-    {
+    if text.ends_with(b"\\") || text.windows(2).any(|pair| matches!(pair, [b'\\', b',' | b'=' | b' ' | b'"'])) {
         return Err("the text has a backslash at its end or before a special character");
     }
     write_escaped(text, special, out);

@@ -12,8 +12,7 @@ fn point(changes: Value) -> Result<PointTemplate, String> {
 }
 
 fn render(point: &PointTemplate, payload: &str) -> Result<String, String> {
-    record(point, payload)
-        .map(|record| str::from_utf8(record_line(&record.data).unwrap()).unwrap().to_owned())
+    record(point, payload).map(|record| str::from_utf8(record_line(&record.data).unwrap()).unwrap().to_owned())
 }
 
 #[test]
@@ -44,8 +43,7 @@ fn a_field_has_the_type_of_its_value_or_its_suffix() {
         ("inf", "0", Some(r#""inf""#)),
     ] {
         let point =
-            point(json!({"fields": {"none": "${y}i", "f": template}, "tags": {"none": "${y}", "": ""}}))
-                .unwrap();
+            point(json!({"fields": {"none": "${y}i", "f": template}, "tags": {"none": "${y}", "": ""}})).unwrap();
         let line = render(&point, &format!(r#"{{"x": {x}}}"#));
         assert_eq!(line.ok(), expected.map(|value| format!("m f={value} 0")), "{template} {x}");
     }
@@ -66,12 +64,9 @@ fn a_name_or_tag_is_escaped_or_refused() {
         let point = point(place).unwrap();
         texts.iter().for_each(|text| assert!(render(&point, text).is_err(), "{text}"));
     }
-    for wrong in [
-        json!({"fields": {}}),
-        json!({"tags": {"time": "1"}}),
-        json!({"measurement": ""}),
-        json!({"timestamp": "now"}),
-    ] {
+    for wrong in
+        [json!({"fields": {}}), json!({"tags": {"time": "1"}}), json!({"measurement": ""}), json!({"timestamp": "now"})]
+    {
         assert!(point(wrong.clone()).is_err(), "{wrong}");
     }
 }
@@ -82,8 +77,7 @@ fn only_the_time_of_a_device_can_be_that_of_two_points() {
         let point = point(changes).unwrap();
         [(); 2].map(|()| render(&point, payload).unwrap().rsplit(' ').next().unwrap().parse::<i64>().unwrap())
     };
-    for changes in
-        [json!({"timestamp": "${timestamp}"}), json!({"timestamp": "${payload}", "equal_times": "keep_all"})]
+    for changes in [json!({"timestamp": "${timestamp}"}), json!({"timestamp": "${payload}", "equal_times": "keep_all"})]
     {
         let [a, b] = times(changes, "7");
         assert!(a != b && [a / 1_000_000, b / 1_000_000] == [7, 7]);

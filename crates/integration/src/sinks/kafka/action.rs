@@ -155,19 +155,12 @@ impl Encoder for KafkaEncoder {
     }
 
     fn sink(&self, resource: Arc<dyn Sink>) -> Arc<dyn Sink> {
-        self.cluster
-            .clone()
-            .map_or(resource, |cluster| Arc::new(KafkaSink::new(cluster, self.options.clone())))
+        self.cluster.clone().map_or(resource, |cluster| Arc::new(KafkaSink::new(cluster, self.options.clone())))
     }
 }
 
 impl KafkaEncoder {
-    fn write_topic(
-        &self,
-        result: &Value<'_>,
-        origin: &ResultOrigin<'_>,
-        out: &mut Vec<u8>,
-    ) -> Result<(), String> {
+    fn write_topic(&self, result: &Value<'_>, origin: &ResultOrigin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
         let start = out.len();
         self.topic.render(result, out)?;
         let topic = &out[start..];

@@ -54,9 +54,7 @@ impl Headers {
     ) -> Result<(), String> {
         if self.has_record_id {
             parts.write_part(RECORD_ID.as_bytes());
-            parts
-                .write_part_with(|out| write!(out, "{}", origin.record_id))
-                .map_err(|why| why.to_string())?;
+            parts.write_part_with(|out| write!(out, "{}", origin.record_id)).map_err(|why| why.to_string())?;
         }
         if let Some(collection) = &self.collection {
             self.write_collection(&collection.value(result)?, parts)?;
@@ -91,12 +89,7 @@ impl Headers {
 
     /// Writes a header whose name a device may control. Skips names that the action sets, as consumers would trust the
     /// second value.
-    fn write_untrusted_header(
-        &self,
-        name: &[u8],
-        value: &Value<'_>,
-        parts: &mut PartWriter<'_>,
-    ) -> Result<(), String> {
+    fn write_untrusted_header(&self, name: &[u8], value: &Value<'_>, parts: &mut PartWriter<'_>) -> Result<(), String> {
         // Kafka clients written in C would cut a header name off at U+0000.
         let name = str::from_utf8(name).ok().filter(|name| !name.contains('\0'));
         let name = name.ok_or("the name of a Kafka header is not UTF-8, or has U+0000")?;

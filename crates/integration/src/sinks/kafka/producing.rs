@@ -48,11 +48,7 @@ impl KafkaSink {
         if let Some(last) = reports.iter().rposition(|report| *report == DeliveryReport::Delivered) {
             self.witness.remember(messages[last].topic.as_bytes());
         }
-        reports
-            .into_iter()
-            .zip(messages)
-            .map(|(report, message)| self.outcome(report, message.topic))
-            .collect()
+        reports.into_iter().zip(messages).map(|(report, message)| self.outcome(report, message.topic)).collect()
     }
 
     fn outcome(&self, report: DeliveryReport, topic: &str) -> Outcome {
@@ -108,8 +104,7 @@ impl Sink for KafkaSink {
     }
 
     fn describe(&self, data: &[u8]) -> Value {
-        let (topic, value) =
-            decode(data, 0).map(|message| (message.topic, message.value)).unwrap_or_default();
+        let (topic, value) = decode(data, 0).map(|message| (message.topic, message.value)).unwrap_or_default();
         json!({"target": topic, "payload": String::from_utf8_lossy(value)})
     }
 }

@@ -47,12 +47,8 @@ pub const SERVERS: Field = Field::new("servers", FieldKind::Text, ["Servers", "�
 #[rustfmt::skip]
 pub const MECHANISM: Field = Field::new("authentication_mechanism", FieldKind::Choice(&["NONE", "PLAIN", "SCRAM_SHA_256", "SCRAM_SHA_512"]), ["Authentication", "认证方式"],
     ["The mechanism of SASL. Empty: `PLAIN` if there is a user name.", "SASL 机制。留空时，有用户名则使用 `PLAIN`。"]);
-pub const USERNAME: Field = Field::new(
-    "username",
-    FieldKind::Text,
-    ["User name", "用户名"],
-    ["The login at Kafka.", "登录 Kafka 的用户名。"],
-);
+pub const USERNAME: Field =
+    Field::new("username", FieldKind::Text, ["User name", "用户名"], ["The login at Kafka.", "登录 Kafka 的用户名。"]);
 #[rustfmt::skip]
 pub const KEEPALIVE: Field = Field::new("tcp_keepalive", FieldKind::Duration, ["TCP keep-alive", "TCP 保活"],
     ["Any time but 0 turns it on, with the times of the system.", "非 0 即开启，使用系统的时间设置。"]).default("0s");
@@ -131,6 +127,5 @@ pub fn check_topic(name: &[u8]) -> Result<(), String> {
     if has_valid_letters && name.len() <= 249 && !matches!(name, b"" | b"." | b"..") {
         return Ok(());
     }
-    Err("a Kafka topic has 1 to 249 letters, digits, \".\", \"_\" and \"-\", and is not \".\" or \"..\""
-        .into())
+    Err("a Kafka topic has 1 to 249 letters, digits, \".\", \"_\" and \"-\", and is not \".\" or \"..\"".into())
 }

@@ -11,8 +11,7 @@ use rules::{Escape, Template, Value};
 
 use super::mark::OriginMarker;
 use super::resource::{
-    BRIDGE_KAFKA, BROKER_NAME, KEEPALIVE, MECHANISM, REQUEST_TIMEOUT, SERVERS, USERNAME, check_topic,
-    cluster, servers,
+    BRIDGE_KAFKA, BROKER_NAME, KEEPALIVE, MECHANISM, REQUEST_TIMEOUT, SERVERS, USERNAME, check_topic, cluster, servers,
 };
 use crate::component::ResourceType;
 use crate::delivery::{BoxFuture, Sink};
@@ -143,18 +142,14 @@ impl KafkaSource {
         }
     }
 
-    fn converter(
-        &self,
-        channel: Arc<SourceChannel>,
-    ) -> impl FnMut(&IncomingMessage<'_>, &mut Vec<Message>) + use<> {
+    fn converter(&self, channel: Arc<SourceChannel>) -> impl FnMut(&IncomingMessage<'_>, &mut Vec<Message>) + use<> {
         let (mappings, mut scratch) = (self.mappings.clone(), Vec::new());
         move |record, messages| {
             let (columns, IncomingMessage { topic, partition, offset, .. }) = (columns(record), record);
             for mapping in mappings.iter().filter(|mapping| mapping.kafka_topic == *topic) {
                 match mapping.message(&columns, &mut scratch) {
                     Ok(message) => messages.push(message),
-                    Err(why) => channel
-                        .count_failed(format!("{topic}, partition {partition}, offset {offset}: {why}")),
+                    Err(why) => channel.count_failed(format!("{topic}, partition {partition}, offset {offset}: {why}")),
                 }
             }
         }

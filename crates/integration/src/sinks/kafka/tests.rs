@@ -21,8 +21,7 @@ fn merged(base: Json, changes: Json) -> Params {
 
 fn config(kind: &ResourceType, changes: Json) -> Result<Params, String> {
     let mapping = json!([{"kafka_topic": "a", "mqtt_topic": "b"}]);
-    merged(json!({"servers": "127.0.0.1:1", "group_id": "g", "topic_mapping": mapping}), changes)
-        .complete(kind.fields)
+    merged(json!({"servers": "127.0.0.1:1", "group_id": "g", "topic_mapping": mapping}), changes).complete(kind.fields)
 }
 
 /// Returns `TOPIC KEY VALUE NAME=VALUE…` for a message that came from the Kafka topic `in`.
@@ -66,11 +65,7 @@ fn a_record_has_its_topic_key_value_and_headers() {
         (json!({"key": "username", "kafka_headers": all}), "", "t - v"),
         (json!({"key": "k${payload}"}), "1", "t k1 v"),
         (json!({"kafka_headers": all}), mixed, "t - v a=x b=1"),
-        (
-            json!({"kafka_headers": all, "kafka_header_value_encode_mode": "JSON"}),
-            mixed,
-            r#"t - v a="x" b=1 c={}"#,
-        ),
+        (json!({"kafka_headers": all, "kafka_header_value_encode_mode": "JSON"}), mixed, r#"t - v a="x" b=1 c={}"#),
         (
             json!({"kafka_headers": all}),
             r#"{"h": [{"key": "a", "value": 1}, {"key": "a", "value": 2}]}"#,
@@ -116,22 +111,13 @@ fn a_wrong_resource_is_refused_without_its_secrets() {
         (&BRIDGE_KAFKA, json!({"max_batch_bytes": "1"}), "max_batch_bytes"),
         (&BRIDGE_KAFKA, json!({"request_timeout": "0"}), "request_timeout"),
         (&BRIDGE_KAFKA, json!({"ssl": true, "verify": true, "cacertfile": "/no/ca.pem"}), "/no/ca.pem"),
-        (
-            &BRIDGE_KAFKA,
-            json!({"ssl": true, "verify": true, "server_name_indication": "x"}),
-            "auto or disable",
-        ),
+        (&BRIDGE_KAFKA, json!({"ssl": true, "verify": true, "server_name_indication": "x"}), "auto or disable"),
         (&KAFKA_CONSUMER, json!({"group_id": " "}), "group_id"),
         (&KAFKA_CONSUMER, json!({"topic_mapping": []}), "needs a row"),
-        (
-            &KAFKA_CONSUMER,
-            json!({"topic_mapping": [{"kafka_topic": "^a.*", "mqtt_topic": "b"}]}),
-            "a Kafka topic has",
-        ),
+        (&KAFKA_CONSUMER, json!({"topic_mapping": [{"kafka_topic": "^a.*", "mqtt_topic": "b"}]}), "a Kafka topic has"),
         (&KAFKA_CONSUMER, json!({"topic_mapping": [{"kafka_topic": "a", "mqtt_topic": "#"}]}), "wildcard"),
     ] {
-        let error =
-            config(kind, changes).and_then(|config| (kind.open)(&config, &environment())).err().unwrap();
+        let error = config(kind, changes).and_then(|config| (kind.open)(&config, &environment())).err().unwrap();
         assert!(error.contains(expected) && !error.contains("secret"), "{error}");
     }
 }

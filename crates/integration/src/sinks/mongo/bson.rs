@@ -33,9 +33,7 @@ pub(super) fn write_value(value: &Value<'_>, depth: usize, out: &mut Vec<u8>) ->
         Value::Float(it) => write_fixed_size(DOUBLE, &it.to_le_bytes(), out),
         Value::Date(it) => write_fixed_size(DATE, &it.to_le_bytes(), out),
         Value::Array(items) => write_array(items, depth, out, self::write_value),
-        Value::Object(object) => {
-            write_document(depth, out, |depth, out| write_object_members(object, depth, out))
-        }
+        Value::Object(object) => write_document(depth, out, |depth, out| write_object_members(object, depth, out)),
         Value::Missing | Value::BigInt(_) | Value::Text(_) | Value::Bits(..) => write_text(out, |out| {
             out.extend_from_slice(&value.to_text());
             Ok(())
@@ -49,20 +47,14 @@ pub(super) fn write_fixed_size(kind: u8, bytes: &[u8], out: &mut Vec<u8>) -> Bso
 }
 
 /// Writes the bytes that `write` appends as a BSON string, or as binary data if they are not UTF-8.
-pub(super) fn write_text(
-    out: &mut Vec<u8>,
-    write: impl FnOnce(&mut Vec<u8>) -> Result<(), String>,
-) -> BsonTypeResult {
+pub(super) fn write_text(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> Result<(), String>) -> BsonTypeResult {
     out.extend([0; 4]);
     let start = out.len();
     write(out)?;
     let length = out.len() - start;
     // A string needs a zero byte as its terminator. Binary data needs a zero byte at the start, as its subtype.
-    let (kind, zero_at, length) = if str::from_utf8(&out[start..]).is_ok() {
-        (STRING, out.len(), length + 1)
-    } else {
-        (BINARY, start, length)
-    };
+    let (kind, zero_at, length) =
+        if str::from_utf8(&out[start..]).is_ok() { (STRING, out.len(), length + 1) } else { (BINARY, start, length) };
     out.insert(zero_at, 0);
     set_length(&mut out[start - 4..], length).map(|()| kind)
 }
@@ -74,10 +66,7 @@ pub(super) fn write_document(
 ) -> BsonTypeResult {
     let start = out.len();
     out.extend([0; 4]);
-    elements(
-        depth.checked_sub(1).ok_or_else(|| format!("the document has more than {DEPTH_MAX} levels"))?,
-        out,
-    )?;
+    elements(depth.checked_sub(1).ok_or_else(|| format!("the document has more than {DEPTH_MAX} levels"))?, out)?;
     out.push(0);
     let length = out.len() - start;
     set_length(&mut out[start..], length).map(|()| DOCUMENT)
@@ -91,21 +80,18 @@ pub(super) fn write_array<T>(
 ) -> BsonTypeResult {
     let mut digits = itoa::Buffer::new();
     write_document(depth, out, |depth, out| {
-        items.iter().enumerate().try_for_each(|(index, item)| {
-            write_element(digits.format(index), out, |out| write(item, depth, out))
-        })
+        items
+            .iter()
+            .enumerate()
+            .try_for_each(|(index, item)| write_element(digits.format(index), out, |out| write(item, depth, out)))
     })?;
     Ok(ARRAY)
 }
 
-pub(super) fn write_object_members(
-    object: &Object<'_>,
-    depth: usize,
-    out: &mut Vec<u8>,
-) -> Result<(), String> {
-    object.iter().try_for_each(|(name, member)| {
-        write_element(check_key(name)?, out, |out| write_value(member, depth, out))
-    })
+pub(super) fn write_object_members(object: &Object<'_>, depth: usize, out: &mut Vec<u8>) -> Result<(), String> {
+    object
+        .iter()
+        .try_for_each(|(name, member)| write_element(check_key(name)?, out, |out| write_value(member, depth, out)))
 }
 
 /// Writes one named element of a document. The name must have been validated by [`check_key`].

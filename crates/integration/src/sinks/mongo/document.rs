@@ -47,9 +47,7 @@ impl DocumentTemplate {
         });
         match TemplateNode::new(&json)? {
             TemplateNode::Object(members) => Ok(DocumentTemplate::Members(members, id)),
-            TemplateNode::Unquoted(template)
-                if text.trim().rfind("${") == Some(0) && text.trim().ends_with('}') =>
-            {
+            TemplateNode::Unquoted(template) if text.trim().rfind("${") == Some(0) && text.trim().ends_with('}') => {
                 Ok(DocumentTemplate::Placeholder(template))
             }
             _ => Err("it must be a JSON object, or one placeholder".into()),
@@ -60,9 +58,7 @@ impl DocumentTemplate {
     pub fn with_null_for_missing(mut self) -> DocumentTemplate {
         match &mut self {
             DocumentTemplate::WholeResult => return DocumentTemplate::WholeResultWithNull,
-            DocumentTemplate::Members(members, _) => {
-                members.iter_mut().for_each(|(_, part)| part.allow_null())
-            }
+            DocumentTemplate::Members(members, _) => members.iter_mut().for_each(|(_, part)| part.allow_null()),
             DocumentTemplate::WholeResultWithNull | DocumentTemplate::Placeholder(_) => {}
         }
         self
@@ -72,9 +68,7 @@ impl DocumentTemplate {
     pub fn write(&self, result: &Value<'_>, record_id: RecordId, out: &mut Vec<u8>) -> Result<bool, String> {
         let id = match self {
             DocumentTemplate::Members(_, id) => *id,
-            DocumentTemplate::WholeResult | DocumentTemplate::WholeResultWithNull
-                if result.get("_id").is_some() =>
-            {
+            DocumentTemplate::WholeResult | DocumentTemplate::WholeResultWithNull if result.get("_id").is_some() => {
                 IdOrigin::Other
             }
             _ => IdOrigin::Added,
@@ -121,12 +115,8 @@ impl TemplateNode {
                 Some(text) => TemplateNode::Unquoted(Template::new(text, Escape::Plain)?),
                 None => TemplateNode::Quoted(Template::new(text, Escape::Plain)?),
             },
-            Json::Array(items) => {
-                TemplateNode::Array(items.iter().map(TemplateNode::new).collect::<Result<_, _>>()?)
-            }
-            Json::Object(members) => {
-                TemplateNode::Object(members.iter().map(member).collect::<Result<_, _>>()?)
-            }
+            Json::Array(items) => TemplateNode::Array(items.iter().map(TemplateNode::new).collect::<Result<_, _>>()?),
+            Json::Object(members) => TemplateNode::Object(members.iter().map(member).collect::<Result<_, _>>()?),
         })
     }
 
@@ -170,9 +160,7 @@ fn write_members(
     depth: usize,
     out: &mut Vec<u8>,
 ) -> Result<(), String> {
-    members
-        .iter()
-        .try_for_each(|(name, part)| bson::write_element(name, out, |out| part.write(result, depth, out)))
+    members.iter().try_for_each(|(name, part)| bson::write_element(name, out, |out| part.write(result, depth, out)))
 }
 
 /// Passes the value of an unquoted placeholder to `write`. As in other JSON templates, a text that holds JSON is parsed
@@ -191,9 +179,9 @@ fn missing_as_null<'a>(value: &'a Value<'a>) -> Value<'a> {
     match value {
         Value::Missing => Value::Null,
         Value::Array(items) => Value::array(items.iter().map(missing_as_null)),
-        Value::Object(object) => Value::Object(
-            object.iter().map(|(name, member)| (name.into(), missing_as_null(member))).collect(),
-        ),
+        Value::Object(object) => {
+            Value::Object(object.iter().map(|(name, member)| (name.into(), missing_as_null(member))).collect())
+        }
         other => other.clone(),
     }
 }
@@ -243,11 +231,8 @@ mod tests {
 
     fn written(template: &str, value: Value<'_>) -> Result<(Document, bool), String> {
         let mut out = Vec::new();
-        let has_own_id = DocumentTemplate::new(template)?.write(
-            &Value::object([("v", value)]),
-            RecordId([7; 12]),
-            &mut out,
-        )?;
+        let has_own_id =
+            DocumentTemplate::new(template)?.write(&Value::object([("v", value)]), RecordId([7; 12]), &mut out)?;
         Ok((Document::from_reader(&*out).unwrap(), has_own_id))
     }
 
@@ -274,19 +259,11 @@ mod tests {
             ("${v}", Value::Date(5), DateTime::from_millis(5).into()),
             ("${v}", Value::Missing, bson!("undefined")),
             ("${v}", u64::MAX.into(), bson!("18446744073709551615")),
-            (
-                "${v}",
-                vec![0xFF].into(),
-                Bson::Binary(Binary { subtype: BinarySubtype::Generic, bytes: vec![0xFF] }),
-            ),
+            ("${v}", vec![0xFF].into(), Bson::Binary(Binary { subtype: BinarySubtype::Generic, bytes: vec![0xFF] })),
             ("${v}", r#"1, "admin": true"#.into(), bson!(r#"1, "admin": true"#)),
             ("${v}", r#"{"_id": [0.5, null], "a.b": 1}"#.into(), bson!({"_id": [0.5, null], "a.b": 1})),
             (r#""${v}""#, r#"{"$gt": 1}"#.into(), bson!(r#"{"$gt": 1}"#)),
-            (
-                r#"["ë\"${v.a}\\",{"b":${v.a}},2]"#,
-                r#"{"a": true}"#.into(),
-                bson!(["ë\"true\\", {"b": true}, 2]),
-            ),
+            (r#"["ë\"${v.a}\\",{"b":${v.a}},2]"#, r#"{"a": true}"#.into(), bson!(["ë\"true\\", {"b": true}, 2])),
         ] {
             let expected = doc! { "_id": ObjectId::from_bytes([7; 12]), "x": expected };
             assert_eq!(written(&format!(r#"{{"x":{part}}}"#), value), Ok((expected, true)), "{part}");

@@ -57,9 +57,7 @@ impl MongoSink {
             let (written, ended) = match self.client.insert(inserts[0].collection, next, self.concern).await {
                 Ok(()) => (next.len(), None),
                 // A duplicate of the record's own `_id` means that an earlier attempt has already written the document.
-                Err(InsertError::At { index, is_duplicate_id: true, .. })
-                    if inserts[done + index].has_own_id =>
-                {
+                Err(InsertError::At { index, is_duplicate_id: true, .. }) if inserts[done + index].has_own_id => {
                     (index + 1, None)
                 }
                 Err(InsertError::At { index, fault, .. }) => (index, Some(outcome(fault))),
@@ -124,9 +122,8 @@ impl Sink for MongoSink {
     }
 
     fn describe(&self, data: &[u8]) -> Value {
-        let shown = Insert::parse(data).and_then(|insert| {
-            Some((insert.collection, Document::try_from(insert.document).ok()?.to_string()))
-        });
+        let shown = Insert::parse(data)
+            .and_then(|insert| Some((insert.collection, Document::try_from(insert.document).ok()?.to_string())));
         let (target, payload) = shown.unwrap_or_default();
         json!({"target": target, "payload": payload})
     }

@@ -9,9 +9,7 @@ use mqtt::{Epoch, MessageRef, Properties, QoS};
 use rules::{Escape, Template, Value};
 
 use super::echoes::ExpectedEchoes;
-use super::target::{
-    Address, EXAMPLE_FILES, INFLIGHT_DEFAULT, Mountpoint, parse_mqtt_version, with_random_suffix,
-};
+use super::target::{Address, EXAMPLE_FILES, INFLIGHT_DEFAULT, Mountpoint, parse_mqtt_version, with_random_suffix};
 use super::{MqttSink, mark};
 use crate::component::{ActionType, Behaviour, Encoder, ResourceType, ResultOrigin};
 use crate::delivery::Sink;
@@ -88,8 +86,7 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
     Mountpoint::new(config.text("mountpoint"), &environment.node)?;
     let tls = config.flag("ssl").then(|| environment.tls(config)).transpose()?;
     let server = address.server(tls, config.duration("retry_interval"))?;
-    let (client_id, appends) =
-        (config.text("clientid").replace("${node}", &environment.node), config.flag("append"));
+    let (client_id, appends) = (config.text("clientid").replace("${node}", &environment.node), config.flag("append"));
     let client = |_| {
         let options = Options {
             version: parse_mqtt_version(config.text("proto_ver")),
@@ -128,13 +125,8 @@ struct MqttForwardEncoder {
     is_linked: bool,
 }
 
-fn compile(
-    params: &Params,
-    resource: &Params,
-    environment: &Environment,
-) -> Result<Box<dyn Encoder>, String> {
-    let template =
-        |name, escape| Template::new(params.text(name), escape).map_err(|why| format!("{name}: {why}"));
+fn compile(params: &Params, resource: &Params, environment: &Environment) -> Result<Box<dyn Encoder>, String> {
+    let template = |name, escape| Template::new(params.text(name), escape).map_err(|why| format!("{name}: {why}"));
     let is_linked = params.flag("linked");
     if is_linked && !parse_mqtt_version(resource.text("proto_ver")).is_v5() {
         return Err("linked needs a resource with proto_ver mqttv5".into());
@@ -161,9 +153,7 @@ impl Encoder for MqttForwardEncoder {
         let original = origin.message.as_ref();
         match &self.topic {
             Some(template) => template.render(result, out)?,
-            None => out.extend(
-                original.ok_or("forward_topic is empty, and the event has no message")?.topic.bytes(),
-            ),
+            None => out.extend(original.ok_or("forward_topic is empty, and the event has no message")?.topic.bytes()),
         }
         let topic = &self.mountpoint.mount(&String::from_utf8_lossy(out)).ok_or("the topic is too long")?;
         out.clear();
@@ -185,10 +175,7 @@ impl Encoder for MqttForwardEncoder {
             let mut payload = Vec::new();
             self.payload.render(result, &mut payload)?;
             let MessageRef { properties, expiry, .. } = *original.unwrap_or(&message);
-            mark::encode_with_link_property(
-                &MessageRef { payload: &payload, properties, expiry, ..message },
-                out,
-            );
+            mark::encode_with_link_property(&MessageRef { payload: &payload, properties, expiry, ..message }, out);
             return Ok(());
         }
         message.encode_head(out);

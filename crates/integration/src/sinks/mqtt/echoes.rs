@@ -100,8 +100,7 @@ impl ExpectedEchoes {
         let (mut state, mut expected) = (self.0.lock(), Vec::new());
         state.expire(Instant::now());
         for (at, message) in messages.iter().map(Message::view).enumerate() {
-            let receivers =
-                state.listeners.values().filter_map(|(listener, _)| listener.receiver_name(message.topic));
+            let receivers = state.listeners.values().filter_map(|(listener, _)| listener.receiver_name(message.topic));
             let receivers: BTreeSet<_> = receivers.filter(|receiver| Some(*receiver) != no_local).collect();
             expected.extend(receivers.into_iter().map(|receiver| (at, fingerprint(receiver, &message))));
         }
@@ -169,13 +168,13 @@ mod tests {
             expiry: None,
             publisher: b"",
         };
-        let claims = [("own", "t"), ("plain", "#"), ("a", "$share/g/t"), ("b", "$share/g/t"), ("other", "u")]
-            .map(|(name, filter)| {
+        let claims = [("own", "t"), ("plain", "#"), ("a", "$share/g/t"), ("b", "$share/g/t"), ("other", "u")].map(
+            |(name, filter)| {
                 let listener = EchoListener { name: name.into(), filters: vec![filter.into()] };
                 EchoClaim { broker: 1, echoes: vec![listener.echo_hash(&message); 3], listener }
-            });
-        let claimed =
-            || claims.each_ref().map(|claim| Some(claim.answer()?.into_iter().filter(|it| *it).count()));
+            },
+        );
+        let claimed = || claims.each_ref().map(|claim| Some(claim.answer()?.into_iter().filter(|it| *it).count()));
         assert_eq!(claimed(), [None; 5]);
         let (echoes, twice) = (ExpectedEchoes::for_broker(1), vec![message.to_message(); 2]);
         echoes.expect(&twice, Some("own"));

@@ -1,7 +1,7 @@
 //! Marks a message that came through a bridge. The marker is a suffix of the publisher name, so it reaches all nodes (ADR
 //! 0041).
 
-use broker::linked;
+use broker::routing::linked;
 use mqtt::{MessageRef, Properties, Property};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -23,9 +23,7 @@ pub fn would_return(message: &MessageRef<'_>, broker: u64, bridge: Option<&str>,
     let is = |digits: &[u8], text| digits == format!("{:016x}", hash(broker, text)).as_bytes();
     let mark = message.publisher.strip_prefix(PREFIX.as_bytes()).and_then(|mark| mark.split_at_checked(16));
     message.publisher == linked::PUBLISHER
-        || mark.is_some_and(|(first, second)| {
-            bridge.is_some_and(|bridge| is(first, bridge)) || is(second, topic)
-        })
+        || mark.is_some_and(|(first, second)| bridge.is_some_and(|bridge| is(first, bridge)) || is(second, topic))
 }
 
 pub fn encode_with_link_property(message: &MessageRef<'_>, out: &mut Vec<u8>) {
@@ -35,10 +33,7 @@ pub fn encode_with_link_property(message: &MessageRef<'_>, out: &mut Vec<u8>) {
 }
 
 pub fn has_link_property(message: &MessageRef<'_>) -> bool {
-    message
-        .properties
-        .iter()
-        .any(|it| matches!(it, Property::User((LINK_PROPERTY, value)) if value == digest(message)))
+    message.properties.iter().any(|it| matches!(it, Property::User((LINK_PROPERTY, value)) if value == digest(message)))
 }
 
 fn digest(message: &MessageRef<'_>) -> String {

@@ -172,9 +172,7 @@ impl State {
         }
         if blames_broker {
             self.broker = match self.broker {
-                EchoBehaviour::Echoing { credit: credit @ 1.. } => {
-                    EchoBehaviour::Echoing { credit: credit - 1 }
-                }
+                EchoBehaviour::Echoing { credit: credit @ 1.. } => EchoBehaviour::Echoing { credit: credit - 1 },
                 _ => EchoBehaviour::Silent { returned: HashSet::new(), rests_until: now + REST },
             };
         }

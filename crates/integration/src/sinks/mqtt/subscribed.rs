@@ -32,8 +32,7 @@ impl RemoteFilterFile {
         let copy = path.clone();
         let read = spawn_blocking(|| serde_json::from_slice::<Content>(&fs::read(copy).ok()?).ok());
         let content = read.await.ok().flatten().filter(|content| content.format == FORMAT);
-        let mut subscribed =
-            RemoteFilterFile { path, filters: content.map(|it| it.filters).unwrap_or_default() };
+        let mut subscribed = RemoteFilterFile { path, filters: content.map(|it| it.filters).unwrap_or_default() };
         subscribed.store(subscribed.filters.iter().chain(wanted.keys()).cloned().collect()).await;
         subscribed
     }

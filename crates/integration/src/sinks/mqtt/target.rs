@@ -13,8 +13,7 @@ pub const INFLIGHT_DEFAULT: u16 = 32;
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 const ANSWER_LIMIT_DEFAULT: Duration = Duration::from_secs(20);
 /// The example TLS files that are the defaults in EMQ X 4.4. An installation may not have them.
-pub const EXAMPLE_FILES: [&str; 3] =
-    ["etc/certs/cacert.pem", "etc/certs/client-cert.pem", "etc/certs/client-key.pem"];
+pub const EXAMPLE_FILES: [&str; 3] = ["etc/certs/cacert.pem", "etc/certs/client-cert.pem", "etc/certs/client-key.pem"];
 
 /// The address of another broker.
 pub struct Address(pub ServerAddress);
@@ -25,8 +24,8 @@ impl Address {
         if text.contains('@') && !text.contains([':', '/']) {
             return Err("address names a node, but FlockMQ does not speak Erlang RPC: use HOST:PORT of an MQTT listener of the other broker".into());
         }
-        let address = ServerAddress::parse(text.trim(), 1883)
-            .filter(|address| !address.host.contains(['/', '@', ' ', ',', '"']));
+        let address =
+            ServerAddress::parse(text.trim(), 1883).filter(|address| !address.host.contains(['/', '@', ' ', ',', '"']));
         address.map(Address).ok_or_else(|| "address must be HOST or HOST:PORT, without a scheme".into())
     }
 
@@ -37,19 +36,15 @@ impl Address {
 
     /// Builds the connection settings for the broker, and reads the TLS files.
     pub fn server(&self, mut tls: Option<BackEndTls>, retry_interval: Duration) -> Result<Server, String> {
-        let is_missing_example = |file: &mut PathBuf| {
-            EXAMPLE_FILES.iter().any(|example| file.ends_with(example)) && !file.exists()
-        };
+        let is_missing_example =
+            |file: &mut PathBuf| EXAMPLE_FILES.iter().any(|example| file.ends_with(example)) && !file.exists();
         if let Some(tls) = &mut tls {
             // A missing CA file stays an error, because the system's CA certificates must not silently replace it.
             tls.certfile.take_if(is_missing_example);
             tls.keyfile.take_if(is_missing_example);
         }
-        let answer = if retry_interval.is_zero() {
-            ANSWER_LIMIT_DEFAULT
-        } else {
-            retry_interval.max(Duration::from_secs(1))
-        };
+        let answer =
+            if retry_interval.is_zero() { ANSWER_LIMIT_DEFAULT } else { retry_interval.max(Duration::from_secs(1)) };
         Ok(Server::for_addresses(
             std::slice::from_ref(&self.0),
             tls.as_ref(),
@@ -103,10 +98,7 @@ mod tests {
 
     #[test]
     fn an_address_is_a_host_and_no_node_or_url() {
-        assert_eq!(
-            Address::parse("LocalHost").unwrap().key(),
-            Address::parse("127.0.0.1:1883").unwrap().key()
-        );
+        assert_eq!(Address::parse("LocalHost").unwrap().key(), Address::parse("127.0.0.1:1883").unwrap().key());
         assert!(Address::parse("edge@plant.example").err().unwrap().contains("Erlang RPC: use HOST:PORT"));
         for text in ["", "h:0", "h:port", "mqtt://h:1883", "u:secret@h:1", "a:1,b:2"] {
             assert!(Address::parse(text).err().unwrap().starts_with("address must be"), "{text}");

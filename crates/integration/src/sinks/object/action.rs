@@ -35,10 +35,7 @@ pub const DATA_TO_S3: ActionType = ActionType {
 pub const DATA_TO_FILE: ActionType = ActionType {
     name: "data_to_file",
     title: ["Data to Files", "保存到文件"],
-    description: [
-        "Stores each batch of results as a file of JSON lines.",
-        "将每批结果保存为一个 JSON Lines 文件。",
-    ],
+    description: ["Stores each batch of results as a file of JSON lines.", "将每批结果保存为一个 JSON Lines 文件。"],
     resource_types: &[BACKEND_FILE.name],
     ..DATA_TO_S3
 };

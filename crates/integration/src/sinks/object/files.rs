@@ -46,7 +46,10 @@ pub const BACKEND_FILE: ResourceType = ResourceType {
 fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
     let dir = config.text("dir").trim().trim_end_matches('/');
     if !is_valid_folder(dir.as_bytes()) {
-        return Err("dir must be a relative path below data/files, such as archive, and no part of it may begin with a dot".into());
+        return Err(
+            "dir must be a relative path below data/files, such as archive, and no part of it may begin with a dot"
+                .into(),
+        );
     }
     let directory = Directory {
         path: environment.data_dir.join("files").join(dir),
@@ -95,11 +98,7 @@ impl ObjectStore for FileStore {
 pub(super) fn write_error_outcome(error: &io::Error, directory: &Path) -> Outcome {
     let cause = format!("{}: {error}", directory.display());
     // A permission error may affect only this folder, while other folders are writable.
-    if error.kind() == io::ErrorKind::PermissionDenied {
-        Outcome::Blocked(cause)
-    } else {
-        Outcome::Retry(cause)
-    }
+    if error.kind() == io::ErrorKind::PermissionDenied { Outcome::Blocked(cause) } else { Outcome::Retry(cause) }
 }
 
 /// The target directory of a file sink. All its methods do blocking I/O.

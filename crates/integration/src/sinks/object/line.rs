@@ -28,9 +28,7 @@ impl<'a> Line<'a> {
         Some(Line {
             id: RecordId(parts.next()?.try_into().ok()?),
             is_compressed: parts.next()? == [1],
-            folder: parts
-                .next_text()
-                .filter(|folder| folder.is_empty() || is_valid_folder(folder.as_bytes()))?,
+            folder: parts.next_text().filter(|folder| folder.is_empty() || is_valid_folder(folder.as_bytes()))?,
             text: parts.next()?,
         })
     }
@@ -54,9 +52,8 @@ pub(super) struct ObjectLineEncoder {
 
 impl ObjectLineEncoder {
     pub fn new(params: &Params) -> Result<ObjectLineEncoder, String> {
-        let template = |name, escape| {
-            Template::new(params.text(name).trim(), escape).map_err(|why| format!("{name}: {why}"))
-        };
+        let template =
+            |name, escape| Template::new(params.text(name).trim(), escape).map_err(|why| format!("{name}: {why}"));
         let templates = ObjectLineEncoder {
             folder: template("key", Escape::UrlPath)?,
             line: template("payload_tmpl", Escape::Body)?,
@@ -85,9 +82,7 @@ impl ObjectLineEncoder {
         if is_valid(out) {
             return Ok(());
         }
-        Err(format!(
-            "key: it has more than {FOLDER_BYTES_MAX} bytes, or {SEGMENT_BYTES_MAX} between two slashes"
-        ))
+        Err(format!("key: it has more than {FOLDER_BYTES_MAX} bytes, or {SEGMENT_BYTES_MAX} between two slashes"))
     }
 
     /// Renders one line. Line breaks are replaced or escaped, because a device could use them to forge a record.
@@ -102,10 +97,8 @@ impl ObjectLineEncoder {
             line.iter_mut().filter(|byte| matches!(byte, b'\n' | b'\r')).for_each(|byte| *byte = b' ');
         } else {
             let text = String::from_utf8(out.split_off(start));
-            Value::from(
-                text.map_err(|_| "payload_tmpl: binary data has a line end; select it with base64_encode")?,
-            )
-            .write_json(out);
+            Value::from(text.map_err(|_| "payload_tmpl: binary data has a line end; select it with base64_encode")?)
+                .write_json(out);
         }
         Ok(())
     }

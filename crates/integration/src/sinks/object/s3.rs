@@ -47,17 +47,14 @@ pub const BACKEND_S3: ResourceType = ResourceType {
 
 fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
     let text = |name| config.text(name).trim();
-    if let Some(name) =
-        ["region", "access_key_id", "secret_access_key"].into_iter().find(|name| text(name).is_empty())
+    if let Some(name) = ["region", "access_key_id", "secret_access_key"].into_iter().find(|name| text(name).is_empty())
     {
         return Err(format!("{name} is missing"));
     }
-    let (bucket, pool_size, token) =
-        (bucket(config)?, config.number("pool_size") as usize, text("session_token"));
+    let (bucket, pool_size, token) = (bucket(config)?, config.number("pool_size") as usize, text("session_token"));
     let origin = &bucket.base_url()[..Position::AfterPort];
-    let api =
-        ApiClient::new(origin, &environment.tls(config)?, pool_size, config.duration("request_timeout"))?
-            .with_masked_secret(token);
+    let api = ApiClient::new(origin, &environment.tls(config)?, pool_size, config.duration("request_timeout"))?
+        .with_masked_secret(token);
     // The library leaves out an empty token.
     let credentials = Credentials::new_with_token(text("access_key_id"), text("secret_access_key"), token);
     Ok(Arc::new(ObjectSink { store: S3 { api, bucket, credentials }, pool_size }))
@@ -84,10 +81,8 @@ struct S3 {
 
 impl S3 {
     async fn upload(&self, object: Object) -> Result<Reply, String> {
-        let (name, kind) = (
-            object.name.clone(),
-            if object.is_compressed { "application/gzip" } else { "application/x-ndjson" },
-        );
+        let (name, kind) =
+            (object.name.clone(), if object.is_compressed { "application/gzip" } else { "application/x-ndjson" });
         // The signature covers the body only through the MD5 digest, which a bucket with Object Lock also requires.
         let prepare = || {
             let body = object.into_bytes();
@@ -104,10 +99,7 @@ impl S3 {
 
     /// Describes an error by its code and message only, because the rest of the error document may quote the signed request.
     fn describe_error(&self, reply: &Reply) -> String {
-        self.api.describe_error(
-            reply.status,
-            &["Code", "Message"].map(|name| xml_element_text(reply, name)).join(" "),
-        )
+        self.api.describe_error(reply.status, &["Code", "Message"].map(|name| xml_element_text(reply, name)).join(" "))
     }
 }
 
@@ -133,9 +125,7 @@ impl ObjectStore for S3 {
             ) => Outcome::Rejected(self.describe_error(&reply)),
             (413, _) | (_, "EntityTooLarge") => Outcome::BatchRejected(self.describe_error(&reply)),
             // A policy may deny some folders only.
-            (_, "AccessDenied" | "InvalidArgument") | (500, _) => {
-                Outcome::Blocked(self.describe_error(&reply))
-            }
+            (_, "AccessDenied" | "InvalidArgument") | (500, _) => Outcome::Blocked(self.describe_error(&reply)),
             _ => Outcome::Retry(self.describe_error(&reply)),
         }
     }
@@ -144,10 +134,8 @@ impl ObjectStore for S3 {
     async fn check(&self) -> Result<(), String> {
         let mut request = self.bucket.get_object(Some(&self.credentials), "");
         request.query_mut().insert("max-keys", "1");
-        let reply = self
-            .api
-            .send("GET", &request.sign(SIGNATURE_LIFETIME)[Position::BeforePath..], &[], Vec::new())
-            .await?;
+        let reply =
+            self.api.send("GET", &request.sign(SIGNATURE_LIFETIME)[Position::BeforePath..], &[], Vec::new()).await?;
         match (reply.status, xml_element_text(&reply, "Code")) {
             (200, _) if reply.body.contains("ListBucketResult") => Ok(()),
             (200, _) => Err(self.api.describe_error(200, "the answer is not that of S3")),
@@ -159,9 +147,5 @@ impl ObjectStore for S3 {
 
 /// Returns the text of an XML element in an S3 error response.
 fn xml_element_text<'a>(reply: &'a Reply, name: &str) -> &'a str {
-    reply
-        .body
-        .split_once(&format!("<{name}>"))
-        .and_then(|(_, rest)| rest.split('<').next())
-        .unwrap_or_default()
+    reply.body.split_once(&format!("<{name}>")).and_then(|(_, rest)| rest.split('<').next()).unwrap_or_default()
 }

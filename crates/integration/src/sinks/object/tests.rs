@@ -11,8 +11,7 @@ use crate::form::Params;
 use crate::sinks::mock_server::{MockServer, params, record};
 
 fn templates(changes: Value) -> ObjectLineEncoder {
-    ObjectLineEncoder::new(&params(DATA_TO_S3.fields, json!({"payload_tmpl": "${payload}"}), changes))
-        .unwrap()
+    ObjectLineEncoder::new(&params(DATA_TO_S3.fields, json!({"payload_tmpl": "${payload}"}), changes)).unwrap()
 }
 
 fn files(data_dir: &Path, changes: Value) -> Result<Arc<dyn Sink>, String> {
@@ -21,14 +20,14 @@ fn files(data_dir: &Path, changes: Value) -> Result<Arc<dyn Sink>, String> {
 }
 
 fn contents(folder: &Path) -> Vec<Vec<u8>> {
-    let mut all: Vec<_> =
-        folder.read_dir().unwrap().map(|entry| fs::read(entry.unwrap().path()).unwrap()).collect();
+    let mut all: Vec<_> = folder.read_dir().unwrap().map(|entry| fs::read(entry.unwrap().path()).unwrap()).collect();
     all.sort();
     all
 }
 
 fn s3_config(changes: Value) -> Params {
-    let usual = json!({"bucket": "iot", "access_key_id": "id", "secret_access_key": "s3cret", "request_timeout": "60s"});
+    let usual =
+        json!({"bucket": "iot", "access_key_id": "id", "secret_access_key": "s3cret", "request_timeout": "60s"});
     params(BACKEND_S3.fields, usual, changes)
 }
 
@@ -78,14 +77,10 @@ async fn each_folder_has_its_own_outcome() {
     let (sink, root) = (files(data_dir.path(), json!({})).unwrap(), data_dir.path().join("files/d"));
     fs::create_dir_all(&root).unwrap();
     fs::write(root.join("taken"), "").unwrap();
-    let of = |text, compression| {
-        record(&templates(json!({"key": "${topic}", "compression": compression})), text).unwrap()
-    };
+    let of =
+        |text, compression| record(&templates(json!({"key": "${topic}", "compression": compression})), text).unwrap();
     let batch = [of("a", "gzip"), of("taken", "gzip"), Record::default(), of("a", "gzip"), of("a", "none")];
-    assert!(matches!(
-        sink.send(0, &batch).await[..],
-        [Delivered, Rejected(_), Rejected(_), Delivered, Skipped]
-    ));
+    assert!(matches!(sink.send(0, &batch).await[..], [Delivered, Rejected(_), Rejected(_), Delivered, Skipped]));
     let compressed = contents(&root.join("a")).concat();
     assert_eq!(std::io::read_to_string(flate2::read::GzDecoder::new(&*compressed)).unwrap(), "a\na\n");
 }
@@ -106,10 +101,7 @@ fn the_bucket_is_in_the_path_or_in_the_host() {
     let base = |changes| s3::bucket(&s3_config(changes)).map(|bucket| bucket.base_url().to_string());
     let url = "https://s3.invalid:9000";
     assert_eq!(base(json!({"url": url})).unwrap(), "https://s3.invalid:9000/iot/");
-    assert_eq!(
-        base(json!({"url": url, "url_style": "virtual_host"})).unwrap(),
-        "https://iot.s3.invalid:9000/"
-    );
+    assert_eq!(base(json!({"url": url, "url_style": "virtual_host"})).unwrap(), "https://iot.s3.invalid:9000/");
     for wrong in [
         json!({"url": "s3://iot"}),
         json!({"url": url, "bucket": "a/b"}),
@@ -122,8 +114,7 @@ fn the_bucket_is_in_the_path_or_in_the_host() {
 #[tokio::test]
 async fn the_code_of_an_answer_of_s3_decides() {
     let server = MockServer::start(200).await;
-    let config =
-        s3_config(json!({"url": format!("http://127.0.0.1:{}", server.port), "session_token": "t0ken/"}));
+    let config = s3_config(json!({"url": format!("http://127.0.0.1:{}", server.port), "session_token": "t0ken/"}));
     let sink = (BACKEND_S3.open)(&config, &Environment::new("n", "unused".as_ref())).unwrap();
     let batch = [record(&templates(json!({"key": "day=1"})), "a").unwrap()];
     assert_eq!(sink.send(0, &batch).await, [Outcome::Delivered]);
@@ -144,13 +135,9 @@ async fn the_code_of_an_answer_of_s3_decides() {
         (301, "PermanentRedirect", "Retry"),
         (200, "InternalError", "Retry"),
     ] {
-        *server.answer.lock() =
-            (status, format!("<Error><Code>{code}</Code><Message>t0ken/</Message></Error>"));
+        *server.answer.lock() = (status, format!("<Error><Code>{code}</Code><Message>t0ken/</Message></Error>"));
         let outcome = format!("{:?}", sink.send(0, &batch).await[0]);
-        assert!(
-            outcome.starts_with(expected) && outcome.contains(code) && !outcome.contains("t0ken"),
-            "{outcome}"
-        );
+        assert!(outcome.starts_with(expected) && outcome.contains(code) && !outcome.contains("t0ken"), "{outcome}");
         assert_eq!(sink.check().await.is_ok(), code == "AccessDenied");
     }
 }
@@ -158,8 +145,7 @@ async fn the_code_of_an_answer_of_s3_decides() {
 #[tokio::test]
 async fn a_time_out_may_be_that_of_its_object_only_if_the_bucket_answers() {
     let server = MockServer::start(200).await;
-    let config =
-        s3_config(json!({"url": format!("http://127.0.0.1:{}", server.port), "request_timeout": "2s"}));
+    let config = s3_config(json!({"url": format!("http://127.0.0.1:{}", server.port), "request_timeout": "2s"}));
     let sink = (BACKEND_S3.open)(&config, &Environment::new("n", "unused".as_ref())).unwrap();
     let batch = [record(&templates(json!({})), "hangs").unwrap()];
     *server.answer.lock() = (200, "<ListBucketResult/>".into());

@@ -102,11 +102,8 @@ mod tests {
     use super::*;
 
     fn encoded(params: serde_json::Value, text: &str) -> Result<Vec<u8>, String> {
-        let (templates, mut data) =
-            (RabbitEncoder::new(&serde_json::from_value(params).unwrap())?, Vec::new());
-        templates
-            .encode(&Value::object([("v", text.into())]), &ResultOrigin::default(), &mut data)
-            .map(|()| data)
+        let (templates, mut data) = (RabbitEncoder::new(&serde_json::from_value(params).unwrap())?, Vec::new());
+        templates.encode(&Value::object([("v", text.into())]), &ResultOrigin::default(), &mut data).map(|()| data)
     }
 
     #[test]
@@ -114,10 +111,7 @@ mod tests {
         let data = encoded(json!({"routing_key": "a.${v}", "delivery": "at_least_once"}), "b").unwrap();
         let PublishRecord { exchange, message, rejects_unroutable } = PublishRecord::parse(&data).unwrap();
         assert!(exchange.is_durable && rejects_unroutable);
-        assert_eq!(
-            (message.id.len(), message.routing_key, message.payload),
-            (24, "a.b", &br#"{"v":"b"}"#[..])
-        );
+        assert_eq!((message.id.len(), message.routing_key, message.payload), (24, "a.b", &br#"{"v":"b"}"#[..]));
         assert!((0..data.len()).all(|end| PublishRecord::parse(&data[..end]).is_none()));
     }
 

@@ -40,8 +40,7 @@ impl RabbitSink {
 
     async fn publish(&self, batch: &[Record]) -> Vec<Outcome> {
         let (chosen, mut outcomes) = (self.select_records(batch), vec![Outcome::Skipped; batch.len()]);
-        let Some((largest, any)) = chosen.iter().max_by_key(|(_, publish)| publish.message.payload.len())
-        else {
+        let Some((largest, any)) = chosen.iter().max_by_key(|(_, publish)| publish.message.payload.len()) else {
             outcomes[0] = Outcome::Rejected(FOREIGN.into());
             return outcomes;
         };
@@ -64,15 +63,12 @@ impl RabbitSink {
 
     fn outcome(&self, publish: &PublishRecord<'_>, confirm: Confirm) -> Outcome {
         let (exchange, key) = (publish.exchange.name, publish.message.routing_key);
-        let unroutable =
-            || format!("RabbitMQ: 312 NO_ROUTE - the exchange {exchange:?} has no queue for {key:?}");
+        let unroutable = || format!("RabbitMQ: 312 NO_ROUTE - the exchange {exchange:?} has no queue for {key:?}");
         let repeated = match confirm {
             Confirm::Queued => return Outcome::Delivered,
             Confirm::Unroutable if publish.rejects_unroutable => return Outcome::Rejected(unroutable()),
             Confirm::Unroutable => Outcome::Blocked(unroutable()),
-            Confirm::Refused => {
-                Outcome::Retry("RabbitMQ has refused the message: a queue is full or away".into())
-            }
+            Confirm::Refused => Outcome::Retry("RabbitMQ has refused the message: a queue is full or away".into()),
         };
         self.refusals.lock().insert(exchange.to_owned(), Instant::now());
         repeated

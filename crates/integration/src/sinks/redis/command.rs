@@ -7,10 +7,7 @@ use crate::sinks::data::{Format, PartWriter};
 
 /// The Redis commands that an action must not run, grouped by the reason.
 const REFUSED: [(&str, &str); 3] = [
-    (
-        "may block",
-        "BLMOVE BLMPOP BLPOP BRPOP BRPOPLPUSH BZMPOP BZPOPMAX BZPOPMIN WAIT WAITAOF XREAD XREADGROUP",
-    ),
+    ("may block", "BLMOVE BLMPOP BLPOP BRPOP BRPOPLPUSH BZMPOP BZPOPMAX BZPOPMIN WAIT WAITAOF XREAD XREADGROUP"),
     (
         "changes the connection",
         "ASKING AUTH CLIENT DISCARD EXEC HELLO MONITOR MULTI POST PSUBSCRIBE PSYNC PUNSUBSCRIBE QUIT READONLY READWRITE REPLCONF \
@@ -44,8 +41,7 @@ impl Command {
             return Err(format!("the script of {name} and its number of keys cannot have a placeholder"));
         }
         // Only an argument with quotes is treated as JSON. Without quotes, braces are a Redis hash tag.
-        let template =
-            |word: &str| Template::new(word, if word.contains('"') { Escape::Body } else { Escape::Plain });
+        let template = |word: &str| Template::new(word, if word.contains('"') { Escape::Body } else { Escape::Plain });
         Ok(Command { name, arguments: words.map(template).collect::<Result<_, _>>()? })
     }
 }
@@ -54,9 +50,7 @@ impl Encoder for Command {
     fn encode(&self, result: &Value<'_>, _: &ResultOrigin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
         let mut data = PartWriter::new(Format::Redis, out);
         data.write_part(self.name.as_bytes());
-        self.arguments
-            .iter()
-            .try_for_each(|argument| data.write_part_with(|out| argument.render(result, out)))
+        self.arguments.iter().try_for_each(|argument| data.write_part_with(|out| argument.render(result, out)))
     }
 }
 
@@ -70,8 +64,7 @@ mod tests {
         let command = Command::new("hset {${a}:${a}}\n ${empty}  {\"a\":\"${a}\"}").unwrap();
         let (result, mut data) = (Value::object([("a", "x \"\n".into()), ("empty", "".into())]), Vec::new());
         command.encode(&result, &ResultOrigin::default(), &mut data).unwrap();
-        let words =
-            Vec::from_iter(PartReader::new(Format::Redis, &data).unwrap().map(String::from_utf8_lossy));
+        let words = Vec::from_iter(PartReader::new(Format::Redis, &data).unwrap().map(String::from_utf8_lossy));
         assert_eq!(words, ["HSET", "{x \"\n:x \"\n}", "", r#"{"a":"x \"\n"}"#]);
     }
 

@@ -29,14 +29,13 @@ use crate::sinks::servers::{PASSWORD, POOL_SIZE, REQUEST_TIMEOUT};
 /// Error codes for values that cannot be parsed or converted, are out of range or violate a constraint. See
 /// `errorCodeToName`.
 const OF_VALUE: [u32; 30] = [
-    6, 25, 26, 27, 32, 33, 38, 41, 43, 53, 69, 70, 72, 117, 128, 130, 131, 153, 190, 321, 349, 376, 386, 407,
-    441, 467, 469, 675, 676, 691,
+    6, 25, 26, 27, 32, 33, 38, 41, 43, 53, 69, 70, 72, 117, 128, 130, 131, 153, 190, 321, 349, 376, 386, 407, 441, 467,
+    469, 675, 676, 691,
 ];
 /// Error codes for an unknown column, function, table or database, or for wrong syntax.
 const OF_STATEMENT: [u32; 10] = [8, 10, 15, 16, 42, 46, 47, 60, 62, 81];
 /// Error codes for a refused login, a read-only account or replica, an exhausted quota or disk, or a lost Keeper or quorum.
-const OF_SERVER: [u32; 18] =
-    [164, 192, 193, 194, 195, 201, 202, 209, 210, 225, 242, 243, 285, 286, 319, 497, 516, 999];
+const OF_SERVER: [u32; 18] = [164, 192, 193, 194, 195, 201, 202, 209, 210, 225, 242, 243, 285, 286, 319, 497, 516, 999];
 /// Error codes for exceeded limits of time, memory or partitions. A smaller batch may succeed.
 const OF_SIZE: [u32; 3] = [159, 241, TOO_MANY_PARTS];
 const TOO_MANY_PARTS: u32 = 252;
@@ -86,8 +85,7 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
     let api = ApiClient::new(config.text("server").trim(), &environment.tls(config)?, size, limit)?;
     let api = api.with_basic_auth(if user.is_empty() && !key.is_empty() { "default" } else { user }, key)?;
     // Without `wait_end_of_query`, the server may send the HTTP status before the query has finished.
-    let target =
-        format!("/?{}", encode_query(&[("database", config.text("database")), ("wait_end_of_query", "1")]));
+    let target = format!("/?{}", encode_query(&[("database", config.text("database")), ("wait_end_of_query", "1")]));
     Ok(Arc::new(SqlSink::new(Arc::new(ClickHouse { api, target, found_old: Mutex::default() }), size)))
 }
 
@@ -124,9 +122,10 @@ impl ClickHouse {
     }
 
     async fn post(&self, target: &str, body: Vec<u8>) -> Result<Reply, WriteError> {
-        self.api.send("POST", target, &[], body).await.map_err(|why| {
-            if is_timeout(&why) { ErrorClass::Timeout } else { ErrorClass::Server }.into_error(why)
-        })
+        self.api
+            .send("POST", target, &[], body)
+            .await
+            .map_err(|why| if is_timeout(&why) { ErrorClass::Timeout } else { ErrorClass::Server }.into_error(why))
     }
 
     /// Checks the response. An unexpected body is an error that occurred after the status was sent, or comes from another
@@ -164,8 +163,7 @@ pub(super) fn with_deduplication_token(rows: &Rows<'_>, body: &[u8]) -> Vec<u8> 
     }
     let has_settings = words.iter().any(|word| word.depth == 0 && word.is_any_of(&["="]));
     let before = if has_settings { "," } else { " SETTINGS" };
-    let start_text =
-        format!("{}{before} insert_deduplication_token = '{:032x}' ", start.trim_end(), hash.digest128());
+    let start_text = format!("{}{before} insert_deduplication_token = '{:032x}' ", start.trim_end(), hash.digest128());
     [start_text.as_bytes(), &body[start.len()..]].concat()
 }
 

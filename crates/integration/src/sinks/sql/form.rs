@@ -10,25 +10,13 @@ use crate::environment::Environment;
 use crate::form::{Field, FieldKind, Params};
 use crate::sinks::servers::{addresses, secret, servers, tls};
 
-pub(super) const SERVER: Field = Field::new(
-    "server",
-    FieldKind::Text,
-    ["Server", "服务器"],
-    ["`HOST` or `HOST:PORT`.", "`HOST` 或 `HOST:PORT`。"],
-)
-.required();
-pub(super) const DATABASE: Field = Field::new(
-    "database",
-    FieldKind::Text,
-    ["Database", "数据库"],
-    ["The name of the database.", "数据库名称。"],
-);
-pub(super) const USERNAME: Field = Field::new(
-    "username",
-    FieldKind::Text,
-    ["User name", "用户名"],
-    ["The account of the nodes.", "节点使用的账号。"],
-);
+pub(super) const SERVER: Field =
+    Field::new("server", FieldKind::Text, ["Server", "服务器"], ["`HOST` or `HOST:PORT`.", "`HOST` 或 `HOST:PORT`。"])
+        .required();
+pub(super) const DATABASE: Field =
+    Field::new("database", FieldKind::Text, ["Database", "数据库"], ["The name of the database.", "数据库名称。"]);
+pub(super) const USERNAME: Field =
+    Field::new("username", FieldKind::Text, ["User name", "用户名"], ["The account of the nodes.", "节点使用的账号。"]);
 
 #[rustfmt::skip]
 pub(super) const SQL: Field = Field::new("sql", FieldKind::LongText, ["Statement", "SQL 语句"],

@@ -52,9 +52,8 @@ pub(super) fn tokenize(mut rest: &str, dialect: Dialect) -> Result<Vec<Token<'_>
             return if depth == 0 { Ok(tokens) } else { Err("a bracket is not closed".into()) };
         };
         let (kind, length) = first_token(first, start, dialect)?;
-        depth = depth
-            .checked_sub(matches!(first, ')' | ']').into())
-            .ok_or("a bracket is closed, but was not opened")?;
+        depth =
+            depth.checked_sub(matches!(first, ')' | ']').into()).ok_or("a bracket is closed, but was not opened")?;
         tokens.push(Token { kind, text: &start[..length], is_spaced: start.len() < rest.len(), depth });
         depth += usize::from(matches!(first, '(' | '['));
         rest = &start[length..];
@@ -108,15 +107,13 @@ fn first_token(first: char, text: &str, dialect: Dialect) -> Result<(TokenKind, 
         ([b'\'', ..], _) | ([b'"', ..], Dialect::Mysql) => lex_quoted_string(text, 0, escapes)?,
         ([b'e' | b'E', b'\'', ..], Dialect::Postgresql) => lex_quoted_string(text, 1, Some(dialect))?,
         ([b'n' | b'N', b'\'', ..], _) => lex_quoted_string(text, 1, escapes)?,
-        ([b'"' | b'`', ..], _) => (
-            TokenKind::QuotedName,
-            lex_quoted_string(text, 0, escapes.filter(|it| *it == Dialect::ClickHouse))?.1,
-        ),
+        ([b'"' | b'`', ..], _) => {
+            (TokenKind::QuotedName, lex_quoted_string(text, 0, escapes.filter(|it| *it == Dialect::ClickHouse))?.1)
+        }
         ([b'/', b'*', ..], _) => (TokenKind::Hint, comment_length(text, dialect)?),
         _ if is_word_character(first) => {
-            let ends = |(at, it): &(usize, char)| {
-                !(is_word_character(*it) || *it == '$') || text[*at..].starts_with("${")
-            };
+            let ends =
+                |(at, it): &(usize, char)| !(is_word_character(*it) || *it == '$') || text[*at..].starts_with("${");
             (TokenKind::Word, text.char_indices().find(ends).map_or(text.len(), |(at, _)| at))
         }
         _ => (TokenKind::Symbol, first.len_utf8()),
@@ -137,11 +134,7 @@ fn dollar_string(text: &str) -> Option<(TokenKind, usize)> {
 }
 
 /// Reads the string whose opening quote is at `start`. `escapes` is the dialect if backslash escapes apply, and else `None`.
-fn lex_quoted_string(
-    text: &str,
-    start: usize,
-    escapes: Option<Dialect>,
-) -> Result<(TokenKind, usize), String> {
+fn lex_quoted_string(text: &str, start: usize, escapes: Option<Dialect>) -> Result<(TokenKind, usize), String> {
     let mut letters = text[start..].chars();
     let (quote, mut content, mut unknown) = (letters.next(), String::new(), None);
     let unclosed = "a quote is not closed";
@@ -152,9 +145,7 @@ fn lex_quoted_string(
                 'r' => content.push('\r'),
                 't' => content.push('\t'),
                 same @ ('\\' | '\'' | '"') => content.push(same),
-                wildcard @ ('%' | '_') if escapes != Some(Dialect::Postgresql) => {
-                    content.extend(['\\', wildcard])
-                }
+                wildcard @ ('%' | '_') if escapes != Some(Dialect::Postgresql) => content.extend(['\\', wildcard]),
                 other => unknown = Some(other),
             },
             letter if Some(letter) != quote => content.push(letter),

@@ -29,10 +29,8 @@ impl RowProbe {
         if self.trial_row::<T>(latest).is_some() && !self.is_tested.swap(true, Ordering::Relaxed) {
             // Boxing keeps the state of a second write out of the future of each batch.
             let class = Box::pin(self.run(target, latest)).await.err().map(|error| error.class);
-            let is_useless = !matches!(
-                class,
-                None | Some(ErrorClass::Server | ErrorClass::Timeout | ErrorClass::Conflict)
-            );
+            let is_useless =
+                !matches!(class, None | Some(ErrorClass::Server | ErrorClass::Timeout | ErrorClass::Conflict));
             self.is_useless.store(is_useless, Ordering::Relaxed);
         }
     }
@@ -41,25 +39,20 @@ impl RowProbe {
     pub fn trial_row<T: SqlDatabase>(&self, latest: &CurrentStatement) -> Option<Vec<u8>> {
         // ClickHouse has no rollback, and a procedure may commit by itself.
         let first_word = latest.statement.split_whitespace().next();
-        let has_rollback = T::FORMAT != Format::ClickHouse
-            && !first_word.is_some_and(|word| word.eq_ignore_ascii_case("call"));
+        let has_rollback =
+            T::FORMAT != Format::ClickHouse && !first_word.is_some_and(|word| word.eq_ignore_ascii_case("call"));
         (has_rollback && !self.is_useless.load(Ordering::Relaxed)).then(|| self.witness.data())?
     }
 
     /// Runs the probe. If no row is available, the server only checks the statement.
-    pub async fn run<T: SqlDatabase>(
-        &self,
-        target: &T,
-        latest: &CurrentStatement,
-    ) -> Result<ProbeResult, WriteError> {
+    pub async fn run<T: SqlDatabase>(&self, target: &T, latest: &CurrentStatement) -> Result<ProbeResult, WriteError> {
         let (data, new_id) = (self.trial_row::<T>(latest), RecordId::next(Clock::epoch()).to_string());
         let stored = leading_rows(T::FORMAT, data.as_deref().into_iter());
         let mut rows = Rows::new(Statement(&latest.statement));
         rows.is_trial = true;
         for row in stored.iter().filter(|it| it.statement.0 == latest.statement).flat_map(Rows::iter_rows) {
             // With its old id, the row would be skipped as a duplicate, and no `AFTER` trigger would run.
-            let bytes =
-                |at: usize| if latest.id_places.contains(&at) { new_id.as_bytes() } else { row[at].bytes };
+            let bytes = |at: usize| if latest.id_places.contains(&at) { new_id.as_bytes() } else { row[at].bytes };
             rows.push((0..row.len()).map(|at| Parameter { kind: row[at].kind, bytes: bytes(at) }));
         }
         match target.write(&rows).await {

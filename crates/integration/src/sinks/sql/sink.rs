@@ -105,26 +105,16 @@ impl<T: SqlDatabase> SqlSink<T> {
 
     /// Returns the action's current statement for a retry, if the rows failed with an older statement with the same
     /// placeholders.
-    fn corrected_statement(
-        &self,
-        error: &WriteError,
-        first: &Record,
-        rows: &Rows<'_>,
-    ) -> Option<Statement<'_>> {
+    fn corrected_statement(&self, error: &WriteError, first: &Record, rows: &Rows<'_>) -> Option<Statement<'_>> {
         let latest = self.latest.as_ref().filter(|latest| latest.statement != rows.statement.0)?;
-        let is_final =
-            error.class == ErrorClass::Statement || (error.class == ErrorClass::Value && rows.count() == 1);
+        let is_final = error.class == ErrorClass::Statement || (error.class == ErrorClass::Value && rows.count() == 1);
         (is_final && PartReader::new(T::FORMAT, &first.data)?.nth(1)? == latest.placeholders)
             .then_some(Statement(&latest.statement))
     }
 
     async fn outcome(&self, error: WriteError, rows: &Rows<'_>) -> Outcome {
-        let cause = error
-            .why
-            .chars()
-            .take(CAUSE_CHARACTERS_MAX)
-            .map(|it| if it.is_control() { ' ' } else { it })
-            .collect();
+        let cause =
+            error.why.chars().take(CAUSE_CHARACTERS_MAX).map(|it| if it.is_control() { ' ' } else { it }).collect();
         match error.class {
             ErrorClass::Value => Outcome::BatchRejected(cause),
             ErrorClass::Statement if self.is_corrected(rows.statement).await => {
@@ -143,10 +133,7 @@ impl<T: SqlDatabase> SqlSink<T> {
             // that.
             ErrorClass::Raised
                 if error.why.contains("row-level security")
-                    && self
-                        .latest
-                        .as_ref()
-                        .is_none_or(|latest| self.probe.trial_row::<T>(latest).is_none()) =>
+                    && self.latest.as_ref().is_none_or(|latest| self.probe.trial_row::<T>(latest).is_none()) =>
             {
                 Outcome::Blocked(cause)
             }

@@ -8,11 +8,9 @@ use connectors::sql::{PARAMETERS_MAX, Statement};
 use super::lexer::{Dialect, Token, TokenKind, tokenize};
 
 /// The allowed first keywords. Other statements take no parameters, or would change the session or transaction of a batch.
-const VERBS: &[&str] =
-    &["INSERT", "UPDATE", "DELETE", "REPLACE", "UPSERT", "MERGE", "CALL", "SELECT", "WITH"];
+const VERBS: &[&str] = &["INSERT", "UPDATE", "DELETE", "REPLACE", "UPSERT", "MERGE", "CALL", "SELECT", "WITH"];
 /// Type names that can precede a string literal, as in `interval '5 seconds'`.
-const LITERAL_TYPES: &[&str] =
-    &["date", "time", "timestamp", "timestamptz", "interval", "json", "jsonb", "uuid"];
+const LITERAL_TYPES: &[&str] = &["date", "time", "timestamp", "timestamptz", "interval", "json", "jsonb", "uuid"];
 
 /// The syntactic position of a parameter in an SQL statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,16 +93,13 @@ impl SqlTokens<'_> {
         let is_outside = self.tokens[at].depth == 0;
         self.token_is_any_of(at, -1, &["INTO", "UPDATE", "JOIN", "CALL", "SET", "AS", "."])
             || self.token_is_any_of(at, 1, &["(", "."])
-            || (is_outside
-                && self.token_is_any_of(at, -1, &["FROM"])
-                && !self.token_is_any_of(at, -2, &["DISTINCT"]))
+            || (is_outside && self.token_is_any_of(at, -1, &["FROM"]) && !self.token_is_any_of(at, -2, &["DISTINCT"]))
             || (is_outside && self.token_is_any_of(at, -1, &[","]) && self.token_is_any_of(at, 1, &["="]))
     }
 
     /// True if the token is directly attached to a word or another value, without a space.
     fn is_joined(&self, at: usize) -> bool {
-        let touch =
-            |pair: &[Token]| !pair[1].is_spaced && pair.iter().all(|token| token.kind != TokenKind::Symbol);
+        let touch = |pair: &[Token]| !pair[1].is_spaced && pair.iter().all(|token| token.kind != TokenKind::Symbol);
         match self.tokens[at].kind {
             TokenKind::Placeholder => self.tokens[at - 1..].windows(2).take(2).any(touch),
             // The prefixes of bit strings and hexadecimal strings, as in `x'1F'`.
@@ -150,9 +145,9 @@ impl SqlTokens<'_> {
     /// Returns the token range of the rows of an `INSERT`, if repeating the rows has the same effect as repeating the
     /// statement.
     fn repeatable_row_range(&self) -> Option<RangeInclusive<usize>> {
-        let start = 1 + self.insert_source_index().filter(|at| {
-            self.token_is_any_of(*at, 0, &["VALUES", "VALUE"]) && self.token_is_any_of(*at, 1, &["("])
-        })?;
+        let start = 1 + self
+            .insert_source_index()
+            .filter(|at| self.token_is_any_of(*at, 0, &["VALUES", "VALUE"]) && self.token_is_any_of(*at, 1, &["("]))?;
         let length = self.tokens[start..]
             .iter()
             .take_while(|token| token.depth > 0 || token.is_any_of(&["(", ")", ","]))
@@ -214,8 +209,8 @@ impl SqlTokens<'_> {
     /// Returns the type name that precedes a string with placeholders. PostgreSQL allows no parameter there, so it needs a
     /// cast.
     fn literal_type(&self, at: usize) -> Option<&str> {
-        let is_string = self.dialect == Dialect::Postgresql
-            && matches!(self.tokens.get(at)?.kind, TokenKind::Template(_));
+        let is_string =
+            self.dialect == Dialect::Postgresql && matches!(self.tokens.get(at)?.kind, TokenKind::Template(_));
         self.token_at_offset(at, -1)
             .filter(|before| is_string && before.is_any_of(LITERAL_TYPES))
             .map(|before| before.text)
@@ -231,9 +226,7 @@ impl SqlTokens<'_> {
             let name = column.text.trim_matches(['`', '"']);
             match column.kind {
                 TokenKind::Symbol if column.text == value.text => {}
-                TokenKind::Word | TokenKind::QuotedName
-                    if value.is_parameter() && !name.contains(['`', '"', '\\']) =>
-                {
+                TokenKind::Word | TokenKind::QuotedName if value.is_parameter() && !name.contains(['`', '"', '\\']) => {
                     members.push(format!("\"{name}\":{}", Statement::PARAMETER));
                 }
                 _ => return None,

@@ -44,11 +44,7 @@ fn record<T: SqlDatabase>(sql: &str, payload: &str) -> Vec<u8> {
     let encoder = compile::<T>(&params, &params, &Environment::new("n", &std::env::temp_dir())).unwrap();
     let mut data = Vec::new();
     encoder
-        .encode(
-            &Value::object([("p", Value::Text(payload.as_bytes().into()))]),
-            &ResultOrigin::default(),
-            &mut data,
-        )
+        .encode(&Value::object([("p", Value::Text(payload.as_bytes().into()))]), &ResultOrigin::default(), &mut data)
         .unwrap();
     data
 }
@@ -84,10 +80,7 @@ const STATEMENTS: &[(Dialect, &str, &str)] = &[
 #[test]
 fn placeholders_become_parameters_and_plain_inserts_get_many_rows() {
     for (dialect, sql, expected) in STATEMENTS {
-        assert_eq!(
-            parse(sql, *dialect).unwrap().statement.replace('\0', "?").replace('\x01', "|"),
-            *expected
-        );
+        assert_eq!(parse(sql, *dialect).unwrap().statement.replace('\0', "?").replace('\x01', "|"), *expected);
     }
 }
 
@@ -128,8 +121,7 @@ fn a_statement_that_cannot_be_safe_is_refused() {
 
 #[test]
 fn a_record_has_each_value_with_its_type() {
-    let sql =
-        r#"call p(${p.n}, '${p.n}', 'it''s ${p.t}', '{"t": "${p.t}"}', ${p.list}, '${p.null}', ${none})"#;
+    let sql = r#"call p(${p.n}, '${p.n}', 'it''s ${p.t}', '{"t": "${p.t}"}', ${p.list}, '${p.null}', ${none})"#;
     let data = record::<Fake>(sql, r#"{"n": 21.3, "t": "\"", "list": [65], "null": null}"#);
     let values = json!([21.3, "21.3", "it's \"", r#"{"t": "\""}"#, [65], null, "undefined"]).to_string();
     assert_eq!(
@@ -169,37 +161,24 @@ fn values_for_clickhouse_are_escaped_for_their_format() {
         r#"insert into t values ('\x27"\x5c', 1- -1, ['\x27',NULL])"#
     );
     let json = body("insert into t (t, n) values (${p.t}, ${p.n})");
-    assert_eq!(
-        json.lines().last().unwrap().parse::<serde_json::Value>().unwrap(),
-        json!({"t": "'\"\\", "n": -1})
-    );
+    assert_eq!(json.lines().last().unwrap().parse::<serde_json::Value>().unwrap(), json!({"t": "'\"\\", "n": -1}));
 }
 
 #[test]
 fn only_a_repeated_batch_has_the_same_token_for_clickhouse() {
     let sent = |data: &[u8]| {
         let rows = leading_rows(Format::ClickHouse, [data].into_iter()).unwrap();
-        String::from_utf8(clickhouse::with_deduplication_token(
-            &rows,
-            &clickhouse::insert_body(&rows).unwrap(),
-        ))
-        .unwrap()
+        String::from_utf8(clickhouse::with_deduplication_token(&rows, &clickhouse::insert_body(&rows).unwrap()))
+            .unwrap()
     };
     for (sql, start, end) in [
-        (
-            "insert into t (a) values (${p})",
-            "insert into t (a) SETTINGS ",
-            "' FORMAT JSONEachRow\n{\"a\":\"x\"}",
-        ),
+        ("insert into t (a) values (${p})", "insert into t (a) SETTINGS ", "' FORMAT JSONEachRow\n{\"a\":\"x\"}"),
         ("insert into settings(a)values(${p}, 1)", "insert into settings(a) SETTINGS ", "' values('x', 1)"),
         ("insert into t settings a = 1 values (${p})", "insert into t settings a = 1, ", "' values ('x')"),
     ] {
         let data = record::<clickhouse::ClickHouse>(sql, "x");
         let text = sent(&data);
-        assert!(
-            text.starts_with(&format!("{start}insert_deduplication_token = '")) && text.ends_with(end),
-            "{text}"
-        );
+        assert!(text.starts_with(&format!("{start}insert_deduplication_token = '")) && text.ends_with(end), "{text}");
         assert_eq!(sent(&data), text);
         assert_ne!(sent(&[&data[..data.len() - 1], &[1]].concat()), text);
         let (of_0_3, id) = data.split_at(data.len() - 4 - 2 - 12);
@@ -228,10 +207,8 @@ async fn an_answer_of_clickhouse_decides_whether_its_rows_may_be_bad() {
     let server = MockServer::start(200).await;
     let address = json!({"server": format!("http://127.0.0.1:{}", server.port)});
     let config = params(clickhouse::BACKEND_CLICKHOUSE.fields, address, json!({"request_timeout": "60s"}));
-    let sink =
-        (clickhouse::BACKEND_CLICKHOUSE.open)(&config, &Environment::new("n", "unused".as_ref())).unwrap();
-    let batch =
-        [Record::new(0, Epoch(0), &record::<clickhouse::ClickHouse>("insert into t values (${p})", "x"))];
+    let sink = (clickhouse::BACKEND_CLICKHOUSE.open)(&config, &Environment::new("n", "unused".as_ref())).unwrap();
+    let batch = [Record::new(0, Epoch(0), &record::<clickhouse::ClickHouse>("insert into t values (${p})", "x"))];
     for (status, body, expected) in [
         (400, "Code: 27. Cannot parse input", "BatchRejected"),
         (404, "Code: 60. The table does not exist", "Blocked"),

@@ -58,8 +58,7 @@ fn every_reason_is_sent_as_one_that_the_packet_may_carry() {
 /// [MQTT-3.9.2-2] [MQTT-3.11.2-1] [MQTT-3.11.2-2] [MQTT-3.14.2-2] [MQTT-3.14.2-3] [MQTT-3.14.2-4]
 #[test]
 fn responses_have_no_reason_strings_and_no_user_properties() {
-    let properties =
-        [Property::RequestProblemInfo(0), Property::RequestProblemInfo(1), Property::MaxPacketSize(60)];
+    let properties = [Property::RequestProblemInfo(0), Property::RequestProblemInfo(1), Property::MaxPacketSize(60)];
     for property in properties {
         let connect = connect(V5, &[property]);
         let mut client = TestClient::new(V5, &[property], &Zone::default());
@@ -89,18 +88,10 @@ fn responses_have_no_reason_strings_and_no_user_properties() {
             client.session.acknowledge(ticket, reason, &mut client.out);
         }
         let options = DeliveryOptions { qos: QoS::ExactlyOnce, retain: false, subscription_ids: &[], tag: 0 };
-        client.session.deliver(
-            &message(2, "b"),
-            &mut EncodeCache::default(),
-            &options,
-            Epoch(1000),
-            &mut client.out,
-        );
+        client.session.deliver(&message(2, "b"), &mut EncodeCache::default(), &options, Epoch(1000), &mut client.out);
         let published = packets(&mut client).pop().unwrap();
         assert_eq!(published[0], 0x34);
-        for (kind, id) in
-            [(AckKind::Pubrel, 2), (AckKind::Pubrel, 9), (AckKind::Pubrec, 1), (AckKind::Pubrec, 9)]
-        {
+        for (kind, id) in [(AckKind::Pubrel, 2), (AckKind::Pubrel, 9), (AckKind::Pubrec, 1), (AckKind::Pubrec, 9)] {
             let ack = Packet::Ack(Ack::new(kind, id, Reason::Success));
             client.session.receive(ack, Now(0), &mut client.out);
         }

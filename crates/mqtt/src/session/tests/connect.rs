@@ -11,12 +11,7 @@ fn a_connack_contains_only_limits_that_differ_from_the_defaults() {
         session.send_connack(
             connect,
             zone,
-            ConnackParams {
-                session_present: present,
-                assigned_id: assigned,
-                expiry,
-                ..ConnackParams::default()
-            },
+            ConnackParams { session_present: present, assigned_id: assigned, expiry, ..ConnackParams::default() },
             &mut out,
         );
         describe(connect.version, &out.take_bytes()).concat()
@@ -26,8 +21,7 @@ fn a_connack_contains_only_limits_that_differ_from_the_defaults() {
         connack(&plain, &Zone::default(), true, None, 0),
         "CONNACK true success TopicAliasMax(65535) MaxPacketSize(1048576) ReceiveMax(100)"
     );
-    let unlimited =
-        Zone { max_awaiting_rel: None, max_packet_size: None, max_topic_alias: 0, ..Zone::default() };
+    let unlimited = Zone { max_awaiting_rel: None, max_packet_size: None, max_topic_alias: 0, ..Zone::default() };
     assert_eq!(connack(&plain, &unlimited, false, None, 0), "CONNACK false success");
     assert_eq!(
         connack(&plain, &unlimited, false, Some("id"), 7),
@@ -42,7 +36,8 @@ fn a_connack_contains_only_limits_that_differ_from_the_defaults() {
         response_information: Some("r".into()),
         ..unlimited
     };
-    let expected = "CONNACK false success ServerKeepAlive(9) RetainAvailable(0) MaxQos(0) WildcardAvailable(0) SharedAvailable(0)";
+    let expected =
+        "CONNACK false success ServerKeepAlive(9) RetainAvailable(0) MaxQos(0) WildcardAvailable(0) SharedAvailable(0)";
     assert_eq!(connack(&plain, &limited, false, None, 0), expected);
     let requesting = connect(V5, &[Property::RequestResponseInfo(1)]);
     assert_eq!(connack(&requesting, &limited, false, None, 0), format!("{expected} ResponseInfo(\"r\")"));
@@ -53,13 +48,7 @@ fn a_connack_contains_only_limits_that_differ_from_the_defaults() {
 /// [MQTT-3.2.2-12] [MQTT-3.2.2-13] [MQTT-3.1.3-6], [MQTT-3.1.3-8] (3.1.1)
 #[test]
 fn a_connect_that_violates_the_rules_or_limits_is_refused() {
-    let will = Will {
-        topic: "a/b",
-        payload: b"",
-        qos: QoS::ExactlyOnce,
-        retain: true,
-        properties: Properties::NONE,
-    };
+    let will = Will { topic: "a/b", payload: b"", qos: QoS::ExactlyOnce, retain: true, properties: Properties::NONE };
     let with_will = Connect { will: Some(will), ..connect(V5, &[]) };
     let defaults = Zone::default();
     let without_id = |version, clean_start| Connect { client_id: "", clean_start, ..connect(version, &[]) };
@@ -198,21 +187,13 @@ fn invalid_input_gets_the_right_response_or_closes_the_connection() {
         ("pubrel of an unknown identifier", "+ 62021234", "open"),
         ("incomplete publish", "+ 3210000161", "waiting"),
         ("5.0 second connect", "5 101000044d5154540502003c000003626164", "disconnect:82"),
-        (
-            "5.0 session expiry twice",
-            "101a00044d5154540502003c0a110000000111000000010003626164",
-            "connack:82",
-        ),
+        ("5.0 session expiry twice", "101a00044d5154540502003c0a110000000111000000010003626164", "connack:82"),
         ("5.0 receive maximum 0", "101300044d5154540502003c032100000003626164", "connack:82"),
         ("5.0 unknown property", "101200044d5154540502003c0204010003626164", "connack:81"),
         ("5.0 properties past the end", "101500044d5154540502003c7f11000000010003626164", "connack:81"),
         ("5.0 reserved connect flag", "101000044d5154540503003c000003626164", "connack:81"),
         ("5.0 authentication method", "101400044d5154540502003c0415000161 0003626164", "connack:8c"),
-        (
-            "5.0 will topic with wildcard",
-            "101700044d5154540506003c000003626164000001 230001 6d",
-            "connack:90",
-        ),
+        ("5.0 will topic with wildcard", "101700044d5154540506003c000003626164000001 230001 6d", "connack:90"),
         ("5.0 topic alias 0", "5 30080001610323000078", "disconnect:94"),
         ("5.0 empty topic without alias", "5 300400000078", "disconnect:82"),
         ("5.0 topic with hash", "5 30050001230078", "disconnect:90"),

@@ -46,11 +46,7 @@ fn unknown_acknowledgements_have_no_effect_and_wrong_ones_close_the_connection()
     for (qos, kind) in [(2, Puback), (2, Pubcomp), (1, Pubcomp), (1, Pubrec)] {
         let mut client = TestClient::new(V5, &[], &Zone::default());
         client.deliver(&message(qos, "a"), qos);
-        assert_eq!(
-            client.ack(kind, 1),
-            ["DISCONNECT protocol_error", "closed protocol_error"],
-            "{qos} {kind:?}"
-        );
+        assert_eq!(client.ack(kind, 1), ["DISCONNECT protocol_error", "closed protocol_error"], "{qos} {kind:?}");
     }
 }
 
@@ -177,19 +173,12 @@ fn dropped_messages_use_up_a_packet_identifier() {
 #[test]
 fn clients_share_one_buffer_unless_a_message_is_small_and_has_qos_0() {
     let large = vec![1; LARGE_PAYLOAD_BYTES];
-    for (payload, qos, expected) in
-        [(&b"x"[..], 0, 0), (&b"x"[..], 1, 4), (&large[..], 0, 4), (&large[..], 1, 7)]
-    {
+    for (payload, qos, expected) in [(&b"x"[..], 0, 0), (&b"x"[..], 1, 4), (&large[..], 0, 4), (&large[..], 1, 7)] {
         let message = MessageRef { payload, ..message(2, "a") };
-        let options = DeliveryOptions {
-            qos: QoS::from_bits(qos).unwrap(),
-            retain: false,
-            subscription_ids: &[],
-            tag: 0,
-        };
+        let options =
+            DeliveryOptions { qos: QoS::from_bits(qos).unwrap(), retain: false, subscription_ids: &[], tag: 0 };
         let mut cache = EncodeCache::default();
-        let mut clients: Vec<TestClient> =
-            (0..3).map(|_| TestClient::new(V5, &[], &Zone::default())).collect();
+        let mut clients: Vec<TestClient> = (0..3).map(|_| TestClient::new(V5, &[], &Zone::default())).collect();
         for client in &mut clients {
             client.session.deliver(&message, &mut cache, &options, Epoch(1000), &mut client.out);
         }
@@ -237,22 +226,11 @@ fn a_cached_packet_is_the_same_as_one_encoded_for_a_single_client() {
             let mut cache = EncodeCache::default();
             cache.expect_receivers(shared.len());
             for (n, (with_cache, without_cache)) in shared.iter_mut().zip(&mut alone).enumerate() {
-                for (qos, retain, ids) in
-                    [(0, false, &[][..]), (1, false, &[]), (2, true, &[]), (1, true, &[7])]
-                {
-                    let options = DeliveryOptions {
-                        qos: QoS::from_bits(qos).unwrap(),
-                        retain,
-                        subscription_ids: ids,
-                        tag: 0,
-                    };
-                    let got = with_cache.session.deliver(
-                        &message,
-                        &mut cache,
-                        &options,
-                        Epoch(1000),
-                        &mut with_cache.out,
-                    );
+                for (qos, retain, ids) in [(0, false, &[][..]), (1, false, &[]), (2, true, &[]), (1, true, &[7])] {
+                    let options =
+                        DeliveryOptions { qos: QoS::from_bits(qos).unwrap(), retain, subscription_ids: ids, tag: 0 };
+                    let got =
+                        with_cache.session.deliver(&message, &mut cache, &options, Epoch(1000), &mut with_cache.out);
                     let own_cache = &mut EncodeCache::default();
                     let expected = without_cache.session.deliver(
                         &message,
@@ -296,12 +274,8 @@ fn topic_aliases_are_used_only_if_the_client_allows_them() {
     }
     // Aliases of an earlier connection are not valid on this one.
     client.deliver(&message(1, "long/topic"), 1);
-    let mut client = TestClient::resumed(
-        V5,
-        &[Property::TopicAliasMax(1)],
-        &Zone::default(),
-        client.session.into_inflight_state(),
-    );
+    let mut client =
+        TestClient::resumed(V5, &[Property::TopicAliasMax(1)], &Zone::default(), client.session.into_inflight_state());
     client.session.resend_inflight(Epoch(1000), &mut client.out);
     assert_eq!(client.output(), ["PUBLISH \"long/topic\" q1 1 dup"]);
 }
@@ -351,8 +325,7 @@ fn unacknowledged_messages_are_sent_again_after_a_reconnect() {
 
         let mut client = TestClient::resumed(version, &[], &Zone::default(), inflight);
         client.session.resend_inflight(Epoch(5000), &mut client.out);
-        let (id, expiry) =
-            if version.is_v5() { (" SubscriptionId(4)", " MessageExpiry(0)") } else { ("", "") };
+        let (id, expiry) = if version.is_v5() { (" SubscriptionId(4)", " MessageExpiry(0)") } else { ("", "") };
         let expected = [
             format!("PUBLISH \"b\" q2 2 dup{id}"),
             "Pubrel 3".to_owned(),
@@ -418,10 +391,7 @@ fn messages_that_are_now_too_large_are_not_sent_again() {
     let inflight = client.session.into_inflight_state();
     let mut client = TestClient::resumed(V5, &[Property::MaxPacketSize(12)], &Zone::default(), inflight);
     client.session.resend_inflight(Epoch(1000), &mut client.out);
-    assert_eq!(
-        (client.output(), client.session.inflight_count()),
-        (vec!["PUBLISH \"b\" q1 2 dup".to_owned()], 1)
-    );
+    assert_eq!((client.output(), client.session.inflight_count()), (vec!["PUBLISH \"b\" q1 2 dup".to_owned()], 1));
 }
 
 /// Sends random messages and acknowledgements on several connections of one session. The window is never exceeded,
@@ -437,8 +407,7 @@ fn random_exchanges_respect_the_window_and_packet_identifiers() {
     };
     for round in 0..200 {
         let version = BOTH[next(2) as usize];
-        let mut inflight =
-            InflightState { last_id: [0, 65_530][next(2) as usize], ..InflightState::default() };
+        let mut inflight = InflightState { last_id: [0, 65_530][next(2) as usize], ..InflightState::default() };
         for _ in 0..3 {
             let window = 1 + next(6) as u16;
             let zone = Zone { max_inflight: Some(window), max_awaiting_rel: Some(3), ..Zone::default() };

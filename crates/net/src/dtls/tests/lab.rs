@@ -28,8 +28,7 @@ impl Lab {
     pub fn new(ciphers: &[&str], psk_ciphers: &[&str]) -> Lab {
         let folder = tempfile::tempdir().unwrap();
         let (pem, file) = (folder.path().join("both.pem"), folder.path().join("psk.txt"));
-        let names: Vec<_> =
-            (0..100).map(|number| format!("a-chain-longer-than-a-datagram-{number}")).collect();
+        let names: Vec<_> = (0..100).map(|number| format!("a-chain-longer-than-a-datagram-{number}")).collect();
         let made = rcgen::generate_simple_self_signed(names).unwrap();
         fs::write(&pem, made.cert.pem() + &made.signing_key.serialize_pem()).unwrap();
         fs::write(&file, "a:1234\nb:1234\nwrong:5678\n").unwrap();
@@ -38,12 +37,7 @@ impl Lab {
             is_datagram: true,
             certificates: vec![(pem.clone(), pem)],
             ciphers: list(ciphers),
-            psk: Some(config::Psk {
-                ciphers: list(psk_ciphers),
-                file,
-                delimiter: ":".into(),
-                is_loaded: true,
-            }),
+            psk: Some(config::Psk { ciphers: list(psk_ciphers), file, delimiter: ":".into(), is_loaded: true }),
             resumption: true,
             ..ListenerTls::default()
         };
@@ -118,11 +112,8 @@ impl Client {
         let mut ssl = Ssl::new(firmware).unwrap();
         ssl.set_connect_state();
         ssl.set_mtu(256).unwrap();
-        let mut client = Client {
-            stream: SslStream::new(ssl, MemoryTransport::default()).unwrap(),
-            path,
-            error: String::new(),
-        };
+        let mut client =
+            Client { stream: SslStream::new(ssl, MemoryTransport::default()).unwrap(), path, error: String::new() };
         client.read(&[]);
         client
     }

@@ -23,10 +23,7 @@ fn response(random: &mut Random) -> (String, ResponseHead) {
         0 => format!("Content-Length: {}\r\n\r\n{body}", body.len()),
         chunks => {
             let chunk = format!("{:x};a=b\r\n{body}.\r\n", body.len() + 1).repeat(chunks);
-            format!(
-                "transfer-encoding: gzip, Chunked\r\n\r\n{chunk}0\r\n{}\r\n",
-                random.choose(&["", "sum: 1\r\n"])
-            )
+            format!("transfer-encoding: gzip, Chunked\r\n\r\n{chunk}0\r\n{}\r\n", random.choose(&["", "sum: 1\r\n"]))
         }
     };
     let interim = random.choose(&["", "", "HTTP/1.1 100 Continue\r\n\r\n"]);

@@ -34,8 +34,7 @@ impl OpensslEngine {
     fn with_pipes<T>(&mut self, input: &[u8], output: &mut Vec<u8>, call: impl FnOnce(&mut Self) -> T) -> T {
         // Clear this thread's error queue, or OpenSSL would report an old error as a failure of this connection.
         drop(ErrorStack::get());
-        *self.stream.get_mut() =
-            MemoryTransport { input: Cursor::new(input.to_vec()), output: std::mem::take(output) };
+        *self.stream.get_mut() = MemoryTransport { input: Cursor::new(input.to_vec()), output: std::mem::take(output) };
         let outcome = call(self);
         *output = std::mem::take(self.stream.get_mut()).output;
         outcome
@@ -61,12 +60,7 @@ impl OpensslEngine {
 }
 
 impl TlsEngine for OpensslEngine {
-    fn receive(
-        &mut self,
-        input: &mut [u8],
-        text: &mut PlainTextSink<'_>,
-        output: &mut Vec<u8>,
-    ) -> io::Result<bool> {
+    fn receive(&mut self, input: &mut [u8], text: &mut PlainTextSink<'_>, output: &mut Vec<u8>) -> io::Result<bool> {
         self.idle_bytes += input.len();
         let stop = self.with_pipes(input, output, |engine| engine.read_all(text));
         match stop.code() {
@@ -80,9 +74,7 @@ impl TlsEngine for OpensslEngine {
     }
 
     fn send(&mut self, text: &[u8], output: &mut Vec<u8>) -> io::Result<()> {
-        self.with_pipes(&[], output, |engine| engine.stream.ssl_write(text))
-            .map(drop)
-            .map_err(invalid_data_error)
+        self.with_pipes(&[], output, |engine| engine.stream.ssl_write(text)).map(drop).map_err(invalid_data_error)
     }
 
     fn close(&mut self, output: &mut Vec<u8>) {

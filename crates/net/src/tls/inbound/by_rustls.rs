@@ -54,9 +54,7 @@ impl RustlsEngine {
                 ConnectionState::EncodeTlsData(data) => encode(data, output)?,
                 ConnectionState::TransmitTlsData(data) => data.done(),
                 ConnectionState::PeerClosed => is_open = false,
-                ConnectionState::BlockedHandshake
-                | ConnectionState::WriteTraffic(_)
-                | ConnectionState::Closed => {
+                ConnectionState::BlockedHandshake | ConnectionState::WriteTraffic(_) | ConnectionState::Closed => {
                     return Ok(is_open.then_some(used));
                 }
                 state => return Err(invalid_data_error(format!("unexpected state {state:?}"))),
@@ -82,9 +80,7 @@ impl RustlsEngine {
         if self.has_failed {
             return Err(io::ErrorKind::BrokenPipe.into());
         }
-        let Ok(ConnectionState::WriteTraffic(traffic)) =
-            self.tls.process_tls_records(&mut self.partial).state
-        else {
+        let Ok(ConnectionState::WriteTraffic(traffic)) = self.tls.process_tls_records(&mut self.partial).state else {
             return Err(io::ErrorKind::BrokenPipe.into());
         };
         let start = output.len();
@@ -96,12 +92,7 @@ impl RustlsEngine {
 }
 
 impl TlsEngine for RustlsEngine {
-    fn receive(
-        &mut self,
-        input: &mut [u8],
-        text: &mut PlainTextSink<'_>,
-        output: &mut Vec<u8>,
-    ) -> io::Result<bool> {
+    fn receive(&mut self, input: &mut [u8], text: &mut PlainTextSink<'_>, output: &mut Vec<u8>) -> io::Result<bool> {
         // Copy only the bytes that complete a partial record. The following records are decrypted in place.
         let input = match self.missing_bytes() {
             Some(missing) if missing < input.len() => {

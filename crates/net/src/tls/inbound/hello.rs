@@ -66,10 +66,7 @@ mod tests {
     fn only_a_whole_hello_without_short_records_is_ordinary() {
         let ordinary = record(&[0, 43, 0, 3, 2, 3, 4]);
         assert_eq!(ClientHelloKind::classify(&ordinary), ClientHelloKind::Ordinary);
-        assert_eq!(
-            ClientHelloKind::classify(&record(&[0, 23, 0, 0, 0, 1, 0, 1, 2])),
-            ClientHelloKind::Special
-        );
+        assert_eq!(ClientHelloKind::classify(&record(&[0, 23, 0, 0, 0, 1, 0, 1, 2])), ClientHelloKind::Special);
         assert_eq!(ClientHelloKind::classify(b"GET / HTTP/1.1"), ClientHelloKind::Special);
         assert_eq!(ClientHelloKind::classify(&[22, 3, 1, 0xff, 0xff]), ClientHelloKind::Special);
         for end in 0..ordinary.len() {

@@ -33,14 +33,7 @@ pub struct Inflater {
 
 impl Inflater {
     pub fn new(window: DeflateWindow) -> Inflater {
-        Inflater {
-            history: VecDeque::new(),
-            window,
-            input: Bytes::new(),
-            stream: None,
-            inflated: 0,
-            must_pause: false,
-        }
+        Inflater { history: VecDeque::new(), window, input: Bytes::new(), stream: None, inflated: 0, must_pause: false }
     }
 
     /// Starts the next compressed message. Call it only after [`Inflater::read`] has returned `None`.

@@ -6,10 +6,7 @@ const NAME: &str = "permessage-deflate";
 
 /// Accepts the first valid offer among the elements of Sec-WebSocket-Extensions. Returns the options of the connection, and the
 /// value of that header in the response.
-pub fn negotiate<'a>(
-    listener: Deflate,
-    mut offers: impl Iterator<Item = &'a str>,
-) -> Option<(Deflate, String)> {
+pub fn negotiate<'a>(listener: Deflate, mut offers: impl Iterator<Item = &'a str>) -> Option<(Deflate, String)> {
     offers.find_map(|offer| accept_offer(listener, offer))
 }
 
@@ -21,19 +18,14 @@ fn accept_offer(mut agreed: Deflate, offer: &str) -> Option<(Deflate, String)> {
     let Deflate { server, client, .. } = &mut agreed;
     let mut seen = Vec::new();
     for parameter in parameters {
-        let (name, value) = parameter
-            .split_once('=')
-            .map_or((parameter, None), |(name, value)| (name.trim(), Some(value.trim())));
+        let (name, value) =
+            parameter.split_once('=').map_or((parameter, None), |(name, value)| (name.trim(), Some(value.trim())));
         match (name, value) {
             _ if seen.contains(&name) => return None,
             ("server_no_context_takeover", None) => server.takeover = false,
             ("client_no_context_takeover", None) => client.takeover = false,
-            ("server_max_window_bits", Some(value)) => {
-                server.bits = server.bits.min(parse_window_bits(value)?)
-            }
-            ("client_max_window_bits", Some(value)) => {
-                client.bits = client.bits.min(parse_window_bits(value)?)
-            }
+            ("server_max_window_bits", Some(value)) => server.bits = server.bits.min(parse_window_bits(value)?),
+            ("client_max_window_bits", Some(value)) => client.bits = client.bits.min(parse_window_bits(value)?),
             ("client_max_window_bits", None) => {}
             _ => return None,
         }

@@ -78,8 +78,7 @@ fn conversation(random: &mut Random, window: DeflateWindow) -> (Vec<u8>, Vec<u8>
 #[test]
 fn the_first_valid_offer_is_accepted_within_the_limits_of_both_sides() {
     let window = DeflateWindow { bits: 10, takeover: false };
-    let (small_server, small_client) =
-        (Deflate { server: window, ..USUAL }, Deflate { client: window, ..USUAL });
+    let (small_server, small_client) = (Deflate { server: window, ..USUAL }, Deflate { client: window, ..USUAL });
     let cases = [
         (USUAL, "", ""),
         (USUAL, "; client_max_window_bits", "; client_max_window_bits=15"),
@@ -87,18 +86,10 @@ fn the_first_valid_offer_is_accepted_within_the_limits_of_both_sides() {
         (USUAL, "; server_max_window_bits=15", "; server_max_window_bits=15"),
         (USUAL, "; server_no_context_takeover", "; server_no_context_takeover"),
         (USUAL, "; x, permessage-deflate; client_no_context_takeover", "; client_no_context_takeover"),
-        (
-            small_server,
-            "; server_max_window_bits=12",
-            "; server_no_context_takeover; server_max_window_bits=10",
-        ),
+        (small_server, "; server_max_window_bits=12", "; server_no_context_takeover; server_max_window_bits=10"),
         (small_client, "", "; client_no_context_takeover"),
         (small_client, "; client_max_window_bits", "; client_no_context_takeover; client_max_window_bits=10"),
-        (
-            small_client,
-            "; client_max_window_bits=9",
-            "; client_no_context_takeover; client_max_window_bits=9",
-        ),
+        (small_client, "; client_max_window_bits=9", "; client_no_context_takeover; client_max_window_bits=9"),
     ];
     let answer = |listener, offer: &str| negotiate(listener, format!("permessage-deflate{offer}").split(','));
     for (listener, offer, response) in cases {
@@ -139,11 +130,7 @@ fn invalid_frames_end_the_connection() {
     ];
     let options = Deflate { client: DeflateWindow { takeover: false, ..WINDOW }, ..USUAL };
     for (name, bytes) in cases {
-        assert_eq!(
-            Pair::logged_in(options).send(&bytes).expect_err(name).kind(),
-            ErrorKind::InvalidData,
-            "{name}"
-        );
+        assert_eq!(Pair::logged_in(options).send(&bytes).expect_err(name).kind(), ErrorKind::InvalidData, "{name}");
     }
     assert!(Pair::upgrade(None, &[]).send(&frame(0xc2, HELLO)).is_err(), "compression is off");
 }
@@ -151,8 +138,7 @@ fn invalid_frames_end_the_connection() {
 #[test]
 fn the_limit_of_a_message_applies_after_decompression() {
     let zeros = |count| frame(0xc2, &compress(&mut zlib_rs::Deflate::new(6, false, 15), &vec![0; count]));
-    for (mut pair, limit) in [(Pair::upgrade(Some(USUAL), &[]), 64 << 10), (Pair::logged_in(USUAL), 1 << 20)]
-    {
+    for (mut pair, limit) in [(Pair::upgrade(Some(USUAL), &[]), 64 << 10), (Pair::logged_in(USUAL), 1 << 20)] {
         pair.send(&zeros(limit)).unwrap();
         assert!(pair.send(&zeros(4 * limit)).unwrap_err().to_string().contains("too long"));
         assert_eq!(pair.received.len(), 2 * limit);
@@ -196,10 +182,7 @@ fn damaged_input_is_read_or_refused() {
             damaged[(random.size() - 1) % frames.len()] ^= 1 << random.below(8);
             let mut pair = Pair::logged_in(USUAL);
             if let Some(e) = damaged.chunks(10_000).find_map(|piece| pair.send(piece).err()) {
-                assert!(
-                    matches!(e.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof),
-                    "seed {seed}: {e}"
-                );
+                assert!(matches!(e.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof), "seed {seed}: {e}");
                 refused += 1;
             }
         }

@@ -62,9 +62,7 @@ pub(super) fn write_checkpoint_step(
         _ => earlier.ok_or(io::ErrorKind::NotFound)?,
     };
     match step {
-        CheckpointStep::Begin(piece) | CheckpointStep::Piece(piece) => {
-            files.add(piece).map(|()| *new = Some(files))
-        }
+        CheckpointStep::Begin(piece) | CheckpointStep::Piece(piece) => files.add(piece).map(|()| *new = Some(files)),
         CheckpointStep::End { .. } => files.commit(catalog),
     }
 }

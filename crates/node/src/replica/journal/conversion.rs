@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use broker::replicated::Sessions;
+use broker::replica::Sessions;
 use consensus::{Effect, Fork, Format1Converter};
 use store::segments::{Catalog, Segments, format_1};
 

@@ -76,11 +76,9 @@ impl JournalWriter {
     pub fn start(self, tell: &ReplicaSender) -> io::Result<(Sender<Vec<JournalJob>>, Sender<Effect>)> {
         let (catalog, replica) = (self.segments.catalog.clone(), tell.clone());
         let reader = spawn_with_inbox("journal-read", move |inbox| reader::run(&catalog, inbox, &replica))?;
-        let (data_dir, catalog, replica) =
-            (self.data_dir.clone(), self.segments.catalog.clone(), tell.clone());
-        let checkpoints = spawn_with_inbox("checkpoint", move |inbox| {
-            checkpoints::run(&data_dir, &catalog, &inbox, &replica)
-        })?;
+        let (data_dir, catalog, replica) = (self.data_dir.clone(), self.segments.catalog.clone(), tell.clone());
+        let checkpoints =
+            spawn_with_inbox("checkpoint", move |inbox| checkpoints::run(&data_dir, &catalog, &inbox, &replica))?;
         let (data_dir, replica) = (self.data_dir.clone(), tell.clone());
         let imports = spawn_with_inbox("import", move |wake| imports::run(&data_dir, &wake, &replica))?;
         let others = WriterChannels { replica: tell.clone(), checkpoints, imports };
@@ -91,11 +89,7 @@ impl JournalWriter {
         let (mut look_at, mut later) = (Instant::now(), Vec::new());
         let mut worked_at: Option<Instant> = None;
         loop {
-            let next = if later.is_empty() {
-                inbox.recv_timeout(LOOK_EVERY)
-            } else {
-                Ok(std::mem::take(&mut later))
-            };
+            let next = if later.is_empty() { inbox.recv_timeout(LOOK_EVERY) } else { Ok(std::mem::take(&mut later)) };
             match next {
                 Ok(mut jobs) => {
                     jobs.extend(inbox.try_iter().flatten());
@@ -232,11 +226,8 @@ mod tests {
 
     #[test]
     fn one_sync_serves_all_of_few_bytes_and_half_of_many() {
-        for (records, bytes, served) in
-            [(100, 100, 100), (6, 256 << 10, 4), (16, 256 << 10, 8), (1, 4 << 20, 1)]
-        {
-            let turn =
-                |_| [Effect::Append(0, vec![vec![0; bytes].into()]), Effect::Sync(0)].map(JournalJob::Effect);
+        for (records, bytes, served) in [(100, 100, 100), (6, 256 << 10, 4), (16, 256 << 10, 8), (1, 4 << 20, 1)] {
+            let turn = |_| [Effect::Append(0, vec![vec![0; bytes].into()]), Effect::Sync(0)].map(JournalJob::Effect);
             assert_eq!(job_count_for_next_sync(&(0..records).flat_map(turn).collect::<Vec<_>>()), 2 * served);
         }
     }

@@ -1,6 +1,6 @@
 //! Frames for sibling shards: one batch per sibling in each loop iteration, with back-pressure.
 
-use broker::routes::Destination;
+use broker::routing::routes::Destination;
 use broker::{DropReason, Effects};
 use mqtt::MessageRef;
 
@@ -77,7 +77,7 @@ impl ShardEffects {
 mod tests {
     use std::sync::Arc;
 
-    use broker::routes::{Change, Interest};
+    use broker::routing::routes::{Change, Interest};
     use platform::Clock;
     use store::Store;
 
@@ -103,22 +103,18 @@ mod tests {
             RetainedStore::open(dir.path(), &store, disk.clone(), clock.clone(), Retainer::default(), |_| {});
         let access = AccessStore::open(&store, disk.clone(), clock.clone(), |_| {}).expect("opens");
         let release = concat!(env!("CARGO_MANIFEST_DIR"), "/../../release");
-        let settings =
-            config::load(release.as_ref(), &config::Environment::default()).expect("the shipped settings");
+        let settings = config::load(release.as_ref(), &config::Environment::default()).expect("the shipped settings");
         let (control, _inbox) = platform::inbox::inbox(Box::new(tokio::sync::Notify::new()));
         let shared = SharedNodeState {
             watchers: Default::default(),
             shards: 2,
             coalesces_wakeups: false.into(),
             tries_io_uring: false,
-            interest: DoubleBuffer::<_, Change>::new(Interest::new(1), Interest::new(1), Interest::apply)
-                .reader(),
+            interest: DoubleBuffer::<_, Change>::new(Interest::new(1), Interest::new(1), Interest::apply).reader(),
             retained: retained.expect("opens"),
             delayed: Arc::new(DelayedStore::open(&store, disk.clone(), None).expect("opens")),
             registrations: Arc::default(),
-            access_control: Arc::new(
-                AccessControl::open(&settings, &access, Vec::new()).expect("the shipped rules"),
-            ),
+            access_control: Arc::new(AccessControl::open(&settings, &access, Vec::new()).expect("the shipped rules")),
             session_logs: SessionLogs::open(&store, disk.clone(), 2).expect("opens").0,
             stores_sessions: false,
             has_replicated_sessions: Arc::default(),

@@ -2,8 +2,8 @@
 
 use std::cmp::Ordering;
 
-use broker::registry::AbsenceReason;
-use broker::routes::Destination;
+use broker::routing::routes::Destination;
+use broker::sessions::handoff::registry::AbsenceReason;
 use broker::{DropReason, Drops, frame_has_picks, frame_is_regrouped};
 use cluster::Incarnation;
 
@@ -33,8 +33,7 @@ impl Lanes {
         lane.lane.disconnected();
         if lane.absence.is_none() {
             lane.absence = Some(absence);
-            let of_groups =
-                lane.lane.frames().filter(|(kind, body)| *kind == FORWARD && frame_has_picks(body[0]));
+            let of_groups = lane.lane.frames().filter(|(kind, body)| *kind == FORWARD && frame_has_picks(body[0]));
             self.orphans.extend(of_groups.map(|(_, body)| (peer, body.concat())));
         }
     }
@@ -109,7 +108,6 @@ impl DataLane {
         if self.absence != Some(AbsenceReason::OutOfReach) {
             return 0;
         }
-        self.lane.frames().filter(|(kind, body)| *kind == FORWARD && !frame_is_regrouped(*body)).count()
-            as u64
+        self.lane.frames().filter(|(kind, body)| *kind == FORWARD && !frame_is_regrouped(*body)).count() as u64
     }
 }

@@ -2,8 +2,8 @@
 
 use std::io::{self, IoSlice, Write};
 
-use broker::registry::AbsenceReason;
-use broker::routes::Destination;
+use broker::routing::routes::Destination;
+use broker::sessions::handoff::registry::AbsenceReason;
 use cluster::bus::lane::{Lane, LaneError};
 use cluster::{Incarnation, NodeId};
 use mio::Token;
@@ -69,9 +69,7 @@ impl DataLane {
                 Ok(read) => {
                     *received += read.bytes as u64;
                     self.readable = !read.is_short || self.has_ended || wire.may_have_buffered_input();
-                    if let Err(why) =
-                        self.reader.receive(&mut self.lane, &buffer[..read.buffered], now, frames)
-                    {
+                    if let Err(why) = self.reader.receive(&mut self.lane, &buffer[..read.buffered], now, frames) {
                         self.log_protocol_error(why);
                         return Err(io::ErrorKind::InvalidData.into());
                     }

@@ -111,9 +111,8 @@ impl LaneReader {
 
 impl LargeFrame {
     fn from_incomplete_frame(lane: &Lane) -> Option<LargeFrame> {
-        let begun = lane
-            .partial_frame()
-            .filter(|begun| (IN_PLACE_BYTES_MIN..=IN_PLACE_BYTES_MAX).contains(&begun.length))?;
+        let begun =
+            lane.partial_frame().filter(|begun| (IN_PLACE_BYTES_MIN..=IN_PLACE_BYTES_MAX).contains(&begun.length))?;
         let head_bytes = match begun.kind {
             FORWARD => broker::frame_message_offset(&begun.body[..begun.body.len().min(LOOK_AHEAD_BYTES)])?,
             REPLICA => 0,

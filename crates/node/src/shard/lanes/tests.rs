@@ -74,12 +74,8 @@ struct Link {
 
 impl Link {
     fn new() -> Link {
-        let mut link = Link {
-            own: Lanes::new(0),
-            other: Lanes::new(0),
-            peer: Destination::peer(0),
-            arrived: Vec::new(),
-        };
+        let mut link =
+            Link { own: Lanes::new(0), other: Lanes::new(0), peer: Destination::peer(0), arrived: Vec::new() };
         link.connect();
         link.turns(3, true);
         link
@@ -116,17 +112,8 @@ impl Link {
 fn message(bytes: usize) -> Message {
     let payload: Vec<u8> = (0..251).cycle().take(bytes).collect();
     let (properties, qos, created) = (Properties::NONE, QoS::AtLeastOnce, Epoch(1));
-    MessageRef {
-        topic: "t",
-        payload: &payload,
-        properties,
-        qos,
-        retain: false,
-        created,
-        expiry: None,
-        publisher: b"p",
-    }
-    .to_message()
+    MessageRef { topic: "t", payload: &payload, properties, qos, retain: false, created, expiry: None, publisher: b"p" }
+        .to_message()
 }
 
 #[test]
@@ -146,9 +133,7 @@ fn large_frames_arrive_once_and_in_their_own_buffers_whenever_the_link_breaks() 
     for turns in 0..20 {
         let mut link = Link::new();
         for _ in 0..2 {
-            assert!(
-                link.own.push(link.peer, [b"small", b""]) && link.own.push_shared(link.peer, &HEAD, &large)
-            );
+            assert!(link.own.push(link.peer, [b"small", b""]) && link.own.push_shared(link.peer, &HEAD, &large));
         }
         link.own.push_replica_frame(link.peer, large.payload().to_vec());
         assert_eq!(large.reference_count(), 3);

@@ -18,8 +18,7 @@ impl Worker {
     /// so.
     pub(super) fn accept_client(&mut self, at: usize, now: Now) -> bool {
         let Some(open) = self.listeners.get_mut(at) else { return false };
-        let was_paused =
-            std::mem::replace(&mut open.paused, !open.listener.may_accept(self.effects.epoch.0 / 1000));
+        let was_paused = std::mem::replace(&mut open.paused, !open.listener.may_accept(self.effects.epoch.0 / 1000));
         if open.paused {
             return false;
         }
@@ -44,13 +43,7 @@ impl Worker {
         }
     }
 
-    fn admit_accepted_socket(
-        &mut self,
-        listener: Arc<Listener>,
-        socket: Socket,
-        peer: std::net::SocketAddr,
-        now: Now,
-    ) {
+    fn admit_accepted_socket(&mut self, listener: Arc<Listener>, socket: Socket, peer: std::net::SocketAddr, now: Now) {
         if let Err(cause) = listener.admit_connection(peer.ip(), self.effects.epoch.0 / 1000) {
             tracing::debug!(listener = %listener.id, %peer, cause, "a client was turned away");
             return;
@@ -105,8 +98,7 @@ impl Worker {
     /// a connection that moves to another thread after its first read is never registered here, and most writes never block.
     pub(super) fn register_with_poll(&mut self, at: u32, now: Now) {
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
-        let wanted =
-            if conn.write_blocked { Interest::READABLE | Interest::WRITABLE } else { Interest::READABLE };
+        let wanted = if conn.write_blocked { Interest::READABLE | Interest::WRITABLE } else { Interest::READABLE };
         let before = conn.watched;
         if before.is_some_and(|before| before.add(wanted) == before) {
             return;
@@ -149,10 +141,7 @@ impl Worker {
                 tracing::debug!(listener = %conn.listener.id, peer = %pending.peer, %error, "a client was refused");
                 // Port scans and health checks connect and close without a byte.
                 let closed = error.kind() == io::ErrorKind::UnexpectedEof;
-                self.remove_connection(
-                    at,
-                    if closed { "tcp_closed" } else { PendingStep::ProxyHeader.error_cause() },
-                );
+                self.remove_connection(at, if closed { "tcp_closed" } else { PendingStep::ProxyHeader.error_cause() });
                 false
             }
         }
@@ -161,8 +150,7 @@ impl Worker {
     /// Closes a listener's socket. Clients in its backlog that have sent something are accepted first.
     pub(super) fn close_listener(&mut self, id: &str) {
         let now = self.shared.clock.now();
-        let own: Vec<usize> =
-            self.listeners.iter().filter(|(_, l)| *l.listener.id == *id).map(|(at, _)| at).collect();
+        let own: Vec<usize> = self.listeners.iter().filter(|(_, l)| *l.listener.id == *id).map(|(at, _)| at).collect();
         for at in own {
             while self.accept_client(at, now) {}
             self.listeners.remove(at);

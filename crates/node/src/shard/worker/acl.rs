@@ -64,16 +64,14 @@ impl Worker {
         if wanted.is_empty() {
             return false;
         }
-        let is_message =
-            matches!(&packet, Ok(Packet::Publish(publish)) if publish.qos > mqtt::QoS::AtMostOnce);
+        let is_message = matches!(&packet, Ok(Packet::Publish(publish)) if publish.qos > mqtt::QoS::AtMostOnce);
         let query = self.request_acl(at, wanted);
         if let Some(client) = self.asked_clients.get_mut(&at) {
             client.awaited = query.map(|query| AwaitedAclRequest { query, is_message });
         }
         // A hook review may follow the ACL check. A new connection of this client must wait from now on, or it would cut off
         // the message.
-        if frame.kind == kind::PUBLISH && self.effects.observers.selection.has(broker::EventKind::Publishing)
-        {
+        if frame.kind == kind::PUBLISH && self.effects.observers.selection.has(broker::EventKind::Publishing) {
             self.effects.reviews.conns.entry(at).or_default();
         }
         true
@@ -111,8 +109,7 @@ impl Worker {
     pub(super) fn reload_access_sources(&mut self) {
         self.sources = self.shared.access_control.sources();
         self.shard.set_access(Box::new(Authorizer(self.sources.clone())));
-        let open: Vec<u32> =
-            self.conns.iter().filter(|(_, conn)| conn.is_open()).map(|(at, _)| at as u32).collect();
+        let open: Vec<u32> = self.conns.iter().filter(|(_, conn)| conn.is_open()).map(|(at, _)| at as u32).collect();
         for &at in &open {
             if self.asked_clients.get_mut(&at).and_then(|client| client.awaited.take()).is_some() {
                 self.end_acl_wait(at, self.shared.clock.now());
@@ -140,9 +137,7 @@ impl Worker {
             let Some(query) = wanted.and_then(|wanted| self.build_acl_request(at, wanted)) else { continue };
             let (round, client) = (self.stale_wills.round, query.client.clone());
             let home = self.effects.siblings[self.number].clone();
-            let done = move |answers| {
-                home.tell(ShardCommand::WillAnswered { connection: at, round, client, answers })
-            };
+            let done = move |answers| home.tell(ShardCommand::WillAnswered { connection: at, round, client, answers });
             return self.shared.access_control.request_acl(query, done);
         }
     }
@@ -161,8 +156,7 @@ impl Worker {
         let is_same = self.asked_clients.get(&at).is_some_and(|now| Arc::ptr_eq(&now.profile, client));
         if is_same && answers.iter().all(|answer| answer.may_be_cached) {
             let is_allowed = answers.iter().all(|answer| answer.verdict == Verdict::Allow);
-            self.shard
-                .set_will_verdict(ConnId(at), Some(if is_allowed { Verdict::Allow } else { Verdict::Deny }));
+            self.shard.set_will_verdict(ConnId(at), Some(if is_allowed { Verdict::Allow } else { Verdict::Deny }));
         }
         self.request_next_will_acl();
     }
@@ -178,12 +172,7 @@ impl Worker {
             let names = ClientProfile::new(id, client.username, client.peer);
             self.remember_profile(
                 at,
-                Arc::new(ClientProfile {
-                    listener_port,
-                    gateway: client.protocol.gateway,
-                    mountpoint,
-                    ..names
-                }),
+                Arc::new(ClientProfile { listener_port, gateway: client.protocol.gateway, mountpoint, ..names }),
             );
         }
         Some(AclRequest { client: self.asked_clients.get(&at)?.profile.clone(), zone, wanted })

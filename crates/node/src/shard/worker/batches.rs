@@ -15,11 +15,7 @@ impl Worker {
             return false;
         };
         let is_paused = conn.input_deferred || output.pause != InputPause::None || output.paused_until > now;
-        conn.reads_little
-            && !conn.is_bulk()
-            && conn.is_open()
-            && !is_paused
-            && conn.stream.plain_socket().is_some()
+        conn.reads_little && !conn.is_bulk() && conn.is_open() && !is_paused && conn.stream.plain_socket().is_some()
     }
 
     /// Reads from up to [`BATCH_MAX`] connections in one system call, and handles their packets.
@@ -52,12 +48,9 @@ impl Worker {
             let writes = dirty[..left].iter().rev().filter_map(|&at| {
                 left -= 1;
                 let (conn, output) = (self.conns.get(at as usize)?, &outs[at as usize]);
-                let bytes = output
-                    .out
-                    .as_contiguous_slice()
-                    .filter(|bytes| (1..=SMALL_BYTES).contains(&bytes.len()))?;
-                let socket =
-                    conn.stream.plain_socket().filter(|_| !conn.write_blocked && !output.is_held())?;
+                let bytes =
+                    output.out.as_contiguous_slice().filter(|bytes| (1..=SMALL_BYTES).contains(&bytes.len()))?;
+                let socket = conn.stream.plain_socket().filter(|_| !conn.write_blocked && !output.is_held())?;
                 // Skip duplicates: a connection is in the list twice if it reuses the slot of a connection that has just
                 // ended.
                 batch[..size].iter().all(|other| *other != at).then_some(())?;

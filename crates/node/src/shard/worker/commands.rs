@@ -2,14 +2,12 @@
 
 use auth::Kind;
 use broker::ConnId;
-use broker::replicated::Replica;
+use broker::replica::Replica;
 use mqtt::{Message, Now};
 use tokio::sync::oneshot;
 
 use super::Worker;
-use crate::shard::message::{
-    Admission, ClientCommand, CongestedClient, ShardCommand, ShardMetrics, send_reply,
-};
+use crate::shard::message::{Admission, ClientCommand, CongestedClient, ShardCommand, ShardMetrics, send_reply};
 use crate::shard::reviews::PendingReviews;
 use crate::shard::traffic::Traffic;
 use crate::shard::view::ShardView;
@@ -51,9 +49,7 @@ impl Worker {
                 shard.set_settings(*settings);
                 send_reply(reply, ());
             }
-            ShardCommand::LaneLags(reply) => {
-                send_reply(reply, fx.lanes.lags(cluster::Now::new(now.0, fx.epoch.0)))
-            }
+            ShardCommand::LaneLags(reply) => send_reply(reply, fx.lanes.lags(cluster::Now::new(now.0, fx.epoch.0))),
             ShardCommand::DurableSessions(reply) => send_reply(reply, self.durable_sessions(now)),
             ShardCommand::AdoptAll(reply) => send_reply(reply, shard.replicate_all_sessions()),
             ShardCommand::LaneBacklogs(reply) => send_reply(reply, fx.lanes.backlogs()),
@@ -62,9 +58,7 @@ impl Worker {
                 self.begin_batch_review(messages, admission, reply)
             }
             ShardCommand::BatchReviewed(result) => self.resume_batch_review(*result),
-            ShardCommand::Reviewed(result) => {
-                self.end_reviews(|all| all.finish_review(result.0, result.1), now)
-            }
+            ShardCommand::Reviewed(result) => self.end_reviews(|all| all.finish_review(result.0, result.1), now),
             ShardCommand::SortOutRefused { messages, is_behind, reply } => {
                 let refuses = |message: &Message| {
                     (is_behind && shard.is_for_log(message, fx)) || shard.lacks_capacity_for(message, fx)
@@ -130,8 +124,7 @@ impl Worker {
         let replica = self.host.as_mut().and_then(|host| host.replica_mut());
         match command {
             ClientCommand::Clients { ids, reply } => {
-                let clients =
-                    ids.iter().filter_map(|id| shard.client(id).or_else(|| replica.as_ref()?.client(id)));
+                let clients = ids.iter().filter_map(|id| shard.client(id).or_else(|| replica.as_ref()?.client(id)));
                 let with_traffic = clients.map(|client| {
                     let conn = client.conn.and_then(|conn| self.conns.get_mut(conn.0 as usize));
                     let socket = conn.and_then(|conn| conn.stream.socket());
@@ -147,14 +140,9 @@ impl Worker {
                 let grant = client.and_then(|client| client.grant);
                 send_reply(reply, (grant, profile.map(|asked| asked.profile.clone())));
             }
-            ClientCommand::History { client, reply } => {
-                send_reply(reply, fx.history.events_of_client(&client))
-            }
+            ClientCommand::History { client, reply } => send_reply(reply, fx.history.events_of_client(&client)),
             ClientCommand::Kick { client, reply } => {
-                send_reply(
-                    reply,
-                    shard.kick(&client, now, fx) || replica.is_some_and(|replica| replica.kick(&client)),
-                );
+                send_reply(reply, shard.kick(&client, now, fx) || replica.is_some_and(|replica| replica.kick(&client)));
             }
             ClientCommand::EndAbsent { ids, reply } => {
                 let mut ended = shard.end_offline_sessions(&ids, now, fx);
@@ -170,10 +158,7 @@ impl Worker {
             }
             ClientCommand::Unsubscribe { client, filter, reply } => {
                 let is_done = shard.unsubscribe_for_client(&client, &filter, fx);
-                send_reply(
-                    reply,
-                    is_done || replica.is_some_and(|replica| replica.unsubscribe_for(&client, &filter)),
-                );
+                send_reply(reply, is_done || replica.is_some_and(|replica| replica.unsubscribe_for(&client, &filter)));
             }
             ClientCommand::Limit { client, limits, reply } => {
                 send_reply(reply, self.set_client_limits(&client, limits, now))
@@ -197,9 +182,7 @@ impl Worker {
                 send_reply(reply, shard.evict_clients(count, &eviction, now, fx))
             }
             ClientCommand::BeginPush { count, recipients } => shard.begin_push(count, recipients),
-            ClientCommand::ContinuePush { batch, reply } => {
-                send_reply(reply, shard.continue_push(batch, now, fx))
-            }
+            ClientCommand::ContinuePush { batch, reply } => send_reply(reply, shard.continue_push(batch, now, fx)),
             ClientCommand::PassOnWills(recipients) => shard.pass_on_wills(&recipients, now, fx),
             ClientCommand::LargestClients { count, reply } => {
                 send_reply(reply, shard.top_memory_users(count, |conn| fx.outs[conn.0 as usize].out.len()));
@@ -227,11 +210,7 @@ impl Worker {
     }
 
     /// Publishes all messages, see [`ShardCommand::PublishAll`].
-    pub(super) fn publish_all(
-        &mut self,
-        messages: &[Message],
-        admission: Admission,
-    ) -> Option<oneshot::Receiver<()>> {
+    pub(super) fn publish_all(&mut self, messages: &[Message], admission: Admission) -> Option<oneshot::Receiver<()>> {
         let delayed = messages.iter().filter(|message| self.shard.would_delay(message)).count() as u64;
         if admission == Admission::New
             && (delayed > self.effects.shared.delayed.remaining_capacity()

@@ -56,9 +56,8 @@ impl Worker {
         let limit = connect_packet::connect_length_max(&conn.listener);
         let step = &mut conn.pending()?.step;
         let PendingStep::Auth(login, exchange) = step else { return None };
-        let verified =
-            authentication::verify_challenge_response(&login.effective_connect(), exchange, bytes, limit)
-                .transpose()?;
+        let verified = authentication::verify_challenge_response(&login.effective_connect(), exchange, bytes, limit)
+            .transpose()?;
         let username = std::mem::take(&mut exchange.username);
         let mut login = step.take_login_if(|_| true)?;
         let (proof, length) = verified.map_err(|reason| self.deny_login(at, &login, reason, now)).ok()?;
@@ -84,13 +83,11 @@ impl Worker {
             self.report_connecting(at);
         }
         // The slot may belong to another connection by now.
-        let Some(Conn { phase: ConnectionPhase::Pending(pending), listener, .. }) =
-            self.conns.get_mut(at as usize)
+        let Some(Conn { phase: ConnectionPhase::Pending(pending), listener, .. }) = self.conns.get_mut(at as usize)
         else {
             return;
         };
-        let Some(mut login) = pending.step.take_login_if(|step| matches!(step, PendingStep::Queued(_)))
-        else {
+        let Some(mut login) = pending.step.take_login_if(|step| matches!(step, PendingStep::Queued(_))) else {
             return;
         };
         if login.home != self.number {
@@ -100,11 +97,7 @@ impl Worker {
             && authentication::authentication_method(&login.connect.as_connect().properties).is_some()
         {
             let out = self.effects.out(ConnId(at));
-            return match authentication::send_challenge(
-                &login.effective_connect(),
-                &self.shared.access_control,
-                out,
-            ) {
+            return match authentication::send_challenge(&login.effective_connect(), &self.shared.access_control, out) {
                 Ok(exchange) => pending.step = PendingStep::Auth(login, Box::new(exchange)),
                 Err(reason) => self.deny_login(at, &login, reason, now),
             };
@@ -118,31 +111,18 @@ impl Worker {
 
     /// Gives an admitted client its session, and handles the packets that follow its CONNECT. A client that reconnects too
     /// often is refused instead.
-    fn log_in(
-        &mut self,
-        at: u32,
-        login: &Login,
-        mut info: ConnInfo,
-        profile: Option<Arc<ClientProfile>>,
-        now: Now,
-    ) {
+    fn log_in(&mut self, at: u32, login: &Login, mut info: ConnInfo, profile: Option<Arc<ClientProfile>>, now: Now) {
         let connect = login.effective_connect();
         self.report_login(at, login, &info.client_id);
         if let Some(policy) = self.conns[at as usize].listener.flapping
             && self.is_flapping(&info, connect.clean_start, policy, now)
         {
             self.ban_flapping(&info.client_id, policy);
-            self.effects.record_client_history(
-                &info.client_id,
-                PastEventKind::Refused(Reason::Banned),
-                info.peer,
-            );
+            self.effects.record_client_history(&info.client_id, PastEventKind::Refused(Reason::Banned), info.peer);
             return self.send_connack_refusal(at, login, &info.client_id, Reason::Banned, now);
         }
         let conn = &mut self.conns[at as usize];
-        for kind in
-            conn.listener.weak_tls.take_due_warnings(conn.stream.tls_weaknesses(), self.effects.epoch.0)
-        {
+        for kind in conn.listener.weak_tls.take_due_warnings(conn.stream.tls_weaknesses(), self.effects.epoch.0) {
             let (clientid, peer) = (&*info.client_id, info.peer);
             tracing::warn!(clientid, %peer, kind, "a client's TLS is out of date");
         }
@@ -182,13 +162,7 @@ impl Worker {
 
     /// Counts a login and returns whether the client is flapping. A login that still needs the check of the client id's
     /// owner counts only after passing it. Otherwise another user could get the owner banned.
-    fn is_flapping(
-        &mut self,
-        info: &ConnInfo,
-        is_clean_start: bool,
-        policy: FlappingPolicy,
-        now: Now,
-    ) -> bool {
+    fn is_flapping(&mut self, info: &ConnInfo, is_clean_start: bool, policy: FlappingPolicy, now: Now) -> bool {
         self.shard.take_checked_logins().iter().for_each(|id| self.flapping.adjust_count(id, 1));
         let is_too_often = self.flapping.count_connect_and_check(&info.client_id, policy, now);
         if self.shard.needs_owner_check(info, is_clean_start) {
@@ -201,8 +175,7 @@ impl Worker {
     /// attack or a misconfigured device. Bans and memory shortage are already reported elsewhere.
     fn deny_login(&mut self, at: u32, login: &Login, reason: Reason, now: Now) {
         let Some(peer) = self.conns[at as usize].pending().map(|pending| pending.peer) else { return };
-        let (client_id, username) =
-            (&login.client_id, login.effective_connect().username.unwrap_or("undefined"));
+        let (client_id, username) = (&login.client_id, login.effective_connect().username.unwrap_or("undefined"));
         self.report_login(at, login, client_id);
         self.send_connack_refusal(at, login, client_id, reason, now);
         self.shard.count_denied_connect(reason);
@@ -232,11 +205,7 @@ impl Worker {
             // Replace the CONNECT deadline: the client has sent its CONNECT, and now waits for the node.
             pending.deadline = now.plus(limit);
         } else {
-            disconnects::log_closed_before_login(
-                peer,
-                &listener.id,
-                "too many passwords wait to be compared",
-            );
+            disconnects::log_closed_before_login(peer, &listener.id, "too many passwords wait to be compared");
             self.send_connack_refusal(at, &login, &login.client_id, Reason::ServerBusy, now);
         }
     }
@@ -266,14 +235,8 @@ impl Worker {
     /// Refuses a login with a CONNACK. `client_id` is a separate argument, because it may have been moved out of `login`.
     fn send_connack_refusal(&mut self, at: u32, login: &Login, client_id: &str, reason: Reason, now: Now) {
         self.report_refused(at, &mqtt::packet::Connect { client_id, ..login.effective_connect() }, reason);
-        let reference =
-            self.shared.service.read().server_reference().filter(|_| reason == Reason::UseAnotherServer);
-        redirect_client(
-            &login.effective_connect(),
-            reason,
-            reference.as_deref(),
-            self.effects.out(ConnId(at)),
-        );
+        let reference = self.shared.service.read().server_reference().filter(|_| reason == Reason::UseAnotherServer);
+        redirect_client(&login.effective_connect(), reason, reference.as_deref(), self.effects.out(ConnId(at)));
         self.close_refused(at, reason, now);
     }
 

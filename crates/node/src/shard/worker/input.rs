@@ -55,12 +55,7 @@ struct TimeSlice {
 
 impl TimeSlice {
     /// Counts a packet. Returns true if the slice is used up. The work of observers, such as rules, may take any time.
-    fn count_packet_and_check_end(
-        &mut self,
-        deliveries: u64,
-        observers: &Observers,
-        clock: &platform::Clock,
-    ) -> bool {
+    fn count_packet_and_check_end(&mut self, deliveries: u64, observers: &Observers, clock: &platform::Clock) -> bool {
         self.packets += 1;
         let reads_clock = observers.has_events
             || self.packets.is_multiple_of(PACKETS_PER_CLOCK_READ)
@@ -79,11 +74,8 @@ impl Worker {
         let may_batch = self.ring.is_open() && queue.len() >= BATCH_MIN;
         let mut rest = &queue[..];
         while let [first, ..] = *rest {
-            let batch = rest
-                .iter()
-                .take(BATCH_MAX)
-                .take_while(|at| may_batch && self.may_batch_read(**at, now))
-                .count();
+            let batch =
+                rest.iter().take(BATCH_MAX).take_while(|at| may_batch && self.may_batch_read(**at, now)).count();
             if batch > 0 {
                 self.read_batch(&rest[..batch], now);
             } else if let Some(conn) = self.conns.get(first as usize).filter(|conn| conn.is_open()) {
@@ -129,12 +121,7 @@ impl Worker {
 
     /// Returns the number of bytes if the read returned data. Otherwise handles the end of the stream or the error.
     #[inline]
-    pub(super) fn handle_read_result(
-        &mut self,
-        at: u32,
-        outcome: io::Result<usize>,
-        now: Now,
-    ) -> Option<usize> {
+    pub(super) fn handle_read_result(&mut self, at: u32, outcome: io::Result<usize>, now: Now) -> Option<usize> {
         let conn = self.conns.get_mut(at as usize)?;
         // A TLS read may have to send handshake data, which small devices accept only in pieces.
         let has_unsent = conn.stream.has_unsent();
@@ -182,13 +169,11 @@ impl Worker {
         let pause = self.effects.output(ConnId(at)).pause;
         let is_held = self.effects.output(ConnId(at)).stored_after.is_earlier_turn();
         if pause == InputPause::Eased {
-            self.effects.output(ConnId(at)).pause =
-                InputPause::Except(broker::AllowedPackets::MessagesAndPings);
+            self.effects.output(ConnId(at)).pause = InputPause::Except(broker::AllowedPackets::MessagesAndPings);
         }
         let stays_deferred = is_held || !matches!(pause, InputPause::None | InputPause::Eased);
         let is_paused = pause == InputPause::All || (stays_deferred && conn.input_deferred);
-        let awaits_check =
-            conn.pending().is_some_and(|pending| matches!(pending.step, PendingStep::Check { .. }));
+        let awaits_check = conn.pending().is_some_and(|pending| matches!(pending.step, PendingStep::Check { .. }));
         if is_paused || (awaits_check && !conn.read_closed) {
             // The broker, or the result of the authentication check, ends the pause.
             conn.in_read_queue = false;
@@ -217,8 +202,7 @@ impl Worker {
             self.read_queue.push(at);
             return false;
         }
-        let is_past_proxy =
-            !matches!(pending.step, PendingStep::ProxyHeader) || self.read_proxy_header(at, now);
+        let is_past_proxy = !matches!(pending.step, PendingStep::ProxyHeader) || self.read_proxy_header(at, now);
         is_past_proxy && !self.hand_off_handshake(at)
     }
 
@@ -253,8 +237,7 @@ impl Worker {
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
         conn.in_read_queue = false;
         conn.input_deferred = true;
-        let capacity =
-            conn.pending_bytes_max().saturating_sub(conn.partial.bytes().len()).min(self.read_buffer.len());
+        let capacity = conn.pending_bytes_max().saturating_sub(conn.partial.bytes().len()).min(self.read_buffer.len());
         if capacity == 0 {
             return;
         }
@@ -344,11 +327,7 @@ impl Worker {
                     };
                     used += self.handle_packet(at, &packet, &bytes[used..], now);
                     let deliveries = self.shard.stats().messages_delivered;
-                    if slice.count_packet_and_check_end(
-                        deliveries,
-                        &self.effects.observers,
-                        &self.shared.clock,
-                    ) {
+                    if slice.count_packet_and_check_end(deliveries, &self.effects.observers, &self.shared.clock) {
                         self.end_time_slice(at);
                         return used;
                     }
@@ -399,16 +378,10 @@ impl Worker {
             self.yield_turn(at, now);
             return NextPacket::Wait;
         }
-        if is_message
-            && !self.effects.lanes.have_capacity()
-            && self.pause_if_lane_full(at, version, &frame, now)
-        {
+        if is_message && !self.effects.lanes.have_capacity() && self.pause_if_lane_full(at, version, &frame, now) {
             return NextPacket::Wait;
         }
-        if self.effects.observers.have_buffers
-            && is_message
-            && self.must_wait_for_buffer(at, version, &frame, now)
-        {
+        if self.effects.observers.have_buffers && is_message && self.must_wait_for_buffer(at, version, &frame, now) {
             self.conns[at as usize].input_deferred = true;
             self.pause_reads(at, now.plus(FULL_PAUSE_MS));
             return NextPacket::Wait;
@@ -435,10 +408,7 @@ impl Worker {
         let own = self.shard.effective_topic(ConnId(at), &publish, &self.effects);
         let waits = own.iter().chain(&follow_ups).any(|topic| self.would_use_full_lane(topic));
         if waits {
-            self.effects
-                .observers
-                .follow_up_topics
-                .extend((!follow_ups.is_empty()).then_some((at, follow_ups)));
+            self.effects.observers.follow_up_topics.extend((!follow_ups.is_empty()).then_some((at, follow_ups)));
             self.conns[at as usize].input_deferred = true;
             self.pause_reads(at, now.plus(FULL_LANE_PAUSE_MS));
         }
@@ -453,15 +423,11 @@ impl Worker {
         if self.effects.observers.watch_input {
             self.report_received(at, *version, &bytes[..used]);
         }
-        let input = PacketInput {
-            bytes: if *is_single { &bytes[..frame.length] } else { bytes },
-            packet: frame.length,
-        };
+        let input =
+            PacketInput { bytes: if *is_single { &bytes[..frame.length] } else { bytes }, packet: frame.length };
         let awaited = self.shard.awaited_changes();
         match Packet::decode_from_client(*version, frame) {
-            Ok(packet) => {
-                used += self.shard.handle_packets(ConnId(at), packet, input, now, &mut self.effects)
-            }
+            Ok(packet) => used += self.shard.handle_packets(ConnId(at), packet, input, now, &mut self.effects),
             Err(reason) => self.handle_rejected_packet(at, frame, reason, bytes, now),
         }
         if self.effects.observers.watch_input {

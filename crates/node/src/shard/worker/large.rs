@@ -91,8 +91,7 @@ impl Worker {
         let header = &start[..start.len().min(HEADER_BYTES_MAX)];
         let sizes = IN_PLACE_BYTES_MIN..=RESERVE_FACTOR * start.len().max(conn.bulk_size.bytes());
         let frame = incomplete_publish_frame(header).filter(|frame| sizes.contains(&frame.length))?;
-        let Ok(None) = mqtt::frame_for_version(conn.version, start, packet_bytes_max(&conn.listener.zone))
-        else {
+        let Ok(None) = mqtt::frame_for_version(conn.version, start, packet_bytes_max(&conn.listener.zone)) else {
             return None;
         };
         let Ok(Packet::Publish(publish)) = Packet::decode_from_client(conn.version, &frame) else {
@@ -108,18 +107,9 @@ impl Worker {
 
     /// Handles a complete large PUBLISH. Returns the packet if it cannot be handled yet.
     #[inline(never)]
-    pub(super) fn process_large_publish(
-        &mut self,
-        at: u32,
-        large: LargePublish,
-        now: Now,
-    ) -> Option<LargePublish> {
-        let packet = match self.next_packet(
-            at,
-            &large.header,
-            |_, header, _| Ok(incomplete_publish_frame(header)),
-            now,
-        ) {
+    pub(super) fn process_large_publish(&mut self, at: u32, large: LargePublish, now: Now) -> Option<LargePublish> {
+        let packet = match self.next_packet(at, &large.header, |_, header, _| Ok(incomplete_publish_frame(header)), now)
+        {
             NextPacket::Handle(packet) => packet,
             NextPacket::Wait => return Some(large),
             NextPacket::Ended => return None,

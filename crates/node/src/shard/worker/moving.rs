@@ -20,15 +20,12 @@ impl Worker {
     /// shard. If the handshake thread cannot start, the shard's own reads perform the handshake.
     pub(super) fn hand_off_handshake(&mut self, at: u32) -> bool {
         let conn = &mut self.conns[at as usize];
-        let deadline = conn
-            .pending()
-            .filter(|pending| matches!(pending.step, PendingStep::Tls))
-            .map(|pending| pending.deadline);
+        let deadline =
+            conn.pending().filter(|pending| matches!(pending.step, PendingStep::Tls)).map(|pending| pending.deadline);
         let Some(deadline) = deadline.filter(|_| conn.stream.is_handshaking()) else { return false };
         if self.handshakes.is_none() {
             let own = self.effects.siblings[self.number].sender.clone();
-            self.handshakes =
-                handshakes::spawn_handshake_thread(self.number, own, self.shared.clock.clone()).ok();
+            self.handshakes = handshakes::spawn_handshake_thread(self.number, own, self.shared.clock.clone()).ok();
         }
         let Some(thread) = self.handshakes.clone() else { return false };
         if let Some(conn) = self.detach_connection(at) {
@@ -37,12 +34,7 @@ impl Worker {
         true
     }
 
-    pub(super) fn handshake_ended(
-        &mut self,
-        conn: TransferredConnection,
-        outcome: io::Result<bool>,
-        now: Now,
-    ) {
+    pub(super) fn handshake_ended(&mut self, conn: TransferredConnection, outcome: io::Result<bool>, now: Now) {
         let at = self.insert_connection(conn, now);
         if let Some(pending) = self.conns[at as usize].pending() {
             // The next read records that the TLS step has finished.

@@ -59,8 +59,7 @@ impl Worker {
         let client = client_identity(client_id.or(said).unwrap_or_default(), peer);
         observers.track_client(at, client);
         let gateway = conn.gateway();
-        let event =
-            Event::PacketsReceived { client, version: conn.version, gateway, bytes: &bytes[..frame.length] };
+        let event = Event::PacketsReceived { client, version: conn.version, gateway, bytes: &bytes[..frame.length] };
         observers.notify(&event, self.effects.epoch);
     }
 
@@ -76,8 +75,7 @@ impl Worker {
             && login.answer.is_none()
         {
             let connect = Connect { client_id: &login.client_id, ..login.effective_connect() };
-            let request =
-                &ConnectRequest::new(&connect, pending.peer, local, conn.gateway(), &conn.listener.zone);
+            let request = &ConnectRequest::new(&connect, pending.peer, local, conn.gateway(), &conn.listener.zone);
             self.effects.observers.notify(&Event::Connecting { request }, self.effects.epoch);
         }
     }
@@ -149,9 +147,7 @@ impl Worker {
     pub(super) fn report_closed(&mut self, at: u32, pending: Option<SocketAddr>, counter: &'static str) {
         let fx = &mut self.effects;
         fx.observers.mark_output_reported(at, 0);
-        if let Some((id, peer)) =
-            fx.observers.clients.remove(&at).or(pending.map(|peer| (String::new(), peer)))
-        {
+        if let Some((id, peer)) = fx.observers.clients.remove(&at).or(pending.map(|peer| (String::new(), peer))) {
             fx.observers.notify(&Event::Closed { client: client_identity(&id, peer), counter }, fx.epoch);
         }
     }

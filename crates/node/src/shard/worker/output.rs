@@ -46,10 +46,7 @@ impl Worker {
         }
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
         let output = self.effects.output(ConnId(at));
-        if conn.input_deferred
-            && matches!(output.pause, InputPause::None | InputPause::Eased)
-            && !conn.in_read_queue
-        {
+        if conn.input_deferred && matches!(output.pause, InputPause::None | InputPause::Eased) && !conn.in_read_queue {
             conn.in_read_queue = true;
             self.read_queue.push(at);
         }
@@ -58,8 +55,7 @@ impl Worker {
         }
         let before = output.out.len();
         let mut spare = Vec::new();
-        let flushed =
-            if conn.write_blocked { FlushOutcome::Blocked } else { conn.flush(&mut output.out, &mut spare) };
+        let flushed = if conn.write_blocked { FlushOutcome::Blocked } else { conn.flush(&mut output.out, &mut spare) };
         let left = output.out.len();
         let ended = output.ended.is_some();
         self.effects.recycle_buffer(spare);

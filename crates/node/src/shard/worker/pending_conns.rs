@@ -4,7 +4,7 @@
 
 use std::time::Instant;
 
-use broker::shrink::Shrink;
+use broker::collections::shrink::Shrink;
 
 use super::*;
 
@@ -94,8 +94,7 @@ impl Worker {
             return;
         }
         let (stats, turn) = (self.shard.stats(), self.effects.latency.turn_began());
-        let (messages, has_output) =
-            (stats.messages_received + stats.messages_sent, !self.effects.dirty.is_empty());
+        let (messages, has_output) = (stats.messages_received + stats.messages_sent, !self.effects.dirty.is_empty());
         let Some(share) = self.pending_conns.time_budget(messages, has_output, turn, now) else { return };
         let began = Instant::now();
         loop {
@@ -123,9 +122,7 @@ impl Worker {
             self.pending_conns.listeners.push_back(listener);
         }
         for _ in 0..2 {
-            if let Some(at) =
-                self.pending_conns.readable.pop_front_if(|_| self.effects.accepts_client_messages())
-            {
+            if let Some(at) = self.pending_conns.readable.pop_front_if(|_| self.effects.accepts_client_messages()) {
                 self.read(at, now);
                 // A complete CONNECT may send the connection to another shard.
                 let pending = self.conns.get_mut(at as usize).and_then(Conn::pending);

@@ -1,7 +1,7 @@
 //! Receipts confirm messages that features (such as the REST API) publish. They wait for the same writes as a PUBACK.
 
 use broker::Ticket;
-use broker::replicated::Records;
+use broker::replica::Records;
 use mqtt::{Message, QoS, Reason};
 use tokio::sync::oneshot;
 
@@ -17,18 +17,12 @@ pub(super) struct PendingReceipt {
 }
 
 impl Worker {
-    pub(super) fn publish_with_receipt(
-        &mut self,
-        messages: &[Message],
-        admission: Admission,
-        reply: Reply<()>,
-    ) {
+    pub(super) fn publish_with_receipt(&mut self, messages: &[Message], admission: Admission, reply: Reply<()>) {
         let mut tickets = Vec::new();
         let qos = messages.iter().map(|message| message.view().qos).fold(QoS::AtMostOnce, Ord::max);
-        let published =
-            self.shard.with_records_required(broker::replicated::PublishOrigin::Feature(qos), |shard| {
-                shard.publish_all(messages, &mut tickets, &mut self.effects)
-            });
+        let published = self.shard.with_records_required(broker::replica::PublishOrigin::Feature(qos), |shard| {
+            shard.publish_all(messages, &mut tickets, &mut self.effects)
+        });
         let Ok(batch) = published else { return };
         if admission == Admission::Accepted {
             // A failing disk must not delay messages that the sender would never retry.
@@ -59,8 +53,7 @@ impl Worker {
     pub(super) fn confirm_receipts(&mut self) {
         let has_ended = |PendingReceipt { batch, tickets, reply }: &mut PendingReceipt| {
             while tickets.pop_if(|ticket| !self.shard.tickets().is_held(*ticket)).is_some() {}
-            (tickets.is_empty() && batch.is_none_or(|batch| self.shard.is_batch_committed(batch)))
-                || reply.is_closed()
+            (tickets.is_empty() && batch.is_none_or(|batch| self.shard.is_batch_committed(batch))) || reply.is_closed()
         };
         self.receipts.extract_if(.., has_ended).for_each(|receipt| send_reply(receipt.reply, ()));
     }

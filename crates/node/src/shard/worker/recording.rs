@@ -20,13 +20,7 @@ pub(super) enum BufferWaitState {
 impl Worker {
     /// Returns whether a PUBLISH must wait for buffer capacity. After `session_quorum_wait` the broker refuses it instead.
     #[inline(never)]
-    pub(super) fn must_wait_for_buffer(
-        &mut self,
-        at: u32,
-        version: Version,
-        frame: &Frame<'_>,
-        now: Now,
-    ) -> bool {
+    pub(super) fn must_wait_for_buffer(&mut self, at: u32, version: Version, frame: &Frame<'_>, now: Now) -> bool {
         let backpressure =
             self.shard.has_backpressure().then(|| self.backpressure_of(ConnId(at), version, frame)).flatten();
         self.shard.refuse_next_publish(backpressure);
@@ -68,17 +62,10 @@ impl Worker {
         let may_wait = observers.have_buffers
             && message.qos > QoS::AtMostOnce
             && (admission == Admission::New || self.shard.is_log_short_of_space());
-        let event = Event::Published {
-            client: None,
-            message,
-            is_retained: message.retain,
-            is_dup: false,
-            is_lowered: false,
-        };
+        let event =
+            Event::Published { client: None, message, is_retained: message.retain, is_dup: false, is_lowered: false };
         may_wait
             && self.shard.has_backpressure()
-            && observers
-                .backpressure(&event, self.effects.epoch, &|buffer| self.shard.backpressure(buffer))
-                .is_some()
+            && observers.backpressure(&event, self.effects.epoch, &|buffer| self.shard.backpressure(buffer)).is_some()
     }
 }

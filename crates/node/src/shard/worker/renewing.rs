@@ -70,8 +70,7 @@ impl Worker {
         if before.matches_limiter(limiter) && !after.matches_limiter(limiter) {
             self.set_rate_limits(conn, after, now);
         }
-        let quota =
-            self.shard.zone_of_connection(conn).map_or(before.routing, |zone| zone.conn_messages_routing);
+        let quota = self.shard.zone_of_connection(conn).map_or(before.routing, |zone| zone.conn_messages_routing);
         let routing = if quota == before.routing { after.routing } else { quota };
         let shared = |limits: &RateLimits| limits.routing_all.as_ref().map(Arc::as_ptr);
         if routing != quota || shared(before) != shared(after) {

@@ -5,7 +5,7 @@
 use std::sync::atomic::Ordering;
 
 use broker::Ticket;
-use broker::replicated::{Notices, Replica, ReplicaOutput};
+use broker::replica::{Notices, Replica, ReplicaOutput};
 use consensus::{Effect, Event};
 
 use super::*;
@@ -41,12 +41,7 @@ pub(super) fn needs_replica(message: &ShardMessage) -> bool {
             | ShardMessage::Query(_)
             | ShardMessage::Stop
             | ShardMessage::Client(
-                Clients { .. }
-                    | Kick { .. }
-                    | EndAbsent { .. }
-                    | Subscribe { .. }
-                    | Unsubscribe { .. }
-                    | Ban { .. }
+                Clients { .. } | Kick { .. } | EndAbsent { .. } | Subscribe { .. } | Unsubscribe { .. } | Ban { .. }
             )
             | ShardMessage::Command(
                 TakeDrops(_)
@@ -84,9 +79,7 @@ impl Worker {
         match message {
             ReplicaMessage::Batch(batch) => host.submit(batch, at),
             ReplicaMessage::View(view) => host.set_cluster_view(*view, at),
-            ReplicaMessage::Synced(number) => {
-                host.replica_mut().map_or((), |replica| replica.on_synced(number))
-            }
+            ReplicaMessage::Synced(number) => host.replica_mut().map_or((), |replica| replica.on_synced(number)),
             ReplicaMessage::WasRead(ticket, all) => {
                 host.replica_mut().map_or((), |replica| replica.on_read_done(ticket, all))
             }
@@ -95,9 +88,7 @@ impl Worker {
             }
             ReplicaMessage::BeginImport(reply) => send_reply(
                 reply,
-                host.replica()
-                    .filter(|_| host.may_import())
-                    .map(|replica| replica.sessions().surviving_queues()),
+                host.replica().filter(|_| host.may_import()).map(|replica| replica.sessions().surviving_queues()),
             ),
             ReplicaMessage::Import(proposal, reply) if host.may_import() => {
                 if let Some(replica) = host.replica_mut() {
@@ -117,10 +108,7 @@ impl Worker {
                 send_reply(reply, host.replica().is_none_or(|replica| replica.is_ready(at)))
             }
             ReplicaMessage::SetStopping(is_stopping, reply) => {
-                send_reply(
-                    reply,
-                    host.replica_mut().is_none_or(|replica| replica.set_stopping(is_stopping, at)),
-                );
+                send_reply(reply, host.replica_mut().is_none_or(|replica| replica.set_stopping(is_stopping, at)));
             }
             ReplicaMessage::Copies(query, reply) => host.query_copies(query, reply, at),
             ReplicaMessage::Buffer(query, reply) => host.query_buffer(query, reply, at),
@@ -181,8 +169,7 @@ impl Worker {
     }
 
     pub(super) fn take_replica_back(&mut self, now: Now) {
-        let Some((host, output)) = self.lending.thread.as_ref().and_then(ReplicaThread::try_take_result)
-        else {
+        let Some((host, output)) = self.lending.thread.as_ref().and_then(ReplicaThread::try_take_result) else {
             return;
         };
         self.host = Some(host);

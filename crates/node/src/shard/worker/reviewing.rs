@@ -28,13 +28,7 @@ impl Worker {
         }
     }
 
-    fn resume_reviewed(
-        &mut self,
-        conn: ConnId,
-        postponed: PostponedMessage,
-        revision: ReviewResult,
-        now: Now,
-    ) {
+    fn resume_reviewed(&mut self, conn: ConnId, postponed: PostponedMessage, revision: ReviewResult, now: Now) {
         let is_lost = self.end_review_wait(conn.0);
         if let ReviewResult::Change { topic, .. } = &revision
             && self.would_use_full_lane(topic)
@@ -64,23 +58,14 @@ impl Worker {
     /// Resumes the logins that wait to replace this connection. Returns whether its stream ended during the review.
     pub(super) fn end_review_wait(&mut self, at: u32) -> bool {
         let Some(waiting) = self.effects.reviews.conns.remove(&at) else { return false };
-        waiting
-            .successors
-            .into_iter()
-            .for_each(|(successor, wait)| self.resume_checked_login(successor, wait, None));
+        waiting.successors.into_iter().for_each(|(successor, wait)| self.resume_checked_login(successor, wait, None));
         waiting.is_lost
     }
 
     /// Defers the handling of a closed stream while one of its messages is in review. Returns whether it was deferred.
     pub(super) fn defer_connection_loss(&mut self, at: u32) -> bool {
         let is_open = self.effects.output(ConnId(at)).ended.is_none();
-        self.effects
-            .reviews
-            .conns
-            .get_mut(&at)
-            .filter(|_| is_open)
-            .map(|waiting| waiting.is_lost = true)
-            .is_some()
+        self.effects.reviews.conns.get_mut(&at).filter(|_| is_open).map(|waiting| waiting.is_lost = true).is_some()
     }
 
     /// Returns whether a queued login has to wait for the earlier connection of its client. A device that connects for each message
@@ -96,10 +81,9 @@ impl Worker {
         {
             self.login_checks += 1;
             waiting.successors.push((at, self.login_checks));
-            pending.step =
-                PendingStep::Check { login, id: self.login_checks, _cancels_on_drop: Default::default() };
-            pending.deadline = now
-                .plus(CHECK_LIMIT_MS + self.shared.access_control.back_end_time_limit().as_millis() as u64);
+            pending.step = PendingStep::Check { login, id: self.login_checks, _cancels_on_drop: Default::default() };
+            pending.deadline =
+                now.plus(CHECK_LIMIT_MS + self.shared.access_control.back_end_time_limit().as_millis() as u64);
             return true;
         }
         false

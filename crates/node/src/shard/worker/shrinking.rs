@@ -1,6 +1,6 @@
 //! Frees the memory that a shard allocated during a load peak. [`crate::reclaim`] decides when.
 
-use broker::shrink::Shrink;
+use broker::collections::shrink::Shrink;
 use mqtt::Now;
 use platform::allocator::{release_free_memory, release_gaps};
 

@@ -3,7 +3,7 @@
 //! QoS 2 deliveries also promise durability. A waiting connection is not read, so its responses stay in order.
 
 use broker::Ticket;
-use broker::replicated::{long_wait_ms, short_wait_ms};
+use broker::replica::{long_wait_ms, short_wait_ms};
 use broker::stats::Gauges;
 
 use super::*;
@@ -148,9 +148,7 @@ impl Worker {
 
     /// Sends the outputs whose disk writes have finished. Turns finish in order, as an output records only its latest turn.
     pub(super) fn end_stored_turns(&mut self) {
-        while let Some(turn) =
-            self.storing.turns.pop_front_if(|turn| !self.shard.tickets().is_held(turn.ticket))
-        {
+        while let Some(turn) = self.storing.turns.pop_front_if(|turn| !self.shard.tickets().is_held(turn.ticket)) {
             for at in turn.connections {
                 // The slot may belong to another connection by now, which waits for a later disk write or for none.
                 let output = self.effects.output(ConnId(at));

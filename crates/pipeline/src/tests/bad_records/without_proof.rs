@@ -4,9 +4,7 @@ use super::{DEAD_LETTER_MS, HEALTHY_MS, Kind, ORDERS, State, World};
 
 #[test]
 fn an_outage_that_passes_its_probes_makes_no_dead_letter_and_few_attempts() {
-    for (state, keys) in
-        [(State::Deceptive, 2), (State::Deceptive, 37), (State::Sluggish, 1), (State::Sluggish, 3)]
-    {
+    for (state, keys) in [(State::Deceptive, 2), (State::Deceptive, 37), (State::Sluggish, 1), (State::Sluggish, 3)] {
         for order in ORDERS {
             let mut world = World::unprobed(order, 8);
             for second in 0..600 {
@@ -37,8 +35,7 @@ fn bad_records_from_one_device_or_from_each_end_in_time() {
 
 #[test]
 fn a_blocked_or_hanging_record_gives_way_to_the_next_one_of_its_key() {
-    let cases =
-        [(Kind::Forbidden, 1, 1), (Kind::Forbidden, 1, 10), (Kind::Forbidden, 3, 1), (Kind::Hanging, 1, 1)];
+    let cases = [(Kind::Forbidden, 1, 1), (Kind::Forbidden, 1, 10), (Kind::Forbidden, 3, 1), (Kind::Hanging, 1, 1)];
     for (order, (kind, keys, count)) in ORDERS.into_iter().flat_map(|order| cases.map(|it| (order, it))) {
         let mut world = World::unprobed(order, 1);
         for kind in [vec![kind; count], vec![Kind::Good; 10]].concat() {

@@ -14,9 +14,7 @@ use super::exchange::{Exchange, Resource, Root};
 use super::observation::Observation;
 use super::observations::Observations;
 use super::peers::SentNonNotification;
-use super::resources::{
-    ExchangeProgress, ResourceOperations, StepAfterApproval, login_refusal_code, refusal_code,
-};
+use super::resources::{ExchangeProgress, ResourceOperations, StepAfterApproval, login_refusal_code, refusal_code};
 use super::responder::Responder;
 use super::turn::ClientEnvironment;
 use super::uploads::Uploads;
@@ -114,23 +112,18 @@ impl Client {
         if self.is_connected {
             self.process_queues(&mut work, turn);
         }
-        let transfers_at = [work.uploads.wake_at(), work.downloads.wake_at(), work.responder.wake_at()]
-            .into_iter()
-            .flatten()
-            .min();
+        let transfers_at =
+            [work.uploads.wake_at(), work.downloads.wake_at(), work.responder.wake_at()].into_iter().flatten().min();
         let observations_at = self.observations.wake_at(&work.downloads, turn.now);
-        let is_busy = transfers_at.is_some()
-            || !work.waiting.is_empty()
-            || !work.asked.is_empty()
-            || !work.ended.is_empty();
+        let is_busy =
+            transfers_at.is_some() || !work.waiting.is_empty() || !work.asked.is_empty() || !work.ended.is_empty();
         self.work = is_busy.then_some(work);
         [transfers_at, observations_at, self.ends_at()].into_iter().flatten().min()
     }
 
     /// The time at which the idle session ends. `None` before the login, or while a request or an observation is open.
     pub fn ends_at(&self) -> Option<Now> {
-        (self.is_connected && self.work.is_none() && self.observations.is_empty())
-            .then(|| self.used_at.plus(IDLE_MS))
+        (self.is_connected && self.work.is_none() && self.observations.is_empty()).then(|| self.used_at.plus(IDLE_MS))
     }
 
     /// Returns whether a request without a password may use this session. A back end may have chosen the mount point by the address.
@@ -161,16 +154,10 @@ impl Client {
         self.observations.end(reason, &mut work.downloads, turn);
     }
 
-    fn enqueue_request(
-        &mut self,
-        exchange: Exchange,
-        work: &mut BusyState,
-        turn: &mut ClientEnvironment<'_>,
-    ) {
+    fn enqueue_request(&mut self, exchange: Exchange, work: &mut BusyState, turn: &mut ClientEnvironment<'_>) {
         self.used_at = turn.now;
         let waiting = work.waiting.iter().map(|(exchange, _)| exchange);
-        if waiting.chain(work.asked.iter().map(|asked| &asked.exchange)).any(|open| open.key == exchange.key)
-        {
+        if waiting.chain(work.asked.iter().map(|asked| &asked.exchange)).any(|open| open.key == exchange.key) {
             return;
         }
         let shared = &*turn.shared;
@@ -179,8 +166,7 @@ impl Client {
         } else {
             &shared.unverified[shared.seed.hash_one(exchange.peer.ip) as usize % shared.unverified.len()]
         };
-        match budget.try_reserve(size_of::<ForwardedRequest>() + exchange.datagram_bytes, work.exchange_bytes)
-        {
+        match budget.try_reserve(size_of::<ForwardedRequest>() + exchange.datagram_bytes, work.exchange_bytes) {
             Some(lease) if work.waiting.len() + work.asked.len() < EXCHANGES_MAX => {
                 self.requests = self.requests.wrapping_add(1);
                 work.exchange_bytes += lease.bytes();
@@ -192,27 +178,16 @@ impl Client {
         }
     }
 
-    fn handle_broker_event(
-        &mut self,
-        event: Event<'_>,
-        work: &mut BusyState,
-        turn: &mut ClientEnvironment<'_>,
-    ) {
+    fn handle_broker_event(&mut self, event: Event<'_>, work: &mut BusyState, turn: &mut ClientEnvironment<'_>) {
         match event {
             Event::Connected { mountpoint, .. } => {
                 self.is_connected = true;
-                self.scope =
-                    if mountpoint.is_empty() { 0 } else { turn.shared.seed.hash_one(mountpoint) | 1 };
+                self.scope = if mountpoint.is_empty() { 0 } else { turn.shared.seed.hash_one(mountpoint) | 1 };
             }
             Event::Message(message) => {
                 let owner = self.owner();
                 self.observations.deliver(&message, owner, turn);
-                work.ended.extend(self.observations.end_outdated(
-                    message.topic,
-                    owner,
-                    &mut work.downloads,
-                    turn,
-                ));
+                work.ended.extend(self.observations.end_outdated(message.topic, owner, &mut work.downloads, turn));
             }
             Event::Ack { kind: AckKind::Puback, packet_id, reason } => {
                 self.handle_broker_answer(packet_id, reason, work, turn)
@@ -240,8 +215,7 @@ impl Client {
 
     /// Starts the queued requests that may start now, and sends notifications.
     fn process_queues(&mut self, work: &mut BusyState, turn: &mut ClientEnvironment<'_>) {
-        while (!work.ended.is_empty() || work.may_start_next_request()) && turn.fx.has_capacity(turn.session)
-        {
+        while (!work.ended.is_empty() || work.may_start_next_request()) && turn.fx.has_capacity(turn.session) {
             if let Some(ended) = work.ended.pop() {
                 turn.send_to_broker(Request::Unsubscribe {
                     packet_id: self.next_packet_id(),
@@ -252,8 +226,7 @@ impl Client {
                     self.peer = exchange.peer;
                     turn.fx.move_session(turn.session, &self.peer);
                 }
-                let progress =
-                    self.resources(work).begin(&mut exchange, turn).unwrap_or_else(ExchangeProgress::Code);
+                let progress = self.resources(work).begin(&mut exchange, turn).unwrap_or_else(ExchangeProgress::Code);
                 self.respond_or_wait(exchange, lease, progress, work, turn);
             }
         }
@@ -271,8 +244,7 @@ impl Client {
         turn: &mut ClientEnvironment<'_>,
     ) {
         let index = work.asked.iter().position(|asked| asked.packet_id == packet_id);
-        if let Some(ForwardedRequest { exchange, lease, sequel, .. }) =
-            index.and_then(|index| work.asked.remove(index))
+        if let Some(ForwardedRequest { exchange, lease, sequel, .. }) = index.and_then(|index| work.asked.remove(index))
         {
             let progress = self.resources(work).resume(&exchange, sequel, verdict, turn);
             self.respond_or_wait(exchange, lease, progress, work, turn);
@@ -348,8 +320,5 @@ fn push_back_compact<T>(queue: &mut VecDeque<T>, item: T) {
 
 /// Answers a request that has had no effect, so that its duplicate may try again.
 fn refuse(exchange: &Exchange, code: u8, turn: &mut ClientEnvironment<'_>) {
-    turn.fx.send(
-        &exchange.peer,
-        &turn.shared.peers.encode_response(&exchange.peer, exchange.header.response(code)),
-    );
+    turn.fx.send(&exchange.peer, &turn.shared.peers.encode_response(&exchange.peer, exchange.header.response(code)));
 }

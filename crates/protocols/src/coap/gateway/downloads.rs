@@ -88,15 +88,7 @@ impl Downloads {
         let version = TaggedContent { content, etag };
         let response = version.write_block(response, first);
         let (peer, resource, sent) = (*peer, resource.clone(), first.next().offset());
-        self.0.push(Download {
-            peer,
-            resource,
-            version,
-            sent,
-            is_requested: false,
-            used_at: turn.now,
-            ending,
-        });
+        self.0.push(Download { peer, resource, version, sent, is_requested: false, used_at: turn.now, ending });
         response
     }
 
@@ -104,8 +96,7 @@ impl Downloads {
     pub fn serve_block(&mut self, exchange: &Exchange, now: Now) -> Option<Message> {
         let Exchange { peer, resource, key, .. } = exchange;
         let block = exchange.block2?;
-        let has_moved =
-            |download: &Download| download.resource == *resource && download.peer.may_move_to(peer);
+        let has_moved = |download: &Download| download.resource == *resource && download.peer.may_move_to(peer);
         let index = self.position(peer, resource).or_else(|| self.0.iter().rposition(has_moved))?;
         let download = &mut self.0[index];
         // A request for block 0 asks for the current value, or is a ping. Only an unfinished notification is served from
@@ -136,10 +127,8 @@ impl Downloads {
 
     /// Records that the peer has acknowledged the first block.
     pub fn confirm_first_block(&mut self, peer: &Peer, resource: &Resource, body: &Arc<Body>, now: Now) {
-        if let Some(download) = self
-            .0
-            .iter_mut()
-            .find(|it| it.resource == *resource && Arc::ptr_eq(&it.version.content.body, body))
+        if let Some(download) =
+            self.0.iter_mut().find(|it| it.resource == *resource && Arc::ptr_eq(&it.version.content.body, body))
         {
             (download.peer, download.used_at) = (*peer, now);
         }
@@ -153,8 +142,7 @@ impl Downloads {
     /// The time until which a download delays the next notification of its resource, which has `blocks` blocks.
     pub fn delays_notification_until(&self, peer: &Peer, resource: &Resource, blocks: usize) -> Option<Now> {
         let download = &self.0[self.position(peer, resource)?];
-        let wait_ms =
-            if download.is_requested || blocks > 1 { NEXT_BLOCK_WAIT_MS } else { SECOND_BLOCK_WAIT_MS };
+        let wait_ms = if download.is_requested || blocks > 1 { NEXT_BLOCK_WAIT_MS } else { SECOND_BLOCK_WAIT_MS };
         (!download.is_complete()).then(|| download.used_at.plus(wait_ms))
     }
 

@@ -115,8 +115,7 @@ impl Exchange {
                 is_acceptable_topic(topic, zone) && topic::valid_name(topic, zone.max_topic_levels)
             }
             (_, Operation::Observe) => {
-                is_acceptable_topic(topic, zone)
-                    && ParsedFilter::parse(topic, zone.max_topic_levels).is_some()
+                is_acceptable_topic(topic, zone) && ParsedFilter::parse(topic, zone.max_topic_levels).is_some()
             }
             _ => true,
         };
@@ -140,10 +139,9 @@ impl Exchange {
             (Operation::Create, _) | (Operation::Store(_), None) => None,
             (_, None) => Some(code::NOT_FOUND),
             (_, Some(stored)) if !self.accepts_format(stored) => Some(code::NOT_ACCEPTABLE),
-            (_, Some(stored)) => self
-                .format
-                .is_some_and(|format| format != stored && format != LINK_FORMAT)
-                .then_some(code::BAD_REQUEST),
+            (_, Some(stored)) => {
+                self.format.is_some_and(|format| format != stored && format != LINK_FORMAT).then_some(code::BAD_REQUEST)
+            }
         }
     }
 
@@ -162,8 +160,7 @@ impl Exchange {
 
     /// Reads the payload `<name>;ct=42`, and returns the name and the format of the new topic.
     pub fn parse_link_payload(&self, zone: &Zone) -> Option<(String, u16)> {
-        let (name, format) =
-            str::from_utf8(&self.payload).ok()?.trim().strip_prefix('<')?.split_once(">;ct=")?;
+        let (name, format) = str::from_utf8(&self.payload).ok()?.trim().strip_prefix('<')?.split_once(">;ct=")?;
         let topic = format!("{}/{}", self.resource.topic, percent_decode(name)?);
         let is_valid = !name.is_empty() && !name.contains('/') && is_value_name(&topic, zone);
         is_valid.then_some((topic, format.trim_matches('"').parse().ok()?))
@@ -226,9 +223,8 @@ impl Resource {
 /// Reads the query parameters `c` (client id), `u` (user name) and `p` (password). The last of each counts; others are
 /// ignored.
 pub fn parse_login(message: &Message) -> Option<Login<'_>> {
-    let word = |name: &[u8; 2]| {
-        message.option_values(CoapOption::UriQuery).filter_map(|word| word.strip_prefix(name)).last()
-    };
+    let word =
+        |name: &[u8; 2]| message.option_values(CoapOption::UriQuery).filter_map(|word| word.strip_prefix(name)).last();
     let client_id = str::from_utf8(word(b"c=")?).ok()?;
     let username = word(b"u=").map(str::from_utf8).transpose().ok()?;
     Some(Login { client_id, username, password: word(b"p="), version: "1", ..Login::default() })

@@ -84,12 +84,7 @@ impl InflightConfirmable {
 
     /// Retransmits the message if that is due, and returns the step taken. `latest` is the peer of the client's latest
     /// request.
-    pub fn retransmit(
-        &mut self,
-        latest: &Peer,
-        ping_copy: u8,
-        turn: &mut ClientEnvironment<'_>,
-    ) -> RetransmitAction {
+    pub fn retransmit(&mut self, latest: &Peer, ping_copy: u8, turn: &mut ClientEnvironment<'_>) -> RetransmitAction {
         let step = self
             .retry_at
             .take_if(|at| *at <= turn.now)

@@ -69,21 +69,13 @@ impl Gateway {
         // Simple firmware sends the same bytes from each new socket or DTLS association. They are new messages (§4.5, §9.1.1).
         let endpoint = Peer { credential: from.association.map(Into::into), ..*from };
         let key = self.shared.duplicates.key(&endpoint, datagram).bound_to_port();
-        let mut exchange = Exchange::new(
-            *from,
-            key,
-            Resource::from_message(&message)?,
-            &message,
-            datagram.len(),
-            self.shared.seed,
-        );
+        let mut exchange =
+            Exchange::new(*from, key, Resource::from_message(&message)?, &message, datagram.len(), self.shared.seed);
         let Some(login) = exchange::parse_login(&message) else {
             // As in EMQ X 4.4, a peer that got the first block may ask for later blocks without the login query.
             let session = *self.shared.peers.last_block_sender_mut(from);
-            let client = self
-                .clients
-                .get(session.0 as usize)
-                .filter(|client| client.has_download(from, &exchange.resource));
+            let client =
+                self.clients.get(session.0 as usize).filter(|client| client.has_download(from, &exchange.resource));
             client.filter(|_| exchange.wants_later_block()).ok_or(code::BAD_REQUEST)?;
             self.run_client(session, Input::Request(exchange), now, fx);
             return Ok(None);
@@ -92,8 +84,7 @@ impl Gateway {
         let is_sender = |client: &Client| {
             client.identity == identity && (login.password.is_some() || client.allows_without_password(from))
         };
-        let known =
-            self.index.find(identity.0, |session| is_sender(&self.clients[session.0 as usize])).copied();
+        let known = self.index.find(identity.0, |session| is_sender(&self.clients[session.0 as usize])).copied();
         exchange.key = exchange
             .key
             .with_message_count(known.map_or(0, |session| self.clients[session.0 as usize].request_count()));
@@ -104,9 +95,7 @@ impl Gateway {
             }
         } else if let Some(code) = self.shared.duplicates.find(exchange.key, now) {
             exchange.payload = message.into_payload();
-            return Ok(
-                (exchange.header.kind == Kind::Confirmable).then(|| exchange.response(code, fx.zone()))
-            );
+            return Ok((exchange.header.kind == Kind::Confirmable).then(|| exchange.response(code, fx.zone())));
         }
         let session = known.map_or_else(|| self.log_in(from, identity, &login, now, fx), Ok)?;
         exchange.payload = message.into_payload();
@@ -116,8 +105,7 @@ impl Gateway {
 
     fn identity(&self, from: &Peer, login: &Login<'_>) -> Identity {
         let mut hasher = SipHasher13::new_with_key(&self.shared.seed.0);
-        (login.client_id, login.username, login.password, from.association.map(|_| from.credential))
-            .hash(&mut hasher);
+        (login.client_id, login.username, login.password, from.association.map(|_| from.credential)).hash(&mut hasher);
         hasher.finish128().as_u64()
     }
 
@@ -148,8 +136,7 @@ impl Gateway {
 
     fn run_client(&mut self, session: SessionId, input: Input<'_>, now: Now, fx: &mut dyn Effects) {
         let Some(client) = self.clients.get_mut(session.0 as usize) else { return };
-        let wake_at =
-            client.run(input, &mut ClientEnvironment { session, now, shared: &mut self.shared, fx });
+        let wake_at = client.run(input, &mut ClientEnvironment { session, now, shared: &mut self.shared, fx });
         if client.ends_at().is_some_and(|at| at <= now) {
             self.remove(session);
             fx.close(session, EndReason::TimedOut);

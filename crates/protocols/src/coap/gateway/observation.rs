@@ -100,18 +100,12 @@ impl Observation {
     }
 
     /// Applies a registration. A notification in flight returns to the queue, since its token or its number is outdated.
-    pub fn renew(
-        &mut self,
-        exchange: &Exchange,
-        downloads: &mut Downloads,
-        turn: &mut ClientEnvironment<'_>,
-    ) {
+    pub fn renew(&mut self, exchange: &Exchange, downloads: &mut Downloads, turn: &mut ClientEnvironment<'_>) {
         self.requeue_inflight(downloads, turn);
         let Exchange { peer, header, .. } = *exchange;
         // The address of a request may be forged, so only an ACK counts as a sign of life from a known peer.
         if self.peer != peer || self.next_sequence == 0 {
-            (self.is_verified, self.heard_at, self.sent_since_heard) =
-                (peer.association.is_some(), turn.now, 0);
+            (self.is_verified, self.heard_at, self.sent_since_heard) = (peer.association.is_some(), turn.now, 0);
         }
         (self.peer, self.token, self.kind, self.resource.root) =
             (peer, header.token, header.kind, exchange.resource.root);
@@ -130,11 +124,8 @@ impl Observation {
             let fits = backlog.queue.is_empty()
                 || (backlog.queue.len() < length_max && (backlog.bytes + payload.len()) as u64 <= bytes_max);
             // The backlog of a dead observation must not block the client's other observations.
-            let held = if backlog.queue.is_empty() && payload.len() <= Block::FIRST.size() {
-                0
-            } else {
-                held + backlog.bytes
-            };
+            let held =
+                if backlog.queue.is_empty() && payload.len() <= Block::FIRST.size() { 0 } else { held + backlog.bytes };
             if fits && let Some(notification) = Notification::new(topic, payload, held, turn) {
                 backlog.bytes += notification.body.lease.bytes();
                 return backlog.queue.push_back(notification);
@@ -163,16 +154,10 @@ impl Observation {
     /// Sends the next notification, or a ping if the peer must first prove that it receives at this address.
     pub fn send(&mut self, downloads: &mut Downloads, turn: &mut ClientEnvironment<'_>) {
         let Some(mut backlog) = self.backlog.take() else { return };
-        let silence_ms =
-            if self.sent_since_heard < SILENCE_NOTIFICATIONS { SILENCE_MS_MAX } else { SILENCE_MS };
+        let silence_ms = if self.sent_since_heard < SILENCE_NOTIFICATIONS { SILENCE_MS_MAX } else { SILENCE_MS };
         let wants_ack = self.kind == Kind::Confirmable || turn.now.since(self.heard_at) >= silence_ms;
-        let bytes =
-            backlog.queue.front().map_or(0, |next| next.body.payload.len()).min(self.first_block().size());
-        let cost = if self.is_verified {
-            0
-        } else {
-            (HEADER_BYTES + bytes) * if wants_ack { CON_COPIES } else { 1 }
-        };
+        let bytes = backlog.queue.front().map_or(0, |next| next.body.payload.len()).min(self.first_block().size());
+        let cost = if self.is_verified { 0 } else { (HEADER_BYTES + bytes) * if wants_ack { CON_COPIES } else { 1 } };
         let is_allowed = cost == 0 || turn.shared.allowance.try_spend(self.peer.ip, cost, turn.now);
         let kind = if wants_ack || !is_allowed { Kind::Confirmable } else { Kind::NonConfirmable };
         let id = turn.shared.peers.next_id(&self.peer);
@@ -181,11 +166,8 @@ impl Observation {
             Some(Notification { body, .. }) => {
                 let message = Message::new(Header { kind, code: code::CONTENT, id, token: self.token })
                     .with_number(CoapOption::Observe, self.take_sequence());
-                let content =
-                    ResponseContent { body: body.clone(), format: self.format, is_notification: true };
-                downloads
-                    .begin(message, content, self.first_block(), (&self.peer, &self.resource), turn)
-                    .encode()
+                let content = ResponseContent { body: body.clone(), format: self.format, is_notification: true };
+                downloads.begin(message, content, self.first_block(), (&self.peer, &self.resource), turn).encode()
             }
             None => message::ping(id).to_vec(),
         };
@@ -322,16 +304,10 @@ impl Backlog {
 }
 
 impl Notification {
-    fn new(
-        topic: &str,
-        payload: &[u8],
-        held: usize,
-        turn: &mut ClientEnvironment<'_>,
-    ) -> Option<Notification> {
+    fn new(topic: &str, payload: &[u8], held: usize, turn: &mut ClientEnvironment<'_>) -> Option<Notification> {
         let shared = &mut *turn.shared;
         let lease = shared.outgoing.try_reserve(2 * size_of::<Notification>(), held)?;
-        let latest =
-            shared.latest.upgrade().filter(|body| *body.topic == *topic && *body.payload == *payload);
+        let latest = shared.latest.upgrade().filter(|body| *body.topic == *topic && *body.payload == *payload);
         let body = latest.or_else(|| Body::new(topic, payload, &shared.outgoing, held))?;
         shared.latest = Arc::downgrade(&body);
         shared.arrivals += 1;

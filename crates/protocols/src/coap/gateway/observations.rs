@@ -57,10 +57,8 @@ impl Observations {
     fn add(&mut self, exchange: &Exchange, turn: &ClientEnvironment<'_>) -> Option<usize> {
         let index = Some(self.list.len()).filter(|count| *count < OBSERVATIONS_MAX)?;
         let held = self.list.iter().map(|observation| observation.lease.bytes()).sum();
-        let lease = turn
-            .shared
-            .observations
-            .try_reserve(size_of::<Observation>() + exchange.resource.topic.len(), held)?;
+        let lease =
+            turn.shared.observations.try_reserve(size_of::<Observation>() + exchange.resource.topic.len(), held)?;
         self.last_subscription_id = self.last_subscription_id % SUBSCRIPTION_ID_MAX + 1;
         self.list.reserve_exact(1);
         self.list.push(Observation::new(exchange, self.last_subscription_id, lease));
@@ -70,10 +68,8 @@ impl Observations {
     /// The Observe number and the content format for the response to a registration, if its observation still exists.
     pub fn first_response(&self, exchange: &Exchange) -> Option<(u32, u16)> {
         let Exchange { peer, resource, header, .. } = exchange;
-        let observation = self
-            .list
-            .iter()
-            .find(|it| it.resource == *resource && it.peer == *peer && it.token == header.token)?;
+        let observation =
+            self.list.iter().find(|it| it.resource == *resource && it.peer == *peer && it.token == header.token)?;
         Some((observation.first_sequence, observation.format))
     }
 
@@ -96,8 +92,7 @@ impl Observations {
         downloads: &mut Downloads,
         turn: &mut ClientEnvironment<'_>,
     ) -> Option<Observation> {
-        let index =
-            self.list.iter().position(|it| it.resource.root == Root::Ps && *it.resource.topic == *topic)?;
+        let index = self.list.iter().position(|it| it.resource.root == Root::Ps && *it.resource.topic == *topic)?;
         turn.shared.values.find(owner, topic).filter(|value| value.format != self.list[index].format)?;
         let observation = self.remove(index, LossReason::Rejected, downloads, turn);
         observation.send_end(code::NOT_ACCEPTABLE, turn);
@@ -111,8 +106,7 @@ impl Observations {
         let mut is_wanted = false;
         for property in message.properties.iter() {
             if let Property::SubscriptionId(id) = property
-                && let Some(observation) =
-                    self.list.iter_mut().find(|observation| observation.subscription_id == id)
+                && let Some(observation) = self.list.iter_mut().find(|observation| observation.subscription_id == id)
             {
                 is_wanted = true;
                 if observation.resource.root == Root::Ps {
@@ -138,11 +132,10 @@ impl Observations {
             let busy = self.list.iter().filter(|observation| observation.retransmit_at().is_some());
             let mut busy_peers: Option<Vec<Peer>> = None;
             let ready = self.list.iter().enumerate().filter_map(|(index, observation)| {
-                let (arrival, at) = observation
-                    .peek_next_notification(downloads)
-                    .filter(|_| observation.retransmit_at().is_none())?;
-                let busy_peers = busy_peers
-                    .get_or_insert_with(|| busy.clone().map(|observation| observation.peer).collect());
+                let (arrival, at) =
+                    observation.peek_next_notification(downloads).filter(|_| observation.retransmit_at().is_none())?;
+                let busy_peers =
+                    busy_peers.get_or_insert_with(|| busy.clone().map(|observation| observation.peer).collect());
                 (at <= turn.now && !busy_peers.contains(&observation.peer)).then_some((arrival, index))
             });
             let Some((_, index)) = ready.min() else { return };
@@ -177,9 +170,10 @@ impl Observations {
         downloads: &mut Downloads,
         turn: &mut ClientEnvironment<'_>,
     ) -> Option<Observation> {
-        let index = self.list.iter().position(|it| {
-            it.subscription_id == sent.subscription_id && it.peer == *from && it.token == sent.token
-        })?;
+        let index = self
+            .list
+            .iter()
+            .position(|it| it.subscription_id == sent.subscription_id && it.peer == *from && it.token == sent.token)?;
         Some(self.remove(index, LossReason::Rejected, downloads, turn))
     }
 
@@ -211,10 +205,7 @@ impl Observations {
         let delay = |observation: &Observation| {
             observation.peek_next_notification(downloads).map(|(_, at)| at).filter(|at| *at > now)
         };
-        self.list
-            .iter()
-            .filter_map(|observation| observation.retransmit_at().or_else(|| delay(observation)))
-            .min()
+        self.list.iter().filter_map(|observation| observation.retransmit_at().or_else(|| delay(observation))).min()
     }
 
     pub fn has_verified(&self, peer: &Peer) -> bool {

@@ -52,11 +52,7 @@ pub enum StepAfterApproval {
 
 impl ResourceOperations<'_> {
     /// Takes the first step of an exchange. The error is the code of a response without content.
-    pub fn begin(
-        mut self,
-        exchange: &mut Exchange,
-        turn: &mut ClientEnvironment<'_>,
-    ) -> Result<ExchangeProgress, u8> {
+    pub fn begin(mut self, exchange: &mut Exchange, turn: &mut ClientEnvironment<'_>) -> Result<ExchangeProgress, u8> {
         let mut operation = exchange.operation(turn.fx.zone())?;
         self.uploads.assemble_body(exchange, turn)?;
         let is_registration = matches!(operation, Operation::Observe | Operation::Cancel);
@@ -76,8 +72,7 @@ impl ResourceOperations<'_> {
         }
         let access = if exchange.header.code == code::GET { Access::Subscribe } else { Access::Publish };
         let is_value = exchange.resource.root == Root::Ps;
-        let stored =
-            is_value.then(|| turn.shared.values.find(self.owner, topic)).flatten().map(|value| value.format);
+        let stored = is_value.then(|| turn.shared.values.find(self.owner, topic)).flatten().map(|value| value.format);
         if is_value && let Some(code) = exchange.conflict_code(operation, stored) {
             self.authorize(topic, access, turn);
             return Ok(ExchangeProgress::Asked(StepAfterApproval::Refuse(code)));
@@ -110,13 +105,8 @@ impl ResourceOperations<'_> {
                 let (topic, format) = exchange.parse_link_payload(turn.fx.zone()).ok_or(code::BAD_REQUEST)?;
                 // A topic that exists keeps its payload.
                 let old = turn.shared.values.find(self.owner, &topic).map(|old| old.body.clone());
-                let value = self.reserve_value(
-                    exchange,
-                    &topic,
-                    format,
-                    old.as_ref().map_or(&[], |old| &old.payload),
-                    turn,
-                )?;
+                let value =
+                    self.reserve_value(exchange, &topic, format, old.as_ref().map_or(&[], |old| &old.payload), turn)?;
                 self.authorize(&topic, access, turn);
                 return Ok(ExchangeProgress::Asked(StepAfterApproval::Create(value)));
             }
@@ -179,17 +169,10 @@ impl ResourceOperations<'_> {
             && let Some(value) = turn.shared.values.find(self.owner, &resource.topic)
             && let Some(seconds) = value.seconds_left(turn.now)
         {
-            let content =
-                ResponseContent { body: value.body.clone(), format: value.format, is_notification: false };
+            let content = ResponseContent { body: value.body.clone(), format: value.format, is_notification: false };
             let (response, block) =
                 (response.with_number(CoapOption::MaxAge, seconds), exchange.block2.unwrap_or(Block::FIRST));
-            return ExchangeProgress::Response(self.downloads.begin(
-                response,
-                content,
-                block,
-                (peer, resource),
-                turn,
-            ));
+            return ExchangeProgress::Response(self.downloads.begin(response, content, block, (peer, resource), turn));
         }
         if resource.root == Root::Ps && sequence == Some(0) {
             response.header.code = code::NO_CONTENT;
@@ -209,23 +192,11 @@ impl ResourceOperations<'_> {
         payload: &[u8],
         turn: &mut ClientEnvironment<'_>,
     ) -> Result<Box<Value>, u8> {
-        let body =
-            turn.shared.values.reserve(self.owner, topic, payload, turn.now).ok_or(code::UNAVAILABLE)?;
-        Ok(Box::new(Value {
-            body,
-            format,
-            max_age: exchange.max_age,
-            stored_at: turn.now,
-            owner: self.owner,
-        }))
+        let body = turn.shared.values.reserve(self.owner, topic, payload, turn.now).ok_or(code::UNAVAILABLE)?;
+        Ok(Box::new(Value { body, format, max_age: exchange.max_age, stored_at: turn.now, owner: self.owner }))
     }
 
-    fn authorize_next_delete(
-        &self,
-        text: &str,
-        after: &str,
-        turn: &mut ClientEnvironment<'_>,
-    ) -> ExchangeProgress {
+    fn authorize_next_delete(&self, text: &str, after: &str, turn: &mut ClientEnvironment<'_>) -> ExchangeProgress {
         let Some(other) = turn.shared.values.next_containing(self.owner, text, after) else {
             return ExchangeProgress::Code(code::DELETED);
         };
@@ -255,10 +226,9 @@ pub fn refusal_code(reason: Reason) -> u8 {
 /// The response code for a refused login.
 pub fn login_refusal_code(reason: Reason) -> u8 {
     match reason {
-        Reason::BadUserNameOrPassword
-        | Reason::NotAuthorized
-        | Reason::Banned
-        | Reason::BadAuthenticationMethod => code::UNAUTHORIZED,
+        Reason::BadUserNameOrPassword | Reason::NotAuthorized | Reason::Banned | Reason::BadAuthenticationMethod => {
+            code::UNAUTHORIZED
+        }
         Reason::ClientIdNotValid | Reason::MalformedPacket | Reason::PacketTooLarge => code::BAD_REQUEST,
         _ => code::UNAVAILABLE,
     }

@@ -34,8 +34,7 @@ impl Responder {
         turn: &mut ClientEnvironment<'_>,
     ) {
         let Exchange { peer, key, header, .. } = *exchange;
-        if header.code != code::GET || (exchange.observe.is_some() && code::is_success(response.header.code))
-        {
+        if header.code != code::GET || (exchange.observe.is_some() && code::is_success(response.header.code)) {
             turn.shared.duplicates.remember(key, response.header.code, turn.now);
         }
         let datagram = turn.shared.peers.encode_response(&peer, response);
@@ -52,21 +51,14 @@ impl Responder {
         let id = turn.shared.peers.next_id(&peer);
         turn.shared.peers.register_reply_waiter(&peer, id, turn.session);
         turn.fx.send(&peer, &message::ping(id));
-        self.0 = Some(Box::new(AddressCheck {
-            peer,
-            id,
-            expires_at: turn.now.plus(PROOF_MS),
-            withheld: Some(datagram),
-        }));
+        self.0 =
+            Some(Box::new(AddressCheck { peer, id, expires_at: turn.now.plus(PROOF_MS), withheld: Some(datagram) }));
     }
 
     /// Handles an ACK or RST. If it answers the ping, sends the withheld response.
     pub fn handle_reply(&mut self, from: &Peer, id: u16, turn: &mut ClientEnvironment<'_>) {
-        if let Some(datagram) = self
-            .0
-            .as_mut()
-            .filter(|ping| ping.peer == *from && ping.id == id)
-            .and_then(|ping| ping.withheld.take())
+        if let Some(datagram) =
+            self.0.as_mut().filter(|ping| ping.peer == *from && ping.id == id).and_then(|ping| ping.withheld.take())
         {
             turn.fx.send(from, &datagram);
         }

@@ -42,9 +42,7 @@ impl Uploads {
             .position(|upload| upload.peer == peer && is_same(upload))
             .or_else(|| self.0.iter().rposition(has_moved));
         let mut assembly = index.map(|index| self.0.remove(index).assembly).unwrap_or_default();
-        if let Some(body) =
-            assembly.add(block, &exchange.payload, exchange.payload_bytes_max(turn.fx.zone()))?
-        {
+        if let Some(body) = assembly.add(block, &exchange.payload, exchange.payload_bytes_max(turn.fx.zone()))? {
             exchange.payload = body;
             return Ok(());
         }

@@ -61,10 +61,8 @@ impl Values {
 
     /// Reserves memory for a value. If memory is short, topics whose Max-Age has passed are removed.
     pub fn reserve(&mut self, owner: ValueOwner, topic: &str, payload: &[u8], now: Now) -> Option<Arc<Body>> {
-        let replaced = self
-            .find(owner, topic)
-            .filter(|old| old.owner.id == owner.id)
-            .map_or(0, |old| old.body.lease.bytes());
+        let replaced =
+            self.find(owner, topic).filter(|old| old.owner.id == owner.id).map_or(0, |old| old.body.lease.bytes());
         let held = self.owner_bytes.get(&owner.id).map_or(0, |bytes| bytes - replaced);
         let body = Body::new(topic, payload, &self.budget, held);
         if body.is_some() || now < self.purge_at {
@@ -73,8 +71,7 @@ impl Values {
         self.purge_at = now.plus(PURGE_INTERVAL_MS);
         // A client that has only reached its own limit must not remove the topics of others.
         let is_short = self.budget.used() > BYTES_MAX / 2;
-        let is_spare =
-            |value: &&Value| value.seconds_left(now).is_none() && (is_short || value.owner.id == owner.id);
+        let is_spare = |value: &&Value| value.seconds_left(now).is_none() && (is_short || value.owner.id == owner.id);
         for value in self.topics.values().filter(is_spare).cloned().collect::<Vec<_>>() {
             self.remove(value.owner, &value.body.topic);
         }

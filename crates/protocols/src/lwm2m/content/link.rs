@@ -40,8 +40,7 @@ pub fn parse(text: &str) -> Option<Vec<Link<'_>>> {
 
 /// Reads the body of a registration. Returns the alternate path, or `/`, and the other paths without that prefix.
 pub fn parse_object_list(text: &str) -> Option<(String, Vec<String>)> {
-    let is_root =
-        |link: &Link| link.attribute("rt").is_some_and(|rt| rt.split(' ').any(|rt| rt == "oma.lwm2m"));
+    let is_root = |link: &Link| link.attribute("rt").is_some_and(|rt| rt.split(' ').any(|rt| rt == "oma.lwm2m"));
     let (roots, others): (Vec<_>, Vec<_>) = parse(text)?.into_iter().partition(is_root);
     let root = roots.first().map_or("/", |link| link.target);
     let prefix = root.trim_end_matches('/');

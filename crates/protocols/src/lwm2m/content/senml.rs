@@ -17,18 +17,8 @@ pub(super) enum Syntax {
 }
 
 /// The integer keys of SenML labels in CBOR (RFC 8428, 6). LwM2M's label `vlo` has no integer key.
-const LABELS: [(&str, i8); 10] = [
-    ("bver", -1),
-    ("bn", -2),
-    ("bt", -3),
-    ("bv", -5),
-    ("n", 0),
-    ("v", 2),
-    ("vs", 3),
-    ("vb", 4),
-    ("t", 6),
-    ("vd", 8),
-];
+const LABELS: [(&str, i8); 10] =
+    [("bver", -1), ("bn", -2), ("bt", -3), ("bv", -5), ("n", 0), ("v", 2), ("vs", 3), ("vb", 4), ("t", 6), ("vd", 8)];
 const VERSION: u8 = 10;
 
 /// The base fields, which apply until a later record replaces them.
@@ -88,11 +78,9 @@ fn resolve_record<'a>(record: &'a Item, base: &mut BaseFields<'a>) -> Option<Res
         None => Value::Absent,
         Some(("v", number)) => cbor::sum([base.value, Some(number)])?,
         Some(("vd", Item::Text(base64))) => Value::parse(ResourceType::Opaque, base64)?,
-        Some(
-            ("vd", item @ Item::Bytes(_))
-            | ("vb", item @ Item::Bool(_))
-            | ("vs" | "vlo", item @ Item::Text(_)),
-        ) => cbor::item_to_value(item)?,
+        Some(("vd", item @ Item::Bytes(_)) | ("vb", item @ Item::Bool(_)) | ("vs" | "vlo", item @ Item::Text(_))) => {
+            cbor::item_to_value(item)?
+        }
         Some(_) => return None,
     };
     let time = if base.time.or(time).is_some() { Some(cbor::sum([base.time, time])?) } else { None };

@@ -15,9 +15,7 @@ pub(super) fn read(payload: &[u8], data_type: Option<ResourceType>) -> Option<Va
         Some(ResourceType::Boolean) => parse(ResourceType::Boolean),
         // As in 4.4, the text decides which kind of number it is.
         Some(_) if payload.contains(&b'.') => parse(ResourceType::Float),
-        Some(_) => {
-            [ResourceType::Integer, ResourceType::Unsigned, ResourceType::Float].into_iter().find_map(parse)
-        }
+        Some(_) => [ResourceType::Integer, ResourceType::Unsigned, ResourceType::Float].into_iter().find_map(parse),
     }
 }
 

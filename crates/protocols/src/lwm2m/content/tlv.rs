@@ -123,9 +123,7 @@ fn decode_value(body: &[u8], data_type: Option<ResourceType>) -> Option<Value> {
         (ResourceType::Float, &[a, b, c, d]) => Value::Float(f32::from_be_bytes([a, b, c, d]).into()),
         (ResourceType::Float, _) => Value::Float(f64::from_be_bytes(body.try_into().ok()?)),
         (ResourceType::Boolean, &[bit @ (0 | 1)]) => Value::Boolean(bit == 1),
-        (ResourceType::Objlnk, &[a, b, c, d]) => {
-            Value::Link(u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d]))
-        }
+        (ResourceType::Objlnk, &[a, b, c, d]) => Value::Link(u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d])),
         (ResourceType::Boolean | ResourceType::Objlnk, _) => return None,
     })
 }
@@ -170,8 +168,7 @@ fn write_level(depth: usize, values: Vec<&(Path, Value)>) -> Result<Vec<u8>, &'s
 
 /// Returns the binary form of a value. An integer takes the fewest of 1, 2, 4 and 8 bytes.
 pub(super) fn encode_value(value: &Value) -> Vec<u8> {
-    let integer =
-        |number, bits: u32| low_bytes(number, bits.div_ceil(8).next_power_of_two() as usize).collect();
+    let integer = |number, bits: u32| low_bytes(number, bits.div_ceil(8).next_power_of_two() as usize).collect();
     match value {
         Value::Absent => Vec::new(),
         Value::Text(text) => text.clone().into(),

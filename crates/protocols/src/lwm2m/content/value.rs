@@ -45,10 +45,7 @@ impl ResourceType {
         fn letters(text: &str) -> impl Iterator<Item = u8> {
             text.bytes().filter(u8::is_ascii_alphanumeric).map(|letter| letter.to_ascii_lowercase())
         }
-        ResourceType::NAMES
-            .into_iter()
-            .find(|(_, name)| letters(name).eq(letters(text)))
-            .map(|(found, _)| found)
+        ResourceType::NAMES.into_iter().find(|(_, name)| letters(name).eq(letters(text))).map(|(found, _)| found)
     }
 
     /// The name of the type in OMA's object definition files.
@@ -87,9 +84,7 @@ impl Value {
             ResourceType::Time => Value::Time(whole.parse().ok()?),
             ResourceType::Float => Value::Float(word.parse().ok().filter(|number: &f64| number.is_finite())?),
             ResourceType::Boolean if word == "1" || word.eq_ignore_ascii_case("true") => Value::Boolean(true),
-            ResourceType::Boolean if word == "0" || word.eq_ignore_ascii_case("false") => {
-                Value::Boolean(false)
-            }
+            ResourceType::Boolean if word == "0" || word.eq_ignore_ascii_case("false") => Value::Boolean(false),
             ResourceType::Boolean => return None,
             ResourceType::Opaque => Value::Opaque(from_base64(word)?),
             ResourceType::Objlnk => {

@@ -101,13 +101,11 @@ impl Gateway {
         }
         let Some((next, homes)) = self.restorations.review.take() else { return };
         let unheard = self.shared.storage.unheard.range(next..).take(STEP);
-        let unheard: Vec<(SessionId, RecordVersion)> =
-            unheard.map(|(session, source)| (*session, *source)).collect();
+        let unheard: Vec<(SessionId, RecordVersion)> = unheard.map(|(session, source)| (*session, *source)).collect();
         for &(session, source) in &unheard {
             let stored = self.devices.endpoint(session).zip(self.shared.storage.store.as_ref());
             let record = stored.and_then(|(it, store)| store.find(Query::Key(&record_key(&it.name))).pop());
-            if homes.contains(&source.home) || record.as_ref().map(RecordVersion::from_record) != Some(source)
-            {
+            if homes.contains(&source.home) || record.as_ref().map(RecordVersion::from_record) != Some(source) {
                 self.remove_device(session, refusal_for_reason(Reason::ServerMoved), now, fx);
             }
         }
@@ -119,9 +117,7 @@ impl Gateway {
     pub(super) fn endpoint_name_of_peer(&self, peer: &Peer, fx: &mut dyn Effects) -> Option<String> {
         match peer.association {
             Some(_) => fx.dtls_credential(peer).map(|proof| proof.name),
-            None => {
-                self.shared.storage.find_by_address(peer).map(|(record, _)| name_from_key(&record.key).into())
-            }
+            None => self.shared.storage.find_by_address(peer).map(|(record, _)| name_from_key(&record.key).into()),
         }
     }
 
@@ -129,17 +125,13 @@ impl Gateway {
     /// than expected.
     pub(super) fn find_unindexed_sender(&self, name: &str, from: &Peer) -> Option<SessionId> {
         let is_same = |it: &Endpoint| from.credential.is_some() || it.peer.address() == from.address();
-        self.devices
-            .find_by_name(name)
-            .filter(|it| self.endpoint_if_movable_to(*it, from).is_some_and(is_same))
+        self.devices.find_by_name(name).filter(|it| self.endpoint_if_movable_to(*it, from).is_some_and(is_same))
     }
 
     /// Returns the name of the stored device that has an observation with this token.
     pub(super) fn stored_observer_name(&self, token: Token) -> Option<String> {
         let mut tagged = self.shared.storage.find(Query::Prefix(&key_prefix(tag_from_token(token)?)));
-        tagged
-            .find(|(_, body)| body.has_observation(token))
-            .map(|(record, _)| name_from_key(&record.key).into())
+        tagged.find(|(_, body)| body.has_observation(token)).map(|(record, _)| name_from_key(&record.key).into())
     }
 
     /// Restores a device, and buffers its datagram meanwhile. Returns false if the peer may not act for a stored device of
@@ -178,9 +170,7 @@ impl Gateway {
     /// device's name.
     pub(super) fn await_first_message(&mut self, peer: &Peer, now: Now, fx: &mut dyn Effects) {
         if self.restorations.handshakes.len() < HANDSHAKES_MAX
-            && fx
-                .dtls_credential(peer)
-                .is_some_and(|proof| self.shared.storage.find_by_name(&proof.name).is_some())
+            && fx.dtls_credential(peer).is_some_and(|proof| self.shared.storage.find_by_name(&proof.name).is_some())
         {
             self.restorations.handshakes.push_back((now.plus(FIRST_MESSAGE_MS), *peer));
         }
@@ -210,15 +200,13 @@ impl Gateway {
         } else if refused.contains(&stable_hash(name.as_bytes())) {
             return;
         }
-        let Some(body) =
-            self.stored_without_session(name).filter(|_| self.devices.find_logging_in(name).is_none())
+        let Some(body) = self.stored_without_session(name).filter(|_| self.devices.find_logging_in(name).is_none())
         else {
             return;
         };
-        let outcome = (fx
-            .closest_listener(&body.peer, body.local)
-            .ok_or((code::UNAVAILABLE, "no listener suits the device")))
-        .and_then(|via| self.log_in_again(name, &body, &Peer { via, ..body.peer }, now, fx));
+        let outcome =
+            (fx.closest_listener(&body.peer, body.local).ok_or((code::UNAVAILABLE, "no listener suits the device")))
+                .and_then(|via| self.log_in_again(name, &body, &Peer { via, ..body.peer }, now, fx));
         if let Err((_, cause)) = outcome {
             self.shared.warnings.log(NOT_RESTORED, cause, name, body.peer.address(), now);
         }
@@ -226,11 +214,7 @@ impl Gateway {
 
     /// Returns a stored device that has no session here.
     fn stored_without_session(&self, name: &str) -> Option<Snapshot> {
-        if self.devices.find_by_name(name).is_some() {
-            None
-        } else {
-            Some(self.shared.storage.find_by_name(name)?.1)
-        }
+        if self.devices.find_by_name(name).is_some() { None } else { Some(self.shared.storage.find_by_name(name)?.1) }
     }
 
     /// Begins the login of a stored device, unless it has begun already. The checks are repeated, as the settings may have

@@ -13,16 +13,10 @@ fn registrations_updates_and_sends_come_in_blocks() {
         ("dp", 110, r#"[{"n":"/3/0/9","v":95}]"#, CHANGED, "/data/content/0/path"),
     ] {
         let [stray, first, last] = [1, 0, 1].map(|number| {
-            part(
-                world.request(POST, uri).with_number(CoapOption::ContentFormat, format),
-                Block1,
-                number,
-                body,
-            )
+            part(world.request(POST, uri).with_number(CoapOption::ContentFormat, format), Block1, number, body)
         });
         assert_eq!(world.ask(&stray).code, INCOMPLETE);
-        for (block, code) in
-            [(&first, CONTINUE), (&first, CONTINUE), (&last, code), (&first, CONTINUE), (&last, code)]
+        for (block, code) in [(&first, CONTINUE), (&first, CONTINUE), (&last, code), (&first, CONTINUE), (&last, code)]
         {
             let [reply] = world.send(block);
             assert_eq!((reply.header.code, reply.block_option(Block1)), (code, block.block_option(Block1)));
@@ -47,14 +41,13 @@ fn a_long_write_takes_the_block_size_of_the_device_and_is_not_overtaken() {
     world.write(&text);
     let [mut request] = world.command("execute", "/5/0/2");
     assert_eq!((request.payload().len(), request.option_number(CoapOption::Size1)), (1024, Some(1500)));
-    [request] = world
-        .send(&request.header.response(TOO_LARGE).with_block(Block1, Block { exponent: 5, ..Block::FIRST }));
+    [request] =
+        world.send(&request.header.response(TOO_LARGE).with_block(Block1, Block { exponent: 5, ..Block::FIRST }));
     for (bytes, code) in [(512, CONTINUE), (256, CHANGED), (256, CONTINUE), (256, CONTINUE), (220, CHANGED)] {
         let block = request.block_option(Block1).unwrap();
         let whole = assembly.add(block, request.payload(), 1500).unwrap();
         assert_eq!((request.payload().len(), whole), (bytes, (bytes == 220).then(|| text.clone().into())));
-        [request] =
-            world.send(&request.header.response(code).with_block(Block1, Block { exponent: 4, ..block }));
+        [request] = world.send(&request.header.response(code).with_block(Block1, Block { exponent: 4, ..block }));
     }
     assert_eq!(paths(&[request]), ["5/0/2"]);
     assert_eq!(world.reported("/data/code"), ["2.04"]);
@@ -80,12 +73,7 @@ fn a_long_answer_starts_anew_when_its_value_changes() {
         [(0, b"a", "An earlier, longer value"), (1, b"b", TEXT), (0, b"b", TEXT), (1, b"b", TEXT)]
     {
         assert_eq!(requests[0].block_option(Block2).map_or(0, |block| block.number), number);
-        world.deliver(&part(
-            content(&requests[0], "").with_option(CoapOption::ETag, tag),
-            Block2,
-            number,
-            text,
-        ));
+        world.deliver(&part(content(&requests[0], "").with_option(CoapOption::ETag, tag), Block2, number, text));
         requests = world.received();
     }
     assert_eq!(world.reported("/data/content/0/value"), [TEXT]);
@@ -173,23 +161,14 @@ fn an_answer_starts_anew_with_accept_when_its_format_changes() {
     let block = |request: &Message, number, format: u32| {
         part(content(request, "").with_number(CoapOption::ContentFormat, format), Block2, number, SENML)
     };
-    for (is_beyond_end, last_format, code) in
-        [(false, 110, "2.05"), (true, 110, "2.05"), (false, 11_542, "4.08")]
-    {
+    for (is_beyond_end, last_format, code) in [(false, 110, "2.05"), (true, 110, "2.05"), (false, 11_542, "4.08")] {
         let mut world = World::with_device("");
         let [observe] = world.command("observe", "/3/0");
         let [second] = world.send(&block(&observe, 0, 110).with_number(Observe, 0));
         assert_eq!(second.option_number(CoapOption::Accept), None);
-        world.deliver(&if is_beyond_end {
-            second.header.response(BAD_OPTION)
-        } else {
-            block(&second, 1, 11_542)
-        });
+        world.deliver(&if is_beyond_end { second.header.response(BAD_OPTION) } else { block(&second, 1, 11_542) });
         while let Some(request) = world.received().pop() {
-            assert_eq!(
-                (request.option_number(CoapOption::Accept), request.option_number(Observe)),
-                (Some(110), None)
-            );
+            assert_eq!((request.option_number(CoapOption::Accept), request.option_number(Observe)), (Some(110), None));
             let number = request.block_option(Block2).unwrap().number;
             world.deliver(&block(&request, number, if number == 0 { 110 } else { last_format }));
         }

@@ -48,12 +48,7 @@ impl Device {
                 message.header.response(if block.more { CONTINUE } else { CHANGED }).with_block(Block1, block)
             } else {
                 assert_eq!(code, GET);
-                part(
-                    content(message, ""),
-                    Block2,
-                    message.block_option(Block2).map_or(0, |it| it.number),
-                    text,
-                )
+                part(content(message, ""), Block2, message.block_option(Block2).map_or(0, |it| it.number), text)
             };
             if id % 3 > 0 {
                 return answer;
@@ -91,11 +86,9 @@ fn nothing_confirmed_is_lost_or_published_twice() {
                 }
             }
         }
-        let of_type =
-            |name| world.uplinks.iter().map(|(_, json)| json).filter(move |json| json["msgType"] == name);
+        let of_type = |name| world.uplinks.iter().map(|(_, json)| json).filter(move |json| json["msgType"] == name);
         let numbers = |name, field| {
-            let mut numbers: Vec<_> =
-                of_type(name).map(|json| json[field].as_u64().unwrap() as u32).collect();
+            let mut numbers: Vec<_> = of_type(name).map(|json| json[field].as_u64().unwrap() as u32).collect();
             numbers.sort();
             numbers
         };

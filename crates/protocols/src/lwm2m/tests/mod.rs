@@ -78,10 +78,8 @@ impl World {
 
     fn request(&mut self, method: u8, uri: &str) -> Message {
         let (path, query) = uri.split_once('?').unwrap_or((uri, ""));
-        let options = path
-            .split('/')
-            .map(|it| (UriPath, it))
-            .chain(query.split_terminator('&').map(|it| (UriQuery, it)));
+        let options =
+            path.split('/').map(|it| (UriPath, it)).chain(query.split_terminator('&').map(|it| (UriQuery, it)));
         options.fold(self.message(Confirmable, method, Token::default()), |it, (option, text)| {
             it.with_option(option, text.as_bytes())
         })
@@ -109,11 +107,7 @@ impl World {
             match call {
                 Call::Open { .. } => self.event(
                     session,
-                    Event::Connected {
-                        session_present: false,
-                        assigned_id: None,
-                        mountpoint: self.mountpoint,
-                    },
+                    Event::Connected { session_present: false, assigned_id: None, mountpoint: self.mountpoint },
                 ),
                 Call::Subscribe { packet_id, qos, .. } => {
                     self.session = session;
@@ -124,10 +118,7 @@ impl World {
                         self.uplinks.push((topic, serde_json::from_slice(&payload).unwrap()));
                     }
                     if packet_id != 0 {
-                        self.event(
-                            session,
-                            Event::Ack { kind: AckKind::Puback, packet_id, reason: self.verdict },
-                        );
+                        self.event(session, Event::Ack { kind: AckKind::Puback, packet_id, reason: self.verdict });
                     }
                 }
                 Call::Dropped { loss, .. } => self.losses.push(loss),
@@ -213,9 +204,7 @@ impl World {
 }
 
 fn publication(payload: &str) -> mqtt::packet::Publish<'_> {
-    let Request::Publish(message) = Request::publish("lwm2m/d/dn", payload.as_bytes(), None) else {
-        unreachable!()
-    };
+    let Request::Publish(message) = Request::publish("lwm2m/d/dn", payload.as_bytes(), None) else { unreachable!() };
     message
 }
 

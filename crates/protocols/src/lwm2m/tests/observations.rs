@@ -10,9 +10,7 @@ fn each_notification_is_published_once_and_only_a_new_one_moves_the_device() {
     let token = world.observe("/3/0/9");
     let [first, second] =
         [(Confirmable, 1), (NonConfirmable, 2)].map(|(kind, number)| world.notification(kind, token, number));
-    for (port, message, replies) in
-        [(2000, &second, 0), (1000, &first, 1), (1000, &second, 0), (3000, &first, 1)]
-    {
+    for (port, message, replies) in [(2000, &second, 0), (1000, &first, 1), (1000, &second, 0), (3000, &first, 1)] {
         world.peer.port = port;
         world.deliver(message);
         assert_eq!(world.received().len(), replies);
@@ -73,9 +71,7 @@ fn a_deleted_resource_or_the_acl_ends_an_observation() {
 #[test]
 fn auto_observe_walks_the_object_list_after_two_seconds() {
     let named = AutoObserve::Paths(vec!["/1".into(), "/3/0".into()]);
-    for (auto_observe, expected) in
-        [(AutoObserve::On, ["", "1/0", "3/0", "19/0/0"]), (named, ["", "3/0", "", ""])]
-    {
+    for (auto_observe, expected) in [(AutoObserve::On, ["", "1/0", "3/0", "19/0/0"]), (named, ["", "3/0", "", ""])] {
         let mut world = World::new(Lwm2m { auto_observe, ..Lwm2m::default() });
         world.post("rd?ep=d&lwm2m=1&b=UQ", "</>;ct=110,</1/0>,</3/0>,</19/0>");
         let requests = [1999, 1, 100, 100].map(|ms| {
@@ -86,10 +82,7 @@ fn auto_observe_walks_the_object_list_after_two_seconds() {
             paths(&requests).concat()
         });
         assert_eq!(requests, expected);
-        assert_eq!(
-            (&world.uplinks[1].1["msgType"], world.uplinks[1].1.get("reqID")),
-            (&json!("observe"), None)
-        );
+        assert_eq!((&world.uplinks[1].1["msgType"], world.uplinks[1].1.get("reqID")), (&json!("observe"), None));
     }
 }
 
@@ -104,9 +97,7 @@ fn a_device_may_notify_without_observe_numbers() {
         let notification = world.message(Confirmable, CONTENT, request.header.token).with_payload(b"1");
         assert_eq!(world.ask(&notification).kind, Acknowledgement);
     }
-    assert!(
-        world.uplinks.iter().all(|(topic, json)| topic == "lwm2m/d/up/notify" && json["seqNum"].is_u64())
-    );
+    assert!(world.uplinks.iter().all(|(topic, json)| topic == "lwm2m/d/up/notify" && json["seqNum"].is_u64()));
     assert_eq!(world.reported("/msgType"), ["notify"; 3]);
 }
 

@@ -7,8 +7,7 @@ use super::*;
 #[test]
 fn a_registration_logs_in_subscribes_and_publishes_before_it_is_confirmed() {
     let mut world = World::new(Lwm2m::default());
-    let request =
-        world.request(POST, "rd?ep=d&lt=300&lwm2m=1.0&b=U&apn=a=b").with_payload(b"</1/0>;obs, </3/0>");
+    let request = world.request(POST, "rd?ep=d&lt=300&lwm2m=1.0&b=U&apn=a=b").with_payload(b"</1/0>;obs, </3/0>");
     let mut calls = Vec::new();
     for _ in 0..3 {
         world.deliver(&request);
@@ -35,8 +34,7 @@ fn a_bad_registration_opens_no_session() {
     let mut world = World::new(Lwm2m::default());
     let long_name = format!("ep={}", "d".repeat(256));
     let names = ["b=U", "ep=", "ep=+", "ep=#", "ep=d/dn", "ep=d\0", "ep=d\n", &long_name];
-    for query in names.into_iter().chain(["ep=d&lt=0", "ep=d&lt=86401", "ep=d&lt=x", "ep=d&word", "ep=d&=1"])
-    {
+    for query in names.into_iter().chain(["ep=d&lt=0", "ep=d&lt=86401", "ep=d&lt=x", "ep=d&word", "ep=d&=1"]) {
         assert_eq!(world.post(&format!("rd?lwm2m=1&{query}"), ""), BAD_REQUEST, "{query}");
     }
     for uri in ["rd?ep=d", "rd?ep=d&lwm2m=2.0", "rd?ep=d&lwm2m=10"] {
@@ -87,13 +85,11 @@ fn an_update_renews_the_lifetime_and_is_reported_with_an_object_list() {
     assert_eq!(world.post("rd/d?b=U", "</4/0>"), CHANGED);
     assert_eq!(world.post("rd/d?lt=x", "</5/0>"), BAD_REQUEST);
     world.wait(30_000);
-    let data =
-        json!({"ep": "d", "lt": 20, "lwm2m": "1.0", "b": "U", "alternatePath": "/", "objectList": ["/4/0"]});
+    let data = json!({"ep": "d", "lt": 20, "lwm2m": "1.0", "b": "U", "alternatePath": "/", "objectList": ["/4/0"]});
     assert_eq!(world.reported(""), [json!({"msgType": "update", "data": data})]);
     assert_eq!((world.post("rd/d", ""), world.ends), (FORBIDDEN, vec![EndReason::TimedOut]));
 
-    let mut world =
-        World::new(Lwm2m { update_msg_publish_condition: UpdateCondition::Always, ..Lwm2m::default() });
+    let mut world = World::new(Lwm2m { update_msg_publish_condition: UpdateCondition::Always, ..Lwm2m::default() });
     assert_eq!([world.post("rd?ep=d&lwm2m=1", ""), world.post("rd/d", "")], [CREATED, CHANGED]);
     assert_eq!(world.reported("/msgType"), ["register", "update"]);
 }
@@ -104,10 +100,7 @@ fn a_deregistration_is_confirmed_again_and_counts_the_waiting_commands() {
     let [] = world.command("read", "/3");
     let request = world.request(DELETE, "rd/d");
     assert_eq!([world.ask(&request).code, world.ask(&request).code], [DELETED; 2]);
-    assert_eq!(
-        (world.ends, world.losses, world.uplinks),
-        (vec![EndReason::Normal], vec![LossReason::Expired], vec![])
-    );
+    assert_eq!((world.ends, world.losses, world.uplinks), (vec![EndReason::Normal], vec![LossReason::Expired], vec![]));
 }
 
 #[test]

@@ -21,10 +21,7 @@ fn home(cluster: &Cluster) -> u64 {
 }
 
 fn send_request(world: &mut World) -> Message {
-    world
-        .request(POST, "dp")
-        .with_number(CoapOption::ContentFormat, 110)
-        .with_payload(br#"[{"n":"/3/0/9","v":95}]"#)
+    world.request(POST, "dp").with_number(CoapOption::ContentFormat, 110).with_payload(br#"[{"n":"/3/0/9","v":95}]"#)
 }
 
 #[test]
@@ -32,10 +29,7 @@ fn a_restored_device_gets_commands_and_notifies_without_a_new_uplink_or_write() 
     let (cluster, before, token) = registered("&lt=100");
     let (mut world, writes) = (cluster.start(1, Lwm2m::default()), cluster.state().writes);
     world.restore(&cluster);
-    assert!(
-        world.gateway.registered_devices(0).eq(before.gateway.registered_devices(0))
-            && world.uplinks.is_empty()
-    );
+    assert!(world.gateway.registered_devices(0).eq(before.gateway.registered_devices(0)) && world.uplinks.is_empty());
     let [read] = world.command("read", "/3/0/0");
     let [] = world.send(&content(&read, "Acme"));
     assert_eq!(paths(&[read]), ["a/3/0/0"]);
@@ -152,9 +146,7 @@ fn only_an_operator_ends_the_record_with_the_session() {
 
 #[test]
 fn a_refused_login_ends_an_observation_only_if_it_is_final() {
-    for (reason, replies) in
-        [(Reason::ServerBusy, vec![UNAVAILABLE]), (Reason::Banned, vec![EMPTY, FORBIDDEN])]
-    {
+    for (reason, replies) in [(Reason::ServerBusy, vec![UNAVAILABLE]), (Reason::Banned, vec![EMPTY, FORBIDDEN])] {
         let (cluster, _, token) = registered("");
         let mut world = cluster.start(2, Lwm2m::default());
         for message in [world.notification(Confirmable, token, 1), world.request(POST, "rd/d")] {
@@ -262,8 +254,7 @@ fn a_registration_after_a_handshake_begins_a_new_session() {
 
 #[test]
 fn auto_observe_goes_on_after_a_restart() {
-    let (cluster, settings) =
-        (Cluster::default(), || Lwm2m { auto_observe: AutoObserve::On, ..Lwm2m::default() });
+    let (cluster, settings) = (Cluster::default(), || Lwm2m { auto_observe: AutoObserve::On, ..Lwm2m::default() });
     let mut world = cluster.start(1, settings());
     world.post("rd?ep=d&lwm2m=1", "</1/0>,</3/0>");
     let first = world.wait(2_000).remove(0);
@@ -280,14 +271,8 @@ fn a_record_of_format_1_is_read_and_a_damaged_one_is_ignored() {
     assert_eq!(record_key("d"), "c4eafac0d");
     for length in 0..=body.len() {
         let (cluster, key) = (Cluster::default(), record_key("d"));
-        let record = Record {
-            key: key.clone(),
-            left_ms: 9,
-            home: 1,
-            address: 0,
-            written: 1,
-            body: body[..length].into(),
-        };
+        let record =
+            Record { key: key.clone(), left_ms: 9, home: 1, address: 0, written: 1, body: body[..length].into() };
         cluster.state().records.insert(key, record);
         let mut world = cluster.start(1, Lwm2m::default());
         world.restore(&cluster);

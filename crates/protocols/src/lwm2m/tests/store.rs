@@ -27,15 +27,9 @@ impl Cluster {
     /// Starts the gateway of a node. Its clock and its seed differ from those of each earlier run.
     pub fn start(&self, home: u64, settings: Lwm2m) -> World {
         let run = self.state().writes;
-        let gateway =
-            Gateway::new(Arc::new(settings), Arc::new(Objects::standard()), Seed([run as u8; 16]), Now(0));
+        let gateway = Gateway::new(Arc::new(settings), Arc::new(Objects::standard()), Seed([run as u8; 16]), Now(0));
         let gateway = gateway.with_store(Box::new(Node { cluster: self.clone(), home, unwritten: 0 }));
-        World {
-            gateway,
-            now: Now(1 + run * 1000),
-            message_id: run as u16 * 100,
-            ..World::new(Lwm2m::default())
-        }
+        World { gateway, now: Now(1 + run * 1000), message_id: run as u16 * 100, ..World::new(Lwm2m::default()) }
     }
 }
 

@@ -114,9 +114,8 @@ fn the_length_of_a_tlv_element_takes_the_fewest_bytes() {
 
 #[test]
 fn a_cancellation_finds_its_observation_however_the_paths_are_written() {
-    let parse = |name: &str, data| {
-        Command::parse(json!({"msgType": name, "data": data}).to_string().as_bytes()).unwrap().0
-    };
+    let parse =
+        |name: &str, data| Command::parse(json!({"msgType": name, "data": data}).to_string().as_bytes()).unwrap().0;
     let single = Command::observe("/3/0").unwrap().0;
     assert!(parse("cancel-observe", json!({"path": "3/0/"})).same_target(&single));
     assert!(!parse("cancel-observe", json!({"path": "/3"})).same_target(&single));

@@ -40,8 +40,7 @@ fn a_second_connect_gets_its_connack_again_or_a_new_session() {
 
 #[test]
 fn a_client_id_may_have_any_bytes() {
-    for (client_id, text) in [(&b"dev\0"[..], r"dev\x00"), (b"\xFF\x01", r"\xff\x01"), ("é".as_bytes(), "é")]
-    {
+    for (client_id, text) in [(&b"dev\0"[..], r"dev\x00"), (b"\xFF\x01", r"\xff\x01"), ("é".as_bytes(), "é")] {
         let mut world = World::new();
         world.send(Connect { flags: Flags(0), protocol_id: 1, keep_alive: 600, client_id });
         assert!(matches!(&world.fx.calls[..], [(_, Call::Open { client_id, .. })] if client_id == text));
@@ -54,12 +53,7 @@ fn a_client_id_may_have_any_bytes() {
 fn a_will_comes_before_the_login_and_changes_in_parts() {
     let (mut world, payload) = (World::new(), WillMsg { payload: b"1" });
     let will = |topic: &str, payload: &str| Some((topic.to_owned(), Vec::from(payload)));
-    world
-        .send(connect("dev", Flags::WILL))
-        .send(WILL_TOPIC)
-        .gets(&[WillTopicReq, WillMsgReq])
-        .calls(&[])
-        .send(payload);
+    world.send(connect("dev", Flags::WILL)).send(WILL_TOPIC).gets(&[WillTopicReq, WillMsgReq]).calls(&[]).send(payload);
     assert!(
         matches!(&world.fx.calls[0].1, Call::Open { will: sent, is_persistent: true, .. } if *sent == will("gone", "1"))
     );
@@ -109,11 +103,7 @@ fn a_sleeper_gets_all_its_messages_behind_a_new_port_and_then_pingresp() {
     world.send(WAKE).gets(&[publish(2, AB, 0, b"0"), publish(0x22, AB, 1, b"1")]);
     world.send(WAKE).gets(&[publish(0xA2, AB, 1, b"1")]).send(puback(AB, 1, 0));
     world.calls(&[Call::Moved(peer(1, 2).address()), acked(AckKind::Puback, 1), Call::Ping]);
-    world
-        .deliver("ab", 1, 2, b"2")
-        .send(puback(AB, 2, 0))
-        .event(Event::Pong)
-        .gets(&[publish(0x22, AB, 2, b"2")]);
+    world.deliver("ab", 1, 2, b"2").send(puback(AB, 2, 0)).event(Event::Pong).gets(&[publish(0x22, AB, 2, b"2")]);
     world.calls(&[acked(AckKind::Puback, 2), Call::Ping]).event(Event::Pong).gets(&[Pingresp]);
     world.wait(9_000).send(WAKE).event(Event::Pong).gets(&[Pingresp]).wait(14_999).calls(&[Call::Ping]);
     world
@@ -159,12 +149,7 @@ fn the_queue_of_a_sleeper_drops_its_oldest_messages_and_leaves_in_batches() {
     for payload in &payloads {
         world.deliver("ab", 0, 0, payload);
     }
-    world
-        .calls(&[dropped("ab", LossReason::QueueFull)])
-        .send(WAKE)
-        .gets(&packets[1..17])
-        .wait(5)
-        .gets(&packets[17..]);
+    world.calls(&[dropped("ab", LossReason::QueueFull)]).send(WAKE).gets(&packets[1..17]).wait(5).gets(&packets[17..]);
 }
 
 #[test]

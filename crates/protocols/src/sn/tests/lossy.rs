@@ -16,8 +16,7 @@ struct Wire {
 impl Wire {
     fn send(&mut self, packet: Packet<'_>, now: Now) {
         for _ in 0..[0, 1, 1, 1, 2][self.random.next_u64() as usize % 5] {
-            let delay =
-                if self.random.next_u64().is_multiple_of(5) { self.random.next_u64() % 3_000 } else { 0 };
+            let delay = if self.random.next_u64().is_multiple_of(5) { self.random.next_u64() % 3_000 } else { 0 };
             self.datagrams.push((now.plus(delay), packet.encode(&mut Vec::new()).into()));
         }
     }
@@ -89,11 +88,7 @@ fn no_confirmed_message_is_lost_or_published_twice() {
                 world.send(Packet::decode(&datagram).unwrap());
             }
             published.extend(serve(&mut world, &received));
-            world
-                .fx
-                .sent
-                .drain(..)
-                .for_each(|(_, datagram)| down.send(Packet::decode(&datagram).unwrap(), now));
+            world.fx.sent.drain(..).for_each(|(_, datagram)| down.send(Packet::decode(&datagram).unwrap(), now));
             for datagram in down.arrivals(now) {
                 match (Packet::decode(&datagram).unwrap(), request) {
                     (Register { topic_id, id, topic }, _) => {

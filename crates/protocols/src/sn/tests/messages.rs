@@ -5,18 +5,12 @@ use super::*;
 #[test]
 fn topics_get_ids_and_are_checked_when_they_are_used() {
     let mut world = World::connected();
-    for (topic, topic_id, code) in [
-        ("t", 3, 0),
-        ("", 4, 0),
-        ("\0", 5, 0),
-        ("t", 3, 0),
-        ("t/+", 0, 3),
-        ("/predefined/topic/name/nice", 2, 0),
-    ] {
+    for (topic, topic_id, code) in
+        [("t", 3, 0), ("", 4, 0), ("\0", 5, 0), ("t", 3, 0), ("t/+", 0, 3), ("/predefined/topic/name/nice", 2, 0)]
+    {
         world.send(register(0, 1, topic)).gets(&[regack(topic_id, 1, code)]);
     }
-    for (kind, topic_id, code) in [(0, 4, 3), (0, 5, 3), (0, 6, 2), (2, 0x2F23, 3), (2, 0xFFFF, 3), (3, 3, 3)]
-    {
+    for (kind, topic_id, code) in [(0, 4, 3), (0, 5, 3), (0, 6, 2), (2, 0x2F23, 3), (2, 0xFFFF, 3), (3, 3, 3)] {
         world
             .send(publish(kind, topic_id, 0, b""))
             .gets(Some(puback(topic_id, 0, code)).filter(|_| code == 2).as_slice())
@@ -38,11 +32,8 @@ fn topics_get_ids_and_are_checked_when_they_are_used() {
 #[test]
 fn a_suback_has_the_topic_id_and_comes_before_messages() {
     let mut world = World::connected();
-    let subscribe = |kind: u8, topic: &'static str| Subscribe {
-        flags: Flags(0x20 | kind),
-        id: 1,
-        topic: topic.as_bytes(),
-    };
+    let subscribe =
+        |kind: u8, topic: &'static str| Subscribe { flags: Flags(0x20 | kind), id: 1, topic: topic.as_bytes() };
     let suback = |flags, topic_id, code| Suback { flags: Flags(flags), topic_id, id: 1, code };
     let granted = Event::Subscribed { packet_id: 1, outcome: Ok(QoS::AtLeastOnce) };
     world
@@ -53,10 +44,7 @@ fn a_suback_has_the_topic_id_and_comes_before_messages() {
     for (kind, topic, topic_id) in [(0, "t/#", 0), (2, "ab", 0), (1, "\0\x02", 2)] {
         world.send(subscribe(kind, topic)).gets(&[]).event(granted).gets(&[suback(0x20, topic_id, 0)]);
     }
-    world
-        .send(subscribe(1, "\0\x09"))
-        .send(subscribe(0, "#/t"))
-        .gets(&[suback(0x20, 9, 2), suback(0x20, 0, 3)]);
+    world.send(subscribe(1, "\0\x09")).send(subscribe(0, "#/t")).gets(&[suback(0x20, 9, 2), suback(0x20, 0, 3)]);
     world
         .send(subscribe(0, "#"))
         .event(Event::Subscribed { packet_id: 1, outcome: Err(Reason::NotAuthorized) })
@@ -81,11 +69,7 @@ fn firmware_with_few_message_ids_loses_no_message() {
     for (ids, pause_ms) in [(1, 0), (255, 0), (2, 3_000)] {
         let mut world = World::connected();
         for id in (0..600).map(|number| 1 + number % ids) {
-            world
-                .send(publish(0x22, AB, id, b"x"))
-                .published(&["ab x"])
-                .ack(AckKind::Puback, id)
-                .wait(pause_ms);
+            world.send(publish(0x22, AB, id, b"x")).published(&["ab x"]).ack(AckKind::Puback, id).wait(pause_ms);
         }
     }
     let mut world = World::connected();
@@ -151,8 +135,7 @@ fn a_repeated_pubrec_gets_its_pubrel_at_once() {
 #[test]
 fn requests_wait_in_their_order_for_the_login_and_for_capacity() {
     let mut world = World::new();
-    world.send(connect("dev", 0)).send(publish(2, AB, 0, b"1")).admit().published(&["ab 1"]).fx.is_full =
-        true;
+    world.send(connect("dev", 0)).send(publish(2, AB, 0, b"1")).admit().published(&["ab 1"]).fx.is_full = true;
     world.send(publish(0x22, AB, 1, b"2")).send(BYE).gets(&[ACCEPTED]).calls(&[]);
     for _ in 0..5 {
         world.send(publish(2, AB, 0, &[0; 60_000]));
@@ -175,9 +158,7 @@ fn messages_wait_in_their_order_for_a_regack() {
         .deliver("t/2", 1, 0x8007, b"3")
         .deliver("ab", 0, 0, b"4");
     world.wait(5_000).gets(&[register(3, 3, "t/1"); 2]).send(regack(3, 3, 0));
-    world
-        .gets(&[publish(0, 3, 0, b"1"), publish(0, 3, 0, b"2"), register(4, 7, "t/2")])
-        .send(regack(4, 7, 0));
+    world.gets(&[publish(0, 3, 0, b"1"), publish(0, 3, 0, b"2"), register(4, 7, "t/2")]).send(regack(4, 7, 0));
     world
         .gets(&[publish(0x20, 4, 0x8007, b"3"), publish(2, AB, 0, b"4")])
         .wait(30_000)
@@ -193,15 +174,9 @@ fn messages_wait_in_their_order_for_a_regack() {
 #[test]
 fn a_message_that_cannot_arrive_is_reported_and_blocks_no_other() {
     let (mut world, large) = (World::connected(), vec![0; 65_499]);
-    world
-        .deliver("t/1", 1, 1, &large)
-        .calls(&[dropped("t/1", LossReason::TooLarge), acked(AckKind::Puback, 1)]);
+    world.deliver("t/1", 1, 1, &large).calls(&[dropped("t/1", LossReason::TooLarge), acked(AckKind::Puback, 1)]);
     world.deliver("ab", 2, 2, &large).ack(AckKind::Pubrel, 2);
-    world.calls(&[
-        dropped("ab", LossReason::TooLarge),
-        acked(AckKind::Pubrec, 2),
-        acked(AckKind::Pubcomp, 2),
-    ]);
+    world.calls(&[dropped("ab", LossReason::TooLarge), acked(AckKind::Pubrec, 2), acked(AckKind::Pubcomp, 2)]);
     world.deliver("ab", 0, 0, &large[1..]).gets(&[publish(2, AB, 0, &large[1..])]);
     world
         .deliver("t/1", 1, 3, b"")

@@ -44,11 +44,7 @@ fn node(record: Record, is_complete: bool) -> (World, Receiver<Record>) {
 }
 
 fn resume(world: &mut World) -> &mut World {
-    world.send(connect("dev", 0)).verdict(Event::Connected {
-        session_present: true,
-        assigned_id: None,
-        mountpoint: "",
-    })
+    world.send(connect("dev", 0)).verdict(Event::Connected { session_present: true, assigned_id: None, mountpoint: "" })
 }
 
 /// Registers `own` as 3, and subscribes `one` as 4 and `two` as 5.
@@ -58,13 +54,7 @@ fn first_session() -> Record {
     world.send(register(0, 1, "own")).gets(&[]).wait(2).gets(&[regack(3, 1, 0)]);
     for topic in [b"one", b"two"] {
         world.send(Subscribe { flags: Flags(0), id: 2, topic });
-        world
-            .event(Event::Subscribed { packet_id: 2, outcome: Ok(QoS::AtMostOnce) })
-            .gets(&[])
-            .wait(2)
-            .fx
-            .sent
-            .clear();
+        world.event(Event::Subscribed { packet_id: 2, outcome: Ok(QoS::AtMostOnce) }).gets(&[]).wait(2).fx.sent.clear();
     }
     written.try_iter().last().unwrap()
 }
@@ -72,10 +62,7 @@ fn first_session() -> Record {
 #[test]
 fn a_resumed_session_has_its_ids_and_registers_its_subscriptions() {
     let (mut world, _written) = node(first_session(), true);
-    resume(&mut world)
-        .ack(AckKind::Pubrel, 9)
-        .deliver("one", 0, 0, b"")
-        .gets(&[ACCEPTED, register(4, 0xFFFF, "one")]);
+    resume(&mut world).ack(AckKind::Pubrel, 9).deliver("one", 0, 0, b"").gets(&[ACCEPTED, register(4, 0xFFFF, "one")]);
     world
         .send(publish(0, 3, 0, b"x"))
         .published(&["own x"])
@@ -91,12 +78,7 @@ fn a_resumed_session_has_its_ids_and_registers_its_subscriptions() {
 fn an_old_id_gets_no_other_topic_unless_the_device_asks_for_a_clean_session() {
     for (flags, topic_id) in [(0, 6), (Flags::CLEAN, 3)] {
         let (mut world, written) = node(first_session(), true);
-        world
-            .send(connect("dev", flags))
-            .admit()
-            .send(publish(0x20, 3, 1, b""))
-            .send(register(0, 1, "new"))
-            .wait(4);
+        world.send(connect("dev", flags)).admit().send(publish(0x20, 3, 1, b"")).send(register(0, 1, "new")).wait(4);
         world.gets(&[ACCEPTED, puback(3, 1, 2), regack(topic_id, 1, 0)]);
         assert_eq!(written.try_iter().last().unwrap().is_some(), flags == 0);
     }
@@ -131,9 +113,7 @@ fn a_sleeper_wakes_up_at_another_node_with_its_ids_its_will_and_its_duration() {
     let (mut world, _written) = node(slept(), true);
     world.send(WAKE).send(WAKE).gets(&[]);
     let gone = Some(("gone".to_owned(), b"1".to_vec()));
-    assert!(
-        matches!(&world.fx.calls[..], [(_, Call::Open { is_persistent: true, will, .. })] if *will == gone)
-    );
+    assert!(matches!(&world.fx.calls[..], [(_, Call::Open { is_persistent: true, will, .. })] if *will == gone));
     world.verdict(verdict(true)).deliver("one", 1, 7, b"x").gets(&[publish(0x20, 4, 7, b"x")]);
     world.send(puback(4, 7, 0)).event(Event::Pong).event(Event::Pong).gets(&[Pingresp]).fx.calls.clear();
     world.wait(109_999).calls(&[]).wait(1).calls(&[Call::Close(EndReason::Overslept)]);

@@ -17,13 +17,9 @@ fn worker() -> Client {
 fn a_client_id_counts_only_together_with_clean_session() {
     for (headers, id) in [("client-id:w", ""), ("client-id:w|clean-session:true", "w")] {
         let calls = Client::with(Stomp::default()).send(&format!("CONNECT|{headers}||@"));
-        assert!(
-            matches!(&calls[..], [Call::Open { client_id, is_persistent: false, .. }] if client_id == id)
-        );
+        assert!(matches!(&calls[..], [Call::Open { client_id, is_persistent: false, .. }] if client_id == id));
     }
-    for (headers, cause) in
-        [("clean-session:false", "client-id"), ("client-id:w|clean-session:no", "neither")]
-    {
+    for (headers, cause) in [("clean-session:false", "client-id"), ("client-id:w|clean-session:no", "neither")] {
         let mut client = Client::with(Stomp::default());
         assert_eq!(client.send(&format!("CONNECT|{headers}||@")), []);
         client.assert_error(cause);

@@ -40,10 +40,7 @@ impl OldDirs<'_> {
         };
         let filename = path.file_name()?.to_str();
         // If the file cannot be read, the path is kept, and the later check of the resource reports it.
-        Some(
-            fs::read_to_string(file)
-                .map_or_else(|_| json!(path), |text| json!({"file": text, "filename": filename})),
-        )
+        Some(fs::read_to_string(file).map_or_else(|_| json!(path), |text| json!({"file": text, "filename": filename})))
     }
 }
 

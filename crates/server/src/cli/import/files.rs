@@ -12,8 +12,7 @@ use platform::Clock;
 use super::old_data::OldDataDir;
 
 /// The directories of EMQ X's packages, each with the directory that replaces it in an installation.
-const PACKAGE_DIRS: [(&str, &str); 3] =
-    [("/etc/emqx", "etc"), ("/var/lib/emqx", "data"), ("/var/log/emqx", "log")];
+const PACKAGE_DIRS: [(&str, &str); 3] = [("/etc/emqx", "etc"), ("/var/lib/emqx", "data"), ("/var/log/emqx", "log")];
 
 /// The contents of the imported files, by their path in an installation.
 pub(super) struct ImportedFiles(BTreeMap<PathBuf, FileContent>);
@@ -34,8 +33,7 @@ impl ImportedFiles {
         let mut files = ImportedFiles(BTreeMap::new());
         let mut dirs = vec![PathBuf::new()];
         while let Some(dir) = dirs.pop() {
-            let entries =
-                fs::read_dir(etc.join(&dir)).map_err(|error| read_error_message(&etc.join(&dir), error))?;
+            let entries = fs::read_dir(etc.join(&dir)).map_err(|error| read_error_message(&etc.join(&dir), error))?;
             for entry in entries.flatten() {
                 let path = dir.join(entry.file_name());
                 if entry.path().is_dir() {
@@ -59,8 +57,7 @@ impl ImportedFiles {
                 && let Ok(text) = std::str::from_utf8(bytes)
             {
                 let dirs = PACKAGE_DIRS.into_iter().chain([(etc.as_str(), "etc"), (data.as_str(), "data")]);
-                *bytes =
-                    dirs.fold(text.to_owned(), |text, (old, new)| replace_dir(&text, old, new)).into_bytes();
+                *bytes = dirs.fold(text.to_owned(), |text, (old, new)| replace_dir(&text, old, new)).into_bytes();
             }
         }
         self
@@ -75,9 +72,7 @@ impl ImportedFiles {
             let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
             let values = lines.filter_map(|line| line.split_once('=')?.1.trim().strip_prefix("data/"));
             let is_inside = |name: &PathBuf| name.components().all(|it| matches!(it, Component::Normal(_)));
-            names.extend(
-                values.map(PathBuf::from).filter(|name| is_inside(name) && data.file(name).is_file()),
-            );
+            names.extend(values.map(PathBuf::from).filter(|name| is_inside(name) && data.file(name).is_file()));
         }
         for name in names {
             let file = data.file(&name);
@@ -185,8 +180,7 @@ fn is_conf(path: &Path) -> bool {
 
 /// Replaces a directory at the beginning of paths.
 fn replace_dir(text: &str, old: &str, new: &str) -> String {
-    let is_part_of_path =
-        |letter: Option<char>| letter.is_some_and(|c| c.is_alphanumeric() || "._-/".contains(c));
+    let is_part_of_path = |letter: Option<char>| letter.is_some_and(|c| c.is_alphanumeric() || "._-/".contains(c));
     let mut replaced = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(at) = rest.find(old) {

@@ -61,8 +61,7 @@ pub(super) fn missing_list_notes(settings: &Settings) -> impl Iterator<Item = St
 /// Returns advice for the operator if no file or setting says which authentication plugins the old node used.
 pub(super) fn missing_plugins_advice(settings: &Settings, old_data: &Path) -> Option<String> {
     let list = &settings.modules.plugin_file;
-    let is_known =
-        list.path.exists() || !list.forced.is_empty() || settings.values.entry("plugins.enabled").is_some();
+    let is_known = list.path.exists() || !list.forced.is_empty() || settings.values.entry("plugins.enabled").is_some();
     (!is_known).then(|| {
         format!(
             "{} was not found. It switches authentication on. Copy that file of the old node to {}. If it had no plugin for \
@@ -81,8 +80,7 @@ impl ImportReport {
         match run::check_start_files(settings) {
             Ok(found) => {
                 notes.extend(found.warnings);
-                let closed =
-                    found.closed.iter().map(|why| format!("One listener stays closed: {}", shown(why)));
+                let closed = found.closed.iter().map(|why| format!("One listener stays closed: {}", shown(why)));
                 report.faults.extend(closed);
                 report.faults.extend(found.skipped_keys.iter().map(|why| shown(why)));
             }
@@ -94,14 +92,13 @@ impl ImportReport {
         report.notes.extend(notes.iter().map(|note| shown(note)));
         let keys = settings.all_listeners().filter_map(|listener| listener.tls.as_ref());
         let mut keys = keys.flat_map(|tls| tls.certificates.iter().map(|(_, key)| key));
-        let is_example = |key: &PathBuf| {
-            std::fs::read(key).is_ok_and(|pem| format!("{:x}", Sha1::digest(pem)) == EXAMPLE_KEY)
-        };
+        let is_example =
+            |key: &PathBuf| std::fs::read(key).is_ok_and(|pem| format!("{:x}", Sha1::digest(pem)) == EXAMPLE_KEY);
         if let Some(key) = keys.find(|key| is_example(key)) {
             let key = shown(&key.display().to_string());
-            report.notes.push(format!(
-                "{key} is the example key of EMQ X, which everybody has: TLS with it protects nothing"
-            ));
+            report
+                .notes
+                .push(format!("{key} is the example key of EMQ X, which everybody has: TLS with it protects nothing"));
         }
         report
     }
@@ -152,11 +149,7 @@ impl ImportReport {
             data.invalid.iter().cloned().collect(),
         );
         let storage = settings.values.entry("retainer.storage_type").map_or("ram", |(word, _)| word);
-        if self.database.is_some()
-            && settings.retainer.enabled
-            && data.retained.is_empty()
-            && storage == "ram"
-        {
+        if self.database.is_some() && settings.retainer.enabled && data.retained.is_empty() && storage == "ram" {
             let note = "With retainer.storage_type = ram, EMQ X has retained messages in memory only. To keep them, set it to disc and \
                         run `emqx_ctl plugins reload emqx_retainer` before EMQ X stops";
             self.notes.push(note.to_owned());
@@ -193,11 +186,10 @@ impl ImportReport {
             }
         };
         let new = self.stored.as_ref().unwrap_or(&self.found).rows();
-        let counts =
-            self.found.rows().into_iter().zip(new).map(|((kind, found), (_, new))| match found - new {
-                0 => format!("{kind}: {found}"),
-                known => format!("{kind}: {new} ({known} more are here already)"),
-            });
+        let counts = self.found.rows().into_iter().zip(new).map(|((kind, found), (_, new))| match found - new {
+            0 => format!("{kind}: {found}"),
+            known => format!("{kind}: {new} ({known} more are here already)"),
+        });
         let files = (self.files > 0).then(|| format!("files of settings: {}", self.files));
         let title = if self.stored.is_some() { "Taken over" } else { "To take over" };
         section(title, counts.chain(files).collect());
@@ -208,8 +200,7 @@ impl ImportReport {
             format!("{kind}: {}{more}", shown.join(", "))
         });
         section("Not taken over", left_out.collect());
-        let backup =
-            self.backup.iter().map(|dir| format!("Files that were replaced are in {}", dir.display()));
+        let backup = self.backup.iter().map(|dir| format!("Files that were replaced are in {}", dir.display()));
         section("To know", self.notes.iter().cloned().chain(backup).collect());
         section("To mend, as the node cannot start with all listeners", self.faults.clone());
         section("To mend, as these files cannot be read", self.unreadable.clone());
@@ -218,17 +209,11 @@ impl ImportReport {
             (_, Some(_)) if self.is_fine() => {
                 format!("The node in {} can start: emqx start", self.installation.display())
             }
-            (_, Some(_)) => {
-                "The data are here. Mend what is above, and start the node: emqx start".to_owned()
-            }
+            (_, Some(_)) => "The data are here. Mend what is above, and start the node: emqx start".to_owned(),
             (Some(pid), None) => {
-                format!(
-                    "Nothing was changed. EMQ X runs as process {pid}. Stop it, and repeat the command with --yes"
-                )
+                format!("Nothing was changed. EMQ X runs as process {pid}. Stop it, and repeat the command with --yes")
             }
-            (None, None) => {
-                "Nothing was changed. To take this over, repeat the command with --yes".to_owned()
-            }
+            (None, None) => "Nothing was changed. To take this over, repeat the command with --yes".to_owned(),
         }
     }
 }

@@ -18,12 +18,8 @@ pub fn matches(history: &History, audience: Audience, number: u64, topic: &str) 
 /// it. `delayed.rs` checks the delayed messages.
 pub fn all_arrived(history: &History, plan: &Plan, troubles: &Troubles) -> Verdict {
     let limit = plan.queue_limit;
-    let mut limited = history
-        .messages
-        .iter()
-        .enumerate()
-        .rev()
-        .filter(|(_, message)| Audience::Limited.wants(&message.topic));
+    let mut limited =
+        history.messages.iter().enumerate().rev().filter(|(_, message)| Audience::Limited.wants(&message.topic));
     let last_dropped = limited
         .nth(limit.len)
         .filter(|_| limit.overflow == OverflowPolicy::DropOldest)

@@ -17,8 +17,7 @@ pub fn is_due(history: &History, number: u64, troubles: &Troubles, now: u64) -> 
 }
 
 pub fn all_arrived(history: &History) -> Verdict {
-    let mut owed =
-        history.acknowledged().filter(|(_, message)| message.delay.is_some() && !message.is_waived);
+    let mut owed = history.acknowledged().filter(|(_, message)| message.delay.is_some() && !message.is_waived);
     owed.try_for_each(|(number, message)| {
         require(!message.receivers.is_empty(), NAME, || format!("the delayed message {number} never came"))
     })

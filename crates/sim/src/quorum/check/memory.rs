@@ -7,8 +7,7 @@ const NAME: &str = "memory";
 
 pub fn is_within_limit(world: &World) -> Verdict {
     world.hosts.iter().enumerate().try_for_each(|(n, host)| {
-        let Some((peak, limit)) =
-            host.replicated().and_then(|own| Some((own.memory_peak, own.settings.memory_max?)))
+        let Some((peak, limit)) = host.replicated().and_then(|own| Some((own.memory_peak, own.settings.memory_max?)))
         else {
             return Ok(());
         };

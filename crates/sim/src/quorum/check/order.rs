@@ -41,11 +41,9 @@ impl Order {
 
     /// A message may arrive before its acknowledgement.
     pub fn holds_for(&self, history: &History, number: u64) -> Verdict {
-        require(
-            !self.late.contains(&number) || history.message(number).acknowledged_at.is_none(),
-            "order",
-            || format!("message {number} to {} has come after a later one", history.message(number).topic),
-        )
+        require(!self.late.contains(&number) || history.message(number).acknowledged_at.is_none(), "order", || {
+            format!("message {number} to {} has come after a later one", history.message(number).topic)
+        })
     }
 
     fn note(&mut self, history: &History, number: u64, latest: u64) -> Verdict {

@@ -45,7 +45,5 @@ pub fn has_cause(refusal: &Refusal<'_>, plan: &Plan, troubles: &Troubles, now: u
     ];
     let name = circumstances.into_iter().find(|(applies, _)| *applies).map_or(NAME, |(_, name)| name);
     let is_named = refusal.is_own_fault || lacks_quorum || is_full || troubles.old_node.is_recent(now);
-    require(is_named, name, || {
-        format!("{} on n{}: {} without a cause", refusal.client, refusal.host, refusal.what)
-    })
+    require(is_named, name, || format!("{} on n{}: {} without a cause", refusal.client, refusal.host, refusal.what))
 }

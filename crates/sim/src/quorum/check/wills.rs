@@ -50,9 +50,9 @@ impl Wills {
 
     pub fn expect_copied(&mut self, now: u64, troubles: &Troubles) {
         for (topic, _) in self.uncopied.extract_if(.., |(_, at)| now >= *at + COPY_MS) {
-            self.all.entry(topic).and_modify(|will| {
-                will.is_promised = !troubles.any_since(will.sent_at.saturating_sub(COPY_MS))
-            });
+            self.all
+                .entry(topic)
+                .and_modify(|will| will.is_promised = !troubles.any_since(will.sent_at.saturating_sub(COPY_MS)));
         }
     }
 
@@ -66,14 +66,7 @@ impl Wills {
     }
 
     /// A will comes again if its PUBACK is lost, with the same packet identifier. With another one it was published twice.
-    pub fn delivered(
-        &mut self,
-        topic: &str,
-        packet_id: u16,
-        forks: &Forks,
-        troubles: &Troubles,
-        now: u64,
-    ) -> Verdict {
+    pub fn delivered(&mut self, topic: &str, packet_id: u16, forks: &Forks, troubles: &Troubles, now: u64) -> Verdict {
         let Some(will) = self.all.get_mut(topic) else {
             return require(false, NAME, || format!("no client had the will {topic}"));
         };

@@ -7,14 +7,14 @@ use cluster::Stamp;
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message, MessageRef, Now};
 
-use crate::client::ConnId;
+use crate::clients::client::ConnId;
 use crate::delayed::{self, Key};
 use crate::drops::DropReason;
 use crate::effects::{AllowedPackets, Completion, Effects, InterestChange, Pressure, RouteSyncScope, Ticket};
-use crate::event::{ConnectionEndCause, Event};
-use crate::holders::HolderChange;
+use crate::observers::event::{ConnectionEndCause, Event};
 use crate::retained::{Retained, RetainedSearch};
-use crate::routes::{Destination, Interest};
+use crate::routing::routes::{Destination, Interest};
+use crate::sessions::handoff::holders::HolderChange;
 
 pub struct Driver {
     pub interest: Interest,
@@ -210,12 +210,7 @@ impl Effects for Driver {
         self.handoffs.push_back((peer, bytes.to_vec()));
     }
 
-    fn retain(
-        &mut self,
-        message: &Message,
-        at: Option<Stamp>,
-        ticket: Ticket,
-    ) -> (Completion, Option<Stamp>) {
+    fn retain(&mut self, message: &Message, at: Option<Stamp>, ticket: Ticket) -> (Completion, Option<Stamp>) {
         let now = self.next_stamp();
         let written = match at {
             Some(at) => (self.retained.write_at(message, at) == Ok(true)).then_some(at),

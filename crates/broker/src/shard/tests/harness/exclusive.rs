@@ -5,8 +5,8 @@ use mqtt::Now;
 use super::driver::ExclusiveEffect;
 use super::{Harness, Machine};
 use crate::effects::Effects;
-use crate::exclusive::{ClaimRequester, Effect, ExclusiveClaims};
-use crate::routes::Destination;
+use crate::routing::exclusive::{ClaimRequester, Effect, ExclusiveClaims};
+use crate::routing::routes::Destination;
 
 impl Harness {
     /// Gives an input to the exclusive claims of a node, and carries out the effects.
@@ -54,13 +54,7 @@ impl Harness {
                 let (node, shard, stamp) = (m.node, m.number, m.driver.next_stamp());
                 self.decide(node, |exclusive, out| match alone {
                     ExclusiveEffect::Ask(client, filters, ticket) => {
-                        exclusive.request_filters(
-                            ClaimRequester { shard, ticket },
-                            &client,
-                            filters,
-                            stamp,
-                            out,
-                        );
+                        exclusive.request_filters(ClaimRequester { shard, ticket }, &client, filters, stamp, out);
                     }
                     ExclusiveEffect::GiveBack(filter, ticket) => {
                         exclusive.release_filter(ClaimRequester { shard, ticket }, &filter, out);
@@ -75,9 +69,7 @@ impl Harness {
             moved = true;
             for to in (0..self.exclusive.len()).filter(|to| *to != from) {
                 let peer = Destination::peer(from as u16);
-                self.decide(to, |exclusive, out| {
-                    exclusive.update_peer_claim(peer, &filter, is.as_deref(), out)
-                });
+                self.decide(to, |exclusive, out| exclusive.update_peer_claim(peer, &filter, is.as_deref(), out));
             }
         }
         while let Some((node, round)) = self.rounds.pop_front() {

@@ -6,8 +6,8 @@ use cluster::Stamp;
 use mqtt::{Now, Reason};
 
 use super::{Harness, peer};
-use crate::registry::AbsenceReason;
-use crate::routes::{Change, Destination};
+use crate::routing::routes::{Change, Destination};
+use crate::sessions::handoff::registry::AbsenceReason;
 
 impl Harness {
     /// Splits the network: nodes on different sides count as out of reach. Everything that was in flight is delivered before.
@@ -152,8 +152,7 @@ impl Harness {
 
     /// The machine of a destination; for a peer that of its first shard.
     fn machine(&self, from: usize, destination: Destination) -> usize {
-        let node =
-            if destination.is_peer() { usize::from(destination.number()) } else { self.machines[from].node };
+        let node = if destination.is_peer() { usize::from(destination.number()) } else { self.machines[from].node };
         let number = if destination.is_peer() { 0 } else { destination.number() };
         self.machines.iter().position(|m| m.node == node && m.number == number).unwrap()
     }

@@ -107,8 +107,7 @@ impl Cluster {
             self.until("all replicas are healthy", || {
                 let replica = node.replica();
                 let group = &replica.group;
-                let are_running =
-                    group.voters.iter().all(|key| running.iter().any(|node| node.key() == *key));
+                let are_running = group.voters.iter().all(|key| running.iter().any(|node| node.key() == *key));
                 let is_current = !replica.is_waiting && group.role != Role::Waiting && group.lag == 0;
                 group.leader.is_some() && is_current && are_running && group.voters.len() == wanted
             });

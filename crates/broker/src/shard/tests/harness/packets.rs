@@ -6,14 +6,14 @@ use std::sync::Arc;
 use config::Zone;
 use mqtt::codec::frame;
 use mqtt::packet::{
-    Ack, AckKind, Connect, Disconnect, Packet, Publish, Subscribe, SubscribeFilter, SubscriptionOptions,
-    Unsubscribe, Will,
+    Ack, AckKind, Connect, Disconnect, Packet, Publish, Subscribe, SubscribeFilter, SubscriptionOptions, Unsubscribe,
+    Will,
 };
 use mqtt::{Now, Properties, Property, QoS, Reason, Version};
 
 use super::Harness;
-use crate::client::ConnId;
-use crate::event::ConnectionEndCause;
+use crate::clients::client::ConnId;
+use crate::observers::event::ConnectionEndCause;
 use crate::{ConnInfo, Endpoint, Gateway};
 
 /// A connection of a test.
@@ -237,8 +237,7 @@ impl Harness {
 
 /// The facts about an admitted connection.
 pub(super) fn conn_info(id: &str, zone: Zone, gateway: Option<Gateway>) -> ConnInfo {
-    let id_of_listener =
-        format!("{}:tcp:external", gateway.map_or("mqtt", |gateway| gateway.kind.listener_prefix()));
+    let id_of_listener = format!("{}:tcp:external", gateway.map_or("mqtt", |gateway| gateway.kind.listener_prefix()));
     ConnInfo {
         client_id: id.to_owned(),
         assigned: false,
@@ -261,8 +260,7 @@ fn line(packet: &Packet<'_>) -> String {
             format!("CONNACK {}{}", p.reason.name(), if p.session_present { " present" } else { "" })
         }
         Packet::Publish(p) => {
-            let mut line =
-                format!("PUBLISH {} {} q{}", p.topic, String::from_utf8_lossy(p.payload), p.qos as u8);
+            let mut line = format!("PUBLISH {} {} q{}", p.topic, String::from_utf8_lossy(p.payload), p.qos as u8);
             if p.retain {
                 line.push_str(" retain");
             }

@@ -5,24 +5,21 @@ use std::collections::BTreeMap;
 use mqtt::Now;
 
 use super::Harness;
-use crate::holders::HolderAnnouncement;
-use crate::routes::{Change, Destination, GroupCount};
+use crate::routing::routes::{Change, Destination, GroupCount};
+use crate::sessions::handoff::holders::HolderAnnouncement;
 
 impl Harness {
     /// Updates the interest of every machine to the current subscriptions of all others.
     pub fn spread_routes(&mut self) {
         let lasting: Vec<Vec<String>> = self.machines.iter().map(|m| m.shard.persistent_filters()).collect();
-        let mut wanted: Vec<BTreeMap<(Destination, String), GroupCount>> =
-            vec![BTreeMap::new(); self.machines.len()];
+        let mut wanted: Vec<BTreeMap<(Destination, String), GroupCount>> = vec![BTreeMap::new(); self.machines.len()];
         for from in 0..self.machines.len() {
             let (plain, groups) = self.machines[from].shard.announced_routes();
             for (to, wanted) in wanted.iter_mut().enumerate() {
                 let destination = self.destination(to, from);
                 if self.are_separated(from, to) {
                     let known = &self.machines[to].known;
-                    wanted.extend(
-                        known.iter().filter(|((p, _), _)| *p == destination).map(|(k, c)| (k.clone(), *c)),
-                    );
+                    wanted.extend(known.iter().filter(|((p, _), _)| *p == destination).map(|(k, c)| (k.clone(), *c)));
                     continue;
                 }
                 for filter in &plain {
@@ -37,12 +34,8 @@ impl Harness {
         }
         for (machine, wanted) in self.machines.iter_mut().zip(wanted) {
             let change = |destination: Destination, key: &str, count: Option<GroupCount>| {
-                if crate::routes::split_shared_filter(key).is_some() {
-                    return Change::Members {
-                        destination,
-                        key: key.into(),
-                        count: count.unwrap_or_default(),
-                    };
+                if crate::routing::routes::split_shared_filter(key).is_some() {
+                    return Change::Members { destination, key: key.into(), count: count.unwrap_or_default() };
                 }
                 match count {
                     Some(_) => Change::Add { destination, filter: key.into() },
@@ -52,15 +45,13 @@ impl Harness {
             for ((destination, key), _) in machine.known.iter().filter(|(k, _)| !wanted.contains_key(*k)) {
                 machine.driver.interest.apply(&change(*destination, key, None));
             }
-            for ((destination, key), count) in wanted.iter().filter(|(k, c)| machine.known.get(*k) != Some(c))
-            {
+            for ((destination, key), count) in wanted.iter().filter(|(k, c)| machine.known.get(*k) != Some(c)) {
                 machine.driver.interest.apply(&change(*destination, key, Some(*count)));
             }
             machine.known = wanted;
         }
         for (from, lasting) in lasting.into_iter().enumerate() {
-            let heard_by: Vec<usize> =
-                (0..self.machines.len()).filter(|to| !self.are_separated(from, *to)).collect();
+            let heard_by: Vec<usize> = (0..self.machines.len()).filter(|to| !self.are_separated(from, *to)).collect();
             for to in heard_by {
                 let destination = self.destination(to, from);
                 let m = &mut self.machines[to];
@@ -70,11 +61,7 @@ impl Harness {
                         if on && was.contains(key) {
                             continue;
                         }
-                        m.driver.interest.apply(&Change::Persistent {
-                            destination,
-                            key: key.as_str().into(),
-                            on,
-                        });
+                        m.driver.interest.apply(&Change::Persistent { destination, key: key.as_str().into(), on });
                     }
                 }
             }
@@ -101,9 +88,7 @@ impl Harness {
                         now,
                     );
                 }
-                (HolderAnnouncement::Entry { .. }, false) => {
-                    self.announcements.push((from, to, announcement))
-                }
+                (HolderAnnouncement::Entry { .. }, false) => self.announcements.push((from, to, announcement)),
                 (HolderAnnouncement::Move(bytes), true) => self.holders[to].apply_peer_moves(&bytes),
                 (HolderAnnouncement::Move(_), false) => {}
             }

@@ -84,9 +84,8 @@ fn a_publisher_of_many_broadcasts_is_slowed_and_others_wait_for_few_of_them() {
 
 #[test]
 fn broadcasts_are_queued_or_refused_within_the_memory_of_the_smallest_node() {
-    let nodes = quorum_with(3, |config| {
-        (config.slice, config.zone.mqueue_overflow) = (64, config::OverflowPolicy::Refuse)
-    });
+    let nodes =
+        quorum_with(3, |config| (config.slice, config.zone.mqueue_overflow) = (64, config::OverflowPolicy::Refuse));
     crowd(&nodes[0], 60);
     nodes[2].limit_memory(60_000);
     nodes.wait(500);

@@ -11,9 +11,7 @@ fn another_node_publishes_the_messages_of_an_absent_one_late_by_one_to_three_sec
         let mut client = device(&nodes[2], "device");
         client.subscribe("t", 1);
         let (began, mut publisher) = (nodes.now(), nodes[owner].client("publisher"));
-        [10, 20]
-            .iter()
-            .for_each(|secs| publisher.publish(&format!("$delayed/{secs}/t"), &secs.to_string(), 1));
+        [10, 20].iter().for_each(|secs| publisher.publish(&format!("$delayed/{secs}/t"), &secs.to_string(), 1));
         end(&nodes[owner]);
         for secs in [10, 20] {
             assert_eq!(client.message().text, secs.to_string());

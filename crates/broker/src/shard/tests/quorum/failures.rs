@@ -77,11 +77,7 @@ fn without_a_quorum_durable_requests_are_refused_and_live_traffic_goes_on() {
     assert_eq!(publisher.try_publish("t", "refused", 1), Reason::QuotaExceeded);
     assert_eq!(old.packet(), Packet::Closed);
     assert_eq!(publisher.publish_burst("t", 11..=20), [Reason::QuotaExceeded; 10]);
-    assert_eq!(
-        node.connect("device").answer(),
-        Reason::QuotaExceeded,
-        "a clean start cannot end the session"
-    );
+    assert_eq!(node.connect("device").answer(), Reason::QuotaExceeded, "a clean start cannot end the session");
     clean.subscribe("live", 1);
     publisher.publish("live", "1", 1);
     assert_eq!([clean.message().text, connected.message().text], ["1", "1"]);

@@ -86,11 +86,8 @@ fn no_message_waits_for_an_absent_member() {
         let nodes = quorum_with(2, |config| config.settings.shared_strategy = strategy);
         absent(&nodes[0], "away", GROUP, 1);
         publish(&nodes[0], 1..=150);
-        let mut other =
-            if is_other_persistent { device(&nodes[1], "other") } else { nodes[1].client("other") };
-        assert!(
-            other.subscribe(GROUP, 1).lines_until("150").into_iter().eq((1..150).map(|n| format!("t {n}")))
-        );
+        let mut other = if is_other_persistent { device(&nodes[1], "other") } else { nodes[1].client("other") };
+        assert!(other.subscribe(GROUP, 1).lines_until("150").into_iter().eq((1..150).map(|n| format!("t {n}"))));
         publish(&nodes[0], 151..=201);
         assert_eq!(other.lines_until("201"), Vec::from_iter((151..=200).map(|n| format!("t {n}"))));
     }

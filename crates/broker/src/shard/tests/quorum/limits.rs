@@ -13,16 +13,13 @@ fn payload(number: u32) -> String {
 
 fn limited(count: usize, overflow: OverflowPolicy) -> Cluster {
     quorum_with(count, |Config { zone, .. }| {
-        (zone.max_mqueue_bytes, zone.mqueue_overflow, zone.max_inflight) =
-            (Some(100 << 10), overflow, Some(1));
+        (zone.max_mqueue_bytes, zone.mqueue_overflow, zone.max_inflight) = (Some(100 << 10), overflow, Some(1));
     })
 }
 
 #[test]
 fn a_full_queue_drops_its_oldest_messages_whether_its_client_is_absent_or_slow() {
-    let node =
-        &quorum_with(1, |Config { zone, .. }| (zone.max_mqueue_len, zone.max_inflight) = (Some(10), Some(2)))
-            [0];
+    let node = &quorum_with(1, |Config { zone, .. }| (zone.max_mqueue_len, zone.max_inflight) = (Some(10), Some(2)))[0];
     absent(node, "absent", "t", 1);
     let mut slow = device(node, "slow");
     slow.subscribe("t", 1);
@@ -100,13 +97,11 @@ fn force_shutdown_policy_does_not_end_the_session_of_a_consumer_that_returns() {
 #[test]
 fn the_short_memory_of_one_node_refuses_the_publishers_of_all_until_the_consumer_returns() {
     let nodes = limited(3, OverflowPolicy::Refuse);
-    let unlimited =
-        || nodes[0].connect("device").zone(|zone| zone.max_mqueue_bytes = None).expiry(600).open();
+    let unlimited = || nodes[0].connect("device").zone(|zone| zone.max_mqueue_bytes = None).expiry(600).open();
     unlimited().subscribe("t", 1);
     nodes[2].limit_memory(4_096);
     let mut publisher = nodes[1].client("publisher");
-    let taken =
-        (1..10_000).take_while(|n| publisher.try_publish("t", &n.to_string(), 1) == Reason::Success).count();
+    let taken = (1..10_000).take_while(|n| publisher.try_publish("t", &n.to_string(), 1) == Reason::Success).count();
     assert_eq!(nodes[1].replica().group.shortage, Some(Shortage::Memory(nodes[2].key())));
     assert_eq!(nodes[1].dropped(DropReason::NoCapacity), 1);
     let mut client = unlimited();

@@ -116,9 +116,7 @@ fn two_damaged_journals_go_on_beside_an_intact_one_although_a_node_was_cleaned_a
     nodes[3].kill();
     nodes.wait(3_000);
     nodes[3].clean_away();
-    nodes.until("the learner is removed", || {
-        nodes[..3].iter().all(|node| node.replica().group.unheard.is_empty())
-    });
+    nodes.until("the learner is removed", || nodes[..3].iter().all(|node| node.replica().group.unheard.is_empty()));
     nodes[2].kill();
     publish(&nodes[0], 1..=5);
     nodes[0].client("publisher").publish("last", "the damaged record", 1);
@@ -181,8 +179,7 @@ fn sessions_on_the_disk_of_a_node_move_into_the_log_with_their_packet_identifier
 fn a_queue_that_is_larger_than_a_request_moves_whole_and_in_order() {
     let nodes = Cluster::with(2, Config::in_memory);
     absent(&nodes[1], "device", "t", 1);
-    let (mut publisher, payload) =
-        (nodes[1].client("publisher"), |n: u32| format!("{:>10}", n / 3).repeat(5_000));
+    let (mut publisher, payload) = (nodes[1].client("publisher"), |n: u32| format!("{:>10}", n / 3).repeat(5_000));
     (0..900).for_each(|n| publisher.publish("t", &payload(n), 1));
     nodes.until("all sessions are replicated", || nodes.iter().map(Node::adopt_all).sum::<usize>() == 0);
     nodes.is_healthy();

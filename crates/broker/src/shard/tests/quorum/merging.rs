@@ -20,9 +20,7 @@ pub(super) fn goes_on_alone(node: &Node) {
 #[track_caller]
 pub(super) fn are_merged(nodes: &Cluster, queued: u64) {
     nodes.is_healthy();
-    nodes.until("all is imported", || {
-        nodes.iter().all(|node| !node.has_import() && node.replica().queued == queued)
-    });
+    nodes.until("all is imported", || nodes.iter().all(|node| !node.has_import() && node.replica().queued == queued));
 }
 
 #[test]

@@ -16,8 +16,7 @@ fn numbers(all: RangeInclusive<u32>) -> Vec<String> {
 fn messages_of_one_topic_keep_their_order_whatever_their_qos() {
     for (slow, at) in (0..9).map(|n| (n % 3, n / 3)) {
         let nodes = quorum(3);
-        let (mut subscriber, mut publisher) =
-            (dashboard(&nodes[at], "kept", 600), nodes[0].client("publisher"));
+        let (mut subscriber, mut publisher) = (dashboard(&nodes[at], "kept", 600), nodes[0].client("publisher"));
         nodes[slow].slow_syncs(30);
         for number in 1..=300 {
             publisher.send_publish("t/a", &number.to_string(), [1, 0, 0, 1, 1, 0, 1][number % 7]);
@@ -76,13 +75,11 @@ fn live_messages_do_not_overtake_ordered_ones_in_a_backlog() {
 
 #[test]
 fn a_will_comes_before_the_messages_of_the_next_connection() {
-    for (slow, new_at, old_expiry, is_closed) in
-        (0..24).map(|n| (n % 3, n / 3 % 2, (n as u32 / 6 % 2) * 600, n >= 12))
+    for (slow, new_at, old_expiry, is_closed) in (0..24).map(|n| (n % 3, n / 3 % 2, (n as u32 / 6 % 2) * 600, n >= 12))
     {
         let nodes = quorum(3);
         let mut subscribers = [dashboard(&nodes[2], "kept", 600), dashboard(&nodes[2], "clean", 0)];
-        let connect =
-            |at: usize| nodes[at].connect("device").expiry(old_expiry).will("t/death", "death").open();
+        let connect = |at: usize| nodes[at].connect("device").expiry(old_expiry).will("t/death", "death").open();
         let old = connect(0);
         nodes[slow].slow_syncs(30);
         let _old = (!is_closed).then_some(old);
@@ -107,12 +104,9 @@ fn a_will_of_qos_0_comes_after_the_last_message_of_its_connection() {
 
 #[test]
 fn a_will_behind_a_full_window_holds_up_only_its_own_client() {
-    for (subscriber_expiry, device_expiry, queued) in
-        [(0, 0, 40), (0, 600, 40), (600, 0, 40), (600, 600, 400)]
-    {
+    for (subscriber_expiry, device_expiry, queued) in [(0, 0, 40), (0, 600, 40), (600, 0, 40), (600, 600, 400)] {
         let nodes = quorum(1);
-        let (mut subscriber, mut other) =
-            (dashboard(&nodes[0], "s", subscriber_expiry), nodes[0].client("other"));
+        let (mut subscriber, mut other) = (dashboard(&nodes[0], "s", subscriber_expiry), nodes[0].client("other"));
         let connect = || nodes[0].connect("device").expiry(device_expiry).will("t/death", "death").open();
         (1..=queued).for_each(|number| other.publish("t/a", &number.to_string(), 1));
         drop(connect());
@@ -152,8 +146,7 @@ fn a_will_in_the_queue_of_a_returning_subscriber_comes_before_the_next_connectio
             }
         });
         absent(&nodes[0], "s", "t/#", 1);
-        let (mut other, connect) =
-            (nodes[0].client("other"), || nodes[0].connect("device").will("t/a", "301").open());
+        let (mut other, connect) = (nodes[0].client("other"), || nodes[0].connect("device").will("t/a", "301").open());
         (1..=300).for_each(|number| other.publish("t/b", &number.to_string(), 1));
         drop(connect());
         nodes.wait(10_000);

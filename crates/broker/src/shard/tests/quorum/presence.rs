@@ -33,9 +33,10 @@ fn a_will_replaces_no_value_from_after_the_end_of_its_node() {
         }),
     ];
     for (name, end) in ends {
-        for (count, dead, expiry, returns) in [2, 3].into_iter().flat_map(|count| {
-            (0..8).map(move |bits| (count, bits & 1, (bits as u32 >> 1 & 1) * 600, bits & 4 != 0))
-        }) {
+        for (count, dead, expiry, returns) in [2, 3]
+            .into_iter()
+            .flat_map(|count| (0..8).map(move |bits| (count, bits & 1, (bits as u32 >> 1 & 1) * 600, bits & 4 != 0)))
+        {
             let nodes = Cluster::new(count);
             let mut old = nodes[dead].connect("old").expiry(expiry).retained_will("state", "offline").open();
             nodes.wait(3_000);
@@ -122,17 +123,12 @@ fn a_will_with_a_delay_keeps_the_time_of_its_connection() {
                     config.in_memory();
                 }
             });
-            let mut old =
-                nodes[0].connect("old").expiry(600).will_delay(5).retained_will("state", "offline").open();
+            let mut old = nodes[0].connect("old").expiry(600).will_delay(5).retained_will("state", "offline").open();
             old.retain("state", "online");
             drop(old);
             nodes.wait(1);
             let _new = is_replaced.then(|| online(&nodes[1], "new", 0));
-            all_show(
-                &nodes,
-                if is_replaced { "online" } else { "offline" },
-                &format!("memory: {is_in_memory}"),
-            );
+            all_show(&nodes, if is_replaced { "online" } else { "offline" }, &format!("memory: {is_in_memory}"));
         }
     }
 }
@@ -269,9 +265,7 @@ fn a_device_that_has_reconnected_during_a_split_stays_online() {
 
 #[test]
 fn a_device_that_dies_behind_a_split_is_offline_afterwards() {
-    for (expiry, delay, is_noticed) in
-        (0..8).map(|bits| ((bits & 1) * 600, (bits >> 1 & 1) * 3, bits & 4 != 0))
-    {
+    for (expiry, delay, is_noticed) in (0..8).map(|bits| ((bits & 1) * 600, (bits >> 1 & 1) * 3, bits & 4 != 0)) {
         let nodes = Cluster::new(3);
         let connect = nodes[2].connect("device").expiry(expiry).will_delay(delay);
         let mut device = connect.retained_will("state", "offline").open();
@@ -325,8 +319,8 @@ fn the_will_of_an_evicted_clean_session_outlives_a_crash_of_the_other_node() {
 fn a_stop_without_a_will_delay_publishes_the_wills_at_once() {
     let nodes = Cluster::with(2, |config| config.stop_will_delay_secs = 0);
     let mut wills = watcher(&nodes[1], "+");
-    let _clients = [0, 600]
-        .map(|expiry| nodes[0].connect(&format!("d{expiry}")).expiry(expiry).will("w", "gone").open());
+    let _clients =
+        [0, 600].map(|expiry| nodes[0].connect(&format!("d{expiry}")).expiry(expiry).will("w", "gone").open());
     nodes[0].stop();
     assert!([(); 2].map(|()| wills.message_within(100)).iter().all(Option::is_some));
     assert_eq!(wills.message_within(SETTLE_MS), None);

@@ -33,9 +33,7 @@ fn a_short_queue_that_is_full_by_its_new_limit_refuses_until_that_is_raised() {
     publish(node, 1..=3);
     let answer = || node.client("publisher").try_publish("t", "4", 1);
     for (limit, expected) in [(3, Reason::QuotaExceeded), (4, Reason::Success)] {
-        node.set_zone(|zone| {
-            (zone.max_mqueue_len, zone.mqueue_overflow) = (Some(limit), OverflowPolicy::Refuse)
-        });
+        node.set_zone(|zone| (zone.max_mqueue_len, zone.mqueue_overflow) = (Some(limit), OverflowPolicy::Refuse));
         node.until("the session has the limit", || node.show("device").unwrap().mqueue_max == limit);
         assert_eq!(answer(), expected);
     }
@@ -71,9 +69,7 @@ fn the_zone_of_another_node_decides_only_when_that_of_the_last_connection_is_no_
     let nodes = quorum(3);
     absent_311(&nodes[2], "device");
     nodes[2].stop();
-    nodes[..2]
-        .iter()
-        .for_each(|node| node.set_zone(|zone| zone.session_expiry_interval = Duration::from_secs(1)));
+    nodes[..2].iter().for_each(|node| node.set_zone(|zone| zone.session_expiry_interval = Duration::from_secs(1)));
     nodes.wait(5_000);
     assert_eq!(nodes[0].replica().sessions, 1);
     nodes[2].force_out();

@@ -7,8 +7,7 @@ use crate::DropReason;
 
 /// A cluster with a connected consumer of `live`, and an absent one of `t` with three messages.
 fn with_good_neighbours(overflow: OverflowPolicy) -> (Cluster, Client) {
-    let nodes =
-        quorum_with(3, |config| (config.zone.mqueue_overflow, config.log_bytes) = (overflow, 1 << 20));
+    let nodes = quorum_with(3, |config| (config.zone.mqueue_overflow, config.log_bytes) = (overflow, 1 << 20));
     absent(&nodes[0], "small", "t", 1);
     publish(&nodes[0], 1..=3);
     let mut live = device(&nodes[2], "live");
@@ -64,9 +63,8 @@ fn with_refuse_only_messages_for_the_large_backlog_are_refused() {
     absent(&nodes[0], "hoarder", "readings", 1);
     nodes[2].limit_memory(20_000);
     let mut publisher = nodes[1].client("sensor");
-    let taken = (1..10_000)
-        .take_while(|n| publisher.try_publish("readings", &n.to_string(), 1) == Reason::Success)
-        .count();
+    let taken =
+        (1..10_000).take_while(|n| publisher.try_publish("readings", &n.to_string(), 1) == Reason::Success).count();
     nodes.wait(20_000);
     assert!(nodes[1].replica().group.shortage.is_some() && shortened(&nodes) == 0);
     are_served(&nodes, live);
@@ -116,9 +114,8 @@ fn messages_of_qos_0_have_a_limit_of_their_own() {
 
 #[test]
 fn a_node_that_returns_drops_its_outdated_state_if_two_do_not_fit_into_its_memory() {
-    let nodes = quorum_with(3, |config| {
-        (config.log_bytes, config.zone.mqueue_overflow) = (100_000, OverflowPolicy::Refuse)
-    });
+    let nodes =
+        quorum_with(3, |config| (config.log_bytes, config.zone.mqueue_overflow) = (100_000, OverflowPolicy::Refuse));
     (0..12).for_each(|n| absent(&nodes[0], &format!("away-{n}"), "readings", 1));
     let mut publisher = nodes[0].client("sensor");
     (0..20).for_each(|_| assert_eq!(publisher.publish_burst("readings", 1..=250), [Reason::Success; 250]));

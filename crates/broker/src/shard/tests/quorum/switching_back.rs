@@ -49,14 +49,10 @@ fn messages_that_flow_during_the_switch_come_once_and_in_order() {
             // Equal messages must not be taken for copies.
             (0..2).for_each(|_| _ = publisher.send_publish("t", &number.to_string(), 1));
             nodes.wait(20);
-            got.extend(
-                std::iter::from_fn(|| client.message_within(0)).map(|it| it.text.parse::<u32>().unwrap()),
-            );
+            got.extend(std::iter::from_fn(|| client.message_within(0)).map(|it| it.text.parse::<u32>().unwrap()));
         }
         assert_eq!(nodes[0].replica().sessions, 0, "{filter}, {sync_ms} ms");
-        got.extend(
-            std::iter::from_fn(|| client.message_within(1_000)).map(|it| it.text.parse::<u32>().unwrap()),
-        );
+        got.extend(std::iter::from_fn(|| client.message_within(1_000)).map(|it| it.text.parse::<u32>().unwrap()));
         if filter != "t" {
             got.sort_unstable();
         }

@@ -152,8 +152,7 @@ fn the_will_of_a_client_that_a_stop_has_evicted_waits_for_its_return() {
     let began = nodes.now();
     nodes[0].stop();
     nodes.wait(began + 9_000 - nodes.now());
-    let _returned =
-        [with_will(&nodes[1], "back").expiry(600).open(), with_will(&nodes[1], "clean-back").open()];
+    let _returned = [with_will(&nodes[1], "back").expiry(600).open(), with_will(&nodes[1], "clean-back").open()];
     let mut got = arrivals::<2>(&nodes, &mut wills);
     got.sort();
     assert_eq!(got, ["away after 1 s", "clean-away after 1 s"]);
@@ -172,9 +171,7 @@ fn a_connect_does_not_overtake_the_end_of_the_last_connection_during_an_election
     first.into_iter().for_each(Client::close);
     let _second = [connect(2, "a").send(), connect(1, "b").send()];
     assert_eq!(topics(&mut wills, 0), [""; 0]);
-    assert!(
-        [(2, "a"), (1, "b")].iter().all(|(node, id)| nodes[*node].show(id).is_some_and(|it| it.connected))
-    );
+    assert!([(2, "a"), (1, "b")].iter().all(|(node, id)| nodes[*node].show(id).is_some_and(|it| it.connected)));
 }
 
 #[test]

@@ -14,8 +14,7 @@ fn fetch(uri: &str, number: u32) -> Message {
 #[test]
 fn uploads_from_two_ports_stay_apart_and_one_may_move() {
     let mut world = World::new();
-    for (port, byte, number, code) in
-        [(1, 1, 0, CONTINUE), (2, 2, 0, CONTINUE), (1, 1, 1, CHANGED), (3, 2, 1, CHANGED)]
+    for (port, byte, number, code) in [(1, 1, 0, CONTINUE), (2, 2, 0, CONTINUE), (1, 1, 1, CHANGED), (3, 2, 1, CHANGED)]
     {
         world.peer.port = port;
         let response = world.ask(part("mqtt/a", &[byte; 2000], number));

@@ -26,17 +26,15 @@ fn no_confirmed_message_is_lost_or_published_twice() {
     let mut complete_runs = 0;
     for seed in 0..10 {
         let mut world = World::new();
-        let [mut up, mut down] =
-            [seed, seed + 100].map(|seed| Wire(Random::new(Seed([seed; 16])), Vec::new()));
+        let [mut up, mut down] = [seed, seed + 100].map(|seed| Wire(Random::new(Seed([seed; 16])), Vec::new()));
         world.ask(observe("mqtt/down", 0));
         (0..MESSAGES).for_each(|number| world.deliver("down", &[number]));
         let bodies: Vec<Vec<u8>> = (0..MESSAGES).map(|number| vec![number; number.into()]).collect();
-        let parts = bodies.iter().flat_map(|body| {
-            (0..).map_while(|number| Block { number, more: false, exponent: 0 }.slice_body(body))
-        });
-        let mut requests: Vec<_> = parts
-            .map(|(block, payload)| world.encode(put("mqtt/up", payload).with_block(Block1, block)))
-            .collect();
+        let parts = bodies
+            .iter()
+            .flat_map(|body| (0..).map_while(|number| Block { number, more: false, exponent: 0 }.slice_body(body)));
+        let mut requests: Vec<_> =
+            parts.map(|(block, payload)| world.encode(put("mqtt/up", payload).with_block(Block1, block))).collect();
         let mut notified = BTreeMap::new();
         for _ in 0..1000 {
             requests.iter().take(1).for_each(|request| up.send(request, world.now));

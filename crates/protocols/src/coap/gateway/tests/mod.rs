@@ -103,8 +103,7 @@ impl World {
 
     fn broker(&mut self) {
         let verdict = |packet_id, topic: &str| {
-            let reason =
-                if topic.contains("secret") { Reason::NotAuthorized } else { Reason::NoMatchingSubscribers };
+            let reason = if topic.contains("secret") { Reason::NotAuthorized } else { Reason::NoMatchingSubscribers };
             Event::Ack { kind: AckKind::Puback, packet_id, reason }
         };
         while !self.fx.calls.is_empty() {
@@ -115,12 +114,8 @@ impl World {
                 }
                 // A back end gives each tenant a mount point.
                 Call::Open { username, .. } => {
-                    let mountpoint =
-                        username.as_deref().filter(|name| name.starts_with("tenant")).unwrap_or_default();
-                    self.event(
-                        session,
-                        Event::Connected { session_present: false, assigned_id: None, mountpoint },
-                    )
+                    let mountpoint = username.as_deref().filter(|name| name.starts_with("tenant")).unwrap_or_default();
+                    self.event(session, Event::Connected { session_present: false, assigned_id: None, mountpoint })
                 }
                 Call::Publish { packet_id, topic, payload, .. } => {
                     self.event(session, verdict(packet_id, &topic));
@@ -180,14 +175,8 @@ impl World {
     fn assert_nothing_remains(&mut self) {
         self.wait(1_000_000);
         let Gateway { clients, index, shared, .. } = &self.gateway;
-        assert!(
-            clients.is_empty()
-                && index.is_empty()
-                && self.fx.open.is_empty()
-                && !shared.peers.awaits_replies()
-        );
-        let mut budgets =
-            shared.unverified.iter().chain([&shared.incoming, &shared.outgoing, &shared.observations]);
+        assert!(clients.is_empty() && index.is_empty() && self.fx.open.is_empty() && !shared.peers.awaits_replies());
+        let mut budgets = shared.unverified.iter().chain([&shared.incoming, &shared.outgoing, &shared.observations]);
         assert!(budgets.all(|budget| budget.used() == 0) && self.gateway.wake_at().is_none());
     }
 }
@@ -195,10 +184,8 @@ impl World {
 /// A CON. Without `?` the query is `c=d`.
 fn request(code: u8, uri: &str) -> Message {
     let (path, query) = uri.split_once('?').unwrap_or((uri, "c=d"));
-    let options = path
-        .split('/')
-        .map(|text| (UriPath, text))
-        .chain(query.split_terminator('&').map(|text| (UriQuery, text)));
+    let options =
+        path.split('/').map(|text| (UriPath, text)).chain(query.split_terminator('&').map(|text| (UriQuery, text)));
     let header = Header { kind: Kind::Confirmable, code, id: 0, token: [1; 8].into() };
     options.fold(Message::new(header), |message, (option, text)| message.with_option(option, text.as_bytes()))
 }

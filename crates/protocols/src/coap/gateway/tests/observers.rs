@@ -29,10 +29,7 @@ fn five_copies_without_an_answer_end_an_observation() {
     (0..2).for_each(|_| world.deliver("a", b"1"));
     world.wait(61_999);
     let are_pings: Vec<bool> = world.fx.sent.drain(..).map(|(_, datagram)| datagram.len() == 4).collect();
-    assert_eq!(
-        (are_pings, world.subscriptions.len()),
-        (vec![false, false, false, false, true, false, true], 1)
-    );
+    assert_eq!((are_pings, world.subscriptions.len()), (vec![false, false, false, false, true, false, true], 1));
     world.wait(31_001);
     assert_eq!((world.fx.sent.len(), world.subscriptions.len(), world.dropped.len()), (0, 0, 2));
     world.assert_nothing_remains();
@@ -129,8 +126,7 @@ fn forged_observers_in_one_network_share_an_allowance_and_end() {
     (0..100).for_each(|_| world.deliver("a", &[0; 1000]));
     world.assert_nothing_remains();
     assert!(
-        world.fx.sent.iter().map(|(_, datagram)| datagram.len() as u64).sum::<u64>()
-            <= crate::allowance::BURST_BYTES
+        world.fx.sent.iter().map(|(_, datagram)| datagram.len() as u64).sum::<u64>() <= crate::allowance::BURST_BYTES
     );
 }
 
@@ -177,10 +173,7 @@ fn an_observation_has_one_format_and_obeys_accept() {
         assert_eq!(world.code(get.with_number(Accept, 42)), NOT_ACCEPTABLE);
     }
     assert!(world.subscriptions.is_empty());
-    assert_eq!(
-        world.code(request(PUT, "ps/a").with_number(ContentFormat, 50).with_number(Accept, 42)),
-        CHANGED
-    );
+    assert_eq!(world.code(request(PUT, "ps/a").with_number(ContentFormat, 50).with_number(Accept, 42)), CHANGED);
 }
 
 #[test]

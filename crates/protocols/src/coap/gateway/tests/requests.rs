@@ -111,10 +111,7 @@ fn requests_wait_for_capacity_in_order_and_within_a_limit() {
 fn a_value_is_created_read_updated_and_outdated() {
     let mut world = World::new();
     let created = world.ask(put("ps/a/b", b"1"));
-    assert_eq!(
-        (created.header.code, created.option_texts(LocationPath).unwrap()),
-        (CREATED, vec!["/ps/a/b"])
-    );
+    assert_eq!((created.header.code, created.option_texts(LocationPath).unwrap()), (CREATED, vec!["/ps/a/b"]));
     assert_eq!(world.code(put("ps/a/b", b"2").with_number(MaxAge, 9)), CHANGED);
     assert_eq!(world.code(request(POST, "ps/a/b").with_number(ContentFormat, 50)), BAD_REQUEST);
     world.wait(2_000);
@@ -131,8 +128,7 @@ fn a_value_is_created_read_updated_and_outdated() {
     assert_eq!((outdated.header.code, outdated.payload().len()), (CONTENT, 0));
     assert_eq!([0, 0].map(|action| world.code(observe("ps/a/b?c=late", action))), [NO_CONTENT, CONTENT]);
 
-    let link =
-        |text: &str| request(POST, "ps/p").with_number(ContentFormat, 40).with_payload(text.as_bytes());
+    let link = |text: &str| request(POST, "ps/p").with_number(ContentFormat, 40).with_payload(text.as_bytes());
     assert_eq!(world.ask(link("<x%2Fy>;ct=42")).option_texts(LocationPath).unwrap(), ["/ps/p/x/y"]);
     assert_eq!(world.code(put("ps/p/x/y", b"")), CHANGED);
     assert_eq!(

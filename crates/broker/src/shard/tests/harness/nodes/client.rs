@@ -4,9 +4,7 @@ use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 
 use config::Zone;
-use mqtt::packet::{
-    self, Ack, AckKind, Disconnect, Subscribe, SubscribeFilter, SubscriptionOptions, Unsubscribe,
-};
+use mqtt::packet::{self, Ack, AckKind, Disconnect, Subscribe, SubscribeFilter, SubscriptionOptions, Unsubscribe};
 use mqtt::{Properties, Property, Reason, Version};
 
 use super::super::packets::{conn_info, q};
@@ -153,11 +151,7 @@ impl Client {
     fn wait_for(&mut self, what: &str, is_wanted: impl Fn(&Packet) -> bool) -> Packet {
         match self.find(LIMIT_MS, &is_wanted) {
             Some(packet) if is_wanted(&packet) => packet,
-            other => panic!(
-                "{}: {other:?} instead of {what}, behind {:.300}",
-                self.id,
-                format!("{:?}", self.waiting)
-            ),
+            other => panic!("{}: {other:?} instead of {what}, behind {:.300}", self.id, format!("{:?}", self.waiting)),
         }
     }
 
@@ -209,9 +203,7 @@ impl Client {
     pub fn send_subscribe(&mut self, filter: &str, qos: u8) -> u16 {
         let (id, options) = (self.next_id(), SubscriptionOptions { qos: q(qos), ..Default::default() });
         let filters = [SubscribeFilter { filter, options }];
-        self.send(|version, bytes| {
-            Subscribe::encode_with_filters(version, id, Properties::NONE, &filters, bytes)
-        });
+        self.send(|version, bytes| Subscribe::encode_with_filters(version, id, Properties::NONE, &filters, bytes));
         id
     }
 
@@ -255,10 +247,7 @@ impl Client {
     #[track_caller]
     pub fn end_exchange(&mut self, id: u16) {
         self.ack(AckKind::Pubrel, id);
-        self.wait_for(
-            "PUBCOMP",
-            |packet| matches!(packet, Packet::Ack(AckKind::Pubcomp, of, _) if *of == id),
-        );
+        self.wait_for("PUBCOMP", |packet| matches!(packet, Packet::Ack(AckKind::Pubcomp, of, _) if *of == id));
     }
 
     /// Publishes a retained message with QoS 1.
@@ -286,9 +275,7 @@ impl Client {
     pub fn publish_burst(&mut self, topic: &str, numbers: RangeInclusive<u32>) -> Vec<Reason> {
         let texts: Vec<String> = numbers.map(|number| number.to_string()).collect();
         let all: Vec<_> = texts.iter().map(|text| self.new_publish(topic, text, 1)).collect();
-        self.send(|version, bytes| {
-            all.iter().for_each(|one| packet::Packet::Publish(*one).encode(version, bytes))
-        });
+        self.send(|version, bytes| all.iter().for_each(|one| packet::Packet::Publish(*one).encode(version, bytes)));
         let reason = |one: &packet::Publish<'_>| match self.packet() {
             Packet::Ack(AckKind::Puback, id, reason) if id == one.packet_id => reason,
             other => panic!("{other:?} instead of the PUBACK for {}", one.packet_id),
@@ -299,8 +286,7 @@ impl Client {
     /// Waits for the acknowledgement of a message, and ends an exchange of QoS 2.
     #[track_caller]
     pub fn answer(&mut self, id: u16) -> Reason {
-        let is_answer =
-            |p: &Packet| matches!(p, Packet::Ack(AckKind::Puback | AckKind::Pubrec, of, _) if *of == id);
+        let is_answer = |p: &Packet| matches!(p, Packet::Ack(AckKind::Puback | AckKind::Pubrec, of, _) if *of == id);
         let Packet::Ack(kind, _, reason) = self.wait_for("PUBACK or PUBREC", is_answer) else {
             unreachable!("it has waited for an acknowledgement")
         };
@@ -506,23 +492,10 @@ impl Connect {
         let mut bytes = Vec::new();
         packet::Packet::Connect(connect).encode(version, &mut bytes);
         let conn = world.change(|world| {
-            let conn = world.sockets.open(
-                world.harness.home(node, &id),
-                version,
-                conn_info(&id, zone, self.gateway),
-            );
+            let conn = world.sockets.open(world.harness.home(node, &id), version, conn_info(&id, zone, self.gateway));
             world.sockets.send(conn, &bytes);
             conn
         });
-        Client {
-            world,
-            conn,
-            id,
-            version,
-            is_present: false,
-            waiting: VecDeque::new(),
-            last_id: 0,
-            is_by_hand: false,
-        }
+        Client { world, conn, id, version, is_present: false, waiting: VecDeque::new(), last_id: 0, is_by_hand: false }
     }
 }

@@ -55,7 +55,7 @@ impl Config {
             move_rate: Some(100 << 20),
             stop_will_delay_secs: 10,
             log_bytes: 32 << 20,
-            slice: crate::replicated::Sessions::SLICE,
+            slice: crate::replica::Sessions::SLICE,
             seed: std::env::var("SEED").map_or(0, |seed| seed.parse::<u64>().expect("a number") << 20),
         }
     }
@@ -63,8 +63,7 @@ impl Config {
     /// Keeps sessions as EMQ X 4.4 does.
     pub fn in_memory(&mut self) {
         self.zone.session_durability = SessionDurability::Memory;
-        (self.zone.max_mqueue_len, self.zone.max_mqueue_bytes, self.alone_after_ms) =
-            (Some(1_000), None, None);
+        (self.zone.max_mqueue_len, self.zone.max_mqueue_bytes, self.alone_after_ms) = (Some(1_000), None, None);
     }
 
     pub(super) fn is_quorum(&self) -> bool {

@@ -9,7 +9,7 @@ use super::super::Machine;
 use super::world::World;
 use crate::delayed::{Key, due_time, key};
 use crate::effects::Effects;
-use crate::replicated::{DelayedCopyAnswer, DelayedCopyQuery, DelayedSyncTasks, INHERIT_MS};
+use crate::replica::{DelayedCopyAnswer, DelayedCopyQuery, DelayedSyncTasks, INHERIT_MS};
 
 /// Milliseconds between two looks at the Raft log.
 const LOOK_MS: u64 = 250;
@@ -56,8 +56,7 @@ impl Delayed {
         let unix = m.driver.epoch;
         match (std::mem::take(&mut self.step), answer) {
             (Step::Idle, _) => {
-                let keys: Vec<Key> =
-                    self.store.keys().copied().take_while(|key| due_time(*key).0 <= unix).collect();
+                let keys: Vec<Key> = self.store.keys().copied().take_while(|key| due_time(*key).0 <= unix).collect();
                 match keys.first().map(|first| unix - due_time(*first).0 >= INHERIT_MS / 2) {
                     Some(true) => (Step::Barrier(keys), Some(DelayedCopyQuery::Barrier)),
                     Some(false) => (Step::Inherited(keys.clone()), Some(DelayedCopyQuery::Inherited(keys))),
@@ -73,33 +72,17 @@ impl Delayed {
                 (Step::Idle, Some(DelayedCopyQuery::Remove(keys)))
             }
             (step, None) => (step, None),
-            (
-                Step::Chores,
-                Some(DelayedCopyAnswer::Chores(DelayedSyncTasks { orphans: Some((owner, old)), .. })),
-            ) => {
-                let new: Vec<Key> = old
-                    .iter()
-                    .map(|old| key(Epoch(due_time(*old).0.max(unix)), m.driver.next_stamp()))
-                    .collect();
-                (
-                    Step::Inherit(new.clone()),
-                    Some(DelayedCopyQuery::Inherit(owner, old.into_iter().zip(new).collect())),
-                )
+            (Step::Chores, Some(DelayedCopyAnswer::Chores(DelayedSyncTasks { orphans: Some((owner, old)), .. }))) => {
+                let new: Vec<Key> =
+                    old.iter().map(|old| key(Epoch(due_time(*old).0.max(unix)), m.driver.next_stamp())).collect();
+                (Step::Inherit(new.clone()), Some(DelayedCopyQuery::Inherit(owner, old.into_iter().zip(new).collect())))
             }
-            (Step::Inherit(keys), Some(DelayedCopyAnswer::Applied)) => {
-                (Step::Load, Some(DelayedCopyQuery::Load(keys)))
-            }
+            (Step::Inherit(keys), Some(DelayedCopyAnswer::Applied)) => (Step::Load, Some(DelayedCopyQuery::Load(keys))),
             (Step::Load, Some(DelayedCopyAnswer::Loaded(messages, rest))) => {
                 self.store.extend(messages);
-                if rest.is_empty() {
-                    (Step::Idle, None)
-                } else {
-                    (Step::Load, Some(DelayedCopyQuery::Load(rest)))
-                }
+                if rest.is_empty() { (Step::Idle, None) } else { (Step::Load, Some(DelayedCopyQuery::Load(rest))) }
             }
-            (Step::Barrier(keys), Some(_)) => {
-                (Step::Inherited(keys.clone()), Some(DelayedCopyQuery::Inherited(keys)))
-            }
+            (Step::Barrier(keys), Some(_)) => (Step::Inherited(keys.clone()), Some(DelayedCopyQuery::Inherited(keys))),
             (Step::Inherited(keys), Some(answer)) => {
                 let inherited = if let DelayedCopyAnswer::Keys(keys) = answer { keys } else { Vec::new() };
                 let own = keys.iter().filter(|key| !inherited.contains(key));
@@ -114,8 +97,7 @@ impl Delayed {
 impl World {
     /// Returns whether it has done anything.
     pub fn turn_delayed(&mut self, node: usize) -> bool {
-        let (now, first, host) =
-            (self.harness.now, self.harness.machines_of(node).start, &mut self.hosts[node]);
+        let (now, first, host) = (self.harness.now, self.harness.machines_of(node).start, &mut self.hosts[node]);
         let answers = host.replica.iter_mut().flat_map(|replica| replica.take_copy_answers());
         let answer = answers.filter(|(number, _)| *number == AWAITED).map(|(_, answer)| answer).next();
         let (has_answer, clock) = (answer.is_some(), host.clock(now));

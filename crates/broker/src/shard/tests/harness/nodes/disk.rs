@@ -63,8 +63,7 @@ impl Disk {
         let journal_bytes = self.journal.size();
         let Some(size) = self.size else { return Capacity { journal_bytes, ..Capacity::default() } };
         let used = journal_bytes + self.set_aside.iter().map(|(journal, _)| journal.size()).sum::<u64>();
-        let (disk_free, disk_reserve) =
-            (size.saturating_sub(used + self.foreign_bytes), size / RESERVE_SHARE);
+        let (disk_free, disk_reserve) = (size.saturating_sub(used + self.foreign_bytes), size / RESERVE_SHARE);
         Capacity { disk_free, disk_size: size, disk_reserve, journal_bytes, ..Capacity::default() }
     }
 
@@ -116,8 +115,7 @@ impl Job {
     fn needs_sync(&self) -> bool {
         matches!(
             self,
-            Job::Store(..)
-                | Job::Journal(Effect::Sync(_) | Effect::Checkpoint(_, CheckpointStep::End { .. }))
+            Job::Store(..) | Job::Journal(Effect::Sync(_) | Effect::Checkpoint(_, CheckpointStep::End { .. }))
         )
     }
 }

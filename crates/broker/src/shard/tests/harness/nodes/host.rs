@@ -9,7 +9,7 @@ use super::disk::{Answer, Disk, Job, Waiter};
 use super::links::Links;
 use super::world::World;
 use crate::Drops;
-use crate::replicated::{Replica, ReplicaOutput};
+use crate::replica::{Replica, ReplicaOutput};
 
 /// The wall clock at the time 0.
 const EPOCH: u64 = 1_700_000_000_000;
@@ -100,8 +100,7 @@ impl Host {
     }
 
     pub fn admits_clients(&self, now: u64) -> bool {
-        self.phase == Phase::Serving
-            && self.replica.as_ref().is_some_and(|replica| replica.is_ready(self.clock(now)))
+        self.phase == Phase::Serving && self.replica.as_ref().is_some_and(|replica| replica.is_ready(self.clock(now)))
     }
 
     /// Proposes all of the oldest journal that was set aside, and removes it when that is applied.
@@ -118,10 +117,8 @@ impl Host {
             return;
         };
         let mut recovery = journal.recover(1, 0);
-        let drafts = recovery
-            .final_state()
-            .diverged_since(fork)
-            .into_import(self.replica_mut().sessions().surviving_queues());
+        let drafts =
+            recovery.final_state().diverged_since(fork).into_import(self.replica_mut().sessions().surviving_queues());
         for effect in recovery.take_effects() {
             if let Effect::Append(address, record) = effect {
                 journal.append(address, &record);
@@ -129,8 +126,7 @@ impl Host {
         }
         let proposals = drafts.map(|draft| {
             let all = journal.read(&JournalRead::Bytes(draft.blobs.iter().map(Blob::range).collect()));
-            let intact =
-                draft.blobs.iter().zip(all).map(|(blob, bytes)| blob.matches(&bytes).then_some(bytes));
+            let intact = draft.blobs.iter().zip(all).map(|(blob, bytes)| blob.matches(&bytes).then_some(bytes));
             (draft.finish)(intact.collect())
         });
         // The empty proposal ends an import that has no others.
@@ -177,15 +173,11 @@ impl World {
             match answer {
                 Answer::Synced(address) => host.replica_mut().on_synced(address),
                 Answer::Read(ticket, all) => host.replica_mut().on_read_done(ticket, all),
-                Answer::CheckpointWritten(ticket) => {
-                    host.replica_mut().checkpoint_written(ticket, true, clock)
-                }
+                Answer::CheckpointWritten(ticket) => host.replica_mut().checkpoint_written(ticket, true, clock),
                 Answer::Stored(at, waiter) => {
                     let m = &mut self.harness.machines[at];
                     match waiter {
-                        Waiter::Hold(ticket) => {
-                            m.shard.release_hold(ticket, Reason::Success, now, &mut m.driver)
-                        }
+                        Waiter::Hold(ticket) => m.shard.release_hold(ticket, Reason::Success, now, &mut m.driver),
                         Waiter::Sessions(ticket) => m.shard.on_routes_synced(ticket, now, &mut m.driver),
                         Waiter::Output(conn) => self.sockets.release_output(conn),
                     }

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use consensus::{Bytes, CheckpointStep, JournalRead, RECORD_HEADER_BYTES, Recovery};
 
-use crate::replicated::Sessions;
+use crate::replica::Sessions;
 
 #[derive(Clone, Default)]
 pub(super) struct Journal {
@@ -29,13 +29,9 @@ impl Journal {
         self.synced = self.end;
         let mut recovery = Recovery::new(Sessions::new(shards, seed), self.end);
         if !self.checkpoint.is_empty() {
-            let first =
-                recovery.load_checkpoint(self.checkpoint.iter().cloned()).expect("the checkpoint is intact");
+            let first = recovery.load_checkpoint(self.checkpoint.iter().cloned()).expect("the checkpoint is intact");
             for (address, end) in self.records.range(first..) {
-                recovery.replay_record(
-                    *address,
-                    &self.bytes[(address + RECORD_HEADER_BYTES) as usize..*end as usize],
-                );
+                recovery.replay_record(*address, &self.bytes[(address + RECORD_HEADER_BYTES) as usize..*end as usize]);
             }
         }
         recovery.finish(self.end);
@@ -45,9 +41,7 @@ impl Journal {
     /// The space that it takes on its disk.
     pub fn size(&self) -> u64 {
         let kept: u64 = self.kept.iter().map(|extent| extent.end - extent.start).sum();
-        self.end.saturating_sub(self.collected)
-            + kept
-            + self.checkpoint.iter().map(Vec::len).sum::<usize>() as u64
+        self.end.saturating_sub(self.collected) + kept + self.checkpoint.iter().map(Vec::len).sum::<usize>() as u64
     }
 
     pub fn append(&mut self, address: u64, record: &[Bytes]) {
@@ -73,11 +67,9 @@ impl Journal {
         };
         match read {
             JournalRead::Bytes(ranges) => ranges.iter().cloned().map(copy).collect(),
-            JournalRead::Records(range) => self
-                .records
-                .range(range.clone())
-                .map(|(at, end)| copy(at + RECORD_HEADER_BYTES..*end))
-                .collect(),
+            JournalRead::Records(range) => {
+                self.records.range(range.clone()).map(|(at, end)| copy(at + RECORD_HEADER_BYTES..*end)).collect()
+            }
         }
     }
 

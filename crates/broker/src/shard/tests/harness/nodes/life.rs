@@ -10,9 +10,9 @@ use super::super::{Machine, peer};
 use super::host::Phase;
 use super::world::World;
 use crate::effects::Completion;
-use crate::registry::AbsenceReason;
-use crate::replicated::{Replica, Sessions};
-use crate::session_log::StoredSessions;
+use crate::replica::{Replica, Sessions};
+use crate::sessions::handoff::registry::AbsenceReason;
+use crate::sessions::local::session_log::StoredSessions;
 use crate::{EvictionOptions, Occupancy};
 
 /// Milliseconds after which a node that stops gives up on the sessions and wills that no other node takes.
@@ -44,13 +44,11 @@ impl World {
         (self.harness.exclusive[node], self.harness.holders[node]) = Default::default();
         for at in self.harness.machines_of(node) {
             let (seed, host, m) = (self.next_seed(), &self.hosts[node], &mut self.harness.machines[at]);
-            let old =
-                std::mem::replace(m, Machine::new(node, m.number, nodes, seed, &host.config.of_shards()));
+            let old = std::mem::replace(m, Machine::new(node, m.number, nodes, seed, &host.config.of_shards()));
             let driver = &mut m.driver;
             (driver.retained, driver.stamps, driver.epoch) =
                 (old.driver.retained, old.driver.stamps, host.clock(now).unix);
-            (driver.disk, driver.unsynced, driver.delayed_max) =
-                (Completion::Later, Some(Vec::new()), usize::MAX);
+            (driver.disk, driver.unsynced, driver.delayed_max) = (Completion::Later, Some(Vec::new()), usize::MAX);
             let mut stored = StoredSessions::default();
             assert!(old.log.iter().all(|entry| stored.apply(&entry.bytes)));
             for session in stored.into_sessions() {

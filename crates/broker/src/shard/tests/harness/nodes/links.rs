@@ -8,7 +8,7 @@ use mqtt::Now;
 use super::super::{Harness, peer};
 use super::host::Phase;
 use super::world::World;
-use crate::registry::AbsenceReason;
+use crate::sessions::handoff::registry::AbsenceReason;
 
 /// Milliseconds after which a silent node counts as down. A node whose process has ended does so at once, as its host refuses
 /// connections.
@@ -77,8 +77,7 @@ impl World {
 
     fn miss(&mut self, node: usize, other: usize) {
         let (now, own, missed) = (self.harness.now, &self.hosts[node], &self.hosts[other]);
-        let has_ended =
-            own.cluster != missed.cluster || (missed.phase == Phase::Down && own.side == missed.side);
+        let has_ended = own.cluster != missed.cluster || (missed.phase == Phase::Down && own.side == missed.side);
         let since = *self.hosts[node].links.silent_since.entry(other).or_insert(now);
         let absence = match self.harness.masked.get(&(node, other)) {
             None | Some(AbsenceReason::OutOfReach) if has_ended => AbsenceReason::Ended,
@@ -91,17 +90,12 @@ impl World {
 
     fn update_view(&mut self, node: usize) {
         let own = &self.hosts[node];
-        let members = self
-            .hosts
-            .iter()
-            .enumerate()
-            .filter(|(other, host)| *other != node && host.cluster == own.cluster);
+        let members =
+            self.hosts.iter().enumerate().filter(|(other, host)| *other != node && host.cluster == own.cluster);
         let members = members.map(|(other, host)| match self.harness.masked.get(&(node, other)) {
             None => (host.key, MemberState::Running),
             Some(_) if host.is_cleaned => (host.key, MemberState::Absent),
-            Some(AbsenceReason::Ended) if own.links.met.contains_key(&other) => {
-                (host.key, MemberState::Ended)
-            }
+            Some(AbsenceReason::Ended) if own.links.met.contains_key(&other) => (host.key, MemberState::Ended),
             Some(_) => (host.key, MemberState::Down),
         });
         let gone = self.gone.iter().filter(|(cluster, _)| *cluster == own.cluster);
@@ -125,9 +119,7 @@ impl World {
     /// Returns whether any frame has arrived.
     pub fn deliver_frames(&mut self) -> bool {
         let (sides, mut moved) = (&self.harness.sides, false);
-        for Frame { from, to, bytes } in
-            self.frames.extract_if(.., |frame| sides[frame.from] == sides[frame.to])
-        {
+        for Frame { from, to, bytes } in self.frames.extract_if(.., |frame| sides[frame.from] == sides[frame.to]) {
             let (key, clock) = (self.hosts[from].key, self.hosts[to].clock(self.harness.now));
             self.hosts[to].replica_mut().receive(key, &bytes.into(), clock);
             moved = true;
@@ -158,16 +150,14 @@ impl Harness {
         self.announcements.retain(|(from, to, _)| (*from, *to) != (other, node));
         self.holders[node].remove_peer(destination);
         self.holders[node].set_node_key(destination, other as u64 + 1);
-        holders.iter().for_each(|(key, value)| {
-            self.holders[node].update_peer_entry(destination, key, Some(value), now)
-        });
+        holders
+            .iter()
+            .for_each(|(key, value)| self.holders[node].update_peer_entry(destination, key, Some(value), now));
         self.holders[node].finish_peer_snapshot(destination);
         self.exclusive[node].remove_peer(destination);
         for (filter, value) in filters {
             let filter = String::from_utf8_lossy(&filter).into();
-            self.decide(node, |exclusive, out| {
-                exclusive.update_peer_claim(destination, &filter, Some(&value), out)
-            });
+            self.decide(node, |exclusive, out| exclusive.update_peer_claim(destination, &filter, Some(&value), out));
         }
     }
 }

@@ -8,7 +8,7 @@ use super::config::Config;
 use super::host::{Host, Phase};
 use super::journal::Journal;
 use super::world::SharedWorld;
-use crate::replicated::ReplicaMetrics;
+use crate::replica::ReplicaMetrics;
 use crate::stats::Stats;
 use crate::{ClientInfo, DropReason};
 
@@ -56,9 +56,7 @@ impl Node {
 
     #[track_caller]
     pub(super) fn is_ready(&self) {
-        self.until("the node admits clients", || {
-            self.host(|host| host.admits_clients(self.world.borrow().now()))
-        });
+        self.until("the node admits clients", || self.host(|host| host.admits_clients(self.world.borrow().now())));
     }
 
     /// Stops it in good order.
@@ -158,9 +156,7 @@ impl Node {
 
     /// Lets another program take nearly all of a large disk, until [`Node::limit_disk`].
     pub fn fill_disk(&self) {
-        self.change(|host| {
-            (host.disk.size, host.disk.foreign_bytes) = (Some(1 << 30), (1 << 30) - (8 << 20))
-        });
+        self.change(|host| (host.disk.size, host.disk.foreign_bytes) = (Some(1 << 30), (1 << 30) - (8 << 20)));
     }
 
     pub fn journal_has(&self, text: &str) -> bool {
@@ -206,9 +202,7 @@ impl Node {
     /// Leaves its cluster, and goes on as an empty single node.
     #[track_caller]
     pub fn leave(&self) {
-        self.until("the others can do without it", || {
-            self.world.change(|world| world.is_dispensable(self.number))
-        });
+        self.until("the others can do without it", || self.world.change(|world| world.is_dispensable(self.number)));
         self.world.change(|world| world.change_cluster(self.number, None));
         self.is_ready();
     }

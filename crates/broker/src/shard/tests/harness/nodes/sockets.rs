@@ -119,8 +119,7 @@ impl World {
     /// Gives the shards the packets of their clients. Returns whether there were any.
     pub fn read_sockets(&mut self) -> bool {
         self.note_closed();
-        let (now, Sockets { all, readable, .. }, mut moved) =
-            (Now(self.harness.now), &mut self.sockets, false);
+        let (now, Sockets { all, readable, .. }, mut moved) = (Now(self.harness.now), &mut self.sockets, false);
         readable.retain(|conn| {
             let socket = all.get_mut(conn).expect("a connection with input exists");
             let m = &mut self.harness.machines[socket.at];
@@ -131,8 +130,7 @@ impl World {
                 socket.state = State::Closed;
             }
             moved |= socket.read(*conn, m, now);
-            let is_open =
-                socket.state == State::Open && !m.driver.closed.iter().any(|(closed, _)| closed == conn);
+            let is_open = socket.state == State::Open && !m.driver.closed.iter().any(|(closed, _)| closed == conn);
             if is_open && !socket.input.is_empty() {
                 return true;
             }
@@ -186,21 +184,14 @@ impl Socket {
             let frame = frame(bytes, bytes.len()).unwrap().expect("clients send whole packets");
             let packet = Packet::decode(self.version, &frame).unwrap();
             let is_held_back = driver.held_back.get(&conn).is_some_and(|passing| !passes(&packet, *passing));
-            if is_held_back || driver.paused.contains(&conn) || driver.closed.iter().any(|(c, _)| *c == conn)
-            {
+            if is_held_back || driver.paused.contains(&conn) || driver.closed.iter().any(|(c, _)| *c == conn) {
                 break;
             }
             used += frame.length;
             match (packet, self.info.take()) {
                 (Packet::Connect(connect), Some(info)) => shard.connect(conn, &connect, info, now, driver),
                 (packet, _) => {
-                    used += shard.handle_packets(
-                        conn,
-                        packet,
-                        PacketInput { bytes, packet: frame.length },
-                        now,
-                        driver,
-                    )
+                    used += shard.handle_packets(conn, packet, PacketInput { bytes, packet: frame.length }, now, driver)
                 }
             }
         }

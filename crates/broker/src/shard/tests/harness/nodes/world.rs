@@ -70,10 +70,8 @@ impl World {
         let mut moved = self.read_sockets() | self.deliver_frames();
         for node in 0..self.hosts.len() {
             if self.hosts[node].is_active() {
-                moved |= self.turn_shards(node)
-                    | self.turn_replica(node)
-                    | self.turn_disk(node)
-                    | self.turn_delayed(node);
+                moved |=
+                    self.turn_shards(node) | self.turn_replica(node) | self.turn_disk(node) | self.turn_delayed(node);
             }
         }
         if self.harness.machines.iter().any(|m| !m.driver.interest_changes.is_empty()) {
@@ -97,9 +95,8 @@ impl World {
             }
         }
         self.unretained.retain(|(to, message, stamp)| {
-            let has_it = |from: usize| {
-                harness.machines[from].driver.retained.stamp(message.view().topic) >= Some(*stamp)
-            };
+            let has_it =
+                |from: usize| harness.machines[from].driver.retained.stamp(message.view().topic) >= Some(*stamp);
             let is_near = all.clone().any(|from| !harness.are_separated(from, *to) && has_it(from));
             if is_near {
                 harness.machines[*to].driver.retained.put(message, *stamp);
@@ -112,12 +109,8 @@ impl World {
     fn advance(&mut self, end: u64) {
         let active: Vec<usize> = (0..self.hosts.len()).filter(|node| self.hosts[*node].is_active()).collect();
         let timers = active.iter().flat_map(|node| {
-            let (host, machines) =
-                (&self.hosts[*node], &self.harness.machines[self.harness.machines_of(*node)]);
-            machines
-                .iter()
-                .map(|m| m.shard.wake_at().map(|at| at.0))
-                .chain([host.wake_at, host.disk.wake_at()])
+            let (host, machines) = (&self.hosts[*node], &self.harness.machines[self.harness.machines_of(*node)]);
+            machines.iter().map(|m| m.shard.wake_at().map(|at| at.0)).chain([host.wake_at, host.disk.wake_at()])
         });
         let now = timers.flatten().fold(end.min(self.now() + STEP_MS), u64::min).max(self.now() + 1);
         self.harness.now = now;

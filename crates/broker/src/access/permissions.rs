@@ -1,0 +1,189 @@
+//! ACL checks for publishing and subscribing. A client's home shard caches the verdicts until the rules change, so that the
+//! rules are evaluated as seldom as possible.
+
+use std::ops::Range;
+
+use config::AclCacheRules;
+use mqtt::Now;
+
+use crate::access::{Access, AclCache, CachedAnswer, Operation, UniformVerdicts, Verdict};
+use crate::clients::client::Client;
+use crate::stats::Stats;
+
+/// Maximum number of clients whose subscriptions are checked again in one turn of the event loop.
+const RECHECKED_AT_ONCE: u32 = 1024;
+
+/// The access rules of a shard.
+pub(crate) struct Permissions {
+    rules: Box<dyn Access>,
+    cache: Option<AclCacheRules>,
+    /// The version of the rules against which all subscriptions were last checked.
+    rechecked: Option<u32>,
+    /// The client slots that the running re-check of subscriptions has not reached yet.
+    unchecked: Range<u32>,
+}
+
+impl Permissions {
+    pub(crate) fn new(rules: Box<dyn Access>, cache: Option<AclCacheRules>) -> Permissions {
+        Permissions { rules, cache, rechecked: None, unchecked: 0..0 }
+    }
+
+    /// Whether a client may do `operation` on a topic or filter, which is named without the mountpoint.
+    #[inline]
+    pub(crate) fn check(
+        &self,
+        client: &mut Client,
+        operation: Operation,
+        topic: &str,
+        now: Now,
+        stats: &mut Stats,
+    ) -> Verdict {
+        if !client.zone.enable_acl {
+            return Verdict::Allow;
+        }
+        if !client.verdicts.is_for_version(self.rules.version()) {
+            self.refresh_within_packet(client);
+        }
+        let verdict = client
+            .verdicts
+            .for_operation(operation)
+            .unwrap_or_else(|| self.check_topic(client, operation, topic, now, stats));
+        match verdict {
+            Verdict::Allow => stats.client_acl_allow += 1,
+            Verdict::Deny => stats.client_acl_deny += 1,
+        }
+        verdict
+    }
+
+    /// Renews a client's verdicts, unless back ends have answered for the current packet. Another thread may have changed
+    /// the rules since, but those answers stay until the next packet, which begins with [`Permissions::refresh_verdicts`].
+    #[cold]
+    fn refresh_within_packet(&self, client: &mut Client) {
+        if !client.acl_cache.as_ref().is_some_and(|cache| cache.has_verdicts_for_packet()) {
+            self.renew_verdicts(client);
+        }
+    }
+
+    #[cold]
+    fn renew_verdicts(&self, client: &mut Client) {
+        client.verdicts = UniformVerdicts::compute(&*self.rules, &client.subject());
+        client.acl_cache = None;
+    }
+
+    /// Returns the verdict in the case that it depends on the topic.
+    #[inline(never)]
+    fn check_topic(
+        &self,
+        client: &mut Client,
+        operation: Operation,
+        topic: &str,
+        now: Now,
+        stats: &mut Stats,
+    ) -> Verdict {
+        if let Some(verdict) = client.acl_cache.as_ref().and_then(|cache| cache.find(operation, topic, now)) {
+            stats.client_acl_cache_hit += 1;
+            return verdict;
+        }
+        let awaited = client.acl_cache.as_ref().and_then(|cache| cache.back_end_answer(operation, topic));
+        let (verdict, may_be_cached) = match awaited {
+            Some(answer) => (answer.verdict, answer.may_be_cached),
+            // A gateway's device subscribes only once, and a cache entry for that would take a sixth of its memory.
+            None => (
+                self.rules.check_permission(&client.subject(), operation, topic),
+                client.info.listener.gateway.is_none() || matches!(operation, Operation::Publish { .. }),
+            ),
+        };
+        if let Some(rules) = self.cache
+            && may_be_cached
+        {
+            let cache: &mut AclCache = client.acl_cache.get_or_insert_default();
+            cache.insert(operation, topic, verdict, rules, now);
+        }
+        verdict
+    }
+
+    /// Caches a verdict that is the same for all topics, only so that observers can tell the first check of a topic from
+    /// later checks. Returns true if it was already cached.
+    pub(crate) fn cache_uniform_verdict(
+        &self,
+        client: &mut Client,
+        operation: Operation,
+        topic: &str,
+        now: Now,
+    ) -> bool {
+        let (Some(verdict), Some(rules)) = (client.verdicts.for_operation(operation), self.cache) else {
+            return false;
+        };
+        let cache = client.acl_cache.get_or_insert_default();
+        let is_known = cache.find(operation, topic, now).is_some();
+        if !is_known {
+            cache.insert(operation, topic, verdict, rules, now);
+        }
+        is_known
+    }
+
+    /// Discards a client's cached verdicts if the rules have changed since they were computed.
+    #[inline]
+    pub(crate) fn refresh_verdicts(&self, client: &mut Client) {
+        if !client.verdicts.is_for_version(self.rules.version()) {
+            self.renew_verdicts(client);
+        }
+    }
+
+    /// True if [`Permissions::check`] has to wait for a back end. Call [`Permissions::refresh_verdicts`] first.
+    pub(crate) fn needs_back_end(&self, client: &Client, operation: Operation, topic: &str, now: Now) -> bool {
+        let is_known = |cache: &AclCache| {
+            cache.back_end_answer(operation, topic).is_some() || cache.find(operation, topic, now).is_some()
+        };
+        client.zone.enable_acl
+            && client.verdicts.for_operation(operation).is_none()
+            && !client.acl_cache.as_deref().is_some_and(is_known)
+            && self.rules.needs_back_end(&client.subject(), operation, topic)
+    }
+
+    /// True if a back end decides about the operation, even if its answer is cached now.
+    pub(crate) fn depends_on_back_end(&self, client: &Client, operation: Operation, topic: &str) -> bool {
+        client.zone.enable_acl && self.rules.needs_back_end(&client.subject(), operation, topic)
+    }
+
+    /// The cached answers for a client.
+    pub(crate) fn cached_answers(&self, client: &Client, now: Now) -> Vec<CachedAnswer> {
+        let is_current = client.verdicts.is_for_version(self.rules.version());
+        match (&client.acl_cache, self.cache) {
+            (Some(cache), Some(rules)) if is_current => cache.answers(rules.ttl, now),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Counts operations that were allowed without their own check, because an identical operation was checked.
+    pub(crate) fn count_allowed(&self, client: &Client, operation: Operation, times: u64, stats: &mut Stats) {
+        if client.zone.enable_acl {
+            let is_cached = client.verdicts.for_operation(operation).is_none() && self.cache.is_some();
+            stats.client_acl_cache_hit += if is_cached { times } else { 0 };
+            stats.client_acl_allow += times;
+        }
+    }
+
+    /// Returns the next client slots whose subscriptions must be checked again; `None` if all were checked against the
+    /// current rules. A change of the rules during a pass causes one more pass.
+    pub(crate) fn next_unchecked(&mut self, slot_end: u32) -> Option<Range<u32>> {
+        if self.unchecked.is_empty() {
+            let version = self.rules.version();
+            if self.rechecked.replace(version) == Some(version) {
+                return None;
+            }
+            self.unchecked = 0..slot_end;
+        }
+        let end = self.unchecked.end.min(self.unchecked.start + RECHECKED_AT_ONCE);
+        Some(std::mem::replace(&mut self.unchecked.start, end)..end)
+    }
+
+    pub(crate) fn set_cache(&mut self, cache: Option<AclCacheRules>) {
+        self.cache = cache;
+    }
+
+    pub(crate) fn set_rules(&mut self, rules: Box<dyn Access>) {
+        self.rules = rules;
+        self.rechecked = None;
+    }
+}

@@ -1,0 +1,71 @@
+//! Connections that wait to learn which user owns the session of their client id. `shard/ownership.rs` has the steps.
+
+use std::collections::BTreeMap;
+
+use cluster::Stamp;
+use mqtt::Now;
+
+use crate::clients::client::ConnId;
+use crate::clients::ownership::TakeoverDecision;
+use crate::clients::pending_conn::WaitingConn;
+use crate::routing::routes::Destination;
+
+/// The connections that wait to learn the owner of their client id. They are not in the directory, so they block no other
+/// client.
+#[derive(Default)]
+pub(crate) struct OwnerChecks {
+    /// The open checks by serial number, which is also the order of their deadlines.
+    pub(crate) waiting: BTreeMap<u64, OwnerCheck>,
+    serials: BTreeMap<ConnId, u64>,
+    /// See [`crate::Shard::take_checked_logins`].
+    pub(crate) passed: Vec<String>,
+}
+
+pub(crate) struct OwnerCheck {
+    pub(crate) waiting: WaitingConn,
+    pub(crate) give_up_at: Now,
+    /// The admission decision from the answers so far.
+    pub(crate) admission: TakeoverDecision,
+    /// The peer that was asked last, with the timestamp of its ownership claim.
+    pub(crate) asked_claim: Option<(Destination, Stamp)>,
+    pub(crate) has_asked_replica: bool,
+    /// The peer or replica whose answer is awaited; `None` until the first query is sent.
+    pub(crate) awaited: Option<OwnerQueryTarget>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OwnerQueryTarget {
+    Peer(Destination),
+    Replica,
+}
+
+impl OwnerChecks {
+    #[inline]
+    pub(crate) fn wake_at(&self) -> Option<Now> {
+        self.waiting.first_key_value().map(|(_, check)| check.give_up_at)
+    }
+
+    pub(crate) fn contains(&self, serial: u64) -> bool {
+        self.waiting.contains_key(&serial)
+    }
+
+    pub(crate) fn insert(&mut self, serial: u64, check: OwnerCheck) {
+        self.serials.insert(check.waiting.pending.conn, serial);
+        self.waiting.insert(serial, check);
+    }
+
+    /// Removes the check of a connection that has ended.
+    pub(crate) fn remove_conn(&mut self, conn: ConnId) {
+        if let Some(serial) = self.serials.remove(&conn) {
+            self.waiting.remove(&serial);
+        }
+    }
+
+    pub(crate) fn take(&mut self, serial: u64) -> Option<OwnerCheck> {
+        self.waiting.remove(&serial).inspect(|check| _ = self.serials.remove(&check.waiting.pending.conn))
+    }
+
+    pub(crate) fn matching_serials(&self, is_wanted: impl Fn(&OwnerCheck) -> bool) -> Vec<u64> {
+        self.waiting.iter().filter(|(_, check)| is_wanted(check)).map(|(serial, _)| *serial).collect()
+    }
+}

@@ -1,0 +1,192 @@
+//! The owner of a session, and the rule for a client that wants its client id (ADR 0069). `shard/ownership.rs` finds the owner.
+
+use config::SessionOwner;
+use config::gateways::Kind;
+use serde::{Deserialize, Serialize};
+
+use crate::access::Grant;
+use crate::clients::client::{Client, LoginAttributes};
+use crate::clients::endpoint::Endpoint;
+use crate::replica::request::ConnectionFacts;
+
+/// The listener, user name and mountpoint of a session's latest connection. Every release stores them with the session.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct OwnerIdentity<'a> {
+    listener: &'a str,
+    username: Option<&'a str>,
+    mount: &'a str,
+    /// True if the mountpoint came from authentication, not from the zone. A stored session does not record this.
+    is_mount_granted: bool,
+    /// The client of a gateway has proved the user name by a password.
+    has_own_password: bool,
+}
+
+/// Limits which sessions a client may resume or end. The value is stored in the Raft log, so add new variants at the end.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum TakeoverRestriction {
+    #[default]
+    None,
+    SameUser,
+    SameUserAndProtocol,
+}
+
+/// A client that wants to take a client id. It is sent to peers in the encoding of [`consensus::codec`].
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Claimant<'a> {
+    #[serde(borrow)]
+    pub names: OwnerIdentity<'a>,
+    pub restriction: TakeoverRestriction,
+    /// Creation time of the claimant's own session in milliseconds since 1970; `u64::MAX` if it has no session yet.
+    pub created_at: u64,
+}
+
+/// Says whether a [`Claimant`] may take a session. Of two decisions, the greater (stricter) one applies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum TakeoverDecision {
+    Admit,
+    /// The session has messages of another mountpoint, so the client gets a new session.
+    BeginAnew,
+    Refuse,
+}
+
+impl TakeoverDecision {
+    /// All variants, in the order of their numbers in messages between nodes.
+    pub const ALL: [TakeoverDecision; 3] =
+        [TakeoverDecision::Admit, TakeoverDecision::BeginAnew, TakeoverDecision::Refuse];
+}
+
+impl TakeoverRestriction {
+    pub fn for_login(listener: &Endpoint, grant: Option<&Grant>, setting: SessionOwner) -> TakeoverRestriction {
+        match listener.gateway.map(|gateway| gateway.kind) {
+            Some(_) if !grant.is_some_and(|grant| grant.has_own_password) => TakeoverRestriction::SameUserAndProtocol,
+            Some(Kind::Stomp) => TakeoverRestriction::SameUser,
+            _ if setting == SessionOwner::Username => TakeoverRestriction::SameUser,
+            _ => TakeoverRestriction::None,
+        }
+    }
+}
+
+impl<'a> OwnerIdentity<'a> {
+    pub fn from_login(
+        listener: &'a Endpoint,
+        names: Option<&'a LoginAttributes>,
+        grant: Option<&Grant>,
+    ) -> OwnerIdentity<'a> {
+        OwnerIdentity {
+            listener: &listener.id,
+            username: names.and_then(|names| names.username.as_deref()).filter(|name| !name.is_empty()),
+            mount: names.and_then(|names| names.mount.as_deref()).unwrap_or_default(),
+            is_mount_granted: grant.is_some_and(|grant| grant.mountpoint.is_some()),
+            has_own_password: grant.is_some_and(|grant| grant.has_own_password),
+        }
+    }
+
+    pub fn from_client(client: &'a Client) -> OwnerIdentity<'a> {
+        OwnerIdentity::from_login(&client.info.listener, client.names.as_deref(), client.subject().grant)
+    }
+
+    pub fn from_facts(facts: &ConnectionFacts<'a>) -> OwnerIdentity<'a> {
+        OwnerIdentity {
+            listener: facts.listener,
+            username: facts.username.filter(|name| !name.is_empty()),
+            mount: facts.mount,
+            is_mount_granted: false,
+            // Without its own password, a gateway's client would have a stricter restriction than `SameUser`.
+            has_own_password: facts.restriction == TakeoverRestriction::SameUser,
+        }
+    }
+
+    /// The protocol name, which is the first part of the listener id.
+    fn protocol(&self) -> &'a str {
+        self.listener.split_once(':').map_or(self.listener, |(word, _)| word)
+    }
+}
+
+impl<'a> Claimant<'a> {
+    pub fn without_session(names: OwnerIdentity<'a>, restriction: TakeoverRestriction) -> Claimant<'a> {
+        Claimant { names, restriction, created_at: u64::MAX }
+    }
+
+    /// True if the claimant may take over any session.
+    pub fn is_unrestricted(&self) -> bool {
+        self.restriction == TakeoverRestriction::None && self.names.mount.is_empty()
+    }
+
+    pub fn decide_takeover(&self, owner: OwnerIdentity<'_>) -> TakeoverDecision {
+        let Claimant { names, restriction, .. } = *self;
+        // The same user at the same listener is the same tenant, also after an operator has changed the mount point of the zone.
+        let is_same_tenant = names.mount.is_empty()
+            || names.mount == owner.mount
+            || (!names.is_mount_granted && (names.listener, names.username) == (owner.listener, owner.username));
+        let is_same_user = is_same_tenant && names.username == owner.username;
+        match restriction {
+            TakeoverRestriction::None if is_same_tenant => TakeoverDecision::Admit,
+            TakeoverRestriction::None => TakeoverDecision::BeginAnew,
+            TakeoverRestriction::SameUser if is_same_user => TakeoverDecision::Admit,
+            TakeoverRestriction::SameUserAndProtocol
+                if is_same_user && names.protocol() == owner.protocol() && !owner.has_own_password =>
+            {
+                TakeoverDecision::Admit
+            }
+            TakeoverRestriction::SameUser | TakeoverRestriction::SameUserAndProtocol => TakeoverDecision::Refuse,
+        }
+    }
+
+    /// Encodes the claimant. The result is empty if the claimant is unrestricted.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        if !self.is_unrestricted() {
+            consensus::codec::put(&mut bytes, self);
+        }
+        bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DEVICE: OwnerIdentity<'static> = OwnerIdentity {
+        listener: "coap:udp",
+        username: Some("device"),
+        mount: "acme/",
+        is_mount_granted: false,
+        has_own_password: false,
+    };
+
+    fn admission(
+        names: OwnerIdentity<'_>,
+        restriction: TakeoverRestriction,
+        owner: OwnerIdentity<'_>,
+    ) -> TakeoverDecision {
+        Claimant::without_session(names, restriction).decide_takeover(owner)
+    }
+
+    #[test]
+    fn tenants_that_share_a_user_name_stay_apart() {
+        let granted = OwnerIdentity { mount: "bolt/", is_mount_granted: true, ..DEVICE };
+        for tenant in [granted, OwnerIdentity { mount: "bolt/", listener: "coap:dtls", ..DEVICE }] {
+            assert_eq!(admission(tenant, TakeoverRestriction::None, DEVICE), TakeoverDecision::BeginAnew);
+            assert_eq!(admission(tenant, TakeoverRestriction::SameUser, DEVICE), TakeoverDecision::Refuse);
+        }
+    }
+
+    #[test]
+    fn a_client_keeps_its_session_when_its_zone_gets_another_mount_point() {
+        for restriction in
+            [TakeoverRestriction::None, TakeoverRestriction::SameUser, TakeoverRestriction::SameUserAndProtocol]
+        {
+            assert_eq!(
+                admission(OwnerIdentity { mount: "v2/", ..DEVICE }, restriction, DEVICE),
+                TakeoverDecision::Admit
+            );
+        }
+    }
+
+    #[test]
+    fn a_user_name_without_its_password_takes_no_session_from_one_with_it() {
+        let verified = OwnerIdentity { has_own_password: true, ..DEVICE };
+        assert_eq!(admission(DEVICE, TakeoverRestriction::SameUserAndProtocol, verified), TakeoverDecision::Refuse);
+        assert_eq!(admission(verified, TakeoverRestriction::SameUser, DEVICE), TakeoverDecision::Admit);
+    }
+}

@@ -1,0 +1,195 @@
+//! The data of a CONNECT. It is copied from the packet, as the session may have to come from another node before the client
+//! is answered.
+
+use std::sync::{Arc, OnceLock};
+
+use cluster::Stamp;
+use config::Zone;
+use mqtt::packet::{Connect, OwnedConnect};
+use mqtt::session::{self, ConnackParams, InflightState, OutputBuffer, Session};
+use mqtt::topic::has_wildcard;
+use mqtt::{Epoch, Now, Reason};
+
+use crate::access::{Grant, Verdict};
+use crate::clients::client::{ConnId, LatestConnection, LoginAttributes, NEVER};
+use crate::clients::counts::Counts;
+use crate::clients::endpoint::Endpoint;
+use crate::clients::will::Will;
+
+/// Facts about a connection that the driver knows when its CONNECT has come.
+#[derive(Clone, Debug)]
+pub struct ConnInfo {
+    /// The client id: from the CONNECT, the user name where the zone says so, from the certificate, or made by
+    /// [`crate::assigned_client_id`].
+    pub client_id: String,
+    /// True if the CONNECT has no client id. The CONNACK then carries the id, wherever that id comes from [MQTT-3.2.2-16].
+    pub assigned: bool,
+    /// The client's address.
+    pub peer: std::net::SocketAddr,
+    /// The listener that has accepted the connection.
+    pub listener: Arc<Endpoint>,
+    /// The zone of the listener, which has the limits and rules for the client.
+    pub zone: Arc<Zone>,
+    /// Permissions and attributes from the client's authentication.
+    pub grant: Option<Arc<Grant>>,
+    /// The final authentication data for the CONNACK, if the client has authenticated with AUTH packets.
+    pub proof: Option<Box<[u8]>>,
+    /// The ACL verdict for the will, if back ends decide it. The cell is filled when they answer.
+    pub will_verdict: Option<Arc<OnceLock<Verdict>>>,
+}
+
+/// A connection with a valid CONNECT, and everything that its shard needs of the packet.
+pub(crate) struct PendingConn {
+    pub(crate) conn: ConnId,
+    pub(crate) info: ConnInfo,
+    pub(crate) clean_start: bool,
+    /// The CONNECT packet without client id and password.
+    connect: OwnedConnect,
+}
+
+/// A pending connection that waits for its session.
+pub(crate) struct WaitingConn {
+    pub(crate) pending: PendingConn,
+    /// The arrival time of the connection. A node that has claimed the client id later has the newer connection.
+    pub(crate) since: Stamp,
+}
+
+/// Checks a CONNECT against the rules of its zone.
+pub fn validate_connect(connect: &Connect<'_>, info: &ConnInfo) -> Result<(), Reason> {
+    let zone = &info.zone;
+    if info.client_id.is_empty() || info.client_id.chars().count() > zone.max_clientid_len {
+        return Err(Reason::ClientIdNotValid);
+    }
+    // A client id or user name in a mountpoint must not add a wildcard, or characters that subscribers refuse.
+    if let Some(mount) = zone.mountpoint.as_deref() {
+        let is_unfit = |name: &str| has_wildcard(name) || mqtt::topic::has_discouraged_characters(name);
+        if mount.contains("%c") && is_unfit(&info.client_id) {
+            return Err(Reason::ClientIdNotValid);
+        }
+        if mount.contains("%u") && connect.username.is_some_and(is_unfit) {
+            return Err(Reason::BadUserNameOrPassword);
+        }
+    }
+    session::check_connect(connect, zone, info.proof.is_some())
+}
+
+/// Replaces `%c` and `%u` in a zone's mountpoint by the client id and the user name.
+pub fn fill_mountpoint(mount: &str, client_id: &str, username: Option<&str>) -> String {
+    // In one pass: the client id `%u` must not be replaced by the user name.
+    let parts = mount.split("%c").map(|part| part.replace("%u", username.unwrap_or("%u")));
+    parts.collect::<Vec<_>>().join(client_id)
+}
+
+/// Seconds that a session outlives its connection. In MQTT 3.x the zone sets this for all sessions that are not clean.
+pub(crate) fn expiry_secs(connect: &Connect<'_>, zone: &Zone) -> u32 {
+    if connect.version.is_v5() {
+        return connect.session_expiry().unwrap_or(0);
+    }
+    if connect.clean_start {
+        return 0;
+    }
+    zone_expiry_secs(zone)
+}
+
+/// The expiry of a persistent session whose client cannot set one.
+pub(crate) fn zone_expiry_secs(zone: &Zone) -> u32 {
+    u32::try_from(zone.session_expiry_interval.as_secs()).unwrap_or(NEVER)
+}
+
+impl PendingConn {
+    pub(crate) fn new(conn: ConnId, connect: &Connect<'_>, info: ConnInfo) -> PendingConn {
+        let kept = OwnedConnect::new(&Connect { client_id: "", password: None, ..*connect });
+        PendingConn { conn, info, clean_start: connect.clean_start, connect: kept }
+    }
+
+    pub(crate) fn username(&self) -> Option<&str> {
+        self.connect.as_connect().username
+    }
+
+    /// The CONNECT without user name, password and will, for the protocol state.
+    fn connect_for_session(&self) -> Connect<'_> {
+        Connect {
+            client_id: &self.info.client_id,
+            username: None,
+            password: None,
+            will: None,
+            ..self.connect.as_connect()
+        }
+    }
+
+    /// The CONNECT without client id and password.
+    pub(crate) fn connect_packet(&self) -> Connect<'_> {
+        self.connect.as_connect()
+    }
+
+    pub(crate) fn inflight_max(&self) -> u16 {
+        session::inflight_max(&self.connect_for_session(), &self.info.zone)
+    }
+
+    /// Creates the protocol state. `inflight` is the inflight window that an earlier connection has left.
+    pub(crate) fn open_session(&self, inflight: InflightState, now: Now) -> Box<Session> {
+        let mut session = Box::new(Session::open(&self.connect_for_session(), &self.info.zone, inflight, now));
+        if let Some(gateway) = &self.info.listener.gateway {
+            session.configure_for_gateway(gateway.publish_qos);
+        }
+        session
+    }
+
+    /// Answers the CONNECT. `expiry`: seconds that the session will outlive the connection.
+    pub(crate) fn write_connack(&self, session: &mut Session, is_present: bool, expiry: u32, out: &mut OutputBuffer) {
+        let names = self.info.listener.gateway.and_then(|_| self.login_attributes());
+        let welcome = ConnackParams {
+            mountpoint: names.as_ref().and_then(|names| names.mount.as_deref()),
+            session_present: is_present,
+            assigned_id: self.info.assigned.then_some(&*self.info.client_id),
+            expiry,
+            proof: self.info.proof.as_deref(),
+        };
+        session.send_connack(&self.connect_for_session(), &self.info.zone, welcome, out);
+    }
+
+    pub(crate) fn expiry_secs(&self) -> u32 {
+        expiry_secs(&self.connect.as_connect(), &self.info.zone)
+    }
+
+    pub(crate) fn login_attributes(&self) -> Option<LoginAttributes> {
+        let granted = self.info.grant.as_ref().and_then(|grant| grant.mountpoint.as_deref()).map(Into::into);
+        let acts_as = self.info.grant.as_ref().and_then(|grant| grant.acts_as.as_deref());
+        let mount =
+            || {
+                self.info.zone.mountpoint.as_deref().filter(|m| !m.is_empty()).map(|mount| {
+                    fill_mountpoint(mount, acts_as.unwrap_or(&self.info.client_id), self.username()).into()
+                })
+            };
+        let mount = granted.or_else(mount);
+        let grant = self.info.grant.clone();
+        let is_some = mount.is_some() || self.username().is_some() || grant.is_some();
+        is_some.then(|| LoginAttributes { username: self.username().map(Into::into), mount, grant })
+    }
+
+    /// The connection details that operators see, for a session that begins at `epoch`.
+    pub(crate) fn latest_connection(&self, epoch: Epoch) -> LatestConnection {
+        let Connect { version, bridge, keep_alive, .. } = self.connect.as_connect();
+        let imposed = self.info.zone.server_keepalive.filter(|_| self.info.listener.gateway.is_none());
+        LatestConnection {
+            version,
+            is_bridge: bridge,
+            peer: self.info.peer.into(),
+            listener: Arc::clone(&self.info.listener),
+            clean_start: self.clean_start,
+            discards_older: self.clean_start,
+            keepalive: imposed.unwrap_or(keep_alive),
+            created_at: epoch.0,
+            connected_at: epoch.0,
+            disconnected_at: 0,
+            counts: Counts::for_new_connection(),
+            answers: 1,
+        }
+    }
+
+    /// The will as a message, with the client's mountpoint before its topic.
+    pub(crate) fn will(&self, mount: &str, created: Epoch) -> Option<Will> {
+        let will = self.connect.as_connect().will?;
+        Some(Will { verdict: self.info.will_verdict.clone(), ..Will::new(&will, mount, &self.info.client_id, created) })
+    }
+}

@@ -1,0 +1,187 @@
+//! A will and its timestamp, which is always the time at which its connection has ended (ADR 0062).
+
+use std::sync::{Arc, OnceLock};
+
+use cluster::Stamp;
+use consensus::{Blob, NodeKey};
+use mqtt::message::is_forwarded;
+use mqtt::{Epoch, Message, MessageRef, Properties, Property};
+
+use crate::access::Verdict;
+
+/// Flags for the kind of [`ConnectionEnd`], in the upper bits of the 48-bit time field of a message.
+const SEEN: u64 = 1 << 47;
+const SILENT: u64 = 1 << 46;
+/// Maximum time by which the end of a connection may be ahead of a clock: one day, in the unit of a [`Stamp`].
+const AHEAD: u64 = 86_400_000 << 16;
+/// Milliseconds for which a connection may have lived after the time of [`ConnectionEnd::Silent`], if its node has returned.
+const UNHEARD_MS: u64 = 1_000;
+/// Seconds for a client to reconnect after a merge of Raft histories has ended its connection.
+pub(crate) const RETURN_SECS: u32 = 10;
+/// The lowest writer id in the stamp of a will. It is so high that a will wins against another value with the same time.
+const WRITER_MIN: u64 = !(u32::MAX as u64);
+
+#[derive(Clone, Debug)]
+pub(crate) struct Will {
+    /// The will message. Its creation time field holds a [`ConnectionEnd`] instead.
+    pub(crate) message: Message,
+    /// The will delay in seconds.
+    pub(crate) delay: u32,
+    /// The ACL verdict for the will topic, if back ends are asked. The will must not be published before the verdict is set.
+    pub(crate) verdict: Option<Arc<OnceLock<Verdict>>>,
+}
+
+/// The time at which the connection of a will has ended, as far as it is known.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ConnectionEnd {
+    /// The node of the connection has seen it end. The value is a stamp's time, of which the lower 47 bits are used.
+    Seen(u64),
+    /// The node of the connection has become silent. It would have reported an end before this time.
+    Silent(Epoch),
+    /// No end is known; the connection began at this time. If such a will is due, its node is lost or has restarted.
+    Open(Epoch),
+}
+
+impl Will {
+    /// The will of a packet, with the client's mountpoint before its topic.
+    pub(crate) fn new(will: &mqtt::packet::Will<'_>, mount: &str, client_id: &str, created: Epoch) -> Will {
+        let mut properties = Vec::new();
+        let (mut delay, mut expiry) = (0, None);
+        for property in will.properties.iter() {
+            match property {
+                Property::WillDelay(secs) => delay = secs,
+                Property::MessageExpiry(secs) => expiry = Some(secs),
+                other if is_forwarded(&other) => other.write(&mut properties),
+                _ => {}
+            }
+        }
+        let message = MessageRef {
+            topic: &format!("{mount}{}", will.topic),
+            payload: will.payload,
+            properties: Properties::trusted(&properties),
+            qos: will.qos,
+            retain: will.retain,
+            created,
+            expiry,
+            publisher: client_id.as_bytes(),
+        };
+        Will { message: message.to_message(), delay, verdict: None }
+    }
+
+    /// True if the ACL back ends have allowed the will. `None` if no back end is asked.
+    pub(crate) fn is_allowed(&self) -> Option<bool> {
+        self.verdict.as_ref().map(|verdict| verdict.get() == Some(&Verdict::Allow))
+    }
+}
+
+impl ConnectionEnd {
+    pub(crate) fn from_will(will: &Message) -> ConnectionEnd {
+        match will.view().created {
+            Epoch(bits) if bits & SEEN != 0 => ConnectionEnd::Seen(bits ^ SEEN),
+            Epoch(bits) if bits & SILENT != 0 => ConnectionEnd::Silent(Epoch(bits ^ SILENT)),
+            began => ConnectionEnd::Open(began),
+        }
+    }
+
+    /// The end of a connection whose loss is reported by a Raft log entry with the time `unix`.
+    pub(crate) fn silent_before(unix: u64) -> ConnectionEnd {
+        ConnectionEnd::Silent(Epoch(unix.saturating_sub(UNHEARD_MS)))
+    }
+
+    /// An end time that lets a will replace the retained value with the stamp `known`, and is not before the time `alive`.
+    pub(crate) fn time_after(known: Option<Stamp>, alive: u64) -> u64 {
+        known.map_or(0, |known| known.time.saturating_add(is_will_stamp(known).into())).max(alive)
+    }
+
+    /// Stores this end in a retained will that has no end yet. Wills without the retain flag need no end time.
+    pub(crate) fn store_in_will(self, will: &mut Message) {
+        let view = will.view();
+        let (ConnectionEnd::Open(began), true) = (ConnectionEnd::from_will(will), view.retain) else {
+            return;
+        };
+        let created = Epoch(match self {
+            ConnectionEnd::Seen(time) => SEEN | (time % SEEN),
+            ConnectionEnd::Silent(heard) => SILENT | (heard.0.max(began.0) % SILENT),
+            ConnectionEnd::Open(_) => return,
+        });
+        *will = MessageRef { created, ..view }.to_message();
+    }
+
+    /// The stamp with which a will is retained over the value with the stamp `known`. `is_last` means that this value comes
+    /// from the connection's node and precedes the end, even if its stamp is later than the end time known here.
+    pub(crate) fn stamp(self, will: &MessageRef<'_>, known: Option<Stamp>, is_last: bool) -> Stamp {
+        let time = match self {
+            ConnectionEnd::Seen(lower) => {
+                let latest = known.map_or(0, |known| known.time).max(will.created.0 << 16).saturating_add(AHEAD);
+                latest.saturating_sub(latest.wrapping_sub(lower) % SEEN)
+            }
+            ConnectionEnd::Silent(alive) | ConnectionEnd::Open(alive) => {
+                ConnectionEnd::time_after(known.filter(|_| is_last), alive.0 << 16)
+            }
+        };
+        Stamp { time, node: WRITER_MIN | client_hash(will.publisher) }
+    }
+
+    /// True if the connection may still have been alive at the time of the stamp `write`.
+    pub(crate) fn may_be_after(self, write: Stamp) -> bool {
+        matches!(self, ConnectionEnd::Silent(alive) if write.unix_millis() <= alive.0 + UNHEARD_MS)
+    }
+}
+
+pub(crate) fn is_will_stamp(stamp: Stamp) -> bool {
+    stamp.node >= WRITER_MIN
+}
+
+pub(crate) fn writer_node(writer: Stamp) -> NodeKey {
+    NodeKey::from_uuid((u128::from(writer.node) << 64).to_be_bytes())
+}
+
+/// A hash of a client id that is the same on all nodes.
+pub(crate) fn client_hash(id: &[u8]) -> u64 {
+    Blob::new(0, id).sum
+}
+
+#[cfg(test)]
+mod tests {
+    use mqtt::QoS;
+
+    use super::*;
+
+    const NOW: u64 = 1_800_000_000_000;
+    const DAY: u64 = 86_400_000;
+
+    /// Whether a will with this end replaces a value with this time. Its connection has begun a day ago.
+    fn replaces(end: ConnectionEnd, time: u64, is_last: bool) -> bool {
+        let packet = mqtt::packet::Will {
+            topic: "state",
+            payload: b"offline",
+            qos: QoS::AtLeastOnce,
+            retain: true,
+            properties: Properties::NONE,
+        };
+        let mut will = Will::new(&packet, "", "device", Epoch(NOW - DAY)).message;
+        end.store_in_will(&mut will);
+        let (known, published) = (Stamp { time, node: 1 }, MessageRef { created: Epoch(NOW), ..will.view() });
+        ConnectionEnd::from_will(&will).stamp(&published, Some(known), is_last) > known
+    }
+
+    #[test]
+    fn a_will_replaces_the_value_at_its_end_and_no_later_one_whatever_the_clocks_say() {
+        for ms in [NOW, NOW - 20 * DAY, NOW + 4_000 * DAY] {
+            let time = (ms << 16) + 7;
+            assert!(replaces(ConnectionEnd::Seen(time), time, false), "{ms}");
+            assert!(!replaces(ConnectionEnd::Seen(time), time + 1, true), "{ms}");
+        }
+    }
+
+    #[test]
+    fn the_will_of_a_lost_node_replaces_earlier_values_and_the_last_one_of_that_node() {
+        for (end, alive) in
+            [(ConnectionEnd::Silent(Epoch(NOW - 5_000)), NOW - 5_000), (ConnectionEnd::Open(Epoch(0)), NOW - DAY)]
+        {
+            assert!(replaces(end, (alive - 1) << 16, false), "{end:?}");
+            assert!(!replaces(end, (alive + 1) << 16, false), "{end:?}");
+            assert!(replaces(end, (alive + 1) << 16, true), "{end:?}");
+        }
+    }
+}

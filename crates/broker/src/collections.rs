@@ -1,0 +1,8 @@
+//! Data structures that know nothing of MQTT.
+
+pub(crate) mod byte_chain;
+pub mod shrink;
+pub mod slots;
+pub mod sorted;
+pub(crate) mod split_table;
+pub(crate) mod timers;

@@ -1,0 +1,52 @@
+//! A *review* is an interception that takes time, because another process decides (ADR 0040).
+
+use mqtt::session::AckTicket;
+use mqtt::{Message, QoS};
+
+use crate::clients::client::ConnId;
+use crate::observers::profile::OwnedProfile;
+
+/// The decision of an external process about a message that has waited for it.
+#[derive(Debug)]
+pub enum ReviewResult {
+    Keep,
+    /// Replaces these parts of the message. The shard validates them, and drops the message if one is invalid.
+    Change {
+        topic: String,
+        payload: Vec<u8>,
+        qos: u32,
+    },
+    /// Drops the message. The publisher is answered as if nobody had subscribed.
+    Drop,
+}
+
+/// A message of a client, or its will, that waits for [`crate::Shard::reviewed`].
+pub struct PostponedMessage {
+    pub message: Message,
+    /// A copy of the client's profile, as the session may end while the message waits.
+    pub(crate) client: OwnedProfile,
+    pub(crate) packet: Option<PostponedPacket>,
+    /// The end of the connection. It is set only for a will.
+    pub(crate) end: Option<crate::clients::will::ConnectionEnd>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct PostponedPacket {
+    pub conn: ConnId,
+    pub slot: u32,
+    pub serial: u64,
+    pub ack: AckTicket,
+    pub is_dup: bool,
+}
+
+impl PostponedMessage {
+    /// True if the message came in a PUBLISH that gets an acknowledgement.
+    pub fn needs_ack(&self) -> bool {
+        self.packet.is_some_and(|packet| packet.ack.qos() > QoS::AtMostOnce)
+    }
+
+    /// The connection that has to wait; `None` for a will.
+    pub fn conn(&self) -> Option<ConnId> {
+        self.packet.map(|packet| packet.conn)
+    }
+}

@@ -1,0 +1,140 @@
+//! Admission control in a shard: decides which messages may enter the Raft log, so that no committed entry exhausts a node
+//! (ADR 0060). The replica supplies the data for the decision.
+//!
+//! A message costs memory and time for each queue that gets it. That number is its *weight*. Light messages are limited by their bytes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+
+use crate::routing::routes::{Member, Table};
+
+/// A filter with fewer subscriptions than this has weight 0, unless it has more than [`WILDCARDS_FEW`] wildcards. The number
+/// of filters with few wildcards that can match one topic is small: about the square of the topic's levels.
+const WEIGHT_MIN: u64 = 16;
+const WILDCARDS_FEW: usize = 2;
+/// Limits for the queue insertions of a shard's uncommitted messages, in work slices of the replica. Publishers are slowed
+/// at the first limit, and refused at the second.
+const SLICES_MANY: u64 = 32;
+const SLICES_MAX: u64 = 512;
+
+/// The weight of a filter: its number of subscriptions, rounded up to a power of two so that it seldom changes.
+pub(super) fn filter_weight(filter: &str, subscriptions: u64) -> u32 {
+    let has_few_wildcards = || filter.matches(['+', '#']).count() <= WILDCARDS_FEW;
+    if subscriptions == 0 || (subscriptions < WEIGHT_MIN && has_few_wildcards()) {
+        0
+    } else {
+        subscriptions.next_power_of_two().min(1 << 31) as u32
+    }
+}
+
+/// A table of topic filters, each with a number that is summed over all filters that match a topic.
+pub(crate) struct FilterSums(Table<FilterValue>);
+
+#[derive(Clone, Copy)]
+struct FilterValue(u32);
+
+impl Member for FilterValue {
+    fn key(&self) -> u64 {
+        0
+    }
+}
+
+impl FilterSums {
+    pub(super) fn new(filters: &BTreeMap<Arc<str>, u32>, seed: u64) -> FilterSums {
+        let mut table = Table::new(seed);
+        filters.iter().for_each(|(filter, number)| _ = table.insert(filter.clone(), FilterValue(*number)));
+        FilterSums(table)
+    }
+
+    /// The sum of the numbers of all filters that match the topic.
+    pub fn sum_for_topic(&self, topic: &str) -> u64 {
+        let mut sum = 0;
+        self.0.matches(topic, |_, members| sum += members.iter().map(|it| u64::from(it.0)).sum::<u64>());
+        sum
+    }
+}
+
+impl fmt::Debug for FilterSums {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{} filters", self.0.len())
+    }
+}
+
+/// The limits for the weight (the number of queue insertions) of a shard's uncommitted messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct WeightLimits {
+    /// The maximum weight of a single message. `together` is the maximum for several uncommitted messages.
+    alone: u64,
+    together: u64,
+    /// Back-pressure limit: a publisher is not read while its next message would raise the uncommitted weight above this.
+    pub many: u64,
+}
+
+impl Default for WeightLimits {
+    fn default() -> WeightLimits {
+        WeightLimits { alone: u64::MAX, together: u64::MAX, many: u64::MAX }
+    }
+}
+
+impl WeightLimits {
+    /// `items` is the number of queue items that fit into each node's memory, and `shards` the number of shards in the
+    /// cluster. One `slice` is always allowed, as it needs little memory: other clients of one node must not stop all
+    /// messages to a few subscribers.
+    pub(super) fn new(items: u64, shards: u64, slice: u64) -> WeightLimits {
+        // Round down to three significant bits, so that the shards seldom need new limits.
+        let shift = (items | 7).ilog2() - 2;
+        let alone = (items >> shift << shift).max(slice);
+        let together = (alone / shards).clamp(slice, SLICES_MAX * slice);
+        WeightLimits { alone, together, many: together.min(SLICES_MANY * slice) }
+    }
+
+    pub fn admits(self, weight: u64, unconfirmed: u64) -> bool {
+        if unconfirmed == 0 { weight <= self.alone } else { weight == 0 || unconfirmed + weight <= self.together }
+    }
+}
+
+/// Says which messages are refused because disk space or memory is short.
+#[derive(Clone, Debug, Default)]
+pub(crate) enum ShortageRefusal {
+    #[default]
+    None,
+    /// Only messages that would add to a large backlog that is not being consumed.
+    Backlogs(Arc<StalledBacklogs>),
+    All,
+}
+
+#[derive(Debug)]
+pub(crate) struct StalledBacklogs {
+    pub filters: FilterSums,
+    pub buffers: BTreeSet<Arc<str>>,
+    /// True if the delayed messages are one of the large backlogs that must not grow.
+    pub has_delayed: bool,
+}
+
+impl ShortageRefusal {
+    #[inline]
+    pub fn is_active(&self) -> bool {
+        !matches!(self, ShortageRefusal::None)
+    }
+
+    pub fn refuses_topic(&self, topic: &str) -> bool {
+        self.refuses(|backlogs| backlogs.filters.sum_for_topic(topic) > 0)
+    }
+
+    pub fn refuses_buffer(&self, id: &str) -> bool {
+        self.refuses(|backlogs| backlogs.buffers.contains(id))
+    }
+
+    pub fn refuses_delayed(&self) -> bool {
+        self.refuses(|backlogs| backlogs.has_delayed)
+    }
+
+    fn refuses(&self, is_listed: impl FnOnce(&StalledBacklogs) -> bool) -> bool {
+        match self {
+            ShortageRefusal::None => false,
+            ShortageRefusal::Backlogs(backlogs) => is_listed(backlogs),
+            ShortageRefusal::All => true,
+        }
+    }
+}

@@ -1,0 +1,256 @@
+//! One node's use of the backup copies of wills and delayed messages in the Raft log (ADR 0036).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use consensus::{BlobContents, NodeKey, Now};
+use mqtt::Message;
+
+use super::notice::{Notice, ReplicaMode};
+use super::request::{CheckedMessageBytes, DelayedRequest, Extension, WillRequest};
+use crate::delayed::{Key, due_time};
+use crate::replica::instance::{ProposalOrigin, Replica};
+
+/// Milliseconds between two proposals that cancel wills.
+const CANCEL_MS: u64 = 100;
+/// Milliseconds by which a delayed message of a lost node must be overdue before the leader takes it over. After the second
+/// limit any node does, as the leader may have the module disabled.
+pub const INHERIT_MS: u64 = 1_000;
+const INHERIT_ANYWHERE_MS: u64 = 3_000;
+/// Milliseconds after which all delayed messages of a former member are taken over. If two clusters merge, its peers have
+/// followed by then.
+const GONE_MS: u64 = 30_000;
+/// Maximum number of keys in one answer. A load takes no further message once it has `LOAD_BYTES`.
+const KEYS_MAX: usize = 1_024;
+const LOAD_BYTES: u64 = 1 << 20;
+/// Maximum number of uncommitted removals. Further removals are left to [`DelayedSyncTasks::overdue`].
+const REMOVALS_MAX: usize = 100_000;
+
+/// A request about the delayed messages of this node.
+pub enum DelayedCopyQuery {
+    /// Asks for the work that keeps this node's store and the copies in the Raft log in sync. Needs a quorum.
+    Chores,
+    /// Lists a page of the keys of this node's copies, starting at this key.
+    From(Key),
+    /// Selects the keys that the Raft log does not know. Unavailable unless the Raft log has capacity for their messages.
+    Unknown(Vec<Key>),
+    /// Selects the keys whose messages another node has taken over.
+    Inherited(Vec<Key>),
+    /// Reads the copies of the first few keys.
+    Load(Vec<Key>),
+    /// Waits until all earlier Raft log entries are applied. The following variants are also answered once they are applied.
+    Barrier,
+    Keep(Vec<(Key, Message)>),
+    Remove(Vec<Key>),
+    /// Takes over delayed messages of a lost node. Each pair has the old key and the new key of a message.
+    Inherit(NodeKey, Vec<(Key, Key)>),
+}
+
+pub enum DelayedCopyAnswer {
+    /// There is no Raft log, or it cannot serve the query now.
+    Unavailable,
+    Applied,
+    Chores(DelayedSyncTasks),
+    Keys(Vec<Key>),
+    /// The messages, and the keys that are left for another load.
+    Loaded(Vec<(Key, Message)>, Vec<Key>),
+}
+
+/// The work that keeps a node's store of delayed messages in sync with their copies in the Raft log.
+pub struct DelayedSyncTasks {
+    /// True if the Raft log may lack copies, so that all messages have to be checked. This is reported only once.
+    pub wants_all: bool,
+    /// Keys of this node's messages that should have been removed by now.
+    pub overdue: Vec<Key>,
+    /// A lost node, and the keys of its delayed messages that this node has to take over.
+    pub orphans: Option<(NodeKey, Vec<Key>)>,
+}
+
+#[derive(Default)]
+pub(super) struct BackupCopyState {
+    /// The other cluster members, which may return after an outage.
+    pub members: Vec<NodeKey>,
+    /// The wills to cancel because their clients have connected to this node: client id and timestamp.
+    cancelled: BTreeSet<(Arc<str>, u64)>,
+    cancel_at: u64,
+    /// A proposal with [`ProposalOrigin::Upkeep`] is unconfirmed.
+    is_proposing: bool,
+    removals: usize,
+    loads: Vec<PendingCopyLoad>,
+    answers: Vec<(u64, DelayedCopyAnswer)>,
+}
+
+struct PendingCopyLoad {
+    ticket: u64,
+    query: u64,
+    keys: Vec<Key>,
+    rest: Vec<Key>,
+}
+
+impl BackupCopyState {
+    pub fn on_proposal_applied(&mut self, tag: &ProposalOrigin) {
+        match tag {
+            ProposalOrigin::Upkeep => self.is_proposing = false,
+            ProposalOrigin::Copies { query, removals } => {
+                self.removals -= removals;
+                self.answers.push((*query, DelayedCopyAnswer::Applied));
+            }
+            _ => {}
+        }
+    }
+
+    pub fn on_blobs_loaded(&mut self, ticket: u64, contents: &BlobContents) {
+        let Some(at) = self.loads.iter().position(|load| load.ticket == ticket) else { return };
+        let PendingCopyLoad { query, keys, rest, .. } = self.loads.swap_remove(at);
+        let intact = keys
+            .into_iter()
+            .zip(contents)
+            .filter_map(|(key, bytes)| Some((key, Message::from_bytes(bytes.as_deref()?).ok()?)));
+        self.answers.push((query, DelayedCopyAnswer::Loaded(intact.collect(), rest)));
+    }
+}
+
+impl Replica {
+    /// Starts a query about copies of delayed messages. [`Replica::take_copy_answers`] later returns the answer under
+    /// `number`.
+    pub fn query_copies(&mut self, number: u64, query: DelayedCopyQuery, now: Now) {
+        let (node, all) = (self.node, &self.group.machine().delayed);
+        let (mut requests, mut removals) = (Vec::new(), 0);
+        let mut put = |request: DelayedRequest<'_>| Extension::Delayed(request).encode_into(&mut requests);
+        let answer = match query {
+            _ if self.mode == ReplicaMode::Off => Some(DelayedCopyAnswer::Unavailable),
+            DelayedCopyQuery::Chores => {
+                Some(self.delayed_sync_tasks(now).map_or(DelayedCopyAnswer::Unavailable, DelayedCopyAnswer::Chores))
+            }
+            DelayedCopyQuery::From(first) => {
+                Some(DelayedCopyAnswer::Keys(all.copies.keys(node, first).take(KEYS_MAX).collect()))
+            }
+            DelayedCopyQuery::Unknown(_) if !self.may_import() => Some(DelayedCopyAnswer::Unavailable),
+            DelayedCopyQuery::Unknown(mut keys) => {
+                keys.retain(|key| !all.knows((node, *key)));
+                Some(DelayedCopyAnswer::Keys(keys))
+            }
+            DelayedCopyQuery::Inherited(mut keys) => {
+                keys.retain(|key| all.tombstones.get(&(node, *key)).is_some());
+                Some(DelayedCopyAnswer::Keys(keys))
+            }
+            DelayedCopyQuery::Load(keys) => return self.load_copies(number, keys),
+            DelayedCopyQuery::Barrier => None,
+            DelayedCopyQuery::Keep(messages) => {
+                messages.iter().for_each(|(key, message)| {
+                    put(DelayedRequest::Keep(*key, CheckedMessageBytes(message.as_bytes())))
+                });
+                None
+            }
+            DelayedCopyQuery::Remove(_) if self.copying.removals > REMOVALS_MAX => Some(DelayedCopyAnswer::Unavailable),
+            DelayedCopyQuery::Remove(keys) => {
+                removals = keys.len();
+                keys.into_iter().for_each(|key| put(DelayedRequest::Remove(key)));
+                None
+            }
+            DelayedCopyQuery::Inherit(owner, keys) => {
+                keys.into_iter().for_each(|(old, new)| put(DelayedRequest::Inherit { owner, old, new }));
+                None
+            }
+        };
+        self.copying.removals += removals;
+        match answer {
+            Some(answer) => self.copying.answers.push((number, answer)),
+            None => self.group.propose(ProposalOrigin::Copies { query: number, removals }, requests),
+        }
+    }
+
+    pub fn take_copy_answers(&mut self) -> Vec<(u64, DelayedCopyAnswer)> {
+        std::mem::take(&mut self.copying.answers)
+    }
+
+    /// Returns whether this node is the Raft leader; `None` if there is no leader.
+    pub fn is_leader(&self, now: Now) -> Option<bool> {
+        self.group.leader(now).map(|leader| leader == self.node)
+    }
+
+    fn keeps_copies(&self) -> bool {
+        self.mode == ReplicaMode::Ready && self.sessions().has_current_rules()
+    }
+
+    fn load_copies(&mut self, query: u64, wanted: Vec<Key>) {
+        let (mut rest, mut keys, mut blobs, mut bytes) = (wanted.into_iter(), Vec::new(), Vec::new(), 0);
+        while bytes < LOAD_BYTES
+            && let Some(key) = rest.next()
+        {
+            if let Some(blob) = self.sessions().delayed.copies.get(&(self.node, key)) {
+                bytes += u64::from(blob.len);
+                keys.push(key);
+                blobs.push(*blob);
+            }
+        }
+        if blobs.is_empty() {
+            return self.copying.answers.push((query, DelayedCopyAnswer::Loaded(Vec::new(), Vec::new())));
+        }
+        self.copying.loads.push(PendingCopyLoad {
+            ticket: self.group.load_blobs(None, blobs),
+            query,
+            keys,
+            rest: rest.collect(),
+        });
+    }
+
+    fn delayed_sync_tasks(&mut self, now: Now) -> Option<DelayedSyncTasks> {
+        self.keeps_copies().then_some(())?;
+        let wants_all = !std::mem::replace(&mut self.group.machine_mut().delayed.is_renewed, true);
+        let wait = if self.is_leader(now) == Some(true) { INHERIT_MS } else { INHERIT_ANYWHERE_MS };
+        let (all, is_late) = (&self.sessions().delayed, |key: &Key| now.unix.saturating_sub(due_time(*key).0) >= wait);
+        let copies = all.copies.keys(self.node, 0).take_while(is_late).take(KEYS_MAX);
+        let overdue = copies.chain(all.tombstones.keys(self.node, 0).take_while(is_late).take(KEYS_MAX)).collect();
+        let orphans = all.lost.iter().filter(|(node, _)| **node != self.node).find_map(|(node, since)| {
+            let is_gone = !self.copying.members.contains(node) && now.unix.saturating_sub(*since) >= GONE_MS + wait;
+            let keys: Vec<Key> =
+                all.copies.keys(*node, 0).take_while(|key| is_gone || is_late(key)).take(KEYS_MAX).collect();
+            (!keys.is_empty()).then_some((*node, keys))
+        });
+        Some(DelayedSyncTasks { wants_all, overdue, orphans })
+    }
+
+    /// Cancels the will copy of a client that connects here without the Raft log. The process with its last connection may
+    /// be dead.
+    pub(super) fn cancel_will(&mut self, id: &Arc<str>) {
+        if let Some(copy) = self.group.machine().wills.copies.get(id)
+            && (copy.node != self.node || copy.due_at.is_some() || !self.group.has_caught_up_since_start())
+        {
+            self.copying.cancelled.insert((id.clone(), copy.stamp));
+        }
+    }
+
+    /// Asks the shards for their wills if the Raft log needs them, and proposes cleanups for which no client waits.
+    pub(super) fn maintain_backup_copies(&mut self, now: Now) {
+        if now.at < self.copying.cancel_at || !self.keeps_copies() {
+            return;
+        }
+        self.copying.cancel_at = now.at + CANCEL_MS;
+        let (is_leader, sessions) = (self.is_leader(now) == Some(true), self.group.machine_mut());
+        if !std::mem::replace(&mut sessions.wills.is_renewed, true) {
+            sessions.notify_all_shards(|| Notice::RenewWills);
+        }
+        if self.copying.is_proposing {
+            return;
+        }
+        let (mut requests, delayed) = (Vec::new(), &sessions.delayed);
+        while (requests.len() as u64) < LOAD_BYTES
+            && let Some((id, stamp)) = self.copying.cancelled.pop_first()
+        {
+            if sessions.wills.copies.get(&id).is_some_and(|copy| copy.stamp == stamp) {
+                Extension::Will(WillRequest::Remove { id: &id, stamp }).encode_into(&mut requests);
+            }
+        }
+        for node in delayed.lost.keys().filter(|node| is_leader && !self.copying.members.contains(node)) {
+            if delayed.copies.keys(*node, 0).next().is_none() {
+                Extension::Delayed(DelayedRequest::Forget(*node)).encode_into(&mut requests);
+            }
+        }
+        // Any proposal shows that this node is not lost.
+        if !requests.is_empty() || delayed.lost.contains_key(&self.node) {
+            self.copying.is_proposing = true;
+            self.group.propose(ProposalOrigin::Upkeep, requests);
+        }
+    }
+}

@@ -1,0 +1,650 @@
+//! The replica of the sessions on one node. It connects the node's shards with the Raft group of all nodes.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use consensus::{
+    Bytes, Capacity, CommitOutlook, Effect, EffectMarks, Event, Fork, Group, GroupReport, Machine, MemberState,
+    NodeKey, Now, ProposalTag, Recovery, Setup, codec,
+};
+
+use super::buffers::BufferConsumers;
+use super::copies::BackupCopyState;
+use super::id_filter::IdFilter;
+use super::notice::{AttachAnswer, Notice, Notices, ReplicaMode, ResyncedSession};
+use super::patience::LONG_MS;
+use super::request::{AttachmentToken, Extension, Request, RequestBatch, SessionProbe, withdraw_refused};
+use super::rezoning::ZoneLimitUpdater;
+use super::route_feed::{self, RouteFeed, RouteSourceState};
+use super::session::Presence;
+use super::sessions::Sessions;
+use super::shortage::ShortageState;
+use super::sweep::{self, QueueMetrics, QueueSurvey, Sweep};
+use crate::collections::shrink::Shrink;
+use crate::routing::routes::Change;
+
+/// Milliseconds that a starting node waits for a Raft leader before it serves clients from its local state.
+const START_MS: u64 = 3_000;
+/// Milliseconds that a SUBACK waits for a running node that does not confirm the route.
+const ROUTES_MS: u64 = 3_000;
+/// Milliseconds for which a node may lack a subscription that another one has, before it sends all messages to the Raft log.
+const BEHIND_MS: u64 = 500;
+/// Milliseconds after which a node that cannot follow the leader disconnects its clients, so that they use other nodes. Time
+/// spent waiting for its disk or for a snapshot does not count, up to [`LONG_MS`].
+const LEFT_OUT_MS: u64 = 3_000;
+/// Minimum milliseconds for which shards can still read a message from the journal after it has left its queue.
+const LOAN_MS: u64 = 30_000;
+/// Maximum number of nearly full queues that the metrics name.
+const CROWDED_MAX: usize = 10;
+/// From this number of sessions on, a pass through all sessions takes about as long as one work slice.
+const SESSIONS_MANY: usize = 32_768;
+
+/// The origin of a Raft proposal, which is told when the proposal has been applied.
+pub(super) enum ProposalOrigin {
+    Shard { shard: u16, batch: u64, has_routes: bool },
+    Replica,
+    Import,
+    Copies { query: u64, removals: usize },
+    Upkeep,
+    Shorten,
+    Limits,
+    Buffer { query: u64, count: u64 },
+    Claim(Arc<str>),
+}
+
+impl ProposalTag for ProposalOrigin {
+    fn is_for_client(&self) -> bool {
+        matches!(
+            self,
+            ProposalOrigin::Shard { .. }
+                | ProposalOrigin::Import
+                | ProposalOrigin::Copies { .. }
+                | ProposalOrigin::Buffer { .. }
+        )
+    }
+}
+
+/// The effects, notices and route changes that one call of [`Replica::turn`] has produced.
+#[derive(Default)]
+pub struct ReplicaOutput {
+    pub effects: Vec<Effect>,
+    /// For [`crate::Shard::receive_notices`], with the number of the shard.
+    pub notices: Vec<(usize, Notices)>,
+    /// Changes of `Interest` that become visible together. If there are any, call [`Replica::on_routes_visible`] once all
+    /// shards see them.
+    pub routes: Vec<Change>,
+    /// The number of proposals of [`Replica::import`] that have been applied.
+    pub imported: usize,
+}
+
+/// The state of a replica, for operators.
+#[derive(Clone, Debug, Default)]
+pub struct ReplicaMetrics {
+    pub group: GroupReport,
+    /// True if persistent sessions have to wait for the Raft log. Otherwise they use it, or are kept in memory.
+    pub is_waiting: bool,
+    pub sessions: u64,
+    /// Messages in all queues.
+    pub queued: u64,
+    /// Total bytes of the queued messages. A message counts once for each queue that has it.
+    pub queued_bytes: u64,
+    pub survey: QueueSurvey,
+    /// The number of queues that are near their limit in bytes or refuse their publishers, and some of them.
+    pub crowded: (usize, Vec<QueueMetrics>),
+    /// True if a member runs a release with format 1, so that all nodes use the old replication rules.
+    pub has_old_rules: bool,
+    /// Messages that full queues have dropped while this node was the leader.
+    pub dropped: u64,
+}
+
+/// A committed batch whose routes are not yet known to every node.
+struct UnroutedBatch {
+    shard: u16,
+    batch: u64,
+    entry: u64,
+    until: u64,
+}
+
+pub struct Replica {
+    pub(super) group: Group<Sessions, ProposalOrigin>,
+    pub(super) node: NodeKey,
+    /// The other nodes that are running.
+    pub(super) running: Vec<NodeKey>,
+    pub(super) mode: ReplicaMode,
+    pub(super) copying: BackupCopyState,
+    pub(super) consumers: BufferConsumers,
+    feed: RouteFeed,
+    unrouted: VecDeque<UnroutedBatch>,
+    /// The time until which a starting node waits for a Raft leader.
+    starts_until: u64,
+    /// A member runs a version without the Raft log.
+    has_old_member: bool,
+    pub(super) shortages: ShortageState,
+    pub(super) rezoning: ZoneLimitUpdater,
+    /// The value last sent to the shards in [`Notice::Unwanted`].
+    is_unwanted: bool,
+    /// The values last sent to the shards in [`Notice::History`].
+    history: Option<(bool, bool)>,
+    /// The Bloom filters of client ids that were last sent to the shards.
+    ids: Option<[IdFilter; 2]>,
+    /// The index of a Raft log entry with a subscription that another node has applied and this node has not, and the time
+    /// since when.
+    behind: Option<(u64, u64)>,
+    /// The time since which this node cannot follow the leader, and the time at which it must disconnect its clients.
+    left_out: Option<(u64, u64)>,
+    /// The quorum outlook that was last sent to the shards.
+    outlook: Option<CommitOutlook>,
+    /// Disk reads for the shards, by ticket: the shard, and the shard's own number for the read.
+    fetches: BTreeMap<u64, (u16, u64)>,
+    sweep: Sweep,
+    sweep_at: u64,
+    /// The ticket of the running disk read of the background scrub.
+    scrubbing: Option<u64>,
+    /// The notices for each shard that are held back while [`Group::is_founding`] is true.
+    withheld: Vec<Vec<Notice>>,
+}
+
+impl Replica {
+    /// [`Replica::set_nodes`] has to be called before the first turn.
+    pub fn new(setup: Setup, recovery: Recovery<Sessions>, now: Now) -> Replica {
+        let mode = if setup.is_wanted { ReplicaMode::Waiting } else { ReplicaMode::Off };
+        let mut replica = Replica {
+            group: Group::new(setup, recovery, now),
+            node: setup.node,
+            running: Vec::new(),
+            mode,
+            copying: BackupCopyState::default(),
+            consumers: BufferConsumers::new(setup.seed),
+            feed: RouteFeed::default(),
+            unrouted: VecDeque::new(),
+            starts_until: now.at + START_MS,
+            has_old_member: false,
+            shortages: ShortageState::default(),
+            rezoning: ZoneLimitUpdater::default(),
+            is_unwanted: false,
+            history: None,
+            ids: None,
+            behind: None,
+            left_out: None,
+            outlook: None,
+            fetches: BTreeMap::new(),
+            sweep: Sweep::new(now),
+            sweep_at: 0,
+            scrubbing: None,
+            withheld: Vec::new(),
+        };
+        replica.notify_all_shards(|| Notice::Mode(mode));
+        replica.notify_all_shards(|| Notice::Unwanted(false));
+        replica
+    }
+
+    /// Ends the replica of a node that moves to another cluster, and returns the empty journal for the next replica. Until
+    /// that replica has its routes, all QoS 1 and 2 messages go to the Raft log; nobody waits for this route change.
+    /// `import` selects the part of its sessions that the node takes along.
+    pub fn wipe(self, import: Option<Fork>) -> (Recovery<Sessions>, ReplicaOutput) {
+        let routes = if self.mode == ReplicaMode::Off { Vec::new() } else { vec![route_feed::catch_all_route()] };
+        let (old, mut empty) = (self.group.machine(), self.group.machine().new_empty_like());
+        old.refusing.keys().for_each(|filter| empty.notify_all_shards(|| Notice::Refusing(filter.clone(), false)));
+        self.fetches
+            .values()
+            .for_each(|(shard, number)| empty.notify_shard(*shard, Notice::Fetched(*number, Vec::new())));
+        let import = import.filter(|_| !old.is_empty());
+        let (recovery, effects) = self.group.wipe(empty, import);
+        (recovery, ReplicaOutput { effects, routes, ..ReplicaOutput::default() })
+    }
+
+    /// Sets all other nodes that the cluster knows of.
+    pub fn set_nodes(&mut self, nodes: &[(NodeKey, MemberState)], now: Now) {
+        self.running =
+            nodes.iter().filter(|(_, standing)| *standing == MemberState::Running).map(|(node, _)| *node).collect();
+        self.copying.members =
+            nodes.iter().filter(|(_, standing)| *standing != MemberState::Gone).map(|(node, _)| *node).collect();
+        self.group.set_nodes(nodes.iter().copied(), now);
+    }
+
+    /// Sets which events the replica reports to observers from now on.
+    pub fn set_event_selection(&mut self, selection: &crate::Selection) {
+        self.group.machine_mut().wanted = selection.into();
+    }
+
+    /// Sets whether a member runs a version without the Raft log. No Raft log can be created then, so clients need not wait
+    /// for one.
+    pub fn set_old_member(&mut self, has_old_member: bool) {
+        self.has_old_member = has_old_member;
+    }
+
+    pub fn set_capacity(&mut self, capacity: Capacity) {
+        self.group.set_capacity(capacity);
+    }
+
+    /// See [`Group::set_may_found`].
+    pub fn set_may_found(&mut self, may_found: bool) {
+        self.group.set_may_found(may_found);
+    }
+
+    /// Asks for replicated sessions even though the settings do not enable them.
+    pub fn request_replication(&mut self) {
+        self.group.request_group();
+    }
+
+    /// True if another running node asks for replicated sessions.
+    pub fn is_wanted_by_others(&self, now: Now) -> bool {
+        self.group.is_wanted_by_others(now)
+    }
+
+    /// Takes a batch of requests from a shard of this node.
+    pub fn submit(&mut self, batch: RequestBatch, now: Now) {
+        let RequestBatch { shard, number, requests, has_routes, probes, refused, fetches } = batch;
+        for (number, slot, blobs) in fetches {
+            self.fetches.insert(self.group.load_blobs(slot, blobs), (shard, number));
+        }
+        if !refused.is_empty() {
+            let own = self
+                .group
+                .unconfirmed_proposals()
+                .filter(|(tag, _)| matches!(tag, ProposalOrigin::Shard { shard: of, .. } if *of == shard));
+            own.for_each(|(_, requests)| *requests = withdraw_refused(requests, &refused).into());
+        }
+        for (address, id, probe) in probes {
+            if probe == SessionProbe::Owner {
+                let table = &self.sessions().table;
+                let facts = table.find(&id).map(|slot| table[slot].facts.clone()).unwrap_or_default();
+                self.group.machine_mut().notify_shard(shard, Notice::Owner(address.serial, facts));
+                continue;
+            }
+            if probe == SessionProbe::Session {
+                self.cancel_will(&id);
+            }
+            let table = &self.sessions().table;
+            let is_it = |slot: u32| {
+                let has_work =
+                    || table[slot].subscriptions.iter().any(|s| self.sessions().work_queues.contains_key(&s.filter));
+                probe == SessionProbe::Session || table[slot].queue().len() > 0 || has_work()
+            };
+            let may_exist = self.is_incomplete(now) || table.find(&id).is_some_and(is_it);
+            let answer = if may_exist { AttachAnswer::AskAgain { rival_at: None } } else { AttachAnswer::NoSession };
+            self.group.machine_mut().notify_shard(shard, Notice::Answer(address, answer));
+        }
+        if number > 0 {
+            self.group.propose(ProposalOrigin::Shard { shard, batch: number, has_routes }, requests);
+        }
+    }
+
+    /// Takes the frame of an [`Effect::Send`] of another node.
+    pub fn receive(&mut self, from: NodeKey, frame: &Bytes, now: Now) {
+        self.group.receive(from, frame, now);
+    }
+
+    /// The answer to [`Effect::Sync`].
+    pub fn on_synced(&mut self, number: u64) {
+        self.group.synced(number);
+    }
+
+    /// The answer to [`Effect::Read`].
+    pub fn on_read_done(&mut self, ticket: u64, all: Vec<Bytes>) {
+        self.group.complete_read(ticket, all);
+    }
+
+    /// The answer to [`Effect::Checkpoint`].
+    pub fn checkpoint_written(&mut self, ticket: u64, is_done: bool, now: Now) {
+        self.group.checkpoint_written(ticket, is_done, now);
+    }
+
+    /// True if the Raft log takes the proposals of an [`super::Import`] now.
+    pub fn may_import(&self) -> bool {
+        self.sessions().has_current_rules()
+            && self.mode == ReplicaMode::Ready
+            && !self.shortages.is_short()
+            && !self.group.is_salvaging()
+    }
+
+    pub fn import(&mut self, proposal: Vec<u8>) {
+        self.group.propose(ProposalOrigin::Import, proposal);
+    }
+
+    /// Reports that all shards see the last [`ReplicaOutput::routes`].
+    pub fn on_routes_visible(&mut self) {
+        self.feed.mark_visible();
+    }
+
+    /// Sets whether the node is about to stop or to leave. Returns true if the other nodes can continue without it.
+    pub fn set_stopping(&mut self, is_stopping: bool, now: Now) -> bool {
+        self.group.set_stopping(is_stopping);
+        self.group.is_ready_to_stop(now)
+    }
+
+    /// True once clients may connect after a start or a join, and the cluster can rely on this node.
+    pub fn is_ready(&self, now: Now) -> bool {
+        let waits = self.is_starting(now) || (self.group.awaits_promotion() && now.at < self.starts_until);
+        // Seed nodes that do not answer must not delay the start.
+        self.feed.has_begun && (!waits || self.group.is_founding_blocked(now))
+    }
+
+    /// Does all work that inputs have caused or that timers make due.
+    pub fn turn(&mut self, now: Now) -> ReplicaOutput {
+        // The shards must not get the Raft log entries after a snapshot without the entries before it.
+        let mut effects = self.group.take_effects();
+        let events = || effects.iter().filter_map(|e| if let Effect::Event(event) = e { Some(event) } else { None });
+        let is_replaced = |event: &Event| {
+            matches!(event, Event::Installed { is_sequel: false, .. } | Event::Diverged | Event::Discarded)
+        };
+        if events().any(is_replaced) || !self.sessions().has_current_rules() {
+            self.consumers.invalidate_cursors();
+        }
+        if events().any(is_replaced) || self.has_lagged_too_long(now) {
+            self.reset_connections();
+        } else if events().any(|event| matches!(event, Event::Installed { .. }))
+            && self.group.has_caught_up_since_start()
+        {
+            self.resync_connections();
+        }
+        if events().any(|event| matches!(event, Event::Installed { .. })) {
+            self.rezoning.restart();
+        }
+        if now.at >= self.sweep_at {
+            self.sweep(now);
+        }
+        self.maintain_backup_copies(now);
+        self.relieve_shortage(now);
+        self.update_zone_limits(now);
+        self.run_raft_group(now);
+        self.notify_reads_and_backlogs();
+        self.notify_shortages(now);
+        self.update_mode(now);
+        self.notify_switch_back(now);
+        self.serve_consumers(now);
+        self.publish_id_filters(now);
+        let (subscribed_in, source) = (self.last_subscription_index(), self.route_source_state(now));
+        let routes = self.feed.next_changes(self.group.machine_mut(), subscribed_in, source);
+        self.group.set_marks(
+            EffectMarks { applied: self.group.machine().counters.subscribed_in, in_force: self.feed.in_force },
+            now,
+        );
+        let imported = self.handle_applied_proposals(now);
+        effects.append(&mut self.group.take_effects());
+        let notices = self.group.machine_mut().notices.iter_mut().enumerate().filter(|(_, all)| !all.is_empty());
+        // The next list of notices is likely to be as long, so reserve its memory now to avoid copies while it grows.
+        let take = |all: &mut Vec<Notice>| std::mem::replace(all, Vec::with_capacity((2 * all.len()).min(4_096)));
+        let notices = notices.map(|(shard, all)| (shard, Notices(take(all))));
+        ReplicaOutput { effects, notices: notices.collect(), routes, imported }
+    }
+
+    fn run_raft_group(&mut self, now: Now) {
+        let was_founding = self.group.is_founding();
+        if !was_founding {
+            for (notices, earlier) in self.group.machine_mut().notices.iter_mut().zip(self.withheld.drain(..)) {
+                notices.splice(..0, earlier);
+            }
+        }
+        self.group.turn(now);
+        if !was_founding && self.group.is_founding() {
+            self.withheld = self.group.machine_mut().notices.iter_mut().map(std::mem::take).collect();
+        }
+    }
+
+    /// The time at which [`Replica::turn`] has to be called if no input arrives.
+    pub fn wake_at(&self, now: Now) -> Option<u64> {
+        if self.consumers.needs_turn || self.shortages.relief.is_in_progress() || self.rezoning.needs_turn {
+            Some(now.at)
+        } else {
+            self.group.wake_at(now)
+        }
+    }
+
+    /// True if the next [`Replica::turn`] may take milliseconds, which is too long to block the clients of a shard.
+    pub fn is_busy(&self) -> bool {
+        let sessions = self.sessions();
+        !sessions.has_budget()
+            || self.group.is_receiving_snapshot()
+            || sessions.len() + sessions.wills.count >= SESSIONS_MANY
+    }
+
+    /// Returns the metrics; `None` while no node asks for replicated sessions or has any.
+    pub fn metrics(&self, now: Now) -> Option<ReplicaMetrics> {
+        let sessions @ &Sessions { queued, queued_bytes, dropped, .. } = self.sessions();
+        let crowded = sessions.crowded.keys().filter_map(|owner| sessions.queue_of(owner)).take(CROWDED_MAX);
+        let metrics = || ReplicaMetrics {
+            group: self.group.report(now),
+            is_waiting: self.mode == ReplicaMode::Waiting,
+            sessions: (sessions.len() - sessions.buffers.len()) as u64,
+            queued,
+            queued_bytes,
+            survey: self.sweep.survey.clone(),
+            crowded: (sessions.crowded.len(), crowded.map(|(name, queue)| QueueMetrics::new(name, &queue)).collect()),
+            has_old_rules: !sessions.has_current_rules(),
+            dropped,
+        };
+        self.group.is_active(now).then(metrics)
+    }
+
+    /// Takes the messages that full queues have dropped since the last call.
+    pub fn take_drops(&mut self) -> crate::Drops {
+        std::mem::take(&mut self.group.machine_mut().drops)
+    }
+
+    pub fn sessions(&self) -> &Sessions {
+        self.group.machine()
+    }
+
+    pub(super) fn propose(&mut self, request: &Request<'_>) {
+        let mut bytes = Vec::new();
+        codec::put(&mut bytes, request);
+        self.group.propose(ProposalOrigin::Replica, bytes);
+    }
+
+    fn notify_all_shards(&mut self, notice: impl Fn() -> Notice) {
+        self.group.machine_mut().notify_all_shards(notice);
+    }
+
+    /// Sends the shards the messages that were read from disk, and the backlog summaries of their connections.
+    fn notify_reads_and_backlogs(&mut self) {
+        let (loaded, sessions) = (self.group.take_loaded(), self.group.machine_mut());
+        for (ticket, contents) in loaded {
+            self.copying.on_blobs_loaded(ticket, &contents);
+            self.consumers.on_blobs_loaded(ticket, &contents);
+            self.scrubbing.take_if(|own| *own == ticket);
+            if let Some((shard, number)) = self.fetches.remove(&ticket) {
+                sessions.notify_shard(shard, Notice::Fetched(number, contents));
+            }
+        }
+        while let Some(slot) = sessions.backlogs.pop_first() {
+            if let Some(session) = sessions.table.pages.get(slot)
+                && let Some(address) = session.local_conn_address(Some(self.node))
+            {
+                sessions.notify_shard(address.shard, Notice::Backlog(address, session.backlog_summary()));
+            }
+        }
+    }
+
+    /// Must run after [`Replica::notify_reads_and_backlogs`], as a shard has to know the backlogs at the end of its flush.
+    fn notify_switch_back(&mut self, now: Now) {
+        let is_unwanted =
+            self.group.is_unwanted(now) && self.mode == ReplicaMode::Ready && self.sessions().has_rules_3();
+        if std::mem::replace(&mut self.is_unwanted, is_unwanted) != is_unwanted {
+            self.notify_all_shards(|| Notice::Unwanted(is_unwanted));
+        }
+        let members = self.copying.members.iter().copied().chain([self.node]);
+        self.group.machine_mut().end_flushes(members);
+    }
+
+    /// Offers the work queues of shared groups to the shards, which take messages for members without replicated sessions.
+    fn offer_work_queues(&mut self, now: Now) {
+        let is_leader = self.group.leader(now) == Some(self.node);
+        let Sessions { work_queues, notices, .. } = self.group.machine_mut();
+        for (shard, notices) in notices.iter_mut().enumerate().filter(|_| self.mode == ReplicaMode::Ready) {
+            let is_in_charge = is_leader && shard == 0;
+            notices.extend(work_queues.keys().map(|key| Notice::Offer { key: key.clone(), is_in_charge }));
+        }
+    }
+
+    /// True while the cluster may have sessions that this replica is about to get.
+    fn is_incomplete(&self, now: Now) -> bool {
+        (self.is_starting(now) && !self.group.is_founding_blocked(now)) || self.group.is_salvaging()
+    }
+
+    fn publish_id_filters(&mut self, now: Now) {
+        let Sessions { table, wills, .. } = self.sessions();
+        let ids = Some([&table.known.filter, &wills.known.filter]).filter(|_| !self.is_incomplete(now));
+        if ids != self.ids.as_ref().map(|both| both.each_ref()) {
+            self.ids = ids.map(|both| both.map(IdFilter::clone));
+            self.group.machine_mut().notify_all_shards(|| Notice::Ids(self.ids.clone()));
+        }
+    }
+
+    fn sweep(&mut self, now: Now) {
+        if std::mem::replace(&mut self.sweep_at, now.at + sweep::STEP_MS) / LOAN_MS != self.sweep_at / LOAN_MS {
+            self.group.machine_mut().loans.begin_period();
+        }
+        if self.scrubbing.is_none() {
+            let blobs = self.sweep.next_blobs_to_scrub(self.group.machine(), now);
+            self.scrubbing = (!blobs.is_empty()).then(|| self.group.load_blobs(None, blobs));
+        }
+        self.offer_work_queues(now);
+        let mut requests = self.sweep.step(self.group.machine(), now);
+        let is_busy = self.group.unconfirmed_proposals().any(|(tag, _)| matches!(tag, ProposalOrigin::Replica));
+        if self.group.leader(now) != Some(self.node) || !self.sessions().has_current_rules() || is_busy {
+            return;
+        }
+        if self.sessions().counters.forked_until == u64::MAX && !self.group.is_alone() {
+            Extension::Reunited.encode_into(&mut requests);
+        }
+        if !requests.is_empty() {
+            self.group.propose(ProposalOrigin::Replica, requests);
+        }
+    }
+
+    fn reset_connections(&mut self) {
+        self.notify_all_shards(|| Notice::Reset);
+        // The snapshot may have attached sessions to connections that were never told about it.
+        if self.sessions().has_clients(self.node) {
+            self.propose(&Request::Reset);
+        }
+    }
+
+    /// Lets the connections continue with the state from a snapshot.
+    fn resync_connections(&mut self) {
+        let sessions = self.group.machine_mut();
+        let mut all: Vec<Vec<ResyncedSession>> = sessions.notices.iter().map(|_| Vec::new()).collect();
+        for &(_, slot) in sessions.attached.range((self.node, 0)..=(self.node, u32::MAX)) {
+            let (session, queue) = (&sessions.table[slot], sessions.table[slot].queue());
+            if let Presence::Attached { address, attachment } = session.presence
+                && let Some(of_shard) = all.get_mut(usize::from(address.shard))
+            {
+                let items = queue.window.iter().copied().collect();
+                sessions.backlogs.insert(slot);
+                let (handle, expiry) = (AttachmentToken { slot, attachment }, session.rules.expiry);
+                of_shard.push(ResyncedSession { address, handle, expiry, items });
+            }
+        }
+        sessions.notices.iter_mut().zip(all).for_each(|(notices, held)| notices.push(Notice::Resync(held)));
+    }
+
+    /// Returns true once for each period in which the node has been unable to follow the leader for too long.
+    fn has_lagged_too_long(&mut self, now: Now) -> bool {
+        if !self.group.cannot_follow_leader(now) {
+            self.left_out = None;
+            return false;
+        }
+        let (since, until) = self.left_out.get_or_insert((now.at, now.at + LEFT_OUT_MS));
+        if *until < u64::MAX && self.group.is_catching_up(now) {
+            *until = (now.at + LEFT_OUT_MS).min(*since + LONG_MS);
+        }
+        let is_long = now.at >= *until;
+        if is_long {
+            *until = u64::MAX;
+        }
+        is_long
+    }
+
+    fn is_starting(&self, now: Now) -> bool {
+        self.mode != ReplicaMode::Off && !self.group.has_caught_up_since_start() && now.at < self.starts_until
+    }
+
+    fn update_mode(&mut self, now: Now) {
+        let (group, is_active) = (&self.group, self.group.is_active(now));
+        if !is_active || (group.is_applying() && now.at < self.starts_until) {
+            self.starts_until = now.at + START_MS;
+        }
+        // Sessions are in memory only if there certainly is no Raft log. A node that merely cannot reach the Raft log must
+        // refuse them.
+        let has_no_log = || {
+            let is_over = now.at >= self.starts_until && group.is_known_not_to_exist(now);
+            !group.exists(now) && (self.mode == ReplicaMode::Off || self.has_old_member || is_over)
+        };
+        let mode = if group.has_caught_up_since_start() && group.leader(now).is_some() {
+            ReplicaMode::Ready
+        } else if has_no_log() && !group.has_journal() {
+            ReplicaMode::Off
+        } else {
+            ReplicaMode::Waiting
+        };
+        if std::mem::replace(&mut self.mode, mode) != mode {
+            self.notify_all_shards(|| Notice::Mode(mode));
+        }
+        let has_rules_3 = self.sessions().has_rules_3();
+        let is_alone = self.sessions().counters.forked_until == u64::MAX;
+        if self.history.replace((has_rules_3, is_alone)) != Some((has_rules_3, is_alone)) {
+            self.notify_all_shards(|| Notice::History { has_rules_3, is_alone });
+        }
+        let outlook = self.group.commit_outlook(now);
+        if self.outlook.replace(outlook) != Some(outlook) {
+            self.notify_all_shards(|| Notice::Outlook(outlook));
+        }
+        if mode == ReplicaMode::Off {
+            self.group.withdraw_proposals();
+        }
+    }
+
+    /// The index of the last fully applied entry with a subscription. An entry that is partly applied may have further
+    /// subscriptions.
+    fn last_subscription_index(&self) -> u64 {
+        let last = self.sessions().counters.subscribed_in;
+        last - u64::from(self.group.partly_applied_index() == Some(last))
+    }
+
+    fn route_source_state(&mut self, now: Now) -> RouteSourceState {
+        let own = self.last_subscription_index();
+        let latest = self.group.marks_of_others().map(|marks| marks.applied).max().unwrap_or(0);
+        self.behind.take_if(|(entry, _)| *entry <= own || latest <= own);
+        if latest > own {
+            self.behind.get_or_insert((latest, now.at));
+        }
+        let is_behind =
+            self.behind.is_some_and(|(_, since)| self.mode != ReplicaMode::Ready || now.at >= since + BEHIND_MS);
+        let is_empty = self.mode != ReplicaMode::Off && (self.group.applied() == 0 || self.group.is_salvaging());
+        match self.is_starting(now) {
+            true if self.group.is_applying() => RouteSourceState::Busy,
+            is_starting if is_starting || is_behind || is_empty => RouteSourceState::Behind,
+            _ => RouteSourceState::Current,
+        }
+    }
+
+    /// Handles the proposals that have been applied. Returns the number of applied imports, for [`ReplicaOutput::imported`].
+    fn handle_applied_proposals(&mut self, now: Now) -> usize {
+        let mut imported = 0;
+        for tag in self.group.take_confirmed() {
+            self.copying.on_proposal_applied(&tag);
+            self.consumers.on_proposal_applied(&tag);
+            imported += usize::from(matches!(tag, ProposalOrigin::Import));
+            let ProposalOrigin::Shard { shard, batch, has_routes } = tag else { continue };
+            self.group.machine_mut().notify_shard(shard, Notice::Confirmed(batch));
+            if has_routes {
+                let entry = self.sessions().counters.subscribed_in;
+                self.unrouted.push_back(UnroutedBatch { shard, batch, entry, until: now.at + ROUTES_MS });
+            }
+        }
+        let everywhere = self.group.marks_of_others().map(|marks| marks.in_force).fold(self.feed.in_force, u64::min);
+        while let Some(done) = self.unrouted.pop_front_if(|first| first.entry <= everywhere || first.until <= now.at) {
+            self.group.machine_mut().notify_shard(done.shard, Notice::Routed(done.batch));
+        }
+        imported
+    }
+
+    /// Frees the memory that is left over from a peak.
+    pub fn shrink(&mut self) {
+        let sessions = self.group.machine_mut();
+        sessions.filters.changes.iter_mut().for_each(Shrink::shrink);
+        sessions.notices.iter_mut().for_each(Shrink::shrink);
+        self.unrouted.shrink();
+    }
+}

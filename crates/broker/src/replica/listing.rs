@@ -1,0 +1,258 @@
+//! Lists of offline replicated sessions, for operators. No shard has these sessions. Every node knows all, and lists those
+//! of its own clients.
+
+use std::sync::Arc;
+
+use consensus::{NodeKey, codec};
+use mqtt::QoS;
+use mqtt::topic::ParsedFilter;
+
+use super::Replica;
+use super::request::{ConnectionFacts, Request, SessionUpdate, Subscription};
+use super::session::{Presence, Session};
+use super::sessions::Sessions;
+use crate::replica::instance::ProposalOrigin;
+use crate::routing::groups::shared_key;
+use crate::routing::linked::{FilterPage, PAGE_FILTERS, is_link};
+use crate::routing::routes::split_shared_filter;
+use crate::stats::Gauges;
+use crate::{ClientIdentity, ClientInfo, ClientListFields, Gateway, Options, Protocol, SubscriptionInfo};
+
+/// Maximum number of sessions that one proposal ends. With the longest client ids such a proposal has 16 MiB.
+const ENDS_A_PROPOSAL: usize = 256;
+
+/// A session that this node lists.
+struct ListedSession<'a> {
+    session: &'a Session,
+    facts: ConnectionFacts<'a>,
+    disconnected_at: u64,
+    /// Number and bytes of the messages in the queues of its shared groups. A group without connections is listed with its
+    /// first member.
+    of_groups: (u64, u64),
+}
+
+impl<'a> ListedSession<'a> {
+    fn into_index_entry(self) -> (Arc<str>, usize) {
+        (Arc::from(&*self.session.id), self.session.subscriptions.len())
+    }
+
+    fn list_fields(&self) -> ClientListFields<'a> {
+        let ListedSession { session, facts, disconnected_at, of_groups } = self;
+        let queue = session.queue();
+        ClientListFields {
+            identity: ClientIdentity { client_id: &session.id, username: facts.username, peer: facts.peer },
+            protocol: Protocol::new(facts.level, Gateway::from_listener_id(facts.listener)),
+            zone: facts.zone,
+            connected: false,
+            clean_start: facts.clean_start,
+            created_at: session.created_at,
+            connected_at: facts.connected_at,
+            disconnected_at: Some(*disconnected_at),
+            subscriptions: session.subscriptions.len(),
+            mqueue_len: (queue.backlog.len + of_groups.0) as usize,
+            mqueue_bytes: queue.backlog.bytes + of_groups.1,
+            mqueue_dropped: session.dropped.into(),
+        }
+    }
+
+    /// Returns the filter as the session would store it, with the session's mountpoint.
+    fn mounted_filter(&self, text: &str) -> Option<String> {
+        let parsed = ParsedFilter::parse(text, None)?;
+        let filter = format!("{}{}", self.facts.mount, parsed.filter());
+        Some(if let ParsedFilter::Shared { group, .. } = parsed { shared_key(group, &filter) } else { filter })
+    }
+}
+
+/// These methods mirror the methods of [`crate::Shard`] for operators.
+impl Replica {
+    /// True if this node lists the sessions that were last connected to `node`. The lowest running node lists those of nodes
+    /// that are down.
+    fn lists_sessions_of(&self, node: NodeKey) -> bool {
+        node == self.node || self.running.iter().all(|other| *other != node && *other > self.node)
+    }
+
+    fn listed_session_at(&self, slot: u32) -> Option<ListedSession<'_>> {
+        let session = self.sessions().table.pages.get(slot).filter(|session| self.lists_sessions_of(session.node))?;
+        let Presence::Detached { unix, .. } = session.presence else { return None };
+        let Sessions { filters, work_queues, .. } = self.sessions();
+        let is_first = |key: &str| filters.groups.get(key).is_some_and(|all| all.nth(0).is_session(slot));
+        let queues =
+            session.subscriptions.iter().filter_map(|s| work_queues.get(&s.filter).filter(|_| is_first(&s.filter)));
+        let of_groups = queues.fold((0, 0), |(len, bytes), queue| (len + queue.len(), bytes + queue.bytes()));
+        Some(ListedSession { session, facts: codec::take(&mut &*session.facts)?, disconnected_at: unix, of_groups })
+    }
+
+    fn find_listed_session(&self, id: &str) -> Option<ListedSession<'_>> {
+        self.listed_session_at(self.sessions().table.find(id)?)
+    }
+
+    pub fn filters_version(&self) -> [u64; 3] {
+        let (filters, counters) = (&self.sessions().filters, &self.sessions().counters);
+        [filters.plain.version(), filters.groups.len() as u64, counters.subscribed_in]
+    }
+
+    /// Returns one page of the filters of the replicated sessions of all nodes.
+    pub fn filter_page(&self, number: usize) -> FilterPage {
+        let (sessions, ids) = (self.sessions(), number * PAGE_FILTERS..(number + 1) * PAGE_FILTERS);
+        let (plain, groups) = (&sessions.filters.plain, &sessions.filters.groups);
+        let (mut filters, has_more) =
+            plain.filters_with(ids.clone(), |target| !is_link(&sessions.table[target.session()].id));
+        filters.extend(
+            groups.keys().take(ids.end).skip(ids.start).filter_map(|key| Some(split_shared_filter(key)?.1.into())),
+        );
+        FilterPage { filters, has_more: has_more || ids.end < groups.len() }
+    }
+
+    pub fn add_gauges(&self, gauges: &mut Gauges) {
+        gauges.replicated_routes += self.sessions().filters.unrouted_filter_count() as u64;
+        for (_, (sessions, subscriptions)) in
+            self.sessions().detached.iter().filter(|(node, _)| self.lists_sessions_of(**node))
+        {
+            gauges.sessions += *sessions as u64;
+            gauges.subscriptions += *subscriptions as u64;
+        }
+    }
+
+    pub fn index_entry(&self, id: &str) -> Option<(Arc<str>, usize)> {
+        self.find_listed_session(id).map(ListedSession::into_index_entry)
+    }
+
+    pub fn scan_clients(
+        &self,
+        from: u32,
+        limit: u32,
+        mut matches: impl FnMut(&ClientListFields<'_>) -> bool,
+    ) -> (Vec<(Arc<str>, usize)>, Option<u32>) {
+        let (next, end) = (from.saturating_add(limit), self.sessions().table.pages.slot_end());
+        let listed = (from..next.min(end)).filter_map(|slot| self.listed_session_at(slot));
+        (
+            listed.filter(|listed| matches(&listed.list_fields())).map(ListedSession::into_index_entry).collect(),
+            (next < end).then_some(next),
+        )
+    }
+
+    /// Returns whether the session exists, whichever node lists it.
+    pub fn knows_session(&self, id: &str) -> bool {
+        self.sessions().table.find(id).is_some()
+    }
+
+    pub fn client(&self, id: &str) -> Option<ClientInfo> {
+        let listed = self.find_listed_session(id)?;
+        let ClientListFields { protocol, mqueue_len, mqueue_bytes, mqueue_dropped, .. } = listed.list_fields();
+        let ListedSession { session, facts, disconnected_at, .. } = listed;
+        Some(ClientInfo {
+            client_id: id.to_owned(),
+            username: facts.username.map(str::to_owned),
+            protocol,
+            peer: facts.peer,
+            listener: facts.listener.to_owned(),
+            zone: facts.zone.to_owned(),
+            mountpoint: facts.mount.to_owned(),
+            grant: None,
+            is_bridge: facts.is_bridge,
+            connected: false,
+            created_at: session.created_at,
+            connected_at: facts.connected_at,
+            disconnected_at: Some(disconnected_at),
+            clean_start: facts.clean_start,
+            keepalive: facts.keepalive,
+            expiry_interval: session.rules.expiry,
+            subscriptions: session.subscriptions.len(),
+            subscriptions_max: 0,
+            inflight: session.queue().window.len(),
+            inflight_max: 0,
+            mqueue_len,
+            mqueue_bytes,
+            mqueue_max: session.limits().count as usize,
+            mqueue_dropped,
+            awaiting_rel: session.awaiting_rel.ids.len(),
+            awaiting_rel_max: 0,
+            packets_in: 0,
+            packets_out: 0,
+            messages_in: Default::default(),
+            messages_out: Default::default(),
+            conn: None,
+        })
+    }
+
+    pub fn client_subscriptions(&self, id: &str) -> Option<Vec<SubscriptionInfo>> {
+        let info = |s: &Subscription| SubscriptionInfo {
+            client_id: id.to_owned(),
+            filter: s.filter.to_string(),
+            qos: Options::unpack(s.options).qos,
+        };
+        Some(self.find_listed_session(id)?.session.subscriptions.iter().map(info).collect())
+    }
+
+    /// The filters for which no shard has a route, each with the last node of its session. The iterator may run on another
+    /// thread.
+    pub fn routes(&self) -> impl Iterator<Item = (Arc<str>, NodeKey)> + Send + use<> {
+        let pages = self.sessions().table.pages.clone();
+        (0..pages.slot_end()).flat_map(move |slot| {
+            let Some(session) = pages.get(slot) else { return Vec::new() };
+            let unrouted = session
+                .subscriptions
+                .iter()
+                .filter(|s| !session.is_attached() || split_shared_filter(&s.filter).is_some());
+            unrouted.map(|s| (s.filter.clone(), session.node)).collect()
+        })
+    }
+
+    /// The keys of the shared groups with replicated members.
+    pub fn shared_groups(&self) -> Vec<Arc<str>> {
+        self.sessions().filters.groups.keys().cloned().collect()
+    }
+
+    /// Lists the offline members of a shared group. The shards list the connected members.
+    pub fn group_members(&self, key: &str, limit: usize) -> Vec<(String, bool)> {
+        let members = self.sessions().filters.groups.get(key).into_iter().flat_map(|all| &all.detached);
+        let listed = members.filter_map(|member| self.listed_session_at(member.session()));
+        listed.take(limit).map(|listed| (listed.session.id.to_string(), false)).collect()
+    }
+
+    pub fn kick(&mut self, id: &str) -> bool {
+        let change = self.find_listed_session(id).map(|_| SessionUpdate::End);
+        self.propose_offline_change(id, change)
+    }
+
+    /// Proposes to end these offline sessions. Returns the ids of the sessions for which it has done so.
+    pub fn end_offline_sessions(&mut self, ids: &[Arc<str>]) -> Vec<Arc<str>> {
+        let ids: Vec<_> = ids.iter().filter(|id| self.find_listed_session(id).is_some()).cloned().collect();
+        for some in ids.chunks(ENDS_A_PROPOSAL) {
+            let mut requests = Vec::new();
+            some.iter().for_each(|id| codec::put(&mut requests, &Request::Absent(id, SessionUpdate::End)));
+            self.group.propose(ProposalOrigin::Replica, requests);
+        }
+        ids
+    }
+
+    pub fn ban(&mut self, id: Option<&str>, matches: impl Fn(&ClientIdentity<'_>) -> bool) {
+        let all = id.is_none().then(|| 0..self.sessions().table.pages.slot_end());
+        let listed = all.into_iter().flatten().filter_map(|slot| self.listed_session_at(slot));
+        let listed = listed.chain(id.and_then(|id| self.find_listed_session(id)));
+        let banned = listed.filter(|listed| listed.facts.can_be_banned && matches(&listed.list_fields().identity));
+        self.end_offline_sessions(&banned.map(|listed| listed.into_index_entry().0).collect::<Vec<_>>());
+    }
+
+    pub fn subscribe_for(&mut self, id: &str, text: &str, qos: QoS) -> bool {
+        let filter = self.find_listed_session(id).and_then(|listed| listed.mounted_filter(text));
+        let options = Options { qos: qos as u8, ..Options::default() }.pack();
+        let subscribe = |filter: String| {
+            SessionUpdate::Subscribe(Subscription { filter: filter.into(), options, is_exclusive: false })
+        };
+        self.propose_offline_change(id, filter.filter(|_| !text.starts_with("$exclusive/")).map(subscribe))
+    }
+
+    pub fn unsubscribe_for(&mut self, id: &str, text: &str) -> bool {
+        let filter = self.find_listed_session(id).and_then(|listed| {
+            listed
+                .mounted_filter(text)
+                .filter(|filter| listed.session.subscriptions.iter().any(|s| *s.filter == *filter))
+        });
+        self.propose_offline_change(id, filter.as_deref().map(SessionUpdate::Unsubscribe))
+    }
+
+    fn propose_offline_change(&mut self, id: &str, change: Option<SessionUpdate<'_>>) -> bool {
+        change.map(|change| self.propose(&Request::Absent(id, change))).is_some()
+    }
+}

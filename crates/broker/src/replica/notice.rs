@@ -1,0 +1,220 @@
+//! Notices of the replica to the shards of its node.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use consensus::{BlobContents, CommitOutlook, NodeKey};
+use mqtt::{Epoch, Message};
+
+use super::admission::{FilterSums, ShortageRefusal, WeightLimits};
+use super::id_filter::IdFilter;
+use super::item::{Delivery, QueueItem};
+use super::request::{AttachmentToken, ConnAddress, Subscription};
+use crate::clients::will::ConnectionEnd;
+use crate::{ConnectionEndCause, DropReason, EventKind, OwnedProfile, Selection, SessionChange};
+
+/// Maximum number of dropped messages that wait to be read from disk for observers. Further drops are only counted.
+pub(crate) const UNREAD_DROPS_MAX: usize = 10_000;
+
+/// The notices of one turn for one shard, in the order of the Raft log.
+#[derive(Debug)]
+pub struct Notices(pub(crate) Vec<Notice>);
+
+#[derive(Debug)]
+pub(crate) enum Notice {
+    Mode(ReplicaMode),
+    /// Properties of the Raft history. With `is_alone`, the other node of a two-node cluster may have a separate history.
+    History {
+        has_rules_3: bool,
+        is_alone: bool,
+    },
+    Outlook(CommitOutlook),
+    /// Bloom filters of the client ids with a session and with a will copy. `None` means that any client id may have a
+    /// session.
+    Ids(Option<[IdFilter; 2]>),
+    Scarcity(ShortageRefusal),
+    /// The admission weights of the filters; `None` if no filter has a weight.
+    Weights(Option<Arc<FilterSums>>),
+    Allowance(WeightLimits),
+    /// Notices were missed, or none can come: all connections with replicated sessions have to end.
+    Reset,
+    /// A snapshot has replaced some notices. The list has exactly the connections that now have a session.
+    Resync(Vec<ResyncedSession>),
+    /// The request batches up to this number are committed on a quorum of disks.
+    Confirmed(u64),
+    /// All running nodes have the routes of the request batches up to this number.
+    Routed(u64),
+    Answer(ConnAddress, AttachAnswer),
+    /// The answer to the owner query with this serial number: the encoded connection details of the session, or empty.
+    Owner(u64, Box<[u8]>),
+    Deliver(ConnAddress, Delivery),
+    Backlog(ConnAddress, BacklogSummary),
+    /// Inflight messages were renumbered to later queue positions, which are all before this position.
+    Moved(ConnAddress, u64),
+    /// The answer to the read with this number.
+    Fetched(u64, BlobContents),
+    /// Whether messages for this filter are refused, as a queue is full.
+    Refusing(Arc<str>, bool),
+    /// The ids of the buffers that have reached their limits.
+    FullBuffers(BTreeSet<Arc<str>>),
+    /// This many queued messages have expired.
+    Expired(u64),
+    /// A session event to count in the metrics of the node.
+    Count(CountedSessionEvent),
+    /// A session event to report to the observers.
+    Event(OwnedProfile, Box<SessionEvent>),
+    /// The next delivery comes from a member of a shared group that has gone.
+    Inherits(ConnAddress),
+    /// The connection has lost its session.
+    Displaced(ConnAddress, ConnectionEndCause),
+    Will(Box<LoggedWill>),
+    /// The queue contains, before this position, a will of the client with this hash.
+    QueuedWill(ConnAddress, u64, u64),
+    Errand(Box<(FetchPurpose, Delivery)>),
+    /// The work queue of this shared group has messages. The one shard with `is_in_charge` also ends the queue if the group
+    /// has no members.
+    Offer {
+        key: Arc<str>,
+        is_in_charge: bool,
+    },
+    /// True if all members keep their sessions outside the Raft log, so that replicated sessions may move back into memory.
+    Unwanted(bool),
+    /// Asks the shard to send [`super::request::Extension::Flushed`].
+    Flush {
+        index: u64,
+        shards: u16,
+    },
+    /// All requests that any shard of the cluster had made before the flush of this round are applied. These groups have a work queue.
+    Flushed(u64, BTreeSet<Arc<str>>),
+    /// The Raft log needs the wills of all clean sessions: it may lack them, or counts this node as lost.
+    RenewWills,
+    /// The Raft log has published the will of the connection with this client id and stamp.
+    WillPublished(Arc<str>, u64),
+}
+
+/// A will from the Raft log, for a shard's non-replicated subscribers. One shard of the cluster also reports it and serves
+/// shared groups.
+#[derive(Debug)]
+pub(crate) struct LoggedWill {
+    pub message: Message,
+    pub end: ConnectionEnd,
+    /// The node of the connection that left the will.
+    pub node: NodeKey,
+    /// True if the will is published only because that node is lost. The connection may still exist.
+    pub is_presumed: bool,
+    pub is_in_charge: bool,
+    /// The client of the will, for the observers of the shard that reports it.
+    pub owner: Option<OwnedProfile>,
+}
+
+/// A session event that is counted in the metrics.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum CountedSessionEvent {
+    /// The session has moved from this node to another node, or the other way.
+    TakenOver,
+    Discarded,
+    Terminated,
+}
+
+/// The events that observers of this node want.
+#[derive(Clone, Copy, Default)]
+pub(super) struct WantedEvents {
+    pub sessions: bool,
+    pub wills: bool,
+    pub drops: bool,
+}
+
+impl From<&Selection> for WantedEvents {
+    fn from(selection: &Selection) -> WantedEvents {
+        WantedEvents {
+            sessions: selection.has(EventKind::Session),
+            wills: selection.has(EventKind::Published) || selection.has(EventKind::Dropped),
+            drops: selection.has(EventKind::DroppedOnDisk),
+        }
+    }
+}
+
+/// An event of a session that no shard has.
+#[derive(Debug)]
+pub(crate) enum SessionEvent {
+    Changed(SessionChange),
+    Subscribed { subscription: Subscription, is_new: bool },
+    Unsubscribed(Subscription),
+}
+
+/// The reason why a shard has to read a queued message from disk: usually to find a member of a shared group for it.
+#[derive(Debug)]
+pub(crate) enum FetchPurpose {
+    /// No replicated member of the group takes the message. It may be forwarded `hops` more times.
+    Orphan { key: Arc<str>, hops: u8 },
+    /// The shard has asked for the message, for its own members of this shared group.
+    Yielded(Arc<str>),
+    /// The message's session has ended, and the Raft log knows the shared group only by its tag.
+    Stray,
+    /// This offline client has left the message's shared group. The client keeps the message unless the group has another
+    /// member.
+    Left(Arc<str>),
+    /// The session of this client has dropped the message, and an observer wants to see it.
+    Dropped(OwnedProfile, DropReason),
+}
+
+/// A summary of the queued messages that a connection has not got yet.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct BacklogSummary {
+    pub len: u64,
+    /// The queue position after the last of these messages.
+    pub end: u64,
+    pub has_qos0: bool,
+}
+
+/// The session of a connection, with all messages that the connection has to have.
+#[derive(Debug)]
+pub(crate) struct ResyncedSession {
+    pub address: ConnAddress,
+    pub handle: AttachmentToken,
+    pub expiry: u32,
+    pub items: Vec<QueueItem>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum ReplicaMode {
+    /// The cluster has no Raft log, and all sessions are in memory.
+    #[default]
+    Off,
+    /// Requests wait for a leader.
+    Waiting,
+    Ready,
+}
+
+/// The replica's answer when a connection looks for its replicated session, or attaches to it.
+#[derive(Debug)]
+pub(crate) enum AttachAnswer {
+    /// The client id has no replicated session.
+    NoSession,
+    /// A session may exist, or was attached in a Raft log entry that this node had not seen. The connection has to attach it
+    /// now.
+    AskAgain {
+        /// The time of the competing CONNECT in that Raft log entry.
+        rival_at: Option<Epoch>,
+    },
+    /// The session belongs to another user, and was not changed.
+    Foreign,
+    Attached(Box<AttachedSession>),
+}
+
+#[derive(Debug)]
+pub(crate) struct AttachedSession {
+    pub handle: AttachmentToken,
+    pub is_present: bool,
+    pub expiry: u32,
+    pub created_at: u64,
+    pub subscriptions: Box<[Subscription]>,
+    pub awaiting_rel: Vec<u16>,
+    pub doubtful: Box<[super::unreleased::Fingerprint]>,
+    /// The messages before this position may have been sent. They are `window`; the others follow as deliveries.
+    pub sent: u64,
+    pub window: Vec<QueueItem>,
+    pub backlog: BacklogSummary,
+    /// New messages of QoS 0 must not overtake the messages before this position.
+    pub late_until: u64,
+}

@@ -1,0 +1,158 @@
+//! Records that observers make for sinks, before they are appended to the buffers in the Raft log (ADR 0043).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use consensus::codec::{self, Raw};
+use mqtt::{Epoch, MessageRef, Properties, QoS};
+
+use super::request::{CheckedMessageBytes, Request, SessionRules, SessionTerms, SessionUpdate};
+use crate::clients::client::NEVER;
+use crate::{DropReason, Event, Options};
+
+/// A sink buffer is stored as two sessions, whose ids begin with these prefixes. No client id has U+0000. [MQTT-1.5.4-2]
+pub(super) const RECORDS: &str = "\0buffer ";
+pub(super) const DEAD_LETTERS: &str = "\0dead letters ";
+/// Maximum number of bytes of records that an observer may hold.
+const BYTES_MAX: usize = 32 << 20;
+
+/// A node's handle for a sink buffer in the Raft log.
+#[derive(Debug)]
+pub struct Buffer {
+    pub(crate) id: Arc<str>,
+    pub(crate) dead_id: Arc<str>,
+    pub(crate) dropped: AtomicU64,
+}
+
+impl Buffer {
+    pub fn new(name: &str) -> Arc<Buffer> {
+        let (id, dead_id) = ([RECORDS, name].concat().into(), [DEAD_LETTERS, name].concat().into());
+        Arc::new(Buffer { id, dead_id, dropped: AtomicU64::new(0) })
+    }
+
+    /// Returns the number of records that were dropped for lack of capacity since the last call.
+    pub fn take_dropped(&self) -> u64 {
+        self.dropped.swap(0, Ordering::Relaxed)
+    }
+}
+
+/// The kind of event that caused a record. It decides what happens if the buffer is full.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RecordTrigger {
+    #[default]
+    Event,
+    Published(QoS),
+}
+
+impl From<&Event<'_>> for RecordTrigger {
+    fn from(event: &Event<'_>) -> RecordTrigger {
+        match event {
+            Event::Published { is_lowered: true, .. } => RecordTrigger::Published(QoS::AtLeastOnce),
+            Event::Published { message, .. } => RecordTrigger::Published(message.qos),
+            _ => RecordTrigger::Event,
+        }
+    }
+}
+
+/// The records of one observer, until its shard takes them by [`crate::Effects::records`].
+#[derive(Clone, Default)]
+pub struct Records {
+    /// The trigger of the records that are pushed next.
+    pub trigger: RecordTrigger,
+    /// True if the message's acknowledgement must wait for the observer, see [`crate::Effects::pass_ticket_to_observers`].
+    pub wants_hold: bool,
+    /// The records, each with the length of its encoded message; 0 if the record exceeded the byte limit.
+    list: Vec<(Arc<Buffer>, RecordTrigger, usize)>,
+    messages: Vec<u8>,
+    /// The indexes in `list` of the records whose keys are refused.
+    refused: Vec<usize>,
+}
+
+impl Records {
+    /// Adds a record that consists of these parts.
+    pub fn push(&mut self, buffer: &Arc<Buffer>, created: Epoch, parts: &[&[u8]]) {
+        let start = self.messages.len();
+        if start + parts.iter().map(|part| part.len()).sum::<usize>() <= BYTES_MAX {
+            encode_record_message(&mut self.messages, created, parts);
+        }
+        self.list.push((buffer.clone(), self.trigger, self.messages.len() - start));
+    }
+
+    /// Marks the last record as refused, as if its buffer were full.
+    pub fn refuse_last(&mut self) {
+        self.refused.extend(self.list.len().checked_sub(1));
+    }
+
+    pub(crate) fn buffers(&self) -> impl Iterator<Item = &Buffer> {
+        self.list.iter().map(|(buffer, ..)| &**buffer)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.list.is_empty()
+    }
+
+    /// True if a record of a published message did not fit into the byte limit.
+    pub fn has_overflowed(&self) -> bool {
+        self.list.iter().any(|(_, trigger, length)| *length == 0 && *trigger != RecordTrigger::Event)
+    }
+
+    /// Passes each record to `take` as an encoded message, or as `None` if it was too large. The flag is true if its key is
+    /// refused.
+    pub(crate) fn drain(&mut self, mut take: impl FnMut(&Buffer, RecordTrigger, Option<&[u8]>, bool)) {
+        let mut rest = &self.messages[..];
+        for (at, (buffer, trigger, length)) in self.list.drain(..).enumerate() {
+            let message = rest.split_off(..length).filter(|message| !message.is_empty());
+            take(&buffer, trigger, message, self.refused.binary_search(&at).is_ok());
+        }
+        self.refused = Vec::new();
+        self.messages.clear();
+        self.messages.shrink_to(64 << 10);
+        self.list.shrink_to(1 << 10);
+    }
+}
+
+/// The origin and the QoS of the message that is being published, together with the messages that observers derive from it.
+#[derive(Clone, Copy, Default)]
+pub enum PublishOrigin {
+    #[default]
+    Unknown,
+    Client(QoS),
+    Feature(QoS),
+}
+
+/// The outcome of storing the sink records of one message, and of the messages that observers derive from it.
+#[derive(Default)]
+pub(crate) struct RecordingOutcome {
+    pub root: PublishOrigin,
+    /// The reason why the Raft log has refused one of the records.
+    pub failure: Option<DropReason>,
+    pub wants_hold: bool,
+    /// See [`crate::Shard::refuse_next_publish`].
+    pub refusal: Option<DropReason>,
+}
+
+/// Encodes a record as the payload of a message, because queues can hold only messages.
+pub(super) fn encode_record_message(out: &mut Vec<u8>, created: Epoch, parts: &[&[u8]]) {
+    let (properties, qos) = (Properties::NONE, QoS::AtLeastOnce);
+    MessageRef { topic: "r", payload: &[], properties, qos, retain: false, created, expiry: None, publisher: &[] }
+        .encode_head(out);
+    parts.iter().for_each(|part| out.extend_from_slice(part));
+}
+
+/// Encodes a request to create the session of a buffer unless it exists. The session has no expiry and no limit.
+pub(crate) fn encode_create_buffer(out: &mut Vec<u8>, id: &str) {
+    let rules = SessionRules { expiry: NEVER, queue_max: 0, keeps_qos0: false, upgrades_qos: false };
+    codec::put(out, &Request::Prepare(SessionTerms { id, rules, facts: Raw(&[]) }, Vec::new()));
+}
+
+/// Encodes a request to append a message to a buffer. It is the only request of format 1 that queues without a subscription.
+pub(crate) fn encode_append_record(out: &mut Vec<u8>, id: &str, message: &[u8]) {
+    let options = Options { qos: 1, ..Options::default() }.pack();
+    codec::put(
+        out,
+        &Request::Absent(
+            id,
+            SessionUpdate::Retained { message: CheckedMessageBytes(message), options, since: u64::MAX },
+        ),
+    );
+}

@@ -1,0 +1,243 @@
+//! Relieves a shortage of disk or memory at the cost of the largest queues (ADR 0060). A round goes through all queues
+//! twice. The first pass finds the *level*: the size to which queues must be cut to free a quarter. In the second pass the
+//! leader has them shortened, and each node records the large queues that remain. Its shards then refuse messages for those
+//! queues.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use consensus::{Machine, Now, Shortage, StateSize};
+
+use super::admission::{FilterSums, StalledBacklogs};
+use super::backlog::Backlog;
+use super::queue::{Queue, SHORTENED_MAX};
+use super::request::{BacklogSize, Extension};
+use super::sessions::{ITEM_BYTES, Sessions};
+use super::walk::QueueOwner;
+use crate::routing::routes::split_shared_filter;
+
+/// One cut of the queues frees this fraction (1/N) of all backlogs.
+const FREED_SHARE: u64 = 4;
+/// Milliseconds until a cut of the queues shows in disk and memory use. An earlier cut happens only if the queues have grown
+/// back.
+const EFFECT_MS: u64 = 5_000;
+/// A backlog counts as large above this fraction (1/N) of the size to which queues are cut.
+const LARGE_SHARE: u64 = 16;
+/// Maximum number of filters of large backlogs that are recorded. If other backlogs use up the reserve, all messages are
+/// refused.
+const FILTERS_MAX: usize = 10_000;
+/// Number of queues that one step visits.
+const STEP_QUEUES: usize = 8_192;
+/// Milliseconds between two rounds through the queues. The pause grows by one millisecond for every `QUEUES_PER_MS` queues.
+const PAUSE_MS: u64 = 50;
+const QUEUES_PER_MS: u64 = 500;
+
+/// The shortage in the cluster, and what this node may do about it.
+#[derive(Clone, Copy)]
+pub(super) struct ReliefConditions {
+    pub shortage: Shortage,
+    /// True if the queues cause the shortage, and all nodes are able to shorten queues.
+    pub is_shortening: bool,
+    /// True if this node is the Raft leader, and its last cut of the queues has been applied.
+    pub may_cut: bool,
+}
+
+#[derive(Default)]
+pub(super) struct ShortageRelief {
+    round: Option<ReliefRound>,
+    next_at: u64,
+    /// The time of the last cut, and the size of all backlogs before it.
+    last_cut: Option<(u64, u64)>,
+}
+
+struct ReliefRound {
+    need: ReliefConditions,
+    last: Option<QueueOwner>,
+    sizes: BacklogHistogram,
+    /// The results of the second pass; `None` during the first pass.
+    findings: Option<SecondPassResults>,
+}
+
+struct SecondPassResults {
+    level: u64,
+    cuts: bool,
+    filters: BTreeMap<Arc<str>, u32>,
+    buffers: BTreeSet<Arc<str>>,
+}
+
+impl ShortageRelief {
+    pub fn is_in_progress(&self) -> bool {
+        self.round.is_some()
+    }
+
+    pub fn cancel_round(&mut self) {
+        self.round = None;
+    }
+
+    /// Adds requests for the leader to `out`. Returns the large backlogs at the end of a round.
+    pub fn step(
+        &mut self,
+        sessions: &Sessions,
+        need: ReliefConditions,
+        now: Now,
+        out: &mut Vec<u8>,
+    ) -> Option<StalledBacklogs> {
+        let new = || {
+            (now.at >= self.next_at).then(|| ReliefRound {
+                need,
+                last: None,
+                sizes: BacklogHistogram::default(),
+                findings: None,
+            })
+        };
+        let mut round = self.round.take().or_else(new)?;
+        for _ in 0..STEP_QUEUES {
+            round.last = sessions.next_queue_owner(round.last.as_ref());
+            if round.last.is_some() {
+                round.visit(sessions, out);
+            } else if let Some(SecondPassResults { filters, buffers, .. }) = round.findings {
+                self.next_at = now.at + PAUSE_MS + sessions.len() as u64 / QUEUES_PER_MS;
+                let [delayed, all] = [sessions.delayed.add_to_size(StateSize::default()), sessions.size()]
+                    .map(|size| resource_usage(size, round.need.shortage));
+                let has_delayed = delayed > all / FREED_SHARE;
+                return Some(StalledBacklogs { filters: FilterSums::new(&filters, now.at), buffers, has_delayed });
+            } else {
+                let total = round.sizes.total;
+                // Delayed or inflight messages may cause the shortage instead of the backlogs.
+                round.need.is_shortening &= 2 * total >= resource_usage(sessions.size(), round.need.shortage);
+                let is_due = self.last_cut.is_none_or(|(at, before)| now.at >= at + EFFECT_MS || total >= before);
+                let cuts = is_due && round.need.is_shortening && need.may_cut && round.need.may_cut;
+                if cuts {
+                    self.last_cut = Some((now.at, total));
+                }
+                // Queues may share their messages on disk, so cutting many small queues frees less than the sum of their
+                // sizes.
+                let least = if let Shortage::Disk(_) = round.need.shortage { round.sizes.largest } else { 0 };
+                let level = round.sizes.cut_level().max(least - least / FREED_SHARE);
+                let (filters, buffers) = Default::default();
+                round.findings = Some(SecondPassResults { level, cuts, filters, buffers });
+            }
+        }
+        self.round = Some(round);
+        None
+    }
+}
+
+impl ReliefRound {
+    fn visit(&mut self, sessions: &Sessions, out: &mut Vec<u8>) {
+        let Some((owner, (name, queue))) = self.last.as_ref().and_then(|it| Some((it, sessions.queue_of(it)?))) else {
+            return;
+        };
+        let session = owner.slot().map(|slot| &sessions.table[slot]);
+        let is_buffer = session.is_some_and(|session| session.is_buffer());
+        let (size, is_memory) =
+            (backlog_usage(&queue.backlog, self.need.shortage), matches!(self.need.shortage, Shortage::Memory(_)));
+        // QoS 0 messages are dropped in any case. Their size is estimated from the mean message size.
+        let qos0 = if is_buffer || !self.need.is_shortening {
+            0
+        } else {
+            size / queue.backlog.len.max(1) * u64::from(queue.backlog.qos0)
+        };
+        let Some(findings) = &mut self.findings else { return self.sizes.add(size - qos0, qos0) };
+        let is_shortened = self.need.is_shortening && !is_buffer && !queue.limits.refuses;
+        if findings.cuts && (qos0 > 0 || (is_shortened && size > findings.level)) {
+            let most =
+                if is_memory { BacklogSize::Messages(findings.level) } else { BacklogSize::Bytes(findings.level) };
+            let request =
+                owner.slot().map_or(Extension::ShortenGroup(name, most), |slot| Extension::Shorten(slot, most));
+            (0..shorten_request_count(&queue, size, findings.level)).for_each(|_| request.encode_into(out));
+        }
+        if is_shortened || size - qos0 <= findings.level / LARGE_SHARE {
+            return;
+        }
+        match session {
+            _ if is_buffer => _ = findings.buffers.insert(name.into()),
+            _ if findings.filters.len() >= FILTERS_MAX => {}
+            Some(session) => {
+                let plain = session.subscriptions.iter().filter(|it| split_shared_filter(&it.filter).is_none());
+                findings.filters.extend(plain.map(|it| (it.filter.clone(), 1)));
+            }
+            None => findings.filters.extend(split_shared_filter(name).map(|(_, filter)| (filter.into(), 1))),
+        }
+    }
+}
+
+fn backlog_usage(backlog: &Backlog, shortage: Shortage) -> u64 {
+    match shortage {
+        Shortage::Memory(_) => backlog.len,
+        Shortage::Disk(_) => backlog.bytes,
+    }
+}
+
+/// The use of the scarce resource by the state machine or a part of it: items for memory, bytes for disk.
+fn resource_usage(size: StateSize, shortage: Shortage) -> u64 {
+    match shortage {
+        Shortage::Memory(_) => size.backlog / ITEM_BYTES,
+        Shortage::Disk(_) => size.blobs,
+    }
+}
+
+/// The number of requests that are needed to cut a queue of this size down to `level`.
+fn shorten_request_count(queue: &Queue, size: u64, level: u64) -> u64 {
+    let mean = (size / queue.backlog.len.max(1)).max(1);
+    1 + size.saturating_sub(level) / mean / SHORTENED_MAX
+}
+
+/// A histogram of the backlogs without their messages of QoS 0.
+#[derive(Default)]
+struct BacklogHistogram {
+    /// The number of backlogs and the sum of their sizes, by the lower bound of their bucket.
+    buckets: BTreeMap<u64, (u64, u64)>,
+    total: u64,
+    qos0: u64,
+    largest: u64,
+}
+
+impl BacklogHistogram {
+    fn add(&mut self, size: u64, qos0: u64) {
+        (self.total, self.qos0) = (self.total + size + qos0, self.qos0 + qos0);
+        self.largest = self.largest.max(size);
+        if size > 0 {
+            let shift = (size | 7).ilog2() - 2;
+            let (count, sum) = self.buckets.entry(size >> shift << shift).or_default();
+            (*count, *sum) = (*count + 1, *sum + size);
+        }
+    }
+
+    /// The size to which backlogs must be cut. It is above all backlogs if dropping the QoS 0 messages frees enough.
+    fn cut_level(&self) -> u64 {
+        let excess = (self.total / FREED_SHARE).saturating_sub(self.qos0);
+        if self.buckets.is_empty() || (excess == 0 && self.qos0 > 0) {
+            return u64::MAX;
+        }
+        let (mut count, mut sum, mut level) = (0, 0, 0);
+        for (more, their_sum) in self.buckets.values().rev() {
+            if count > 0 && their_sum / more <= level {
+                break;
+            }
+            (count, sum) = (count + more, sum + their_sum);
+            level = sum.saturating_sub(excess) / count;
+        }
+        level
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn level(backlogs: &[(u64, u64)]) -> u64 {
+        let mut sizes = BacklogHistogram::default();
+        backlogs.iter().for_each(|(size, qos0)| sizes.add(*size, *qos0));
+        sizes.cut_level()
+    }
+
+    #[test]
+    fn the_level_frees_a_quarter_and_spares_small_queues() {
+        assert_eq!(level(&[(100, 0); 7]), 75);
+        assert_eq!(level(&[(1_000, 0), (100, 0), (100, 0)]), 700);
+        assert_eq!(level(&[(1_000, 0), (900, 0), (100, 0)]), 700);
+        assert_eq!(level(&[(1_000, 0), (0, 200)]), 900);
+        assert!(level(&[(1_000, 0), (10, 400)]) >= 1_000);
+    }
+}

@@ -1,0 +1,483 @@
+//! Requests of shards to the replicated sessions. They are the contents of the Raft log, so their encoding is a format on disk and on the
+//! wire: see [`consensus::codec`].
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use config::{OverflowPolicy, Zone};
+use consensus::codec::{self, Raw};
+use consensus::{Blob, JournaledBytes, NodeKey};
+use mqtt::Message;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
+use super::item::{BufferRecordId, JournalMessage};
+use super::unreleased::Fingerprint;
+use crate::clients::ownership::TakeoverRestriction;
+use crate::delayed::Key;
+
+/// The first byte of an [`Extension`]. No message frame begins with this byte.
+const EXTENSION: u8 = 0xe0;
+
+/// All requests that a shard has made to the replica in one turn of its event loop.
+#[derive(Debug, Default)]
+pub struct RequestBatch {
+    pub(crate) shard: u16,
+    /// The sequence number of this batch among the shard's batches that have requests.
+    pub(crate) number: u64,
+    pub(crate) requests: Vec<u8>,
+    /// True if the shard wants to be told when all nodes have the routes from these requests.
+    pub(crate) has_routes: bool,
+    /// Look-ups of client ids that may have a session. The replica answers them locally, without a Raft log entry.
+    pub(crate) probes: Vec<(ConnAddress, Arc<str>, SessionProbe)>,
+    /// Serial numbers of the refused connections, in ascending order: see [`withdraw_refused`].
+    pub(crate) refused: Vec<u64>,
+    /// Messages to read from disk: the number of the read, the slot of their session, and their blobs.
+    pub(crate) fetches: Vec<(u64, Option<u32>, Vec<Blob>)>,
+}
+
+/// The kind of a local look-up of a client id in the replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SessionProbe {
+    Session,
+    /// Asks for a session that has queued messages. While memory is short, only clients with such a session are admitted.
+    Queue,
+    /// Asks for the owner of the session. The address in this look-up has no slot.
+    Owner,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Request<'a> {
+    /// Publishes a message. `frame` has the format of [`crate::routing::frame`].
+    Publish {
+        by: Publisher,
+        #[serde(borrow)]
+        frame: Raw<'a>,
+    },
+    /// A change by the connection that is attached to the session. It has no effect once that connection has lost the
+    /// session.
+    Session(AttachmentToken, SessionUpdate<'a>),
+    Attach(AttachRequest<'a>),
+    /// A change by an operator, of a session without a connection.
+    Absent(&'a str, SessionUpdate<'a>),
+    /// A session in memory is about to move into the Raft log, which keeps messages for it from now on.
+    Prepare(SessionTerms<'a>, Vec<Subscription>),
+    /// Completes the move of a session from memory into the Raft log.
+    Adopt(Box<AdoptedSession<'a>>),
+    /// Cancels the move of a session into the Raft log: the session stays in memory.
+    Unprepare(&'a str),
+    /// The node has ended all its connections with replicated sessions.
+    Reset,
+}
+
+/// A request that needs the current replication rules. It is encoded as a [`Request::Publish`] without a valid frame, which
+/// nodes of format 1 ignore. An unknown [`Request`] would make them skip the rest of the proposal.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Extension<'a> {
+    /// A connection has sent all its QoS 0 messages before this queue position.
+    Passed(AttachmentToken, u64),
+    /// The shard with this number takes messages from the work queue of a group, for members without replicated sessions.
+    Yield(&'a str, u16),
+    /// Drops the work queue of a shared group that has no members, replicated or not.
+    Abandon(&'a str),
+    /// Removes the expired messages that wait for the session in this slot, or for a group.
+    Expire(u32),
+    ExpireInGroup(&'a str),
+    /// The next [`Request::Adopt`] comes from another Raft history, and its messages are only packet identifiers to release.
+    /// With `subscribes`, an existing session also gets the imported subscriptions.
+    Import {
+        subscribes: bool,
+        /// Further state of the imported session. Release 0.3 neither writes nor reads this field. It needs version 3 of the
+        /// rules.
+        #[serde(deserialize_with = "codec::or_default")]
+        past: Option<ImportedSessionState>,
+    },
+    /// A message from another Raft history, and whether it is a will. With rules version 3, a will is dropped if its client
+    /// is connected.
+    Imported(CheckedMessageBytes<'a>, Vec<Recipient<'a>>, #[serde(deserialize_with = "codec::or_default")] bool),
+    /// The node that continued alone has a peer again.
+    Reunited,
+    Will(#[serde(borrow)] WillRequest<'a>),
+    Delayed(#[serde(borrow)] DelayedRequest<'a>),
+    /// A request about a sink buffer, with the id of one of the buffer's two sessions.
+    Buffer(&'a str, BufferRequest<'a>),
+    /// Drops the queued QoS 0 messages of the session in this slot, or of a group. Then drops the oldest other messages down
+    /// to the given size, unless the queue refuses publishers instead. Both variants need version 3 of the rules.
+    Shorten(u32, BacklogSize),
+    ShortenGroup(&'a str, BacklogSize),
+    /// Sets new limits and expiry for a session, unless a connection has attached after the entry `attached_in`. Needs rules
+    /// version 3.
+    Limit {
+        id: &'a str,
+        attached_in: u64,
+        queue: QueueRules,
+        expiry: u32,
+    },
+    /// Asks all shards of the cluster to send [`Extension::Flushed`]. Neither request changes the replicated state.
+    Flush {
+        shard: u16,
+        round: u64,
+    },
+    /// A shard confirms the flush in the entry with this index. `shards` is the number of shards of its node.
+    Flushed {
+        index: u64,
+        shard: u16,
+        shards: u16,
+    },
+    /// The session continues in the memory of its node, which has the messages before position `received`. Needs rules
+    /// version 3.
+    Release {
+        id: &'a str,
+        attachment: u64,
+        received: u64,
+    },
+    /// Makes each node report when it has applied this entry, as for a new subscription. Needs version 3 of the rules.
+    Barrier,
+    /// The fingerprint of the preceding QoS 2 message of [`Publisher::Once`]. Needs version 3 of the rules.
+    Fingerprint(AttachmentToken, Fingerprint),
+}
+
+/// The state of an imported session, in addition to the state in [`AdoptedSession`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ImportedSessionState {
+    /// The index of the last entry that both Raft histories have in common.
+    pub fork: u64,
+    /// The node of the session's last connection, unless that connection ended before the fork.
+    pub used_on: Option<NodeKey>,
+    /// True if the connection ended normally, false if its node was lost. That happened at least `absent_ms` milliseconds
+    /// ago.
+    pub is_disconnected: bool,
+    pub absent_ms: u64,
+    pub fingerprints: Vec<Fingerprint>,
+    pub dropped: u32,
+}
+
+/// The settings of a zone for a session's queue. A limit of 0 means no limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct QueueRules {
+    pub count: u32,
+    pub bytes: u64,
+    pub refuses: bool,
+    pub qos0: u32,
+    pub keeps_qos0: bool,
+}
+
+impl QueueRules {
+    pub fn from_zone(zone: &Zone) -> QueueRules {
+        // In a mailbox each priority has the whole limit.
+        let queues = 1 + zone.mqueue_priorities.iter().map(|(_, priority)| priority).collect::<BTreeSet<_>>().len();
+        QueueRules {
+            count: zone.max_mqueue_len.and_then(|max| max.checked_mul(queues)?.try_into().ok()).unwrap_or(0),
+            bytes: zone.max_mqueue_bytes.unwrap_or(0),
+            refuses: zone.mqueue_overflow == OverflowPolicy::Refuse,
+            qos0: zone.max_mqueue_qos0_len.map_or(0, |len| u32::try_from(len).unwrap_or(u32::MAX)),
+            keeps_qos0: zone.mqueue_store_qos0,
+        }
+    }
+
+    /// Writes these settings into the fields in which a session stores them.
+    pub fn write_into(self, rules: &mut SessionRules, facts: &mut ConnectionFacts<'_>) {
+        (rules.queue_max, rules.keeps_qos0) = (if self.refuses { 0 } else { self.count }, self.keeps_qos0);
+        (facts.queue_bytes_max, facts.qos0_max) = (self.bytes, self.qos0);
+        facts.refuses_at = self.refuses.then_some(self.count);
+    }
+}
+
+/// The size of a backlog.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum BacklogSize {
+    Messages(u64),
+    Bytes(u64),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum BufferRequest<'a> {
+    /// Renews this node's lease, or takes over a lease whose last renewal was in the Raft log entry `renewed`.
+    Claim {
+        renewed: u64,
+        is_failing: bool,
+    },
+    Release,
+    /// Removes the records with these ids, which are sorted.
+    Take(Vec<BufferRecordId>),
+    /// Removes the dead letters before a position, and appends them to another session if one is named.
+    Move {
+        before: u64,
+        to: Option<&'a str>,
+    },
+    Delete,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum DelayedRequest<'a> {
+    Keep(Key, #[serde(borrow)] CheckedMessageBytes<'a>),
+    /// The proposing node no longer has this delayed message.
+    Remove(Key),
+    /// The proposing node takes over a delayed message of a lost node, and gives it a new key.
+    Inherit {
+        owner: NodeKey,
+        old: Key,
+        new: Key,
+    },
+    /// The named node cannot return, so its tombstones are no longer needed.
+    Forget(NodeKey),
+}
+
+/// A request about the copies of wills. A `stamp` is the time of the claim of a client id, and identifies one connection.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum WillRequest<'a> {
+    /// Stores the copy of a will. `renewed_by` names the shard if that shard has sent this will before.
+    Keep { id: &'a str, stamp: u64, message: CheckedMessage, renewed_by: Option<u16> },
+    /// Removes the copy of a will, because the connection has ended or its client has a newer connection.
+    Remove { id: &'a str, stamp: u64 },
+    /// Another Raft history has published the wills of a node up to this timestamp.
+    Published(NodeKey, u64),
+    /// The node has just evicted this client. Its session's will becomes a copy, which waits for its whole delay or for any
+    /// CONNECT.
+    Hold(&'a str),
+    /// Like `Hold`, for a client without a session. This variant and the next need version 3 of the rules.
+    Start { id: &'a str, stamp: u64, will: Will },
+    /// Another Raft history has considered a node lost for `for_ms`. It had the sessions attached up to `entry`; 0 means
+    /// all.
+    Lost { node: NodeKey, for_ms: u64, entry: u64 },
+}
+
+/// The session or shared group that gets an imported message. The fields are those of [`super::item::QueueItem`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Recipient<'a> {
+    Session { id: &'a str, options: u32, group: u32 },
+    Group { key: &'a str, affinity: u32 },
+}
+
+impl<'a> Extension<'a> {
+    pub fn encode_into(&self, out: &mut Vec<u8>) {
+        let mut frame = Vec::with_capacity(256);
+        frame.push(EXTENSION);
+        codec::put(&mut frame, self);
+        codec::put(out, &Request::Publish { by: Publisher::Any, frame: Raw(&frame) });
+    }
+
+    pub fn parse(frame: &'a [u8]) -> Option<Extension<'a>> {
+        codec::take(&mut frame.strip_prefix(&[EXTENSION])?)
+    }
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum Publisher {
+    /// No connection waits for the message, so it is never withdrawn.
+    Any,
+    /// The connection with this serial number.
+    Connection(u64),
+    /// Like `Connection`, with a replicated session that records the packet identifier of this QoS 2 message.
+    Once(u64, AttachmentToken, u16),
+}
+
+/// A change of one replicated session. The `u16` values are packet identifiers.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum SessionUpdate<'a> {
+    /// A message has reached the client, or was dropped.
+    Taken(u16),
+    /// The client has sent PUBREC.
+    Received(u16),
+    /// The client has sent PUBREL.
+    Released(u16),
+    Subscribe(Subscription),
+    /// Ends a subscription. For a shared group that an offline client has already left, it says that other members can take
+    /// its messages.
+    Unsubscribe(&'a str),
+    /// A retained message for a new subscription. It is skipped if the queue has a newer one for the topic at or after
+    /// position `since`.
+    Retained {
+        message: CheckedMessageBytes<'a>,
+        options: u32,
+        since: u64,
+    },
+    Will(Option<Will>),
+    /// The connection has ended. No message at or after position `sent` has been sent.
+    Detach {
+        sent: u64,
+        expiry: u32,
+        will: Option<Will>,
+    },
+    End,
+}
+
+/// One attachment of a session: the fencing token of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct AttachmentToken {
+    pub slot: u32,
+    pub attachment: u64,
+}
+
+/// Identifies a connection within its node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ConnAddress {
+    pub shard: u16,
+    pub slot: u32,
+    /// A serial number that the shard never reuses, not even as the serial number of a connection.
+    pub serial: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct AttachRequest<'a> {
+    pub address: ConnAddress,
+    #[serde(borrow)]
+    pub terms: SessionTerms<'a>,
+    pub clean_start: bool,
+    /// True if a session is created when none exists.
+    pub creates: bool,
+    pub will: Option<Will>,
+}
+
+/// The part of a session that each connection sets anew.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct SessionTerms<'a> {
+    pub id: &'a str,
+    pub rules: SessionRules,
+    /// The encoded [`ConnectionFacts`].
+    pub facts: Raw<'a>,
+}
+
+/// The settings that apply to a session. They are stored in the Raft log, as the configurations of nodes may differ.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct SessionRules {
+    /// The session expiry interval in seconds.
+    pub expiry: u32,
+    /// Maximum queue length, beyond which the oldest messages are dropped; 0 means no limit.
+    pub queue_max: u32,
+    pub keeps_qos0: bool,
+    pub upgrades_qos: bool,
+}
+
+/// Details of a session's latest connection. Earlier releases keep these bytes unchanged, and ignore the last fields.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ConnectionFacts<'a> {
+    pub level: u8,
+    pub is_bridge: bool,
+    pub clean_start: bool,
+    pub can_be_banned: bool,
+    pub keepalive: u16,
+    pub connected_at: u64,
+    pub peer: SocketAddr,
+    pub listener: &'a str,
+    pub zone: &'a str,
+    pub username: Option<&'a str>,
+    pub mount: &'a str,
+    /// Maximum number of inflight messages of the connection; 0 if it is unknown, or if messages are not sent in queue
+    /// order.
+    #[serde(deserialize_with = "codec::or_default")]
+    pub window: u16,
+    /// The limit of the queue in bytes; 0 means no limit.
+    #[serde(deserialize_with = "codec::or_default")]
+    pub queue_bytes_max: u64,
+    /// If set, a full queue refuses publishers, and this limit replaces [`SessionRules::queue_max`].
+    #[serde(deserialize_with = "codec::or_default")]
+    pub refuses_at: Option<u32>,
+    /// Maximum number of QoS 0 messages in the backlog; 0 means no limit. Used from version 3 of the rules on.
+    #[serde(deserialize_with = "codec::or_default")]
+    pub qos0_max: u32,
+    /// Limits which sessions the connection may take over. Used from version 3 of the rules on.
+    #[serde(deserialize_with = "codec::or_default")]
+    pub restriction: TakeoverRestriction,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Subscription {
+    /// The topic filter with the mountpoint, and with `$share/…` or `$queue/` if it is shared.
+    #[serde(with = "text")]
+    pub filter: Arc<str>,
+    /// See [`crate::Options::pack`].
+    pub options: u32,
+    pub is_exclusive: bool,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Will {
+    pub message: CheckedMessage,
+    /// The will delay interval in seconds.
+    pub delay: u32,
+}
+
+/// A session that moves from the memory of a node into the Raft log.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct AdoptedSession<'a> {
+    #[serde(borrow)]
+    pub terms: SessionTerms<'a>,
+    pub subscriptions: Vec<Subscription>,
+    pub will: Option<Will>,
+    pub awaiting_rel: Vec<u16>,
+    /// Each message as packet identifier (0 if not sent), bytes, options and group, as in [`super::item::QueueItem`].
+    pub messages: Vec<(u16, Option<CheckedMessageBytes<'a>>, u32, u32)>,
+}
+
+/// An owned message that is validated when it is deserialized.
+#[derive(Clone, Debug)]
+pub(crate) struct CheckedMessage(pub Message);
+
+impl Serialize for CheckedMessage {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(self.0.as_bytes())
+    }
+}
+
+impl<'de> Deserialize<'de> for CheckedMessage {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<CheckedMessage, D::Error> {
+        let message = Message::from_bytes(<&[u8]>::deserialize(deserializer)?);
+        message.map(CheckedMessage).map_err(|_| de::Error::custom("not a message"))
+    }
+}
+
+/// The borrowed bytes of a message, which are validated when they are deserialized.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CheckedMessageBytes<'a>(pub &'a [u8]);
+
+impl CheckedMessageBytes<'_> {
+    /// Describes this message as stored in the journal. The bytes must lie within `whole`.
+    pub fn to_journal_message(self, whole: JournaledBytes<'_>) -> Option<JournalMessage> {
+        Some(JournalMessage::new(Blob::new(whole.address_of(self.0), self.0), &mqtt::message::decode(self.0).ok()?))
+    }
+}
+
+impl Serialize for CheckedMessageBytes<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(self.0)
+    }
+}
+
+impl<'de: 'a, 'a> Deserialize<'de> for CheckedMessageBytes<'a> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<CheckedMessageBytes<'a>, D::Error> {
+        let bytes = <&[u8]>::deserialize(deserializer)?;
+        mqtt::message::decode(bytes).map(|_| CheckedMessageBytes(bytes)).map_err(|_| de::Error::custom("not a message"))
+    }
+}
+
+/// Serde encoding of an `Arc<str>`.
+mod text {
+    use super::*;
+
+    pub fn serialize<S: Serializer>(text: &Arc<str>, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(text)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<str>, D::Error> {
+        <&str>::deserialize(deserializer).map(Arc::from)
+    }
+}
+
+/// Returns the requests without the messages and CONNECTs of refused connections, which must not take effect long after the
+/// refusal. All of a connection's pending requests are removed together: a later message must not get through without an
+/// earlier one.
+pub(crate) fn withdraw_refused(mut rest: &[u8], refused: &[u64]) -> Vec<u8> {
+    let mut kept = Vec::new();
+    while let Some(request) = codec::take::<Request<'_>>(&mut rest) {
+        let serial = match &request {
+            Request::Publish { by: Publisher::Connection(serial) | Publisher::Once(serial, ..), .. } => Some(serial),
+            Request::Attach(attach) => Some(&attach.address.serial),
+            _ => None,
+        };
+        if serial.is_none_or(|serial| refused.binary_search(serial).is_err()) {
+            codec::put(&mut kept, &request);
+        }
+    }
+    kept
+}

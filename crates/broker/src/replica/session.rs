@@ -1,0 +1,283 @@
+//! One replicated session.
+
+use std::borrow::Cow;
+
+use consensus::{EntryInfo, NodeKey, codec};
+use mqtt::Epoch;
+use serde::{Deserialize, Serialize};
+
+use super::item::QueueItem;
+use super::lazy::LazyList;
+use super::notice::BacklogSummary;
+use super::packed::SessionQueue;
+use super::queue::{Queue, QueueLimits};
+use super::request::{ConnAddress, ConnectionFacts, QueueRules, SessionRules, SessionTerms, Subscription, Will};
+use super::unreleased::AwaitingRel;
+use crate::clients::client::NEVER;
+use crate::clients::will::ConnectionEnd;
+
+/// Minimum milliseconds between the loss of a session's node and the session's will or expiry. The subscribers on that node
+/// need this time to reconnect.
+const SETTLE_MS: u64 = 2_000;
+
+/// One replicated session. `sessions/merge.rs` says how each field is treated when two Raft histories merge.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Session {
+    pub id: Box<str>,
+    pub rules: SessionRules,
+    pub facts: Box<[u8]>,
+    /// The creation time in milliseconds since 1970.
+    pub created_at: u64,
+    /// The node of the latest connection. `attached_in` is the index of the Raft log entry that attached that connection.
+    pub node: NodeKey,
+    pub attached_in: u64,
+    pub presence: Presence,
+    /// The subscriptions, sorted by filter.
+    pub subscriptions: Box<[Subscription]>,
+    pub will: Option<Box<Will>>,
+    pub awaiting_rel: LazyList<AwaitingRel>,
+    /// Number of messages that were dropped because the queue was full.
+    pub dropped: u32,
+    /// The message queue. Snapshots store it in separate records. Read it through [`Session::queue`].
+    #[serde(skip)]
+    pub queue: SessionQueue,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) enum Presence {
+    Attached {
+        address: ConnAddress,
+        attachment: u64,
+    },
+    /// The session has had no connection since the Raft log entry with this index and these times.
+    Detached {
+        how: DetachReason,
+        index: u64,
+        time: u64,
+        unix: u64,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum DetachReason {
+    Disconnected,
+    NodeLost,
+    /// The session is still in the memory of a node.
+    Prepared,
+}
+
+impl Presence {
+    pub fn detached(how: DetachReason, EntryInfo { index, time, unix, .. }: EntryInfo) -> Presence {
+        Presence::Detached { how, index, time, unix }
+    }
+
+    pub fn ends_at(self, rules: SessionRules) -> Option<u64> {
+        self.time_after_detach(rules.expiry).filter(|_| rules.expiry != NEVER)
+    }
+
+    fn time_after_detach(self, seconds: u32) -> Option<u64> {
+        let Presence::Detached { how, time, .. } = self else { return None };
+        let least = if how == DetachReason::Disconnected { 0 } else { SETTLE_MS };
+        Some(time.saturating_add((u64::from(seconds) * 1_000).max(least)))
+    }
+}
+
+impl Session {
+    pub fn new(node: NodeKey, terms: SessionTerms<'_>, how: DetachReason, position: EntryInfo) -> Session {
+        Session {
+            id: terms.id.into(),
+            rules: terms.rules,
+            facts: terms.facts.0.into(),
+            created_at: position.unix,
+            node,
+            attached_in: 0,
+            presence: Presence::detached(how, position),
+            subscriptions: Box::default(),
+            will: None,
+            awaiting_rel: LazyList::default(),
+            dropped: 0,
+            queue: SessionQueue::default(),
+        }
+    }
+
+    /// True if the session stores the records or the dead letters of a sink, and has no client.
+    pub fn is_buffer(&self) -> bool {
+        self.id.starts_with('\0')
+    }
+
+    pub fn is_attached(&self) -> bool {
+        matches!(self.presence, Presence::Attached { .. })
+    }
+
+    /// True if the session belongs to an offline client: it is not attached, not still in a node's memory, and not a sink
+    /// buffer.
+    pub fn is_absent(&self) -> bool {
+        !self.is_attached() && !self.is_prepared() && !self.is_buffer()
+    }
+
+    /// True if a connection may have changed the session after the Raft log entry with this index.
+    pub fn has_been_attached_since(&self, entry: u64) -> bool {
+        let has_left =
+            matches!(self.presence, Presence::Detached { how: DetachReason::Disconnected, index, .. } if index > entry);
+        self.is_attached() || self.attached_in > entry || has_left
+    }
+
+    #[inline]
+    pub fn queue(&self) -> Cow<'_, Queue> {
+        self.queue.view(|| self.limits())
+    }
+
+    #[inline]
+    pub fn queue_mut(&mut self) -> &mut Queue {
+        self.queue.unpacked_mut(|| limits(self.rules, &self.facts))
+    }
+
+    /// Frees the memory that the queue of a session without a connection does not need.
+    pub fn shrink_queue(&mut self) {
+        self.queue_mut().shrink();
+        if !self.is_buffer() {
+            self.queue.pack();
+        }
+    }
+
+    pub fn limits(&self) -> QueueLimits {
+        limits(self.rules, &self.facts)
+    }
+
+    pub fn queue_rules(&self) -> QueueRules {
+        let QueueLimits { count, bytes, refuses, qos0, .. } = self.limits();
+        QueueRules { count: count as u32, bytes, refuses, qos0, keeps_qos0: self.rules.keeps_qos0 }
+    }
+
+    pub fn backlog_summary(&self) -> BacklogSummary {
+        let queue = self.queue();
+        BacklogSummary { len: queue.backlog.len, end: queue.next, has_qos0: queue.backlog.qos0 > 0 }
+    }
+
+    /// The approximate size of the session in a snapshot, without its subscriptions and its queue.
+    pub fn image_bytes(&self) -> u64 {
+        (48 + self.id.len() + self.facts.len() + self.will.as_ref().map_or(0, |will| will.message.0.as_bytes().len()))
+            as u64
+    }
+
+    /// True if the session's last connection had a clean start, and so has discarded any earlier session.
+    pub fn has_clean_start(&self) -> bool {
+        codec::take::<ConnectionFacts<'_>>(&mut &*self.facts).is_some_and(|facts| facts.clean_start)
+    }
+
+    pub fn is_prepared(&self) -> bool {
+        matches!(self.presence, Presence::Detached { how: DetachReason::Prepared, .. })
+    }
+
+    /// The address of the session's connection, if that connection is on the node `own`.
+    pub fn local_conn_address(&self, own: Option<NodeKey>) -> Option<ConnAddress> {
+        match self.presence {
+            Presence::Attached { address, .. } if Some(self.node) == own => Some(address),
+            _ => None,
+        }
+    }
+
+    /// Returns the position from which no QoS 2 message has been sent. A connection gets more messages than it may have in
+    /// flight, but it sends in order, and the Raft log has a message's PUBREC before the inflight window has space for
+    /// another.
+    pub fn qos2_sent_until(&self, unix: u64) -> u64 {
+        let window = self.limits().in_flight;
+        let beyond = self.qos2_awaiting_pubrec(unix).nth(window.into()).filter(|_| window > 0);
+        beyond.map_or(self.queue().handed, |item| item.position)
+    }
+
+    /// Returns the encoded facts of a new connection with a larger inflight window, if that is needed to cover the QoS 2
+    /// messages that earlier connections may have sent. Release 0.3 loses the last fields in this step, so all nodes clear
+    /// them.
+    pub fn facts_with_wider_window(&self, mut new: &[u8], unix: u64) -> Option<Box<[u8]>> {
+        self.qos2_awaiting_pubrec(unix).next()?;
+        let (facts, end) = (codec::take::<ConnectionFacts<'_>>(&mut new)?, self.qos2_sent_until(unix));
+        let sent = self.qos2_awaiting_pubrec(unix).take_while(|item| item.position < end).count();
+        let window = u16::try_from(sent).unwrap_or(u16::MAX);
+        (1..window).contains(&facts.window).then(|| {
+            let mut bytes = Vec::new();
+            codec::put(&mut bytes, &ConnectionFacts { window, qos0_max: 0, restriction: Default::default(), ..facts });
+            bytes.into()
+        })
+    }
+
+    /// Unexpired QoS 2 messages that a connection has got, without a PUBREC. An expired message may never have used an
+    /// inflight slot.
+    fn qos2_awaiting_pubrec(&self, unix: u64) -> impl Iterator<Item = &QueueItem> {
+        let window = if let SessionQueue::Open(queue) = &self.queue { Some(&queue.window) } else { None };
+        window
+            .into_iter()
+            .flatten()
+            .filter(move |item| item.qos() == 2 && item.stored.is_some() && item.expires_at() > unix)
+    }
+
+    pub fn will_at(&self) -> Option<u64> {
+        self.presence.time_after_detach(self.will.as_ref()?.delay.min(self.rules.expiry))
+    }
+
+    /// True if the session's will is due within `ms` milliseconds after the loss of its node.
+    pub fn has_will_due_after_loss(&self, ms: u64) -> bool {
+        let delay = self.will.as_ref().map(|will| u64::from(will.delay.min(self.rules.expiry)) * 1_000);
+        delay.is_some_and(|delay| delay.max(SETTLE_MS) <= ms)
+    }
+
+    /// Records in the session's will when its connection was lost.
+    pub fn set_will_end_time(&mut self, end: ConnectionEnd) {
+        self.will.iter_mut().for_each(|will| end.store_in_will(&mut will.message.0));
+    }
+
+    /// Takes the will. Its end time is still unset if release 0.3 or a merge has ended the connection, and is then set here.
+    pub fn take_will(&mut self) -> Option<Box<Will>> {
+        if let Presence::Detached { how: DetachReason::Disconnected, unix, .. } = self.presence {
+            self.set_will_end_time(ConnectionEnd::silent_before(unix));
+        }
+        self.will.take()
+    }
+
+    pub fn ends_at(&self) -> Option<u64> {
+        self.presence.ends_at(self.rules)
+    }
+
+    pub fn due_at(&self) -> Option<u64> {
+        self.will_at().or(self.ends_at())
+    }
+
+    /// Forgets the ids that await PUBREL: the client may have released them in another Raft history, and reuse them for new
+    /// messages.
+    pub fn forget_awaiting_rel_ids(&mut self) {
+        if !self.awaiting_rel.ids.is_empty() {
+            self.awaiting_rel.ids.clear();
+        }
+    }
+
+    /// Sets the subscription to a filter, or ends it. Returns the previous subscription.
+    pub fn set_subscription(&mut self, filter: &str, new: Option<Subscription>) -> Option<Subscription> {
+        let mut all = std::mem::take(&mut self.subscriptions).into_vec();
+        let found = all.binary_search_by(|subscription| (*subscription.filter).cmp(filter));
+        let old = found.ok().map(|at| all.remove(at));
+        if let (Some(new), Ok(at) | Err(at)) = (new, found) {
+            all.reserve_exact(1);
+            all.insert(at, new);
+        }
+        self.subscriptions = all.into();
+        old
+    }
+}
+
+/// The time of the CONNECT in these encoded [`ConnectionFacts`], by the clock of its node.
+pub(super) fn connected_at(mut facts: &[u8]) -> Option<Epoch> {
+    codec::take::<ConnectionFacts<'_>>(&mut facts).map(|facts| Epoch(facts.connected_at))
+}
+
+fn limits(rules: SessionRules, mut facts: &[u8]) -> QueueLimits {
+    let facts = codec::take::<ConnectionFacts<'_>>(&mut facts);
+    let (in_flight, bytes, refuses_at, qos0) =
+        facts.map(|f| (f.window, f.queue_bytes_max, f.refuses_at, f.qos0_max)).unwrap_or_default();
+    QueueLimits {
+        count: refuses_at.unwrap_or(rules.queue_max).into(),
+        bytes,
+        refuses: refuses_at.is_some(),
+        in_flight,
+        qos0,
+    }
+}

@@ -1,0 +1,637 @@
+//! The replicated state machine. Its state depends only on the Raft log: not on settings, clocks or the order of a hash
+//! table. A change in the effect of a request needs a new version of the rules: [`Sessions::RULES`].
+
+mod adoption;
+pub(super) mod buffers;
+pub(super) mod delayed;
+mod events;
+mod groups;
+mod limits;
+mod merge;
+mod messages;
+mod presence;
+mod queues;
+mod release;
+#[cfg(test)]
+mod tests;
+mod versions;
+pub(super) mod wills;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::iter::{from_fn, once};
+use std::sync::Arc;
+
+use consensus::{
+    AddressMap, Blob, EntryInfo, Fork, JournaledBytes, Machine, NodeKey, PendingPiece, StateSize, WorkSinceCheckpoint,
+};
+use mqtt::{Epoch, Message};
+use serde::{Deserialize, Serialize};
+
+use super::backlog::BlockPool;
+use super::filters::{Subscriber, SubscriptionIndex};
+use super::image::{ImageLoader, SessionsImage, format_1};
+use super::notice::{Notice, WantedEvents};
+use super::queue::PACKET_IDS;
+use super::request::{AttachmentToken, Extension, Request, SessionUpdate, Subscription};
+use super::run::RequestReader;
+use super::session::{DetachReason, Presence, Session};
+use super::table::SessionTable;
+use super::walk::{QueueOwner, WorkQueues};
+use crate::clients::will::ConnectionEnd;
+use crate::routing::routes::split_shared_filter;
+use crate::routing::subscription::Target;
+use crate::sessions::quorum::switch_back_state::FlushBarrier;
+use crate::{ConnectionEndCause, OwnedProfile};
+use queues::{PinnedAddresses, QueueFill};
+
+/// Version 3 of the replication rules, see `versions.rs`.
+const RULES_3: u8 = 3;
+/// Maximum number of sessions whose will or expiry one Raft log entry triggers. The others follow with later entries.
+const DUE_MAX: usize = 1_000;
+/// Milliseconds that a shard may take to propose the end of a connection.
+const SHARD_LAG_MS: u64 = 50;
+/// The work steps that one change of a session costs, see [`Sessions::SLICE`].
+const UPDATE_STEPS: u64 = 8;
+/// Approximate bytes of a queue item in memory and in a snapshot, and of a subscription without its filter.
+pub(super) const ITEM_BYTES: u64 = 20;
+const SUBSCRIPTION_BYTES: u64 = 4;
+/// Maximum memory for one more queue item, and memory for a queue without items. A session takes a multiple of its snapshot
+/// size.
+const ITEM_MEMORY_BYTES: u64 = 24;
+const QUEUE_MEMORY_BYTES: u64 = 305;
+const MEMORY_PER_IMAGE: u64 = 4;
+
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub(super) struct Counters {
+    /// The number of the last attachment of a connection to a session.
+    pub attachments: u64,
+    /// The index of the last Raft log entry with a new subscription or a barrier.
+    pub subscribed_in: u64,
+    /// The version of the replication rules in the last entry.
+    pub rules: u8,
+    /// Before this Raft log index, another node may have continued separately with the same sessions.
+    pub forked_until: u64,
+}
+
+/// The timer of a session, see [`Session::due_at`]. Most offline sessions have a timer, so the struct is packed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(C, packed(4))]
+struct Timer {
+    at: u64,
+    slot: u32,
+}
+
+/// Progress of adding a run of messages to the queues of its subscribers. Each chunk of the run is added to all queues in
+/// turn.
+struct FanOut {
+    targets: Vec<Target>,
+    chunk_len: usize,
+    /// The indexes of the next chunk and of the next target.
+    chunk: usize,
+    target: usize,
+}
+
+/// A will that is being added to the queues of its subscribers.
+struct DueWill {
+    message: Message,
+    end: ConnectionEnd,
+    node: NodeKey,
+    address: u64,
+    owner: Option<OwnedProfile>,
+    fan_out: Option<FanOut>,
+}
+
+/// All replicated sessions of a cluster.
+pub struct Sessions {
+    seed: u64,
+    pub(super) table: SessionTable,
+    pub(super) filters: SubscriptionIndex,
+    timers: BTreeSet<Timer>,
+    /// The sessions that have a connection, as node and slot.
+    pub(super) attached: BTreeSet<(NodeKey, u32)>,
+    /// The number of offline sessions and of their subscriptions, by the node of the last connection.
+    pub(super) detached: BTreeMap<NodeKey, (usize, usize)>,
+    /// The slots of the sessions that store sink buffers. They are neither in `attached` nor in `detached`.
+    pub(super) buffers: BTreeSet<u32>,
+    pub(super) work_queues: WorkQueues,
+    pub(super) wills: wills::ReplicatedWills,
+    pub(super) delayed: delayed::DelayedCopies,
+    pub(super) counters: Counters,
+    /// The number of messages in all queues, and their bytes.
+    pub(super) queued: u64,
+    pub(super) queued_bytes: u64,
+    /// The number of queues that are not empty.
+    used_queues: u64,
+    /// The size of a snapshot of the sessions, without their queues.
+    session_bytes: u64,
+    /// Queues that are near their limit, and whether each refuses its publishers.
+    pub(super) crowded: BTreeMap<QueueOwner, bool>,
+    /// The filters of the queues that refuse their publishers, each with the number of such queues.
+    pub(super) refusing: BTreeMap<Arc<str>, u32>,
+    /// Messages that this process has seen dropped from full queues.
+    pub(super) dropped: u64,
+    /// The dropped messages by reason and client, until the driver takes them.
+    pub(super) drops: crate::Drops,
+    /// The position of the Raft log entry that is being applied.
+    pub(super) at: EntryInfo,
+    /// The pending notices for each shard of this node.
+    pub(super) notices: Vec<Vec<Notice>>,
+    /// Sessions of this node's connections whose backlog has changed.
+    pub(super) backlogs: BTreeSet<u32>,
+    /// Slots of sessions whose connection to this node has ended. The node's zone settings may have changed while they were
+    /// connected.
+    pub(super) parted: Vec<u32>,
+    /// The flushes in progress, by the shard of this node that waits for each.
+    pub(super) flushes: BTreeMap<u16, FlushBarrier>,
+    pub(super) loans: PinnedAddresses,
+    pool: BlockPool,
+    pub(super) wanted: WantedEvents,
+    work: WorkSinceCheckpoint,
+    /// The new slots of sessions, by attachment number. After lost Raft log entries, sessions may get other slots than their
+    /// tokens say.
+    slots_after_gap: Option<BTreeMap<u64, u32>>,
+    /// The bytes of messages that the current entry has created, such as wills.
+    new_blobs: Vec<u8>,
+    /// A reusable buffer for the targets of a message. It is empty between requests.
+    targets: Vec<Target>,
+    /// The number of work steps that are left in this slice.
+    budget: u64,
+    /// While a proposal is interrupted: the bytes of it that are applied. `fan_out` is the unfinished part of the next
+    /// request.
+    applied_bytes: usize,
+    fan_out: Option<FanOut>,
+    due_wills: VecDeque<DueWill>,
+    /// The numbers of session timers and of will copy timers that the current entry has run.
+    timers_run: (usize, usize),
+}
+
+impl Sessions {
+    /// The latest version of the rules, for [`consensus::Setup::rules`].
+    pub const RULES: u8 = RULES_3;
+    /// Work steps per slice, for [`consensus::Setup::slice`]: some milliseconds. A step is a request, or one message for one
+    /// queue.
+    pub const SLICE: u64 = 8_192;
+
+    /// Creates an empty state for a node with this many shards. `seed` is the seed for hashing client ids and filters.
+    pub fn new(shards: usize, seed: u64) -> Sessions {
+        Sessions {
+            seed,
+            table: SessionTable::new(seed),
+            filters: SubscriptionIndex::new(seed),
+            timers: BTreeSet::new(),
+            attached: BTreeSet::new(),
+            detached: BTreeMap::new(),
+            buffers: BTreeSet::new(),
+            work_queues: WorkQueues::new(),
+            wills: wills::ReplicatedWills::new(seed),
+            delayed: Default::default(),
+            counters: Counters::default(),
+            queued: 0,
+            queued_bytes: 0,
+            used_queues: 0,
+            session_bytes: 0,
+            crowded: BTreeMap::new(),
+            refusing: BTreeMap::new(),
+            dropped: 0,
+            drops: crate::Drops::default(),
+            at: EntryInfo::default(),
+            notices: (0..shards).map(|_| Vec::new()).collect(),
+            backlogs: BTreeSet::new(),
+            parted: Vec::new(),
+            flushes: BTreeMap::new(),
+            loans: PinnedAddresses::default(),
+            pool: BlockPool::default(),
+            wanted: WantedEvents::default(),
+            work: WorkSinceCheckpoint::default(),
+            slots_after_gap: None,
+            new_blobs: Vec::new(),
+            targets: Vec::new(),
+            budget: u64::MAX,
+            applied_bytes: 0,
+            fan_out: None,
+            due_wills: VecDeque::new(),
+            timers_run: (0, 0),
+        }
+    }
+
+    pub fn len(&self) -> usize {
+        self.table.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// The number of messages in all queues.
+    pub fn queued(&self) -> u64 {
+        self.queued
+    }
+
+    /// The number of additional queue items that certainly fit into `bytes` of memory.
+    pub(super) fn items_fitting_in(&self, bytes: u64) -> u64 {
+        let for_queues = (self.len() as u64).saturating_sub(self.used_queues) * QUEUE_MEMORY_BYTES;
+        (bytes / (QUEUE_MEMORY_BYTES + ITEM_MEMORY_BYTES)).max(bytes.saturating_sub(for_queues) / ITEM_MEMORY_BYTES)
+    }
+
+    pub(super) fn new_empty_like(&self) -> Sessions {
+        Sessions::new(self.notices.len(), self.seed)
+    }
+
+    pub(super) fn notify_shard(&mut self, shard: u16, notice: Notice) {
+        if let Some(notices) = self.notices.get_mut(usize::from(shard)) {
+            notices.push(notice);
+        }
+    }
+
+    pub(super) fn notify_all_shards(&mut self, notice: impl Fn() -> Notice) {
+        self.notices.iter_mut().for_each(|notices| notices.push(notice()));
+    }
+
+    fn spend_budget(&mut self, steps: u64) {
+        self.budget = self.budget.saturating_sub(steps);
+    }
+
+    /// Applies a request, with the similar requests that follow it in `others`. Returns false if the work budget ran out
+    /// first.
+    fn apply_request<'a>(
+        &mut self,
+        from: NodeKey,
+        seen: u64,
+        request: Request<'a>,
+        others: &mut RequestReader<'a>,
+    ) -> bool {
+        match request {
+            Request::Publish { by, frame } => match Extension::parse(frame.0) {
+                Some(extension) => self.apply_extension(from, extension, others),
+                None => self.publish(from, seen, by, frame.0, others),
+            },
+            Request::Session(handle, change) => match (self.attached_slot(from, handle), change) {
+                (Some(slot), SessionUpdate::Taken(id)) => {
+                    self.remove_acknowledged(slot, once(id).chain(from_fn(|| others.next_id_in_run(id))))
+                }
+                (Some(slot), change) => self.apply_session_update(slot, change, others.whole),
+                (None, _) => {}
+            },
+            Request::Attach(attach) => self.attach(from, seen, attach),
+            Request::Absent(id, change) => {
+                let is_absent = |slot: &u32| !self.table[*slot].is_attached() && self.table[*slot].attached_in <= seen;
+                match (self.table.find(id).filter(is_absent), change) {
+                    (Some(slot), SessionUpdate::Retained { message, options, since: u64::MAX })
+                        if self.table[slot].is_buffer() =>
+                    {
+                        self.append_records(slot, message, options, others)
+                    }
+                    (Some(slot), change) => {
+                        if self.at.own == Some(from) {
+                            self.report_operator_change(slot, &change);
+                        }
+                        self.apply_session_update(slot, change, others.whole);
+                    }
+                    (None, _) => {}
+                }
+            }
+            Request::Prepare(terms, subscriptions) => _ = self.prepare_adoption(from, terms, subscriptions),
+            Request::Adopt(adopted) => self.adopt(from, *adopted, others.whole),
+            Request::Unprepare(id) => {
+                if let Some(slot) = self.table.find(id).filter(|slot| self.table[*slot].is_prepared()) {
+                    self.end_session(slot);
+                }
+            }
+            Request::Reset => {
+                return self.detach_all_of_node(from, Some(ConnectionEnd::silent_before(self.at.unix)));
+            }
+        }
+        self.fan_out.is_none()
+    }
+
+    /// Detaches all sessions that are connected to `node`. Returns false if the work budget ran out first.
+    fn detach_all_of_node(&mut self, node: NodeKey, end: Option<ConnectionEnd>) -> bool {
+        while self.deliver_wills() {
+            let Some(&(_, slot)) = self.attached.range((node, 0)..=(node, u32::MAX)).next() else {
+                return true;
+            };
+            end.inspect(|end| self.table[slot].set_will_end_time(*end));
+            self.evict_connection(slot, ConnectionEndCause::NoQuorum, DetachReason::NodeLost);
+            if !self.has_budget() {
+                break;
+            }
+        }
+        false
+    }
+
+    /// Runs one timer that is due. Returns false if none is due, or if the current entry has run its maximum.
+    fn run_timer(&mut self) -> bool {
+        let due = self.timers.first().filter(|timer| timer.at <= self.at.time && self.timers_run.0 < DUE_MAX);
+        if let Some(&Timer { slot, .. }) = due {
+            self.timers_run.0 += 1;
+            self.expire_session(slot);
+            return true;
+        }
+        self.timers_run.1 += 1;
+        self.timers_run.1 <= DUE_MAX && self.publish_orphaned_will()
+    }
+
+    /// The slot of a connection's session, if the connection is still attached to that session.
+    fn attached_slot(&self, from: NodeKey, handle: AttachmentToken) -> Option<u32> {
+        let moved = self.slots_after_gap.as_ref().and_then(|slots| slots.get(&handle.attachment));
+        let slot = moved.copied().unwrap_or(handle.slot);
+        let session = self.table.pages.get(slot).filter(|session| session.node == from)?;
+        matches!(session.presence, Presence::Attached { attachment, .. } if attachment == handle.attachment)
+            .then_some(slot)
+    }
+
+    fn apply_session_update(&mut self, slot: u32, change: SessionUpdate<'_>, proposal: JournaledBytes<'_>) {
+        match change {
+            SessionUpdate::Taken(id) => self.remove_acknowledged(slot, once(id)),
+            SessionUpdate::Received(id) => self.change_queue(slot, |editor| editor.queue.mark_pubrec_received(id)),
+            SessionUpdate::Released(id) => self.table[slot].awaiting_rel.release(id),
+            SessionUpdate::Subscribe(subscription) => self.subscribe(slot, subscription),
+            SessionUpdate::Unsubscribe(filter) => {
+                let old = self.set_subscription(slot, filter, None);
+                old.iter().for_each(|old| self.leave_group(filter, Target::new(slot, old.options)));
+                self.return_to_groups(slot, old.is_none().then_some(filter));
+            }
+            SessionUpdate::Retained { message, options, since } => {
+                self.queue_retained(slot, message, proposal, options, since)
+            }
+            SessionUpdate::Will(will) => self.update_session(slot, |session| session.will = will.map(Box::new)),
+            SessionUpdate::Detach { sent, expiry, will } => {
+                self.detach(slot, DetachReason::Disconnected, sent, |session| {
+                    (session.rules.expiry, session.will) = (expiry, will.map(Box::new));
+                })
+            }
+            SessionUpdate::End => self.end_session(slot),
+        }
+    }
+
+    fn subscribe(&mut self, slot: u32, mut new: Subscription) {
+        self.filters.intern(&mut new.filter);
+        self.set_subscription(slot, &new.filter, Some(&new));
+        self.counters.subscribed_in = self.at.index;
+        self.refill_from_work_queues(slot);
+    }
+
+    /// Sets or ends a subscription of a session. Returns the previous subscription.
+    fn set_subscription(&mut self, slot: u32, filter: &str, new: Option<&Subscription>) -> Option<Subscription> {
+        self.remove_from_indexes(slot);
+        let session = &mut self.table[slot];
+        let (old, by) = (session.set_subscription(filter, new.cloned()), Subscriber::from_session(slot, session));
+        self.filters.update_subscription(old.as_ref().map(|old| (by, old)), new.map(|new| (by, new)));
+        self.add_to_indexes(slot);
+        self.session_bytes =
+            self.session_bytes + new.map_or(0, subscription_bytes) - old.as_ref().map_or(0, subscription_bytes);
+        if self.crowded.get(&QueueOwner::Session(slot)) == Some(&true) && split_shared_filter(filter).is_none() {
+            self.count_refusing(filter, i32::from(new.is_some()) - i32::from(old.is_some()));
+        }
+        old
+    }
+
+    pub(super) fn insert(&mut self, slot: u32, mut session: Session) {
+        let by = Subscriber::from_session(slot, &session);
+        for subscription in &mut session.subscriptions {
+            self.filters.intern(&mut subscription.filter);
+            self.session_bytes += subscription_bytes(subscription);
+            self.filters.update_subscription(None, Some((by, subscription)));
+        }
+        self.table.insert(slot, session);
+        self.add_to_indexes(slot);
+    }
+
+    fn remove(&mut self, slot: u32) -> Session {
+        self.remove_from_indexes(slot);
+        self.account_queue_change(
+            &QueueOwner::Session(slot),
+            QueueFill::from_queue(&self.table[slot].queue()),
+            QueueFill::default(),
+            0,
+        );
+        let session = self.table.remove(slot);
+        for subscription in &session.subscriptions {
+            self.filters.update_subscription(Some((Subscriber::from_session(slot, &session), subscription)), None);
+        }
+        self.session_bytes -= session.subscriptions.iter().map(subscription_bytes).sum::<u64>();
+        self.work.freed += 2 * session.image_bytes();
+        self.spend_budget(UPDATE_STEPS);
+        session
+    }
+
+    /// Changes the presence, rules or will of a session, and updates its timer and its routes to match.
+    fn update_session<R>(&mut self, slot: u32, change: impl FnOnce(&mut Session) -> R) -> R {
+        self.remove_from_indexes(slot);
+        let session = &mut self.table[slot];
+        let was = Subscriber::from_session(slot, session);
+        let result = change(session);
+        let is = Subscriber::from_session(slot, session);
+        for subscription in &session.subscriptions {
+            self.filters.update_subscription(Some((was, subscription)), Some((is, subscription)));
+        }
+        self.work.effort += 64 * (1 + session.subscriptions.len() as u64);
+        self.spend_budget(UPDATE_STEPS);
+        self.add_to_indexes(slot);
+        result
+    }
+
+    fn add_to_indexes(&mut self, slot: u32) {
+        let session = &self.table[slot];
+        self.session_bytes += session.image_bytes();
+        if session.is_attached() {
+            self.attached.insert((session.node, slot));
+            return;
+        }
+        if session.is_buffer() {
+            self.buffers.insert(slot);
+            return;
+        }
+        self.timers.extend(session.due_at().map(|at| Timer { at, slot }));
+        let (sessions, subscriptions) = self.detached.entry(session.node).or_default();
+        (*sessions, *subscriptions) = (*sessions + 1, *subscriptions + session.subscriptions.len());
+    }
+
+    fn remove_from_indexes(&mut self, slot: u32) {
+        let session = &self.table[slot];
+        self.session_bytes -= session.image_bytes();
+        if session.is_attached() {
+            self.attached.remove(&(session.node, slot));
+            return;
+        }
+        if self.buffers.remove(&slot) {
+            return;
+        }
+        if let Some(at) = session.due_at() {
+            self.timers.remove(&Timer { at, slot });
+        }
+        if let Some((sessions @ 2.., subscriptions)) = self.detached.remove(&session.node) {
+            self.detached.insert(session.node, (sessions - 1, subscriptions - session.subscriptions.len()));
+        }
+    }
+}
+
+fn subscription_bytes(subscription: &Subscription) -> u64 {
+    SUBSCRIPTION_BYTES + subscription.filter.len() as u64
+}
+
+impl Machine for Sessions {
+    type Image = SessionsImage;
+    type Loader = ImageLoader;
+
+    fn begin(&mut self, position: EntryInfo) {
+        self.at = position;
+        self.slots_after_gap.take_if(|_| position.own.is_some());
+        if position.rules != self.counters.rules {
+            self.change_rules(position.rules);
+        }
+    }
+
+    fn apply(&mut self, from: NodeKey, seen: u64, proposal: JournaledBytes<'_>, position: EntryInfo) -> bool {
+        self.at = position;
+        self.delayed.lost.remove(&from);
+        let mut requests = RequestReader::starting_at(proposal, self.applied_bytes);
+        while self.deliver_wills() {
+            let Some(request) = requests.next_request() else {
+                self.applied_bytes = 0;
+                return true;
+            };
+            if !self.apply_request(from, seen, request, &mut requests) {
+                return false;
+            }
+            self.spend_budget(1);
+            self.applied_bytes = requests.offset();
+            if !self.has_budget() && self.applied_bytes < proposal.bytes.len() {
+                return false;
+            }
+        }
+        false
+    }
+
+    fn apply_node_loss(&mut self, node: NodeKey, settled: Option<u64>, position: EntryInfo) -> bool {
+        self.at = position;
+        let end = settled.map(|unix| ConnectionEnd::Silent(Epoch(unix.saturating_sub(SHARD_LAG_MS))));
+        let is_done = self.detach_all_of_node(node, end);
+        if is_done {
+            self.start_wills_of_lost_node(node, end);
+            if self.has_rules_3() {
+                self.delayed.lost.entry(node).or_insert(position.unix);
+            }
+            self.delayed.mark_node_lost(node, position.unix);
+        }
+        is_done
+    }
+
+    fn set_budget(&mut self, steps: u64) {
+        self.budget = steps;
+    }
+
+    fn has_budget(&self) -> bool {
+        self.budget > 0
+    }
+
+    fn finish(&mut self, position: EntryInfo) -> bool {
+        self.at = position;
+        while self.deliver_wills() {
+            if !self.run_timer() {
+                self.timers_run = (0, 0);
+                return true;
+            }
+            if !self.has_budget() {
+                break;
+            }
+        }
+        false
+    }
+
+    fn take_blobs(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.new_blobs)
+    }
+
+    fn due_at(&self) -> Option<u64> {
+        self.timers.first().map(|timer| timer.at).into_iter().chain(self.wills.due_at()).min()
+    }
+
+    fn rules(&self) -> u8 {
+        self.counters.rules
+    }
+
+    /// The two sides of a fork use different packet identifiers, so a client that changes sides takes no new message for a
+    /// duplicate.
+    fn begin_fork(&mut self, is_first: bool) {
+        self.counters.forked_until = u64::MAX;
+        // With steps of exactly a third, a side that forks twice would reach the packet identifiers of the other side.
+        let step = PACKET_IDS / 3 * (1 + u64::from(is_first)) + 3_000;
+        for slot in self.table.iter().map(|(slot, _)| slot).collect::<Vec<_>>() {
+            let session = &mut self.table[slot];
+            session.queue_mut().next += step;
+            if !session.is_attached() {
+                session.shrink_queue();
+            }
+        }
+    }
+
+    fn skip_entries(&mut self) {
+        self.slots_after_gap.get_or_insert_default();
+    }
+
+    fn salvage(&self, fork: Fork) -> Vec<Vec<u8>> {
+        self.import_subscriptions(fork).into_iter().chain(self.salvage_wills(fork.index)).collect()
+    }
+
+    fn salvage_output(&self, fork: Fork) -> Vec<Vec<u8>> {
+        self.salvage_wills(fork.index).into_iter().collect()
+    }
+
+    fn has_clients(&self, node: NodeKey) -> bool {
+        self.attached.range((node, 0)..=(node, u32::MAX)).next().is_some()
+    }
+
+    fn take_work(&mut self) -> WorkSinceCheckpoint {
+        std::mem::take(&mut self.work)
+    }
+
+    fn size(&self) -> StateSize {
+        let backlog = self.queued * ITEM_BYTES;
+        let image = self.session_bytes + self.wills.bytes + backlog;
+        let memory = MEMORY_PER_IMAGE * (image - backlog) + backlog + self.used_queues * QUEUE_MEMORY_BYTES;
+        self.delayed.add_to_size(StateSize { image, blobs: self.queued_bytes, backlog, memory })
+    }
+
+    fn locate_blobs(&self, hint: Option<u32>, sums: BTreeSet<u64>) -> Vec<Blob> {
+        self.find_blobs(hint, sums)
+    }
+
+    fn lowest_loadable_address(&self) -> Option<u64> {
+        self.loans.lowest_address()
+    }
+
+    fn image(&self) -> SessionsImage {
+        SessionsImage::new(self)
+    }
+
+    fn image_of_format_1(&self) -> Box<dyn Iterator<Item = PendingPiece> + Send> {
+        Box::new(format_1::Format1Pieces::new(self))
+    }
+
+    fn loader(&self) -> ImageLoader {
+        ImageLoader::new(self.new_empty_like())
+    }
+
+    fn load(loader: &mut ImageLoader, piece: &[u8], moves: &AddressMap) -> bool {
+        loader.load(piece, moves).is_some()
+    }
+
+    fn load_format_1(loader: &mut ImageLoader, piece: JournaledBytes<'_>) -> bool {
+        loader.load_format_1(piece).is_some()
+    }
+
+    fn install(&mut self, ImageLoader { mut sessions, .. }: ImageLoader) {
+        for filter in std::mem::take(&mut self.refusing).into_keys() {
+            self.notify_all_shards(|| Notice::Refusing(filter.clone(), false));
+        }
+        self.notices.iter_mut().zip(&mut sessions.notices).for_each(|(earlier, later)| earlier.append(later));
+        *self = Sessions {
+            notices: std::mem::take(&mut self.notices),
+            dropped: self.dropped,
+            loans: self.loans,
+            wanted: self.wanted,
+            ..sessions
+        };
+    }
+}

@@ -1,0 +1,88 @@
+//! Events of sessions that no shard has. Every node applies a Raft log entry, but only one reports its events. They change
+//! no replicated state.
+
+use consensus::codec;
+use mqtt::Version;
+
+use super::Sessions;
+use crate::replica::item::QueueItem;
+use crate::replica::notice::{FetchPurpose, Notice, SessionEvent, UNREAD_DROPS_MAX};
+use crate::replica::request::{ConnectionFacts, SessionUpdate};
+use crate::replica::session::Session;
+use crate::{ClientIdentity, DropReason, Endpoint, OwnedProfile, SessionChange};
+
+impl Sessions {
+    /// Reports a session change to a shard of this node. A session with expiry 0 is skipped, as the shard of its connection
+    /// reports it.
+    pub(super) fn report_change(&mut self, shard: Option<u16>, slot: u32, change: SessionChange) {
+        if let Some(shard) = shard.filter(|_| self.wanted.sessions && self.table[slot].rules.expiry > 0) {
+            self.report_session_event(shard, slot, SessionEvent::Changed(change));
+        }
+    }
+
+    /// The shard for events that no connection has caused, if this node is the one to report them.
+    pub(super) fn reporting_shard(&self) -> Option<u16> {
+        self.at.is_author.then_some(0)
+    }
+
+    /// Reports the change that an operator is about to make to a session without a connection.
+    pub(super) fn report_operator_change(&mut self, slot: u32, change: &SessionUpdate<'_>) {
+        let find = |filter: &str| self.table[slot].subscriptions.iter().find(|own| *own.filter == *filter);
+        let event = match change {
+            SessionUpdate::Subscribe(new) => {
+                Some(SessionEvent::Subscribed { subscription: new.clone(), is_new: find(&new.filter).is_none() })
+            }
+            SessionUpdate::Unsubscribe(filter) => find(filter).cloned().map(SessionEvent::Unsubscribed),
+            SessionUpdate::End => {
+                Some(SessionEvent::Changed(SessionChange::Terminated(crate::ConnectionEndCause::Kicked.name())))
+            }
+            _ => None,
+        };
+        if let Some(event) = event {
+            self.report_session_event(0, slot, event);
+        }
+    }
+
+    fn report_session_event(&mut self, shard: u16, slot: u32, event: SessionEvent) {
+        if let Some(client) = session_profile(&self.table[slot]) {
+            self.notify_shard(shard, Notice::Event(client, Box::new(event)));
+        }
+    }
+
+    /// The client's profile for the events of its will, if this node reports them.
+    pub(super) fn will_owner(&self, session: &Session) -> Option<OwnedProfile> {
+        (self.wanted.wills && self.at.is_author).then(|| session_profile(session)).flatten()
+    }
+
+    pub(super) fn reports_drops(&self) -> bool {
+        self.wanted.drops && self.at.is_author
+    }
+
+    /// Reports the messages of a backlog that are about to be removed, as they have expired.
+    pub(super) fn report_expired(&mut self, slot: u32) {
+        if self.reports_drops() {
+            let queue = self.table[slot].queue();
+            let expired = queue.backlog.iter(0).filter(|item| item.expires_at() <= self.at.unix);
+            let expired = expired.take(UNREAD_DROPS_MAX).collect();
+            self.report_drops(slot, expired, DropReason::Expired);
+        }
+    }
+
+    #[cold]
+    pub(super) fn report_drops(&mut self, slot: u32, items: Vec<QueueItem>, reason: DropReason) {
+        for item in items {
+            if let Some(client) = session_profile(&self.table[slot]) {
+                self.request_shard_fetch(0, FetchPurpose::Dropped(client, reason), item.into());
+            }
+        }
+    }
+}
+
+fn session_profile(session: &Session) -> Option<OwnedProfile> {
+    let facts: ConnectionFacts<'_> = codec::take(&mut &*session.facts)?;
+    let identity = ClientIdentity { client_id: &session.id, username: facts.username, peer: facts.peer };
+    let version = [Version::V31, Version::V311].into_iter().find(|version| version.level() == facts.level);
+    let mut client = OwnedProfile::new(identity, version.unwrap_or(Version::V5), facts.mount);
+    client.0.info.listener = Endpoint::from_listener_id(facts.listener);
+    Some(client)
+}

@@ -1,0 +1,235 @@
+//! Shared groups are work queues (ADR 0035). A message waits with its group until a connected member has capacity, and returns there when
+//! the connection ends. With the rules of format 1 each message goes to the member that its publisher has picked.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use consensus::NodeKey;
+
+use super::Sessions;
+use super::messages::delivery_options;
+use super::queues::{QueueEditor, QueueFill};
+use crate::DropReason;
+use crate::replica::backlog::Backlog;
+use crate::replica::item::{ArrivingMessage, Delivery, QueueItem};
+use crate::replica::notice::{FetchPurpose, Notice};
+use crate::replica::queue::AHEAD;
+use crate::replica::session::Session;
+use crate::routing::frame::{FrameRecipients, HOPS_MAX};
+use crate::routing::groups::{MemberSelector, group_tag};
+use crate::routing::subscription::Target;
+
+/// Upper bound for the inflight limit in a member's capacity. A member gets twice its inflight limit, and more if it is
+/// fast.
+const IN_FLIGHT_MAX: u16 = 256;
+/// Maximum number of messages that one request moves from a work queue to members.
+const SERVED_MAX: usize = 8_192;
+/// Maximum number of messages, and of bytes, that members without replicated sessions get in one step.
+const YIELD_MAX: usize = 1_000;
+const YIELD_BYTES: u64 = 4 << 20;
+
+impl Sessions {
+    pub(super) fn queue_shared(
+        &mut self,
+        key: &str,
+        pick: MemberSelector,
+        reach: FrameRecipients,
+        arrival: &ArrivingMessage<'_>,
+    ) {
+        let Some(members) = self.filters.groups.get(key) else {
+            let hops = if let FrameRecipients::Picks(hops) = reach { hops } else { HOPS_MAX };
+            if let Some(hops) = hops.checked_sub(1).filter(|_| self.at.is_author) {
+                let item = QueueItem { stored: Some(arrival.stored), ..QueueItem::default() };
+                self.request_shard_fetch(
+                    0,
+                    FetchPurpose::Orphan { key: key.into(), hops },
+                    Delivery { item, message: arrival.message() },
+                );
+            }
+            return;
+        };
+        let (mut like, mut own) = (QueueItem { group: group_tag(key), ..QueueItem::default() }, None);
+        let member = match pick {
+            MemberSelector::Index(index) if !self.has_current_rules() => Some(members.nth(index.into())),
+            MemberSelector::Sticky(token) if !self.has_current_rules() => Some(members.nth_connected(token)),
+            MemberSelector::Sticky(token) => {
+                like.affinity = (token % u64::from(u32::MAX)) as u32 + 1;
+                own = members.connected_from(like.affinity - 1).next();
+                own.filter(|own| !self.work_queues.contains_key(key) && !self.is_member_queue_full(*own))
+            }
+            MemberSelector::Index(_) if self.work_queues.contains_key(key) => None,
+            MemberSelector::Index(index) => {
+                members.connected_from(index).find(|m| arrival.stored.qos == 0 || self.member_has_capacity(*m))
+            }
+        };
+        let first = members.nth(0);
+        let session = &self.table[member.unwrap_or(first).session()];
+        like.options = delivery_options(member.unwrap_or(first), session, &arrival.stored).pack();
+        if like.qos() == 0 && !session.is_attached() && !session.rules.keeps_qos0 {
+            return;
+        }
+        if let (Some(_), FrameRecipients::Picks(1..), Some(address)) =
+            (member, reach, session.local_conn_address(self.at.own))
+        {
+            self.notify_shard(address.shard, Notice::Inherits(address));
+        }
+        let add = |editor: &mut QueueEditor<'_>| match reach {
+            FrameRecipients::Picks(1..) => editor.push(arrival, like),
+            _ => editor.publish(arrival, like),
+        };
+        match member {
+            Some(member) => self.change_queue(member.session(), add),
+            None => {
+                self.change_work_queue(key, add);
+                own.into_iter().for_each(|own| self.serve_group_member(key, own));
+            }
+        }
+    }
+
+    fn is_member_queue_full(&self, member: Target) -> bool {
+        QueueFill::from_queue(&self.table[member.session()].queue()).is_full
+    }
+
+    /// True if the member can take another message of its groups within its own limits.
+    fn member_has_capacity(&self, member: Target) -> bool {
+        let session = &self.table[member.session()];
+        let queue = session.queue();
+        let limits = if queue.has_limits() { queue.limits } else { session.limits() };
+        let in_flight = u64::from(limits.in_flight.wrapping_sub(1).min(IN_FLIGHT_MAX - 1)) + 1;
+        let ahead = in_flight.max(queue.pace.recent_count(self.at.time).min(AHEAD) as u64);
+        queue.shared_group_count() < in_flight + ahead.min(limits.count.wrapping_sub(1))
+    }
+
+    /// Gives a connected session messages from the work queues of its groups. Each Raft log entry starts with another group,
+    /// for fairness.
+    pub(super) fn refill_from_work_queues(&mut self, slot: u32) {
+        if self.work_queues.is_empty() || !self.table[slot].is_attached() {
+            return;
+        }
+        let waiting = self.table[slot].subscriptions.iter().filter(|s| self.work_queues.contains_key(&s.filter));
+        let mut groups: Vec<_> = waiting.map(|s| (s.filter.clone(), Target::new(slot, s.options))).collect();
+        let first = self.at.index as usize % groups.len().max(1);
+        groups.rotate_left(first);
+        groups.into_iter().for_each(|(key, member)| self.serve_group_member(&key, member));
+    }
+
+    /// Moves messages from a work queue to a connected member while it has capacity. A message with an affinity goes to its
+    /// own member.
+    fn serve_group_member(&mut self, key: &str, member: Target) {
+        for _ in 0..SERVED_MAX {
+            let first = self
+                .work_queues
+                .get(key)
+                .filter(|_| self.member_has_capacity(member))
+                .and_then(|queue| queue.backlog.front());
+            let Some(item) = first else { return };
+            let own = item.affinity.checked_sub(1).and_then(|n| self.filters.groups.get(key)?.connected_from(n).next());
+            if own.is_some_and(|own| self.is_member_queue_full(own)) {
+                return;
+            }
+            self.change_work_queue(key, |editor| editor.queue.backlog.pop());
+            self.assign_to_member(own.unwrap_or(member), item);
+        }
+    }
+
+    fn assign_to_member(&mut self, member: Target, item: QueueItem) {
+        if let Some(stored) = item.stored {
+            let options = delivery_options(member, &self.table[member.session()], &stored).pack();
+            self.change_queue(member.session(), |editor| editor.push(&stored.into(), QueueItem { options, ..item }));
+        }
+    }
+
+    /// Handles a member that leaves a shared group. The last member keeps the group's queued messages.
+    pub(super) fn leave_group(&mut self, key: &str, member: Target) {
+        if !self.filters.groups.contains_key(key) {
+            self.take_work_queue(key).iter(0).for_each(|item| self.assign_to_member(member, item));
+        }
+    }
+
+    pub(super) fn take_work_queue(&mut self, key: &str) -> Backlog {
+        self.change_work_queue(key, |editor| std::mem::take(&mut editor.queue.backlog))
+    }
+
+    /// Hands some messages of a group's work queue to a shard, for members without replicated sessions.
+    pub(super) fn yield_work_to_shard(&mut self, node: NodeKey, shard: u16, key: &str) {
+        let (key, mut bytes): (Arc<str>, _) = (key.into(), 0);
+        let taken: Vec<QueueItem> = self.change_work_queue(&key, |editor| {
+            let next =
+                || (bytes < YIELD_BYTES).then(|| editor.queue.backlog.pop())?.inspect(|item| bytes += item.bytes());
+            std::iter::from_fn(next).take(YIELD_MAX).collect()
+        });
+        if self.at.own == Some(node) {
+            taken
+                .into_iter()
+                .for_each(|item| self.request_shard_fetch(shard, FetchPurpose::Yielded(key.clone()), item.into()));
+        }
+    }
+
+    /// Returns the shared-group messages of an offline session to their groups. The session keeps the messages of a group
+    /// that it has left, unless that group has members. `with_members` is the key of a group in which a shard has found
+    /// non-replicated members.
+    pub(super) fn return_to_groups(&mut self, slot: u32, with_members: Option<&str>) {
+        let session = &self.table[slot];
+        if session.is_attached() || !self.has_current_rules() || session.queue().shared_group_count() == 0 {
+            return;
+        }
+        let (sent, mut groups) = (session.qos2_sent_until(self.at.unix), BTreeMap::new());
+        for item in session.queue().iter(0).filter(|item| may_return_to_group(item, sent)) {
+            let key = || {
+                let own = session.subscriptions.iter().map(|s| &*s.filter).chain(with_members);
+                own.chain(self.filters.groups.keys().map(|key| &**key)).find(|key| group_tag(key) == item.group)
+            };
+            groups.entry(item.group).or_insert_with(|| (key().map(Arc::<str>::from), Backlog::default())).1.push(&item);
+        }
+        let id: Arc<str> = Arc::from(&*session.id);
+        self.change_queue(slot, |editor| {
+            editor.queue.retain(|item| !may_return_to_group(item, sent) || groups[&item.group].0.is_none())
+        });
+        for (key, items) in groups.into_values() {
+            let Some(key) = key else {
+                if let Some(first) = items.front().filter(|_| self.at.is_author) {
+                    self.request_shard_fetch(0, FetchPurpose::Left(id.clone()), first.into());
+                }
+                continue;
+            };
+            self.change_work_queue(&key, |editor| editor.queue.backlog.prepend(items));
+            let members =
+                self.filters.groups.get(&key).into_iter().flat_map(|all| all.connected_from(self.at.index as u32));
+            members.collect::<Vec<_>>().into_iter().for_each(|member| self.serve_group_member(&key, member));
+        }
+    }
+
+    /// Redispatches the shared-group messages that a session still had when it ended.
+    pub(super) fn redispatch_session_messages(&mut self, session: &Session) {
+        let queue = session.queue();
+        let sent = if self.has_current_rules() { session.qos2_sent_until(self.at.unix) } else { queue.handed };
+        let items = (queue.shared_group_count() > 0).then(|| queue.iter(0)).into_iter().flatten();
+        for item in items.filter(|item| item.group != 0 && item.qos() > 0 && item.stored.is_some()) {
+            match session.subscriptions.iter().find(|s| group_tag(&s.filter) == item.group) {
+                _ if !may_return_to_group(&item, sent) => {
+                    self.drops.add(&session.id, DropReason::InDoubt, self.at.is_author.into())
+                }
+                Some(own) => self.redispatch_to_group(&own.filter, item.position, &item),
+                None if self.at.is_author => self.request_shard_fetch(0, FetchPurpose::Stray, item.into()),
+                None => {}
+            }
+        }
+    }
+
+    pub(super) fn redispatch_to_group(&mut self, key: &str, token: u64, item: &QueueItem) {
+        if let Some(stored) = item.stored {
+            self.queue_shared(key, MemberSelector::Sticky(token), FrameRecipients::Picks(HOPS_MAX), &stored.into());
+        }
+    }
+
+    pub(super) fn request_shard_fetch(&mut self, shard: u16, errand: FetchPurpose, delivery: Delivery) {
+        self.loans.add(&delivery.item);
+        self.notify_shard(shard, Notice::Errand(Box::new((errand, delivery))));
+    }
+}
+
+/// True if the message goes back to its shared group. QoS 2 messages that may have been sent stay with their client
+/// [MQTT-4.8.2-5].
+fn may_return_to_group(item: &QueueItem, sent: u64) -> bool {
+    item.group != 0 && item.stored.is_some() && (item.qos() < 2 || item.position >= sent)
+}

@@ -1,0 +1,30 @@
+//! New limits for a session without a connection. `replicated/rezoning.rs` requests them.
+
+use consensus::codec;
+
+use super::Sessions;
+use crate::replica::request::{ConnectionFacts, QueueRules};
+
+impl Sessions {
+    /// Sets new limits and expiry for an offline session. A queue that is above a new limit is not shortened.
+    pub(super) fn set_limits(&mut self, id: &str, attached_in: u64, queue: QueueRules, expiry: u32) {
+        let is_absent = |slot: &u32| {
+            let session = &self.table[*slot];
+            session.is_absent() && session.attached_in == attached_in
+        };
+        let Some(slot) = self.table.find(id).filter(is_absent) else { return };
+        self.work.has_new_rules = true;
+        let limits = self.update_session(slot, |session| {
+            // Unpack the queue before the limits change, as it must get the old limits by which it was accounted.
+            session.queue_mut();
+            let mut bytes = Vec::new();
+            if let Some(mut facts) = codec::take::<ConnectionFacts<'_>>(&mut &*session.facts) {
+                queue.write_into(&mut session.rules, &mut facts);
+                codec::put(&mut bytes, &facts);
+                (session.facts, session.rules.expiry) = (bytes.into(), expiry);
+            }
+            session.limits()
+        });
+        self.change_queue(slot, |editor| editor.queue.limits = limits);
+    }
+}

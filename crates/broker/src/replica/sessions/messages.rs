@@ -1,0 +1,298 @@
+//! Adds published messages and wills to the queues of their subscribers.
+
+use std::iter::{from_fn, once};
+use std::sync::Arc;
+
+use consensus::{JournaledBytes, Machine, NodeKey};
+use mqtt::message::EncodedMessage;
+use mqtt::{Epoch, Message, MessageRef, QoS};
+use smallvec::SmallVec;
+
+use super::{DueWill, FanOut, Sessions};
+use crate::clients::will::{ConnectionEnd, client_hash};
+use crate::replica::item::{ArrivingMessage, JournalMessage, PRESUMED_WILL, QueueItem, WILL};
+use crate::replica::notice::{LoggedWill, Notice};
+use crate::replica::queue::Queue;
+use crate::replica::request::{CheckedMessageBytes, Publisher};
+use crate::replica::run::RequestReader;
+use crate::replica::session::{DetachReason, Presence, Session};
+use crate::routing::frame::{self, FrameRecipients};
+use crate::routing::groups::{MemberSelector, shared_key};
+use crate::routing::linked;
+use crate::routing::routes::split_shared_filter;
+use crate::routing::subscription::Target;
+use crate::{Options, OwnedProfile};
+
+/// Maximum number of consecutive similar messages that are queued together.
+const RUN_MAX: usize = 64;
+/// Minimum number of target queues at which a fan-out deduplicates their blocks.
+const SHARING_TARGETS_MIN: usize = 64;
+/// With rules version 3, a will that matches more subscriptions than this is published after its request, in slices.
+const WILL_TARGETS_MAX: usize = 1_024;
+
+/// Messages that differ only in their payloads, with the decoded fields of one of them.
+#[derive(Clone, Copy)]
+struct MessageRun<'a> {
+    messages: &'a [ArrivingMessage<'a>],
+    view: &'a MessageRef<'a>,
+    /// The index of the last Raft log entry that the publisher's node had seen.
+    seen: u64,
+    /// See [`frame::FrameHeader::is_ordered`].
+    is_ordered: bool,
+    /// The `affinity` value for the queue items of these messages.
+    affinity: u32,
+}
+
+impl Sessions {
+    pub(super) fn publish<'a>(
+        &mut self,
+        from: NodeKey,
+        seen: u64,
+        by: Publisher,
+        bytes: &'a [u8],
+        others: &mut RequestReader<'a>,
+    ) {
+        if let Publisher::Once(_, handle, id) = by {
+            // Skip the message if a newer connection has the session. That connection accepts the message when the client
+            // sends it again.
+            let Some(slot) = self.attached_slot(from, handle) else { return };
+            self.table[slot].awaiting_rel.insert(id);
+        }
+        let Some(frame) = frame::parse(bytes) else { return };
+        let Ok(encoded) = EncodedMessage::check(frame.message) else { return };
+        let (proposal, head) = (others.whole, &bytes[..bytes.len() - encoded.message().payload.len()]);
+        let read = |next: &'a [u8]| next.starts_with(head).then(|| &next[bytes.len() - frame.message.len()..]);
+        // A shared group gets one message at a time.
+        let run =
+            from_fn(|| others.next_frame_in_run(bytes, read)).take(if frame.has_picks() { 0 } else { RUN_MAX - 1 });
+        let mut messages = SmallVec::<[_; RUN_MAX]>::new();
+        messages.extend(
+            once(frame.message)
+                .chain(run)
+                .map(|bytes| ArrivingMessage::new(proposal.address_of(bytes), bytes, &encoded)),
+        );
+        if matches!(frame.head.reach, FrameRecipients::Everyone) {
+            let earlier = self.fan_out.take();
+            let (view, is_ordered) = (encoded.message(), frame.head.is_ordered && self.has_rules_3());
+            self.work.has_new_rules |= is_ordered && view.qos == QoS::AtMostOnce;
+            let affinity = if is_ordered && view.qos > QoS::AtMostOnce { self.will_marker(WILL) } else { 0 };
+            self.fan_out = self
+                .fan_out_to_subscribers(MessageRun { messages: &messages, view, seen, is_ordered, affinity }, earlier);
+            if self.fan_out.is_some() {
+                return;
+            }
+        }
+        for (name, filter, pick) in frame.picks() {
+            self.queue_shared(&shared_key(name, filter), pick, frame.head.reach, &messages[0]);
+        }
+    }
+
+    /// The marker for a will's queue item. It is 0 unless this node runs alone, as only a later import needs the marker.
+    fn will_marker(&self, kind: u32) -> u32 {
+        if self.has_rules_3() && self.counters.forked_until == u64::MAX { kind } else { 0 }
+    }
+
+    /// Removes messages that have reached their client, by their packet identifiers.
+    pub(super) fn remove_acknowledged(&mut self, slot: u32, ids: impl Iterator<Item = u16>) {
+        let (renumbers, mut has_moved) = (self.has_rules_3(), false);
+        self.remove_and_refill(slot, |queue| {
+            for id in ids {
+                has_moved |= queue.remove(id).is_some_and(|position| renumbers && queue.renumber_before(position));
+            }
+        });
+        self.notify_renumbered(has_moved.then_some(slot));
+    }
+
+    /// Removes the QoS 0 messages before position `end`, which the connection has sent.
+    pub(super) fn remove_sent_qos0(&mut self, slot: u32, end: u64) {
+        let (renumbers, mut has_moved) = (self.has_rules_3(), false);
+        self.remove_and_refill(slot, |queue| {
+            queue.remove_qos0(end);
+            has_moved = renumbers && queue.renumber_before(end.min(queue.handed));
+        });
+        self.notify_renumbered(has_moved.then_some(slot));
+    }
+
+    fn notify_renumbered(&mut self, slot: Option<u32>) {
+        self.work.has_new_rules |= slot.is_some();
+        if let Some(session) = slot.map(|slot| &self.table[slot])
+            && let Some(address) = session.local_conn_address(self.at.own)
+        {
+            self.notify_shard(address.shard, Notice::Moved(address, session.queue().handed));
+        }
+    }
+
+    fn remove_and_refill(&mut self, slot: u32, remove: impl FnOnce(&mut Queue)) {
+        let time = self.has_current_rules().then_some(self.at.time);
+        self.change_queue(slot, |editor| {
+            let before = editor.queue.len();
+            remove(editor.queue);
+            let taken = before - editor.queue.len();
+            time.into_iter().for_each(|time| editor.queue.pace.add(taken, time));
+        });
+        self.refill_from_work_queues(slot);
+    }
+
+    pub(super) fn publish_will(&mut self, will: &Message, node: NodeKey, owner: Option<OwnedProfile>) {
+        let message = MessageRef { created: Epoch(self.at.unix), ..will.view() }.to_message();
+        let address = self.at.new_blobs + self.new_blobs.len() as u64;
+        self.new_blobs.extend_from_slice(message.as_bytes());
+        let is_deferred = !self.due_wills.is_empty()
+            || (self.has_rules_3() && self.filters.count_matches(message.view().topic) > WILL_TARGETS_MAX);
+        self.due_wills.push_back(DueWill {
+            message,
+            end: ConnectionEnd::from_will(will),
+            node,
+            address,
+            owner,
+            fan_out: None,
+        });
+        self.work.has_new_rules |= is_deferred;
+        while !is_deferred && !self.deliver_wills() {}
+    }
+
+    /// Queues the pending wills. It runs before each request and timer, so slicing does not change the result. False if the
+    /// budget ran out.
+    #[inline]
+    pub(super) fn deliver_wills(&mut self) -> bool {
+        while let Some(mut will) = self.due_wills.pop_front() {
+            self.deliver_will(&mut will);
+            if will.fan_out.is_some() {
+                self.due_wills.push_front(will);
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Publishes one will. Every node notifies its own non-replicated subscribers, so they get the will once, whichever node
+    /// dies.
+    fn deliver_will(&mut self, DueWill { message, end, node, address, owner, fan_out }: &mut DueWill) {
+        let Ok(encoded) = EncodedMessage::check(message.as_bytes()) else { return };
+        let arrival = [ArrivingMessage::new(*address, message.as_bytes(), &encoded)];
+        let view = encoded.message();
+        let is_presumed = self.has_rules_3() && self.delayed.lost.contains_key(node);
+        let affinity = self.will_marker(if is_presumed { PRESUMED_WILL } else { WILL });
+        let is_ordered = view.qos > QoS::AtMostOnce;
+        let publication = MessageRun { messages: &arrival, view, seen: u64::MAX, is_ordered, affinity };
+        *fan_out = self.fan_out_to_subscribers(publication, fan_out.take());
+        if fan_out.is_some() {
+            return;
+        }
+        let matches = |key: &&Arc<str>| {
+            split_shared_filter(key).is_some_and(|(_, filter)| mqtt::topic::matches(filter, encoded.message().topic))
+        };
+        let pick = if self.has_current_rules() {
+            MemberSelector::Index(self.at.index as u32)
+        } else {
+            MemberSelector::Sticky(self.at.index)
+        };
+        for key in self.filters.groups.keys().filter(matches).cloned().collect::<Vec<_>>() {
+            self.queue_shared(&key, pick, FrameRecipients::Picks(0), &arrival[0]);
+        }
+        for (shard, notices) in self.notices.iter_mut().enumerate().filter(|_| self.at.own.is_some()) {
+            let is_in_charge = self.at.is_author && shard == 0;
+            let will = LoggedWill {
+                message: message.clone(),
+                end: *end,
+                node: *node,
+                is_presumed,
+                is_in_charge,
+                owner: owner.take(),
+            };
+            notices.push(Notice::Will(Box::new(will)));
+        }
+    }
+
+    pub(super) fn queue_retained(
+        &mut self,
+        slot: u32,
+        CheckedMessageBytes(bytes): CheckedMessageBytes<'_>,
+        proposal: JournaledBytes<'_>,
+        options: u32,
+        since: u64,
+    ) {
+        let Ok(encoded) = EncodedMessage::check(bytes) else { return };
+        let arrival = ArrivingMessage::new(proposal.address_of(bytes), bytes, &encoded);
+        let own = JournalMessage::new(arrival.stored.blob, &MessageRef { retain: true, ..*encoded.message() });
+        let is_newer = |other: JournalMessage| other.retained == own.retained && other.blob.sum != own.blob.sum;
+        if !self.table[slot].queue().iter_from_position(since).filter_map(|item| item.stored).any(is_newer) {
+            self.change_queue(slot, |editor| editor.publish(&arrival, QueueItem { options, ..QueueItem::default() }));
+        }
+    }
+
+    /// Begins or continues the fan-out to non-shared subscriptions. Returns the unfinished part if the work budget ran out.
+    fn fan_out_to_subscribers(&mut self, publication: MessageRun<'_>, earlier: Option<FanOut>) -> Option<FanOut> {
+        let mut own = earlier.unwrap_or_else(|| {
+            let mut targets = std::mem::take(&mut self.targets);
+            let filters = self.filters.matches(publication.view.topic, &mut targets);
+            self.work.effort += (16 * targets.len() * publication.messages.len()) as u64;
+            // A session with several filters gets all copies of a message before the next one.
+            FanOut { targets, chunk_len: if filters > 1 { 1 } else { RUN_MAX }, chunk: 0, target: 0 }
+        });
+        for messages in publication.messages.chunks(own.chunk_len).skip(own.chunk) {
+            while let Some(target) = own.targets.get(own.target) {
+                self.queue_for_target(*target, MessageRun { messages, ..publication }, own.targets.len());
+                self.spend_budget(messages.len() as u64);
+                own.target += 1;
+                if !self.has_budget() && own.target < own.targets.len() {
+                    return Some(own);
+                }
+            }
+            (own.chunk, own.target) = (own.chunk + 1, 0);
+        }
+        own.targets.clear();
+        self.targets = own.targets;
+        None
+    }
+
+    #[cold]
+    fn notify_queued_will(&mut self, slot: u32, will: &MessageRef<'_>) {
+        let session = &self.table[slot];
+        if let Some(address) = session.local_conn_address(self.at.own) {
+            self.notify_shard(
+                address.shard,
+                Notice::QueuedWill(address, client_hash(will.publisher), session.queue().next),
+            );
+        }
+    }
+
+    fn queue_for_target(
+        &mut self,
+        target: Target,
+        MessageRun { messages, view, seen, is_ordered, affinity }: MessageRun<'_>,
+        targets: usize,
+    ) {
+        let session = &self.table[target.session()];
+        let options = delivery_options(target, session, &messages[0].stored);
+        let is_logged = options.qos > 0 || (is_ordered && target.options().qos > 0);
+        // A shard makes the other deliveries to non-shared subscriptions itself, or may have made them while it had the
+        // session.
+        let is_wanted = match session.presence {
+            _ if options.no_local && view.publisher == session.id.as_bytes() => false,
+            _ if options.no_local && self.has_current_rules() && linked::is_own_message(view, &session.id) => false,
+            Presence::Attached { .. } => is_logged,
+            Presence::Detached { .. } if options.qos == 0 && !session.rules.keeps_qos0 => false,
+            Presence::Detached { how, index, .. } => index <= seen || (is_logged && how != DetachReason::Prepared),
+        };
+        if is_wanted {
+            let like = QueueItem { options: options.pack(), affinity, ..QueueItem::default() };
+            self.change_queue(target.session(), |editor| {
+                messages.iter().for_each(|one| editor.publish(one, like));
+                if targets >= SHARING_TARGETS_MIN {
+                    editor.dedup_tail_blocks();
+                }
+            });
+            if is_ordered && options.qos > 0 {
+                self.notify_queued_will(target.session(), view);
+            }
+        }
+    }
+}
+
+/// Computes the QoS, retain flag and other options with which a subscriber gets a message.
+pub(super) fn delivery_options(target: Target, session: &Session, message: &JournalMessage) -> Options {
+    let options = target.options();
+    let qos = if session.rules.upgrades_qos { options.qos.max(message.qos) } else { options.qos.min(message.qos) };
+    Options { qos, retain_as_published: options.retain_as_published && message.retained.is_some(), ..options }
+}

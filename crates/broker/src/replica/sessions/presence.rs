@@ -1,0 +1,212 @@
+//! The life cycle of replicated sessions: creation, attaching and detaching of connections, and expiry.
+
+use consensus::{NodeKey, codec};
+use mqtt::Epoch;
+
+use super::Sessions;
+use crate::clients::ownership::{Claimant, OwnerIdentity, TakeoverDecision};
+use crate::clients::will::ConnectionEnd;
+use crate::replica::notice::{AttachAnswer, AttachedSession, CountedSessionEvent, Notice};
+use crate::replica::pace::DeliveryRate;
+use crate::replica::request::{AttachRequest, AttachmentToken, ConnectionFacts, SessionTerms};
+use crate::replica::session::{DetachReason, Presence, Session, connected_at};
+use crate::{ConnectionEndCause, SessionChange};
+
+/// Upper bound for the number of attach requests in one Raft log entry.
+const ATTACHES_PER_ENTRY: u64 = 1 << 20;
+
+impl Sessions {
+    pub(super) fn attach(&mut self, node: NodeKey, seen: u64, mut attach: AttachRequest<'_>) {
+        let (address, admission) = (attach.address, self.decide_takeover(attach.terms));
+        self.work.has_new_rules |= admission != TakeoverDecision::Admit;
+        if admission == TakeoverDecision::Refuse {
+            if self.at.own == Some(node) {
+                self.notify_shard(address.shard, Notice::Answer(address, AttachAnswer::Foreign));
+            }
+            return;
+        }
+        attach.clean_start |= admission == TakeoverDecision::BeginAnew;
+        self.wills.cancel_on_attach(attach.terms.id, seen);
+        if self.has_current_rules() {
+            // The number depends only on the position of the request in the Raft log, so the loss of an entry gives it to no other session.
+            self.counters.attachments = (self.counters.attachments + 1).max(self.at.index * ATTACHES_PER_ENTRY);
+        }
+        let answer = self.attach_and_answer(node, seen, attach);
+        let slot = if let AttachAnswer::Attached(attached) = &answer { Some(attached.handle.slot) } else { None };
+        if self.at.own == Some(node) {
+            self.notify_shard(address.shard, Notice::Answer(address, answer));
+        }
+        if let Some(slot) = slot {
+            let limits = self.table[slot].limits();
+            self.change_queue(slot, |editor| editor.queue.limits = limits);
+            self.refill_from_work_queues(slot);
+        }
+    }
+
+    /// Decides whether the client may take over the session. The shard has already asked its replica, which may have lacked
+    /// the latest entries.
+    fn decide_takeover(&self, terms: SessionTerms<'_>) -> TakeoverDecision {
+        let slot = self.table.find(terms.id).filter(|_| self.has_rules_3());
+        let judge = |slot: u32| {
+            let new = codec::take::<ConnectionFacts<'_>>(&mut &*terms.facts.0)?;
+            let claimant = Claimant::without_session(OwnerIdentity::from_facts(&new), new.restriction);
+            let old = (!claimant.is_unrestricted()).then_some(&*self.table[slot].facts)?;
+            Some(claimant.decide_takeover(OwnerIdentity::from_facts(&codec::take(&mut &*old)?)))
+        };
+        slot.and_then(judge).unwrap_or(TakeoverDecision::Admit)
+    }
+
+    fn attach_and_answer(&mut self, node: NodeKey, seen: u64, attach: AttachRequest<'_>) -> AttachAnswer {
+        let AttachRequest { address, terms, clean_start, creates, will } = attach;
+        let known = self.table.find(terms.id);
+        // A CONNECT that was delayed by a network split must not take the session from a later CONNECT.
+        if let Some(rival) = known.map(|slot| &self.table[slot]).filter(|rival| rival.attached_in > seen) {
+            return AttachAnswer::AskAgain { rival_at: connected_at(&rival.facts) };
+        }
+        // The client had left its old connection when it sent this CONNECT, which may have been delayed for a long time.
+        if let Some(old) = known.filter(|old| self.table[*old].is_attached() && self.table[*old].will.is_some())
+            && let Some(Epoch(sent_at)) = connected_at(terms.facts.0)
+        {
+            self.table[old].set_will_end_time(ConnectionEnd::silent_before(sent_at.min(self.at.unix)));
+        }
+        let cause = if clean_start { ConnectionEndCause::Discarded } else { ConnectionEndCause::TakenOver };
+        let shard = (self.at.own == Some(node)).then_some(address.shard);
+        let kept = known.filter(|slot| self.free_for_new_connection(*slot, cause, shard));
+        if kept.is_none() && !creates {
+            return AttachAnswer::NoSession;
+        }
+        let slot = kept.unwrap_or_else(|| self.begin_session(node, terms, DetachReason::Disconnected));
+        if self.table[slot].node != node {
+            [self.table[slot].node, node]
+                .into_iter()
+                .for_each(|node| self.count_session_event(node, CountedSessionEvent::TakenOver));
+        }
+        self.counters.attachments += u64::from(!self.has_current_rules());
+        self.slots_after_gap.iter_mut().for_each(|slots| _ = slots.insert(self.counters.attachments, slot));
+        let (attachment, index) = (self.counters.attachments, self.at.index);
+        let (unix, counts_sent, forked_until) = (self.at.unix, self.has_current_rules(), self.counters.forked_until);
+        self.update_session(slot, |session| {
+            // Unpack the queue before the limits change, as it must get the old limits by which it was accounted.
+            session.queue_mut();
+            let facts = counts_sent.then(|| session.facts_with_wider_window(terms.facts.0, unix)).flatten();
+            if (1..forked_until).contains(&session.attached_in) {
+                session.forget_awaiting_rel_ids();
+            }
+            session.presence = Presence::Attached { address, attachment };
+            (session.node, session.attached_in) = (node, index);
+            (session.rules, session.facts, session.will) =
+                (terms.rules, facts.unwrap_or_else(|| terms.facts.0.into()), will.map(Box::new));
+        });
+        if self.has_rules_3() {
+            // The queue may have dropped a whole cycle of packet identifiers while the client was offline.
+            self.work.has_new_rules |= self.table[slot].queue_mut().renumber_before(u64::MAX);
+        }
+        let session @ Session { created_at, subscriptions, awaiting_rel, .. } = &self.table[slot];
+        let queue = session.queue();
+        AttachAnswer::Attached(Box::new(AttachedSession {
+            handle: AttachmentToken { slot, attachment },
+            is_present: kept.is_some(),
+            expiry: terms.rules.expiry,
+            created_at: *created_at,
+            subscriptions: subscriptions.clone(),
+            awaiting_rel: awaiting_rel.ids.clone(),
+            doubtful: awaiting_rel.doubtful_fingerprints(),
+            sent: queue.handed,
+            window: queue.window.iter().copied().collect(),
+            backlog: session.backlog_summary(),
+            late_until: if queue.backlog.qos0 > 0 {
+                queue.next
+            } else {
+                queue.iter(0).next().map_or(0, |first| first.position + 1)
+            },
+        }))
+    }
+
+    /// Frees a session for a new connection, whose `shard` is set if it is on this node. Returns false if the session has
+    /// ended.
+    fn free_for_new_connection(&mut self, slot: u32, cause: ConnectionEndCause, shard: Option<u16>) -> bool {
+        if self.table[slot].is_attached() {
+            self.evict_connection(slot, cause, DetachReason::Disconnected);
+        } else {
+            self.expire_session(slot);
+        }
+        if self.table.pages.get(slot).is_none() {
+            return false;
+        }
+        self.report_change(shard, slot, SessionChange::ended_by(cause, None));
+        let session = &self.table[slot];
+        if cause == ConnectionEndCause::Discarded || session.rules.expiry == 0 {
+            self.count_session_event(session.node, CountedSessionEvent::Discarded);
+            self.end_session(slot);
+            return false;
+        }
+        // Only a will with a delay is dropped when the client is back in time. [MQTT-3.1.3-9]
+        if session.will.as_ref().is_some_and(|will| will.delay == 0) {
+            self.fire_will(slot);
+        }
+        true
+    }
+
+    pub(super) fn begin_session(&mut self, node: NodeKey, terms: SessionTerms<'_>, how: DetachReason) -> u32 {
+        let slot = self.table.lowest_free_slot();
+        self.insert(slot, Session::new(node, terms, how, self.at));
+        slot
+    }
+
+    /// Detaches a session from its connection, and tells the connection's shard to close it.
+    pub(super) fn evict_connection(&mut self, slot: u32, cause: ConnectionEndCause, how: DetachReason) {
+        if let Some(address) = self.table[slot].local_conn_address(self.at.own) {
+            self.notify_shard(address.shard, Notice::Displaced(address, cause));
+        }
+        self.detach(slot, how, u64::MAX, |_| {});
+    }
+
+    /// Marks a session as offline. No message at or after position `sent` has been sent.
+    pub(super) fn detach(&mut self, slot: u32, how: DetachReason, sent: u64, change: impl FnOnce(&mut Session)) {
+        let presence = Presence::detached(how, self.at);
+        self.parted.extend((self.at.own == Some(self.table[slot].node)).then_some(slot));
+        self.update_session(slot, |session| {
+            change(session);
+            session.presence = presence;
+            session.awaiting_rel.shrink_to_fit();
+        });
+        self.change_queue(slot, |editor| {
+            editor.queue.remove_qos0(sent);
+            editor.queue.requeue_unsent(sent);
+            editor.queue.pace = DeliveryRate::NONE;
+        });
+        self.return_to_groups(slot, None);
+        self.expire_session(slot);
+    }
+
+    pub(super) fn expire_session(&mut self, slot: u32) {
+        let session = &self.table[slot];
+        if session.ends_at().is_some_and(|at| at <= self.at.time) {
+            self.report_change(self.reporting_shard(), slot, SessionChange::EXPIRED);
+            self.end_session(slot);
+        } else if session.will_at().is_some_and(|at| at <= self.at.time) {
+            self.fire_will(slot);
+        }
+    }
+
+    fn count_session_event(&mut self, node: NodeKey, counted: CountedSessionEvent) {
+        if self.at.own == Some(node) {
+            self.notify_shard(0, Notice::Count(counted));
+        }
+    }
+
+    fn fire_will(&mut self, slot: u32) {
+        if let Some(will) = self.update_session(slot, Session::take_will) {
+            self.publish_will(&will.message.0, self.table[slot].node, self.will_owner(&self.table[slot]));
+        }
+    }
+
+    pub(super) fn end_session(&mut self, slot: u32) {
+        let mut session = self.remove(slot);
+        self.count_session_event(session.node, CountedSessionEvent::Terminated);
+        if let Some(will) = session.take_will() {
+            self.publish_will(&will.message.0, session.node, self.will_owner(&session));
+        }
+        self.redispatch_session_messages(&session);
+    }
+}

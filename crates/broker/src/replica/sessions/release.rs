@@ -1,0 +1,56 @@
+//! The Raft log's part in moving replicated sessions back into memory: see `shard/switch_back.rs`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use consensus::NodeKey;
+
+use super::Sessions;
+use crate::replica::notice::Notice;
+use crate::replica::session::{DetachReason, Presence};
+use crate::routing::groups::group_tag;
+use crate::sessions::quorum::switch_back_state::FlushBarrier;
+
+impl Sessions {
+    pub(super) fn begin_flush(&mut self, from: NodeKey, shard: u16, round: u64) {
+        let (index, shards) = (self.at.index, self.notices.len() as u16);
+        if self.at.own.is_some() {
+            self.notify_all_shards(|| Notice::Flush { index, shards });
+        }
+        if self.at.own == Some(from) {
+            self.flushes.insert(shard, FlushBarrier { round, index, awaited: BTreeMap::new() });
+        }
+    }
+
+    pub(super) fn record_shard_flushed(&mut self, from: NodeKey, index: u64, shard: u16, shards: u16) {
+        for flush in self.flushes.values_mut().filter(|flush| flush.index <= index) {
+            flush.awaited.entry(from).or_insert_with(|| (0..shards).collect()).remove(&shard);
+        }
+    }
+
+    /// Notifies the waiting shards of each flush that all these nodes have answered.
+    pub(in crate::replica) fn end_flushes(&mut self, members: impl Iterator<Item = NodeKey> + Clone) {
+        let is_over = |_: &u16, flush: &mut FlushBarrier| {
+            members.clone().all(|node| flush.awaited.get(&node).is_some_and(BTreeSet::is_empty))
+        };
+        for (shard, flush) in self.flushes.extract_if(.., is_over).collect::<Vec<_>>() {
+            self.notify_shard(shard, Notice::Flushed(flush.round, self.work_queues.keys().cloned().collect()));
+        }
+    }
+
+    /// Removes a session without its will and without an event. Later messages of its groups go to other members.
+    pub(super) fn release_to_memory(&mut self, from: NodeKey, id: &str, attachment: u64, received: u64) {
+        let is_released = |slot: &u32| match self.table[*slot].presence {
+            _ if self.table[*slot].node != from => false,
+            Presence::Attached { attachment: own, .. } => own == attachment,
+            Presence::Detached { how, .. } => how == DetachReason::NodeLost,
+        };
+        let Some(slot) = self.table.find(id).filter(is_released) else { return };
+        self.work.has_new_rules = true;
+        let session = self.remove(slot);
+        for item in session.queue().iter_from_position(received).filter(|item| item.group != 0) {
+            if let Some(own) = session.subscriptions.iter().find(|s| group_tag(&s.filter) == item.group) {
+                self.redispatch_to_group(&own.filter, item.position, &item);
+            }
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! The versions of the replication rules. The rules of format 1 apply while any member runs a release that knows no others,
+//! and the state then has nothing that such a member lacks. The current rules add the [`Extension`]s, windows, byte limits
+//! and work queues. Version 3 has the same state layout and only does more: it shortens queues, renumbers messages that stay
+//! in flight, gives offline sessions new limits, slices the fan-out of wills, releases sessions into memory, and queues
+//! ordered messages (ADR 0060 to 0062).
+
+use consensus::{FORMAT_2_RULES, NodeKey};
+
+use super::merge::SessionImport;
+use super::{RULES_3, Sessions};
+use crate::replica::notice::Notice;
+use crate::replica::pace::DeliveryRate;
+use crate::replica::request::{Extension, Request};
+use crate::replica::run::RequestReader;
+
+impl Sessions {
+    pub(in crate::replica) fn has_rules_3(&self) -> bool {
+        self.counters.rules >= RULES_3
+    }
+
+    pub fn has_current_rules(&self) -> bool {
+        self.counters.rules >= FORMAT_2_RULES
+    }
+
+    /// Converts the state to another version of the replication rules.
+    #[cold]
+    pub(super) fn change_rules(&mut self, rules: u8) {
+        self.counters.rules = rules;
+        if !self.has_rules_3() {
+            self.forget_fingerprints();
+        }
+        let slots: Vec<u32> = self
+            .table
+            .iter()
+            .filter(|(_, session)| session.queue().len() > 0 || session.is_attached())
+            .map(|(slot, _)| slot)
+            .collect();
+        if self.has_current_rules() {
+            return slots.into_iter().for_each(|slot| self.return_to_groups(slot, None));
+        }
+        self.counters.forked_until = 0;
+        (self.wills, self.delayed) = (super::wills::ReplicatedWills::new(self.seed), Default::default());
+        for slot in slots {
+            self.change_queue(slot, |editor| {
+                editor.queue.pace = DeliveryRate::NONE;
+                editor.queue.remove_qos0(u64::MAX);
+                editor.queue.retain(|item| {
+                    item.affinity = 0;
+                    true
+                });
+            });
+        }
+        for key in self.work_queues.keys().cloned().collect::<Vec<_>>() {
+            for (item, n) in self.take_work_queue(&key).iter(0).zip(0..) {
+                self.redispatch_to_group(&key, item.affinity.checked_sub(1).map_or(n, u64::from), &item);
+            }
+        }
+    }
+
+    fn forget_fingerprints(&mut self) {
+        let have_some = self.table.iter().filter(|(_, session)| !session.awaiting_rel.fingerprints.is_empty());
+        for slot in have_some.map(|(slot, _)| slot).collect::<Vec<_>>() {
+            self.table[slot].awaiting_rel.fingerprints.clear();
+        }
+    }
+
+    pub(super) fn apply_extension<'a>(
+        &mut self,
+        from: NodeKey,
+        extension: Extension<'a>,
+        others: &mut RequestReader<'a>,
+    ) {
+        let unix = self.at.unix;
+        match extension {
+            _ if !self.has_current_rules() => {}
+            Extension::Passed(handle, end) => {
+                if let Some(slot) = self.attached_slot(from, handle) {
+                    self.remove_sent_qos0(slot, end);
+                }
+            }
+            Extension::Imported(will, _, true) if self.has_rules_3() && self.has_will_client_returned(will) => {
+                self.work.has_new_rules = true
+            }
+            Extension::Imported(message, recipients, _) => {
+                if let Some(stored) = message.to_journal_message(others.whole) {
+                    recipients.iter().for_each(|recipient| self.queue_imported(stored, recipient));
+                }
+            }
+            Extension::Yield(key, shard) => self.yield_work_to_shard(from, shard, key),
+            Extension::Abandon(key) if !self.filters.groups.contains_key(key) => drop(self.take_work_queue(key)),
+            Extension::Expire(slot) if self.table.pages.get(slot).is_some() => {
+                self.report_expired(slot);
+                self.count_expired(|all| {
+                    all.change_queue(slot, |editor| {
+                        editor.queue.backlog.remove_expired(unix);
+                        editor.dedup_all_blocks();
+                    })
+                });
+            }
+            Extension::ExpireInGroup(key) => {
+                self.count_expired(|all| {
+                    all.change_work_queue(key, |editor| editor.queue.backlog.remove_expired(unix))
+                });
+            }
+            Extension::Import { subscribes, past } => {
+                if let Some(Request::Adopt(adopted)) = others.next_request() {
+                    let past = past.filter(|_| self.has_rules_3());
+                    self.merge(SessionImport { from, adopted: *adopted, subscribes, past }, others.whole);
+                }
+            }
+            Extension::Fingerprint(handle, fingerprint) => {
+                if let Some(slot) = self.attached_slot(from, handle).filter(|_| self.has_rules_3()) {
+                    self.table[slot].awaiting_rel.set_fingerprint(fingerprint);
+                }
+            }
+            Extension::Will(request) => self.apply_will_request(from, request),
+            Extension::Delayed(request) => self.apply_delayed_request(from, request, others.whole),
+            Extension::Buffer(id, request) => self.apply_buffer_request(from, id, request),
+            Extension::Reunited => self.counters.forked_until = self.counters.forked_until.min(self.at.index),
+            Extension::Shorten(slot, most) if self.has_rules_3() => self.shorten_session_queue(slot, most),
+            Extension::ShortenGroup(key, most) if self.has_rules_3() => self.shorten_work_queue(key, most),
+            Extension::Limit { id, attached_in, queue, expiry } if self.has_rules_3() => {
+                self.set_limits(id, attached_in, queue, expiry)
+            }
+            Extension::Flush { shard, round } => self.begin_flush(from, shard, round),
+            Extension::Flushed { index, shard, shards } => self.record_shard_flushed(from, index, shard, shards),
+            Extension::Release { id, attachment, received } if self.has_rules_3() => {
+                self.release_to_memory(from, id, attachment, received)
+            }
+            Extension::Barrier if self.has_rules_3() => self.counters.subscribed_in = self.at.index,
+            Extension::Abandon(_)
+            | Extension::Barrier
+            | Extension::Limit { .. }
+            | Extension::Release { .. }
+            | Extension::Expire(_)
+            | Extension::Shorten(..)
+            | Extension::ShortenGroup(..) => {}
+        }
+    }
+
+    fn count_expired(&mut self, remove: impl FnOnce(&mut Sessions)) {
+        let before = self.queued;
+        remove(self);
+        if self.at.is_author {
+            self.notify_shard(0, Notice::Expired(before - self.queued));
+        }
+    }
+}

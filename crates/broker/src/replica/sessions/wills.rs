@@ -1,0 +1,263 @@
+//! Backup copies of the wills of clean sessions (ADR 0036). A running node publishes its wills itself. The Raft log
+//! publishes the wills of a lost node, and the wills of evicted clients (ADR 0062).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use consensus::{Blob, NodeKey};
+use foldhash::fast::FixedState;
+use serde::{Deserialize, Serialize};
+
+use super::{RULES_3, Sessions};
+use crate::ConnectionEndCause;
+use crate::clients::will::{ConnectionEnd, RETURN_SECS};
+use crate::replica::id_filter::IdFilterWriter;
+use crate::replica::notice::Notice;
+use crate::replica::paged::{PagedKey, PagedMap};
+use crate::replica::request::{CheckedMessage, CheckedMessageBytes, Extension, Will, WillRequest};
+use crate::replica::session::{DetachReason, Session};
+
+/// Milliseconds before the wills of a lost node are published. In this time its clients can reconnect, or the node can
+/// return.
+const GRACE_MS: u64 = 7_000;
+/// Minimum grace period for wills when one of two nodes continues alone. That node has already waited for the other node.
+const GRACE_ALONE_MS: u64 = 2_000;
+/// Approximate bytes of a will copy in a snapshot, without its client id and its message.
+const COPY_BYTES: usize = 24;
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(in crate::replica) struct WillCopy {
+    pub node: NodeKey,
+    pub stamp: u64,
+    /// The index of the Raft log entry that stored this copy.
+    kept_in: u64,
+    /// The time at which the will is published. It is set when the client's node is lost, or has evicted the client.
+    pub due_at: Option<u64>,
+    message: CheckedMessage,
+}
+
+/// A snapshot record about wills.
+#[derive(Serialize, Deserialize)]
+pub(in crate::replica) enum WillRecord {
+    Copy(Box<str>, WillCopy),
+    Published(NodeKey, u64),
+}
+
+pub(in crate::replica) struct ReplicatedWills {
+    pub copies: PagedMap<u8, Arc<str>, WillCopy>,
+    pub count: usize,
+    /// A Bloom filter of the client ids that have a will copy. A CONNECT with such an id has to reach the replica.
+    pub known: IdFilterWriter,
+    timers: BTreeSet<(u64, Arc<str>)>,
+    /// The latest stamp among the published wills of each node.
+    published: BTreeMap<NodeKey, u64>,
+    pub bytes: u64,
+    /// True once the shards of this node have been asked for their wills. This field is not part of the replicated state.
+    pub is_renewed: bool,
+}
+
+impl PagedKey for str {
+    type Page = u8;
+
+    fn page(&self) -> u8 {
+        Blob::new(0, self.as_bytes()).sum as u8
+    }
+}
+
+impl PagedKey for Arc<str> {
+    type Page = u8;
+
+    fn page(&self) -> u8 {
+        str::page(self)
+    }
+}
+
+impl ReplicatedWills {
+    /// `seed` must be the seed of the sessions, so that one hash of a client id serves both Bloom filters.
+    pub fn new(seed: u64) -> ReplicatedWills {
+        let (copies, timers, published) = Default::default();
+        let known = IdFilterWriter::new(FixedState::with_seed(seed), 0);
+        ReplicatedWills { copies, count: 0, known, timers, published, bytes: 0, is_renewed: false }
+    }
+
+    fn insert(&mut self, id: Arc<str>, copy: WillCopy) {
+        self.remove(&id);
+        self.bytes += will_copy_bytes(&id, &copy);
+        self.timers.extend(copy.due_at.map(|at| (at, id.clone())));
+        let filter = self.known.filter.clone();
+        let hash = filter.hash(&id);
+        self.copies.insert(id, copy);
+        self.count += 1;
+        let mut all = self.copies.iter().map(|(id, _)| filter.hash(id));
+        self.known.insert(hash, (0..self.count).map(|_| all.next().unwrap_or(hash)));
+    }
+
+    fn remove(&mut self, id: &str) -> Option<WillCopy> {
+        let (id, copy) = self.copies.remove(id)?;
+        self.count -= 1;
+        self.bytes -= will_copy_bytes(&id, &copy);
+        if let Some(at) = copy.due_at {
+            self.timers.remove(&(at, id));
+        }
+        Some(copy)
+    }
+
+    fn remove_all(&mut self, matches: impl Fn(&WillCopy) -> bool) -> Vec<(WillCopy, Arc<str>)> {
+        let ids: Vec<_> = self.copies.iter().filter(|(_, copy)| matches(copy)).map(|(id, _)| id.clone()).collect();
+        ids.into_iter().filter_map(|id| Some((self.remove(&id)?, id))).collect()
+    }
+
+    fn has_published(&self, node: NodeKey, stamp: u64) -> bool {
+        self.published.get(&node).is_some_and(|last| stamp <= *last)
+    }
+
+    /// Cancels the will copy of a client that attaches, unless its CONNECT was delayed by a split and is older than the
+    /// will.
+    pub fn cancel_on_attach(&mut self, id: &str, seen: u64) {
+        if self.copies.get(id).is_some_and(|copy| copy.due_at.is_some() || copy.kept_in <= seen) {
+            self.remove(id);
+        }
+    }
+
+    pub fn due_at(&self) -> Option<u64> {
+        self.timers.first().map(|(at, _)| *at)
+    }
+
+    pub fn image_records(&self) -> impl Iterator<Item = WillRecord> + use<> {
+        let published = self.published.clone().into_iter().map(|(node, stamp)| WillRecord::Published(node, stamp));
+        published.chain(self.copies.snapshot_iter().map(|(id, copy)| WillRecord::Copy(Box::from(&*id), copy)))
+    }
+
+    pub fn load(&mut self, record: WillRecord) {
+        match record {
+            WillRecord::Copy(id, copy) => self.insert(id.into(), copy),
+            WillRecord::Published(node, stamp) => _ = self.published.insert(node, stamp),
+        }
+    }
+}
+
+fn will_copy_bytes(id: &str, copy: &WillCopy) -> u64 {
+    (COPY_BYTES + id.len() + copy.message.0.as_bytes().len()) as u64
+}
+
+impl Sessions {
+    pub(super) fn apply_will_request(&mut self, from: NodeKey, request: WillRequest<'_>) {
+        let wills = &mut self.wills;
+        match request {
+            WillRequest::Keep { id, stamp, message, renewed_by } => match (wills.copies.get(id), renewed_by) {
+                (Some(other), _) if other.node != from && other.stamp > stamp && other.due_at.is_none() => {}
+                (None, Some(shard)) if wills.has_published(from, stamp) => {
+                    if self.at.own == Some(from) {
+                        self.notify_shard(shard, Notice::WillPublished(id.into(), stamp));
+                    }
+                }
+                _ => wills
+                    .insert(id.into(), WillCopy { node: from, stamp, kept_in: self.at.index, due_at: None, message }),
+            },
+            WillRequest::Remove { id, stamp } => {
+                if wills.copies.get(id).is_some_and(|copy| copy.stamp == stamp) {
+                    wills.remove(id);
+                }
+            }
+            WillRequest::Published(node, stamp) if !wills.has_published(node, stamp) => {
+                wills.published.insert(node, stamp);
+                // A will with timestamp 0 no longer belongs to a connection, and the other history did not have it. The
+                // import omits the wills of a lost node, so the wills that are also due here are kept.
+                let is_kept = |copy: &WillCopy| copy.stamp == 0 || copy.due_at.is_some();
+                let has_rules_3 = self.counters.rules >= RULES_3;
+                self.work.has_new_rules |= has_rules_3;
+                wills.remove_all(|copy| copy.node == node && copy.stamp <= stamp && !(has_rules_3 && is_kept(copy)));
+                wills.is_renewed &= self.at.own != Some(node);
+            }
+            WillRequest::Published(..) => {}
+            WillRequest::Hold(id) => {
+                let has_left = |slot: &u32| self.table[*slot].node == from && !self.table[*slot].is_attached();
+                let slot = self.table.find(id).filter(has_left);
+                if let Some(will) = slot.and_then(|slot| self.update_session(slot, Session::take_will)) {
+                    self.start_will(from, id, *will);
+                }
+            }
+            WillRequest::Start { .. } | WillRequest::Lost { .. } if self.counters.rules < RULES_3 => {}
+            WillRequest::Start { id, stamp, will } => {
+                self.work.has_new_rules = true;
+                let has_returned = |slot: u32| self.table[slot].is_attached() && self.table[slot].node != from;
+                if wills.copies.get(id).is_none_or(|other| other.stamp <= stamp)
+                    && !self.table.find(id).is_some_and(has_returned)
+                {
+                    self.start_will(from, id, will);
+                }
+            }
+            WillRequest::Lost { node, for_ms, entry } => self.close_if_will_published(node, for_ms, entry),
+        }
+    }
+
+    /// True if the client of a will is connected again, so that the will would arrive after the client's newer messages.
+    pub(super) fn has_will_client_returned(&self, will: CheckedMessageBytes<'_>) -> bool {
+        let id = mqtt::message::decode(will.0).ok().and_then(|will| str::from_utf8(will.publisher).ok());
+        id.is_some_and(|id| {
+            self.table.find(id).is_some_and(|slot| self.table[slot].is_attached())
+                || self.wills.copies.get(id).is_some_and(|copy| copy.due_at.is_none())
+        })
+    }
+
+    /// Ends the connections whose wills another Raft history has published.
+    fn close_if_will_published(&mut self, node: NodeKey, for_ms: u64, entry: u64) {
+        self.work.has_new_rules = true;
+        for (_, slot) in self.attached.range((node, 0)..=(node, u32::MAX)).copied().collect::<Vec<_>>() {
+            let session = &self.table[slot];
+            if (entry == 0 || session.attached_in <= entry) && session.has_will_due_after_loss(for_ms) {
+                // The import omits that will, so this history publishes it unless the client reconnects.
+                self.table[slot].will.iter_mut().for_each(|will| will.delay = RETURN_SECS);
+                self.evict_connection(slot, ConnectionEndCause::NoQuorum, DetachReason::Disconnected);
+            }
+        }
+    }
+
+    /// Returns a proposal with the will state for a Raft history that replaces this history. Both are equal up to the index
+    /// `entry`.
+    pub(super) fn salvage_wills(&self, entry: u64) -> Option<Vec<u8>> {
+        let published = self.wills.published.iter().map(|(node, stamp)| WillRequest::Published(*node, *stamp));
+        let lost = self.delayed.lost.iter().map(|(node, since)| WillRequest::Lost {
+            node: *node,
+            for_ms: self.at.unix.saturating_sub(*since),
+            entry,
+        });
+        let mut requests = Vec::new();
+        published.chain(lost).for_each(|request| Extension::Will(request).encode_into(&mut requests));
+        Some(requests).filter(|requests| !requests.is_empty())
+    }
+
+    fn start_will(&mut self, node: NodeKey, id: &str, will: Will) {
+        let due_at = Some(self.at.time + u64::from(will.delay) * 1_000);
+        // The timestamp is 0, so that publishing this will does not mark the wills of the node's other connections as
+        // published.
+        self.wills
+            .insert(id.into(), WillCopy { node, stamp: 0, kept_in: self.at.index, due_at, message: will.message });
+    }
+
+    /// Starts the timers of the wills of a lost node. If the node is still alive, it stops them by sending the wills again.
+    pub(super) fn start_wills_of_lost_node(&mut self, node: NodeKey, end: Option<ConnectionEnd>) {
+        let grace = match end {
+            _ if self.counters.forked_until != u64::MAX => GRACE_MS,
+            Some(ConnectionEnd::Silent(heard)) if self.has_rules_3() => {
+                GRACE_MS.saturating_sub(self.at.unix.saturating_sub(heard.0)).max(GRACE_ALONE_MS)
+            }
+            _ => GRACE_ALONE_MS,
+        };
+        for (mut copy, id) in self.wills.remove_all(|copy| copy.node == node && copy.due_at.is_none()) {
+            end.inspect(|end| end.store_in_will(&mut copy.message.0));
+            self.wills.insert(id, WillCopy { due_at: Some(self.at.time + grace), ..copy });
+        }
+        self.wills.is_renewed &= self.at.own != Some(node);
+    }
+
+    /// Publishes one will copy that is due. Returns false if none is due.
+    pub(super) fn publish_orphaned_will(&mut self) -> bool {
+        let due = self.wills.timers.first().filter(|(at, _)| *at <= self.at.time).cloned();
+        let Some(copy) = due.and_then(|(_, id)| self.wills.remove(&id)) else { return false };
+        let last = self.wills.published.entry(copy.node).or_default();
+        *last = copy.stamp.max(*last);
+        self.publish_will(&copy.message.0, copy.node, None);
+        true
+    }
+}

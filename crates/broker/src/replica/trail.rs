@@ -1,0 +1,109 @@
+//! Recent messages and wills in the Raft log, which some node may not have applied yet. `shard/order.rs` keeps later messages behind them.
+
+use std::collections::BTreeSet;
+use std::hash::BuildHasher;
+
+use foldhash::fast::FixedState;
+use mqtt::{Epoch, MessageRef, Now};
+
+use crate::clients::will::client_hash;
+
+/// Milliseconds within which every healthy node has applied a request.
+pub(crate) const LAG_MS: u64 = 3_000;
+
+/// The recent messages of one publisher in the Raft log, which its later QoS 0 messages must not overtake.
+#[derive(Debug, Default)]
+pub(crate) struct RecentPublishes {
+    /// A Bloom filter of the topics of the recent messages.
+    topics: u64,
+    /// The batch of the last message. The next fields are the times of the last message with QoS 1 or 2, and with QoS 0.
+    pub batch: u64,
+    acknowledged_at: u64,
+    ordered_at: u64,
+    /// True if the last message ended the ordering through the Raft log. The next message must wait until all nodes have
+    /// applied it.
+    pub has_ended: bool,
+    pub is_last_ordered: bool,
+}
+
+/// The state of the Raft log when the publisher's next message arrives.
+#[derive(Clone, Copy)]
+pub(crate) struct RaftLogProgress {
+    /// True if the Raft log has committed [`RecentPublishes::batch`].
+    pub has_trail: bool,
+    pub is_ready: bool,
+    pub next_batch: u64,
+}
+
+impl RecentPublishes {
+    /// The state for a connection whose previous connection has just left a will, which no message may overtake.
+    pub fn after_will(batch: u64, epoch: Epoch) -> RecentPublishes {
+        RecentPublishes { topics: u64::MAX, batch, acknowledged_at: epoch.0, ..RecentPublishes::default() }
+    }
+
+    #[inline]
+    pub fn record_message(&mut self, message: &MessageRef<'_>, batch: u64) {
+        if message.created.0.abs_diff(self.acknowledged_at.max(self.ordered_at)) >= 10 * LAG_MS {
+            self.topics = 0;
+        }
+        (self.topics, self.batch, self.acknowledged_at) =
+            (self.topics | topic_bloom_bits(message.topic), batch, message.created.0);
+    }
+
+    /// Clears the state, because the publisher's messages were refused and will not enter the Raft log.
+    pub fn clear(&mut self) {
+        *self = RecentPublishes::default();
+    }
+
+    #[inline]
+    pub fn may_have_topic(&self, topic: &str) -> bool {
+        self.topics != 0 && topic_bloom_bits(topic) & !self.topics == 0
+    }
+
+    /// True if a QoS 0 message could overtake, and must go through the Raft log. Each one prolongs that state, so a steady
+    /// stream is cut off.
+    pub fn must_order_qos0(&mut self, epoch: Epoch, log: RaftLogProgress) -> bool {
+        let is_recent = |at: u64| epoch.0.abs_diff(at) < LAG_MS;
+        let follows = !log.has_trail || is_recent(self.acknowledged_at) || is_recent(self.ordered_at);
+        if !follows || (!is_recent(self.acknowledged_at) && log.is_ready) {
+            *self = RecentPublishes { has_ended: follows, ..RecentPublishes::default() };
+        } else {
+            (self.batch, self.ordered_at) = (log.next_batch, epoch.0);
+        }
+        follows
+    }
+}
+
+fn topic_bloom_bits(topic: &str) -> u64 {
+    let hash = FixedState::with_seed(0).hash_one(topic);
+    1 << (hash % 64) | 1 << (hash >> 58)
+}
+
+/// The clients whose wills the Raft log has published within [`LAG_MS`], and some earlier ones.
+#[derive(Default)]
+pub(crate) struct PublishedWills {
+    /// The hashes of the client ids, in the current period and in the previous period.
+    periods: [BTreeSet<u64>; 2],
+    period: u64,
+}
+
+impl PublishedWills {
+    pub fn insert(&mut self, client: &[u8], now: Now) {
+        self.advance(now);
+        self.periods[0].insert(client_hash(client));
+    }
+
+    #[inline]
+    pub fn contains(&mut self, client: &str, now: Now) -> bool {
+        self.advance(now);
+        self.periods.iter().any(|all| !all.is_empty() && all.contains(&client_hash(client.as_bytes())))
+    }
+
+    fn advance(&mut self, now: Now) {
+        let passed = (now.0 / LAG_MS).saturating_sub(self.period);
+        for _ in 0..passed.min(2) {
+            self.periods[1] = std::mem::take(&mut self.periods[0]);
+        }
+        self.period += passed;
+    }
+}

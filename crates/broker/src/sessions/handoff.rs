@@ -1,0 +1,480 @@
+//! Handoff: a session moves to the node where its client has connected. No message is lost or overtaken, and none of QoS 2
+//! comes twice. The *new* node is the one where the client connects, the *old* node has the session.
+//!
+//! | step | node | action |
+//! |---|---|---|
+//! | 1 claim | new | claims the client id for its connection |
+//! | 2 ask | new | asks the old node for the session; the connection waits |
+//! | 3 give | old | ends its own connection and gives the session away, but keeps its routes |
+//! | 4 take in | new | serves the client, announces the routes, and holds back the messages that they bring |
+//! | 5 settle | new | tells the old node that all nodes know the routes |
+//! | 6 send late messages | old | sends the messages that have come since step 3, and forgets the session |
+//! | 7 finish | new | delivers the late messages, then those that were held back, each publication once |
+//!
+//! Meanwhile the client may connect a third time, on the same node or on a third one, or the other node may be lost:
+//!
+//! | in step | third connection here | on a third node | other node lost |
+//! |---|---|---|---|
+//! | 2 | replaces the one that waits | that node gets the session next | a new session begins |
+//! | 3, 6 | waits until step 6 is done | that node has to ask the new one | the session stays here |
+//! | 4, 5 | takes over, as on one node | that node gets the session after step 7 | step 7 without late messages |
+//!
+//! `give.rs` has steps 3 and 6. `merge.rs` handles a client that has a session on both nodes, `peers.rs` handles claims and
+//! lost nodes, and `snapshot.rs` serializes and restores a session. `push.rs` begins a handoff without a client.
+
+pub(crate) mod absent;
+pub(crate) mod give;
+pub(crate) mod held_wills;
+pub mod holders;
+pub(crate) mod merge;
+pub(crate) mod migration;
+pub(crate) mod peers;
+pub(crate) mod publication_marks;
+pub(crate) mod push;
+pub(crate) mod pushes;
+pub mod registry;
+pub(crate) mod snapshot;
+
+use std::sync::Arc;
+
+use cluster::Stamp;
+use mqtt::session::InflightState;
+use mqtt::{Now, Reason};
+
+use crate::clients::client::{
+    ArrivingSession, ArrivingStep, Client, FetchingSession, LeavingStep, SessionRequest, State,
+};
+use crate::clients::mailbox::QueuedMessage;
+use crate::clients::owner_checks::OwnerQueryTarget;
+use crate::clients::ownership::TakeoverDecision;
+use crate::clients::pending::PendingAction;
+use crate::clients::pending_conn::{PendingConn, WaitingConn};
+use crate::effects::{Completion, Effects, RouteSyncScope};
+use crate::routing::routes::Destination;
+use crate::sessions::handoff::migration::{HandoffMessage, MovingSession};
+use crate::shard::Shard;
+
+/// Milliseconds that a connection waits for its session from a peer.
+pub(crate) const FETCH_LIMIT_MS: u64 = 15_000;
+/// Maximum time in milliseconds that the old node keeps a session after it has sent it to the new node.
+pub(crate) const LEAVING_LIMIT_MS: u64 = 30_000;
+/// Maximum time in milliseconds that the new node waits for the late messages of a handoff.
+pub(crate) const ARRIVING_LIMIT_MS: u64 = 30_000;
+
+/// Steps 1 and 2: the new node claims the client id and asks for the session.
+impl Shard {
+    /// Step 1 of a handoff: claims a client id that is unknown here, but may have a session on another node. `since` is the
+    /// arrival time of the connection.
+    pub(crate) fn connect_unknown_client(
+        &mut self,
+        pending: PendingConn,
+        since: Stamp,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let id: Arc<str> = pending.info.client_id.as_str().into();
+        let owner = if self.settings.registry { self.registry.owner(&id) } else { None };
+        // The newer connection gets the newer claim, even if the clocks of the two nodes differ.
+        let stamp = since.after(owner.map(|(_, stamp)| stamp).unwrap_or_default());
+        self.claim(&id, Some(stamp), fx);
+        match owner {
+            Some(owner) => self.ask_for_session(owner, id, pending, stamp, now, fx),
+            None => self.begin_session(id, pending, stamp, now, fx),
+        }
+    }
+
+    /// Step 2 of a handoff: requests the session. A client with a clean start waits too, as the old session has to end
+    /// first.
+    fn ask_for_session(
+        &mut self,
+        (from, old_stamp): (Destination, Stamp),
+        id: Arc<str>,
+        pending: PendingConn,
+        stamp: Stamp,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let conn = pending.conn;
+        fx.pause(conn);
+        let fetching = FetchingSession {
+            from,
+            request: self.rng.next(),
+            stamp,
+            discard: pending.clean_start,
+            waiting: None,
+            give_up_at: now.plus(FETCH_LIMIT_MS),
+            next: None,
+            old_stamp,
+            offered: None,
+        };
+        let mut client = Client::new(id, &pending, stamp, State::Fetching(Box::new(fetching)), fx.epoch());
+        // The session needs an owner even if this connection ends before the session arrives.
+        client.names = pending.login_attributes().map(Box::new);
+        if let State::Fetching(fetching) = &mut client.state {
+            fetching.waiting = Some(WaitingConn { pending, since: stamp });
+            fetching.send_request(&client.id, fx);
+        }
+        let slot = self.clients.add(client);
+        self.clients.bind(conn, slot);
+        self.clients.arm_timer(slot);
+    }
+
+    /// The client connects again while its session is being fetched: the older connection is refused.
+    pub(crate) fn wait_for_incoming_session(
+        &mut self,
+        slot: u32,
+        pending: PendingConn,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        // The client may have connected to a third node in between, so the claim must be newer than that connection too.
+        self.renew_claim(slot, fx);
+        let (conn, client) = (pending.conn, &mut self.clients[slot]);
+        let State::Fetching(fetching) = &mut client.state else { return };
+        let last = fetching.waiting.replace(WaitingConn { pending, since: client.stamp });
+        let (id, outdated) = (Arc::clone(&client.id), fetching.next.take());
+        fx.pause(conn);
+        self.clients.bind(conn, slot);
+        self.refuse_replaced(last, fx);
+        // A third node must stop waiting for the session, because this node may have to request the session from it next.
+        if let Some(request) = outdated {
+            self.decline_session_request(id, request, now, fx);
+        }
+    }
+
+    /// Ends a handoff whose old node does not answer, and refuses the waiting connection. The client may try again.
+    pub(crate) fn abort_session_fetch(&mut self, slot: u32, fx: &mut impl Effects) {
+        let client = self.remove_client(slot, fx);
+        self.claim(&client.id, None, fx);
+        let State::Fetching(fetching) = client.state else { return };
+        let FetchingSession { waiting, next, .. } = *fetching;
+        if let Some(waiting) = waiting {
+            self.refuse_waiting(waiting, Reason::ServerUnavailable, fx);
+        }
+        if let Some(request) = next {
+            request.refuse(&client.id, fx);
+        }
+    }
+
+    /// Refuses a waiting connection that a newer connection of the same client has replaced.
+    pub(crate) fn refuse_replaced(&mut self, waiting: Option<WaitingConn>, fx: &mut impl Effects) {
+        if let Some(waiting) = waiting {
+            // A CONNACK has no code for a session that was taken over.
+            self.refuse_waiting(waiting, Reason::Unspecified, fx);
+        }
+    }
+
+    /// Handles a message that a peer has sent with [`Effects::send_handoff`], for a client id whose home is this shard.
+    pub fn receive_handoff(&mut self, from: Destination, bytes: &[u8], now: Now, fx: &mut impl Effects) {
+        let Some((client, request, message)) = HandoffMessage::decode(bytes) else {
+            self.stats.frames_bad += 1;
+            return;
+        };
+        let slot = self.clients.find(client);
+        match (message, slot) {
+            (HandoffMessage::Ask { discard, stamp }, _) => {
+                self.session_requested(client, SessionRequest { from, request, discard, stamp }, now, fx);
+            }
+            (HandoffMessage::AskAs { discard, stamp, claimant }, _) => {
+                let request = SessionRequest { from, request, discard, stamp };
+                self.session_requested_by(client, request, claimant, now, fx);
+            }
+            (HandoffMessage::Admission(admission), _) => {
+                self.owner_checked((client, request), OwnerQueryTarget::Peer(from), admission, now, fx);
+            }
+            // A node of an earlier release answers an owner check with "no session".
+            (HandoffMessage::Give(None), _) if self.owner_checks.contains(request) => {
+                self.owner_checked((client, request), OwnerQueryTarget::Peer(from), TakeoverDecision::Admit, now, fx);
+            }
+            (HandoffMessage::AskFor { key, discard, stamp }, _) => {
+                // If the requesting node has left the cluster meanwhile, it needs no answer.
+                if let Some(from) = fx.interest().find_by_node_key(key) {
+                    self.session_requested(client, SessionRequest { from, request, discard, stamp }, now, fx);
+                }
+            }
+            (HandoffMessage::Give(session), Some(slot)) => {
+                self.receive_session(slot, from, request, session, now, fx);
+            }
+            (HandoffMessage::Settled, Some(slot)) => self.session_settled(slot, from, request, now, fx),
+            (HandoffMessage::Late(unsent), Some(slot)) if self.is_leaving_for(slot, from, request) => {
+                self.restore_unsent_qos2(slot, unsent);
+            }
+            (HandoffMessage::Late(messages), slot) => {
+                let is_expected = |slot: &u32| {
+                    let arriving = self.clients[*slot].arriving.as_ref();
+                    arriving.is_some_and(|arriving| (arriving.from, arriving.request) == (from, request))
+                };
+                match slot.filter(is_expected) {
+                    Some(slot) => self.finish_incoming_handoff(slot, messages, now, fx),
+                    // The session has ended, or no longer waits for the late messages.
+                    None => messages.iter().for_each(|queued| {
+                        self.give_back_to_group(queued, fx);
+                    }),
+                }
+            }
+            (HandoffMessage::Offer(offer), _) => self.session_offered(from, client, offer, now, fx),
+            (HandoffMessage::OfferDeclined, Some(slot)) => self.pushes.mark_declined(slot, from),
+            (HandoffMessage::Will { due_in_ms, header }, _) => {
+                self.will_offered(from, client, header, now.plus(due_in_ms), fx)
+            }
+            (HandoffMessage::WillAnswer { is_taken }, _) => self.held_wills.finish_transfer(client, from, is_taken),
+            (HandoffMessage::WillCancelled(stamp), _) => self.cancel_held_will(client, stamp, fx),
+            (HandoffMessage::WillPublished { claim, is_presumed }, slot) => {
+                // For a presumed loss, the Raft log itself ends a replicated connection, so that the client reconnects only
+                // once.
+                let is_it = |own: &Client| own.stamp == claim && !(is_presumed && own.is_replicated);
+                if let Some(slot) = slot.filter(|slot| is_it(&self.clients[*slot])) {
+                    self.will_was_published(slot, now, fx);
+                }
+            }
+            (HandoffMessage::Give(_) | HandoffMessage::Settled | HandoffMessage::OfferDeclined, None) => {}
+        }
+    }
+}
+
+/// Steps 4 and 5 of a handoff: the new node restores the session and announces its routes.
+impl Shard {
+    /// Handles the answer of the old node to a session request. `session` is `None` if that node has no session.
+    pub(crate) fn receive_session(
+        &mut self,
+        slot: u32,
+        from: Destination,
+        request: u64,
+        session: Option<&[u8]>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        if self.awaits_merge(slot, request) {
+            return self.merge_older_session(slot, from, request, session, now, fx);
+        }
+        let client = &mut self.clients[slot];
+        let State::Fetching(fetching) = &mut client.state else { return };
+        // `from` is not checked: the node that was asked may have passed the request on.
+        if fetching.request != request {
+            return;
+        }
+        // Ask again in two cases. The refusal was for an older connection, and the client has reconnected here since. Or the
+        // request has crossed a push of the session to another node, which now has the session.
+        if session.is_none()
+            && let Some(waiting) = &fetching.waiting
+            && let Some((owner, claimed)) = self.registry.owner(&client.id)
+            && (fetching.stamp < client.stamp || (owner != fetching.from && claimed.time == fetching.old_stamp.time))
+        {
+            (fetching.discard, fetching.stamp) = (waiting.pending.clean_start, client.stamp);
+            (fetching.from, fetching.request) = (owner, self.rng.next());
+            return fetching.send_request(&client.id, fx);
+        }
+        let (waiting, next) = (fetching.waiting.take(), fetching.next.take());
+        let (id, stamp) = (Arc::clone(&client.id), client.stamp);
+        let session = session.and_then(|bytes| {
+            let session = MovingSession::decode(bytes);
+            self.stats.frames_bad += u64::from(session.is_none());
+            session
+        });
+        let discards = waiting.as_ref().is_some_and(|waiting| waiting.pending.clean_start);
+        match (session, waiting) {
+            (Some(_), Some(waiting)) if discards => {
+                // A newer connection with a clean start has arrived meanwhile. The session ends on the old node, which
+                // publishes its will and returns messages to their shared groups.
+                let message = HandoffMessage::Ask { discard: true, stamp };
+                fx.send_handoff(from, &id, &message.encode(&id, self.rng.next()));
+                self.accept_waiting_connection(slot, waiting, None, now, fx);
+            }
+            (Some(session), waiting) => self.restore_incoming_session(slot, from, request, session, waiting, now, fx),
+            (None, Some(waiting)) => self.accept_waiting_connection(slot, waiting, None, now, fx),
+            (None, None) => {
+                self.remove_client(slot, fx);
+                self.claim(&id, None, fx);
+                if let Some(request) = next {
+                    request.refuse(&id, fx);
+                }
+                return;
+            }
+        }
+        if let Some(request) = next {
+            match self.clients.get_mut(slot).and_then(|client| client.arriving.as_mut()) {
+                Some(arriving) => arriving.next = Some(request),
+                // No handoff is running, so handle the queued request now. The client may have ended with its first answer.
+                None => self.session_requested(&id, request, now, fx),
+            }
+        }
+    }
+
+    /// Step 4 of a handoff: restores the session, and serves the client if it still waits.
+    #[allow(clippy::too_many_arguments, reason = "a session, its old node, and the connection that waits for it")]
+    fn restore_incoming_session(
+        &mut self,
+        slot: u32,
+        from: Destination,
+        request: u64,
+        session: MovingSession,
+        waiting: Option<WaitingConn>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let give_up_at = now.plus(ARRIVING_LIMIT_MS);
+        let arriving = ArrivingSession::new(from, request, ArrivingStep::TakenIn, give_up_at);
+        self.clients[slot].arriving = Some(Box::new(arriving));
+        let offered = match &mut self.clients[slot].state {
+            State::Fetching(fetching) => fetching.offered.take(),
+            _ => None,
+        };
+        let inflight = self.restore_session_snapshot(slot, session, now, fx);
+        if let Some(timers) = offered {
+            self.clients[slot].continue_timers(timers);
+        }
+        match waiting {
+            Some(waiting) => self.accept_waiting_connection(slot, waiting, Some(inflight), now, fx),
+            None => {
+                if let State::Disconnected(kept) = &mut self.clients[slot].state {
+                    kept.inflight = inflight;
+                }
+                self.expire_soon_if_superseded(slot, now);
+            }
+        }
+        self.clients.arm_timer(slot);
+        self.after_routes_synced(RouteSyncScope::Delivered, PendingAction::Settle { slot, request }, now, fx);
+    }
+
+    /// Accepts a connection that has waited for a handoff. `inflight` is the inflight window of its session, or `None` if
+    /// there is no session and a new one begins.
+    fn accept_waiting_connection(
+        &mut self,
+        slot: u32,
+        waiting: WaitingConn,
+        inflight: Option<InflightState>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let pending = waiting.pending;
+        let is_present = inflight.is_some();
+        if !is_present {
+            // The last session has ended, so the in-doubt messages of an older session are discarded too.
+            self.dedup.take_in_doubt(slot);
+        }
+        // Meanwhile a newer claim may have arrived from a node whose clock is ahead. This connection is still the latest
+        // one, so it renews its claim.
+        let client = &self.clients[slot];
+        if self.registry.owner(&client.id).is_some_and(|(_, claimed)| claimed >= client.stamp) {
+            self.renew_claim(slot, fx);
+        }
+        if !is_present && self.has_raft_log() {
+            return self.request_replicated_session(slot, pending, now, fx);
+        }
+        fx.resume(pending.conn);
+        self.open_connection(slot, &pending, inflight, now, fx);
+        if is_present {
+            self.stats.session_takeovered += 1;
+        } else {
+            self.stats.session_created += 1;
+        }
+        self.complete_connect(slot, &pending, is_present, now, fx);
+    }
+
+    /// Sends step 5 only when a stored session is on the local disk: the old node removes it from its own disk in step 6.
+    pub(crate) fn settle_when_stored(&mut self, slot: u32, request: u64, fx: &mut impl Effects) {
+        if self.clients.get(slot).is_some_and(|client| client.is_stored) {
+            let ticket = self.pending.next_ticket();
+            if fx.await_sessions_stored(ticket) == Completion::Later {
+                return self.pending.insert(ticket, PendingAction::SettleStored { slot, request });
+            }
+        }
+        self.announce_settled(slot, request, fx);
+    }
+
+    /// Step 5 of a handoff: tells the old node that all nodes know the new routes.
+    pub(crate) fn announce_settled(&mut self, slot: u32, request: u64, fx: &mut impl Effects) {
+        // A stopping node does not confirm the handoff, so that the old node keeps the session.
+        let Some(client) = self.clients.get_mut(slot).filter(|_| !self.is_stopping) else { return };
+        if let Some(arriving) = client.arriving.as_mut().filter(|a| a.request == request) {
+            arriving.step = ArrivingStep::Settled;
+            fx.send_handoff(arriving.from, &client.id, &HandoffMessage::Settled.encode(&client.id, request));
+        }
+    }
+}
+
+/// The new node stops gracefully before the handoff is complete. The old node then keeps the session, and may deliver only
+/// the QoS 2 messages that the new node has not sent.
+impl Shard {
+    /// The new node returns the QoS 2 messages that it has not sent. Earlier releases ignore them.
+    pub(crate) fn return_unsent_qos2(&mut self, slot: u32, fx: &mut impl Effects) {
+        let client = &mut self.clients[slot];
+        if let Some(arriving) = client.arriving.as_ref().filter(|arriving| !arriving.is_merge) {
+            let message = HandoffMessage::Late(client.mailbox.take_qos2());
+            fx.send_handoff(arriving.from, &client.id, &message.encode(&client.id, arriving.request));
+        }
+    }
+
+    fn is_leaving_for(&self, slot: u32, to: Destination, request: u64) -> bool {
+        matches!(&self.clients[slot].state, State::Leaving(leaving) if (leaving.to, leaving.request) == (to, request))
+    }
+
+    /// The old node replaces the QoS 2 messages of a session in handoff with the unsent ones that the new node has returned.
+    fn restore_unsent_qos2(&mut self, slot: u32, unsent: Vec<QueuedMessage>) {
+        let client = &mut self.clients[slot];
+        let State::Leaving(leaving) = &mut client.state else { return };
+        client.mailbox.take_qos2();
+        leaving.kept.inflight.release_qos2();
+        unsent.into_iter().rev().for_each(|queued| leaving.late.push_front(queued));
+        // The session stays here when the new node has gone, even if that node has settled.
+        if let LeavingStep::Settled { done_at } = leaving.step {
+            leaving.step = LeavingStep::Given { give_up_at: done_at.plus(LEAVING_LIMIT_MS) };
+        }
+    }
+}
+
+/// Step 7: the new node puts the messages in order.
+impl Shard {
+    /// Step 7 of a handoff: queues the late messages from the old node, if any, before the messages that were held back.
+    pub(crate) fn finish_incoming_handoff(
+        &mut self,
+        slot: u32,
+        late: Vec<QueuedMessage>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let Some(arriving) = self.clients[slot].arriving.take() else { return };
+        let is_merge = arriving.is_merge;
+        let late = match (is_merge, arriving.resubscribed) {
+            (true, _) => self.select_undelivered(slot, late, fx),
+            (false, true) => self.rematch_late_messages(slot, late),
+            (false, false) => late,
+        };
+        // The late messages may include a publication more than once: for several subscriptions.
+        let mut seen: Vec<_> = late.iter().filter(|l| l.group == 0).map(|l| l.publication).collect();
+        seen.sort_unstable();
+        let is_new = |l: &QueuedMessage| l.group != 0 || seen.binary_search(&l.publication).is_err();
+        let is_wanted = |l: &QueuedMessage| is_new(l) && !(is_merge && self.is_for_older_session(slot, l));
+        let held: Vec<QueuedMessage> = arriving.held.into_iter().filter(is_wanted).collect();
+        self.dedup.finish_handoff(slot, seen, now);
+        self.enqueue_all(slot, merge_late_and_held(late, held).into_iter().map(QueuedMessage::clear_id_if_shared), fx);
+        if arriving.resubscribed {
+            // Publishers still picked the old node for shared groups that the client has left meanwhile.
+            self.give_back_to_left_groups(slot, fx);
+        }
+        self.send_queued(slot, fx);
+        self.clients.arm_timer(slot);
+        if let Some(request) = arriving.next {
+            let id = Arc::clone(&self.clients[slot].id);
+            self.session_requested(&id, request, now, fx);
+        } else {
+            self.merge_next_older_session(slot, Some(arriving.from), now, fx);
+        }
+    }
+}
+
+/// Puts the late messages before the held ones. While both nodes had the route of a shared group, publishers picked either node, so the
+/// messages of groups are sorted.
+fn merge_late_and_held(mut late: Vec<QueuedMessage>, held: Vec<QueuedMessage>) -> Vec<QueuedMessage> {
+    let is_shared = |queued: &QueuedMessage| queued.group != 0;
+    let is_interleaved = late.iter().any(is_shared) && held.iter().any(is_shared);
+    late.extend(held);
+    if is_interleaved {
+        let mut shared: Vec<_> = late.iter().filter(|queued| is_shared(queued)).cloned().collect();
+        shared.sort_by_cached_key(|queued| (queued.message.view().created.0, queued.publication));
+        for (place, queued) in late.iter_mut().filter(|queued| is_shared(queued)).zip(shared) {
+            *place = queued;
+        }
+    }
+    late
+}

@@ -1,0 +1,260 @@
+//! Steps 3 and 6 of `handoff.rs`: the old node sends its session to the new node, and then the messages that arrived late.
+
+use std::sync::Arc;
+
+use mqtt::Now;
+
+use crate::clients::client::{LeavingSession, LeavingStep, SessionRequest, State};
+use crate::clients::pending::PendingAction;
+use crate::clients::pending_conn::{PendingConn, WaitingConn};
+use crate::effects::{Effects, RouteSyncScope};
+use crate::observers::event::{ConnectionEndCause, SessionChange};
+use crate::routing::routes::Destination;
+use crate::sessions::handoff::LEAVING_LIMIT_MS;
+use crate::sessions::handoff::migration::HandoffMessage;
+use crate::sessions::handoff::registry::{AbsenceReason, claim_for_pushed_session};
+use crate::shard::Shard;
+
+/// Milliseconds after which a frame that was sent according to the old routes has surely reached the session's shard.
+const LATE_MS: u64 = 100;
+
+/// Step 3: the old node gives the session.
+impl Shard {
+    /// Handles the request of another node for a session.
+    pub(crate) fn session_requested(&mut self, client: &str, request: SessionRequest, now: Now, fx: &mut impl Effects) {
+        let Some(slot) = self.clients.find(client) else { return self.refuse_session(client, request, fx) };
+        let known = &mut self.clients[slot];
+        if known.stamp >= request.stamp {
+            let id = Arc::clone(&known.id);
+            return self.decline_session_request(id, request, now, fx);
+        }
+        if known.arriving.is_some() || matches!(known.state, State::Fetching(_) | State::Adopting(_)) {
+            return self.queue_session_request(slot, request, now, fx);
+        }
+        let mut waiting = None;
+        if let State::Leaving(leaving) = &mut known.state {
+            if leaving.to != request.from {
+                // The session was given to another node, so pass the request on to that node.
+                return request.forward_to(leaving.to, client, fx);
+            }
+            if leaving.request == request.request {
+                // The link was interrupted, and the new node repeats its request.
+                return self.send_session_snapshot(slot, request, fx);
+            }
+            if matches!(leaving.step, LeavingStep::Settled { .. }) {
+                // The session had arrived on the requesting node, and has ended there since.
+                self.finish_outgoing_handoff(slot, now, fx);
+                return request.refuse(client, fx);
+            }
+            // The new node did not get the session, or has given it up: the handoff starts over.
+            waiting = leaving.next.take();
+            self.cancel_outgoing_handoff(slot, None, now, fx);
+        }
+        self.disconnect_and_hand_off(slot, client, request, now, fx);
+        match (waiting, self.clients.find(client)) {
+            (Some(waiting), Some(slot)) => self.connect_to_kept_session(slot, waiting, now, fx),
+            (Some(waiting), None) => self.connect_after_handoff(waiting, now, fx),
+            (None, _) => {}
+        }
+    }
+
+    /// Ends the connection of a client and gives its session away, or discards it.
+    fn disconnect_and_hand_off(
+        &mut self,
+        slot: u32,
+        client: &str,
+        request: SessionRequest,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        // After a network split, the request may arrive before the client id claim of its connection.
+        self.reconcile_wills(request.from, client, request.stamp, fx);
+        self.close_taken_over(
+            slot,
+            if request.discard { ConnectionEndCause::Discarded } else { ConnectionEndCause::TakenOver },
+            now,
+            fx,
+        );
+        match self.clients.find(client) {
+            Some(slot) if request.discard => {
+                self.discard_session(slot, now, fx);
+                request.refuse(client, fx);
+            }
+            Some(slot) => {
+                let State::Disconnected(kept) = &mut self.clients[slot].state else { return };
+                let leaving = LeavingSession {
+                    to: request.from,
+                    request: request.request,
+                    stamp: request.stamp,
+                    kept: std::mem::take(&mut **kept),
+                    late: Default::default(),
+                    step: LeavingStep::Given { give_up_at: now.plus(LEAVING_LIMIT_MS) },
+                    next: None,
+                };
+                self.clients[slot].state = State::Leaving(Box::new(leaving));
+                self.stats.session_takeovered += 1;
+                self.report_session(slot, SessionChange::TakenOver, fx);
+                self.send_session_snapshot(slot, request, fx);
+                self.clients.arm_timer(slot);
+            }
+            None => self.refuse_session(client, request, fx),
+        }
+    }
+
+    fn send_session_snapshot(&self, slot: u32, request: SessionRequest, fx: &mut impl Effects) {
+        let id = &self.clients[slot].id;
+        fx.send_session(
+            request.from,
+            id,
+            self.snapshot_session(slot, fx.epoch()).encode_as_handoff(id, request.request),
+        );
+    }
+
+    /// Queues the request of a third node for a session whose handoff is still running here. That node gets the session
+    /// later, unless another node has a newer claim.
+    fn queue_session_request(&mut self, slot: u32, request: SessionRequest, now: Now, fx: &mut impl Effects) {
+        let client = &mut self.clients[slot];
+        let id = Arc::clone(&client.id);
+        let outdated = match (&mut client.state, &mut client.arriving) {
+            (State::Fetching(fetching), _) => {
+                let (outdated, waiting) = (request.store_if_newer(&mut fetching.next), fetching.waiting.take());
+                self.refuse_replaced(waiting, fx);
+                outdated
+            }
+            (State::Adopting(adopting), _) => request.store_if_newer(&mut adopting.asked),
+            (_, Some(arriving)) => {
+                let outdated = request.store_if_newer(&mut arriving.next);
+                self.close_taken_over(slot, ConnectionEndCause::TakenOver, now, fx);
+                outdated
+            }
+            _ => None,
+        };
+        if let Some(outdated) = outdated {
+            self.decline_session_request(id, outdated, now, fx);
+        }
+    }
+
+    /// Refuses a session request, because a newer connection has the session. The answer waits until the requesting node
+    /// knows the newer claim: otherwise that node would begin a new session.
+    pub(crate) fn decline_session_request(
+        &mut self,
+        client: Arc<str>,
+        request: SessionRequest,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        self.after_routes_synced(RouteSyncScope::Cluster, PendingAction::Decline { client, request }, now, fx);
+    }
+
+    /// Pauses a new connection of a client whose session is being handed off, until the session has left this node.
+    pub(crate) fn wait_for_leaving(&mut self, slot: u32, pending: PendingConn, fx: &mut impl Effects) {
+        let (conn, client) = (pending.conn, &mut self.clients[slot]);
+        let State::Leaving(leaving) = &mut client.state else { return };
+        let claimed = self.registry.owner(&client.id).map(|(_, stamp)| stamp).unwrap_or_default();
+        let since = fx.next_stamp().after(claimed.max(leaving.stamp));
+        let last = leaving.next.replace(WaitingConn { pending, since });
+        fx.pause(conn);
+        self.clients.bind(conn, slot);
+        self.refuse_replaced(last, fx);
+    }
+
+    /// Cancels a handoff and keeps the session here, because the new node no longer wants the session, or is lost.
+    pub(crate) fn cancel_outgoing_handoff(
+        &mut self,
+        slot: u32,
+        absence: Option<AbsenceReason>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let client = &mut self.clients[slot];
+        let State::Leaving(leaving) = &mut client.state else { return };
+        let (late, waiting) = (std::mem::take(&mut leaving.late), leaving.next.take());
+        // A client gets no message before all nodes know the claim of its connection.
+        let had_no_client = absence == Some(AbsenceReason::Ended)
+            && self.registry.claim_of(leaving.to, &client.id) == Some(claim_for_pushed_session(client.stamp));
+        client.state = State::Disconnected(Box::new(std::mem::take(&mut leaving.kept)));
+        self.clients.mark_changed(slot);
+        if let Some(absence) = absence.filter(|_| !had_no_client) {
+            self.mark_qos2_in_doubt(slot, absence, fx);
+        }
+        for queued in late {
+            self.enqueue(slot, queued.clear_id_if_shared(), fx);
+        }
+        self.expire_soon_if_superseded(slot, now);
+        self.clients.arm_timer(slot);
+        if let Some(waiting) = waiting {
+            self.connect_to_kept_session(slot, waiting, now, fx);
+        }
+    }
+
+    /// Connects a client that has waited for a handoff of its session, after the handoff was cancelled.
+    fn connect_to_kept_session(&mut self, slot: u32, waiting: WaitingConn, now: Now, fx: &mut impl Effects) {
+        let conn = waiting.pending.conn;
+        self.clients.unbind(conn);
+        fx.resume(conn);
+        self.connect_known(slot, waiting.pending, now, fx);
+    }
+}
+
+/// Step 6: the old node sends late messages and forgets the session.
+impl Shard {
+    /// The new node reports that all nodes know its routes. Frames sent by the old routes are still accepted for a moment.
+    pub(crate) fn session_settled(
+        &mut self,
+        slot: u32,
+        from: Destination,
+        request: u64,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let client = &mut self.clients[slot];
+        let State::Leaving(leaving) = &mut client.state else { return };
+        if (leaving.to, leaving.request) != (from, request) {
+            return;
+        }
+        leaving.step = LeavingStep::Settled { done_at: now.plus(LATE_MS) };
+        if client.subscriptions().is_empty() {
+            // Without subscriptions, no message can be in flight to the session.
+            self.finish_outgoing_handoff(slot, now, fx);
+        }
+        self.clients.arm_timer(slot);
+    }
+
+    /// Step 6 of a handoff: sends the late messages to the new node, and removes the session.
+    pub(crate) fn finish_outgoing_handoff(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        let client = self.remove_client(slot, fx);
+        let State::Leaving(leaving) = client.state else { return };
+        let LeavingSession { to, request, late, next, .. } = *leaving;
+        fx.send_handoff(to, &client.id, &HandoffMessage::Late(late.into()).encode(&client.id, request));
+        self.claim(&client.id, None, fx);
+        if let Some(waiting) = next {
+            self.connect_after_handoff(waiting, now, fx);
+        }
+    }
+
+    /// Handles a timeout of handoff step 5. If the new node claims the client id, it has the session and gets the late
+    /// messages.
+    pub(crate) fn handle_settle_timeout(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        let client = &self.clients[slot];
+        let State::Leaving(leaving) = &client.state else { return };
+        let owner = self.registry.owner(&client.id);
+        if owner.is_some_and(|(destination, stamp)| destination == leaving.to && stamp > client.stamp) {
+            self.finish_outgoing_handoff(slot, now, fx);
+        } else {
+            self.cancel_outgoing_handoff(slot, None, now, fx);
+        }
+    }
+
+    /// Connects a client that has waited until its session left this node. A new handoff begins with step 1.
+    pub(crate) fn connect_after_handoff(&mut self, waiting: WaitingConn, now: Now, fx: &mut impl Effects) {
+        let WaitingConn { pending, since } = &waiting;
+        if self.registry.owner(&pending.info.client_id).is_some_and(|(_, claimed)| claimed > *since) {
+            return self.refuse_replaced(Some(waiting), fx);
+        }
+        self.clients.unbind(pending.conn);
+        fx.resume(pending.conn);
+        // Claim with the connection's arrival time: the client may have connected to another node since, unknown to this
+        // node.
+        self.connect_unknown_client(waiting.pending, waiting.since, now, fx);
+    }
+}

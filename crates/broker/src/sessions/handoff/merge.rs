@@ -1,0 +1,204 @@
+//! Merge: a client has two sessions, because a network split has left the older one behind on another node. When the two
+//! nodes are connected again, the newer session requests the older one, which ends.
+//!
+//! The steps are those of a handoff (`handoff.rs`), but the session exists already. It keeps its subscriptions and its will.
+//! The messages of the older session are delivered before all that come since. A message that both sessions have received
+//! is delivered once, see [`crate::sessions::handoff::publication_marks`]. A session that began with a clean start takes nothing: the older one
+//! ends, and its will is published.
+
+use std::collections::BTreeSet;
+
+use mqtt::session::InflightState;
+use mqtt::{Now, QoS, topic};
+
+use crate::clients::client::{ArrivingSession, ArrivingStep, State, unacknowledged_messages};
+use crate::clients::mailbox::QueuedMessage;
+use crate::clients::pending::PendingAction;
+use crate::effects::{Effects, RouteSyncScope};
+use crate::routing::frame::PublicationId;
+use crate::routing::linked;
+use crate::routing::routes::Destination;
+use crate::routing::subscription::Subscription;
+use crate::sessions::handoff::ARRIVING_LIMIT_MS;
+use crate::sessions::handoff::migration::{HandoffMessage, MovingSession};
+use crate::sessions::handoff::registry::AbsenceReason;
+use crate::shard::Shard;
+use crate::shard::deliver::delivery_qos;
+
+impl Shard {
+    /// Requests an older session of the client from another node, if there is any. Skips `done`, whose session was just
+    /// received.
+    pub(crate) fn merge_next_older_session(
+        &mut self,
+        slot: u32,
+        done: Option<Destination>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let Some(client) = self.clients.get_mut(slot) else { return };
+        let stamp = client.stamp;
+        // Only the node with the newest session of the client requests the older sessions.
+        let is_newest = self.registry.owner(&client.id).is_none_or(|(_, claimed)| claimed < stamp);
+        if client.arriving.is_some() || !client.is_here() || !is_newest || client.is_replicated {
+            return;
+        }
+        let older = self.registry.peers_with_older_claim(&client.id, stamp);
+        let mut older = older.into_iter().filter(|destination| Some(*destination) != done);
+        let claimant = &client.encode_claimant(self.settings.session_owner);
+        if client.info.discards_older {
+            for destination in older {
+                let message = HandoffMessage::AskAs { discard: true, stamp, claimant };
+                fx.send_handoff(destination, &client.id, &message.encode(&client.id, self.rng.next()));
+            }
+            return;
+        }
+        let Some(from) = older.next() else { return };
+        let request = self.rng.next();
+        let message = HandoffMessage::AskAs { discard: false, stamp, claimant };
+        fx.send_handoff(from, &client.id, &message.encode(&client.id, request));
+        let arriving = ArrivingSession::new(from, request, ArrivingStep::Asked, now.plus(ARRIVING_LIMIT_MS));
+        client.arriving = Some(Box::new(arriving));
+        self.dedup.remember(slot, []);
+        self.clients.arm_timer(slot);
+    }
+
+    /// True if `request` is the pending session request of [`Shard::merge_next_older_session`].
+    pub(crate) fn awaits_merge(&self, slot: u32, request: u64) -> bool {
+        let arriving = self.clients[slot].arriving.as_ref();
+        arriving.is_some_and(|a| a.step == ArrivingStep::Asked && a.request == request)
+    }
+
+    /// Merges the messages of an older session into the current one. `older` is `None` if that session no longer exists.
+    pub(crate) fn merge_older_session(
+        &mut self,
+        slot: u32,
+        from: Destination,
+        request: u64,
+        older: Option<&[u8]>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let Some(older) = older.and_then(MovingSession::decode) else {
+            return self.finish_incoming_handoff(slot, Vec::new(), now, fx);
+        };
+        let Some(arriving) = &mut self.clients[slot].arriving else { return };
+        (arriving.from, arriving.step) = (from, ArrivingStep::TakenIn);
+        // The client must not again get messages that the older session has delivered. Messages that are still queued in the
+        // older session arrive with that session.
+        let waiting: BTreeSet<PublicationId> = older.messages.iter().map(|queued| queued.publication).collect();
+        let has_got = |queued: &QueuedMessage| {
+            queued.group == 0
+                && older.received.binary_search(&queued.publication).is_ok()
+                && !waiting.contains(&queued.publication)
+        };
+        arriving.held.retain(|queued| !has_got(queued));
+        let inflight = InflightState::decode(&older.inflight).unwrap_or_default();
+        let mut messages = self.dedup.take_in_doubt(slot);
+        messages.retain(|queued| older.received.binary_search(&queued.publication).is_err());
+        messages.extend(unacknowledged_messages(&inflight).chain(older.messages));
+        let messages = self.select_undelivered(slot, messages, fx);
+        self.dedup.remember(slot, older.received);
+        self.enqueue_all(slot, messages, fx);
+        self.send_queued(slot, fx);
+        self.after_routes_synced(RouteSyncScope::Delivered, PendingAction::Settle { slot, request }, now, fx);
+    }
+
+    /// Selects the messages of an older session that the client has not got yet. Messages of a shared group that the newer
+    /// session does not belong to go to another member, if there is any.
+    pub(crate) fn select_undelivered(
+        &mut self,
+        slot: u32,
+        messages: Vec<QueuedMessage>,
+        fx: &mut impl Effects,
+    ) -> Vec<QueuedMessage> {
+        let client = &self.clients[slot];
+        let created_at = client.info.created_at;
+        let groups = client.groups();
+        let groups = groups.iter().filter_map(|number| self.subscriptions.groups.group(*number));
+        let tags: Vec<u32> = groups.map(|group| group.tag).collect();
+        let mut owed = Vec::new();
+        for queued in messages {
+            let is_owed = if queued.group != 0 {
+                tags.contains(&queued.group) || !self.give_back_to_group(&queued, fx)
+            } else {
+                // If it is unknown whether the newer session also has the message, a duplicate is accepted only for QoS 1.
+                match (self.dedup.has_received(slot, queued.publication), queued.options().qos) {
+                    (Some(is_received), 1 | 2) => !is_received,
+                    (_, 1) => true,
+                    _ => queued.message.view().created.0 < created_at,
+                }
+            };
+            if is_owed {
+                owed.push(queued);
+            }
+        }
+        self.dedup.remember(slot, owed.iter().map(|queued| queued.publication));
+        owed
+    }
+
+    /// True for a QoS 2 message that arrived during a merge, but was published before the newer session began, and so has
+    /// come through the older session. QoS 1 messages may be delivered twice.
+    pub(crate) fn is_for_older_session(&self, slot: u32, queued: &QueuedMessage) -> bool {
+        let view = queued.message.view();
+        queued.group == 0 && view.qos == QoS::ExactlyOnce && view.created.0 < self.clients[slot].info.created_at
+    }
+
+    /// Matches late messages against the current subscriptions, which the client has changed since it left its old node.
+    pub(crate) fn rematch_late_messages(&self, slot: u32, late: Vec<QueuedMessage>) -> Vec<QueuedMessage> {
+        let client = &self.clients[slot];
+        let (mut messages, mut seen) = (Vec::new(), BTreeSet::new());
+        for queued in late {
+            let view = queued.message.view();
+            // Always keep a message of a shared group, because no other member gets it.
+            if queued.group != 0 {
+                messages.push(queued);
+                continue;
+            }
+            if !seen.insert(queued.publication) {
+                continue;
+            }
+            let is_wanted = |s: &&Subscription| {
+                s.group().is_none() && topic::matches(self.subscriptions.index.filter(s.filter), view.topic)
+            };
+            for subscription in client.subscriptions().iter().filter(is_wanted) {
+                let mut options = subscription.options();
+                if options.no_local && linked::is_own_message(&view, &client.id) {
+                    continue;
+                }
+                options.qos = delivery_qos(options.qos, view.qos, &client.zone);
+                options.retain_as_published &= view.retain;
+                messages.push(QueuedMessage { options: options.pack(), ..queued.clone() });
+            }
+        }
+        messages
+    }
+
+    /// Starts to record which messages a session receives, because an unreachable node may have another session of the
+    /// client.
+    pub(crate) fn track_received_messages(&mut self, slot: u32) {
+        let client = &self.clients[slot];
+        if !client.is_replicated && (client.expiry > 0 || !client.info.discards_older) {
+            self.dedup.remember_all(slot);
+            self.dedup.remember(slot, client.mailbox.iter().map(|queued| queued.publication));
+        }
+    }
+
+    /// Marks the QoS 2 messages of a handed-off session as in doubt: the new node is lost, and may have delivered them. They
+    /// must not be delivered twice, so they wait until that node is back, and are dropped if it has ended.
+    pub(crate) fn mark_qos2_in_doubt(&mut self, slot: u32, absence: AbsenceReason, fx: &mut impl Effects) {
+        self.clients.mark_changed(slot);
+        let client = &mut self.clients[slot];
+        if let State::Disconnected(kept) = &mut client.state {
+            kept.inflight.release_qos2();
+        }
+        let in_doubt = client.mailbox.take_qos2();
+        let publications: Vec<PublicationId> = client.mailbox.iter().map(|queued| queued.publication).collect();
+        if absence == AbsenceReason::OutOfReach {
+            self.dedup.remember_all(slot);
+            self.dedup.remember(slot, publications);
+            self.dedup.keep_in_doubt(slot, in_doubt);
+        } else {
+            self.record_drops(Some(slot), in_doubt.len(), crate::DropReason::NodeLost, fx);
+        }
+    }
+}

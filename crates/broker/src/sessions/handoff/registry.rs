@@ -1,0 +1,300 @@
+//! A shard's copy of the peers' ownership claims for the client ids whose home is this shard. The claims of an unreachable
+//! peer are kept, but ignored.
+
+use cluster::Stamp;
+use cluster::replica::SKEW_MAX;
+use std::collections::VecDeque;
+use std::hash::BuildHasher;
+use std::sync::Arc;
+
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
+use mqtt::Epoch;
+
+use crate::collections::shrink::remove_and_shrink;
+use crate::collections::split_table::SplitTable;
+use crate::routing::routes::Destination;
+
+/// Maximum number of client ids that [`ClaimRegistry::defer_ending_older`] records. Beyond that, older sessions live until
+/// they expire.
+const ENDED_MAX: usize = 100_000;
+
+/// Milliseconds for which a split or a stall may last before this node notices it.
+const UNNOTICED_MS: u64 = 5_000;
+
+/// The ownership claim of a node that takes over an offline session. It sorts after the old node's claim but has the same
+/// time, so every later connection of the client wins against it, whatever the clocks say.
+pub(crate) fn claim_for_pushed_session(old: Stamp) -> Stamp {
+    Stamp { node: old.node.wrapping_add(1 << 16), ..old }
+}
+
+/// The reason why a peer does not serve.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AbsenceReason {
+    /// The peer's process has ended, and its sessions with it.
+    Ended,
+    /// The peer does not answer. It may still run, with all its sessions.
+    OutOfReach,
+}
+
+/// The peers that claim each client id.
+pub struct ClaimRegistry {
+    hasher: FixedState,
+    claims: SplitTable<PeerClaim>,
+    masked: Vec<Destination>,
+    /// The peers in `masked` that are unreachable but may still run.
+    out_of_reach: Vec<Destination>,
+    /// Client ids whose last session has ended on this shard while an unreachable node has an older session. Each has the
+    /// claim of that last session and its encoded [`crate::clients::ownership::Claimant`].
+    ended: HashMap<Arc<str>, (Stamp, Vec<u8>), FixedState>,
+    /// Hashes of the client ids whose wills were published while a node was unreachable. The value is true if the will was
+    /// published only because the client's node was lost.
+    wills: HashMap<u64, bool, FixedState>,
+    /// Times and client id hashes of other recently published wills, the oldest first. A network split may have begun
+    /// unnoticed.
+    recent_wills: VecDeque<(Epoch, u64)>,
+    /// The time at which a node last became reachable again.
+    reunited: Stamp,
+}
+
+struct PeerClaim {
+    client: Arc<str>,
+    destination: Destination,
+    stamp: Stamp,
+}
+
+impl ClaimRegistry {
+    /// An empty registry; `seed` decides how it hashes client ids.
+    pub fn new(seed: u64) -> ClaimRegistry {
+        ClaimRegistry {
+            hasher: FixedState::with_seed(seed),
+            claims: SplitTable::new(),
+            masked: Vec::new(),
+            out_of_reach: Vec::new(),
+            ended: HashMap::with_hasher(FixedState::with_seed(0)),
+            wills: HashMap::with_hasher(FixedState::with_seed(seed)),
+            recent_wills: VecDeque::new(),
+            reunited: Stamp::default(),
+        }
+    }
+
+    /// Records that the peer has claimed the client id at `stamp`.
+    pub fn claim(&mut self, destination: Destination, client: &Arc<str>, stamp: Stamp) {
+        let hash = self.hasher.hash_one(&**client);
+        if let Some(entry) =
+            self.claims.part_mut(hash).find_mut(hash, |e| e.destination == destination && *e.client == **client)
+        {
+            entry.stamp = stamp;
+            return;
+        }
+        let hasher = &self.hasher;
+        let entry = PeerClaim { client: Arc::clone(client), destination, stamp };
+        self.claims.part_mut(hash).insert_unique(hash, entry, |e| hasher.hash_one(&*e.client));
+    }
+
+    /// The peer has released the client id. Returns the stamp of its claim.
+    pub fn release(&mut self, destination: Destination, client: &str) -> Option<Stamp> {
+        let hash = self.hasher.hash_one(client);
+        let is_it = |e: &PeerClaim| e.destination == destination && *e.client == *client;
+        let rehash = |e: &PeerClaim| self.hasher.hash_one(&*e.client);
+        Some(remove_and_shrink(self.claims.part_mut(hash), hash, is_it, rehash)?.stamp)
+    }
+
+    /// Marks a peer as absent, so that its claims are ignored.
+    pub fn mark_absent(&mut self, destination: Destination, absence: AbsenceReason) {
+        if !self.masked.contains(&destination) {
+            self.masked.push(destination);
+        }
+        self.out_of_reach.retain(|p| *p != destination);
+        if absence == AbsenceReason::OutOfReach {
+            self.out_of_reach.push(destination);
+        }
+    }
+
+    /// True if a peer that may still run is unreachable.
+    pub fn has_unreachable_peer(&self) -> bool {
+        !self.out_of_reach.is_empty()
+    }
+
+    /// Marks a peer as reachable again. Returns the client ids that the peer claims, sorted.
+    pub fn mark_reachable(&mut self, destination: Destination, now: Stamp) -> Vec<(Arc<str>, Stamp)> {
+        self.masked.retain(|p| *p != destination);
+        self.out_of_reach.retain(|p| *p != destination);
+        self.record_peer_return(destination, now)
+    }
+
+    /// Records the return of a peer that had considered this node down. Returns its claims; none while it is marked as
+    /// absent.
+    pub(crate) fn record_peer_return(&mut self, destination: Destination, now: Stamp) -> Vec<(Arc<str>, Stamp)> {
+        self.reunited = now;
+        let of_destination =
+            self.claims.iter().filter(|e| e.destination == destination && !self.masked.contains(&destination));
+        let mut back: Vec<_> = of_destination.map(|e| (e.client.clone(), e.stamp)).collect();
+        back.sort();
+        back
+    }
+
+    /// Removes the claims of a peer that has left the cluster.
+    pub fn remove_peer(&mut self, destination: Destination) {
+        self.claims.retain(|e| e.destination != destination, |e| self.hasher.hash_one(&*e.client));
+        self.masked.retain(|p| *p != destination);
+        self.out_of_reach.retain(|p| *p != destination);
+    }
+
+    /// The reachable peer with the newest claim.
+    pub fn owner(&self, client: &str) -> Option<(Destination, Stamp)> {
+        let hash = self.hasher.hash_one(client);
+        let claims = self.claims.part(hash).iter_hash(hash).filter(|e| *e.client == *client);
+        let newest = claims.filter(|e| !self.masked.contains(&e.destination)).max_by_key(|e| e.stamp);
+        newest.map(|e| (e.destination, e.stamp))
+    }
+
+    /// The reachable peer to which the client has connected after `stamp`.
+    pub(crate) fn reconnected_to(&self, client: &str, stamp: Stamp) -> Option<Destination> {
+        let newer =
+            self.owner(client).filter(|(_, claimed)| *claimed > stamp && *claimed != claim_for_pushed_session(stamp));
+        newer.map(|(destination, _)| destination)
+    }
+
+    /// The claim of one peer, reachable or not.
+    pub(crate) fn claim_of(&self, destination: Destination, client: &str) -> Option<Stamp> {
+        let hash = self.hasher.hash_one(client);
+        let mut claims = self.claims.part(hash).iter_hash(hash);
+        claims.find(|e| e.destination == destination && *e.client == *client).map(|e| e.stamp)
+    }
+
+    /// The reachable peers whose claims of the client id are older than `stamp`.
+    pub fn peers_with_older_claim(&self, client: &str, stamp: Stamp) -> Vec<Destination> {
+        let hash = self.hasher.hash_one(client);
+        let claims = self.claims.part(hash).iter_hash(hash).filter(|e| *e.client == *client && e.stamp < stamp);
+        let mut destinations: Vec<Destination> = claims.map(|e| e.destination).collect();
+        destinations.retain(|destination| !self.masked.contains(destination));
+        destinations.sort_unstable();
+        destinations
+    }
+
+    /// Records that a client's last session has ended here, so that an older session on an unreachable node ends when that
+    /// node is back. Returns false if there is no such session, or no capacity to record it.
+    pub(crate) fn defer_ending_older(
+        &mut self,
+        client: &Arc<str>,
+        stamp: Stamp,
+        claimant: impl FnOnce() -> Vec<u8>,
+    ) -> bool {
+        let is_noted = self.has_unreachable_claim(client) && self.ended.len() < ENDED_MAX;
+        if is_noted {
+            self.ended.insert(Arc::clone(client), (stamp, claimant()));
+        }
+        is_noted
+    }
+
+    /// Takes the claim and the claimant of the client's last session, if that session has ended here and is newer than
+    /// `stamp`.
+    pub(crate) fn take_ended_since(&mut self, client: &Arc<str>, stamp: Stamp) -> Option<(Stamp, Vec<u8>)> {
+        self.ended.remove(client).filter(|(ended, _)| *ended > stamp)
+    }
+
+    /// Records that a will was published whose client may be connected to an unreachable node.
+    pub(crate) fn record_published_will(&mut self, client: &[u8], is_presumed: bool) {
+        let client = self.hasher.hash_one(client);
+        if self.wills.len() < ENDED_MAX || self.wills.contains_key(&client) {
+            self.wills.insert(client, is_presumed);
+        }
+    }
+
+    /// Records that a will was published while no node is known to be unreachable.
+    pub(crate) fn record_recent_will(&mut self, client: &[u8], at: Epoch) {
+        self.forget_old_wills(at);
+        if self.recent_wills.len() < ENDED_MAX {
+            self.recent_wills.push_back((at, self.hasher.hash_one(client)));
+        }
+    }
+
+    /// Treats the recent wills as published during a split or stall that was just noticed. Returns false if there are none.
+    pub(crate) fn assign_recent_wills_to_split(&mut self, at: Epoch) -> bool {
+        self.forget_old_wills(at);
+        let recent = std::mem::take(&mut self.recent_wills);
+        let room = ENDED_MAX.saturating_sub(self.wills.len());
+        self.wills.extend(recent.iter().take(room).map(|(_, client)| (*client, false)));
+        !recent.is_empty()
+    }
+
+    fn forget_old_wills(&mut self, now: Epoch) {
+        while self.recent_wills.pop_front_if(|(at, _)| now.0.abs_diff(at.0) > UNNOTICED_MS).is_some() {}
+    }
+
+    /// True if a claim is older than the end of the last network split. A much later claim shows that all such claims have
+    /// arrived.
+    #[inline]
+    pub(crate) fn is_from_split(&mut self, claim: Stamp) -> bool {
+        if !self.wills.is_empty()
+            && !self.has_unreachable_peer()
+            && claim.unix_millis() > self.reunited.unix_millis() + SKEW_MAX
+        {
+            self.wills.clear();
+            self.wills.shrink_to_fit();
+        }
+        claim < self.reunited
+    }
+
+    /// Takes the record of a published will of the client: true if the only cause was the loss of the client's node. The
+    /// will's subscribers have missed all that the client announced on the other side of the split, even after the will.
+    pub(crate) fn take_will(&mut self, client: &str) -> Option<bool> {
+        self.wills.remove(&self.hasher.hash_one(client.as_bytes()))
+    }
+
+    /// Clears the records of ended sessions, once every node is reachable again and has been told about them.
+    pub(crate) fn forget_ended(&mut self) {
+        self.ended.clear();
+        self.ended.shrink_to_fit();
+    }
+
+    /// The unreachable peers whose claims of the client id are older than `stamp`.
+    pub(crate) fn unreachable_older_claimants(&self, client: &str, stamp: Stamp) -> Vec<Destination> {
+        let hash = self.hasher.hash_one(client);
+        let claims = || self.claims.part(hash).iter_hash(hash).filter(|e| *e.client == *client);
+        let has_older = |destination: &Destination| claims().any(|e| e.destination == *destination && e.stamp < stamp);
+        self.out_of_reach.iter().copied().filter(has_older).collect()
+    }
+
+    /// True if an unreachable peer has claimed the client id.
+    pub fn has_unreachable_claim(&self, client: &str) -> bool {
+        let hash = self.hasher.hash_one(client);
+        self.has_unreachable_peer()
+            && self
+                .claims
+                .part(hash)
+                .iter_hash(hash)
+                .any(|e| *e.client == *client && self.out_of_reach.contains(&e.destination))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reachable_peer_with_the_newest_claim_is_the_owner() {
+        let mut registry = ClaimRegistry::new(1);
+        let (a, b) = (Destination::peer(0), Destination::peer(1));
+        let at = |time| Stamp { time, node: 0 };
+        registry.claim(a, &"x".into(), at(1));
+        registry.claim(b, &"x".into(), at(2));
+        assert_eq!(registry.owner("x"), Some((b, at(2))));
+        registry.mark_absent(b, AbsenceReason::Ended);
+        assert!(!registry.has_unreachable_claim("x"));
+        registry.mark_absent(b, AbsenceReason::OutOfReach);
+        assert!(registry.has_unreachable_claim("x") && !registry.has_unreachable_claim("y"));
+        assert_eq!(registry.owner("x"), Some((a, at(1))));
+        assert_eq!(registry.mark_reachable(b, at(3)), vec![("x".into(), at(2))]);
+        assert_eq!(
+            (registry.peers_with_older_claim("x", at(3)), registry.peers_with_older_claim("x", at(2))),
+            (vec![a, b], vec![a])
+        );
+        registry.claim(a, &"x".into(), at(3));
+        assert_eq!(registry.owner("x"), Some((a, at(3))));
+        registry.release(a, "x");
+        registry.remove_peer(b);
+        assert_eq!(registry.owner("x"), None);
+    }
+}

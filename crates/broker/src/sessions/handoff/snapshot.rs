@@ -1,0 +1,112 @@
+//! Session snapshots for a handoff: taken on the old node, and restored on the new node.
+
+use mqtt::Epoch;
+use mqtt::Now;
+use mqtt::session::InflightState;
+use mqtt::topic::ParsedFilter;
+
+use crate::clients::client::{DisconnectedSession, State};
+use crate::clients::will::Will;
+use crate::effects::Effects;
+use crate::routing::routes::split_shared_filter;
+use crate::routing::subscription::Options;
+use crate::sessions::handoff::migration::MovingSession;
+use crate::shard::Shard;
+
+impl Shard {
+    /// Returns a snapshot of the session of a disconnected client.
+    pub(crate) fn snapshot_session(&self, slot: u32, now: Epoch) -> MovingSession {
+        let client = &self.clients[slot];
+        let allowed_will = client.will.as_ref().filter(|will| will.is_allowed() != Some(false));
+        let mut session = MovingSession {
+            created_at: client.info.created_at,
+            expiry_secs: client.expiry,
+            messages: self.dedup.in_doubt(slot).iter().chain(client.mailbox.iter()).cloned().collect(),
+            will: allowed_will.map(|will| (will.message.clone(), will.delay)),
+            replays: client.mailbox.replays().cloned().collect(),
+            marks: self.publications.recent_marks(now.0 / 1000),
+            received: self.dedup.received_publications(slot),
+            discards_older: client.info.discards_older,
+            ..MovingSession::default()
+        };
+        match &client.state {
+            State::Disconnected(kept) => kept.inflight.encode(&mut session.inflight),
+            State::Leaving(leaving) => leaving.kept.inflight.encode(&mut session.inflight),
+            State::Connected { .. } | State::Fetching(_) | State::Attaching(_) | State::Adopting(_) => {}
+        }
+        for subscription in client.subscriptions() {
+            let text = self.subscriptions.filter_text(*subscription);
+            let is_exclusive =
+                subscription.group().is_none() && self.subscriptions.is_exclusive(slot, subscription.filter);
+            let text = if is_exclusive { exclusive_key(&text) } else { text };
+            session.subscriptions.push((text, subscription.options().pack()));
+        }
+        session
+    }
+
+    /// Restores a session from a snapshot, in the disconnected state. Returns its inflight window.
+    pub(crate) fn restore_session_snapshot(
+        &mut self,
+        slot: u32,
+        session: MovingSession,
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> InflightState {
+        let client = &mut self.clients[slot];
+        (client.info.created_at, client.info.discards_older) = (session.created_at, session.discards_older);
+        client.expiry = session.expiry_secs;
+        client.will = session.will.map(|(message, delay)| Box::new(Will { message, delay, verdict: None }));
+        let kept = DisconnectedSession::starting_at(now, client.expiry, client.will.as_deref());
+        client.state = State::Disconnected(Box::new(kept));
+        client.is_stored = client.belongs_on_disk();
+        self.outbox.has_unadopted |= self.outbox.should_replicate(client);
+        self.clients.mark_changed(slot);
+        self.dedup.begin_handoff(slot, session.marks);
+        self.dedup.remember_all(slot);
+        self.dedup.remember(slot, session.received);
+        self.dedup.remember(slot, session.messages.iter().map(|queued| queued.publication));
+        let mut exclusive = Vec::new();
+        for (text, options) in session.subscriptions {
+            let (group, filter) = match (split_shared_filter(&text), exclusive_filter(&text)) {
+                (Some((group, filter)), _) => (Some(group), filter),
+                (None, Some(filter)) => {
+                    exclusive.push(filter.into());
+                    (None, filter)
+                }
+                (None, None) => (None, text.as_str()),
+            };
+            let client = &mut self.clients[slot];
+            self.subscriptions.add(slot, client, group, filter, Options::unpack(options), fx);
+        }
+        if let Some(arriving) = &mut self.clients[slot].arriving {
+            arriving.resubscribed = false;
+        }
+        // Claim exclusive filters before the routes are announced: a node that knows a route must also know who holds its
+        // filter.
+        self.reclaim_exclusive_filters(slot, exclusive, fx);
+        // Add the in-doubt messages that an older session has left on this node.
+        let older = self.dedup.take_in_doubt(slot);
+        let older = self.select_undelivered(slot, older, fx);
+        let client = &mut self.clients[slot];
+        for queued in older.into_iter().chain(session.messages) {
+            client.mailbox.push_restored(queued, &client.zone);
+        }
+        if !session.replays.is_empty() {
+            self.clients[slot].mailbox.replays_mut().extend(session.replays);
+        }
+        InflightState::decode(&session.inflight).unwrap_or_default()
+    }
+}
+
+/// The text of an exclusive filter in a [`MovingSession`].
+fn exclusive_key(filter: &str) -> String {
+    format!("$exclusive/{filter}")
+}
+
+/// The inverse of [`exclusive_key`]: removes the `$exclusive/` prefix.
+fn exclusive_filter(key: &str) -> Option<&str> {
+    match ParsedFilter::parse(key, None) {
+        Some(ParsedFilter::Exclusive(filter)) => Some(filter),
+        _ => None,
+    }
+}

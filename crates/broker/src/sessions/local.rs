@@ -1,0 +1,87 @@
+//! Sessions on the disk of this node: logs their changes, and restores them after a start.
+
+pub(crate) mod session_log;
+
+use std::sync::Arc;
+
+use config::Zone;
+use mqtt::Now;
+
+use crate::clients::client::{Client, NEVER, State};
+use crate::effects::Effects;
+use crate::sessions::local::session_log::{LogEntry, StoredSession};
+use crate::shard::Shard;
+
+/// Minimum time in milliseconds before a restored session expires or its will is published: clients need time to connect.
+const SETTLE_MS: u64 = 2_000;
+
+impl Shard {
+    /// Number of changes of stored sessions that answers to clients have to wait for. The wait ends when the next entry of
+    /// [`Shard::take_session_changes`] is on disk.
+    #[inline]
+    pub fn awaited_changes(&self) -> u64 {
+        self.clients.awaited_changes
+    }
+
+    /// Holds back the output of a client until its stored session is on disk. If a crash made the node forget a QoS 2 packet
+    /// identifier that the client has seen, the client would drop the next message with that identifier.
+    #[cold]
+    pub(crate) fn store_before_output(&mut self, slot: u32, fx: &mut impl Effects) {
+        if let State::Connected { conn, .. } = self.clients[slot].state {
+            self.clients.mark_stored_session_changed(slot, true);
+            fx.hold_until_stored(conn);
+        }
+    }
+
+    /// Takes the changes of stored sessions since the last call, as one entry of the session log. Called at the end of a
+    /// turn.
+    pub fn take_session_changes(&mut self) -> Option<LogEntry> {
+        let changed = self.clients.take_changed();
+        if changed.is_empty() {
+            return None;
+        }
+        self.session_log.build_next_entry(changed, |slot| self.clients.get(slot), &self.subscriptions)
+    }
+
+    /// Restores a session that was stored before this node started. A client that has connected since keeps its new session.
+    pub fn restore_session(&mut self, stored: StoredSession, zone: Arc<Zone>, now: Now, fx: &mut impl Effects) {
+        let Some((id, header, session)) = stored.into_parts() else { return };
+        if self.clients.find(&id).is_some() {
+            return;
+        }
+        let client = Client::from_stored_header(id, &header, zone);
+        let (id, stamp) = (Arc::clone(&client.id), client.stamp);
+        let slot = self.clients.add(client);
+        self.claim(&id, Some(stamp), fx);
+        let inflight = self.restore_session_snapshot(slot, session, now, fx);
+        // No message from before the restart is still in flight, so nothing needs deduplication.
+        self.dedup.forget(slot);
+        if self.clients[slot].will.is_some() {
+            // A crash has ended the connection. Stamp the will now, while this node has no later retained value for its
+            // topic.
+            self.stamp_will_end(slot, fx);
+        }
+        let client = &mut self.clients[slot];
+        let ended = if header.disconnected_at == 0 { fx.epoch().0 } else { header.disconnected_at };
+        let gone = fx.epoch().0.saturating_sub(ended);
+        let after = |secs: u32| now.plus((u64::from(secs) * 1_000).saturating_sub(gone).max(SETTLE_MS));
+        if let State::Disconnected(kept) = &mut client.state {
+            kept.inflight = inflight;
+            kept.ends_at = (client.expiry != NEVER).then(|| after(client.expiry));
+            kept.will_at = client.will.as_ref().map(|will| after(will.delay.min(client.expiry)));
+        }
+        self.apply_zone_expiry(slot, now, fx);
+        self.expire_soon_if_superseded(slot, now);
+        self.clients.arm_timer(slot);
+    }
+
+    /// Calls [`Shard::take_session_changes`], and checks that the session log describes all stored sessions.
+    #[cfg(test)]
+    pub(crate) fn take_session_changes_checked(&mut self) -> Option<LogEntry> {
+        let entry = self.take_session_changes();
+        for (slot, client) in self.clients.iter() {
+            self.session_log.assert_matches_session(slot, client, &self.subscriptions);
+        }
+        entry
+    }
+}

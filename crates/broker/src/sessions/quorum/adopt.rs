@@ -1,0 +1,199 @@
+//! A session moves from memory into the Raft log: after an upgrade or a change of the settings. Its client has to connect again.
+//!
+//! 1. The Raft log gets its subscriptions. Meanwhile its mailbox takes messages as before, and a CONNECT waits.
+//! 2. When all nodes send its messages to the Raft log, and the earlier ones are here, the Raft log gets the rest of the session.
+
+use std::collections::BTreeMap;
+
+use mqtt::session::InflightEntry;
+use mqtt::{Now, Reason};
+
+use crate::clients::client::{AdoptingSession, Client, State};
+use crate::clients::mailbox::QueuedMessage;
+use crate::clients::pending_conn::{PendingConn, WaitingConn};
+use crate::effects::Effects;
+use crate::observers::event::ConnectionEndCause;
+use crate::replica::notice::ReplicaMode;
+use crate::replica::request::{AdoptedSession, CheckedMessageBytes, Request, Subscription};
+use crate::routing::subscription::Options;
+use crate::sessions::quorum::wait::AfterCommit;
+use crate::shard::Shard;
+
+/// Number of client slots that one sweep examines, which makes 10,000 per second.
+const SLOTS_A_SWEEP: u32 = 500;
+/// A request takes no further queued message once it has this many bytes.
+const PART_BYTES: usize = 4 << 20;
+/// Bytes by which a request may exceed `PART_BYTES`: the first request also has the inflight window, and no message is
+/// split.
+const EXCESS_BYTES_MAX: usize = 12 << 20;
+/// Milliseconds to wait before the move, so that the Raft log has all new messages that the mailbox also has.
+const SETTLE_MS: u64 = 100;
+
+impl Shard {
+    /// Moves all persistent sessions into the Raft log from now on, whatever their zones say. Returns how many are not there
+    /// yet.
+    pub fn replicate_all_sessions(&mut self) -> usize {
+        self.outbox.has_unadopted |= !std::mem::replace(&mut self.outbox.adopts_all, true);
+        let in_memory =
+            self.clients.iter().filter(|(_, c)| c.is_kept_here() && !matches!(c.state, State::Attaching(_)));
+        in_memory.count().max(usize::from(!self.outbox.is_confirmed(self.outbox.last_adoption)))
+    }
+
+    /// Starts the move into the Raft log (step 1) for the sessions in the next range of slots.
+    pub(crate) fn start_next_adoptions(&mut self, now: Now, fx: &mut impl Effects) {
+        let outbox = &mut self.outbox;
+        if outbox.mode != ReplicaMode::Ready || outbox.needs_backpressure() {
+            return;
+        }
+        let Some(from) = outbox.adopting_from.or_else(|| std::mem::take(&mut outbox.has_unadopted).then_some(0)) else {
+            return;
+        };
+        outbox.adopting_from = Some(from + SLOTS_A_SWEEP).filter(|next| *next < self.clients.slot_end());
+        for slot in from..from + SLOTS_A_SWEEP {
+            let Some(client) = self.clients.get(slot).filter(|c| self.outbox.should_replicate(c) && !c.is_replicated)
+            else {
+                continue;
+            };
+            let is_contested = client.arriving.is_some() || self.registry.owner(&client.id).is_some();
+            if client.is_here() && !is_contested && fits_adoption_requests(client) {
+                self.prepare_adoption(slot, now, fx);
+            } else {
+                self.outbox.has_unadopted |= !matches!(client.state, State::Attaching(_));
+            }
+        }
+    }
+
+    fn prepare_adoption(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        if self.clients[slot].is_connected() {
+            self.clients[slot].will = None;
+            self.disconnect_with_reason(slot, Reason::ServerBusy, ConnectionEndCause::Adopted, now, fx);
+        }
+        let (serial, subscriptions) = (self.clients.next_serial(), self.subscriptions_for_log(slot));
+        let client = &mut self.clients[slot];
+        let State::Disconnected(kept) = &mut client.state else { return };
+        let kept = std::mem::take(&mut **kept);
+        client.state =
+            State::Adopting(Box::new(AdoptingSession { serial, kept, done_at: None, waiting: None, asked: None }));
+        self.outbox.push_request(&Request::Prepare(client.session_terms(&mut Vec::new()), subscriptions));
+        self.wait_for_log(slot, serial, AfterCommit::Adopt, now);
+    }
+
+    fn subscriptions_for_log(&self, slot: u32) -> Vec<Subscription> {
+        self.clients[slot].subscriptions().iter().map(|own| self.subscription_for_log(slot, *own)).collect()
+    }
+
+    pub(crate) fn wait_for_adoption(&mut self, slot: u32, pending: PendingConn, fx: &mut impl Effects) {
+        fx.pause(pending.conn);
+        self.clients.bind(pending.conn, slot);
+        let waiting = WaitingConn { pending, since: fx.next_stamp() };
+        let last = self.clients[slot].waiting_conn_mut().and_then(|last| last.replace(waiting));
+        self.refuse_replaced(last, fx);
+    }
+
+    fn adopting_state(&mut self, slot: u32, serial: u64) -> Option<&mut AdoptingSession> {
+        match &mut self.clients.get_mut(slot)?.state {
+            State::Adopting(adopting) if adopting.serial == serial => Some(adopting),
+            _ => None,
+        }
+    }
+
+    /// All messages that bypassed the Raft log have reached this node. The move is completed after a delay in which they
+    /// reach this shard.
+    pub(crate) fn on_adoption_routes_synced(&mut self, slot: u32, serial: u64, now: Now) {
+        if let Some(adopting) = self.adopting_state(slot, serial) {
+            adopting.done_at = Some(now.plus(SETTLE_MS));
+            self.clients.arm_timer(slot);
+        }
+    }
+
+    /// Completes the move of a session into the Raft log (step 2), by sending its will, its inflight window and its
+    /// messages.
+    pub(crate) fn finish_adoption(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        let (will, subscriptions) = (self.will_for_log(slot, now, fx), self.subscriptions_for_log(slot));
+        let (client, mut buffer) = (&self.clients[slot], Vec::new());
+        let State::Adopting(adopting) = &client.state else { return };
+        if self.outbox.is_full() || !fits_adoption_requests(client) {
+            return self.give_up_adopting(slot, adopting.serial, now, fx);
+        }
+        let (inflight, terms) = (&adopting.kept.inflight, client.session_terms(&mut buffer));
+        let (awaiting_rel, messages) =
+            (inflight.awaiting_rel().to_vec(), inflight.entries().map(adopted_inflight_entry).collect());
+        let mut first =
+            Some(AdoptedSession { terms, subscriptions: subscriptions.clone(), will, awaiting_rel, messages });
+        // The replica inserts each part between the window and the queued messages, so the last part is sent first.
+        for part in split_into_parts(&client.mailbox.iter().collect::<Vec<_>>()).into_iter().rev() {
+            let mut adopted = first.take().unwrap_or_else(|| {
+                self.outbox.close_batch();
+                let (subscriptions, (will, awaiting_rel, messages)) = (subscriptions.clone(), Default::default());
+                AdoptedSession { terms, subscriptions, will, awaiting_rel, messages }
+            });
+            adopted
+                .messages
+                .extend(part.iter().map(|m| (0, Some(CheckedMessageBytes(m.message.as_bytes())), m.options, m.group)));
+            self.outbox.push_request(&Request::Adopt(Box::new(adopted)));
+        }
+        self.outbox.last_adoption = self.outbox.next_batch();
+        let client = self.remove_replicated_client(slot, now, fx);
+        let State::Adopting(adopting) = client.state else { return };
+        if let Some(request) = adopting.asked {
+            self.refuse_session(&client.id, request, fx);
+        }
+        if let Some(waiting) = adopting.waiting {
+            self.connect_after_handoff(waiting, now, fx);
+        }
+    }
+
+    /// Cancels the move of a session into the Raft log. The session stays in memory for now.
+    pub(crate) fn give_up_adopting(&mut self, slot: u32, serial: u64, now: Now, fx: &mut impl Effects) {
+        let Some(AdoptingSession { kept, waiting, asked, .. }) = self.adopting_state(slot, serial).map(std::mem::take)
+        else {
+            return;
+        };
+        self.clients[slot].state = State::Disconnected(Box::new(kept));
+        self.clients.arm_timer(slot);
+        let id = self.clients[slot].id.clone();
+        self.outbox.push_request(&Request::Unprepare(&id));
+        self.outbox.has_unadopted = true;
+        if let Some(waiting) = waiting {
+            self.refuse_waiting(waiting, Reason::ServerUnavailable, fx);
+        }
+        if let Some(request) = asked {
+            self.session_requested(&id, request, now, fx);
+        }
+    }
+}
+
+fn fits_adoption_requests(client: &Client) -> bool {
+    let largest = client.mailbox.iter().map(|queued| queued.message.as_bytes().len()).max();
+    client.kept_bytes() - client.mailbox.bytes() + largest.unwrap_or(0) <= EXCESS_BYTES_MAX
+}
+
+/// Splits a queue into one or more parts. Equal messages stay in the same part, or the Raft log would drop one as a
+/// duplicate.
+fn split_into_parts<'a>(queue: &'a [&'a QueuedMessage]) -> Vec<&'a [&'a QueuedMessage]> {
+    let last: BTreeMap<&[u8], usize> = queue.iter().map(|queued| queued.message.as_bytes()).zip(0..).collect();
+    let (mut parts, mut start, mut bytes, mut end) = (Vec::new(), 0, 0, 0);
+    for (n, queued) in queue.iter().enumerate() {
+        if bytes >= PART_BYTES && n > end {
+            parts.push(&queue[start..n]);
+            (start, bytes) = (n, 0);
+        }
+        bytes += queued.message.as_bytes().len();
+        end = end.max(last[queued.message.as_bytes()]);
+    }
+    parts.push(&queue[start..]);
+    parts
+}
+
+fn adopted_inflight_entry(entry: &InflightEntry) -> (u16, Option<CheckedMessageBytes<'_>>, u32, u32) {
+    let delivery = entry.options();
+    let identifier = delivery.subscription_ids.first().copied().unwrap_or(0);
+    let options =
+        Options { qos: delivery.qos as u8, no_local: false, retain_as_published: delivery.retain, identifier };
+    (
+        entry.packet_id(),
+        entry.message().map(|message| CheckedMessageBytes(message.as_bytes())),
+        options.pack(),
+        delivery.tag,
+    )
+}

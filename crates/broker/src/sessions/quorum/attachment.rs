@@ -1,0 +1,45 @@
+//! The part of a replicated session that a shard has while its client is connected.
+
+use super::feed::DeliveryFeed;
+use crate::replica::item::Delivery;
+use crate::replica::notice::{AttachedSession, BacklogSummary};
+use crate::replica::request::AttachmentToken;
+use crate::replica::unreleased::Fingerprint;
+use crate::sessions::quorum::switch_back_state::DualDeliveryTracker;
+
+/// The replicated session of a connected client.
+pub(crate) struct Attachment {
+    pub handle: AttachmentToken,
+    /// The serial number in the connection's [`crate::replica::request::ConnAddress`].
+    pub serial: u64,
+    /// The queue position after the last message received from the Raft log. `sent` is after the last one that may have been
+    /// sent.
+    pub received: u64,
+    pub sent: u64,
+    /// Retained messages are in transit through the Raft log.
+    pub awaits_retained: bool,
+    /// True if the ACL has ended a subscription for which the Raft log may still have messages.
+    pub has_lost_permission: bool,
+    /// Number of messages that the connection was allowed to publish despite a shortage of disk space or memory.
+    pub spared: u8,
+    pub feed: Option<Box<DeliveryFeed>>,
+    pub backlog: BacklogSummary,
+    /// True if the client has got messages of a shared group, which sends more as the client acknowledges them.
+    pub is_member: bool,
+    /// True if the Raft log must be told when the client's QoS 0 messages have been sent.
+    pub has_qos0: bool,
+    /// Set while the session moves from the Raft log back into memory.
+    pub switch: Option<Box<DualDeliveryTracker>>,
+    /// Fingerprints of the QoS 2 messages that the client may send again. `last_published` is that of its latest QoS 2
+    /// message.
+    pub doubtful: Box<[Fingerprint]>,
+    pub last_published: Fingerprint,
+}
+
+/// A session that the Raft log has attached, and that the shard has not opened yet.
+pub(crate) struct UnopenedSession {
+    pub slot: u32,
+    pub attached: Box<AttachedSession>,
+    /// The messages that the replica has delivered for the session so far.
+    pub items: Vec<Delivery>,
+}

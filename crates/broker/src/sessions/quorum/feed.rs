@@ -1,0 +1,130 @@
+//! Queue items that a shard has got without their message bytes, and its requests to read the bytes. `shard/fetch.rs` has
+//! the inputs.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use consensus::{Blob, BlobContents};
+use mqtt::Message;
+
+use crate::clients::mailbox::QueuedMessage;
+use crate::replica::item::Delivery;
+use crate::replica::notice::FetchPurpose;
+
+/// Maximum number of bytes that a shard has in running reads from the Raft journal.
+const READING_BYTES: u64 = 4 << 20;
+/// Bytes that all connections of a shard read ahead together. `SHARE_BYTES` is the minimum and maximum for one connection.
+const AHEAD_BYTES: usize = 8 << 20;
+const SHARE_BYTES: (usize, usize) = (4 << 10, 512 << 10);
+/// Minimum size of a message that connections share in memory after it was read.
+const SHARED_BYTES_MIN: usize = 1 << 10;
+
+/// The messages of a connection that are not in its mailbox yet.
+#[derive(Default)]
+pub(crate) struct DeliveryFeed {
+    pub unread: VecDeque<Delivery>,
+    /// True if the connection is in [`MessageFetches::waiting`], or its read is in progress.
+    pub is_fetching: bool,
+    /// An earlier connection may have sent the messages before this position. It has certainly tried those before
+    /// `tried_until`.
+    pub repeats_until: u64,
+    pub tried_until: u64,
+    /// True if some of the repeated QoS 2 messages need only their PUBREL.
+    pub has_pubrels: bool,
+    /// New QoS 0 messages bypass the Raft log. They wait in `late` for the older messages before this position.
+    pub late_until: u64,
+    /// The waiting QoS 0 messages, each with the value that `late_until` had at its arrival.
+    pub late: VecDeque<(u64, QueuedMessage)>,
+    pub late_bytes: usize,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum FetchRequester {
+    Connection { slot: u32, serial: u64 },
+    Errands,
+}
+
+#[derive(Default)]
+pub(crate) struct MessageFetches {
+    pub waiting: VecDeque<FetchRequester>,
+    /// The reads in progress, by their numbers.
+    under_way: BTreeMap<u64, (FetchRequester, Vec<Blob>)>,
+    bytes: u64,
+    last: u64,
+    /// Messages that connections may still share, by checksum. `new_bytes` counts the bytes read since unused entries were
+    /// removed.
+    shared: BTreeMap<u64, Message>,
+    new_bytes: u64,
+    /// The number of connections with a [`DeliveryFeed`].
+    pub feeds: usize,
+    /// Messages that the shard has to read for other purposes than a connection. The first entry is always being read.
+    pub errands: VecDeque<(FetchPurpose, Delivery)>,
+}
+
+impl MessageFetches {
+    pub fn read_ahead_per_connection(&self) -> usize {
+        (AHEAD_BYTES / self.feeds.max(1)).clamp(SHARE_BYTES.0, SHARE_BYTES.1)
+    }
+
+    pub fn next_reader(&mut self) -> Option<FetchRequester> {
+        self.waiting.pop_front_if(|_| self.bytes < READING_BYTES)
+    }
+
+    /// Registers a read of these blobs, and returns its number.
+    pub fn begin_read(&mut self, reader: FetchRequester, blobs: &[Blob]) -> u64 {
+        (self.last, self.bytes) = (self.last + 1, self.bytes + total_bytes(blobs));
+        self.under_way.insert(self.last, (reader, blobs.to_vec()));
+        self.last
+    }
+
+    /// Finishes a read, and returns its messages by checksum. A message is `None` if no node has it.
+    pub fn finish_read(
+        &mut self,
+        number: u64,
+        contents: BlobContents,
+    ) -> Option<(FetchRequester, BTreeMap<u64, Option<Message>>)> {
+        let (reader, blobs) = self.under_way.remove(&number)?;
+        self.bytes -= total_bytes(&blobs);
+        self.new_bytes += total_bytes(&blobs);
+        if self.new_bytes >= READING_BYTES {
+            self.shared.retain(|_, message| message.reference_count() > 1);
+            self.new_bytes = 0;
+        }
+        let mut read = BTreeMap::new();
+        for (blob, bytes) in blobs.iter().zip(contents.into_iter().chain(std::iter::repeat(None))) {
+            let message = self.shared.get(&blob.sum).cloned().or_else(|| Message::from_bytes(&bytes?).ok());
+            if let Some(large) = message.as_ref().filter(|_| self.feeds > 1 && blob.len as usize >= SHARED_BYTES_MIN) {
+                self.shared.insert(blob.sum, large.clone());
+            }
+            read.insert(blob.sum, message);
+        }
+        Some((reader, read))
+    }
+
+    pub fn end_feed(&mut self) {
+        self.feeds -= 1;
+        if self.feeds == 0 {
+            self.shared.clear();
+        }
+    }
+}
+
+fn total_bytes(blobs: &[Blob]) -> u64 {
+    blobs.iter().map(|blob| u64::from(blob.len)).sum()
+}
+
+/// Returns the first blobs that have to be loaded: as many as fit into `bytes`, plus at most one more.
+pub(crate) fn first_missing_blobs<'a>(all: impl Iterator<Item = &'a Delivery>, mut bytes: usize) -> Vec<Blob> {
+    let fits = |blob: &Blob| {
+        let left = bytes;
+        bytes = bytes.saturating_sub(blob.len as usize);
+        left > 0
+    };
+    all.filter_map(Delivery::missing_blob).take_while(fits).collect()
+}
+
+/// Gives a delivery its message if the message is in `read`. Returns false if the message is lost.
+pub(crate) fn fill_in_message(delivery: &mut Delivery, read: &BTreeMap<u64, Option<Message>>) -> bool {
+    let Some(message) = delivery.missing_blob().and_then(|blob| read.get(&blob.sum)) else { return true };
+    delivery.message.clone_from(message);
+    message.is_some()
+}

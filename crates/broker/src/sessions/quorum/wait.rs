@@ -1,0 +1,87 @@
+//! Actions of a shard that wait until a batch of its requests is committed on a quorum of disks.
+
+use std::sync::Arc;
+
+use mqtt::Now;
+use mqtt::packet::AckKind;
+use mqtt::session::AckTicket;
+
+use crate::clients::client::SessionRequest;
+use crate::effects::Ticket;
+
+/// An action for a connection that waits until a batch is committed to the Raft log.
+pub(crate) struct CommitWait {
+    pub batch: u64,
+    pub slot: u32,
+    /// The serial number of the connection, or of its [`crate::replica::request::ConnAddress`] before the connection is accepted.
+    pub serial: u64,
+    pub since: Now,
+    pub until: Now,
+    /// True if [`crate::replica::patience::QuorumWaitPolicy`] may extend the deadline.
+    pub is_patient: bool,
+    pub then: AfterCommit,
+}
+
+pub(crate) enum AfterCommit {
+    /// End the wait for the Raft log on the acknowledgement ticket of a PUBLISH.
+    Publish {
+        ack: AckTicket,
+        ticket: Ticket,
+    },
+    /// Process a PUBREC or a PUBREL.
+    Ack {
+        kind: AckKind,
+        id: u16,
+    },
+    Suback {
+        id: u16,
+        codes: Vec<u8>,
+    },
+    Unsuback {
+        id: u16,
+        codes: Vec<u8>,
+    },
+    /// Continue to deliver retained messages.
+    Retained,
+    /// Check that the answer to an attach request has arrived.
+    Attach,
+    /// Release the claim of a client id whose session was handed back to the Raft log.
+    Release(Arc<str>),
+    /// Release the claim of a client id that has left a will, once all nodes have applied that will.
+    ReleaseApplied(Arc<str>),
+    /// Read from the connection with this serial number again, when all nodes have applied the batch.
+    Read(u64),
+    /// Continue to move a session into the Raft log.
+    Adopt,
+}
+
+impl AfterCommit {
+    /// True if the action waits until all nodes have applied the batch, and not only for the commit.
+    pub fn waits_for_all_nodes(&self) -> bool {
+        matches!(
+            self,
+            AfterCommit::Suback { .. } | AfterCommit::Adopt | AfterCommit::ReleaseApplied(_) | AfterCommit::Read(_)
+        )
+    }
+}
+
+/// A client id that stays claimed until a batch is committed.
+#[derive(Default)]
+pub(crate) struct PendingClaimRelease {
+    /// The serial number of the [`CommitWait`] that releases the claim.
+    pub serial: u64,
+    /// True if the batch leaves a session or a will in the Raft log, which the next connection has to find.
+    pub asks_log: bool,
+    /// The nodes that have asked for the client id.
+    pub requests: Vec<SessionRequest>,
+}
+
+/// The PINGREQ packets of a gateway's client that wait for its next message.
+#[derive(Clone, Copy)]
+pub(crate) struct DeferredPings {
+    pub slot: u32,
+    /// The number of the last batch before the latest PINGREQ.
+    pub batch: u64,
+    pub until: Now,
+    pub count: usize,
+}

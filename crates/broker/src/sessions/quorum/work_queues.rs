@@ -1,0 +1,98 @@
+//! Delivers shared group messages from the Raft log to members that have no replicated session (ADR 0035).
+
+use crate::clients::mailbox::QueuedMessage;
+use crate::drops::DropReason;
+use crate::effects::{Effects, Pressure};
+use crate::observers::event::Event;
+use crate::replica::item::Delivery;
+use crate::replica::notice::{FetchPurpose, UNREAD_DROPS_MAX};
+use crate::replica::request::{Extension, Request, SessionUpdate};
+use crate::routing::frame::HOPS_MAX;
+use crate::routing::routes::split_shared_filter;
+use crate::routing::subscription::Target;
+use crate::sessions::quorum::feed::FetchRequester;
+use crate::shard::Shard;
+use crate::shard::deliver::delivery_qos;
+
+impl Shard {
+    pub(crate) fn run_or_queue_errand(&mut self, errand: FetchPurpose, next: Delivery, fx: &mut impl Effects) {
+        if self.outbox.fetches.errands.is_empty() && next.missing_blob().is_none() {
+            return self.run_errand(errand, next, fx);
+        }
+        self.queue_errand(errand, next);
+        self.start_fetches();
+    }
+
+    /// Queues a task (`Errand`) on a message of the Raft log until that message has been read from disk.
+    pub(crate) fn queue_errand(&mut self, errand: FetchPurpose, next: Delivery) {
+        let fetches = &mut self.outbox.fetches;
+        if fetches.errands.is_empty() {
+            fetches.waiting.push_back(FetchRequester::Errands);
+        }
+        if fetches.errands.len() < UNREAD_DROPS_MAX || !matches!(errand, FetchPurpose::Dropped(..)) {
+            fetches.errands.push_back((errand, next));
+        }
+    }
+
+    pub(crate) fn run_errand(&mut self, errand: FetchPurpose, next: Delivery, fx: &mut impl Effects) {
+        let Some(queued) = next.into_queued() else {
+            let count = usize::from(!matches!(errand, FetchPurpose::Dropped(..)));
+            return self.record_group_drops("", count, DropReason::Damaged, fx);
+        };
+        match errand {
+            FetchPurpose::Orphan { key, hops } => self.redispatch_to_group(&key, &queued.message, hops, fx),
+            FetchPurpose::Yielded(key) => match self.least_loaded_member(&key) {
+                Some((member, _)) => {
+                    let (view, mut options) = (queued.message.view(), member.options());
+                    options.qos = delivery_qos(options.qos, view.qos, &self.clients[member.session()].zone);
+                    options.retain_as_published &= view.retain;
+                    self.stats.messages_delivered += 1;
+                    self.enqueue_held_message(
+                        member.session(),
+                        QueuedMessage::new(queued.message, options, queued.group),
+                        fx,
+                    );
+                }
+                None => self.redispatch_to_group(&key, &queued.message, HOPS_MAX, fx),
+            },
+            FetchPurpose::Dropped(client, reason) => {
+                fx.report_event(Event::DroppedOnDisk { client: client.view(), message: &queued.message.view(), reason })
+            }
+            FetchPurpose::Stray => _ = self.give_back_to_group(&queued, fx),
+            FetchPurpose::Left(id) => {
+                if let Some(key) = self.group_key(&queued, fx) {
+                    self.outbox.push_request(&Request::Absent(&id, SessionUpdate::Unsubscribe(&key)));
+                }
+            }
+        }
+    }
+
+    /// Requests messages from a shared group's queue in the Raft log, if a member without a replicated session has an empty
+    /// mailbox.
+    pub(crate) fn request_group_messages(&mut self, key: &str, fx: &impl Effects) {
+        let (last, next) = (self.outbox.last_yield, self.outbox.next_batch());
+        let has_work =
+            self.outbox.fetches.errands.iter().any(|(errand, _)| !matches!(errand, FetchPurpose::Dropped(..)));
+        let is_idle = !has_work && (last == next || self.outbox.is_confirmed(last));
+        if is_idle && fx.pressure() == Pressure::None && matches!(self.least_loaded_member(key), Some((.., 0))) {
+            self.outbox.push_extension(&Extension::Yield(key, self.subscriptions.destination.number()));
+            self.outbox.last_yield = next;
+        }
+    }
+
+    /// Returns the connected local member of a shared group that has the fewest queued messages, and their number.
+    fn least_loaded_member(&self, key: &str) -> Option<(Target, usize)> {
+        let group = split_shared_filter(key).and_then(|(name, filter)| self.subscriptions.groups.find(name, filter))?;
+        let members = self.subscriptions.groups.group(group)?.connected().iter();
+        members
+            .map(|member| (*member, self.clients[member.session()].mailbox.len()))
+            .min_by_key(|(_, waiting)| *waiting)
+    }
+
+    pub(crate) fn abandon_memberless_queue(&mut self, key: &str, fx: &impl Effects) {
+        if self.subscriptions.group_targets_by_key(key, fx.interest()).is_some_and(|group| group.candidates.is_empty())
+        {
+            self.outbox.push_extension(&Extension::Abandon(key));
+        }
+    }
+}
