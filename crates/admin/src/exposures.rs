@@ -19,10 +19,10 @@ pub async fn maintain_alarms(node: Arc<Node>) {
     loop {
         let now = settings.borrow_and_update().exposures();
         for ended in before.iter().filter(|old| now.iter().all(|new| new.name != old.name)) {
-            node.control.deactivate_alarm(&alarm_name(ended));
+            node.alarms().deactivate(&alarm_name(ended));
         }
         for new in now.iter().filter(|new| !before.contains(new)) {
-            node.control.update_alarm(&alarm_name(new), json!({"cause": new.name}), new.text.clone());
+            node.alarms().update(&alarm_name(new), json!({"cause": new.name}), new.text.clone());
         }
         before = now;
         if settings.changed().await.is_err() {

@@ -54,7 +54,7 @@ impl Measurements {
     /// Sends the measured topics and the slow subscription settings to the shards, if they have changed.
     pub fn update_observers(&self) {
         let mut applied = self.applied.lock();
-        let topics = self.measures_topics().then(|| self.node.shared.access_control.lists().watched_topics().clone());
+        let topics = self.measures_topics().then(|| self.node.access_control().lists().watched_topics().clone());
         let wanted = (topics.unwrap_or_default(), self.slow_subscription_settings());
         if *applied != wanted {
             *applied = wanted.clone();
@@ -75,7 +75,7 @@ impl Measurements {
     }
 
     async fn update_rates(&self) {
-        let has_topics = !self.node.shared.access_control.lists().watched_topics().is_empty();
+        let has_topics = !self.node.access_control().lists().watched_topics().is_empty();
         let counts = if has_topics { self.topic_counts().await } else { BTreeMap::new() };
         let now = Instant::now();
         let mut last = self.last_step.lock();
@@ -120,7 +120,7 @@ impl Measurements {
         all.sort_by_key(|slow| std::cmp::Reverse(slow.rank()));
         let json = |slow: SlowSubscriber| SlowSubscription {
             clientid: slow.client.into(),
-            node: self.node.name.clone(),
+            node: self.node.name().to_owned(),
             topic: slow.topic.into(),
             timespan: slow.timespan,
             last_update_time: slow.at,

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use discovery::DiscoveryHandle;
-use node::control::message::ControlCommand;
 use node::ready::StartError;
 use node::{Node, NodeEvent};
 use observe::metrics::Metrics;
@@ -53,7 +52,7 @@ impl Service {
         let data_dir = &settings.node.data_dir;
         let socket = socket::bind(data_dir)
             .map_err(|e| StartError(format!("The control socket in {}: {e}", data_dir.display())))?;
-        let http_ports = HttpPorts::new(node.control.clone())
+        let http_ports = HttpPorts::new(node.alarms().clone())
             .map_err(|e| StartError(format!("The thread of the HTTP ports cannot start: {e}")))?;
         let (plugins, plugin_requests) = PluginsHandle::new();
         let (handle, measured) = (node.clone(), integration.clone());
@@ -78,7 +77,7 @@ impl Service {
             plugins,
             settings_turn: Default::default(),
             transfer: Transfer::new(node.clone()),
-            load: LoadHistory::new(node.name.clone()).into(),
+            load: LoadHistory::new(node.name().to_owned()).into(),
             traces: Default::default(),
             measurements: Arc::new(Measurements::new(node)),
             is_other_better: Default::default(),
@@ -136,7 +135,7 @@ impl Service {
     pub async fn catch_up_with_rules(&self) {
         const LIMIT: std::time::Duration = std::time::Duration::from_secs(3);
         crate::api::rules::admit_clients_after_join(&self.admin).await;
-        if self.admin.node.shared.has_current_log.load(std::sync::atomic::Ordering::Relaxed)
+        if self.admin.node.has_current_log()
             && tokio::time::timeout(LIMIT, crate::api::rules::wait_for_same_rules(&self.admin)).await.is_err()
         {
             tracing::warn!("clients are let in although other nodes may have newer rules");
@@ -180,7 +179,7 @@ impl Service {
 /// Runs the scheduled backups and configures the audit file, and updates both when the settings change.
 async fn run_backups_and_audit(admin: Arc<Admin>) {
     let Admin { node, transfer, audit, .. } = &*admin;
-    let back_up = |schedule| backups::run_backup_schedule(schedule, transfer.clone(), node.control.clone());
+    let back_up = |schedule| backups::run_backup_schedule(schedule, transfer.clone(), node.alarms().clone());
     tokio::join!(
         node.clone().run_with_settings(|settings| settings.backups, back_up),
         node.clone().run_with_settings(|settings| settings.log.audit.clone(), |file| audit.configure(file)),
@@ -197,7 +196,7 @@ fn register_query_responder(admin: &Arc<Admin>) {
             if let Some((responder, fields)) = topics::responder(&query)
                 && let Some(body) = (responder.reply)(&admin, fields).await
             {
-                admin.node.control.tell(ControlCommand::Respond { request, body });
+                admin.node.answer_member(request, body);
             }
         });
     });

@@ -7,7 +7,6 @@ mod packets;
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use broker::Pressure;
@@ -192,7 +191,7 @@ impl Pipes {
     pub(crate) fn end_turn(&mut self, now: Now) -> Option<Duration> {
         self.packet.clear();
         self.packet.shrink_to(UNREAD_BYTES);
-        let may_pause = self.ready.is_empty() && self.node.shared.coalesces_wakeups.load(Ordering::Relaxed);
+        let may_pause = self.ready.is_empty() && self.node.coalesces_wakeups();
         self.coalescing.end_turn(now).filter(|_| may_pause)
     }
 
@@ -245,7 +244,7 @@ impl Sessions for Pipes {
         packets::encode_request(request, &mut self.packet);
         let unread = pipe.end.send(&self.packet);
         if unread >= UNREAD_BYTES_UNDER_PRESSURE {
-            pipe.is_full |= unread >= UNREAD_BYTES || self.node.shared.memory.pressure() > Pressure::None;
+            pipe.is_full |= unread >= UNREAD_BYTES || self.node.memory_pressure() > Pressure::None;
             if unread > UNREAD_BYTES_MAX + packet_bytes_max(&self.zone) {
                 pipe.end.finish();
             }

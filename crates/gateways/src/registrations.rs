@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use node::Node;
-use node::control::message::RecordCommand;
 use node::registrations::RegistrationRecord;
 use platform::Clock;
 use protocols::lwm2m::store::{Query, Record, Store, name_from_key, stable_hash};
@@ -71,24 +70,24 @@ impl ClusterRegistrationStore {
     fn stored_bytes(&self, key: &str) -> Option<usize> {
         match self.unwritten.get(key) {
             Some((record, _)) => record.as_ref().map(|record| record.body.len()),
-            None => self.node.shared.registrations.read().find(key).map(|(.., entry)| entry.body.len()),
+            None => self.node.registrations().find(key).map(|(.., entry)| entry.body.len()),
         }
     }
 
     /// Returns whether a record fits the size limits. If not, raises an alarm or logs a warning.
     fn check_size_limits(&mut self, record: &Record, old_bytes: Option<usize>) -> bool {
-        let (bytes, shared) = (record.body.len(), &self.node.shared);
-        let total = shared.registrations.read().memory_bytes() + self.unwritten_bytes + bytes;
+        let bytes = record.body.len();
+        let total = self.node.registrations().memory_bytes() + self.unwritten_bytes + bytes;
         let fits = match old_bytes {
             Some(old) => bytes <= old || total <= self.bytes_max + old,
             // The last eighth of the store is for records that grow.
             None => total + WRITE_BYTES <= self.bytes_max - self.bytes_max / 8,
         };
-        let is_full = !fits || shared.disk.bytes_waiting() > DISK_BACKLOG_MAX;
+        let is_full = !fits || self.node.disk_bytes_waiting() > DISK_BACKLOG_MAX;
         if is_full {
             self.full_at = Some(Instant::now());
         } else if old_bytes.is_none() && self.full_at.take_if(|at| at.elapsed() >= FULL_ALARM_MIN).is_some() {
-            self.node.control.deactivate_alarm(FULL_ALARM);
+            self.node.alarms().deactivate(FULL_ALARM);
         }
         if !is_full && bytes <= RECORD_BYTES_MAX {
             return true;
@@ -98,7 +97,7 @@ impl ClusterRegistrationStore {
             if is_full {
                 let message =
                     "LwM2M registrations are not stored, as lwm2m.max_stored_bytes is reached or the disk is behind";
-                self.node.control.activate_alarm(FULL_ALARM, json!({ "limit": self.bytes_max }), message.into());
+                self.node.alarms().activate(FULL_ALARM, json!({ "limit": self.bytes_max }), message.into());
             } else {
                 tracing::warn!(
                     endpoint = name_from_key(&record.key),
@@ -113,11 +112,11 @@ impl ClusterRegistrationStore {
 
 impl Store for ClusterRegistrationStore {
     fn home(&self) -> u64 {
-        stable_hash(self.node.name.as_bytes())
+        stable_hash(self.node.name().as_bytes())
     }
 
     fn find(&self, query: Query<'_>) -> Vec<Record> {
-        let (all, now) = (self.node.shared.registrations.read(), Clock::epoch().0);
+        let (all, now) = (self.node.registrations(), Clock::epoch().0);
         let record = |(key, written, entry): (&str, u64, RegistrationRecord<'_>)| {
             if let Some((latest, _)) = self.unwritten.get(key) {
                 return latest.clone();
@@ -147,8 +146,7 @@ impl Store for ClusterRegistrationStore {
             RegistrationRecord { expires_at: Clock::epoch().0.saturating_add(left_ms), home, address, body }.encode()
         });
         let bytes = WRITE_BYTES + value.as_ref().map_or(0, Vec::len);
-        let done =
-            self.node.control.ask(|reply| RecordCommand::WriteRegistration { key: key.clone().into(), value, reply });
+        let done = self.node.write_registration(key.clone().into(), value);
         let (latest, count) = self.unwritten.entry(key.clone()).or_default();
         (*latest, *count) = (record.map(|record| Record { written: u64::MAX, ..record }), *count + 1);
         self.unwritten_bytes += bytes;
@@ -176,7 +174,7 @@ impl Store for ClusterRegistrationStore {
     }
 
     fn is_new_installation(&self) -> Option<bool> {
-        self.node.shared.registrations.read().is_new_installation()
+        self.node.registrations().is_new_installation()
     }
 
     fn report_mismatch(&mut self, endpoint: &str, identity: &str) {
@@ -184,11 +182,7 @@ impl Store for ClusterRegistrationStore {
         let message = format!(
             "The LwM2M device {endpoint} has registered with the DTLS identity {identity}. Set lwm2m.check_identity to on or off"
         );
-        self.node.control.activate_alarm(
-            MISMATCH_ALARM,
-            json!({ "endpoint": endpoint, "identity": identity }),
-            message,
-        );
+        self.node.alarms().activate(MISMATCH_ALARM, json!({ "endpoint": endpoint, "identity": identity }), message);
     }
 }
 
@@ -196,7 +190,7 @@ impl Drop for ClusterRegistrationStore {
     /// The next run of the gateway may have other settings, and raises the alarms again.
     fn drop(&mut self) {
         for alarm in [FULL_ALARM, MISMATCH_ALARM] {
-            self.node.control.deactivate_alarm(alarm);
+            self.node.alarms().deactivate(alarm);
         }
     }
 }

@@ -49,19 +49,19 @@ impl Gateways {
                 outdated.stop().await;
             }
         }
-        let (listeners, control) = (&self.node.listeners, &self.node.control);
-        listeners.bind_gateways(control);
+        let (listeners, alarms) = (self.node.listeners(), self.node.alarms());
+        listeners.bind_gateways(alarms);
         for kind in Kind::ALL {
             let Some(setup) = self.wanted_setup(kind).await.filter(|_| !running.contains_key(&kind)) else {
                 continue;
             };
             match self.start(kind, &setup).await {
                 Ok(thread) => drop(running.insert(kind, RunningGateway { setup, thread })),
-                Err(error) => listeners.fail_gateway(kind, &format!("its gateway cannot start: {error}"), control),
+                Err(error) => listeners.fail_gateway(kind, &format!("its gateway cannot start: {error}"), alarms),
             }
         }
         if !running.contains_key(&Kind::Lwm2m) {
-            set_serving(&self.node, &self.node.name, false);
+            set_serving(&self.node, self.node.name(), false);
         }
     }
 
@@ -82,7 +82,7 @@ impl Gateways {
     /// Applies each change of the listeners, so that ports that open later are served. Runs until the future is dropped.
     pub async fn follow_listener_changes(self: Arc<Self>) {
         loop {
-            self.node.listeners.wait_for_change().await;
+            self.node.listeners().wait_for_change().await;
             self.apply().await;
         }
     }
@@ -105,14 +105,14 @@ impl Gateways {
 
     /// Returns the options and ports with which a gateway should run; `None` if it must not run.
     async fn wanted_setup(&self, kind: Kind) -> Option<GatewaySetup> {
-        let ports = self.node.listeners.open_ports_of_gateway(kind).await;
+        let ports = self.node.listeners().open_ports_of_gateway(kind).await;
         let options = self.node.settings().gateways.iter().find(|it| it.kind == kind)?.options.clone();
         (!ports.is_empty()).then_some(GatewaySetup { options, ports })
     }
 
     async fn start(&self, kind: Kind, GatewaySetup { options, ports }: &GatewaySetup) -> io::Result<GatewayThread> {
         let (name, node) = (kind.listener_prefix(), self.node.clone());
-        let (seed, now) = (Seed(platform::random::bytes()), node.shared.clock.now());
+        let (seed, now) = (Seed(platform::random::bytes()), node.now());
         let sockets = || ports.iter().map(|port| Ok((port.clone(), port.socket()?.into()))).collect::<io::Result<_>>();
         Ok(match options.clone() {
             Options::Sn(options) => {

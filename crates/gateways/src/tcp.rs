@@ -218,7 +218,9 @@ impl TcpDriver {
     fn advance_client(&mut self, key: usize, now: Now) {
         let client = &mut self.clients[key];
         if !client.advance(SessionId(key as u32), &mut self.pipes, now) {
-            self.node.shared.gateway_traffic.lock().tls_failures += u64::from(client.is_handshaking());
+            if client.is_handshaking() {
+                self.node.count_failed_gateway_handshake();
+            }
             return self.remove(key);
         }
         let (ConnectionOrigin { peer, serial, .. }, machine) = (&client.origin, &client.machine);
@@ -267,12 +269,14 @@ impl TcpDriver {
             match outcome {
                 Ok(false) => self.remove(key),
                 Err(error) if error.kind() != io::ErrorKind::WouldBlock => {
-                    self.node.shared.gateway_traffic.lock().tls_failures += 1;
+                    self.node.count_failed_gateway_handshake();
                     tracing::warn!(peer = %client.origin.peer, listener = client.origin.listener.current_rules().id.as_str(), %error, "a TLS handshake failed");
                     self.remove(key);
                 }
                 Ok(true) | Err(_) => {
-                    self.node.shared.gateway_traffic.lock().tls_handshakes += u64::from(outcome.is_ok());
+                    if outcome.is_ok() {
+                        self.node.count_gateway_handshake();
+                    }
                     client.return_stream(stream);
                     self.enqueue(key);
                 }

@@ -103,7 +103,7 @@ fn run<D: Driver>(mut driver: D, mut poll: Poll, inbox: &Inbox<Command<D::Machin
         // Only a signal makes a valid poll fail, and then there are no events.
         let _ = poll.poll(&mut events, Some(Duration::from_millis(wait)));
         let began = Instant::now();
-        now = node.shared.clock.now();
+        now = node.now();
         inbox.take(&mut commands);
         is_stopping = commands.iter().any(|command| matches!(command, Command::Stop));
         let turn = AssertUnwindSafe(|| {

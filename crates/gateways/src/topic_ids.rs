@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use auth::TopicIds;
-use node::control::message::{ControlCommand, RecordCommand};
 use node::{Node, NodeEvent};
 use protocols::sn::TopicStore;
 use tokio::sync::oneshot::{self, error::TryRecvError};
@@ -64,7 +63,7 @@ impl ClusterTopicStore {
 
 impl TopicStore for ClusterTopicStore {
     fn read(&self, client_id: &str) -> Option<Arc<[u8]>> {
-        self.node.shared.access_control.lists().topic_ids.record(client_id).cloned()
+        self.node.access_control().lists().topic_ids.record(client_id).cloned()
     }
 
     fn write(&mut self, client_id: &str, record: Option<Vec<u8>>) {
@@ -79,7 +78,7 @@ impl TopicStore for ClusterTopicStore {
     }
 
     fn has_capacity(&self) -> bool {
-        self.node.shared.access_control.lists().topic_ids.bytes() < BYTES_MAX
+        self.node.access_control().lists().topic_ids.bytes() < BYTES_MAX
     }
 
     fn is_complete(&self) -> bool {
@@ -91,11 +90,13 @@ fn write_records(
     node: &Node,
     records: impl IntoIterator<Item = (Vec<u8>, Option<Vec<u8>>)>,
 ) -> oneshot::Receiver<bool> {
-    node.control.ask(|reply| RecordCommand::WriteAccess { records: records.into_iter().collect(), reply })
+    node.write_records(records.into_iter().collect())
 }
 
 async fn are_all_members_running(node: &Node) -> bool {
-    node.control.ask(ControlCommand::Status).await.is_ok_and(|status| status.stopped_nodes.is_empty())
+    let status = node.cluster_status().await;
+    // A node that stops has an empty status.
+    !status.running_nodes.is_empty() && status.stopped_nodes.is_empty()
 }
 
 async fn watch_members(node: Arc<Node>, mut changes: watch::Receiver<()>, all_members_run: Arc<AtomicBool>) {
@@ -118,7 +119,7 @@ async fn remove_orphaned_records(node: Arc<Node>, interval: Duration, all_member
         while let Some(orphans) = next_orphans(&node, &mut last).await {
             let mut ended = Vec::new();
             for client_id in orphans {
-                let lists = node.shared.access_control.lists();
+                let lists = node.access_control().lists();
                 let Some(record) = lists.topic_ids.record(&client_id) else { continue };
                 match earlier.remove(&client_id).filter(|(seen, _)| Arc::ptr_eq(seen, record)) {
                     Some((_, since)) if since.elapsed() >= patience => ended.push((TopicIds::key(&client_id), None)),
@@ -137,12 +138,12 @@ async fn remove_orphaned_records(node: Arc<Node>, interval: Duration, all_member
 /// Checks some records after `last`, and returns the client ids without a session; `None` at the end, or if the node stops.
 async fn next_orphans(node: &Node, last: &mut Arc<str>) -> Option<Vec<Arc<str>>> {
     let mut ids: Vec<Arc<str>> =
-        node.shared.access_control.lists().topic_ids.client_ids_after(last).take(SWEEP_STEP).collect();
+        node.access_control().lists().topic_ids.client_ids_after(last).take(SWEEP_STEP).collect();
     *last = ids.last()?.clone();
     let asked = ids.clone();
     let answers =
         node.query(move |view| asked.into_iter().filter(|id| view.knows_session(id)).collect::<Vec<_>>()).await;
     let alive: HashSet<&Arc<str>> = answers.iter().flatten().collect();
     ids.retain(|id| !alive.contains(id));
-    (answers.len() == node.shared.shards).then_some(ids)
+    (answers.len() == node.shard_count()).then_some(ids)
 }

@@ -18,7 +18,6 @@ use std::sync::Arc;
 use config::Settings;
 use futures_util::future::join_all;
 use node::Node;
-use node::shard::message::ShardCommand;
 use tokio::sync::Mutex;
 
 use crate::delivery::{Delivery, Queue};
@@ -94,7 +93,7 @@ impl Bridges {
             self.all.lock().await.values().filter(|_| self.is_loaded()).map(Bridge::status).collect();
         for (name, why) in self.invalid.lock().clone() {
             list.push(BridgeStatus {
-                node: self.services.node.name.clone(),
+                node: self.services.node.name().to_owned(),
                 name,
                 error: Some(why),
                 ..BridgeStatus::default()
@@ -134,10 +133,10 @@ impl Bridges {
         // A shard answers the second barrier only after its loop iteration has ended and its frames to other shards are
         // sent.
         for _ in 0..2 {
-            self.services.node.ask_all(ShardCommand::Barrier).await;
+            self.services.node.wait_for_shards().await;
         }
         self.all.lock().await.values_mut().for_each(|bridge| bridge.forwarder = None);
-        self.services.node.ask_all(ShardCommand::Barrier).await;
+        self.services.node.wait_for_shards().await;
     }
 
     pub(crate) async fn disconnect(&self) {

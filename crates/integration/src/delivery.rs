@@ -78,10 +78,10 @@ struct Inner {
 
 impl Delivery {
     pub fn new(node: &Arc<Node>) -> Delivery {
-        let control = node.control.clone();
+        let alarms = node.alarms().clone();
         let set_alarm: SetAlarm = Arc::new(move |name, facts| match facts {
-            Some((details, message)) => control.update_alarm(name, details, message),
-            None => control.deactivate_alarm(name),
+            Some((details, message)) => alarms.update(name, details, message),
+            None => alarms.deactivate(name),
         });
         Delivery::from_parts(node.settings().node.data_dir.join("buffers"), set_alarm, Some(node))
     }

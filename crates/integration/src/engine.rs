@@ -112,8 +112,8 @@ impl Engine {
     }
 
     pub fn environment(&self) -> Environment {
-        let mut environment = Environment::new(&self.node.name, &self.node.settings().node.data_dir);
-        environment.lacks_log = !self.node.shared.has_current_log.load(Ordering::Relaxed);
+        let mut environment = Environment::new(self.node.name(), &self.node.settings().node.data_dir);
+        environment.lacks_log = !self.node.has_current_log();
         environment
     }
 
@@ -198,7 +198,7 @@ impl Engine {
             running.resources.get(id).map(|it| (it.definition.clone(), it.health.sink.clone()))
         };
         let previewer = Previewer { environment: self.environment(), resource: &resource };
-        let mut host = EventHost { node: &self.node.name, client_id: "", memories: &mut KeyValueStores::new() };
+        let mut host = EventHost { node: self.node.name(), client_id: "", memories: &mut KeyValueStores::new() };
         statement.test_with(ctx, &mut host, |columns, results| previewer.preview_rule(rule, columns, results))
     }
 
@@ -254,7 +254,7 @@ impl Engine {
             _ if set.rules.is_empty() => *observation = None,
             Some(observation) => observation.update(|runner| runner.replace_rules(set)),
             None => {
-                let runner = RuleRunner::new(set, EventState::new(&self.node.name), &self.memories);
+                let runner = RuleRunner::new(set, EventState::new(self.node.name()), &self.memories);
                 *observation = Some(self.node.add_observer(runner));
             }
         }
@@ -277,7 +277,7 @@ impl Engine {
             let is_same = |old: &Resource| (&old.type_name, &old.config) == (&new.type_name, &new.config);
             let resource = before.remove(&new.id).filter(|old| is_same(&old.definition)).unwrap_or_else(|| {
                 changed.insert(new.id.clone());
-                RunningResource::start(new.clone(), &self.environment(), &self.delivery, self.node.control.clone())
+                RunningResource::start(new.clone(), &self.environment(), &self.delivery, self.node.alarms().clone())
             });
             resource.start_or_stop_source(self.node.settings().modules.plugins.is_on(PLUGIN).then_some(&self.sources));
             running.resources.insert(new.id, resource);

@@ -15,7 +15,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use node::shard::message::ShardCommand;
 use node::{Node, ObserverHandle};
 use parking_lot::Mutex;
 use schemars::JsonSchema;
@@ -92,7 +91,7 @@ impl ExHook {
         let plugin = ExHook {
             node: node.clone(),
             delivery: delivery.clone(),
-            requests: Arc::new(RequestEncoder::new(&node.name, &settings.cluster.name)),
+            requests: Arc::new(RequestEncoder::new(node.name(), &settings.cluster.name)),
             state: Mutex::default(),
             changing: Default::default(),
         };
@@ -118,7 +117,7 @@ impl ExHook {
     /// The settings of a server cannot be used. The error names the server and the cause.
     pub fn prepare(&self, settings: &config::Settings) -> Result<Option<ExHookSetup>, String> {
         let Some(settings) = &settings.exhook else { return Ok(None) };
-        self.node.shared.access_control.prepare_hook()?;
+        self.node.access_control().prepare_hook()?;
         let mut servers = Vec::new();
         for own in &settings.servers {
             let mut server = Server::new(own, settings)?;
@@ -263,7 +262,7 @@ impl ExHook {
 
     fn remove_server(&self, state: &mut State, name: &str) -> Option<EnabledServer> {
         state.tasks.remove(name)?.abort();
-        self.node.control.deactivate_alarm(&alarm_name(name));
+        self.node.alarms().deactivate(&alarm_name(name));
         state.members.remove(name)
     }
 
@@ -281,17 +280,17 @@ impl ExHook {
                     has_warned: false.into(),
                 })
             });
-            self.node.shared.access_control.set_hook(chain.clone().map(|chain| chain as _));
+            self.node.access_control().set_hook(chain.clone().map(|chain| chain as _));
             match (chain, &state.observation) {
                 (Some(chain), Some(observation)) => observation.update(|observer| observer.chain = chain),
                 (chain, _) => {
-                    let observer = |chain| HookObserver { chain, state: EventState::new(&self.node.name) };
+                    let observer = |chain| HookObserver { chain, state: EventState::new(self.node.name()) };
                     state.observation = chain.map(|chain| self.node.add_observer(observer(chain)));
                 }
             }
             result
         };
-        self.node.ask_all(ShardCommand::RenewSources).await;
+        self.node.renew_auth_sources().await;
         result
     }
 
@@ -323,13 +322,9 @@ impl ExHook {
             match server.error() {
                 Some(error) => {
                     let message = format!("The hook server {name} at {url} fails: {error}");
-                    self.node.control.update_alarm(
-                        &alarm,
-                        json!({"server": name, "url": url, "error": error}),
-                        message,
-                    );
+                    self.node.alarms().update(&alarm, json!({"server": name, "url": url, "error": error}), message);
                 }
-                None => self.node.control.deactivate_alarm(&alarm),
+                None => self.node.alarms().deactivate(&alarm),
             }
             sleep(ALARM_INTERVAL).await;
             server.error_changed.notified().await;

@@ -98,7 +98,7 @@ impl WebHook {
         if let Some(observation) = &state.observation {
             observation.update(move |poster| poster.configure(bodies, queue));
         } else {
-            let poster = WebHookObserver::new(&self.node.name, bodies, queue, self.counts.clone());
+            let poster = WebHookObserver::new(self.node.name(), bodies, queue, self.counts.clone());
             state.observation = Some(self.node.add_observer(poster));
         }
         Ok(())
@@ -107,13 +107,9 @@ impl WebHook {
     fn update_error_alarm(&self, outcome: Result<(), String>) {
         if let Err(why) = &outcome {
             tracing::error!(why, "emqx_web_hook posts no events until its settings are corrected and it is reloaded");
-            self.node.control.update_alarm(
-                ALARM,
-                json!({ "error": why }),
-                format!("The web hook posts no events: {why}"),
-            );
+            self.node.alarms().update(ALARM, json!({ "error": why }), format!("The web hook posts no events: {why}"));
         } else {
-            self.node.control.deactivate_alarm(ALARM);
+            self.node.alarms().deactivate(ALARM);
         }
         self.state.lock().error = outcome.err();
     }

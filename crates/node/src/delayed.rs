@@ -1,8 +1,8 @@
 //! Delayed messages (`$delayed/SECONDS/TOPIC`). They wait on this node's disk, not in memory, and are read in the order in which
 //! they are due. `broker` recognises the topics.
 
-pub mod copies;
-pub mod scheduler;
+pub(crate) mod copies;
+pub(crate) mod scheduler;
 
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;

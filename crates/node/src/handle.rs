@@ -1,10 +1,19 @@
 //! The handle of a running node: the one way in which features reach it (ADR 0037).
 
+mod alarms;
 mod buffers;
+mod clients;
 mod evacuate;
 mod gateway;
+mod lifecycle;
+mod listeners;
+mod members;
+mod messages;
+mod metrics;
 pub(crate) mod observe;
 mod publish;
+mod records;
+mod replica;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,32 +26,33 @@ use crate::alarms::problems::ActiveProblems;
 use crate::availability::LifecyclePhase;
 use crate::control::message::{ControlCommand, ControlHandle};
 use crate::control::{Control, Dialer};
-use crate::drop_alarms::{self, NodeDrops};
+use crate::drop_alarms::NodeDrops;
 use crate::events::NodeEvent;
 use crate::listeners::Listeners;
-use crate::settings::LiveSettings;
+use crate::settings::{LiveSettings, broker_settings};
 use crate::shard::SharedNodeState;
-use crate::shard::message::{ClientCommand, Reply, ShardCommand, ShardHandle, ShardMessage, home_shard_index};
+use crate::shard::message::{Reply, ShardCommand, ShardHandle, ShardMessage, home_shard_index};
 use crate::shard::view::ShardView;
-use crate::status::ClusterStatus;
 
+pub use alarms::AlarmHandle;
 pub use buffers::SinkBuffersHandle;
 pub use gateway::GatewayClient;
+pub use metrics::NodeMetrics;
 pub use publish::{Busy, PublishReceipt, Publisher};
 
 /// Handle of a running node, usable from any thread.
 pub struct Node {
-    /// `Name@Host`.
-    pub name: String,
-    pub control: ControlHandle,
-    pub shards: Vec<ShardHandle>,
-    pub listeners: Arc<Listeners>,
+    name: String,
+    pub(crate) control: ControlHandle,
+    pub(crate) shards: Vec<ShardHandle>,
+    pub(crate) listeners: Arc<Listeners>,
     /// The stores and gauges that all threads share.
-    pub shared: Arc<SharedNodeState>,
-    pub drops: Arc<NodeDrops>,
-    pub problems: ActiveProblems,
+    pub(crate) shared: Arc<SharedNodeState>,
+    pub(crate) drops: Arc<NodeDrops>,
+    alarms: AlarmHandle,
+    problems: ActiveProblems,
     /// Dialer that connects to other nodes with this node's identity.
-    pub dialer: Dialer,
+    dialer: Dialer,
     settings: watch::Sender<Arc<Settings>>,
     /// Round-robin counter for distributing publishers and sessions over the shards.
     turns: AtomicUsize,
@@ -59,6 +69,7 @@ impl Node {
         Node {
             name: settings.node.name.clone(),
             control: shared.control.clone(),
+            alarms: AlarmHandle(shared.control.clone()),
             shards,
             listeners,
             shared,
@@ -68,6 +79,21 @@ impl Node {
             turns: AtomicUsize::new(0),
             settings: watch::Sender::new(Arc::new(settings.clone())),
         }
+    }
+
+    /// Returns `Name@Host`.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns the time on the clock of the shards.
+    #[inline]
+    pub fn now(&self) -> mqtt::Now {
+        self.shared.clock.now()
+    }
+
+    pub fn alarms(&self) -> &AlarmHandle {
+        &self.alarms
     }
 
     /// Returns the current settings.
@@ -91,12 +117,8 @@ impl Node {
         self.shared.service.write().phase = phase;
     }
 
-    pub async fn cluster_status(&self) -> ClusterStatus {
-        self.control.ask(ControlCommand::Status).await.unwrap_or_default()
-    }
-
     pub async fn uptime(&self) -> Duration {
-        self.control.ask(ControlCommand::Uptime).await.unwrap_or_default()
+        self.ask_control(ControlCommand::Uptime).await
     }
 
     /// Registers `watcher` to be called for each node event from now on. It runs on the control thread and must not block.
@@ -116,6 +138,12 @@ impl Node {
         signal
     }
 
+    /// True if a client in the cluster subscribes to `$SYS` topics about clients.
+    #[inline]
+    pub fn is_sys_wanted(&self) -> bool {
+        self.shared.is_sys_wanted.load(Ordering::Relaxed)
+    }
+
     pub fn buffers(&self) -> SinkBuffersHandle {
         SinkBuffersHandle { shard: self.shards[0].clone() }
     }
@@ -130,33 +158,13 @@ impl Node {
         Publisher { shard: self.home_shard(client).clone() }
     }
 
-    /// Closes the listeners, tells all clients that the node stops, and waits up to `limit` for their output to be flushed.
-    pub async fn drain(&self, limit: Duration) {
-        self.listeners.begin_stop();
-        for shard in &self.shards {
-            let _ = shard.ask(ShardCommand::Drain).await;
-        }
-        let all_are_flushed = async {
-            while self.ask_all(ShardCommand::Unflushed).await.iter().any(|count| *count > 0) {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-        };
-        if tokio::time::timeout(limit, all_are_flushed).await.is_err() {
-            tracing::warn!("some clients did not take their last bytes and are cut off");
-        }
-        self.listeners.close_quic_connections().await;
-        self.listeners.remove_socket_files();
-        drop_alarms::report_shutdown_drops(&self.drops, &self.shards, &self.control).await;
+    pub fn shard_count(&self) -> usize {
+        self.shards.len()
     }
 
-    /// Returns the next shard in round-robin order. Shard 0 comes last, because it also drives the replica.
-    fn next_shard(&self) -> &ShardHandle {
-        &self.shards[(self.turns.fetch_add(1, Ordering::Relaxed) + 1) % self.shards.len()]
-    }
-
-    /// The home shard of a client id.
-    pub fn home_shard(&self, client: &str) -> &ShardHandle {
-        &self.shards[home_shard_index(client, self.shards.len())]
+    /// Returns the number of the home shard of a client id.
+    pub fn home_shard_index(&self, client: &str) -> usize {
+        home_shard_index(client, self.shards.len())
     }
 
     /// Runs a query on all shards at once. Shards that are stopping do not answer.
@@ -168,20 +176,44 @@ impl Node {
         collect_answers(asked).await
     }
 
+    /// Starts a query on one shard, whose number is below [`Node::shard_count`]. A shard that is stopping does not answer.
+    pub fn query_shard<T: Send + 'static>(
+        &self,
+        shard: usize,
+        query: impl FnOnce(ShardView<'_>) -> T + Send + 'static,
+    ) -> oneshot::Receiver<T> {
+        self.shards[shard].query(query)
+    }
+
+    /// Waits until each shard has handled all earlier calls, and has handed over their effects.
+    pub async fn wait_for_shards(&self) {
+        self.ask_all(ShardCommand::Barrier).await;
+    }
+
+    /// Replaces the settings of the shards' state machines.
+    pub(crate) async fn configure_shards(&self, settings: &Settings) {
+        let settings = Box::new(broker_settings(settings));
+        self.ask_all(|reply| ShardCommand::Configure { settings: settings.clone(), reply }).await;
+    }
+
+    /// Returns the next shard in round-robin order. Shard 0 comes last, because it also drives the replica.
+    fn next_shard(&self) -> &ShardHandle {
+        &self.shards[(self.turns.fetch_add(1, Ordering::Relaxed) + 1) % self.shards.len()]
+    }
+
+    fn home_shard(&self, client: &str) -> &ShardHandle {
+        &self.shards[self.home_shard_index(client)]
+    }
+
     /// Sends a command to all shards at once.
-    pub async fn ask_all<T, C: Into<ShardMessage>>(&self, command: impl Fn(Reply<T>) -> C) -> Vec<T> {
+    pub(crate) async fn ask_all<T, C: Into<ShardMessage>>(&self, command: impl Fn(Reply<T>) -> C) -> Vec<T> {
         let asked = self.shards.iter().map(|shard| shard.ask(&command)).collect();
         collect_answers(asked).await
     }
 
-    /// Sends a command to the home shard of a client id. `None` if the shard is stopping.
-    pub async fn ask_home<T>(&self, client: &str, command: impl FnOnce(Reply<T>) -> ClientCommand) -> Option<T> {
-        self.home_shard(client).ask(command).await.ok()
-    }
-
-    /// Sends a session command to the client's home shard or, for a disconnected replicated session, to shard 0.
-    pub async fn change_session(&self, client: &str, command: impl Fn(Reply<bool>) -> ClientCommand) -> bool {
-        self.ask_home(client, &command).await == Some(true) || self.shards[0].ask(command).await == Ok(true)
+    /// Sends a command to the control thread. Returns the default value if the node stops.
+    async fn ask_control<T: Default, C: Into<ControlCommand>>(&self, command: impl FnOnce(Reply<T>) -> C) -> T {
+        self.control.ask(command).await.unwrap_or_default()
     }
 }
 

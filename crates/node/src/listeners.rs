@@ -2,7 +2,7 @@
 //! stop, start and restart them without affecting connected clients. `change.rs` applies new settings.
 
 pub(crate) mod change;
-pub mod crl;
+pub(crate) mod crl;
 mod entry;
 mod gateway;
 mod quic;
@@ -19,7 +19,8 @@ use net::tls::installation::Certificate;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-use crate::control::message::{AlarmCommand, ControlHandle};
+use crate::control::message::AlarmCommand;
+use crate::handle::AlarmHandle;
 use crate::listener::Listener;
 use crate::ready::{StartError, StartupReporter};
 use crate::shard::message::ShardHandle;
@@ -102,7 +103,7 @@ impl Listeners {
     }
 
     /// Starts accepting clients. Clients that connected earlier have been waiting in the socket backlog.
-    pub async fn open(&self, shards: &[ShardHandle], ready: &StartupReporter) {
+    pub(crate) async fn open(&self, shards: &[ShardHandle], ready: &StartupReporter) {
         let _changing = self.changing.lock().await;
         self.is_serving.store(true, Ordering::Relaxed);
         for entry in self.entries() {
@@ -131,7 +132,7 @@ impl Listeners {
     }
 
     /// Binds the ports of gateways that had to wait for the end of an older listener.
-    pub fn bind_gateways(&self, control: &ControlHandle) {
+    pub fn bind_gateways(&self, AlarmHandle(control): &AlarmHandle) {
         for entry in self.entries().filter(|entry| entry.is_running()) {
             if let Some(Err(why)) = entry.gateway.as_ref().map(|port| port.bind()) {
                 *entry.state.lock() = entry.state_after_error(describe_bind_error(&why, &entry.listener.address));
@@ -141,7 +142,7 @@ impl Listeners {
     }
 
     /// Closes the listeners of a gateway that cannot start, until they are restarted.
-    pub fn fail_gateway(&self, kind: Kind, why: &str, control: &ControlHandle) {
+    pub fn fail_gateway(&self, kind: Kind, why: &str, AlarmHandle(control): &AlarmHandle) {
         for entry in self.entries().filter(|entry| entry.gateway.as_ref().is_some_and(|port| port.kind == kind)) {
             *entry.state.lock() = ListenerState::BadFiles(why.to_owned());
         }
@@ -164,8 +165,7 @@ impl Listeners {
         self.tls_states().flat_map(|tls| tls.certificates.lock().clone()).collect()
     }
 
-    /// Closes the listening sockets of a listener. Existing connections stay open.
-    pub async fn stop(&self, id: &str, shards: &[ShardHandle]) -> Result<Arc<Listener>, ListenerControlError> {
+    pub(crate) async fn stop(&self, id: &str, shards: &[ShardHandle]) -> Result<Arc<Listener>, ListenerControlError> {
         let _changing = self.changing.lock().await;
         let entry = self.find(id)?;
         if let Some(port) = &entry.gateway {
@@ -181,8 +181,7 @@ impl Listeners {
         Ok(entry.listener.clone())
     }
 
-    /// Opens a listener that was stopped.
-    pub async fn start(&self, id: &str, shards: &[ShardHandle]) -> Result<Arc<Listener>, ListenerControlError> {
+    pub(crate) async fn start(&self, id: &str, shards: &[ShardHandle]) -> Result<Arc<Listener>, ListenerControlError> {
         let _changing = self.changing.lock().await;
         let entry = self.find(id)?;
         if entry.is_running() {
@@ -193,9 +192,12 @@ impl Listeners {
         Ok(entry.listener.clone())
     }
 
-    /// Reloads the certificates of a listener and replaces its sockets, or opens it if it was stopped. The new sockets are bound
-    /// before the old ones are closed, so that the port is always open.
-    pub async fn restart(&self, id: &str, shards: &[ShardHandle]) -> Result<Arc<Listener>, ListenerControlError> {
+    /// The new sockets are bound before the old ones are closed, so that the port is always open.
+    pub(crate) async fn restart(
+        &self,
+        id: &str,
+        shards: &[ShardHandle],
+    ) -> Result<Arc<Listener>, ListenerControlError> {
         let _changing = self.changing.lock().await;
         let entry = self.find(id)?;
         self.reopen(&entry, shards).await.map_err(ListenerControlError::Failed)?;
@@ -233,7 +235,7 @@ impl Listeners {
     }
 
     /// Stops accepting QUIC clients when the node stops. After this call, new settings do not open any listener.
-    pub fn begin_stop(&self) {
+    pub(crate) fn begin_stop(&self) {
         self.is_serving.store(false, Ordering::Relaxed);
         for entry in self.entries() {
             entry.quic.iter().for_each(|port| port.close(&entry.listener));
@@ -241,14 +243,14 @@ impl Listeners {
     }
 
     /// Closes all QUIC connections, after giving them time to end by themselves.
-    pub async fn close_quic_connections(&self) {
+    pub(crate) async fn close_quic_connections(&self) {
         for port in self.quic_ports() {
             port.close_connections().await;
         }
     }
 
     /// Removes the files of Unix sockets. The shards must have closed the sockets.
-    pub fn remove_socket_files(&self) {
+    pub(crate) fn remove_socket_files(&self) {
         for entry in self.entries() {
             *entry.state.lock() = ListenerState::Stopped;
         }

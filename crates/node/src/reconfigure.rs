@@ -12,7 +12,6 @@ use crate::control::message::AlarmCommand;
 use crate::handle::Node;
 use crate::listeners::change::ListenerChange;
 use crate::settings::broker_settings;
-use crate::shard::message::ShardCommand;
 
 /// New settings with their sockets and files, not applied yet. Dropping this is a dry run. It blocks other listener changes.
 pub struct PreparedSettings {
@@ -97,15 +96,14 @@ impl PreparedSettings {
         }
         node.shared.coalesces_wakeups.store(after.node.coalesce_wakeups, Ordering::Relaxed);
         node.control.tell(AlarmCommand::Configure(after.alarms));
-        let settings = Box::new(broker_settings(&after));
-        if *settings != broker_settings(&before) {
-            node.ask_all(|reply| ShardCommand::Configure { settings: settings.clone(), reply }).await;
+        if broker_settings(&after) != broker_settings(&before) {
+            node.configure_shards(&after).await;
         }
         if let Some(listeners) = listeners {
             listeners.commit(&node.control).await;
         }
         if invalidates_acl_cache(&before, &after) {
-            node.ask_all(ShardCommand::RenewSources).await;
+            node.renew_auth_sources().await;
         }
     }
 }

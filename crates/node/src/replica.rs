@@ -1,7 +1,6 @@
 //! The node's replica of the Raft-replicated sessions (ADR 0021), with its journal. Shard 0 drives the replica
 //! (`shard/worker/replicating.rs`), and moves it to a separate thread for long processing steps.
 
-pub mod hand_over;
 mod imports;
 mod journal;
 pub(crate) mod message;
@@ -22,7 +21,8 @@ use discovery::DiscoveryHandle;
 use tokio::sync::oneshot;
 
 pub use journal::{Journal, JournalJob, back_up};
-pub use message::{ClusterView, OtherNode, ReplicaMessage, ReplicaSender, Routes};
+pub use message::Routes;
+pub(crate) use message::{ClusterView, OtherNode, ReplicaMessage, ReplicaSender};
 pub use status::ReplicaAlarmState;
 pub use thread::{ReplicaThread, ReplicaTurn};
 
@@ -44,14 +44,17 @@ pub fn is_replication_enabled(settings: &Settings) -> bool {
 }
 
 /// Repeats a query to the replica until it answers true or the node stops.
-pub async fn poll_replica_until_true(shards: &[ShardHandle], query: impl Fn(Reply<bool>) -> ReplicaMessage) {
+pub(crate) async fn poll_replica_until_true(shards: &[ShardHandle], query: impl Fn(Reply<bool>) -> ReplicaMessage) {
     while ask_replica(shards, &query).await == Some(false) {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
 /// Sends a query to the replica and waits for the answer. Returns `None` if the node stops.
-pub async fn ask_replica<T>(shards: &[ShardHandle], query: impl FnOnce(Reply<T>) -> ReplicaMessage) -> Option<T> {
+pub(crate) async fn ask_replica<T>(
+    shards: &[ShardHandle],
+    query: impl FnOnce(Reply<T>) -> ReplicaMessage,
+) -> Option<T> {
     let (reply, answer) = oneshot::channel();
     shards[0].sender.send(ShardMessage::Replica(query(reply)));
     answer.await.ok()

@@ -9,19 +9,20 @@ mod host;
 use std::sync::Arc;
 
 use node::Node;
+use platform::disk::Disk;
 use store::Store;
 
 /// Runs the periodic alarm checks until the future is dropped.
-pub async fn watch(node: Arc<Node>, store: Store) {
-    let (settings, shared, control) = (node.settings(), &node.shared, &node.control);
+pub async fn watch(node: Arc<Node>, store: Store, disk: Disk) {
+    let (settings, alarms) = (node.settings(), node.alarms());
     let data_dir = &settings.node.data_dir;
     tokio::join!(
-        back_ends::watch(shared.access_control.clone(), control.clone()),
+        back_ends::watch(node.access_control().clone(), alarms.clone()),
         connections::watch(&node),
-        disk::watch(store, shared.disk.clone(), data_dir.clone(), control.clone()),
+        disk::watch(store, disk, data_dir.clone(), alarms.clone()),
         node.clone().run_with_settings(
             |settings| settings.host_alarms,
-            |limits| host::watch(limits, data_dir.clone(), control.clone())
+            |limits| host::watch(limits, data_dir.clone(), alarms.clone())
         ),
     );
 }

@@ -7,9 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use node::Node;
-use node::control::message::ControlCommand;
-use node::shard::message::ShardCommand;
+use node::{Node, NodeMetrics, ShardMetrics};
 use parking_lot::Mutex;
 use platform::host::{self, ProcessorTime};
 
@@ -33,7 +31,7 @@ pub struct Metrics {
 
 impl Metrics {
     pub fn new(node: Arc<Node>) -> Metrics {
-        let retained_count = node.shared.retained.read().shared_counter();
+        let retained_count = node.retained().shared_counter();
         Metrics {
             node,
             retained_count,
@@ -83,34 +81,30 @@ impl Metrics {
 
     /// Takes a snapshot. It waits for answers from the node's threads, but takes no lock that they need for messages.
     async fn collect(&self) -> Snapshot {
-        let (node, shared) = (&self.node, &self.node.shared);
-        let mut snapshot = Snapshot {
+        let node = &self.node;
+        let NodeMetrics { shards, cluster, memory, inbox_bytes, disk_syncs, is_disk_stuck } = node.metrics().await;
+        let ShardMetrics { stats, traffic, gauges, lanes, latency, replica } = shards;
+        Snapshot {
+            stats,
+            traffic,
+            gauges,
+            lanes,
+            latency,
+            replica,
+            cluster,
+            memory,
+            inbox_bytes,
+            disk_syncs,
             retained: self.retained_count.load(Ordering::Relaxed),
-            delayed: shared.delayed.count(),
-            memory: (shared.memory.used(), shared.memory.limit().unwrap_or(0)),
+            delayed: node.delayed_count(),
             processor_percent: host::processor_percent(&mut self.processor_time.lock()),
             runnable: host::runnable_threads(),
-            inbox_bytes: node.shards.iter().map(|shard| shard.sender.bytes_waiting() as u64).sum(),
             host_memory: host::memory_in_use(),
-            disk_syncs: shared.disk.sync_times(),
-            disk_bytes_waiting: shared.disk.bytes_waiting() as u64,
-            is_disk_failing: shared.disk.is_stuck(),
-            back_ends: shared.access_control.back_end_metrics(),
-            problems: node.problems.kinds(),
-            drops: node.drops.totals(),
-            ..Snapshot::default()
-        };
-        snapshot.traffic.add(&shared.gateway_traffic.lock());
-        let cluster = node.control.ask(ControlCommand::Metrics);
-        for shard in node.ask_all(ShardCommand::Metrics).await {
-            snapshot.stats.add(&shard.stats);
-            snapshot.traffic.add(&shard.traffic);
-            snapshot.gauges.add(&shard.gauges);
-            snapshot.lanes.add(&shard.lanes);
-            snapshot.latency.add(&shard.latency);
-            snapshot.replica = snapshot.replica.or(shard.replica);
+            disk_bytes_waiting: node.disk_bytes_waiting() as u64,
+            is_disk_failing: is_disk_stuck,
+            back_ends: node.access_control().back_end_metrics(),
+            problems: node.problems(),
+            drops: node.drops().totals(),
         }
-        snapshot.cluster = cluster.await.unwrap_or_default();
-        snapshot
     }
 }

@@ -61,7 +61,7 @@ async fn export_with_settings(
         let resource = json!({"attributes": [
             attribute("service.name", "flockmq"),
             attribute("service.version", VERSION),
-            attribute("service.instance.id", node.name.as_str()),
+            attribute("service.instance.id", node.name()),
         ]});
         let scope = json!({"name": "flockmq", "version": VERSION});
         if settings.metrics && !for_metrics.is_paused() {

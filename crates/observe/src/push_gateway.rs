@@ -18,7 +18,7 @@ const ANSWER_BYTES_MAX: usize = 4 << 10;
 pub async fn run(node: Arc<Node>, metrics: Arc<Metrics>) {
     let pushing = async |gateway: Option<PushGateway>| {
         if let Some(gateway) = gateway {
-            push(&node.name, &metrics, &gateway).await;
+            push(node.name(), &metrics, &gateway).await;
         }
     };
     node.clone().run_with_settings(|settings| settings.modules.push_gateway.clone(), pushing).await;

@@ -72,7 +72,7 @@ struct NodeTopics {
 
 impl NodeTopics {
     fn new(node: &Node) -> NodeTopics {
-        NodeTopics { prefix: format!("$SYS/brokers/{}", node.name), publisher: node.publisher() }
+        NodeTopics { prefix: format!("$SYS/brokers/{}", node.name()), publisher: node.publisher() }
     }
 
     fn send(&self, topic: &str, payload: &str) {

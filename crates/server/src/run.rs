@@ -31,13 +31,9 @@ use gateways::Gateways;
 use integration::Integration;
 use net::tls;
 use node::control;
-use node::control::message::{CatchUpProgress, ControlCommand};
-use node::delayed;
-use node::listeners::crl;
 use node::ready::{StartError, StartupReporter};
-use node::replica::{self, ReplicaHost, ReplicaMessage};
-use node::shard::message::{ShardCommand, ShardHandle, home_shard_index};
-use node::shard::{SharedNodeState, UnstartedShard};
+use node::replica::ReplicaHost;
+use node::shard::{ShardHandle, SharedNodeState, UnstartedShard};
 use node::{LifecyclePhase, Node};
 use observe::metrics::{Kind, Metric, Metrics, Values};
 use platform::disk::DiskThread;
@@ -47,9 +43,8 @@ pub use examine::{StartCheckResults, check_start_files};
 pub use import::{RecordCounts, import};
 use node::settings::broker_settings;
 
-/// Maximum times that clients wait at a start: for members that do not answer, and for the tables of members that do.
+/// Maximum time that clients wait at a start for members that do not answer.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
-const COPY_LIMIT: Duration = Duration::from_secs(30);
 
 /// Runs a node until it is told to stop.
 pub fn run(settings: Settings, ready: StartupReporter) -> Result<(), StartError> {
@@ -129,7 +124,7 @@ impl RunningNode {
         let PreparedNode { shared, unstarted, shards, mut control, inbox, bell, discovery, .. } = prepared;
         let dialer = control.dialer();
         let shard_threads = start_shards(unstarted, prepared.replica, settings, &shared, &shards)?;
-        let node = Arc::new(Node::new(settings, shared.clone(), shards.clone(), listeners.clone(), &mut control));
+        let node = Arc::new(Node::new(settings, shared.clone(), shards, listeners, &mut control));
         let metrics = Arc::new(Metrics::new(node.clone()));
         let integration = Integration::start(&node).map_err(StartError)?;
         add_plugin_counters(&metrics, integration.clone());
@@ -143,22 +138,19 @@ impl RunningNode {
         }
         let control = StoppableTask::start(|stopped| control.run(inbox, bell, stopped));
 
-        let (memory, handle) = (&shared.memory, &shared.control);
-        let mut background = vec![
-            spawn_local(node::expiry::sweep_expired_records(handle.clone())),
-            spawn_local(node::pressure::monitor_memory(memory.clone(), shards.clone(), handle.clone())),
-            spawn_local(node::drop_alarms::run_drop_alarms(node.drops.clone(), shards.clone(), handle.clone())),
-            spawn_local(observe::alarms::watch(node.clone(), store)),
+        let mut background = node.spawn_monitors();
+        background.extend([
+            spawn_local(observe::alarms::watch(node.clone(), store, disk.disk())),
             spawn_local(observe::sys::start(&node, metrics.clone())),
             spawn_local(observe::push_gateway::run(node.clone(), metrics.clone())),
             spawn_local(observe::opentelemetry::export(node.clone(), metrics, admin.traced_messages())),
-        ];
+        ]);
         if std::process::id() == 1 {
             background.push(spawn_local(reaper::reap_orphans()));
         }
 
         let cookies = dialer.bus.cookies.clone();
-        let this_node = control::DiscoveryAdapter { control: handle.clone(), dialer };
+        let this_node = control::DiscoveryAdapter { control: shared.control.clone(), dialer };
         let discovering = discovery::start(&settings.cluster, &name, &cookies, this_node, discovery);
         let (discovering, first_round) = discovering.unzip();
         let node = RunningNode {
@@ -202,56 +194,15 @@ impl RunningNode {
         }
         self.admin.apply_rules().await;
         self.integration.bridges.start().await;
-        self.restore_sessions(&self.node.settings(), stored_sessions).await;
-        self.catch_up_with_peers(began + CONNECT_LIMIT.min(settings.cluster.join_wait)).await;
-        replica::poll_replica_until_true(&self.node.shards, ReplicaMessage::IsReady).await;
+        self.node.restore_sessions(stored_sessions).await;
+        self.node.catch_up_with_peers(began + CONNECT_LIMIT.min(settings.cluster.join_wait)).await;
+        self.node.wait_for_replica().await;
         self.admin.catch_up_with_settings().await;
         self.admin.catch_up_with_rules().await;
         self.integration.delivery.resume();
         self.admin.create_configured_users().await;
         // Without its revocation lists a listener refuses valid clients.
-        crl::fetch_all_crls(&self.node.listeners, settings.revocation).await
-    }
-
-    /// Waits for the routes and the client ids of the other nodes. Without them a client would not find its session, and an acknowledged
-    /// message would miss its subscribers.
-    async fn catch_up_with_peers(&self, connect_until: Instant) {
-        let began = Instant::now();
-        loop {
-            match self.node.control.ask(ControlCommand::CatchUp).await {
-                Ok(CatchUpProgress::Connecting) if Instant::now() < connect_until => {}
-                Ok(CatchUpProgress::Copying) if began.elapsed() < COPY_LIMIT => {}
-                Ok(CatchUpProgress::Copying) => {
-                    return tracing::warn!("the routes of a member are still missing: clients are let in without them");
-                }
-                _ => return,
-            }
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    }
-
-    /// Gives the sessions of the last run to their shards, and waits until they are in the new session logs.
-    async fn restore_sessions(&self, settings: &Settings, sessions: Vec<StoredSession>) {
-        let (count, began) = (sessions.len(), Instant::now());
-        let mut by_shard: Vec<Vec<_>> = self.node.shards.iter().map(|_| Vec::new()).collect();
-        let unconfirmed = node::downtime::unconfirmed_downtime_ms(&settings.node.data_dir);
-        let of_broker = broker_settings(settings);
-        for mut session in sessions {
-            session.discount_offline_time(unconfirmed);
-            let zone = of_broker.zone(session.zone());
-            by_shard[home_shard_index(session.client_id(), self.node.shards.len())].push((session, zone));
-        }
-        for (shard, sessions) in self.node.shards.iter().zip(by_shard) {
-            let _ = shard.ask(|reply| ShardCommand::Restore { sessions, reply }).await;
-            // When the barrier is answered, the shard has ended its turn, and so has written the restored sessions.
-            let _ = shard.ask(ShardCommand::Barrier).await;
-        }
-        if self.node.shared.stores_sessions || self.node.shared.session_logs.has_logs_of_earlier_runs() {
-            self.node.shared.session_logs.mark_restore_complete().await;
-        }
-        if count > 0 {
-            tracing::info!(count, time = ?began.elapsed(), "the sessions of the last run are back");
-        }
+        self.node.fetch_crls(settings.revocation).await
     }
 
     /// Opens the listeners, starts the remaining tasks and the gateways, and reports that the node is ready.
@@ -260,33 +211,14 @@ impl RunningNode {
             ready.warn("The node is evacuated, and refuses clients until `emqx_ctl rebalance stop`.");
         }
         let status = self.node.cluster_status().await;
-        let listeners = &self.node.listeners;
-        let all = listeners.clone();
-        let refresh = move |pace| crl::refresh_crls_periodically(all.clone(), pace, has_all_crls);
-        self.background.push(spawn_local(self.node.clone().run_with_settings(|settings| settings.revocation, refresh)));
-        if self.node.shared.stores_sessions {
-            self.background.push(spawn_local(node::downtime::record_last_run(settings.node.data_dir.clone())));
-        }
-        listeners.open(&self.node.shards, ready).await;
-        let upkeep = listeners.clone().run_background_tasks(self.node.shards.clone(), self.node.control.clone());
-        self.background.push(spawn_local(upkeep));
-        let SharedNodeState { delayed, clock, .. } = &*self.node.shared;
-        self.background.push(spawn_local(delayed::scheduler::run(self.node.clone())));
-        let keeper = delayed::copies::CopySynchronizer {
-            delayed: delayed.clone(),
-            shard: self.node.shards[0].clone(),
-            clock: clock.clone(),
-        };
-        self.background.push(spawn_local(keeper.run(self.node.live_settings())));
-        self.background
-            .push(spawn_local(node::reclaim::run(self.node.shared.memory.clone(), self.node.control.clone())));
+        self.background.extend(self.node.start_serving(ready, has_all_crls).await);
         self.admin.create_configured_applications();
         self.node.set_phase(LifecyclePhase::Running);
         self.gateways.apply().await;
         self.background.push(spawn_local(self.gateways.clone().follow_listener_changes()));
-        announce::log_started(settings, listeners, &status);
+        announce::log_started(settings, self.node.listeners(), &status);
         ready.report_ready();
-        tracing::info!(shards = self.node.shards.len(), "the node serves");
+        tracing::info!(shards = self.node.shard_count(), "the node serves");
         // Release the program's code pages from memory: most of the code has run only for the start.
         platform::host::release_code_pages();
     }

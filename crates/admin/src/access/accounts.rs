@@ -32,7 +32,7 @@ impl Accounts {
 
     /// The accounts of a kind, sorted by name.
     pub fn list(&self, kind: AccountKind) -> Vec<(String, Account)> {
-        let lists = self.node.shared.access_control.lists();
+        let lists = self.node.access_control().lists();
         let mut all: Vec<_> = lists.accounts(kind).map(|(name, account)| (name.to_owned(), account.clone())).collect();
         let first = self.first_accounts.read().for_kind(kind).clone();
         if !all.iter().any(|(name, _)| *name == first.0) {
@@ -43,7 +43,7 @@ impl Accounts {
 
     /// Finds an account by name. The default account from the configuration is used unless a stored account has its name.
     pub fn find(&self, kind: AccountKind, name: &str) -> Option<Account> {
-        let known = self.node.shared.access_control.lists().account(kind, name).cloned();
+        let known = self.node.access_control().lists().account(kind, name).cloned();
         let first = self.first_accounts.read().for_kind(kind).clone();
         known.or_else(|| (first.0 == name).then_some(first.1))
     }
@@ -57,7 +57,7 @@ impl Accounts {
     /// keeps its hash.
     pub async fn renew_hash(&self, kind: AccountKind, name: &str, hash: &str, password: &str) {
         let stored =
-            || self.node.shared.access_control.lists().account(kind, name).cloned().filter(|known| known.hash == hash);
+            || self.node.access_control().lists().account(kind, name).cloned().filter(|known| known.hash == hash);
         if stored().is_none() {
             return;
         }
@@ -78,7 +78,7 @@ impl Accounts {
 
     /// A digest that binds the key of a dashboard session to the user's current password. All nodes compute the same digest.
     pub fn session_digest(&self, key: &str, name: &str) -> Option<Digest> {
-        let lists = self.node.shared.access_control.lists();
+        let lists = self.node.access_control().lists();
         let DefaultAccounts { user: (first, _), user_password, .. } = &*self.first_accounts.read();
         match lists.account(AccountKind::User, name) {
             Some(account) => Some(digest(&[key, name, &account.hash])),
@@ -120,7 +120,7 @@ impl Accounts {
     async fn create_configured_application(&self, id: &str, secret: &str) -> Result<()> {
         const NAME: &str = "bootstraped";
         let kind = AccountKind::Application;
-        let known = self.node.shared.access_control.lists().account(kind, id).cloned();
+        let known = self.node.access_control().lists().account(kind, id).cloned();
         let (before, secret) = (known.clone(), secret.to_owned());
         let hash = run_blocking(move || {
             let is_same = |known: &Account| passwords::verify(&known.hash, secret.as_bytes());

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use node::Node;
-use node::control::message::RecordCommand;
 use serde_json::Value;
 
 use crate::rest::refusal::{Code, Refusal, Result};
@@ -15,7 +14,7 @@ const DISK_TIMEOUT: Duration = Duration::from_secs(2);
 pub async fn write(node: &Node, records: Vec<(Vec<u8>, Option<Value>)>) -> Result<()> {
     let bytes = |value: Value| value.to_string().into_bytes();
     let records = records.into_iter().map(|(key, value)| (key, value.map(bytes))).collect();
-    let written = node.control.ask(|reply| RecordCommand::WriteAccess { records, reply });
+    let written = node.write_records(records);
     match tokio::time::timeout(DISK_TIMEOUT, written).await {
         Ok(Ok(true)) => Ok(()),
         Ok(Err(_)) => Err(Refusal::stopping()),

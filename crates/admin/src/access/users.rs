@@ -4,7 +4,6 @@ use auth::passwords::{self, LegacyHash, UserHash};
 use auth::{Kind, ScramKeys, User};
 use config::BuiltInUser;
 use node::Node;
-use node::control::message::RecordCommand;
 use platform::Clock;
 use serde_json::json;
 
@@ -22,11 +21,11 @@ pub enum Secret {
 }
 
 pub fn exists(node: &Node, kind: Kind, name: &str) -> bool {
-    node.shared.access_control.lists().user(kind, name).is_some()
+    node.access_control().lists().user(kind, name).is_some()
 }
 
 pub async fn write(node: &Node, kind: Kind, name: &str, secret: Secret) -> Result<()> {
-    let has_keys = node.shared.access_control.lists().user(kind, name).is_some_and(|user| user.scram.is_some());
+    let has_keys = node.access_control().lists().user(kind, name).is_some_and(|user| user.scram.is_some());
     let secret = match secret {
         Secret::Password(password) if has_keys => Secret::Scram(password),
         secret => secret,
@@ -65,9 +64,7 @@ pub async fn create_configured(node: &Node) {
             tracing::error!(name, "cannot create a user of the configuration: the password is too long");
             continue;
         };
-        let (user_name, record) = (name.clone(), json!(user).to_string().into_bytes());
-        let created = node.control.ask(|reply| RecordCommand::CreateUser { kind, name: user_name, record, reply });
-        if created.await.unwrap_or(false) {
+        if node.create_user(kind, name.clone(), json!(user).to_string().into_bytes()).await {
             tracing::info!(name, "created a user of the configuration");
         }
     }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use node::Node;
-use node::shard::message::{ClientCommand, ShardHandle};
 use platform::log::NOTICE;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -91,9 +90,9 @@ fn check_selection(request: &Request) -> Result<()> {
 
 async fn end_absent_on_this_node(node: &Node, filter: ClientFilter, dry_run: bool) -> Ended {
     let (filter, mut all) = (Arc::new(filter), Ended::default());
-    for shard in &node.shards {
-        if end_absent_in_shard(shard, &filter, dry_run, &mut all).await.is_none() {
-            all.unfinished.push(node.name.clone());
+    for shard in 0..node.shard_count() {
+        if end_absent_in_shard(node, shard, &filter, dry_run, &mut all).await.is_none() {
+            all.unfinished.push(node.name().to_owned());
             break;
         }
     }
@@ -107,7 +106,8 @@ async fn end_absent_on_this_node(node: &Node, filter: ClientFilter, dry_run: boo
 /// Deletes a shard's matching offline sessions in batches. Returns `None` if the node stops, or a batch times out in the
 /// Raft log.
 async fn end_absent_in_shard(
-    shard: &ShardHandle,
+    node: &Node,
+    shard: usize,
     filter: &Arc<ClientFilter>,
     dry_run: bool,
     all: &mut Ended,
@@ -115,7 +115,7 @@ async fn end_absent_in_shard(
     let mut next = Some(0);
     while let Some(from) = next {
         let filter = filter.clone();
-        let step = shard.query(move |view| {
+        let step = node.query_shard(shard, move |view| {
             let mut found = BTreeMap::<Arc<str>, _>::new();
             let next = view.visit_clients(from, |client| {
                 if !client.connected && filter.matches(client) {
@@ -128,8 +128,8 @@ async fn end_absent_in_shard(
         (found, next) = step.await.ok()?;
         let mut ids: Vec<_> = found.keys().cloned().collect();
         if !dry_run && !ids.is_empty() {
-            ids = shard.ask(|reply| ClientCommand::EndAbsent { ids, reply }).await.ok()?;
-            timeout(STEP_LIMIT, wait_until_removed(shard, ids.clone())).await.ok()??;
+            ids = node.end_absent_sessions(shard, ids).await?;
+            timeout(STEP_LIMIT, wait_until_removed(node, shard, ids.clone())).await.ok()??;
         }
         for id in ids {
             let (messages, bytes) = found[&id];
@@ -140,9 +140,9 @@ async fn end_absent_in_shard(
 }
 
 /// Waits until the Raft log has removed each of these sessions that is replicated, or its client has reconnected.
-async fn wait_until_removed(shard: &ShardHandle, mut ids: Vec<Arc<str>>) -> Option<()> {
+async fn wait_until_removed(node: &Node, shard: usize, mut ids: Vec<Arc<str>>) -> Option<()> {
     loop {
-        let left = shard.query(move |view| {
+        let left = node.query_shard(shard, move |view| {
             ids.retain(|id| view.replica.is_some_and(|replica| replica.index_entry(id).is_some()));
             ids
         });

@@ -3,7 +3,6 @@
 use auth::{AclEntry, Action, Kind, Restriction, is_valid_name};
 use broker::access::{CachedAnswer, Verdict};
 use node::Node;
-use node::shard::message::ClientCommand;
 use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -189,7 +188,7 @@ async fn rules(admin: &Admin, request: Request) -> Result<Answer> {
     let mut page =
         if is_list_of_4_4 && is_paged { request.page_with_default_limit(CLASSIC_LIMIT)? } else { request.page()? };
     let node = &admin.node;
-    let lists = node.shared.access_control.lists();
+    let lists = node.access_control().lists();
     let matches = |(of, who, _): &(Kind, &str, &AclEntry)| {
         kind.is_none_or(|kind| kind == *of) && name.as_deref().is_none_or(|name| name == *who)
     };
@@ -264,7 +263,7 @@ async fn add_one_rule(node: &Node, item: &Value) -> Result<()> {
     let allow = rule.access == "allow";
     let (kind, name) = rule.subject();
     // The newest rule decides. So the added rule must be newer than the others, even if another node's clock is ahead.
-    let newest = node.shared.access_control.lists().acl_of_holder(kind, name).next().map_or(0, |rule| rule.created_at);
+    let newest = node.access_control().lists().acl_of_holder(kind, name).next().map_or(0, |rule| rule.created_at);
     let created_at = Clock::epoch().0.max(newest.saturating_add(1));
     let records = rule.action.single_actions().iter().map(|action| {
         let (topic, only) = (rule.topic.clone(), rule.only.clone());
@@ -279,8 +278,7 @@ async fn revoke(admin: &Admin, request: Request) -> Result<Answer> {
     let (node, name, topic) = (&admin.node, request.path_part("name"), request.path_part("topic"));
     let key = |rule: &AclEntry| (rule.key(kind, &name), None);
     let matches = |rule: &&AclEntry| rule.topic == topic;
-    let records: Vec<_> =
-        node.shared.access_control.lists().acl_of_holder(kind, &name).filter(matches).map(key).collect();
+    let records: Vec<_> = node.access_control().lists().acl_of_holder(kind, &name).filter(matches).map(key).collect();
     if records.is_empty() {
         return Err(Refusal::new(Code::BadParameter, "not_found", "there is no such right"));
     }
@@ -301,8 +299,8 @@ async fn clear_cache(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn local_acl_cache(node: &Node, clientid: &str) -> Option<Vec<CachedDecision>> {
-    let id = clientid.to_owned();
-    let answers = node.home_shard(clientid).query(move |view| view.shard.acl_cache(&id, view.now)).await.ok()?;
+    let (id, home) = (clientid.to_owned(), node.home_shard_index(clientid));
+    let answers = node.query_shard(home, move |view| view.shard.acl_cache(&id, view.now)).await.ok()?;
     let Some(answers) = answers else { return is_client_listed(node, clientid).await.then(Vec::new) };
     let now = Clock::epoch().0;
     let decision = |answer: CachedAnswer| CachedDecision {
@@ -315,13 +313,12 @@ async fn local_acl_cache(node: &Node, clientid: &str) -> Option<Vec<CachedDecisi
 }
 
 async fn clear_local_acl_cache(node: &Node, clientid: Option<String>) -> bool {
-    let command = |reply| ClientCommand::ClearAclCache { client: clientid.clone(), reply };
     match &clientid {
         None => {
-            node.ask_all(command).await;
+            node.clear_all_acl_caches().await;
             true
         }
-        Some(id) => node.ask_home(id, command).await.unwrap_or(false) || is_client_listed(node, id).await,
+        Some(id) => node.clear_acl_cache(id).await || is_client_listed(node, id).await,
     }
 }
 

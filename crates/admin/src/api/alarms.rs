@@ -2,7 +2,6 @@
 
 use node::Node;
 use node::alarms::Alarm;
-use node::control::message::AlarmCommand;
 use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -26,8 +25,8 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 
 query_table! {
     "Alarms" ListAlarms(which: AlarmFilter) -> Vec<AlarmJson> = |admin| local_alarms(&admin.node, which).await;
-    "DeactivateAlarm" Deactivate(name: String) -> bool = |admin| admin.node.control.ask(|reply| AlarmCommand::Deactivate { name, reply }).await == Ok(true);
-    "ClearPastAlarms" ClearPast -> bool = |admin| { admin.node.control.tell(AlarmCommand::ClearPast); true };
+    "DeactivateAlarm" Deactivate(name: String) -> bool = |admin| admin.node.alarms().try_deactivate(name).await;
+    "ClearPastAlarms" ClearPast -> bool = |admin| { admin.node.alarms().clear_past(); true };
 }
 
 /// Selects the alarms to list: active, past or all.
@@ -75,7 +74,7 @@ async fn alarms(admin: &Admin, request: Request) -> Result<Answer> {
         return list(admin, AlarmFilter::All, request).await;
     }
     let alarms = local_alarms(&admin.node, AlarmFilter::Active).await;
-    Answer::data(&[NodeAlarms { node: admin.node.name.clone(), alarms, error: None }])
+    Answer::data(&[NodeAlarms { node: admin.node.name().to_owned(), alarms, error: None }])
 }
 
 async fn list(admin: &Admin, which: AlarmFilter, request: Request) -> Result<Answer> {
@@ -107,12 +106,12 @@ async fn clear_past(admin: &Admin, request: Request) -> Result<Answer> {
 async fn local_alarms(node: &Node, which: AlarmFilter) -> Vec<AlarmJson> {
     let mut all = Vec::new();
     if which != AlarmFilter::Past {
-        all.extend(node.control.ask(AlarmCommand::Active).await.unwrap_or_default());
+        all.extend(node.alarms().active().await);
         // Alarms that affect health come first, so that alarms about single clients cannot push them out of the reply.
         all.sort_by_key(|alarm: &Alarm| node::alarms::problems::problem_kind_of(&alarm.name).is_none());
     }
     if which != AlarmFilter::Active {
-        all.extend(node.control.ask(AlarmCommand::Past).await.unwrap_or_default());
+        all.extend(node.alarms().past().await);
     }
     let now = Clock::epoch().0 * 1000;
     let mut bytes = 0;

@@ -46,7 +46,7 @@ pub(crate) async fn record(admin: &Admin, author: Author, method: &Method, path:
     let of_settings = is_of_settings.then(|| Details::from_settings_answer(&serde_json::from_slice(&body).ok()?));
     let change = Change {
         at: Clock::epoch().0,
-        node: admin.node.name.clone(),
+        node: admin.node.name().to_owned(),
         account: sanitize_text(&author.account),
         from: sanitize_text(&author.from),
         method: method.to_string(),

@@ -45,7 +45,7 @@ async fn back_ends(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 fn local_back_ends(admin: &Admin) -> NodeBackEnds {
-    let (sources, settings) = (admin.node.shared.access_control.sources(), admin.node.settings());
+    let (sources, settings) = (admin.node.access_control().sources(), admin.node.settings());
     let (mut authentication, mut acl) = (sources.login_status(), sources.acl_status());
     if let Some(error) = admin.integration.exhook.status().into_iter().flatten().find_map(|server| server.error) {
         for hook in authentication.iter_mut().chain(&mut acl).filter(|source| source.name == HOOK_SOURCE) {
@@ -65,7 +65,7 @@ fn local_back_ends(admin: &Admin) -> NodeBackEnds {
     };
     let used = settings.zones.values().filter(|zone| settings.listeners.iter().any(|it| it.zone.name == zone.name));
     let zones = used.map(|zone| of_zone(zone)).collect();
-    NodeBackEnds { node: admin.node.name.clone(), authentication, acl, zones }
+    NodeBackEnds { node: admin.node.name().to_owned(), authentication, acl, zones }
 }
 
 /// Returns the names of the sources that a zone uses: those that it names, or all if it names none.

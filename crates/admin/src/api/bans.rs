@@ -48,7 +48,7 @@ fn parse_kind(word: &str, request: &Request) -> Result<Kind> {
 
 async fn bans(admin: &Admin, request: Request) -> Result<Answer> {
     let page = request.page()?;
-    let lists = admin.node.shared.access_control.lists();
+    let lists = admin.node.access_control().lists();
     let banned = |(kind, who, ban): (Kind, &str, &Ban)| Banned {
         kind: kind.word().into(),
         who: who.into(),
@@ -98,8 +98,7 @@ async fn ban(admin: &Admin, request: Request) -> Result<Answer> {
 async fn unban(admin: &Admin, request: Request) -> Result<Answer> {
     let (kind, who) = (parse_kind(&request.path_part("as"), &request)?, request.path_part("who"));
     let key = Ban::key(kind, &who);
-    let exists =
-        admin.node.shared.access_control.lists().bans(now_secs()).iter().any(|(k, w, _)| Ban::key(*k, w) == key);
+    let exists = admin.node.access_control().lists().bans(now_secs()).iter().any(|(k, w, _)| Ban::key(*k, w) == key);
     let unknown = Refusal::new(Code::BadParameter, "not_found", "there is no such ban");
     Answer::ok_if(records::remove(&admin.node, exists, key).await?, unknown)
 }

@@ -49,7 +49,7 @@ pub(super) async fn find_buffer(admin: &Admin, name: &str) -> Result<Vec<NodeBuf
 fn local_buffers(admin: &Admin) -> impl Iterator<Item = NodeBuffer> {
     let (queues, mut titles) = (admin.integration.delivery.queues(), admin.integration.delivery.titles());
     queues.into_iter().map(move |(name, metrics)| NodeBuffer {
-        node: admin.node.name.clone(),
+        node: admin.node.name().to_owned(),
         title: titles.remove(&name),
         name,
         metrics,

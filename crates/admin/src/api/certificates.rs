@@ -22,13 +22,13 @@ async fn certificates(admin: &Admin, request: Request) -> Result<Answer> {
 
 /// The certificates of this node: those of its listeners, of its HTTP ports, and for connections between nodes.
 fn local_certificates(admin: &Admin) -> Vec<Certificate> {
-    let mut all = admin.node.listeners.certificates();
+    let mut all = admin.node.listeners().certificates();
     all.extend(admin.http_ports.certificates());
-    all.extend(admin.node.dialer.bus.certificate());
+    all.extend(admin.node.cluster_certificate());
     all
 }
 
 /// Raises alarms about certificates that expire soon. Runs until the future is dropped.
 pub async fn watch_expiry(admin: Arc<Admin>) {
-    observe::alarms::certificates::watch(admin.node.control.clone(), || local_certificates(&admin)).await;
+    observe::alarms::certificates::watch(admin.node.alarms().clone(), || local_certificates(&admin)).await;
 }

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use broker::ProtocolVersion;
 use net::socket::SocketTraffic;
 use node::Node;
-use node::shard::message::ClientCommand;
 use node::status::Denials;
 use platform::format::local_time;
 use schemars::JsonSchema;
@@ -46,7 +45,7 @@ query_table! {
     "Matching" FilterClients(filter: ClientFilter, part: ListRange) -> ListSlice<Client> = |admin| local_clients(&admin.node, select_by_filter(filter), part).await;
     "RankClients" RankClients(filter: ClientFilter, order: SortOrder, part: ListRange) -> ListSlice<SortKey> = |admin| local_sort_keys(&admin.node, filter, order, part).await;
     "ClientsById" ClientsById(ids: Vec<String>, part: ListRange) -> ListSlice<Client> = |admin| local_clients_by_id(&admin.node, ids, part).await;
-    "Kick" Kick(id: String) -> bool = |admin| admin.node.change_session(&id, |reply| ClientCommand::Kick { client: id.clone(), reply }).await;
+    "Kick" Kick(id: String) -> bool = |admin| admin.node.kick_client(&id).await;
 }
 
 /// `GET /clients`: a client id with a connection, a stored session, or both.
@@ -277,14 +276,13 @@ async fn local_clients_by_id(node: &Node, ids: Vec<String>, part: ListRange) -> 
 
 /// Returns the clients with these ids, sorted by id.
 async fn read_clients(node: &Node, ids: Arc<[Arc<str>]>) -> Vec<Client> {
-    let infos = node.ask_all(|reply| ClientCommand::Clients { ids: ids.clone(), reply });
+    let infos = node.client_details(ids);
     let settings = node.settings();
     let mut clients: Vec<Client> = infos
         .await
         .into_iter()
-        .flatten()
         .map(|(info, traffic, denials)| {
-            client_json(&node.name, with_zone_limits(info, &settings.zones), traffic, denials)
+            client_json(node.name(), with_zone_limits(info, &settings.zones), traffic, denials)
         })
         .collect();
     clients.sort_by(|a, b| a.clientid.cmp(&b.clientid));

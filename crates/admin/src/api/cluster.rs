@@ -5,10 +5,7 @@ use std::time::Duration;
 use cluster::{Cause, ClusterId, Command, NodeName, Outcome};
 use discovery::DiscoveryAnswer;
 use node::Node;
-use node::control::message::ControlCommand;
 use node::doctor::Finding;
-use node::replica::{self, ReplicaMessage};
-use node::shard::message::ShardCommand;
 use node::status::ClusterStatus;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -168,28 +165,27 @@ async fn status(admin: &Admin, request: Request) -> Result<Answer> {
 
 async fn join(admin: &Admin, request: Request) -> Result<Answer> {
     let (node, body) = (&admin.node, request.body::<TargetBody>()?);
-    let target = body.full_name(&node.name)?;
+    let target = body.full_name(node.name())?;
     if body.dry_run {
         return Answer::data(&plan_join(admin, target).await?);
     }
     let change = change_membership(node, target, Command::Join).await?;
     super::rules::admit_clients_after_join(admin).await;
-    replica::poll_replica_until_true(&node.shards, ReplicaMessage::IsReady).await;
+    node.wait_for_replica().await;
     Answer::data(&change.with_dropped_records(admin).await)
 }
 
 async fn join_progress(admin: &Admin, _: Request) -> Result<Answer> {
-    let durable = admin.node.shards[0].ask(ShardCommand::DurableSessions).await;
-    let replica = durable.map_err(|_| Refusal::stopping())?.replica;
+    let replica = admin.node.stored_sessions().await.ok_or_else(Refusal::stopping)?.replica;
     let (session_bytes, session_bytes_total) =
         replica.map(|replica| (replica.snapshot_bytes, replica.snapshot_total_bytes)).unwrap_or_default();
-    let retained = admin.node.shared.retained.read().len() as u64;
+    let retained = admin.node.retained().len() as u64;
     Answer::data(&JoinProgress { retained, session_bytes, session_bytes_total })
 }
 
 async fn plan_join(admin: &Admin, target: NodeName) -> Result<JoinAnswer> {
     let node = &admin.node;
-    let plan = match run_command(node, Command::JoinDryRun(target.clone())).await {
+    let plan = match node.change_membership(Command::JoinDryRun(target.clone())).await {
         Outcome::WouldJoin(plan) => plan,
         Outcome::Ignored => return Ok(JoinAnswer::Change(ClusterChange::ignored())),
         Outcome::Failed(cause) => return Err(membership_refusal(cause, Some(target.as_str()))),
@@ -197,14 +193,14 @@ async fn plan_join(admin: &Admin, target: NodeName) -> Result<JoinAnswer> {
     };
     let stats = admin.metrics.stats().await;
     let count = |name: &str| stats.get(name).copied().unwrap_or(0);
-    let backup = node.control.ask(ControlCommand::BackupDir).await.unwrap_or_default();
+    let backup = node.backup_dir().await;
     Ok(JoinAnswer::Plan(JoinPlan {
         node: target.to_string(),
         leaves: plan.leaves.iter().map(|name| name.to_string()).collect(),
         clients: count("live_connections.count"),
         sessions: count("sessions.count"),
         retained: count("retained.count"),
-        delayed: if node.shared.delayed.has_copies { 0 } else { count("delayed.count") },
+        delayed: if node.has_delayed_copies() { 0 } else { count("delayed.count") },
         records: admin.integration.engine.unreplicated_record_count(),
         backup: backup.display().to_string(),
     }))
@@ -212,14 +208,10 @@ async fn plan_join(admin: &Admin, target: NodeName) -> Result<JoinAnswer> {
 
 async fn leave(admin: &Admin, _: Request) -> Result<Answer> {
     let node = &admin.node;
-    let former = cluster_id(node).await;
-    let handed_over = async {
-        replica::poll_replica_until_true(&node.shards, ReplicaMessage::HasImported).await;
-        replica::poll_replica_until_true(&node.shards, |reply| ReplicaMessage::SetStopping(true, reply)).await;
-    };
-    let is_handed_over = tokio::time::timeout(HAND_OVER_LIMIT, handed_over).await.is_ok();
-    let outcome = if is_handed_over { Some(run_command(node, Command::Leave).await) } else { None };
-    replica::ask_replica(&node.shards, |reply| ReplicaMessage::SetStopping(false, reply)).await;
+    let former = node.cluster_id().await;
+    let is_handed_over = tokio::time::timeout(HAND_OVER_LIMIT, node.hand_over_replica()).await.is_ok();
+    let outcome = if is_handed_over { Some(node.change_membership(Command::Leave).await) } else { None };
+    node.set_replica_stopping(false).await;
     match outcome {
         None => {
             let text = "the other nodes have not taken over the replicated sessions yet: see `emqx_ctl durable status`, and try again";
@@ -231,13 +223,13 @@ async fn leave(admin: &Admin, _: Request) -> Result<Answer> {
 }
 
 async fn force_leave(admin: &Admin, request: Request) -> Result<Answer> {
-    let target = request.body::<TargetBody>()?.full_name(&admin.node.name)?;
+    let target = request.body::<TargetBody>()?.full_name(admin.node.name())?;
     Answer::data(&change_membership(&admin.node, target, Command::ForceLeave).await?)
 }
 
 async fn heal(admin: &Admin, _: Request) -> Result<Answer> {
     let node = &admin.node;
-    match run_command(node, Command::Heal).await {
+    match node.change_membership(Command::Heal).await {
         Outcome::Failed(cause) => Err(membership_refusal(cause, None)),
         _ => Answer::data(&ClusterChange::done(node.cluster_status().await, Vec::new())),
     }
@@ -257,7 +249,7 @@ async fn switch_discovery(admin: &Admin, request: Request) -> Result<Answer> {
     // Read the last discovery result first: the round that this request starts has no result yet.
     let answer = admin.discovery.last_answer();
     let command = if enabled { Command::DiscoveryOn } else { Command::DiscoveryOff };
-    if let Outcome::Failed(cause) = run_command(&admin.node, command).await {
+    if let Outcome::Failed(cause) = admin.node.change_membership(command).await {
         return Err(membership_refusal(cause, None));
     }
     admin.discovery.start_round();
@@ -265,29 +257,20 @@ async fn switch_discovery(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn discovery_state(admin: &Admin, answer: Option<DiscoveryAnswer>) -> Result<Answer> {
-    let switch = admin.node.control.ask(ControlCommand::DiscoverySwitch).await.unwrap_or_default();
+    let switch = admin.node.discovery_mode().await;
     let (is_on, strategy) = (switch == cluster::DiscoveryMode::On, discovery_strategy(&admin.node));
     Answer::data(&Discovery { enabled: is_on && strategy != "manual", strategy, answer: answer.filter(|_| is_on) })
 }
 
 async fn doctor(admin: &Admin, request: Request) -> Result<Answer> {
     let target = request.query("node").filter(|word| !word.is_empty());
-    let target = target.map(|word| full_node_name(word, &admin.node.name));
+    let target = target.map(|word| full_node_name(word, admin.node.name()));
     Answer::data(&examine(admin, target).await)
 }
 
-async fn cluster_id(node: &Node) -> ClusterId {
-    node.control.ask(ControlCommand::ClusterId).await.unwrap_or_default()
-}
-
-async fn run_command(node: &Node, command: Command) -> Outcome {
-    let outcome = node.control.ask(|reply| ControlCommand::Cluster(command, reply));
-    outcome.await.unwrap_or(Outcome::Failed(Cause::Closed))
-}
-
 async fn change_membership(node: &Node, target: NodeName, command: fn(NodeName) -> Command) -> Result<ClusterChange> {
-    let former = cluster_id(node).await;
-    match run_command(node, command(target.clone())).await {
+    let former = node.cluster_id().await;
+    match node.change_membership(command(target.clone())).await {
         Outcome::Done => Ok(wait_for_membership_change(node, former).await),
         Outcome::Ignored => Ok(ClusterChange::ignored()),
         // As in 4.4 this error does not name the node.
@@ -302,8 +285,8 @@ async fn wait_for_membership_change(node: &Node, former: ClusterId) -> ClusterCh
     let deadline = tokio::time::Instant::now() + SETTLE_TIMEOUT;
     loop {
         let status = node.cluster_status().await;
-        let notices = node.control.ask(|reply| ControlCommand::PendingLeaveNotices { cluster: former, reply });
-        let untold_nodes: Vec<_> = notices.await.unwrap_or_default().iter().map(NodeName::to_string).collect();
+        let notices = node.pending_leave_notices(former).await;
+        let untold_nodes: Vec<_> = notices.iter().map(NodeName::to_string).collect();
         let is_settled = status.stopped_nodes.is_empty() && untold_nodes.is_empty();
         if is_settled || tokio::time::Instant::now() >= deadline {
             return ClusterChange::done(status, untold_nodes);

@@ -150,7 +150,7 @@ fn now_secs() -> u64 {
 
 /// All traces, by name.
 fn cluster_traces(admin: &Admin) -> BTreeMap<String, ClusterTrace> {
-    admin.node.shared.access_control.lists().traces().clone()
+    admin.node.access_control().lists().traces().clone()
 }
 
 /// Writes traces, and deletes those without a value. Returns once the running nodes have applied the changes.

@@ -88,14 +88,14 @@ pub(super) async fn start(admin: &Admin, options: RebalanceOptions) -> Result<()
     let open = reports.into_iter().filter(|(node, report)| is_named(node) && report.is_open);
     let loads = open.map(|(node, report)| (node, report.load)).collect();
     let rebalance =
-        Rebalance::new(options, admin.node.name.clone(), loads, Instant::now()).ok_or(NOTHING_TO_BALANCE)?;
+        Rebalance::new(options, admin.node.name().to_owned(), loads, Instant::now()).ok_or(NOTHING_TO_BALANCE)?;
 
     // If the request is cancelled after this point, the donors recover by themselves when their leases expire.
     let (id, donors) = (u64::from_ne_bytes(platform::random::bytes()), rebalance.donors().to_vec());
     let replies = query_nodes(admin, &donors, Enlist(id, rebalance.donor_instructions(Instant::now()))).await;
     let install = |slot: &mut Option<_>| slot.is_none() && slot.replace((id, rebalance)).is_none();
     if replies.iter().all(|reply| *reply == Some(true)) && admin.rebalance.send_if_modified(install) {
-        admin.node.control.deactivate_alarm(FAILED);
+        admin.node.alarms().deactivate(FAILED);
         tracing::warn!(target: NOTICE, donors = donors.join(","), "a rebalance has started");
         return Ok(());
     }
@@ -115,7 +115,7 @@ pub(super) async fn stop(admin: &Admin) -> bool {
 /// Aborts the rebalance that this node coordinates, and reports it as failed. Called when the node stops.
 pub async fn abort_rebalance(admin: Arc<Admin>) {
     let Some((id, rebalance)) = admin.rebalance.send_replace(None) else { return };
-    report_failure(&admin, rebalance.donors(), &format!("{} no longer takes part", admin.node.name));
+    report_failure(&admin, rebalance.donors(), &format!("{} no longer takes part", admin.node.name()));
     query_nodes(&admin, rebalance.donors(), Release(id)).await;
 }
 
@@ -159,11 +159,11 @@ async fn run_round(admin: &Admin) {
 
 fn report_failure(admin: &Admin, donors: &[String], cause: &str) {
     let message = format!("The rebalance has ended early: {cause}");
-    admin.node.control.update_alarm(FAILED, json!({"donors": donors}), message);
+    admin.node.alarms().update(FAILED, json!({"donors": donors}), message);
 }
 
 async fn handle_rebalance_round(admin: &Admin, id: u64, order: DonorInstructions) -> Option<Load> {
-    let can_go_on = if order.progress.session_recipients.contains(&admin.node.name) {
+    let can_go_on = if order.progress.session_recipients.iter().any(|name| name == admin.node.name()) {
         unavailable_reason(&admin.node).is_none()
     } else {
         admin.node.phase() == node::LifecyclePhase::Running && admin.donor.renew_rebalance(id, order)

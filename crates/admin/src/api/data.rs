@@ -108,7 +108,7 @@ async fn upload(admin: &Admin, request: Request) -> Result<Answer> {
     let UploadBody { file, filename } = request.body()?;
     let Some(file) = file else { return Err(Refusal::emqx4_message("missing_required_params")) };
     admin.transfer.spawn(move |transfer| transfer.store(filename.as_deref(), &file)).await.map_err(refusal)?;
-    Answer::data(&Stored { node: admin.node.name.clone() })
+    Answer::data(&Stored { node: admin.node.name().to_owned() })
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
@@ -185,7 +185,7 @@ fn file_json(admin: &Admin, file: Export) -> ExportFile {
         filename: file.name,
         size: file.size,
         created_at: unpadded_local_time(file.written_at * 1_000),
-        node: admin.node.name.clone(),
+        node: admin.node.name().to_owned(),
     }
 }
 

@@ -220,7 +220,7 @@ async fn local_dead_letters(
         let [target, payload] = ["target", "payload"]
             .map(|name| shown[name].as_str().unwrap_or_default().chars().take(chars_max).collect());
         RefusedRecord {
-            node: admin.node.name.clone(),
+            node: admin.node.name().to_owned(),
             action: action.clone(),
             id,
             time: time.0,

@@ -1,6 +1,5 @@
 //! Delayed messages, which wait for their publish time.
 
-use broker::replica::DelayedCopyQuery;
 use node::Node;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -51,39 +50,22 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn local_delayed(node: &Node, part: ListRange) -> ListSlice<DelayedMessage> {
-    let (delayed, name) = (node.shared.delayed.clone(), node.name.clone());
-    // The messages are read from the disk, which may be slow.
-    let read = tokio::task::spawn_blocking(move || {
-        let messages = delayed.list_waiting(part.skip, part.limit).unwrap_or_else(|error| {
-            tracing::error!(%error, "delayed messages cannot be read");
-            Vec::new()
-        });
-        let message = |(key, message): (u128, mqtt::Message)| {
-            let view = message.view();
-            DelayedMessage {
-                id: format!("{key:032x}@{name}"),
-                topic: view.topic.to_owned(),
-                qos: view.qos as u8,
-                size: view.payload.len(),
-                publisher: String::from_utf8_lossy(view.publisher_id()).into_owned(),
-                at: node::delayed::due_time(key).0,
-            }
-        };
-        messages.into_iter().map(message).collect()
-    });
-    let count = usize::try_from(node.shared.delayed.count()).unwrap_or(usize::MAX);
-    ListSlice::new(read.await.unwrap_or_default(), count, part)
+    let count = usize::try_from(node.delayed_count()).unwrap_or(usize::MAX);
+    let message = |(key, message): (u128, mqtt::Message)| {
+        let view = message.view();
+        DelayedMessage {
+            id: format!("{key:032x}@{}", node.name()),
+            topic: view.topic.to_owned(),
+            qos: view.qos as u8,
+            size: view.payload.len(),
+            publisher: String::from_utf8_lossy(view.publisher_id()).into_owned(),
+            at: node::delayed::due_time(key).0,
+        }
+    };
+    ListSlice::new(node.list_delayed(part.skip, part.limit).await.into_iter().map(message).collect(), count, part)
 }
 
 async fn delete_local_delayed(node: &Node, key: &str) -> bool {
     let Ok(key) = u128::from_str_radix(key, 16) else { return false };
-    let delayed = node.shared.delayed.clone();
-    let deleted = tokio::task::spawn_blocking(move || delayed.delete(key));
-    let is_deleted = matches!(deleted.await, Ok(Ok(true)));
-    if is_deleted {
-        // The timeout is ignored: without a quorum, the copy of the message in the Raft log is removed later.
-        let removed = node::delayed::copies::query_replica(&node.shards[0], DelayedCopyQuery::Remove(vec![key]));
-        let _ = tokio::time::timeout(node::delayed::LOG_LIMIT, removed).await;
-    }
-    is_deleted
+    node.delete_delayed(key).await
 }

@@ -1,13 +1,9 @@
 //! `cluster doctor`: the diagnosis of connections between nodes, and the checks that need a running node.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use cluster::bus::handshake::{VERSION_MAX, VERSION_MIN};
 use node::Node;
-use node::control::message::ControlCommand;
-use node::doctor::{self, Finding, LocalNode, PortMode, Verdict};
-use node::shard::message::ShardCommand;
+use node::doctor::{Finding, Verdict};
 
 use super::health::{ALARMS_LIMIT, NO_ANSWER, Problem, active_alarms, problems};
 use crate::exposures;
@@ -20,20 +16,10 @@ pub(super) async fn examine(admin: &Admin, target: Option<String>) -> Vec<Findin
         None => {
             let status = admin.node.cluster_status().await;
             let all = status.running_nodes.into_iter().chain(status.stopped_nodes);
-            all.filter(|node| *node != admin.node.name).collect()
+            all.filter(|node| *node != admin.node.name()).collect()
         }
     };
-    let bus = &admin.node.dialer.bus;
-    let node = LocalNode {
-        name: admin.node.name.clone(),
-        mode: bus.epmd.map_or(PortMode::Ekka, PortMode::Epmd),
-        ekka_port: |name| cluster::port_of(name.split('@').next().unwrap_or(name)),
-        ipv6: bus.ipv6,
-        tls: bus.tls.is_some(),
-        protocol: VERSION_MIN..=VERSION_MAX,
-        certificate_until_ms: bus.certificate().map(|certificate| certificate.not_after),
-    };
-    let mut findings = doctor::diagnose_connections(node, Arc::new(admin.node.dialer.clone()), targets.clone()).await;
+    let mut findings = admin.node.diagnose_connections(targets.clone()).await;
     findings.extend(missing_lanes(admin, &targets).await);
     findings.extend(duplicate_nodes(admin, targets).await);
     findings.extend(discovery_finding(admin).await);
@@ -47,11 +33,11 @@ pub(super) async fn examine(admin: &Admin, target: Option<String>) -> Vec<Findin
 /// cleared.
 async fn access_warnings(admin: &Admin) -> Vec<Finding> {
     let exposures = admin.node.settings().exposures();
-    let own = exposures.into_iter().map(|it| (admin.node.name.clone(), exposures::alarm_name(&it), it.text));
+    let own = exposures.into_iter().map(|it| (admin.node.name().to_owned(), exposures::alarm_name(&it), it.text));
     let mut all: BTreeSet<_> = own.collect();
     for (node, alarms) in active_alarms(admin, ALARMS_LIMIT).await {
         let is_warning = |name: &str| {
-            name == "access_settings_ignored" || (name.starts_with(exposures::ALARM) && node != admin.node.name)
+            name == "access_settings_ignored" || (name.starts_with(exposures::ALARM) && node != admin.node.name())
         };
         let alarms = alarms.into_iter().flatten().filter(|alarm| is_warning(&alarm.name));
         all.extend(alarms.map(|alarm| (node.clone(), alarm.name, alarm.message)));
@@ -79,7 +65,7 @@ async fn problem_findings(admin: &Admin) -> Vec<Finding> {
 
 /// Returns a finding for each of `nodes` that runs as two processes.
 async fn duplicate_nodes(admin: &Admin, nodes: Vec<String>) -> Vec<Finding> {
-    let duplicates = admin.node.control.ask(|reply| ControlCommand::DuplicateNodes { nodes, reply });
+    let duplicates = admin.node.duplicate_members(nodes).await;
     let finding = |node| Finding {
         node,
         check: "process".into(),
@@ -87,12 +73,12 @@ async fn duplicate_nodes(admin: &Admin, nodes: Vec<String>) -> Vec<Finding> {
         found: "two processes run as this member, and the one that was started first is refused".into(),
         advice: "was its data directory copied? Stop one of them".into(),
     };
-    duplicates.await.unwrap_or_default().into_iter().map(finding).collect()
+    duplicates.into_iter().map(finding).collect()
 }
 
 /// Returns a finding for each of `nodes` to which this node has no data connection (lane).
 async fn missing_lanes(admin: &Admin, nodes: &[String]) -> Vec<Finding> {
-    let unreached = admin.node.control.ask(ControlCommand::UnreachedNodes).await.unwrap_or_default();
+    let unreached = admin.node.members_without_lane().await;
     let finding = |node| Finding {
         node,
         check: "messages".into(),
@@ -104,10 +90,10 @@ async fn missing_lanes(admin: &Admin, nodes: &[String]) -> Vec<Finding> {
 }
 
 async fn rack_finding(admin: &Admin) -> Option<Finding> {
-    let durable = admin.node.shards[0].ask(ShardCommand::DurableSessions).await.ok()?;
+    let durable = admin.node.stored_sessions().await?;
     let voters = Some(durable.replica?.vital_rack.join(", ")).filter(|names| !names.is_empty())?;
     Some(Finding {
-        node: admin.node.name.clone(),
+        node: admin.node.name().to_owned(),
         check: "zones".into(),
         result: Verdict::Wrong,
         found: format!("the loss of one zone would cost the quorum: {voters} have the same node.rack"),
@@ -121,7 +107,7 @@ async fn discovery_finding(admin: &Admin) -> Option<Finding> {
     if strategy == "manual" {
         return None;
     }
-    let switch = admin.node.control.ask(ControlCommand::DiscoverySwitch).await.unwrap_or_default();
+    let switch = admin.node.discovery_mode().await;
     let is_on = switch == cluster::DiscoveryMode::On;
     let is_alone = admin.node.cluster_status().await.running_nodes.len() < 2;
     let (result, found, advice) = match admin.discovery.last_answer().filter(|_| is_on) {
@@ -148,7 +134,7 @@ async fn discovery_finding(admin: &Admin) -> Option<Finding> {
             }
         }
     };
-    let (node, check, advice) = (admin.node.name.clone(), "discovery".into(), advice.into());
+    let (node, check, advice) = (admin.node.name().to_owned(), "discovery".into(), advice.into());
     Some(Finding { node, check, result, found, advice })
 }
 

@@ -154,8 +154,8 @@ fn unwrapped_json(document: impl Serialize) -> Result<Answer> {
 async fn start_evacuation(admin: &Admin, fields: &OptionFields) -> StartStopResult {
     let options = EvacuationOptions::parse(fields)?;
     check_idle(admin)?;
-    if options.migrate_to.contains(&admin.node.name) {
-        return Err(format!("invalid migrate_to: {} is the node to evacuate", admin.node.name));
+    if options.migrate_to.iter().any(|name| name == admin.node.name()) {
+        return Err(format!("invalid migrate_to: {} is the node to evacuate", admin.node.name()));
     }
     coordinator::check_nodes(admin, "migrate_to", &options.migrate_to).await?;
     let has_begun = admin.donor.start_evacuation(options).await.map_err(|error| error.to_string())?;

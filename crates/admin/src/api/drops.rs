@@ -55,7 +55,7 @@ async fn drops(admin: &Admin, request: Request) -> Result<Answer> {
 async fn local_drops(admin: &Admin) -> Vec<DropCount> {
     let stats = admin.metrics.sample().await.stats;
     let count = |reason: DropReason| {
-        let record = admin.node.drops.stats_for(reason);
+        let record = admin.node.drops().stats_for(reason);
         let worst = record.last_episode.top_clients().into_iter();
         let worst = worst.map(|(name, count)| DropShare { name: name.to_owned(), count }).collect();
         let (clients, peers) = if reason.is_counted_by_node() { (Vec::new(), worst) } else { (worst, Vec::new()) };

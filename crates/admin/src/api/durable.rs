@@ -1,8 +1,6 @@
 //! Sessions on the disks of the nodes.
 
 use node::Node;
-use node::replica::{self, ReplicaMessage};
-use node::shard::message::ShardCommand;
 use node::status::StoredSessions;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -18,10 +16,10 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 };
 
 query_table! {
-    "DurableSessions" CountStored -> StoredSessions = |admin| stored_sessions(&admin.node).await;
+    "DurableSessions" CountStored -> StoredSessions = |admin| admin.node.stored_sessions().await.unwrap_or_default();
     "AdoptSessions" Adopt -> (usize, bool) = |admin| replicate_local_sessions(&admin.node).await;
     /// The reply is false if the node was not waiting for its seeds.
-    "FoundLog" Found -> bool = |admin| replica::ask_replica(&admin.node.shards, ReplicaMessage::Found).await == Some(true);
+    "FoundLog" Found -> bool = |admin| admin.node.force_new_raft_log().await;
 }
 
 /// The progress of the replication of persistent sessions to a quorum of disks.
@@ -67,23 +65,10 @@ async fn adopt(admin: &Admin, _: Request) -> Result<Answer> {
 
 /// Starts to replicate all persistent sessions of this node. Returns the number left, and whether there is a quorum.
 async fn replicate_local_sessions(node: &Node) -> (usize, bool) {
-    let left = replica::hand_over::replicate_all_sessions(&node.shards).await;
-    (left, stored_sessions(node).await.replica.is_some_and(|replica| replica.has_quorum))
+    let left = node.replicate_all_sessions().await;
+    (left, node.stored_sessions().await.and_then(|stored| stored.replica).is_some_and(|replica| replica.has_quorum))
 }
 
 async fn found(admin: &Admin, _: Request) -> Result<Answer> {
     Answer::data(&Founding { founded: query::ask_cluster(admin, Found).await.is_ok_and(|all| all.contains(&true)) })
-}
-
-async fn stored_sessions(node: &Node) -> StoredSessions {
-    let mut all = StoredSessions::default();
-    for shard in node.ask_all(ShardCommand::DurableSessions).await {
-        all.enabled |= shard.enabled;
-        all.replica = all.replica.or(shard.replica);
-        all.sessions += shard.sessions;
-        all.log_bytes += shard.log_bytes;
-        all.waiting += shard.waiting;
-        all.waiting_ms = all.waiting_ms.max(shard.waiting_ms);
-    }
-    all
 }

@@ -3,7 +3,6 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use auth::{AclRequest, ClientProfile, DecisionSource, DecisionStep, LoginRequest};
 use broker::access::{Operation, Verdict};
@@ -13,7 +12,6 @@ use mqtt::packet::Connect;
 use mqtt::session::check_publish;
 use mqtt::{Properties, QoS, Reason, Version};
 use node::Node;
-use node::shard::message::ClientCommand;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -154,7 +152,7 @@ async fn explain_here(node: &Node, attempt: &ClientAttempt) -> Explanation {
 
 /// Returns the zone with this name, or else the zone of the first listener.
 fn find_zone(node: &Node, name: Option<&str>) -> Arc<Zone> {
-    let zones = || node.listeners.all_with_status().map(|(listener, _)| listener.zone.clone());
+    let zones = || node.listeners().all_with_status().map(|(listener, _)| listener.zone.clone());
     let named = zones().find(|zone| Some(zone.name.as_str()) == name);
     named.or_else(|| zones().next()).unwrap_or_default()
 }
@@ -165,14 +163,14 @@ fn explain_connect(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> Ve
     let client_id = named.or(attempt.clientid.as_deref()).map(str::to_owned);
     let client_id = client_id.unwrap_or_else(|| broker::assigned_client_id(0));
     let mut steps = Vec::new();
-    if node.shared.is_closed.load(Ordering::Acquire) {
+    if node.is_joining() {
         steps.push(deny_step(DecisionSource::Node, "The node has not finished joining its cluster."));
     }
     if matches!(node.availability(), node::Availability::Refusing { .. }) {
         steps
             .push(deny_step(DecisionSource::Node, "The node gives its clients to other nodes, and takes no new ones."));
     }
-    if node.shared.memory.pressure() >= Pressure::Admission {
+    if node.memory_pressure() >= Pressure::Admission {
         steps.push(deny_step(DecisionSource::Node, "The node is short of memory, and takes no new clients."));
     }
     let request = LoginRequest {
@@ -189,7 +187,7 @@ fn explain_connect(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> Ve
         certificate_username: None,
         certificate_client_id: None,
     };
-    steps.extend(node.shared.access_control.explain_login(&request, zone));
+    steps.extend(node.access_control().explain_login(&request, zone));
     let connect = Connect {
         version: Version::V5,
         clean_start: true,
@@ -249,8 +247,7 @@ async fn explain_acl(
         return vec![DecisionStep { source: DecisionSource::Zone, verdict: Some(Verdict::Allow), text }];
     }
     let id = attempt.clientid.clone().unwrap_or_default();
-    let login = node.ask_home(&id, |reply| ClientCommand::Login { client: id.clone(), reply }).await;
-    let (grant, connected) = login.unwrap_or_default();
+    let (grant, connected) = node.client_login(&id).await;
     let mut client = ClientProfile::new(id, attempt.username.clone(), address(attempt));
     if let Some(connected) = connected {
         client = ClientProfile {
@@ -261,7 +258,7 @@ async fn explain_acl(
         };
     }
     let query = AclRequest { client: client.into(), zone: zone.clone(), wanted };
-    node.shared.access_control.explain_acl(query, grant).await
+    node.access_control().explain_acl(query, grant).await
 }
 
 /// Returns the address of the client, or `0.0.0.0` if it is unknown. Rules for single addresses then do not match.

@@ -43,11 +43,11 @@ pub struct Problem {
 async fn ready(admin: &Admin, request: Request) -> Result<Answer> {
     let node = &admin.node;
     let unready = |why: &str| Ok(Answer::Text(StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")));
-    let is_open = |id: &str| node.listeners.all_with_status().any(|(it, is_open)| is_open && *it.id == id);
+    let is_open = |id: &str| node.listeners().all_with_status().any(|(it, is_open)| is_open && *it.id == id);
     if !request.query("listener").is_none_or(is_open) {
         return unready("no listener of that name is open");
     }
-    let rows = node.problems.kinds();
+    let rows = node.problems();
     let text = rows.iter().map(|row| format!("{} ({})", row.summary, row.alarm)).collect::<Vec<_>>().join("; ");
     if let Some(reason) = unavailable_reason(node) {
         let is_donor = admin.donor.progress().is_some();
@@ -110,11 +110,11 @@ async fn compare_with_members(admin: &Admin) -> Option<bool> {
     let admissions = query::try_all(admin, Scope::Cluster, COMPARISON_LIMIT, ReadBroker);
     let (admissions, alarms) = tokio::join!(admissions, active_alarms(admin, COMPARISON_LIMIT));
     let open = admissions.ok()?.into_iter().filter(|(node, admission)| {
-        *node != admin.node.name
+        *node != admin.node.name()
             && admission.as_ref().is_ok_and(|it| it.broker.node_status == "Running" && !it.is_closed)
     });
     let alarms_of = |node: &str| alarms.iter().find(|(name, _)| name == node)?.1.as_deref();
-    let own = alarms_of(&admin.node.name)?;
+    let own = alarms_of(admin.node.name())?;
     let is_better = |other| worst_unshared_impact(own, other) > worst_unshared_impact(other, own).max(Impact::Loss);
     Some(open.filter_map(|(node, _)| alarms_of(&node)).any(is_better))
 }

@@ -4,8 +4,7 @@ use broker::ConnectionEndCause;
 use mqtt::Reason;
 use mqtt::gateway::EndReason;
 use node::Node;
-use node::shard::history::{PastEvent, PastEventKind};
-use node::shard::message::ClientCommand;
+use node::{PastEvent, PastEventKind};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -43,8 +42,8 @@ async fn history(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn local_history(node: &Node, client: &str) -> Vec<ClientEventJson> {
-    let events = node.ask_home(client, |reply| ClientCommand::History { client: client.to_owned(), reply }).await;
-    events.into_iter().flatten().map(|event| event_json(event, &node.name)).collect()
+    let events = node.client_history(client).await;
+    events.into_iter().map(|event| event_json(event, node.name())).collect()
 }
 
 fn event_json(event: PastEvent, node: &str) -> ClientEventJson {

@@ -2,8 +2,7 @@
 
 use config::Rate;
 use node::Node;
-use node::shard::message::{ClientCommand, ClientLimitOverride};
-use node::shard::rate_limit::RateLimits;
+use node::{ClientLimitOverride, RateLimits};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -96,7 +95,7 @@ async fn change_limits(admin: &Admin, request: Request, limits: ClientLimits) ->
 
 async fn change_local_limits(node: &Node, id: &str, limits: &ClientLimits) -> bool {
     let Ok(limits) = parse(limits) else { return false };
-    node.ask_home(id, |reply| ClientCommand::Limit { client: id.to_owned(), limits, reply }).await == Some(true)
+    node.limit_client(id, limits).await
 }
 
 fn parse(limits: &ClientLimits) -> std::result::Result<ClientLimitOverride, String> {

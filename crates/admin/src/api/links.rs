@@ -3,8 +3,6 @@
 use std::time::{Duration, Instant};
 
 use node::Node;
-use node::control::message::ControlCommand;
-use node::shard::message::ShardCommand;
 use node::status::{ClusterEvent, Link, LinkWord};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -39,13 +37,11 @@ async fn links(admin: &Admin, _: Request) -> Result<Answer> {
 }
 
 async fn events(admin: &Admin, _: Request) -> Result<Answer> {
-    Answer::data(&admin.node.control.ask(ControlCommand::Events).await.unwrap_or_default())
+    Answer::data(&admin.node.cluster_events().await)
 }
 
 async fn local_links(node: &Node) -> Vec<Link> {
-    let backlogs = node.ask_all(ShardCommand::LaneBacklogs).await.into_iter().flatten().collect();
-    let links = node.control.ask(|reply| ControlCommand::Links { backlogs, reply });
-    let mut links = links.await.unwrap_or_default();
+    let mut links = node.links().await;
     // All nodes are asked at the same time.
     let round_trips: Vec<_> = links.iter().map(|link| start_echo(node, link)).collect();
     for (link, round_trip) in links.iter_mut().zip(round_trips) {

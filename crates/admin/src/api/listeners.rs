@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use axum::http::StatusCode;
-use node::control::message::AlarmCommand;
 use node::listener::Listener;
 use node::listeners::ListenerControlError;
 use schemars::JsonSchema;
@@ -30,7 +29,7 @@ query_table! {
     "Listeners" ListListeners -> Vec<ListenerJson> = |admin| local_listeners(admin);
     "ChangeListener" ChangeListener(id: String, change: ListenerChange) -> ListenerChangeResult = |admin| change_local_listener(admin, &id, change).await;
     /// The reply has the faults. The former certificates then stay in use.
-    "RereadCertificates" ReloadCertificates -> Vec<String> = |admin| admin.node.listeners.reload_certificates().await;
+    "RereadCertificates" ReloadCertificates -> Vec<String> = |admin| admin.node.listeners().reload_certificates().await;
 }
 
 /// A change of a listener. Its clients stay connected.
@@ -150,7 +149,7 @@ async fn restart_everywhere(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn change(admin: &Admin, change: ListenerChange, request: Request) -> Result<Answer> {
-    let node = if let Scope::Node(name) = request.scope() { name } else { admin.node.name.clone() };
+    let node = if let Scope::Node(name) = request.scope() { name } else { admin.node.name().to_owned() };
     Answer::data(&change_listener_on_node(admin, node, &request.path_part("identifier"), change).await?)
 }
 
@@ -198,30 +197,25 @@ fn refusal(identifier: &str, change: ListenerChange, error: ListenerControlError
 }
 
 fn local_listeners(admin: &Admin) -> Vec<ListenerJson> {
-    let of_clients = admin.node.listeners.all_with_status().map(|(listener, runs)| listener_json(&listener, runs));
+    let of_clients = admin.node.listeners().all_with_status().map(|(listener, runs)| listener_json(&listener, runs));
     of_clients.chain(admin.http_ports.list().iter().map(|port| http_port_json(port))).collect()
 }
 
 async fn change_local_listener(admin: &Admin, identifier: &str, change: ListenerChange) -> ListenerChangeResult {
-    let before = admin.node.listeners.faults();
     let changed = match change {
-        ListenerChange::Start => admin.node.listeners.start(identifier, &admin.node.shards).await,
-        ListenerChange::Stop => admin.node.listeners.stop(identifier, &admin.node.shards).await,
-        ListenerChange::Restart => admin.node.listeners.restart(identifier, &admin.node.shards).await,
+        ListenerChange::Start => admin.node.start_listener(identifier).await,
+        ListenerChange::Stop => admin.node.stop_listener(identifier).await,
+        ListenerChange::Restart => admin.node.restart_listener(identifier).await,
     };
-    let faults = admin.node.listeners.faults();
-    if faults != before {
-        admin.node.control.tell(AlarmCommand::ListenerFaults(faults));
-    }
     if let Ok(listener) = &changed {
         let alarm = format!("listener_stopped/{identifier}");
         // Stopping the internal listener raises no alarm, because no load balancer sends clients to it.
         if change == ListenerChange::Stop && !listener.id.ends_with(":internal") {
             let message =
                 format!("An operator has stopped {identifier}: `emqx_ctl listeners start {identifier}` opens it");
-            admin.node.control.activate_alarm(&alarm, json!({ "listener": identifier }), message);
+            admin.node.alarms().activate(&alarm, json!({ "listener": identifier }), message);
         } else {
-            admin.node.control.deactivate_alarm(&alarm);
+            admin.node.alarms().deactivate(&alarm);
         }
     }
     changed.map(|listener| listener_json(&listener, change != ListenerChange::Stop))

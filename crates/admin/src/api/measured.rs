@@ -71,7 +71,7 @@ async fn add_topic(admin: &Admin, request: Request) -> Result<Answer> {
         return Err(Refusal::new(Code::Unknown, "module_not_loaded", "emqx_mod_topic_metrics is unloaded"));
     }
     let (is_known, count) = {
-        let lists = admin.node.shared.access_control.lists();
+        let lists = admin.node.access_control().lists();
         (lists.watched_topics().contains(&topic), lists.watched_topics().len())
     };
     if is_known {
@@ -86,7 +86,7 @@ async fn add_topic(admin: &Admin, request: Request) -> Result<Answer> {
 
 async fn remove_topics(admin: &Admin, request: Request) -> Result<Answer> {
     let topic = request.optional_path_part("topic").map(check_topic_name).transpose()?;
-    let known = admin.node.shared.access_control.lists().watched_topics().clone();
+    let known = admin.node.access_control().lists().watched_topics().clone();
     let gone = known.iter().filter(|known| topic.as_ref().is_none_or(|topic| topic == *known));
     let records: Vec<_> = gone.map(|topic| (watched_topic_key(topic), None)).collect();
     if records.is_empty() { Answer::ok() } else { change_topics(admin, records).await }

@@ -63,7 +63,7 @@ async fn messages(admin: &Admin, _: Request) -> Result<Answer> {
         }
     }
     // This node's reply comes first, so that its data wins over that of nodes that have started the trace later.
-    answers.sort_by_key(|(node, _)| *node != admin.node.name);
+    answers.sort_by_key(|(node, _)| *node != admin.node.name());
     let mut all = TracedMessages { clock_skew_ms, ..TracedMessages::default() };
     let mut messages: BTreeMap<String, TracedMessage> = BTreeMap::new();
     for (_, answer) in answers {
@@ -82,7 +82,7 @@ async fn messages(admin: &Admin, _: Request) -> Result<Answer> {
     all.messages = messages.into_values().collect();
     all.messages.sort_by_key(|message| message.at);
     all.messages.drain(..all.messages.len().saturating_sub(MESSAGES_MAX));
-    refine_skew(&mut all.clock_skew_ms, &admin.node.name, &all.messages);
+    refine_skew(&mut all.clock_skew_ms, admin.node.name(), &all.messages);
     for message in &mut all.messages {
         // The sort is stable, so the steps of one node keep their order.
         message.steps.sort_by(|a, b| {
@@ -132,7 +132,7 @@ async fn set_local_trace(admin: &Admin, wanted: Option<Wanted>) -> Result<()> {
                 (Some(topic), _) => broker::SelectorScope::Topics(vec![topic.clone()]),
                 (None, client) => broker::SelectorScope::Client(client.clone().unwrap_or_default()),
             };
-            let access = admin.node.shared.access_control.clone();
+            let access = admin.node.access_control().clone();
             let rule: DecidingRule = Arc::new(move |who, operation, topic| access.deciding_rule(who, operation, topic));
             let (tracer, trace) = MessageTracer::start(scope, until, rule)
                 .map_err(|error| Refusal::new(Code::Unknown, "failed", error.to_string()))?;
@@ -175,7 +175,7 @@ pub(crate) async fn local_messages(admin: &Admin) -> TracedMessages {
             let peer = step.peer.map(|key| names.get(&key).map_or("another node", |name| name.as_str()));
             TracedStep {
                 at: step.at as f64 / 1_000.0,
-                node: admin.node.name.clone(),
+                node: admin.node.name().to_owned(),
                 step: step.word.into(),
                 client: step.client,
                 text: peer.map_or(step.text.clone(), |peer| step.text.replacen("{}", peer, 1)),
@@ -202,7 +202,7 @@ pub(crate) async fn local_messages(admin: &Admin) -> TracedMessages {
 
 /// Returns how far the clock of `node` is ahead of this node's clock, in milliseconds.
 async fn clock_skew(admin: &Admin, node: &str) -> Option<f64> {
-    if node == admin.node.name {
+    if node == admin.node.name() {
         return Some(0.0);
     }
     let asked = clock_ms();

@@ -51,7 +51,7 @@ async fn history(admin: &Admin, request: Request) -> Result<Answer> {
         return Err(Refusal::bad_parameter(format!("span must be 1 to {} seconds", SPAN_MS_MAX / 1_000)));
     }
     let node = request.query("node").filter(|node| !node.is_empty());
-    let node = node.map(|node| if node == "self" { &admin.node.name } else { node });
+    let node = node.map(|node| if node == "self" { admin.node.name() } else { node });
     copy_new_peer_samples(admin).await;
     let now = now_ms();
     let all = admin.load.lock().read(node, since.max(now.saturating_sub(span_ms)), now);
@@ -126,7 +126,7 @@ async fn save_on_change(admin: &Arc<Admin>, mut file: HistoryFile, has_changed: 
 
 async fn running_peers(admin: &Admin) -> Vec<String> {
     let mut nodes = query::nodes_in(&admin.node, Scope::Cluster).await;
-    nodes.retain(|node| *node != admin.node.name);
+    nodes.retain(|node| *node != admin.node.name());
     nodes
 }
 

@@ -1,7 +1,6 @@
 //! Nodes: state, version, load, gauges and counters.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 
 use axum::http::StatusCode;
 use node::{Availability, LifecyclePhase, Node};
@@ -121,7 +120,7 @@ pub struct Vm {
 }
 
 async fn status(admin: &Admin, _: Request) -> Result<Answer> {
-    let name = &admin.node.name;
+    let name = admin.node.name();
     // A node whose control thread hangs must not pass the check.
     Ok(if local_broker(admin).await.node_status == "Running" {
         Answer::Text(StatusCode::OK, format!("Node {name} is started\nemqx is running"))
@@ -190,7 +189,7 @@ async fn vm(admin: &Admin, _: Request) -> Result<Answer> {
     let load = host::load_averages();
     let (used, virtual_size) = host::memory();
     let (open, max) = host::descriptors();
-    let threads = admin.node.shards.len() as u64 + 2;
+    let threads = admin.node.shard_count() as u64 + 2;
     Answer::data(&Vm {
         load: map(&[("load1", json!(load[0])), ("load5", json!(load[1])), ("load15", json!(load[2]))]),
         memory: map(&[("total", json!(used)), ("virtual", json!(virtual_size)), ("host", json!(host::total_memory()))]),
@@ -202,7 +201,7 @@ async fn vm(admin: &Admin, _: Request) -> Result<Answer> {
 
 async fn local_broker(admin: &Admin) -> Broker {
     Broker {
-        node: admin.node.name.clone(),
+        node: admin.node.name().to_owned(),
         node_status: format!("{:?}", admin.node.phase()),
         version: VERSION.into(),
         uptime: format::uptime(admin.node.uptime().await),
@@ -219,8 +218,8 @@ async fn local_info(admin: &Admin) -> RunningNode {
     let (used, _) = host::memory();
     let (open, max) = host::descriptors();
     RunningNode {
-        name: admin.node.name.clone(),
-        node: admin.node.name.clone(),
+        name: admin.node.name().to_owned(),
+        node: admin.node.name().to_owned(),
         node_status: format!("{:?}", admin.node.phase()),
         version: VERSION.into(),
         uptime: format::uptime(admin.node.uptime().await),
@@ -246,11 +245,9 @@ pub(super) fn unavailable_reason(node: &Node) -> Option<&'static str> {
         LifecyclePhase::Running if node.availability() != Availability::Serving => {
             Some("the node gives its clients to other nodes")
         }
-        LifecyclePhase::Running if node.shared.is_closed.load(Ordering::Acquire) => {
-            Some("the node has not finished joining its cluster")
-        }
+        LifecyclePhase::Running if node.is_joining() => Some("the node has not finished joining its cluster"),
         LifecyclePhase::Running
-            if !node.listeners.all_with_status().any(|(it, is_open)| is_open && it.endpoint.gateway.is_none()) =>
+            if !node.listeners().all_with_status().any(|(it, is_open)| is_open && it.endpoint.gateway.is_none()) =>
         {
             Some("all listeners are closed")
         }

@@ -1,7 +1,5 @@
 //! Publishing messages for operators and applications.
 
-use std::sync::atomic::Ordering;
-
 use broker::DropReason;
 use emqx4::lenient;
 use mqtt::codec::property::on;
@@ -240,14 +238,14 @@ async fn publish_batch(admin: &Admin, request: Request) -> Result<Answer> {
 /// Publishes messages without an ACL check. Error `busy` if the node has no capacity for them now.
 async fn publish_all(admin: &Admin, messages: Vec<Message>) -> Result<()> {
     let node = &admin.node;
-    if node.phase() == node::LifecyclePhase::Starting || node.shared.is_closed.load(Ordering::Acquire) {
+    if node.phase() == node::LifecyclePhase::Starting || node.is_joining() {
         let text = "the node has not joined its cluster yet, and has published nothing; use another node";
         return Err(Refusal::new(Code::Unknown, "not_joined", text));
     }
     let publisher = messages.first().map(|first| String::from_utf8_lossy(first.view().publisher).into_owned());
     let count = messages.len() as u64;
     let refused = |reason, word, text| {
-        node.drops.add(publisher.as_deref().unwrap_or_default(), reason, count);
+        node.drops().add(publisher.as_deref().unwrap_or_default(), reason, count);
         Refusal::new(Code::Unknown, word, text)
     };
     let published = admin.publisher.publish(messages, Admission::New).await;

@@ -3,7 +3,6 @@
 use base64::Engine;
 use broker::retained::RetainedSearch;
 use node::Node;
-use node::control::message::RecordCommand;
 use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -56,14 +55,14 @@ pub struct Deleted {
 }
 
 async fn retainer(admin: &Admin, _: Request) -> Result<Answer> {
-    Answer::data(&RetainerInfo { retained: admin.node.shared.retained.read().len() as u64 })
+    Answer::data(&RetainerInfo { retained: admin.node.retained().len() as u64 })
 }
 
 async fn topics(admin: &Admin, request: Request) -> Result<Answer> {
     let (node, page) = (&admin.node, request.page()?);
     let Some(filter) = request.query("_match_topic").or(request.query("topic").filter(|it| !it.is_empty())) else {
         let items = topics_from(node, page.skip(), page.limit).await;
-        let count = node.shared.retained.read().len();
+        let count = node.retained().len();
         return Answer::list(&Listing { items, count }, page);
     };
     if !mqtt::topic::valid_filter(filter, None) {
@@ -77,7 +76,7 @@ async fn topics(admin: &Admin, request: Request) -> Result<Answer> {
 async fn message(admin: &Admin, request: Request) -> Result<Answer> {
     let topic = request.path_part("topic");
     let missing = || Refusal::not_found(format!("there is no retained message for {topic}"));
-    let (message, expires_at) = admin.node.shared.retained.read().find(&topic).ok_or_else(missing)?;
+    let (message, expires_at) = admin.node.retained().find(&topic).ok_or_else(missing)?;
     let view = message.view();
     Answer::data(&RetainedMessage {
         topic: view.topic.to_owned(),
@@ -100,8 +99,7 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
         }
         Some(filter) => matching_topics(node, &filter, usize::MAX).await,
     };
-    let deleted = node.control.ask(|reply| RecordCommand::DeleteRetained { topics, reply });
-    Answer::data(&Deleted { cleaned: deleted.await.unwrap_or(0) })
+    Answer::data(&Deleted { cleaned: node.delete_retained(topics).await })
 }
 
 /// Returns at most `limit` retained topics in sorted order, after skipping the first `skip`.
@@ -110,7 +108,7 @@ async fn topics_from(node: &Node, skip: usize, limit: usize) -> Vec<String> {
     loop {
         let step = STEP.min(limit - topics.len());
         let before = topics.len();
-        topics.extend(node.shared.retained.read().topics_from(skip + before).take(step).map(str::to_owned));
+        topics.extend(node.retained().topics_from(skip + before).take(step).map(str::to_owned));
         if topics.len() - before < step || topics.len() == limit {
             return topics;
         }
@@ -123,7 +121,7 @@ async fn matching_topics(node: &Node, filter: &str, limit: usize) -> Vec<String>
     let mut search = RetainedSearch { filter, after: None, messages_left: STEP, looks_left: STEP };
     let (mut topics, mut found): (Vec<String>, _) = (Vec::new(), Vec::new());
     loop {
-        let is_more = node.shared.retained.read().matches(&mut search, Clock::epoch(), &mut found);
+        let is_more = node.retained().matches(&mut search, Clock::epoch(), &mut found);
         topics.extend(found.drain(..).map(|message| message.view().topic.to_owned()));
         if !is_more || topics.len() >= limit {
             topics.truncate(limit);

@@ -10,7 +10,6 @@ use std::time::Duration;
 use integration::definition::{OnActionFailed, Rule};
 use integration::engine::{self, InvalidRule, RuleStatus};
 use node::NodeEvent;
-use node::control::message::ControlCommand;
 use platform::Clock;
 use rules::Statement;
 use schemars::JsonSchema;
@@ -130,11 +129,10 @@ pub(crate) async fn wait_for_same_rules(admin: &Admin) {
 
 /// Lets a node that has joined a cluster admit clients, once it runs the rules, the web hook and the bridges of that cluster.
 pub(crate) async fn admit_clients_after_join(admin: &Admin) {
-    let control = &admin.node.control;
-    if let Ok(Some(arrived_at)) = control.ask(ControlCommand::AwaitedRules).await {
+    if let Some(arrived_at) = admin.node.awaited_rules().await {
         super::settings::rollout::apply_received_changes(admin).await;
         admin.rules.apply().await;
-        let _ = control.ask(|reply| ControlCommand::RulesRun(arrived_at, reply)).await;
+        admin.node.confirm_rules_run(arrived_at).await;
     }
 }
 

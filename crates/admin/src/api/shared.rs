@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use config::SharedStrategy;
 use node::Node;
-use node::control::message::ControlCommand;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -50,7 +49,7 @@ pub struct GroupMember {
 
 async fn shared(admin: &Admin, request: Request) -> Result<Answer> {
     let (node, page) = (&admin.node, request.page()?);
-    let mut keys = node.control.ask(ControlCommand::SharedGroups).await.unwrap_or_default();
+    let mut keys = node.shared_groups().await;
     keys.extend(
         node.query(|view| view.replica.map(|replica| replica.shared_groups())).await.into_iter().flatten().flatten(),
     );

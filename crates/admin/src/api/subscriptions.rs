@@ -8,8 +8,6 @@ use std::sync::Arc;
 
 use mqtt::QoS;
 use node::Node;
-use node::control::message::ControlCommand;
-use node::shard::message::{ClientCommand, ShardCommand};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -198,16 +196,16 @@ async fn routes(admin: &Admin, request: Request) -> Result<Answer> {
     let topic = request.optional_path_part("topic").or_else(|| given("topic").map(str::to_owned));
     let wanted_node = given("node").map(|name| match request.scope_of_node(Some(name)) {
         Scope::Node(other) => other,
-        _ => node.name.clone(),
+        _ => node.name().to_owned(),
     });
     // The routes of members that are down are hidden, so the answer reports these members as missing.
     silent::record_nodes(node.cluster_status().await.stopped_nodes);
-    let all = node.control.ask(ControlCommand::Routes).await.unwrap_or_default();
-    let replicated = node.ask_all(ShardCommand::ReplicatedRoutes).await;
-    let own_name = node.name.clone();
+    let all = node.routes().await;
+    let replicated = node.replicated_routes().await;
+    let own_name = node.name().to_owned();
     // There may be millions of routes, so another thread sorts them.
     let listing = tokio::task::spawn_blocking(move || {
-        let replicated: BTreeSet<_> = replicated.into_iter().flatten().flatten().collect();
+        let replicated: BTreeSet<_> = replicated.into_iter().flatten().collect();
         // As in 4.4, the route of a shared group is listed under the group's topic filter, without `$share`.
         let plain = |filter| broker::routing::routes::split_shared_filter(filter).map_or(filter, |(_, plain)| plain);
         let mut routes: Vec<(&str, &str, &str)> = all
@@ -222,7 +220,7 @@ async fn routes(admin: &Admin, request: Request) -> Result<Answer> {
         routes.dedup();
         page.cut_from(routes.into_iter().map(|(topic, node, _)| Route { topic: topic.into(), node: node.into() }))
     });
-    Answer::list(&listing.await.map_err(|_| Refusal::node_down(&node.name))?, page)
+    Answer::list(&listing.await.map_err(|_| Refusal::node_down(node.name()))?, page)
 }
 
 async fn local_subscriptions(node: &Node, id: Option<String>, part: ListRange) -> ListSlice<Subscription> {
@@ -264,7 +262,7 @@ async fn subscriptions_of(node: &Node, ids: Arc<[Arc<str>]>) -> Vec<Subscription
     let mut all: Vec<broker::SubscriptionInfo> = infos.await.into_iter().flatten().collect();
     all.sort_by(|a, b| (&a.client_id, &a.filter).cmp(&(&b.client_id, &b.filter)));
     let subscription = |info: broker::SubscriptionInfo| Subscription {
-        node: node.name.clone(),
+        node: node.name().to_owned(),
         topic: info.filter,
         clientid: info.client_id,
         qos: info.qos,
@@ -274,13 +272,11 @@ async fn subscriptions_of(node: &Node, ids: Arc<[Arc<str>]>) -> Vec<Subscription
 
 async fn local_subscribe(node: &Node, id: String, filter: String, qos: u8) -> bool {
     let Some(qos) = QoS::from_bits(qos) else { return false };
-    let command = |reply| ClientCommand::Subscribe { client: id.clone(), filter: filter.clone(), qos, reply };
-    node.change_session(&id, command).await
+    node.subscribe_client(&id, &filter, qos).await
 }
 
 async fn local_unsubscribe(node: &Node, id: String, filter: String) -> bool {
-    let command = |reply| ClientCommand::Unsubscribe { client: id.clone(), filter: filter.clone(), reply };
-    if node.change_session(&id, command).await {
+    if node.unsubscribe_client(&id, &filter).await {
         return true;
     }
     // As in 4.4 it is no error if the client lacks the subscription.

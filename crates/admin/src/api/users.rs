@@ -122,12 +122,12 @@ async fn one(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
 }
 
 fn find(node: &Node, kind: Kind, name: &str) -> Option<UserJson> {
-    node.shared.access_control.lists().user(kind, name).map(|user| UserJson::new(kind, name, user.created_at))
+    node.access_control().lists().user(kind, name).map(|user| UserJson::new(kind, name, user.created_at))
 }
 
 /// Returns a page of the users of one kind whose names contain `part`, sorted by name.
 fn users_with_name_part(node: &Node, kind: Kind, part: &str, page: Page) -> Listing<UserJson> {
-    let lists = node.shared.access_control.lists();
+    let lists = node.access_control().lists();
     let matches = |(of, name, _): &(Kind, &str, &User)| *of == kind && name.contains(part);
     let all: Vec<_> = lists.users().into_iter().filter(matches).collect();
     page.cut_from(all.into_iter().map(|(kind, name, user)| UserJson::new(kind, name, user.created_at)))

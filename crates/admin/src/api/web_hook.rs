@@ -34,5 +34,5 @@ async fn status(admin: &Admin, _: Request) -> Result<Answer> {
 fn local_status(admin: &Admin) -> WebHookStatus {
     let hook = &admin.integration.web_hook;
     let buffer = hook.queue().map(|queue| queue.metrics()).unwrap_or_default();
-    WebHookStatus { node: admin.node.name.clone(), active: hook.is_active(), error: hook.error(), buffer }
+    WebHookStatus { node: admin.node.name().to_owned(), active: hook.is_active(), error: hook.error(), buffer }
 }

@@ -14,9 +14,9 @@ pub fn set_alarms(node: &Node, evacuation: Option<&Progress>) {
     match evacuation {
         Some(progress) => {
             let message = "The node is evacuated, and gets no clients until `emqx_ctl rebalance stop`";
-            node.control.update_alarm(EVACUATED, json!({"state": progress.state}), message.into());
+            node.alarms().update(EVACUATED, json!({"state": progress.state}), message.into());
         }
-        None => node.control.deactivate_alarm(EVACUATED),
+        None => node.alarms().deactivate(EVACUATED),
     }
     match evacuation.filter(|progress| progress.stats.unmoved_sessions > 0) {
         Some(Progress { stats, session_recipients, .. }) => {
@@ -27,9 +27,9 @@ pub fn set_alarms(node: &Node, evacuation: Option<&Progress>) {
                 "the recipients do not take them"
             };
             let message = format!("{count} sessions stay on this node, as {cause}");
-            node.control.update_alarm(NOT_MOVED, json!({"sessions": count}), message);
+            node.alarms().update(NOT_MOVED, json!({"sessions": count}), message);
         }
-        None => node.control.deactivate_alarm(NOT_MOVED),
+        None => node.alarms().deactivate(NOT_MOVED),
     }
 }
 

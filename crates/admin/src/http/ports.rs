@@ -17,7 +17,7 @@ use config::{HttpListener, HttpTls, ListenAddress};
 use net::listen;
 use net::tls::installation::{self, Certificate};
 use net::tls::{self, TlsFiles};
-use node::control::message::ControlHandle;
+use node::AlarmHandle;
 use node::listeners::describe_bind_error;
 use parking_lot::Mutex;
 use platform::file_versions::FileVersions;
@@ -59,7 +59,7 @@ impl HttpPort {
 
 /// The HTTP ports and the thread that serves them.
 pub struct HttpPorts {
-    control: ControlHandle,
+    alarms: AlarmHandle,
     thread: Handle,
     /// Each port with the task that accepts its connections.
     served: Mutex<Vec<(Arc<HttpPort>, JoinHandle<()>)>>,
@@ -68,11 +68,11 @@ pub struct HttpPorts {
 
 impl HttpPorts {
     /// Starts the thread, without ports.
-    pub fn new(control: ControlHandle) -> io::Result<HttpPorts> {
+    pub fn new(alarms: AlarmHandle) -> io::Result<HttpPorts> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.spawn(platform::allocator::release_periodically());
         let (thread, stop) = (runtime.handle().clone(), Arc::new(Notify::new()));
-        let ports = HttpPorts { control, thread, served: Mutex::default(), stop: stop.clone() };
+        let ports = HttpPorts { alarms, thread, served: Mutex::default(), stop: stop.clone() };
         thread::Builder::new().name("http".into()).spawn(move || runtime.block_on(stop.notified()))?;
         Ok(ports)
     }
@@ -124,7 +124,7 @@ impl HttpPorts {
             task.abort();
             // The address is free when the task has ended.
             let _ = task.await;
-            self.control.deactivate_alarm(&format!("listener_closed/{}", port.listener.name));
+            self.alarms.deactivate(&format!("listener_closed/{}", port.listener.name));
         }
         for listener in listeners.iter().filter(|listener| account_kind(listener) == kind) {
             if !self.served.lock().iter().any(|(port, _)| port.listener == *listener) {
@@ -137,8 +137,8 @@ impl HttpPorts {
     pub fn open(&self, listener: &HttpListener, router: impl Fn(AccountKind) -> Router) {
         let (port, router) = (HttpPort::new(listener.clone()), router(account_kind(listener)));
         let files = FileVersions::from_paths(&tls_files(listener));
-        let opened = try_open(&port, &self.control);
-        let task = self.thread.spawn(serve(port.clone(), opened, files, router, self.control.clone()));
+        let opened = try_open(&port, &self.alarms);
+        let task = self.thread.spawn(serve(port.clone(), opened, files, router, self.alarms.clone()));
         self.served.lock().push((port, task));
     }
 }
@@ -148,17 +148,17 @@ fn account_kind(listener: &HttpListener) -> AccountKind {
 }
 
 /// Retries to open a port until that succeeds.
-async fn open_when_free(port: &HttpPort, control: &ControlHandle) -> (TcpListener, PortOptions) {
+async fn open_when_free(port: &HttpPort, alarms: &AlarmHandle) -> (TcpListener, PortOptions) {
     loop {
         tokio::time::sleep(RETRY_EVERY).await;
-        if let Some(opened) = try_open(port, control) {
+        if let Some(opened) = try_open(port, alarms) {
             return opened;
         }
     }
 }
 
 /// Opens a port. If that is not possible, an alarm reports the reason.
-fn try_open(port: &HttpPort, control: &ControlHandle) -> Option<(TcpListener, PortOptions)> {
+fn try_open(port: &HttpPort, alarms: &AlarmHandle) -> Option<(TcpListener, PortOptions)> {
     let HttpListener { name, address, .. } = &port.listener;
     let alarm = format!("listener_closed/{name}");
     let why = match bind(port) {
@@ -166,13 +166,13 @@ fn try_open(port: &HttpPort, control: &ControlHandle) -> Option<(TcpListener, Po
             port.is_open.store(true, Ordering::Relaxed);
             tracing::info!(listener = name, %address, "an HTTP port is open");
             port.update_certificate_info();
-            control.deactivate_alarm(&alarm);
+            alarms.deactivate(&alarm);
             return Some(opened);
         }
         Err(error) => describe_bind_error(&error, &ListenAddress::Socket(*address)),
     };
     let message = format!("{name} on {address} is closed: {why}. It opens when that is mended");
-    control.activate_alarm(&alarm, serde_json::json!({ "reason": why }), message);
+    alarms.activate(&alarm, serde_json::json!({ "reason": why }), message);
     None
 }
 
@@ -181,11 +181,11 @@ async fn serve(
     opened: Option<(TcpListener, PortOptions)>,
     files: FileVersions,
     router: Router,
-    control: ControlHandle,
+    alarms: AlarmHandle,
 ) {
     let (socket, limits) = match opened {
         Some(opened) => opened,
-        None => open_when_free(&port, &control).await,
+        None => open_when_free(&port, &alarms).await,
     };
     let never = renew_certificates(&port, files, limits.tls.clone());
     if let Err(error) = connections::serve(socket, router, limits, never).await {

@@ -97,7 +97,7 @@ async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, http: HttpRequest) -> R
     let is_delete = http.method() == Method::DELETE && !["/acl_cache", "/ratelimit", "/quota"].iter().any(is_of_client);
     let is_change = audit::is_change(http.method(), http.uri().path());
     let row_limit = admin.node.settings().management.row_limit;
-    let request = match Request::read(http, admin.node.name.clone(), row_limit).await {
+    let request = match Request::read(http, admin.node.name().to_owned(), row_limit).await {
         Err(_) if is_classic => return (StatusCode::BAD_REQUEST, "Bad Request").into_response(),
         Err(response) => return response,
         Ok(request) => request,

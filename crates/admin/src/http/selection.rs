@@ -93,7 +93,7 @@ impl ListPostFilter {
     async fn add_node_filter(&mut self, endpoint: &Endpoint, admin: &Admin, request: &mut Request, name: &str) {
         let name = match request.scope_of_node(Some(name)) {
             Scope::Node(other) => other,
-            _ => admin.node.name.clone(),
+            _ => admin.node.name().to_owned(),
         };
         let is_running = admin.node.cluster_status().await.running_nodes.contains(&name);
         if !is_running {

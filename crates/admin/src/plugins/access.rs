@@ -4,8 +4,6 @@
 
 use auth::Sources;
 use net::tls::psk::PreSharedKeys;
-use node::control::recheck_acl;
-use node::shard::message::ShardCommand;
 
 use super::{PluginChange, Plugins, PreparedChange};
 use crate::access::users;
@@ -15,7 +13,7 @@ pub(super) fn prepare_back_end<'a>(Plugins { admin, .. }: &'a Plugins, change: &
     let name = change.name.trim_start_matches("emqx_auth_");
     let own = change.after.back_ends.all.iter().filter(|source| source.name == name);
     let opened = own.map(auth::open_back_end).collect::<Result<_, _>>()?;
-    let sources = admin.node.shared.access_control.prepare_back_ends(&change.after, opened)?;
+    let sources = admin.node.access_control().prepare_back_ends(&change.after, opened)?;
     Ok(Box::pin(install_auth_sources(admin, sources)))
 }
 
@@ -30,7 +28,7 @@ pub(super) fn prepare_built_in_auth<'a>(
         if after.modules.plugins.is_on(name) {
             users::update_configured(&admin.node, &before.access.users, &after.access.users).await;
             users::create_configured(&admin.node).await;
-            recheck_acl(&admin.node.shards);
+            admin.node.recheck_acl();
         }
     }))
 }
@@ -53,25 +51,25 @@ pub(super) fn prepare_acl_file<'a>(Plugins { admin, .. }: &'a Plugins, change: &
     if is_on && change.after.access.acl_file.is_none() {
         return Err("no acl_file is set".to_owned());
     }
-    let sources = admin.node.shared.access_control.prepare_rules(&change.after)?;
+    let sources = admin.node.access_control().prepare_rules(&change.after)?;
     Ok(Box::pin(async move {
         install_auth_sources(admin, sources).await;
         if is_on {
-            recheck_acl(&admin.node.shards);
+            admin.node.recheck_acl();
         }
     }))
 }
 
 fn auth_sources_for_change(admin: &Admin, change: &PluginChange) -> Result<Sources, String> {
-    let with_same_back_ends = || admin.node.shared.access_control.prepare_back_ends(&change.after, Vec::new());
+    let with_same_back_ends = || admin.node.access_control().prepare_back_ends(&change.after, Vec::new());
     change.sources.clone().map_or_else(with_same_back_ends, Ok)
 }
 
 pub(super) async fn install_auth_sources(admin: &Admin, sources: Sources) {
     // Keep the old sources, so that no shard drops them last: database drivers need a Tokio runtime to close connections.
-    let _old = admin.node.shared.access_control.sources();
-    admin.node.shared.access_control.install_sources(sources);
-    admin.node.ask_all(ShardCommand::RenewSources).await;
+    let _old = admin.node.access_control().sources();
+    admin.node.access_control().install_sources(sources);
+    admin.node.renew_auth_sources().await;
 }
 
 pub(super) fn prepare_pre_shared_keys<'a>(
@@ -88,7 +86,7 @@ pub(super) fn prepare_pre_shared_keys<'a>(
     }
     Ok(Box::pin(async move {
         for (listener, psk) in keyed {
-            if let Err(why) = admin.node.listeners.set_psk(&listener, psk).await {
+            if let Err(why) = admin.node.listeners().set_psk(&listener, psk).await {
                 tracing::error!(
                     listener,
                     why,

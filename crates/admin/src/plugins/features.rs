@@ -1,12 +1,9 @@
 //! Load, unload and reload of the plugins and modules for messages, HTTP ports and metrics.
 
 use auth::AccountKind;
-use node::settings::broker_settings;
-use node::shard::message::ShardCommand;
 
 use super::{PluginChange, Plugins, PreparedChange};
 use crate::api::cluster_traces;
-use crate::state::Admin;
 
 /// Prepares nothing. For a plugin that reads the current settings by itself.
 pub(super) fn prepare_nothing<'a>(_: &'a Plugins, _: &'a PluginChange) -> PreparedChange<'a> {
@@ -14,10 +11,7 @@ pub(super) fn prepare_nothing<'a>(_: &'a Plugins, _: &'a PluginChange) -> Prepar
 }
 
 pub(super) fn prepare_retainer<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a PluginChange) -> PreparedChange<'a> {
-    Ok(Box::pin(async move {
-        admin.node.shared.retained.write().set_rules(change.after.retainer.clone());
-        configure_shards(admin, change).await;
-    }))
+    Ok(Box::pin(admin.node.configure_retainer(&change.after)))
 }
 
 pub(super) fn prepare_bridges<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a PluginChange) -> PreparedChange<'a> {
@@ -26,15 +20,7 @@ pub(super) fn prepare_bridges<'a>(Plugins { admin, .. }: &'a Plugins, change: &'
 }
 
 pub(super) fn prepare_delayed<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a PluginChange) -> PreparedChange<'a> {
-    Ok(Box::pin(async move {
-        admin.node.shared.delayed.set_limit(change.after.modules.max_delayed_messages);
-        configure_shards(admin, change).await;
-    }))
-}
-
-async fn configure_shards(admin: &Admin, change: &PluginChange) {
-    let settings = Box::new(broker_settings(&change.after));
-    admin.node.ask_all(|reply| ShardCommand::Configure { settings: settings.clone(), reply }).await;
+    Ok(Box::pin(admin.node.configure_delayed(&change.after)))
 }
 
 pub(super) fn prepare_web_hook<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a PluginChange) -> PreparedChange<'a> {

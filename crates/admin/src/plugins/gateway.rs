@@ -2,7 +2,6 @@
 
 use config::gateways::Kind;
 use node::PreparedSettings;
-use node::control::message::AlarmCommand;
 use node::listeners::ListenerControlError;
 
 use super::{PluginChange, Plugins, PreparedChange};
@@ -28,12 +27,9 @@ pub(super) async fn prepare_ports(admin: &Admin, change: &PluginChange) -> Resul
     let is_unchanged = |new: &&config::Listener| change.before.all_listeners().any(|old| old == *new);
     // Restart listeners whose settings are unchanged too: their certificate files may be new, or they may still be closed.
     for listener in change.after.all_listeners().filter(|it| it.gateway == Some(kind)).filter(is_unchanged) {
-        let (id, faults) = (listener.full_name(), node.listeners.faults());
-        if let Err(ListenerControlError::Failed(why)) = node.listeners.restart(&id, &node.shards).await {
+        let id = listener.full_name();
+        if let Err(ListenerControlError::Failed(why)) = node.restart_listener(&id).await {
             return Err(format!("{id} listener on {}: {why}", listener.address));
-        }
-        if node.listeners.faults() != faults {
-            node.control.tell(AlarmCommand::ListenerFaults(node.listeners.faults()));
         }
     }
     node.prepare_settings(change.after.clone()).await.map(Some).map_err(|faults| faults.join("; "))

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use auth::Sources;
 use config::{BACK_ENDS, ChangeEffect, ClusterValues, Difference, Section, Settings, cluster_values};
 use node::atomic_file::write_atomically;
-use node::control::recheck_acl;
 use serde_json::json;
 
 use super::handle::{ApplyMode, SettingsJob};
@@ -68,9 +67,9 @@ impl Plugins {
         if !faults.is_empty() {
             let reason = fault_lines(&faults).join("; ");
             let text = format!("This node cannot apply the cluster's values of {}: {reason}", keys.join(", "));
-            node.control.update_alarm(ALARM, json!({"settings": keys, "reason": reason}), text);
+            node.alarms().update(ALARM, json!({"settings": keys, "reason": reason}), text);
         } else if was_behind {
-            node.control.deactivate_alarm(ALARM);
+            node.alarms().deactivate(ALARM);
         }
         faults
     }
@@ -111,7 +110,7 @@ impl Plugins {
             commit.await;
         }
         if has_new_acl {
-            recheck_acl(&admin.node.shards);
+            admin.node.recheck_acl();
         }
         for change in &report.changes {
             tracing::info!(name = change.name, old = change.old, new = change.new, effect = ?change.effect, "a setting has changed");
@@ -132,7 +131,7 @@ impl Plugins {
         keys: &BTreeSet<String>,
         section: Section,
     ) -> Result<(Option<Sources>, Option<Difference>), String> {
-        let access = self.admin.node.shared.access_control.clone();
+        let access = self.admin.node.access_control().clone();
         let has_changed = |prefix: &str| keys.iter().any(|key| key.starts_with(prefix));
         let open = &self.admin.node.settings().back_ends.all;
         let is_new =

@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use broker::stats::Gauges;
 use node::Node;
-use node::shard::message::ShardHandle;
 
 use super::paging::ListRange;
 
@@ -101,13 +100,13 @@ async fn build_client_index(node: &Node, chosen: ClientSelector) -> Vec<(Arc<str
         }
     };
     let mut all = Vec::new();
-    let mut next: Vec<Option<u32>> = vec![Some(0); node.shards.len()];
+    let mut next: Vec<Option<u32>> = vec![Some(0); node.shard_count()];
     while next.iter().any(Option::is_some) {
-        let ask = |(shard, next): (&ShardHandle, &Option<u32>)| {
+        let ask = |(shard, next): (usize, &Option<u32>)| {
             let (from, matches) = ((*next)?, matches.clone());
-            Some(shard.query(move |view| view.scan_clients(from, &*matches)))
+            Some(node.query_shard(shard, move |view| view.scan_clients(from, &*matches)))
         };
-        let asked: Vec<_> = node.shards.iter().zip(&next).map(ask).collect();
+        let asked: Vec<_> = next.iter().enumerate().map(ask).collect();
         for (next, answer) in next.iter_mut().zip(asked) {
             // A shard that is stopping has no answer.
             let Some(Ok((part, further))) = (match answer {

@@ -54,7 +54,7 @@ pub async fn collect_page<T, Q: Query<Reply = ListSlice<T>>>(
     let is_cluster = scope == Scope::Cluster;
     let mut listing = Listing { items: Vec::new(), count: 0 };
     for node in query::nodes_in(&admin.node, scope).await {
-        let bytes = if node == admin.node.name { usize::MAX } else { REPLY_BYTES_MAX };
+        let bytes = if node == admin.node.name() { usize::MAX } else { REPLY_BYTES_MAX };
         let before = listing.items.len();
         loop {
             let skip = (page.skip() + listing.items.len()).saturating_sub(listing.count);

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use cluster::{Cause, NodeName};
 use node::Node;
-use node::control::message::ControlCommand;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -105,7 +104,7 @@ pub fn send<Q: Query>(
     query: &Q,
 ) -> impl Future<Output = Option<Outcome<Q>>> + use<Q> {
     let body = encode(query);
-    let ask = |name| node.control.ask(|reply| ControlCommand::AskMember { name, body, limit, reply });
+    let ask = |name| node.ask_member(name, body, limit);
     let sent = NodeName::parse(to).ok().map(ask);
     async move { Some(sent?.await.ok()?.and_then(|body| serde_json::from_slice(&body).map_err(|_| Cause::NotSupported))) }
 }
@@ -113,7 +112,7 @@ pub fn send<Q: Query>(
 /// Returns the names of the running nodes in a scope. Records stopped members as missing from the current answer.
 pub async fn nodes_in(node: &Node, scope: Scope) -> Vec<String> {
     match scope {
-        Scope::ThisNode => vec![node.name.clone()],
+        Scope::ThisNode => vec![node.name().to_owned()],
         Scope::Node(name) => vec![name],
         Scope::Cluster => {
             let status = node.cluster_status().await;
@@ -149,7 +148,7 @@ pub async fn try_each<Q: Query>(
     query: Q,
 ) -> Vec<(String, Option<Outcome<Q>>)> {
     let node = &admin.node;
-    let start = |name: String| ((name != node.name).then(|| send(node, &name, limit, &query)), name);
+    let start = |name: String| ((name != node.name()).then(|| send(node, &name, limit, &query)), name);
     let pending: Vec<_> = nodes.into_iter().map(start).collect();
     let mut outcomes = Vec::new();
     for (sent, name) in pending {
@@ -187,7 +186,7 @@ pub async fn ask_cluster<Q: Query>(admin: &Admin, query: Q) -> Result<Vec<Q::Rep
 /// Returns the reply of a single node.
 pub async fn ask_one<Q: Query>(admin: &Admin, node: Scope, query: Q) -> Result<Q::Reply> {
     let reply = ask_scope(admin, node, query).await?.pop();
-    reply.map(|(_, reply)| reply).ok_or_else(|| Refusal::node_down(&admin.node.name))
+    reply.map(|(_, reply)| reply).ok_or_else(|| Refusal::node_down(admin.node.name()))
 }
 
 /// Requests a change of one client. Returns true if a node has made it, and false if no node has the client.

@@ -39,7 +39,7 @@ impl RuleImport {
     }
 
     pub(crate) fn with_stored(mut self, node: &Node) -> RuleImport {
-        let stored = |kind| node.shared.access_control.lists().definitions(kind);
+        let stored = |kind| node.access_control().lists().definitions(kind);
         self.known.rules.update(stored(DefinitionKind::Rule));
         self.known.resources.update(stored(DefinitionKind::Resource));
         self

@@ -72,7 +72,7 @@ pub struct Snapshot {
 impl Snapshot {
     pub fn take(node: &Node, Integration { engine, delivery, .. }: &Integration) -> Snapshot {
         let mut all = Snapshot::default();
-        let stored = node.shared.access_control.lists().definitions(DefinitionKind::Rule);
+        let stored = node.access_control().lists().definitions(DefinitionKind::Rule);
         for (id, status) in stored.keys().filter_map(|id| Some((id, engine.rule_status(id)?))) {
             let rule = || ("rule", id.to_string());
             all.rules.push((vec![rule()], status.metrics));

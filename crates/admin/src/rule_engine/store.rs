@@ -39,7 +39,7 @@ impl RuleStore {
         // The spawned task continues if the request is cancelled, so that no change is applied only in part.
         let applied = tokio::spawn(async move {
             let [rules, resources] = {
-                let lists = node.shared.access_control.lists();
+                let lists = node.access_control().lists();
                 [DefinitionKind::Rule, DefinitionKind::Resource].map(|kind| lists.definitions(kind))
             };
             if tables.rules.update(rules) | tables.resources.update(resources) {

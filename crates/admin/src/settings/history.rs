@@ -74,7 +74,7 @@ impl History {
     }
 
     pub fn of_node(node: &Node) -> History {
-        History::from_lists(&node.shared.access_control.lists())
+        History::from_lists(&node.access_control().lists())
     }
 
     /// Returns the current cluster-wide settings. For each key the latest change wins.

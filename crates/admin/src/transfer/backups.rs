@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use config::Backups;
-use node::control::message::ControlHandle;
+use node::AlarmHandle;
 use platform::Clock;
 use serde_json::json;
 
@@ -15,19 +15,19 @@ const RETRY_AFTER: Duration = Duration::from_secs(300);
 const ALARM: &str = "backup_failed";
 
 /// Makes the scheduled backups until the future is dropped. The interval counts from the last backup, even across restarts.
-pub async fn run_backup_schedule(schedule: Option<Backups>, transfer: Transfer, control: ControlHandle) {
-    let Some(Backups { interval, keep }) = schedule else { return control.deactivate_alarm(ALARM) };
+pub async fn run_backup_schedule(schedule: Option<Backups>, transfer: Transfer, alarms: AlarmHandle) {
+    let Some(Backups { interval, keep }) = schedule else { return alarms.deactivate(ALARM) };
     let mut pause = time_until_next_backup(interval, &transfer);
     loop {
         tokio::time::sleep(pause).await;
         pause = match transfer.spawn(move |transfer| transfer.back_up(keep)).await {
             Ok(()) => {
-                control.deactivate_alarm(ALARM);
+                alarms.deactivate(ALARM);
                 interval
             }
             Err(Failure { message, .. }) => {
                 let text = format!("The backup of the data has failed: {message}");
-                control.activate_alarm(ALARM, json!({ "reason": message }), text);
+                alarms.activate(ALARM, json!({ "reason": message }), text);
                 interval.min(RETRY_AFTER)
             }
         };

@@ -16,7 +16,6 @@ use config::{ClusterValues, text_file};
 use emqx4::{Data, ExportError, ExportWriter};
 use mqtt::Message;
 use node::Node;
-use node::control::message::RecordCommand;
 use parking_lot::Mutex;
 use platform::Clock;
 use platform::format::local_time;
@@ -162,11 +161,9 @@ impl Transfer {
     }
 
     fn write(&self, name: &str, at: u64, with_retained: bool) -> Result<Export, Failure> {
-        let snapshot = self.node.control.ask(RecordCommand::AccessSnapshot).blocking_recv();
+        let snapshot = self.node.snapshot_records().blocking_recv();
         let lists = snapshot.map_err(|_| Failure::new("failed", "the node stops"))?.into_lists();
-        self.add_to_progress_total(
-            lists.count() + if with_retained { self.node.shared.retained.read().len() } else { 0 },
-        );
+        self.add_to_progress_total(lists.count() + if with_retained { self.node.retained().len() } else { 0 });
         let progress = self.progress.clone();
         let written = Box::new(move || progress.lock().done += 1);
         let mut last = None;
@@ -187,7 +184,7 @@ impl Transfer {
     fn next_retained(&self, last: &mut Option<Message>) -> Vec<Message> {
         loop {
             let after = last.as_ref().map(|message| message.view().topic);
-            let mut next = self.node.shared.retained.read().messages_after(after, BATCH);
+            let mut next = self.node.retained().messages_after(after, BATCH);
             *last = next.last().cloned().or(last.take());
             let is_last = next.len() < BATCH;
             next.retain(|message| {
@@ -235,7 +232,7 @@ impl Transfer {
                 batch.iter().for_each(|record| *done.imported.entry(record.kind.to_owned()).or_default() += 1);
                 let count = batch.len() as u64;
                 let records = batch.into_iter().map(|record| (record.key, Some(record.value))).collect();
-                let written = self.node.control.ask(|reply| RecordCommand::WriteAccess { records, reply });
+                let written = self.node.write_records(records);
                 if !written.blocking_recv().unwrap_or(false) {
                     return Err(Failure::import("the disk takes nothing: a part of the entries is imported"));
                 }
@@ -258,8 +255,7 @@ impl Transfer {
         let mut refused = Vec::new();
         for batch in messages.chunks(BATCH) {
             let topics = if self.node.settings().retainer.enabled {
-                let messages = batch.to_vec();
-                let written = self.node.control.ask(|reply| RecordCommand::WriteRetained { messages, reply });
+                let written = self.node.write_retained(batch.to_vec());
                 written.blocking_recv().map_err(|_| Failure::import("the node stops"))?
             } else {
                 batch.iter().map(|message| message.view().topic.to_owned()).collect()

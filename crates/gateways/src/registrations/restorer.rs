@@ -7,7 +7,6 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use node::control::message::RecordCommand;
 use node::registrations::RegistrationRecord;
 use node::{Availability, LifecyclePhase, Node};
 use platform::Clock;
@@ -61,7 +60,7 @@ impl RegistrationRestorer {
             if due <= Instant::now() {
                 let is_alone = status.running_nodes.len() + status.stopped_nodes.len() <= 1;
                 self.scan_records(&homes, is_alone || changed_at.elapsed() >= STAND_IN_DELAY).await;
-                let bytes = self.node.shared.registrations.read().memory_bytes();
+                let bytes = self.node.registrations().memory_bytes();
                 let pause_max = PAUSE_MAX + Duration::from_millis((bytes / BYTES_PER_MS) as u64);
                 due = Instant::now() + (changed_at.elapsed() / 4).min(pause_max);
                 first_pass.take();
@@ -76,22 +75,26 @@ impl RegistrationRestorer {
         let serves = self.bytes_max > 0
             && node.phase() == LifecyclePhase::Running
             && node.availability() == Availability::Serving;
-        set_serving(node, &node.name, serves);
-        let listed: Vec<String> = (node.shared.registrations.read().with_prefix(SERVING.as_bytes()))
+        set_serving(node, node.name(), serves);
+        let listed: Vec<String> = (node.registrations().with_prefix(SERVING.as_bytes()))
             .map(|(key, ..)| key[SERVING.len()..].to_owned())
-            .filter(|name| *name != node.name)
+            .filter(|name| *name != node.name())
             .collect();
         for former in listed.iter().filter(|name| !running.contains(name) && !stopped.contains(name)) {
             set_serving(node, former, false);
         }
         let others = listed.iter().filter(|name| running.contains(name));
-        others.chain(serves.then_some(&node.name)).map(|name| stable_hash(name.as_bytes())).collect()
+        others
+            .map(String::as_str)
+            .chain(serves.then_some(node.name()))
+            .map(|name| stable_hash(name.as_bytes()))
+            .collect()
     }
 
     /// Releases the devices that belong to other nodes, and restores this node's devices. Ends early if the gateway or the
     /// node stops.
     async fn scan_records(&self, homes: &ServingNodes, may_stand_in: bool) -> Option<()> {
-        let own = stable_hash(self.node.name.as_bytes());
+        let own = stable_hash(self.node.name().as_bytes());
         let others = homes.iter().copied().filter(|home| *home != own).collect();
         self.gateway.ask(|gateway| gateway.recheck_restored_devices(others)).await?;
         let is_for_this_node = |key: &str, home: u64| {
@@ -100,7 +103,7 @@ impl RegistrationRestorer {
         let mut next = homes.contains(&own).then(|| FIRST_KEY.to_vec());
         while let Some(first) = next.take() {
             let keys: Vec<String> = {
-                let (all, now) = (self.node.shared.registrations.read(), Clock::epoch().0);
+                let (all, now) = (self.node.registrations(), Clock::epoch().0);
                 let mut records = all.iter_from_key(&first);
                 let step = records.by_ref().take(STEP);
                 let wanted = step.filter(|(key, _, entry)| entry.expires_at > now && is_for_this_node(key, entry.home));
@@ -126,7 +129,7 @@ impl RegistrationRestorer {
                 asked.iter().filter(|key| view.knows_session(name_from_key(key))).cloned().collect::<Vec<_>>()
             })
             .await;
-        (answers.len() == self.node.shared.shards).then_some(())?;
+        (answers.len() == self.node.shard_count()).then_some(())?;
         let alive: HashSet<&String> = answers.iter().flatten().collect();
         keys.retain(|key| !alive.contains(key));
         if !keys.is_empty() {
@@ -154,8 +157,8 @@ fn substitute_node(key: &str, homes: &ServingNodes) -> Option<u64> {
 /// Records in the cluster whether the gateway of a node is serving, unless the record is already right.
 pub fn set_serving(node: &Node, name: &str, serves: bool) {
     let key = format!("{SERVING}{name}");
-    if node.shared.registrations.read().find(&key).is_some() != serves {
+    if node.registrations().find(&key).is_some() != serves {
         let value = serves.then(|| RegistrationRecord::MARK.encode());
-        drop(node.control.ask(|reply| RecordCommand::WriteRegistration { key: key.into(), value, reply }));
+        drop(node.write_registration(key.into(), value));
     }
 }

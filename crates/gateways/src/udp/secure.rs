@@ -50,7 +50,7 @@ impl DtlsListener {
         }
         if self.server.wake_at().is_some_and(|at| at <= now.0) {
             self.server.expire(self.listener.current_rules().handshake_timeout, now.0);
-            if self.node.shared.memory.pressure() > Pressure::None {
+            if self.node.memory_pressure() > Pressure::None {
                 self.server.free_memory(SHED_MAX);
             }
         }
@@ -66,14 +66,14 @@ impl DtlsListener {
                     self.sessions_of_association(id).for_each(|user| sessions.request(user, Request::Moved(to)))
                 }
                 Event::Established(device, weak) => {
-                    self.node.shared.gateway_traffic.lock().tls_handshakes += 1;
+                    self.node.count_gateway_handshake();
                     for kind in self.listener.current_rules().weak_tls.take_due_warnings(weak, Clock::epoch().0) {
                         tracing::warn!(peer = %device.origin.remote, kind, "a client's TLS is out of date");
                     }
                     return Some((device, None));
                 }
                 Event::Failed(peer, error) => {
-                    self.node.shared.gateway_traffic.lock().tls_failures += 1;
+                    self.node.count_failed_gateway_handshake();
                     tracing::warn!(%peer, listener = self.listener.current_rules().id.as_str(), %error, "a TLS handshake failed");
                 }
             }
@@ -89,7 +89,7 @@ impl DtlsListener {
     pub fn mark_in_use(&mut self, session: SessionId) {
         if let Some(&id) = self.associations.get(&session) {
             self.connected.insert((id, session));
-            self.server.set_eviction_class(id, EvictionClass::InUse, self.node.shared.clock.now().0);
+            self.server.set_eviction_class(id, EvictionClass::InUse, self.node.now().0);
         }
     }
 
@@ -99,7 +99,7 @@ impl DtlsListener {
             && self.connected.remove(&(id, session))
             && self.sessions_of_association(id).next().is_none()
         {
-            self.server.set_eviction_class(id, standing, self.node.shared.clock.now().0);
+            self.server.set_eviction_class(id, standing, self.node.now().0);
         }
     }
 

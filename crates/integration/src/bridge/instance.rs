@@ -94,7 +94,7 @@ impl Bridge {
         let (status, error) = self.link.as_ref().map(BridgeConnection::state).unwrap_or_default();
         let subscriptions = self.setup.subscriptions.iter();
         BridgeStatus {
-            node: self.services.node.name.clone(),
+            node: self.services.node.name().to_owned(),
             name: self.setup.name.clone(),
             address: self.setup.address.clone(),
             status,

@@ -31,9 +31,9 @@ pub(super) struct BridgeServices {
 
 impl BridgeServices {
     pub fn set_alarm(&self, bridge: &str, error: Option<&str>) {
-        let (control, name) = (&self.node.control, format!("bridge_down/{bridge}"));
-        let Some(error) = error else { return control.deactivate_alarm(&name) };
-        control.update_alarm(
+        let (alarms, name) = (self.node.alarms(), format!("bridge_down/{bridge}"));
+        let Some(error) = error else { return alarms.deactivate(&name) };
+        alarms.update(
             &name,
             json!({"bridge": bridge, "error": error, "fault": crate::fault_kind::FaultKind::from_error_text(error)}),
             format!("The bridge {bridge} does not work: {error}"),
@@ -52,7 +52,7 @@ pub(super) struct BridgeConnection {
 impl BridgeConnection {
     pub fn open(setup: &BridgeSetup, services: &BridgeServices) -> BridgeConnection {
         let BridgeServices { node, delivery, counters } = services;
-        let listener = format!("{}/{}", node.name, setup.name);
+        let listener = format!("{}/{}", node.name(), setup.name);
         let may_echo = !setup.options.version.is_v5() && !setup.options.bridge_mode;
         let own_echoes = (may_echo && !setup.has_late_echoes).then(Arc::<OwnEchoes>::default);
         let receiver = Arc::new(

@@ -9,7 +9,6 @@ use cluster::NodeName;
 use connectors::mqtt::Consumer;
 use futures_util::future::join_all;
 use mqtt::{Message, MessageRef};
-use node::control::message::ControlCommand;
 use node::{Node, Publisher};
 use parking_lot::Mutex;
 use serde_json::json;
@@ -86,11 +85,11 @@ impl BridgeReceiver {
     pub async fn announce_filters(&self) {
         let claim = self.build_echo_claim(&[]);
         claim.answer();
-        let is_needed = !claim.listener.filters.is_empty() && self.node.shared.has_peers.load(Ordering::Relaxed);
+        let is_needed = !claim.listener.filters.is_empty() && self.node.has_peers();
         let running = if is_needed { self.node.cluster_status().await.running_nodes } else { Vec::new() };
         self.peers.lock().retain(|peer, _| running.contains(peer));
         join_all(
-            running.iter().filter(|peer| **peer != self.node.name).map(|peer| self.ask_peer_for_echoes(peer, &claim)),
+            running.iter().filter(|peer| **peer != self.node.name()).map(|peer| self.ask_peer_for_echoes(peer, &claim)),
         )
         .await;
     }
@@ -105,7 +104,7 @@ impl BridgeReceiver {
     /// Asks a peer which of the received messages are echoes. `admin/src/api/bridges.rs` answers this query.
     async fn ask_peer_for_echoes(&self, peer: &str, claim: &EchoClaim) -> Option<Vec<bool>> {
         let (name, body) = (NodeName::parse(peer).ok()?, json!({"BridgeEchoes": claim}).to_string().into_bytes());
-        let asked = self.node.control.ask(|reply| ControlCommand::AskMember { name, body, limit: PEER_LIMIT, reply });
+        let asked = self.node.ask_member(name, body, PEER_LIMIT);
         let answer: Option<Option<_>> = asked.await.ok()?.ok().and_then(|body| serde_json::from_slice(&body).ok());
         let skip = match answer {
             Some(Some(_)) => Duration::ZERO,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use node::control::message::ControlHandle;
+use node::AlarmHandle;
 use parking_lot::Mutex;
 use platform::Clock;
 use serde_json::json;
@@ -41,7 +41,7 @@ pub(super) struct Health {
 }
 
 struct Alarm {
-    control: ControlHandle,
+    alarms: AlarmHandle,
     name: String,
     id: String,
     type_name: String,
@@ -60,7 +60,7 @@ impl RunningResource {
         definition: Resource,
         environment: &Environment,
         delivery: &Delivery,
-        control: ControlHandle,
+        alarms: AlarmHandle,
     ) -> RunningResource {
         let (opened, id, type_name) =
             (open(&definition, environment), definition.id.clone(), definition.type_name.clone());
@@ -70,7 +70,7 @@ impl RunningResource {
             last_error: Mutex::new(Some(("no answer yet".into(), Clock::epoch().0))),
             source: Mutex::default(),
             wants_check: Arc::default(),
-            alarm: Mutex::new(Some(Alarm { control, name: format!("resource/{type_name}/{id}/down"), id, type_name })),
+            alarm: Mutex::new(Some(Alarm { alarms, name: format!("resource/{type_name}/{id}/down"), id, type_name })),
         });
         let watched = health.clone();
         let checking = delivery.spawn(async move {
@@ -97,7 +97,7 @@ impl Drop for RunningResource {
         self.checking.abort();
         self.start_or_stop_source(None);
         if let Some(alarm) = self.health.alarm.lock().take() {
-            alarm.control.deactivate_alarm(&alarm.name);
+            alarm.alarms.deactivate(&alarm.name);
         }
     }
 }
@@ -120,16 +120,16 @@ impl Health {
     pub async fn check(&self) -> ResourceStatus {
         let last_error = self.sink.check().await.err();
         match (&*self.alarm.lock(), &last_error) {
-            (Some(Alarm { control, name, id, type_name }), Some(error)) => {
+            (Some(Alarm { alarms, name, id, type_name }), Some(error)) => {
                 let fault = FaultKind::from_error_text(error);
                 let details = json!({"id": id, "type": type_name, "error": error, "fault": fault});
                 let message = match fault {
                     FaultKind::LoginRefused => format!("Resource {type_name}({id}) refuses the login"),
                     _ => format!("Resource {type_name}({id}) is down"),
                 };
-                control.update_alarm(name, details, message);
+                alarms.update(name, details, message);
             }
-            (Some(alarm), None) => alarm.control.deactivate_alarm(&alarm.name),
+            (Some(alarm), None) => alarm.alarms.deactivate(&alarm.name),
             (None, _) => {}
         }
         *self.last_error.lock() = last_error.map(|error| (error, Clock::epoch().0));

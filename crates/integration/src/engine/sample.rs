@@ -26,7 +26,7 @@ struct Sampler {
 pub async fn capture_event(node: &Node, statement: &Statement, wait: Duration) -> Option<serde_json::Value> {
     let (reply, mut replies) = mpsc::channel(1);
     let sampler =
-        Sampler { topics: statement.topics().to_vec(), state: EventState::new(&node.name), reply: Some(reply) };
+        Sampler { topics: statement.topics().to_vec(), state: EventState::new(node.name()), reply: Some(reply) };
     let _observation = node.add_observer(sampler);
     let mut columns: serde_json::Value = tokio::time::timeout(wait, replies.recv()).await.ok()??.parse().ok()?;
     columns.as_object_mut()?.shift_remove("metadata");

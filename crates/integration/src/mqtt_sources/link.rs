@@ -124,7 +124,7 @@ impl ClusterLink {
                 client.subscribe(filters.all().map(|filter| (filter.clone(), OPTIONS)).collect());
             }
             // The previously active node may have subscribed for sessions that this node cannot see during a network split.
-            if election.channel.node.shared.interest.load().has_unreachable_peer() {
+            if election.channel.node.has_unreachable_peer() {
                 complete_since = now;
             }
             client.set_removes_unknown_filters(now >= complete_since + self.linger);

@@ -6,13 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cluster::NodeName;
 use futures_util::future::join_all;
 use node::LifecyclePhase;
-use node::control::message::ControlCommand;
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::sync::watch;
@@ -61,12 +59,12 @@ impl Election<'_> {
     pub async fn run(&self) {
         let (node, mut heard) = (&self.channel.node, BTreeSet::new());
         while node.phase() == LifecyclePhase::Running {
-            let has_peers = node.shared.has_peers.load(Ordering::Relaxed);
+            let has_peers = node.has_peers();
             let mut peers = if has_peers { node.cluster_status().await.running_nodes } else { Vec::new() };
-            peers.retain(|peer| *peer != node.name);
+            peers.retain(|peer| *peer != node.name());
             heard.retain(|peer| peers.contains(peer));
             // Keeps the filters of unreachable nodes, because messages are still queued for their persistent sessions.
-            let is_cut = node.shared.interest.load().has_unreachable_peer();
+            let is_cut = node.has_unreachable_peer();
             self.demands.lock().retain(|peer, _| is_cut || peers.contains(peer));
             let mut rivals = Vec::new();
             for (peer, answer) in peers.iter().zip(join_all(peers.iter().map(|peer| self.poll_peer(peer))).await) {
@@ -75,7 +73,7 @@ impl Election<'_> {
                 rivals.extend(report.is_candidate.then(|| (report.is_active, self.rank(peer))));
                 self.demands.lock().extend(report.demand.map(|demand| (peer.clone(), demand)));
             }
-            let own = (self.is_active(), self.rank(&node.name));
+            let own = (self.is_active(), self.rank(node.name()));
             let awaited =
                 peers.iter().find(|peer| self.silent_peers == SilentPeerPolicy::Await && !heard.contains(*peer));
             self.set_role(match awaited {
@@ -108,8 +106,7 @@ impl Election<'_> {
     async fn poll_peer(&self, peer: &str) -> Option<SourceReport> {
         let known = self.is_active().then(|| self.demands.lock().get(peer).map_or(0, |demand| demand.digest));
         let body = json!({"SourceReport": [self.channel.id, known]}).to_string().into_bytes();
-        let (name, control) = (NodeName::parse(peer).ok()?, &self.channel.node.control);
-        let asked = control.ask(|reply| ControlCommand::AskMember { name, body, limit: PEER_LIMIT, reply });
+        let asked = self.channel.node.ask_member(NodeName::parse(peer).ok()?, body, PEER_LIMIT);
         serde_json::from_slice(&asked.await.ok()?.ok()?).ok()
     }
 }

@@ -1,6 +1,5 @@
 //! Publishes the messages of another system, for sources and bridges.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use broker::delayed;
@@ -37,7 +36,7 @@ pub(crate) async fn publish_until_confirmed(node: &Node, publisher: &Publisher, 
     let mut count = messages.len();
     while !messages.is_empty() {
         let (part, rest) = messages.split_at(count.min(messages.len()));
-        if node.phase() != LifecyclePhase::Running || node.shared.is_closed.load(Ordering::Acquire) {
+        if node.phase() != LifecyclePhase::Running || node.is_joining() {
             sleep(BUSY_PAUSE).await;
         } else if let Ok(receipt) = publisher.publish(part.to_vec(), Admission::New).await {
             if receipt.confirmed().await {

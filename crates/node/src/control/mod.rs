@@ -20,7 +20,7 @@ mod interest;
 mod links;
 mod member_alarms;
 mod member_links;
-pub mod message;
+pub(crate) mod message;
 mod notes;
 mod own_entries;
 mod peer_tables;
@@ -34,7 +34,7 @@ mod state_file;
 mod sync;
 mod sys_filters;
 mod wipe;
-pub mod wire;
+pub(crate) mod wire;
 pub mod wire_ids;
 
 use std::collections::HashSet;
@@ -57,16 +57,17 @@ use crate::shard::SharedNodeState;
 use crate::shard::message::ShardHandle;
 
 pub use accept::accept_peers;
-pub use access::recheck_acl;
+pub(crate) use access::recheck_acl;
 pub use bus::BusSettings;
 pub use copy_check::ensure_data_is_not_a_copy;
 pub use dial::Dialer;
 pub use discoverable::DiscoveryAdapter;
+pub use message::{ControlHandle, ControlMessage};
 pub use state_file::SavedState;
 
 use effects::ClusterEffects;
 use member_alarms::MemberAlarms;
-use message::{ClusterMetrics, ControlMessage};
+use message::ClusterMetrics;
 use recent_events::RecentEvents;
 use replica_view::ReplicaMembershipView;
 use wire_ids::{GROUPS, ROUTES};

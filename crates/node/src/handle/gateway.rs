@@ -2,15 +2,20 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use mqtt::Reason;
 use net::pipe::ClientEnd;
 use net::tls::identity::Credential;
+use parking_lot::RwLockReadGuard;
 use platform::Clock;
+use tokio::sync::oneshot;
 
 use super::Node;
 use crate::availability::LifecyclePhase;
+use crate::control::message::RecordCommand;
 use crate::listener::Listener;
+use crate::registrations::Registrations;
 use crate::shard::pending::GatewayLogin;
 
 /// The facts about a gateway's client that its CONNECT cannot carry.
@@ -63,5 +68,30 @@ impl Node {
         let id = acts_as.unwrap_or(client_id);
         let shard = if id.is_empty() { self.next_shard() } else { self.home_shard(id) };
         Ok(shard.connect_via_pipe(listener.clone(), peer, names, Some(gateway)))
+    }
+
+    /// Counts a TLS or DTLS handshake of a gateway in the metrics of the node.
+    pub fn count_gateway_handshake(&self) {
+        self.shared.gateway_traffic.lock().tls_handshakes += 1;
+    }
+
+    pub fn count_failed_gateway_handshake(&self) {
+        self.shared.gateway_traffic.lock().tls_failures += 1;
+    }
+
+    /// Returns the setting `node.coalesce_wakeups`, without the lock that [`Node::settings`] takes.
+    #[inline]
+    pub fn coalesces_wakeups(&self) -> bool {
+        self.shared.coalesces_wakeups.load(Ordering::Relaxed)
+    }
+
+    /// Locks the registrations of the cluster for reading.
+    pub fn registrations(&self) -> RwLockReadGuard<'_, Registrations> {
+        self.shared.registrations.read()
+    }
+
+    /// Writes or removes a registration in the whole cluster. Answers like [`Node::write_records`].
+    pub fn write_registration(&self, key: Vec<u8>, value: Option<Vec<u8>>) -> oneshot::Receiver<bool> {
+        self.control.ask(|reply| RecordCommand::WriteRegistration { key, value, reply })
     }
 }

@@ -309,6 +309,7 @@ pub struct ListenerGeneration {
 }
 
 /// The counters of a shard since its start, and its current gauges.
+#[derive(Default)]
 pub struct ShardMetrics {
     pub stats: Stats,
     pub traffic: Traffic,

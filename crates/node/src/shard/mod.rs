@@ -10,24 +10,24 @@ mod connect_packet;
 mod denials;
 mod disconnects;
 mod effects;
-pub mod flapping;
+pub(crate) mod flapping;
 mod frame_batch;
 mod handshakes;
-pub mod history;
-pub mod lanes;
+pub(crate) mod history;
+pub(crate) mod lanes;
 mod latency;
-pub mod message;
+pub(crate) mod message;
 pub(crate) mod observers;
 mod output;
 mod partial;
 pub(crate) mod pending;
-pub mod rate_limit;
+pub(crate) mod rate_limit;
 mod renewal;
 mod retaining;
 pub(crate) mod reviews;
 mod ring;
 mod start;
-pub mod traffic;
+pub(crate) mod traffic;
 pub(crate) mod view;
 mod wake_timer;
 mod worker;
@@ -50,6 +50,7 @@ use crate::pressure::MemoryGauge;
 use crate::retained::RetainedStore;
 use crate::session_logs::SessionLogs;
 
+pub use message::ShardHandle;
 pub use start::{UnstartedShard, prepare_shard};
 
 /// State that all shards of a node share.

@@ -7,13 +7,13 @@ use std::time::Duration;
 use auth::{AccessControl, BackEndMetrics, UnansweredAcl};
 use serde_json::{Value, json};
 
-use node::control::message::ControlHandle;
+use node::AlarmHandle;
 
 /// Interval at which the back ends are checked.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// Activates and deactivates the alarms about back ends, until the future is dropped.
-pub async fn watch(access_control: Arc<AccessControl>, control: ControlHandle) {
+pub async fn watch(access_control: Arc<AccessControl>, alarms: AlarmHandle) {
     let mut active = BTreeSet::new();
     loop {
         let before = std::mem::take(&mut active);
@@ -21,10 +21,10 @@ pub async fn watch(access_control: Arc<AccessControl>, control: ControlHandle) {
         for (name, details, message) in
             outages.chain(access_control.unanswered_acls().into_iter().map(unanswered_acl_alarm))
         {
-            control.activate_alarm(&name, details, message);
+            alarms.activate(&name, details, message);
             active.insert(name);
         }
-        before.difference(&active).for_each(|name| control.deactivate_alarm(name));
+        before.difference(&active).for_each(|name| alarms.deactivate(name));
         tokio::time::sleep(CHECK_EVERY).await;
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use net::tls::installation::Certificate;
-use node::control::message::ControlHandle;
+use node::AlarmHandle;
 use platform::Clock;
 use serde_json::json;
 
@@ -14,7 +14,7 @@ const WARN_DAYS: [u64; 3] = [30, 7, 0];
 const DAY_MS: u64 = 86_400_000;
 
 /// Activates and deactivates the alarms about certificates, until the future is dropped.
-pub async fn watch(control: ControlHandle, in_use: impl Fn() -> Vec<Certificate>) {
+pub async fn watch(alarms: AlarmHandle, in_use: impl Fn() -> Vec<Certificate>) {
     // The number of warnings that are due for each certificate.
     let mut known: BTreeMap<String, usize> = BTreeMap::new();
     loop {
@@ -29,9 +29,9 @@ pub async fn watch(control: ControlHandle, in_use: impl Fn() -> Vec<Certificate>
                 continue;
             }
             let name = format!("certificate_expires/{user}");
-            control.deactivate_alarm(&name);
+            alarms.deactivate(&name);
             if due > 0 {
-                control.activate_alarm(&name, json!({ "expires_at": end / 1000 }), expiry_message(&user, end, due));
+                alarms.activate(&name, json!({ "expires_at": end / 1000 }), expiry_message(&user, end, due));
             }
         }
         tokio::time::sleep(CHECK_EVERY).await;

@@ -2,16 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use node::Node;
+use node::listeners::Listeners;
+use node::{AlarmHandle, CongestedClient, Node};
 use platform::format::local_time;
 use serde_json::json;
-
-use node::control::message::{ControlCommand, ControlHandle};
-use node::listeners::Listeners;
-use node::shard::message::{ClientCommand, CongestedClient, ShardCommand, ShardHandle};
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
@@ -24,53 +20,51 @@ pub async fn watch(node: &Node) {
     let (mut congested, mut full) = (CongestionAlarms::new(), BTreeSet::new());
     loop {
         tokio::time::sleep(CHECK_EVERY).await;
-        check_listeners(&mut full, &node.listeners, &node.control);
-        if node.shared.has_peers.load(Ordering::Relaxed) {
-            node.control.tell(ControlCommand::LaneLags(node.ask_all(ShardCommand::LaneLags).await.concat()));
+        check_listeners(&mut full, node.listeners(), node.alarms());
+        if node.has_peers() {
+            node.check_lane_lags().await;
         }
         let watches_clients = node.settings().listeners.iter().any(|listener| listener.zone.conn_congestion_alarm);
         if watches_clients || !congested.is_empty() {
-            check_clients(&mut congested, &node.shards, &node.control).await;
+            check_clients(&mut congested, node).await;
         }
     }
 }
 
 /// `full` has the listeners with an alarm. An alarm ends only when 1 % of the connections are free, so that it does not
 /// flap.
-fn check_listeners(full: &mut BTreeSet<Arc<String>>, listeners: &Listeners, control: &ControlHandle) {
+fn check_listeners(full: &mut BTreeSet<Arc<String>>, listeners: &Listeners, alarms: &AlarmHandle) {
     for removed in full.extract_if(.., |id| listeners.all_with_status().all(|(listener, _)| listener.id != *id)) {
-        control.deactivate_alarm(&format!("listener_full/{removed}"));
+        alarms.deactivate(&format!("listener_full/{removed}"));
     }
     for (listener, is_open) in listeners.all_with_status() {
         let (id, current, max) = (&listener.id, listener.open_connection_count(), listener.connections_max);
         if is_open && current >= max {
             full.insert(id.clone());
             let message = format!("{id} has reached max_connections ({max}) and refuses new clients");
-            control.activate_alarm(&format!("listener_full/{id}"), json!({ "max_connections": max }), message);
+            alarms.activate(&format!("listener_full/{id}"), json!({ "max_connections": max }), message);
         } else if (!is_open || current < max - max / 100) && full.remove(id) {
-            control.deactivate_alarm(&format!("listener_full/{id}"));
+            alarms.deactivate(&format!("listener_full/{id}"));
         }
     }
 }
 
-async fn check_clients(congested: &mut CongestionAlarms, shards: &[ShardHandle], control: &ControlHandle) {
-    for shard in shards {
-        for client in shard.ask(ClientCommand::Congested).await.unwrap_or_default() {
-            let name = raise_congestion_alarm(&client, control);
-            congested.insert(name, (Instant::now(), client.sustained));
-        }
+async fn check_clients(congested: &mut CongestionAlarms, node: &Node) {
+    for client in node.congested_clients().await {
+        let name = raise_congestion_alarm(&client, node.alarms());
+        congested.insert(name, (Instant::now(), client.sustained));
     }
     congested.retain(|name, (seen, sustained)| {
         let lasts = seen.elapsed() < *sustained;
         if !lasts {
-            control.deactivate_alarm(name);
+            node.alarms().deactivate(name);
         }
         lasts
     });
 }
 
 /// Activates the congestion alarm of a client, and returns the name of the alarm.
-fn raise_congestion_alarm(congested: &CongestedClient, control: &ControlHandle) -> String {
+fn raise_congestion_alarm(congested: &CongestedClient, alarms: &AlarmHandle) -> String {
     let CongestedClient { client, bytes, .. } = congested;
     let username = client.username.as_deref().unwrap_or("unknown_user");
     let details = json!({
@@ -87,6 +81,6 @@ fn raise_congestion_alarm(congested: &CongestedClient, control: &ControlHandle) 
     });
     let name = format!("conn_congestion/{}/{username}", client.client_id);
     let message = format!("connection congested: {details}");
-    control.activate_alarm(&name, details, message);
+    alarms.activate(&name, details, message);
     name
 }

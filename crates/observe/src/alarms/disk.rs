@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::json;
 use store::{Damage, Store};
 
-use node::control::message::ControlHandle;
+use node::AlarmHandle;
 use platform::disk::Disk;
 
 /// Interval at which the disk thread and the store are checked.
@@ -22,13 +22,13 @@ const WRITTEN_CHECKS: u32 = 3;
 const FULL_BYTES: u64 = 16 << 20;
 
 /// Activates and deactivates the alarms about the disk, until the future is dropped.
-pub async fn watch(store: Store, disk: Disk, data_dir: PathBuf, control: ControlHandle) {
+pub async fn watch(store: Store, disk: Disk, data_dir: PathBuf, alarms: AlarmHandle) {
     let (unanswered, mut written) = (Arc::default(), 0);
     loop {
-        check_progress(&disk, &unanswered, &control);
+        check_progress(&disk, &unanswered, &alarms);
         for damage in store.take_damage() {
             let details = json!({ "files": damage.files, "backup": damage.backup });
-            control.activate_alarm("store_damaged", details, describe_damage(&damage));
+            alarms.activate("store_damaged", details, describe_damage(&damage));
         }
         let mut write_error = disk.write_error();
         let is_full = || rustix::fs::statvfs(&data_dir).is_ok_and(|fs| fs.f_bavail * fs.f_frsize < FULL_BYTES);
@@ -43,7 +43,7 @@ pub async fn watch(store: Store, disk: Disk, data_dir: PathBuf, control: Control
                  loses them. Look for errors of the disk (dmesg, smartctl) and replace it if there are any. This alarm stays until it is \
                  cleared: emqx_ctl alarms deactivate disk_sync_failed"
             );
-            control.activate_alarm("disk_sync_failed", json!({ "error": error }), message);
+            alarms.activate("disk_sync_failed", json!({ "error": error }), message);
         }
         match write_error {
             Some(error) => {
@@ -51,9 +51,9 @@ pub async fn watch(store: Store, disk: Disk, data_dir: PathBuf, control: Control
                     "Records cannot be written ({error}). Publishers of retained and delayed messages, and of those for sessions on disk, get no \
                      acknowledgement until the disk takes them. Make room there, or look for its errors (dmesg)"
                 );
-                control.activate_alarm("disk_write_failed", json!({ "error": error }), message);
+                alarms.activate("disk_write_failed", json!({ "error": error }), message);
             }
-            None if written == WRITTEN_CHECKS => control.deactivate_alarm("disk_write_failed"),
+            None if written == WRITTEN_CHECKS => alarms.deactivate("disk_write_failed"),
             None => {}
         }
         tokio::time::sleep(CHECK_EVERY).await;
@@ -62,18 +62,18 @@ pub async fn watch(store: Store, disk: Disk, data_dir: PathBuf, control: Control
 
 /// A disk that hangs reports no error, so an empty job tests whether the disk thread makes progress. At most one such job is
 /// queued.
-fn check_progress(disk: &Disk, unanswered: &Arc<AtomicU32>, control: &ControlHandle) {
+fn check_progress(disk: &Disk, unanswered: &Arc<AtomicU32>, alarms: &AlarmHandle) {
     let checks = unanswered.fetch_add(1, Ordering::Relaxed);
     if checks == 0 {
         let unanswered = unanswered.clone();
         disk.when_written(Box::new(move || unanswered.store(0, Ordering::Relaxed)));
     }
     if checks < STUCK_CHECKS || disk.write_error().is_some() {
-        return control.deactivate_alarm("disk_stuck");
+        return alarms.deactivate("disk_stuck");
     }
     let message = "The disk does not answer. Publishers of retained and delayed messages, and of those for sessions on disk, get no \
                    acknowledgement until it does. Look for its errors (dmesg)";
-    control.activate_alarm("disk_stuck", json!({}), message.into());
+    alarms.activate("disk_stuck", json!({}), message.into());
 }
 
 /// Describes the cause, the possible loss, and where the damaged files are.

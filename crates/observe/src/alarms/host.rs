@@ -6,7 +6,7 @@ use std::time::Duration;
 use config::HostAlarms;
 use serde_json::json;
 
-use node::control::message::ControlHandle;
+use node::AlarmHandle;
 use platform::cgroup::CgroupChain;
 use platform::host::{self, ProcessorTime};
 
@@ -18,15 +18,11 @@ const DISK_SHARE: u64 = 10;
 const DISK_RESERVE_MAX: u64 = 5 << 30;
 
 /// Activates and deactivates the alarms about the host, until the future is dropped.
-pub async fn watch(settings: HostAlarms, data_dir: PathBuf, control: ControlHandle) {
-    tokio::join!(
-        watch_processors(settings, &control),
-        watch_memory(settings, &control),
-        watch_disk(data_dir, &control)
-    );
+pub async fn watch(settings: HostAlarms, data_dir: PathBuf, alarms: AlarmHandle) {
+    tokio::join!(watch_processors(settings, &alarms), watch_memory(settings, &alarms), watch_disk(data_dir, &alarms));
 }
 
-async fn watch_processors(settings: HostAlarms, control: &ControlHandle) {
+async fn watch_processors(settings: HostAlarms, alarms: &AlarmHandle) {
     const NAME: &str = "high_cpu_usage";
     let (high, low) = (f64::from(settings.cpu_high_watermark), f64::from(settings.cpu_low_watermark));
     let mut last = ProcessorTime::default();
@@ -36,14 +32,14 @@ async fn watch_processors(settings: HostAlarms, control: &ControlHandle) {
         let usage = host::processor_percent(&mut last);
         if usage >= high {
             let details = json!({ "usage": usage, "high_watermark": high, "low_watermark": low });
-            control.activate_alarm(NAME, details, format!("{usage}% cpu usage"));
+            alarms.activate(NAME, details, format!("{usage}% cpu usage"));
         } else if usage <= low {
-            control.deactivate_alarm(NAME);
+            alarms.deactivate(NAME);
         }
     }
 }
 
-async fn watch_memory(settings: HostAlarms, control: &ControlHandle) {
+async fn watch_memory(settings: HostAlarms, alarms: &AlarmHandle) {
     const NAME: &str = "high_system_memory_usage";
     let high = f64::from(settings.sysmem_high_watermark);
     let groups = CgroupChain::of_this_process();
@@ -56,14 +52,14 @@ async fn watch_memory(settings: HostAlarms, control: &ControlHandle) {
         let usage = used as f64 * 100.0 / total.max(1) as f64;
         if usage > high {
             let message = format!("System memory usage is higher than {high:?}%");
-            control.activate_alarm(NAME, json!({ "usage": usage, "high_watermark": high }), message);
+            alarms.activate(NAME, json!({ "usage": usage, "high_watermark": high }), message);
         } else {
-            control.deactivate_alarm(NAME);
+            alarms.deactivate(NAME);
         }
     }
 }
 
-async fn watch_disk(data_dir: PathBuf, control: &ControlHandle) {
+async fn watch_disk(data_dir: PathBuf, alarms: &AlarmHandle) {
     const NAME: &str = "low_disk_space";
     loop {
         let dir = data_dir.clone();
@@ -72,13 +68,13 @@ async fn watch_disk(data_dir: PathBuf, control: &ControlHandle) {
         if let Ok(Ok((available, total))) = space {
             let reserve = (total / DISK_SHARE).min(DISK_RESERVE_MAX);
             if available < reserve {
-                control.activate_alarm(
+                alarms.activate(
                     NAME,
                     json!({ "available": available, "total": total }),
                     disk_message(&data_dir, available, total),
                 );
             } else if available > reserve + reserve / 4 {
-                control.deactivate_alarm(NAME);
+                alarms.deactivate(NAME);
             }
         }
         tokio::time::sleep(DISK_CHECK_EVERY).await;

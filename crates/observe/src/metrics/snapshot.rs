@@ -8,10 +8,8 @@ use broker::DropReason;
 use broker::stats::{Gauges, Stats};
 use cluster::Digest;
 use node::alarms::problems::{ProblemKind, ROWS};
-use node::control::message::ClusterMetrics;
-use node::shard::lanes::LaneMetrics;
-use node::shard::traffic::Traffic;
 use node::status::{ReplicaStatus, Role};
+use node::{ClusterMetrics, LaneMetrics, Traffic};
 use platform::histogram::{self, Histogram};
 
 use super::metric::{Kind, Metric, Values};

@@ -9,8 +9,7 @@ use platform::Clock;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use node::replica::{self, ReplicaMessage};
-use node::shard::message::home_shard_index;
+use node::replica::is_replication_enabled;
 use node::{Admission, Busy, Node, NodeEvent};
 
 use super::client_topic::client_topic;
@@ -25,7 +24,7 @@ const BATCH_MAX: usize = 256;
 
 /// From now on, publishes `disconnected` events for the clients of failed nodes, while the module `emqx_mod_presence` is on.
 pub fn publish_lost_clients(node: &Arc<Node>) {
-    if !replica::is_replication_enabled(&node.settings()) {
+    if !is_replication_enabled(&node.settings()) {
         return;
     }
     let weak = Arc::downgrade(node);
@@ -40,11 +39,11 @@ pub fn publish_lost_clients(node: &Arc<Node>) {
 
 async fn publish_disconnected_events(node: Arc<Node>, name: String, ids: Vec<Arc<str>>) -> Option<()> {
     let qos = node.settings().modules.presence_qos.and_then(QoS::from_bits)?;
-    let (shards, lost_at, until) = (&node.shards, Clock::epoch().0, Instant::now() + LIMIT);
+    let (lost_at, until) = (Clock::epoch().0, Instant::now() + LIMIT);
     let pause = || (Instant::now() < until).then(|| sleep(RETRY_AFTER));
     sleep(GRACE).await;
     loop {
-        match replica::ask_replica(shards, ReplicaMessage::IsLeader).await? {
+        match node.is_raft_leader().await {
             Some(true) => break,
             Some(false) => return None,
             None => pause()?.await,
@@ -61,15 +60,15 @@ async fn publish_disconnected_events(node: Arc<Node>, name: String, ids: Vec<Arc
         });
         super::system_message(&topic, &payload.to_string(), qos, false)
     };
-    let mut by_home = vec![Vec::new(); shards.len()];
-    ids.into_iter().for_each(|id| by_home[home_shard_index(&id, shards.len())].push(id));
-    for (shard, ids) in shards.iter().zip(&by_home) {
+    let mut by_home = vec![Vec::new(); node.shard_count()];
+    ids.into_iter().for_each(|id| by_home[node.home_shard_index(&id)].push(id));
+    for (shard, ids) in by_home.iter().enumerate() {
         for ids in ids.chunks(BATCH_MAX) {
             loop {
                 // The event must not follow the `connected` of a newer connection.
                 let mut gone = ids.to_vec();
-                let gone = shard
-                    .query(|view| {
+                let gone = node
+                    .query_shard(shard, |view| {
                         gone.retain(|id| !view.shard.is_claimed(id));
                         gone
                     })

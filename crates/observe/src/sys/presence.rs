@@ -1,7 +1,6 @@
 //! The `connected` and `disconnected` messages of clients (`emqx_mod_presence`).
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use broker::{ClientInfo, ConnectionEndCause, Event, EventKind, Selector, SelectorScope};
 use mqtt::{Epoch, QoS};
@@ -28,7 +27,7 @@ impl Observer for PresenceObserver {
 
     fn on_event(&mut self, event: &Event<'_>, _: Epoch) {
         let (client, cause) = match *event {
-            _ if !self.0.shared.is_sys_wanted.load(Ordering::Relaxed) => return,
+            _ if !self.0.is_sys_wanted() => return,
             Event::Connected { client, .. } => (client, None),
             Event::Disconnected { client, cause, .. } => (client, Some(cause)),
             _ => return,
@@ -70,7 +69,7 @@ fn publish_presence_event(node: &Node, about: &ClientInfo, port: u16, cause: Opt
             "disconnected"
         }
     };
-    let topic = client_topic(&node.name, &about.client_id, word);
+    let topic = client_topic(node.name(), &about.client_id, word);
     node.publisher_about(&about.client_id).publish_unconfirmed(system_message(
         &topic,
         &payload.to_string(),

@@ -21,15 +21,13 @@ use super::settings::{cluster_setup, shard_count};
 use super::sockets::Sockets;
 use super::storage::Storage;
 use super::{emqx5, first_start};
-use node::control::message::{ControlHandle, ControlMessage};
-use node::control::{self, Control, ControlParts, SavedState};
+use node::control::{self, Control, ControlHandle, ControlMessage, ControlParts, SavedState};
 use node::listeners::Listeners;
 use node::pressure::MemoryGauge;
 use node::ready::StartError;
 use node::replica::{Journal, ReplicaHost};
 use node::session_logs::SessionLogs;
-use node::shard::message::ShardHandle;
-use node::shard::{self, SharedNodeState, UnstartedShard};
+use node::shard::{self, ShardHandle, SharedNodeState, UnstartedShard};
 
 /// A node whose sockets are bound and whose data is open. Only its disk thread runs so far.
 pub(super) struct PreparedNode {

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use node::replica::{self, ReplicaMessage};
-use node::shard::message::ShardMessage;
 use node::{Occupancy, hand_over, service_manager};
 use platform::log::NOTICE;
 use tokio::task::spawn_local;
@@ -45,9 +43,9 @@ impl RunningNode {
 
         stop::set_current_step("sessions to be replicated");
         let adopt_until = Instant::now() + ADOPT_LIMIT.min(time_left() / 2);
-        replica::hand_over::replicate_before_mode_switch(&self.node.shards, &settings, adopt_until).await;
+        self.node.replicate_before_mode_switch(&settings, adopt_until).await;
         // Tell the other Raft replicas about the stop now, so that they prepare while the clients leave.
-        replica::ask_replica(&self.node.shards, |reply| ReplicaMessage::SetStopping(true, reply)).await;
+        self.node.set_replica_stopping(true).await;
 
         stop::set_current_step("other nodes to take over clients and sessions");
         let show = |Occupancy { connections, sessions, wills }| {
@@ -68,14 +66,13 @@ impl RunningNode {
         self.node.drain(FLUSH_LIMIT.min(left / 2)).await;
         let _ = tokio::time::timeout_at(send_until, self.gateways.stop()).await;
         let sending = spawn_local(async move { self.integration.stop().await });
-        let has_heirs = self.node.shared.delayed.has_copies
-            && self.node.shared.has_peers.load(std::sync::atomic::Ordering::Relaxed);
-        if !has_heirs && let count @ 1.. = self.node.shared.delayed.count() {
+        let has_heirs = self.node.has_delayed_copies() && self.node.has_peers();
+        if !has_heirs && let count @ 1.. = self.node.delayed_count() {
             tracing::warn!(count, "delayed messages stay on this node, and wait until it starts again");
         }
 
         stop::set_current_step("other nodes to take over the replicated sessions");
-        replica::hand_over::hand_over_vote(&self.node.shards, send_until).await;
+        self.node.hand_over_vote(send_until).await;
 
         stop::set_current_step("rules, web hooks and bridges to send their last records");
         if tokio::time::timeout_at(send_until, sending).await.is_err() {
@@ -89,9 +86,7 @@ impl RunningNode {
         self.admin.stop().await;
 
         stop::set_current_step("the disk");
-        for shard in &self.node.shards {
-            shard.sender.send(ShardMessage::Stop);
-        }
+        self.node.stop_shards();
         for thread in self.shard_threads {
             if thread.join().is_err() {
                 tracing::error!("a shard's thread has panicked");

@@ -38,7 +38,7 @@ fn with_node(feature: impl AsyncFnOnce(&Node)) {
 }
 
 fn open(node: &Node) -> Result<ClientEnd, mqtt::Reason> {
-    let (listener, _) = node.listeners.all_with_status().next().expect("a listener");
+    let (listener, _) = node.listeners().all_with_status().next().expect("a listener");
     let peer = ([127, 0, 0, 1], 7).into();
     let client = node::GatewayClient {
         peer,

@@ -134,13 +134,13 @@ pub(super) async fn local_sort_keys(
     part: ListRange,
 ) -> ListSlice<SortKey> {
     let depth = part.skip.saturating_add(part.limit).min(DEPTH_MAX);
-    let mut ranking = TopClients { node: node.name.clone(), order, depth, ranks: BTreeSet::new(), offered: 0 };
+    let mut ranking = TopClients { node: node.name().to_owned(), order, depth, ranks: BTreeSet::new(), offered: 0 };
     let filter = Arc::new(filter);
-    for shard in node.shards.iter() {
+    for shard in 0..node.shard_count() {
         let mut next = Some(0);
         while let Some(from) = next {
             let filter = filter.clone();
-            let step = shard.query(move |view| {
+            let step = node.query_shard(shard, move |view| {
                 let next = view.visit_clients(from, |client| {
                     if filter.matches(client) {
                         ranking.offer(client);

@@ -56,7 +56,7 @@ impl RuleView {
         let statuses: Vec<_> = by_node.iter().filter_map(|(node, all)| Some((node, all.get(&id)?))).collect();
         let topics = statement.as_deref().map(Statement::topics).unwrap_or_default().to_vec();
         if !admin.node.settings().modules.plugins.is_on(PLUGIN) {
-            warnings.push(format!("no rule runs on {}, because the plugin {PLUGIN} is off", admin.node.name));
+            warnings.push(format!("no rule runs on {}, because the plugin {PLUGIN} is off", admin.node.name()));
         }
         warnings.extend(unrecorded.map(str::to_owned));
         let metrics = statuses.iter().map(|(node, status)| OfNode::new(node, &status.metrics)).collect();

@@ -173,7 +173,7 @@ pub async fn reload_on_sighup(mut hangup: Signal, admin: Arc<Admin>) {
         };
         let change = Change {
             at: Clock::epoch().0,
-            node: admin.node.name.clone(),
+            node: admin.node.name().to_owned(),
             account: "SIGHUP".to_owned(),
             from: "signal".to_owned(),
             method: "POST".to_owned(),

@@ -69,7 +69,7 @@ pub(super) async fn compare_nodes(admin: &Admin, request: Request) -> Result<Ans
             _ => silent::record_nodes([node]),
         }
     }
-    all.sort_by_key(|(node, _)| *node != admin.node.name);
+    all.sort_by_key(|(node, _)| *node != admin.node.name());
     let keys: BTreeSet<&String> = all.iter().flat_map(|(_, rows)| rows.keys()).collect();
     let settings = keys.into_iter().filter_map(|key| compare_setting(&all, key)).collect();
     let mut values = History::of_node(&admin.node).values();

@@ -49,7 +49,7 @@ pub enum ChangeRequest {
 pub async fn submit_change(admin: &Admin, order: ChangeRequest, account: String, mode: ApplyMode) -> Outcome {
     let first = Members::survey(admin, Scope::Cluster).await.require_all_capable()?.running.into_iter().min();
     let first = first.ok_or_else(|| Fault::single("the node stops"))?;
-    let query = Coordinate(order, Author { node: admin.node.name.clone(), account }, mode);
+    let query = Coordinate(order, Author { node: admin.node.name().to_owned(), account }, mode);
     let reply =
         query_nodes(admin, std::slice::from_ref(&first), CHANGE_LIMIT, query).await.pop().and_then(|(_, reply)| reply);
     reply.ok_or_else(|| {
@@ -194,7 +194,7 @@ async fn query_nodes<Q: Query>(
 
 /// Returns a digest of this node's settings history. A record never changes, so only the ids are hashed.
 fn digest(admin: &Admin) -> [u8; 32] {
-    let records = admin.node.shared.access_control.lists().definitions(DefinitionKind::Settings);
+    let records = admin.node.access_control().lists().definitions(DefinitionKind::Settings);
     records.keys().fold(Sha256::new(), |hash, id| hash.chain_update(id.as_bytes())).finalize().into()
 }
 

@@ -2,13 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use cluster::NodeName;
 use futures_util::future::join_all;
 use node::Node;
-use node::control::message::ControlCommand;
 use parking_lot::Mutex;
 use serde_json::json;
 
@@ -28,13 +26,13 @@ impl Peers {
     }
 
     pub(super) fn exist(&self) -> bool {
-        self.node.shared.has_peers.load(Ordering::Relaxed)
+        self.node.has_peers()
     }
 
     pub(super) async fn query_first_stamps(&self, resource: &str, keys: &BTreeSet<u64>) -> FirstStamps {
         let mut peers = self.node.cluster_status().await.running_nodes;
         self.silent_since.lock().retain(|peer, since| since.elapsed() < SILENCE && peers.contains(peer));
-        peers.retain(|peer| *peer != self.node.name && !self.silent_since.lock().contains_key(peer));
+        peers.retain(|peer| *peer != self.node.name() && !self.silent_since.lock().contains_key(peer));
         // `admin/src/api/resources.rs` answers this query.
         let body = json!({"FirstStamps": [resource, keys]}).to_string().into_bytes();
         let mut all = FirstStamps::default();
@@ -48,8 +46,7 @@ impl Peers {
     }
 
     async fn query_peer(&self, peer: &str, body: &[u8]) -> Option<FirstStamps> {
-        let (name, body, limit) = (NodeName::parse(peer).ok()?, body.to_vec(), ANSWER_LIMIT);
-        let asked = self.node.control.ask(|reply| ControlCommand::AskMember { name, body, limit, reply });
+        let asked = self.node.ask_member(NodeName::parse(peer).ok()?, body.to_vec(), ANSWER_LIMIT);
         serde_json::from_slice(&asked.await.ok()?.ok()?).ok()
     }
 }

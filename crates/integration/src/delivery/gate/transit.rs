@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use node::Node;
-use node::shard::message::ShardHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 /// Maximum wait for the Raft log. It is shorter than the time for which a peer waits for the answer.
@@ -14,15 +13,15 @@ const POLL: Duration = Duration::from_millis(5);
 /// Waits until all records created so far are in the Raft log, for at most 3 s.
 pub(super) async fn wait_for_log(node: &Node) {
     let began = Instant::now();
-    let _ = timeout(LIMIT, join_all(node.shards.iter().map(wait_until_logged))).await;
+    let _ = timeout(LIMIT, join_all((0..node.shard_count()).map(|shard| wait_until_logged(node, shard)))).await;
     // Other replicas and consumers get the records a little later. After a short sleep, the recent timestamps cover that
     // delay.
     sleep(began.elapsed() / 4).await;
 }
 
-async fn wait_until_logged(shard: &ShardHandle) -> Option<()> {
-    let batch = shard.query(|view| view.shard.latest_record_batch()).await.ok()?;
-    while !shard.query(move |view| view.shard.is_batch_committed(batch)).await.ok()? {
+async fn wait_until_logged(node: &Node, shard: usize) -> Option<()> {
+    let batch = node.query_shard(shard, |view| view.shard.latest_record_batch()).await.ok()?;
+    while !node.query_shard(shard, move |view| view.shard.is_batch_committed(batch)).await.ok()? {
         sleep(POLL).await;
     }
     Some(())

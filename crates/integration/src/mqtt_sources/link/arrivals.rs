@@ -40,7 +40,7 @@ impl LinkConsumer {
 
     /// Accepts a retained message sent for a new subscription, unless this cluster has the same or a newer retained message.
     fn admit_replayed(&self, message: MessageRef<'_>, created: Epoch) -> Option<Message> {
-        let own = self.channel.node.shared.retained.read().find(message.topic);
+        let own = self.channel.node.retained().find(message.topic);
         let own = own.as_ref().filter(|(_, end)| end.is_none_or(|end| end > message.created.0));
         if own.is_some_and(|(own, _)| own.view().created > created || own.view().payload == message.payload) {
             return None;

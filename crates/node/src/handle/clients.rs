@@ -1,0 +1,97 @@
+//! Reads and changes the clients of this node.
+
+use std::sync::Arc;
+
+use auth::{AccessControl, ClientProfile, Grant};
+use broker::ClientInfo;
+use mqtt::QoS;
+use net::socket::SocketTraffic;
+
+use super::Node;
+use crate::control::recheck_acl;
+use crate::shard::history::PastEvent;
+use crate::shard::message::{ClientCommand, ClientLimitOverride, CongestedClient, Reply, ShardCommand};
+use crate::status::Denials;
+
+impl Node {
+    /// Returns details, socket traffic and ACL denials of those listed clients that are on this node.
+    pub async fn client_details(&self, ids: Arc<[Arc<str>]>) -> Vec<(ClientInfo, SocketTraffic, Option<Denials>)> {
+        self.ask_all(|reply| ClientCommand::Clients { ids: ids.clone(), reply }).await.into_iter().flatten().collect()
+    }
+
+    /// Returns the permissions that a client got at its login, and its profile for ACL back ends.
+    pub async fn client_login(&self, id: &str) -> (Option<Arc<Grant>>, Option<Arc<ClientProfile>>) {
+        self.ask_home(id, |client, reply| ClientCommand::Login { client, reply }).await
+    }
+
+    /// Returns the latest events of a client id, the oldest first.
+    pub async fn client_history(&self, id: &str) -> Vec<PastEvent> {
+        self.ask_home(id, |client, reply| ClientCommand::History { client, reply }).await
+    }
+
+    /// Returns the clients whose socket send buffer is full, in zones with `conn_congestion.alarm`.
+    pub async fn congested_clients(&self) -> Vec<CongestedClient> {
+        self.ask_all(ClientCommand::Congested).await.into_iter().flatten().collect()
+    }
+
+    /// Ends a session and its connection. Returns false if there is no such session.
+    pub async fn kick_client(&self, id: &str) -> bool {
+        self.change_session(id, |client, reply| ClientCommand::Kick { client, reply }).await
+    }
+
+    /// Subscribes on behalf of a client. Returns false if there is no such session.
+    pub async fn subscribe_client(&self, id: &str, filter: &str, qos: QoS) -> bool {
+        let command = |client, reply| ClientCommand::Subscribe { client, filter: filter.into(), qos, reply };
+        self.change_session(id, command).await
+    }
+
+    /// Removes a subscription of a client. Returns false if there is no such subscription.
+    pub async fn unsubscribe_client(&self, id: &str, filter: &str) -> bool {
+        let command = |client, reply| ClientCommand::Unsubscribe { client, filter: filter.into(), reply };
+        self.change_session(id, command).await
+    }
+
+    /// Changes the limits of a client until it connects again. Returns false if the client is not connected here.
+    pub async fn limit_client(&self, id: &str, limits: ClientLimitOverride) -> bool {
+        self.ask_home(id, |client, reply| ClientCommand::Limit { client, limits, reply }).await
+    }
+
+    /// Ends those listed sessions of a shard that have no connection, and returns their ids; `None` if the node stops.
+    pub async fn end_absent_sessions(&self, shard: usize, ids: Vec<Arc<str>>) -> Option<Vec<Arc<str>>> {
+        self.shards[shard].ask(|reply| ClientCommand::EndAbsent { ids, reply }).await.ok()
+    }
+
+    /// Returns the sources of authentication and authorization, with the users, ACL entries, bans and accounts.
+    pub fn access_control(&self) -> &Arc<AccessControl> {
+        &self.shared.access_control
+    }
+
+    /// Makes the shards switch to the current sources of [`Node::access_control`], and waits until they have.
+    pub async fn renew_auth_sources(&self) {
+        self.ask_all(ShardCommand::RenewSources).await;
+    }
+
+    /// Has the permissions of all clients checked again.
+    pub fn recheck_acl(&self) {
+        recheck_acl(&self.shards);
+    }
+
+    /// Clears the ACL cache of a client. Returns false if no shard has the client.
+    pub async fn clear_acl_cache(&self, id: &str) -> bool {
+        self.ask_home(id, |client, reply| ClientCommand::ClearAclCache { client: Some(client), reply }).await
+    }
+
+    pub async fn clear_all_acl_caches(&self) {
+        self.ask_all(|reply| ClientCommand::ClearAclCache { client: None, reply }).await;
+    }
+
+    /// Sends a command to the home shard of a client id. Returns the default value if the node stops.
+    async fn ask_home<T: Default>(&self, id: &str, command: impl FnOnce(String, Reply<T>) -> ClientCommand) -> T {
+        self.home_shard(id).ask(|reply| command(id.to_owned(), reply)).await.unwrap_or_default()
+    }
+
+    /// Sends a session command to the client's home shard or, for a disconnected replicated session, to shard 0.
+    async fn change_session(&self, id: &str, command: impl Fn(String, Reply<bool>) -> ClientCommand) -> bool {
+        self.ask_home(id, &command).await || self.shards[0].ask(|reply| command(id.to_owned(), reply)).await == Ok(true)
+    }
+}

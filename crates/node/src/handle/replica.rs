@@ -1,0 +1,119 @@
+//! The replicated sessions: their status, and their hand-over to the other nodes before this node stops or leaves.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use config::Settings;
+use tokio::time::{Instant, timeout_at};
+
+use super::Node;
+use crate::replica::{ReplicaMessage, Routes, ask_replica, is_replication_enabled, poll_replica_until_true};
+use crate::shard::message::{ShardCommand, ShardMessage};
+use crate::status::StoredSessions;
+
+impl Node {
+    /// Returns the sessions on the disk of this node, with the status of its replica; `None` if the node stops.
+    pub async fn stored_sessions(&self) -> Option<StoredSessions> {
+        self.ask_all(ShardCommand::DurableSessions).await.into_iter().reduce(|mut all, shard| {
+            all.enabled |= shard.enabled;
+            all.replica = all.replica.or(shard.replica);
+            all.sessions += shard.sessions;
+            all.log_bytes += shard.log_bytes;
+            all.waiting += shard.waiting;
+            all.waiting_ms = all.waiting_ms.max(shard.waiting_ms);
+            all
+        })
+    }
+
+    /// Returns the routes that only the replicated sessions have.
+    pub async fn replicated_routes(&self) -> Option<Routes> {
+        self.shards[0].ask(ShardCommand::ReplicatedRoutes).await.ok()?
+    }
+
+    /// True if a Raft log exists and all members support the current version of its state machine rules.
+    pub fn has_current_log(&self) -> bool {
+        self.shared.has_current_log.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether this node leads the Raft log; `None` while there is no leader, or if the node stops.
+    pub async fn is_raft_leader(&self) -> Option<bool> {
+        ask_replica(&self.shards, ReplicaMessage::IsLeader).await?
+    }
+
+    /// Lets the node create a Raft log although its seeds do not answer. Returns false if it was not waiting for them.
+    pub async fn force_new_raft_log(&self) -> bool {
+        ask_replica(&self.shards, ReplicaMessage::Found).await == Some(true)
+    }
+
+    /// Waits until the replica is ready for clients.
+    pub async fn wait_for_replica(&self) {
+        poll_replica_until_true(&self.shards, ReplicaMessage::IsReady).await;
+    }
+
+    /// Tells the other replicas whether this node is about to stop or leave.
+    pub async fn set_replica_stopping(&self, is_stopping: bool) {
+        ask_replica(&self.shards, |reply| ReplicaMessage::SetStopping(is_stopping, reply)).await;
+    }
+
+    /// Waits until no journal is left to import, and the other replicas can continue without this node.
+    pub async fn hand_over_replica(&self) {
+        poll_replica_until_true(&self.shards, ReplicaMessage::HasImported).await;
+        poll_replica_until_true(&self.shards, |reply| ReplicaMessage::SetStopping(true, reply)).await;
+    }
+
+    /// Starts replicating all persistent sessions of this node. Returns the number of sessions that are not replicated yet.
+    pub async fn replicate_all_sessions(&self) -> usize {
+        self.shards[0].sender.send(ShardMessage::Replica(ReplicaMessage::Want));
+        let mut left = 0;
+        for shard in &self.shards {
+            left += shard.ask(ShardCommand::AdoptAll).await.unwrap_or(0);
+        }
+        left
+    }
+
+    /// Replicates the in-memory sessions if the node is being restarted to switch to `quorum`, because they would be lost. The
+    /// switch is detected from the configuration files, or from another node that already runs with that setting.
+    pub async fn replicate_before_mode_switch(&self, settings: &Settings, deadline: Instant) {
+        if is_replication_enabled(settings)
+            || !(ask_replica(&self.shards, ReplicaMessage::IsWantedByOthers).await == Some(true)
+                || is_enabled_in_config_files(settings, deadline).await)
+        {
+            return;
+        }
+        loop {
+            let sessions = self.replicate_all_sessions().await;
+            if sessions == 0 {
+                return;
+            }
+            if Instant::now() >= deadline {
+                return tracing::error!(
+                    sessions,
+                    "sessions are not replicated yet, and those in memory end with this node: run `emqx_ctl durable adopt` before the next \
+                 node stops"
+                );
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    /// Waits until the remaining voters form a quorum without this node.
+    pub async fn hand_over_vote(&self, deadline: Instant) {
+        let handed_over = poll_replica_until_true(&self.shards, |reply| ReplicaMessage::SetStopping(true, reply));
+        if timeout_at(deadline, handed_over).await.is_err() {
+            tracing::error!(
+                "the other nodes have not taken over the replicated sessions in time. If `emqx_ctl durable status` shows no quorum there, \
+             start this node again and wait until they have caught up"
+            );
+        }
+    }
+}
+
+/// Returns whether the configuration files enable replication. They are read on another thread, so that peer links stay
+/// alive.
+async fn is_enabled_in_config_files(settings: &Settings, deadline: Instant) -> bool {
+    let root = settings.root.clone();
+    let read = move || {
+        config::load(&root, &config::Environment::from_process()).is_ok_and(|next| is_replication_enabled(&next))
+    };
+    matches!(timeout_at(deadline, tokio::task::spawn_blocking(read)).await, Ok(Ok(true)))
+}
