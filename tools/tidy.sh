@@ -21,7 +21,7 @@ protocols: mqtt config
 platform: mqtt cluster store config
 net: config platform
 connectors: mqtt config platform net
-auth: cluster broker store config platform net connectors
+auth: broker config platform net connectors
 discovery: cluster config platform net
 emqx4: mqtt config auth
 node: mqtt cluster consensus broker store config platform net auth discovery

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use config::SlowSubscriptions;
-use node::{Node, ObserverHandle};
+use node::{Node, ObserverHandle, RecordKind};
 use observe::slow_subscriptions::{SlowRanking, SlowSubscriber};
 use observe::topic_metrics::{TopicCounter, TopicCounts};
 use parking_lot::Mutex;
@@ -14,6 +14,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+/// The topics with metrics. The id of a record is the topic, and its value has no meaning.
+pub const WATCHED_TOPICS: RecordKind = RecordKind("watched");
 /// Interval for updating the rates, and for checking whether other nodes have added topics.
 const STEP: Duration = Duration::from_secs(1);
 
@@ -54,7 +56,8 @@ impl Measurements {
     /// Sends the measured topics and the slow subscription settings to the shards, if they have changed.
     pub fn update_observers(&self) {
         let mut applied = self.applied.lock();
-        let topics = self.measures_topics().then(|| self.node.access_control().lists().watched_topics().clone());
+        let watched = self.node.records(WATCHED_TOPICS).all();
+        let topics = self.measures_topics().then(|| watched.keys().map(|topic| topic.to_string()).collect());
         let wanted = (topics.unwrap_or_default(), self.slow_subscription_settings());
         if *applied != wanted {
             *applied = wanted.clone();
@@ -75,7 +78,7 @@ impl Measurements {
     }
 
     async fn update_rates(&self) {
-        let has_topics = !self.node.access_control().lists().watched_topics().is_empty();
+        let has_topics = !self.node.records(WATCHED_TOPICS).all().is_empty();
         let counts = if has_topics { self.topic_counts().await } else { BTreeMap::new() };
         let now = Instant::now();
         let mut last = self.last_step.lock();

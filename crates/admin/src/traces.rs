@@ -1,14 +1,41 @@
-//! The packet traces and the message trace that are open on this node.
+//! The packet traces and the message trace that are open on this node, and the records of traces on all nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use auth::ClusterTrace;
-use node::ObserverHandle;
+use node::{ObserverHandle, RecordKind};
 use observe::message_trace::{MessageTrace, MessageTracer};
 use observe::packet_trace::Trace;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+/// The records of the traces, by name.
+pub const TRACES: RecordKind = RecordKind("trace");
+
+/// A trace of a client, a topic or an address on all nodes. All nodes replicate its record, so the trace goes on after a restart,
+/// and on nodes that join. Its times are seconds since 1970.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterTrace {
+    /// `clientid`, `topic` or `ip_address`.
+    pub kind: String,
+    /// The traced client id, topic filter or address prefix.
+    pub subject: String,
+    pub start_at: u64,
+    pub end_at: u64,
+    /// True if an operator has stopped the trace before its end.
+    pub is_stopped: bool,
+}
+
+impl ClusterTrace {
+    /// Returns `waiting`, `running` or `stopped` at `now` (seconds since 1970).
+    pub fn status(&self, now: u64) -> &'static str {
+        match () {
+            () if self.is_stopped || now >= self.end_at => "stopped",
+            () if now < self.start_at => "waiting",
+            () => "running",
+        }
+    }
+}
 
 /// The traces that this node writes.
 #[derive(Default)]

@@ -1,6 +1,7 @@
 //! The authentication and ACL state that all shards share, and how it changes when plugins are loaded.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -18,7 +19,6 @@ use crate::lists::{Kind, Lists};
 use crate::method::Method;
 use crate::scram::{Mechanism, ScramExchange, ScramKeys};
 use crate::sources::Sources;
-use crate::store::AccessStore;
 use crate::worker_pool::WorkerPool;
 
 /// The module of EMQ X 4.4 that applies the rules of `acl_file`.
@@ -43,18 +43,20 @@ pub struct AccessControl {
 }
 
 impl AccessControl {
-    /// Reads the rules of `acl_file`, if the settings name one. `store` holds the bans, users and ACL entries of the cluster.
+    /// Reads the rules of `acl_file`, if the settings name one. `lists` has the bans, users and ACL entries of the cluster,
+    /// and their writer increases `version` at each change.
     ///
     /// # Errors
     /// A text for the operator: the file cannot be read, or contains a line that is not a rule. Or a plugin is missing, see
     /// [`check_plugins`].
     pub fn open(
         settings: &Settings,
-        store: &AccessStore,
+        lists: Arc<RwLock<Lists>>,
+        version: Arc<AtomicU32>,
         back_ends: Vec<Arc<dyn BackEnd>>,
     ) -> Result<AccessControl, String> {
         check_plugins(settings)?;
-        let none = Sources { lists: store.lists(), version: store.version(), ..Sources::default() };
+        let none = Sources { lists, version, ..Sources::default() };
         let access = AccessControl::new(none, settings.node.cookie.clone());
         access.install_sources(access.prepare_rules(settings)?);
         access.install_sources(access.prepare_back_ends(settings, back_ends)?);

@@ -4,9 +4,8 @@
 
 mod acl;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::Arc;
 
 use broker::access::rules::{Operations, filter_covers};
 use broker::access::{AclSubject, Operation, Verdict};
@@ -14,11 +13,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::accounts::{ACCOUNT, Account, AccountKind};
-use crate::definitions::{DefinitionKind, Definitions};
 use crate::restriction::Restriction;
 use crate::scram::ScramKeys;
-use crate::topic_ids::TopicIds;
-use crate::traces::{ClusterTrace, TRACE};
 use acl::Acl;
 
 /// Kind of name that a ban, a user or an ACL entry belongs to.
@@ -170,18 +166,13 @@ impl<T> ByName<T> {
     }
 }
 
-/// Bans, users, ACL entries, and the accounts, traces and rules of operators.
+/// Bans, users, ACL entries, and the accounts of operators.
 #[derive(Default)]
 pub struct Lists {
     accounts: ByName<Account>,
     bans: ByName<Ban>,
     users: ByName<User>,
     acl: ByName<Acl>,
-    traces: BTreeMap<String, ClusterTrace>,
-    watched_topics: BTreeSet<String>,
-    definitions: [Definitions; 3],
-    /// The records of the MQTT-SN gateway.
-    pub topic_ids: TopicIds,
 }
 
 impl Lists {
@@ -265,9 +256,7 @@ impl Lists {
     /// Returns the number of all entries.
     pub fn count(&self) -> usize {
         let entries = self.acl.all().into_iter().map(|(_, _, acl)| acl.newest_first().count()).sum::<usize>();
-        let definitions =
-            self.definitions(DefinitionKind::Rule).len() + self.definitions(DefinitionKind::Resource).len();
-        self.accounts.len() + self.bans.len() + self.users.len() + entries + definitions
+        self.accounts.len() + self.bans.len() + self.users.len() + entries
     }
 
     /// Returns the account of that name.
@@ -279,21 +268,6 @@ impl Lists {
     pub fn accounts(&self, kind: AccountKind) -> impl Iterator<Item = (&str, &Account)> {
         let all = self.accounts.all().into_iter();
         all.filter(move |(names, ..)| *names == kind.record_key_kind()).map(|(_, name, account)| (name, account))
-    }
-
-    /// Returns the traces that run on all nodes, by name.
-    pub fn traces(&self) -> &BTreeMap<String, ClusterTrace> {
-        &self.traces
-    }
-
-    /// Returns the topics for which topic metrics are enabled.
-    pub fn watched_topics(&self) -> &BTreeSet<String> {
-        &self.watched_topics
-    }
-
-    /// Returns the records of one kind.
-    pub fn definitions(&self, kind: DefinitionKind) -> Definitions {
-        self.definitions[kind as usize].clone()
     }
 
     /// Returns the user of that name.
@@ -321,8 +295,14 @@ impl Lists {
         all.flat_map(|(kind, name, acl)| acl.newest_first().map(move |entry| (kind, name, entry))).collect()
     }
 
+    /// True if the lists are built from records with this key.
+    pub fn owns_key(key: &[u8]) -> bool {
+        let first_word = key.split(|byte| *byte == 0).next();
+        [BAN, ACCOUNT, USER, ACL_ENTRY].iter().any(|word| Some(word.as_bytes()) == first_word)
+    }
+
     /// Applies a changed record; a `value` of `None` means that it was removed. Unknown kinds of records are ignored.
-    pub(super) fn apply(&mut self, key: &[u8], value: Option<&[u8]>) -> Option<Change> {
+    pub fn apply(&mut self, key: &[u8], value: Option<&[u8]>) -> Option<ListChange> {
         let text = std::str::from_utf8(key).ok()?;
         let words: Vec<&str> = text.split('\0').collect();
         let [record, kind, name, rest @ ..] = words.as_slice() else { return None };
@@ -332,24 +312,10 @@ impl Lists {
                 let ban: Option<Ban> = decode_json_value(value);
                 let is_new = ban.is_some();
                 self.bans.set(kind, name, ban);
-                is_new.then(|| Change::Banned(kind, (*name).to_owned()))
+                is_new.then(|| ListChange::Banned(kind, (*name).to_owned()))
             }
             (ACCOUNT, []) => {
                 self.accounts.set(kind, name, decode_json_value(value));
-                None
-            }
-            (TRACE, []) => {
-                match decode_json_value(value) {
-                    Some(trace) => drop(self.traces.insert((*name).to_owned(), trace)),
-                    None => drop(self.traces.remove(*name)),
-                }
-                None
-            }
-            (WATCHED, []) => {
-                match value {
-                    Some(_) => self.watched_topics.insert((*name).to_owned()),
-                    None => self.watched_topics.remove(*name),
-                };
                 None
             }
             (USER, []) => {
@@ -362,15 +328,7 @@ impl Lists {
                 let entry = decode_json_value::<AclEntry>(value).filter(|entry| entry.key_suffix() == rest.join("\0"));
                 entry.into_iter().for_each(|entry| acl.insert(entry));
                 self.acl.set(kind, name, Some(acl).filter(|acl| !acl.is_empty()));
-                Some(Change::Acl)
-            }
-            (word, []) => {
-                let all = Arc::make_mut(&mut self.definitions[DefinitionKind::parse(word)? as usize]);
-                match value {
-                    Some(value) => all.insert((*name).into(), value.into()),
-                    None => all.remove(*name),
-                };
-                Some(Change::Rules)
+                Some(ListChange::Acl)
             }
             _ => None,
         }
@@ -379,13 +337,11 @@ impl Lists {
 
 /// Effect of a changed record on connected clients.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Change {
+pub enum ListChange {
     /// A name was banned: connected clients with that name must be disconnected.
     Banned(Kind, String),
     /// The permissions of all clients must be checked again.
     Acl,
-    /// The rule engine must read its rules and resources again.
-    Rules,
 }
 
 fn decode_json_value<T: for<'de> Deserialize<'de>>(value: Option<&[u8]>) -> Option<T> {
@@ -395,7 +351,6 @@ fn decode_json_value<T: for<'de> Deserialize<'de>>(value: Option<&[u8]>) -> Opti
 const BAN: &str = "ban";
 const USER: &str = "user";
 const ACL_ENTRY: &str = "right";
-const WATCHED: &str = "watched";
 
 fn key(record: &str, kind: Kind, name: &str) -> Vec<u8> {
     format!("{record}\0{}\0{name}", kind.word()).into_bytes()
@@ -457,11 +412,6 @@ impl AclEntry {
     }
 }
 
-/// Returns the record key of a topic for which topic metrics are enabled.
-pub fn watched_topic_key(topic: &str) -> Vec<u8> {
-    key(WATCHED, Kind::All, topic)
-}
-
 /// True if the name can be part of a record key. MQTT forbids NUL in names too.
 pub fn is_valid_name(name: &str) -> bool {
     !name.is_empty() && !name.contains('\0') && name.len() <= 65_535
@@ -469,6 +419,8 @@ pub fn is_valid_name(name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::{BTreeMap, BTreeSet};
+
     use super::*;
 
     fn entry(topic: &str, action: Action, allow: bool, created_at: u64) -> AclEntry {
@@ -490,17 +442,8 @@ mod tests {
         AclSubject { client_id: id, username, peer, no_match: Verdict::Deny, sources: &[], grant: None }
     }
 
-    fn put<T: Serialize>(lists: &mut Lists, key: &[u8], value: &T) -> Option<Change> {
+    fn put<T: Serialize>(lists: &mut Lists, key: &[u8], value: &T) -> Option<ListChange> {
         lists.apply(key, Some(&serde_json::to_vec(value).expect("JSON")))
-    }
-
-    #[test]
-    fn watched_topics_come_and_go() {
-        let mut lists = Lists::default();
-        assert_eq!(put(&mut lists, &watched_topic_key("a/b"), &true), None);
-        assert!(lists.watched_topics().iter().eq(["a/b"]));
-        lists.apply(&watched_topic_key("a/b"), None);
-        assert!(lists.watched_topics().is_empty());
     }
 
     #[test]
@@ -513,7 +456,7 @@ mod tests {
         assert_eq!(lists.ban_of("a", None, ip, 10), None);
         assert_eq!(lists.expired_bans(10).len(), 1);
         let change = put(&mut lists, &Ban::key(Kind::Username, "joe"), &ban);
-        assert_eq!(change, Some(Change::Banned(Kind::Username, "joe".into())));
+        assert_eq!(change, Some(ListChange::Banned(Kind::Username, "joe".into())));
         let is_banned = |lists: &Lists| lists.ban_of("a", Some("joe"), "::1".parse().expect("an address"), 2).is_some();
         assert!(is_banned(&lists));
         lists.apply(&Ban::key(Kind::Username, "joe"), None);

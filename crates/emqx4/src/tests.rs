@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use auth::{AccessStore, Action, Kind};
+use auth::{Action, Kind, Lists};
 use config::erlang_term::{Term, parse};
 use mqtt::codec::property::on;
 use mqtt::{Epoch, MessageRef, Properties, Property, QoS};
@@ -327,11 +327,7 @@ fn exports_of_all_releases_are_read() {
 
 #[test]
 fn an_export_comes_back_as_it_was() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = store::Store::open(dir.path()).unwrap();
-    let disk = platform::disk::start(store.clone()).unwrap();
-    let clock = Arc::new(platform::Clock::new(cluster::NodeId([1; 16])));
-    let mut access = AccessStore::open(&store, disk.disk(), clock, |_| {}).unwrap();
+    let mut lists = Lists::default();
     let joe = auth::User { hash: passwords::hash(b"public").unwrap(), scram: None, created_at: 5 };
     let acl_entry = |topic: &str, created_at| AclEntry {
         topic: topic.to_owned(),
@@ -359,7 +355,7 @@ fn an_export_comes_back_as_it_was() {
         (Account::key(AccountKind::User, "night"), json!(night)),
     ];
     for (key, value) in records {
-        access.write_low_priority(&key, Some(value.to_string().as_bytes()));
+        lists.apply(&key, Some(value.to_string().as_bytes()));
     }
     let mut properties = Vec::new();
     Property::User(("k", "v")).write(&mut properties);
@@ -378,8 +374,6 @@ fn an_export_comes_back_as_it_was() {
     let count = Arc::new(AtomicUsize::new(0));
     let counted = count.clone();
     let writer = ExportWriter::new(Vec::new(), Box::new(move || _ = counted.fetch_add(1, Ordering::Relaxed)));
-    let lists = access.snapshot().into_lists();
-    disk.stop();
     let text = writer
         .write(&lists, Default::default(), &Default::default(), "2020-03-24 18:31:21", || {
             messages.pop().unwrap_or_default()

@@ -10,3 +10,4 @@ mod topic_ids;
 pub mod udp;
 
 pub use service::Gateways;
+pub use topic_ids::TOPIC_IDS;

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use auth::TopicIds;
-use node::{Node, NodeEvent};
+use node::{Node, NodeEvent, RecordKind};
 use protocols::sn::TopicStore;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+/// The topic ids of a persistent session are one record, whose id is the client id.
+pub const TOPIC_IDS: RecordKind = RecordKind("topic_ids");
 const BYTES_MAX: usize = 512 << 20;
 /// Maximum length of a client id that gets a record. The limit is needed because the key outlives the record as a tombstone.
 const CLIENT_ID_BYTES_MAX: usize = 256;
@@ -63,12 +64,12 @@ impl ClusterTopicStore {
 
 impl TopicStore for ClusterTopicStore {
     fn read(&self, client_id: &str) -> Option<Arc<[u8]>> {
-        self.node.access_control().lists().topic_ids.record(client_id).cloned()
+        self.node.records(TOPIC_IDS).get(client_id)
     }
 
     fn write(&mut self, client_id: &str, record: Option<Vec<u8>>) {
-        let change = (client_id.len() <= CLIENT_ID_BYTES_MAX).then(|| (TopicIds::key(client_id), record));
-        self.writes.push_back((write_records(&self.node, change), Instant::now() + DISK_WAIT));
+        let change = (client_id.len() <= CLIENT_ID_BYTES_MAX).then(|| (TOPIC_IDS.key(client_id), record));
+        self.writes.push_back((self.node.write_records(Vec::from_iter(change)), Instant::now() + DISK_WAIT));
     }
 
     fn poll_written(&mut self) -> bool {
@@ -78,19 +79,12 @@ impl TopicStore for ClusterTopicStore {
     }
 
     fn has_capacity(&self) -> bool {
-        self.node.access_control().lists().topic_ids.bytes() < BYTES_MAX
+        self.node.records(TOPIC_IDS).memory_bytes() < BYTES_MAX
     }
 
     fn is_complete(&self) -> bool {
         self.all_members_run.load(Ordering::Relaxed)
     }
-}
-
-fn write_records(
-    node: &Node,
-    records: impl IntoIterator<Item = (Vec<u8>, Option<Vec<u8>>)>,
-) -> oneshot::Receiver<bool> {
-    node.write_records(records.into_iter().collect())
 }
 
 async fn are_all_members_running(node: &Node) -> bool {
@@ -119,15 +113,14 @@ async fn remove_orphaned_records(node: Arc<Node>, interval: Duration, all_member
         while let Some(orphans) = next_orphans(&node, &mut last).await {
             let mut ended = Vec::new();
             for client_id in orphans {
-                let lists = node.access_control().lists();
-                let Some(record) = lists.topic_ids.record(&client_id) else { continue };
-                match earlier.remove(&client_id).filter(|(seen, _)| Arc::ptr_eq(seen, record)) {
-                    Some((_, since)) if since.elapsed() >= patience => ended.push((TopicIds::key(&client_id), None)),
-                    suspect => drop(suspects.insert(client_id, suspect.unwrap_or((record.clone(), Instant::now())))),
+                let Some(record) = node.records(TOPIC_IDS).get(&client_id) else { continue };
+                match earlier.remove(&client_id).filter(|(seen, _)| Arc::ptr_eq(seen, &record)) {
+                    Some((_, since)) if since.elapsed() >= patience => ended.push((TOPIC_IDS.key(&client_id), None)),
+                    suspect => drop(suspects.insert(client_id, suspect.unwrap_or((record, Instant::now())))),
                 }
             }
             if let sessions @ 1.. = ended.len()
-                && write_records(&node, ended).await.is_ok()
+                && node.write_records(ended).await.is_ok()
             {
                 tracing::debug!(sessions, "the topic ids of ended sessions were removed");
             }
@@ -137,8 +130,7 @@ async fn remove_orphaned_records(node: Arc<Node>, interval: Duration, all_member
 
 /// Checks some records after `last`, and returns the client ids without a session; `None` at the end, or if the node stops.
 async fn next_orphans(node: &Node, last: &mut Arc<str>) -> Option<Vec<Arc<str>>> {
-    let mut ids: Vec<Arc<str>> =
-        node.access_control().lists().topic_ids.client_ids_after(last).take(SWEEP_STEP).collect();
+    let mut ids = node.records(TOPIC_IDS).ids_after(last, SWEEP_STEP);
     *last = ids.last()?.clone();
     let asked = ids.clone();
     let answers =

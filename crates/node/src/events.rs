@@ -18,11 +18,13 @@ pub enum NodeEvent<'a> {
     LeftCluster,
     /// This node has deleted the data of its cluster, to leave it or to join another one.
     Wiped,
-    /// The records of rules, resources or settings have changed.
-    RulesChanged,
+    /// Records of a feature have changed. `kind` is the word of their [`crate::RecordKind`].
+    RecordsChanged { kind: &'a str },
+    /// All records were deleted, or those of a joined cluster have arrived.
+    RecordsReplaced,
     /// A peer has failed. `clients` are the client ids that it owned.
     PeerFailed { name: &'a str, clients: &'a [Arc<str>] },
-    /// A peer queries this node. `ControlCommand::Respond` answers it.
+    /// A peer queries this node. [`crate::Node::answer_member`] answers it.
     PeerQuery { request: IncomingRequest, body: &'a [u8] },
 }
 

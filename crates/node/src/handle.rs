@@ -20,6 +20,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use config::Settings;
+use parking_lot::RwLock;
 use tokio::sync::{Notify, oneshot, watch};
 
 use crate::alarms::problems::ActiveProblems;
@@ -29,6 +30,7 @@ use crate::control::{Control, Dialer};
 use crate::drop_alarms::NodeDrops;
 use crate::events::NodeEvent;
 use crate::listeners::Listeners;
+use crate::records::FeatureRecords;
 use crate::settings::{LiveSettings, broker_settings};
 use crate::shard::SharedNodeState;
 use crate::shard::message::{Reply, ShardCommand, ShardHandle, ShardMessage, home_shard_index};
@@ -39,6 +41,7 @@ pub use buffers::SinkBuffersHandle;
 pub use gateway::GatewayClient;
 pub use metrics::NodeMetrics;
 pub use publish::{Busy, PublishReceipt, Publisher};
+pub use records::Records;
 
 /// Handle of a running node, usable from any thread.
 pub struct Node {
@@ -50,6 +53,7 @@ pub struct Node {
     pub(crate) shared: Arc<SharedNodeState>,
     pub(crate) drops: Arc<NodeDrops>,
     alarms: AlarmHandle,
+    feature_records: Arc<RwLock<FeatureRecords>>,
     problems: ActiveProblems,
     /// Dialer that connects to other nodes with this node's identity.
     dialer: Dialer,
@@ -75,6 +79,7 @@ impl Node {
             shared,
             drops: Arc::default(),
             problems: control.alarms().problems(),
+            feature_records: control.feature_records(),
             dialer: control.dialer(),
             turns: AtomicUsize::new(0),
             settings: watch::Sender::new(Arc::new(settings.clone())),
@@ -127,7 +132,7 @@ impl Node {
     }
 
     /// Returns a `Notify` that fires for the events accepted by `is_wanted`. Events between two waits are merged into one.
-    pub fn notify_on_events(&self, is_wanted: fn(NodeEvent<'_>) -> bool) -> Arc<Notify> {
+    pub fn notify_on_events(&self, is_wanted: impl Fn(NodeEvent<'_>) -> bool + Send + Sync + 'static) -> Arc<Notify> {
         let signal = Arc::new(Notify::new());
         let notified = signal.clone();
         self.watch_events(move |event| {

@@ -18,6 +18,7 @@ pub mod pressure;
 pub mod ready;
 mod reclaim;
 mod reconfigure;
+mod records;
 pub mod registrations;
 pub mod replica;
 pub mod retained;
@@ -33,8 +34,11 @@ pub use control::message::{ClusterMetrics, RouteOwner};
 pub use drop_alarms::{DropRecord, NodeDrops};
 pub use events::NodeEvent;
 pub use handle::observe::{ObserverHandle, Subscriber};
-pub use handle::{AlarmHandle, Busy, GatewayClient, Node, NodeMetrics, PublishReceipt, Publisher, SinkBuffersHandle};
+pub use handle::{
+    AlarmHandle, Busy, GatewayClient, Node, NodeMetrics, PublishReceipt, Publisher, Records, SinkBuffersHandle,
+};
 pub use reconfigure::PreparedSettings;
+pub use records::{RecordKind, RecordMap, RecordSnapshot, RecordStore, RecordWrite};
 pub use shard::history::{PastEvent, PastEventKind};
 pub use shard::lanes::LaneMetrics;
 pub use shard::message::{Admission, ClientLimitOverride, CongestedClient, ShardMetrics};

@@ -1,4 +1,4 @@
-//! Writing the records of bans, users and ACL rules, which all nodes replicate.
+//! Writing records that all nodes replicate, with their values as JSON.
 
 use std::time::Duration;
 

@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use auth::ClusterTrace;
 use node::ObserverHandle;
 use observe::packet_trace::{Trace, TraceTarget};
 use platform::Clock;
@@ -27,6 +26,7 @@ use crate::rest::refusal::run_blocking;
 use crate::rest::schema::Archive;
 use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table};
 use crate::state::Admin;
+use crate::traces::{ClusterTrace, TRACES};
 
 /// Maximum number of traces, including stopped ones.
 const TRACES_MAX: usize = 30;
@@ -150,13 +150,13 @@ fn now_secs() -> u64 {
 
 /// All traces, by name.
 fn cluster_traces(admin: &Admin) -> BTreeMap<String, ClusterTrace> {
-    admin.node.access_control().lists().traces().clone()
+    let records = admin.node.records(TRACES).all();
+    records.iter().filter_map(|(name, value)| Some((name.to_string(), serde_json::from_slice(value).ok()?))).collect()
 }
 
 /// Writes traces, and deletes those without a value. Returns once the running nodes have applied the changes.
 async fn write_traces(admin: &Admin, changes: Vec<(String, Option<ClusterTrace>)>) -> Result<()> {
-    let record =
-        |(name, trace): (String, Option<ClusterTrace>)| (ClusterTrace::key(&name), trace.map(|trace| json!(trace)));
+    let record = |(name, trace): (String, Option<ClusterTrace>)| (TRACES.key(&name), trace.map(|trace| json!(trace)));
     records::write(&admin.node, changes.into_iter().map(record).collect()).await?;
     query::ask_cluster(admin, Apply).await.map(drop)
 }

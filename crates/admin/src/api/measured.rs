@@ -3,13 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use auth::watched_topic_key;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::access::records;
-use crate::measurements::{SlowSubscription, TopicMetrics};
+use crate::measurements::{SlowSubscription, TopicMetrics, WATCHED_TOPICS};
 use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, endpoint_table, query, query_table};
 use crate::state::Admin;
 
@@ -70,25 +69,22 @@ async fn add_topic(admin: &Admin, request: Request) -> Result<Answer> {
     if !admin.measurements.measures_topics() {
         return Err(Refusal::new(Code::Unknown, "module_not_loaded", "emqx_mod_topic_metrics is unloaded"));
     }
-    let (is_known, count) = {
-        let lists = admin.node.access_control().lists();
-        (lists.watched_topics().contains(&topic), lists.watched_topics().len())
-    };
-    if is_known {
+    let known = admin.node.records(WATCHED_TOPICS).all();
+    if known.contains_key(topic.as_str()) {
         return Answer::ok();
     }
-    if count >= TOPICS_MAX {
+    if known.len() >= TOPICS_MAX {
         let message = format!("{TOPICS_MAX} topics are measured, and no more at a time");
         return Err(Refusal::new(Code::Unknown, "quota_exceeded", message));
     }
-    change_topics(admin, vec![(watched_topic_key(&topic), Some(json!(true)))]).await
+    change_topics(admin, vec![(WATCHED_TOPICS.key(&topic), Some(json!(true)))]).await
 }
 
 async fn remove_topics(admin: &Admin, request: Request) -> Result<Answer> {
     let topic = request.optional_path_part("topic").map(check_topic_name).transpose()?;
-    let known = admin.node.access_control().lists().watched_topics().clone();
-    let gone = known.iter().filter(|known| topic.as_ref().is_none_or(|topic| topic == *known));
-    let records: Vec<_> = gone.map(|topic| (watched_topic_key(topic), None)).collect();
+    let known = admin.node.records(WATCHED_TOPICS).all();
+    let gone = known.keys().filter(|known| topic.as_deref().is_none_or(|topic| *topic == ***known));
+    let records: Vec<_> = gone.map(|topic| (WATCHED_TOPICS.key(topic), None)).collect();
     if records.is_empty() { Answer::ok() } else { change_topics(admin, records).await }
 }
 

@@ -138,7 +138,7 @@ pub(crate) async fn admit_clients_after_join(admin: &Admin) {
 
 /// Calls [`admit_clients_after_join`] after each join. Runs until the future is dropped.
 pub(crate) async fn admit_clients_after_joins(admin: Arc<Admin>) {
-    let has_changed = admin.node.notify_on_events(|event| matches!(event, NodeEvent::RulesChanged));
+    let has_changed = admin.node.notify_on_events(|event| matches!(event, NodeEvent::RecordsReplaced));
     loop {
         admit_clients_after_join(&admin).await;
         has_changed.notified().await;

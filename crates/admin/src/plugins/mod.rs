@@ -18,11 +18,11 @@ use std::time::Duration;
 use auth::{AccountKind, Sources};
 use axum::Router;
 use config::{Section, Settings, Switch, Switches};
-use node::NodeEvent;
 use node::atomic_file::write_atomically;
 use tokio::sync::mpsc;
 
 use crate::plugins::handle::{ModuleChange, ModuleChangeResult, ModuleList, Request};
+use crate::settings::history::SETTINGS_CHANGES;
 use crate::settings::report::{Fault, fault_lines};
 use crate::state::Admin;
 use table::{Plugin, ROWS};
@@ -58,7 +58,7 @@ impl Plugins {
 
     /// Processes change requests one at a time. Runs until the future is dropped.
     pub async fn run(self, mut requests: mpsc::Receiver<Request>) {
-        let has_news = self.admin.node.notify_on_events(|event| matches!(event, NodeEvent::RulesChanged));
+        let has_news = self.admin.node.watch_records(&[SETTINGS_CHANGES]);
         loop {
             tokio::select! {
                 request = requests.recv() => match request {

@@ -1,26 +1,26 @@
 //! Rules and resources as the rows of an export. EMQ X 4.4 ignores the fields that it does not write itself.
 
-use auth::Lists;
 use emqx4::{RuleRows, lenient};
 use integration::definition::{Action, Resource, Rule};
+use node::RecordSnapshot;
 use serde_json::{Value, json};
 
 use super::fields::Fields;
 use super::records::{Definition, decode};
 
-pub fn rows(lists: &Lists) -> RuleRows {
+pub fn rows(snapshot: &RecordSnapshot) -> RuleRows {
     RuleRows {
-        rules: rows_of(lists, |rule: Rule| {
+        rules: rows_of(snapshot, |rule: Rule| {
             let mut row = json!(rule);
             row["actions"] = action_rows(&rule.actions);
             row
         }),
-        resources: rows_of(lists, |resource: Resource| json!(resource)),
+        resources: rows_of(snapshot, |resource: Resource| json!(resource)),
     }
 }
 
-fn rows_of<T: Definition>(lists: &Lists, row: fn(T) -> Value) -> Vec<Value> {
-    lists.definitions(T::KIND).values().filter_map(|record| decode(record)).map(row).collect()
+fn rows_of<T: Definition>(snapshot: &RecordSnapshot, row: fn(T) -> Value) -> Vec<Value> {
+    snapshot.records(T::KIND).values().filter_map(|record| decode(record)).map(row).collect()
 }
 
 fn action_rows(actions: &[Action]) -> Value {

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use auth::DefinitionKind;
 use config::Settings;
 use emqx4::{Data, Record, RuleRows, lenient};
 use integration::catalog;
@@ -39,9 +38,8 @@ impl RuleImport {
     }
 
     pub(crate) fn with_stored(mut self, node: &Node) -> RuleImport {
-        let stored = |kind| node.access_control().lists().definitions(kind);
-        self.known.rules.update(stored(DefinitionKind::Rule));
-        self.known.resources.update(stored(DefinitionKind::Resource));
+        self.known.rules.update(node.records(Rule::KIND).all());
+        self.known.resources.update(node.records(Resource::KIND).all());
         self
     }
 

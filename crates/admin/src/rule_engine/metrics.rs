@@ -2,14 +2,16 @@
 
 use std::sync::LazyLock;
 
-use auth::DefinitionKind;
 use integration::Integration;
+use integration::definition::Rule;
 use integration::delivery::{DELAY_BOUNDS_MS, QueueMetrics};
 use integration::engine::{ActionMetrics, ResourceStatus, RuleMetrics};
 use integration::source::SourceMetrics;
 use node::Node;
 use observe::metrics::Kind::{self, Counter, Gauge, Histogram};
 use observe::metrics::{Labels, Metric, Values};
+
+use super::records::Definition;
 
 /// The definition of a metric: its name, kind and help text, and a function that reads its value.
 type MetricDefinition<T> = (&'static str, Kind, &'static str, fn(&T) -> Values);
@@ -72,7 +74,7 @@ pub struct Snapshot {
 impl Snapshot {
     pub fn take(node: &Node, Integration { engine, delivery, .. }: &Integration) -> Snapshot {
         let mut all = Snapshot::default();
-        let stored = node.access_control().lists().definitions(DefinitionKind::Rule);
+        let stored = node.records(Rule::KIND).all();
         for (id, status) in stored.keys().filter_map(|id| Some((id, engine.rule_status(id)?))) {
             let rule = || ("rule", id.to_string());
             all.rules.push((vec![rule()], status.metrics));

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use auth::{DefinitionKind, Definitions};
 use integration::definition::{Resource, Rule};
+use node::{RecordKind, RecordMap};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ const ID_BYTES_MAX: usize = 256;
 
 /// A rule or a resource.
 pub trait Definition: Clone + Serialize + DeserializeOwned {
-    const KIND: DefinitionKind;
+    const KIND: RecordKind;
     const COUNT_MAX: usize;
     /// Maximum JSON size of one rule or resource, in bytes.
     const BYTES_MAX: usize;
@@ -25,7 +25,7 @@ pub trait Definition: Clone + Serialize + DeserializeOwned {
 }
 
 impl Definition for Rule {
-    const KIND: DefinitionKind = DefinitionKind::Rule;
+    const KIND: RecordKind = RecordKind("rule");
     const COUNT_MAX: usize = 10_000;
     const BYTES_MAX: usize = 128 << 10;
 
@@ -35,7 +35,7 @@ impl Definition for Rule {
 }
 
 impl Definition for Resource {
-    const KIND: DefinitionKind = DefinitionKind::Resource;
+    const KIND: RecordKind = RecordKind("resource");
     const COUNT_MAX: usize = 1_000;
     /// Large enough for an uploaded bundle of all public certificate authorities.
     const BYTES_MAX: usize = 512 << 10;
@@ -50,7 +50,7 @@ impl Definition for Resource {
 /// # Errors
 /// A text that names the limit that the rule or resource exceeds.
 pub fn encode<T: Definition>(definition: &T, others: usize) -> Result<Value, String> {
-    let (id, kind) = (definition.id(), T::KIND.word());
+    let (id, kind) = (definition.id(), T::KIND.0);
     if id.is_empty() || id.len() > ID_BYTES_MAX || id.contains(char::is_control) {
         return Err(format!("id must have 1 to {ID_BYTES_MAX} bytes, and no control characters"));
     }
@@ -77,13 +77,13 @@ pub fn decode<T: Definition>(record: &[u8]) -> Option<T> {
 /// The decoded records of one kind.
 #[derive(Default)]
 pub struct DefinitionTable<T> {
-    records: Definitions,
+    records: RecordMap,
     pub by_id: BTreeMap<String, T>,
 }
 
 impl<T: Definition> DefinitionTable<T> {
     /// Decodes the records that have changed since the last call. Returns true if there are any.
-    pub fn update(&mut self, records: Definitions) -> bool {
+    pub fn update(&mut self, records: RecordMap) -> bool {
         if Arc::ptr_eq(&records, &self.records) {
             return false;
         }
@@ -93,7 +93,7 @@ impl<T: Definition> DefinitionTable<T> {
                 self.by_id.insert(id.to_string(), definition);
             } else {
                 self.by_id.remove(&**id);
-                tracing::error!(kind = T::KIND.word(), %id, "a record of a later version does not run on this node");
+                tracing::error!(kind = T::KIND.0, %id, "a record of a later version does not run on this node");
             }
         }
         self.records = records;
@@ -115,7 +115,7 @@ impl<T: Definition> DefinitionTable<T> {
     /// Returns the wanted id, or a random id if none is wanted. `None` if the wanted id is already in use.
     pub fn choose_unused_id(&self, wanted: Option<String>) -> Option<String> {
         let is_free = |id: &String| !self.by_id.contains_key(id);
-        let random = || format!("{}:{:08x}", T::KIND.word(), u32::from_ne_bytes(platform::random::bytes()));
+        let random = || format!("{}:{:08x}", T::KIND.0, u32::from_ne_bytes(platform::random::bytes()));
         wanted.or_else(|| std::iter::repeat_with(random).find(is_free)).filter(is_free)
     }
 }

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use auth::DefinitionKind;
 use integration::definition::{Resource, Rule};
 use integration::engine::Engine;
-use node::{Node, NodeEvent};
+use node::Node;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use super::records::{Definition, DefinitionTable, encode};
@@ -38,10 +37,7 @@ impl RuleStore {
         let mut tables = tables.lock_owned().await;
         // The spawned task continues if the request is cancelled, so that no change is applied only in part.
         let applied = tokio::spawn(async move {
-            let [rules, resources] = {
-                let lists = node.access_control().lists();
-                [DefinitionKind::Rule, DefinitionKind::Resource].map(|kind| lists.definitions(kind))
-            };
+            let [rules, resources] = node.records_of_kinds([Rule::KIND, Resource::KIND]);
             if tables.rules.update(rules) | tables.resources.update(resources) {
                 engine.apply(tables.rules.all(), tables.resources.all()).await;
             }
@@ -64,7 +60,7 @@ impl RuleStore {
 
     /// Applies each change of rules and resources. Runs until the future is dropped.
     pub async fn run_apply_loop(self) {
-        let has_changed = self.node.notify_on_events(|event| matches!(event, NodeEvent::RulesChanged));
+        let has_changed = self.node.watch_records(&[Rule::KIND, Resource::KIND]);
         loop {
             self.apply().await;
             has_changed.notified().await;

@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use auth::{DefinitionKind, Lists};
 use config::ClusterValues;
 use config::cluster_values::object_prefix;
-use node::Node;
+use node::{Node, RecordKind, RecordMap};
 use serde::{Deserialize, Serialize};
+
+/// The records of the changes, by id.
+pub const SETTINGS_CHANGES: RecordKind = RecordKind("settings");
 
 /// The version of the record format. A node ignores records with another version.
 const FORMAT: u32 = 1;
@@ -63,8 +65,7 @@ pub struct Author {
 pub struct History(pub Vec<ChangeRecord>);
 
 impl History {
-    pub fn from_lists(lists: &Lists) -> History {
-        let records = lists.definitions(DefinitionKind::Settings);
+    pub fn from_records(records: &RecordMap) -> History {
         let mut all: Vec<ChangeRecord> =
             records.values().filter_map(|bytes| serde_json::from_slice(bytes).ok()).collect();
         all.retain(|record| record.format == FORMAT);
@@ -74,7 +75,7 @@ impl History {
     }
 
     pub fn of_node(node: &Node) -> History {
-        History::from_lists(&node.access_control().lists())
+        History::from_records(&node.records(SETTINGS_CHANGES).all())
     }
 
     /// Returns the current cluster-wide settings. For each key the latest change wins.

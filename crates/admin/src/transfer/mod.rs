@@ -25,7 +25,7 @@ use serde_json::{Map, Value};
 
 use crate::rule_engine::export;
 use crate::rule_engine::import::RuleImport;
-use crate::settings::history::History;
+use crate::settings::history::{History, SETTINGS_CHANGES};
 use crate::transfer::exports::{Export, Exports};
 
 /// Maximum time that an export or import waits for the previous one to end.
@@ -162,8 +162,10 @@ impl Transfer {
 
     fn write(&self, name: &str, at: u64, with_retained: bool) -> Result<Export, Failure> {
         let snapshot = self.node.snapshot_records().blocking_recv();
-        let lists = snapshot.map_err(|_| Failure::new("failed", "the node stops"))?.into_lists();
-        self.add_to_progress_total(lists.count() + if with_retained { self.node.retained().len() } else { 0 });
+        let snapshot = snapshot.map_err(|_| Failure::new("failed", "the node stops"))?;
+        let (lists, rows) = (snapshot.lists(), export::rows(&snapshot));
+        let retained = if with_retained { self.node.retained().len() } else { 0 };
+        self.add_to_progress_total(lists.count() + rows.rules.len() + rows.resources.len() + retained);
         let progress = self.progress.clone();
         let written = Box::new(move || progress.lock().done += 1);
         let mut last = None;
@@ -171,8 +173,8 @@ impl Transfer {
         let file = self.exports.create(name, at, |out| {
             ExportWriter::new(out, written).write(
                 &lists,
-                export::rows(&lists),
-                &History::from_lists(&lists).values(),
+                rows,
+                &History::from_records(&snapshot.records(SETTINGS_CHANGES)).values(),
                 &local_time(at * 1_000),
                 messages,
             )

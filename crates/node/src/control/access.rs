@@ -1,4 +1,4 @@
-//! Applies changes of the access control records (bans, ACL) to the clients of this node.
+//! Applies changes of bans and ACL entries to the clients of this node, and reports other changed records to features.
 
 use auth::Kind;
 
@@ -19,8 +19,11 @@ impl ClusterEffects {
                 shard.tell(ClientCommand::Ban { kind, who: who.clone() });
             }
         }
-        if self.data.access.take_rules_changed() {
-            self.watchers.notify(NodeEvent::RulesChanged);
+        for kind in self.data.access.take_changed_kinds() {
+            self.watchers.notify(NodeEvent::RecordsChanged { kind: &kind });
+        }
+        if self.data.access.take_wiped() {
+            self.watchers.notify(NodeEvent::RecordsReplaced);
         }
         if self.data.access.take_acl_changed() {
             recheck_acl(&self.shards);

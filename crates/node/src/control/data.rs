@@ -1,4 +1,4 @@
-//! This node's data on disk: the membership state, retained and delayed messages, and access control records. Also makes the
+//! This node's data on disk: the membership state, retained and delayed messages, and replicated records. Also makes the
 //! backup before the data is wiped.
 
 use std::io;
@@ -6,7 +6,6 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use auth::AccessStore;
 use cluster::{MapId, Records};
 use parking_lot::lock_api::ArcRwLockWriteGuard;
 use parking_lot::{RawRwLock, RwLock};
@@ -17,6 +16,7 @@ use super::state_file::{self, STATE_FILE};
 use super::wire_ids::{ACCESS, REGISTRATIONS, RETAINED};
 use crate::atomic_file::write_atomically;
 use crate::delayed::DelayedStore;
+use crate::records::RecordStore;
 use crate::registrations::RegistrationStore;
 use crate::retained::RetainedStore;
 use crate::shard::SharedNodeState;
@@ -28,7 +28,7 @@ pub struct NodeData {
     /// Write lock on `retained`, taken when the cluster state machine first uses the records in a loop iteration.
     retained_lock: Option<ArcRwLockWriteGuard<RawRwLock, RetainedStore>>,
     delayed: Arc<DelayedStore>,
-    pub(super) access: AccessStore,
+    pub(super) access: RecordStore,
     pub(super) registrations: RegistrationStore,
     pub(super) disk: Disk,
     /// The latest membership state, if writing it to disk has failed.
@@ -38,7 +38,7 @@ pub struct NodeData {
 impl NodeData {
     pub(super) fn new(
         shared: &SharedNodeState,
-        access: AccessStore,
+        access: RecordStore,
         registrations: RegistrationStore,
         dir: PathBuf,
     ) -> NodeData {
@@ -100,7 +100,7 @@ impl NodeData {
         self.dir.join("backup")
     }
 
-    /// Deletes all messages and access records. The caller has made a copy with [`NodeData::back_up`].
+    /// Deletes all messages and replicated records. The caller has made a copy with [`NodeData::back_up`].
     pub(super) fn wipe(&mut self, why: &cluster::WipeReason) {
         self.release_retained_lock();
         self.retained.write().wipe();
@@ -118,7 +118,7 @@ impl NodeData {
         }
     }
 
-    /// Copies the membership state, messages, replicated sessions and access records to a new directory in
+    /// Copies the membership state, messages, replicated sessions and records to a new directory in
     /// [`NodeData::backup_dir`].
     pub(super) fn back_up(&mut self) -> io::Result<()> {
         self.release_retained_lock();

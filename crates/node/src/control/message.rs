@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use auth::{Kind, Snapshot};
+use auth::Kind;
 use broker::routing::routes::Destination;
 use cluster::bus::handshake::Peer;
 use cluster::{Cause, ClusterId, Command, DialId, Digest, IncomingRequest, LinkId, NodeId, NodeName, Outcome};
@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 
 use crate::alarms::Alarm;
 use crate::availability::HandoffStatus;
+use crate::records::{RecordSnapshot, RecordWrite};
 use crate::shard::lanes::LaneBacklog;
 use crate::shard::message::{BufferPoolPolicy, LaneOut, Reply, ShardNotification};
 use crate::status::{ClusterEvent, ClusterStatus, Link};
@@ -166,15 +167,15 @@ pub enum RecordCommand {
     ExpireRetained(Reply<bool>),
     /// Removes bans that have ended.
     ExpireBans,
-    /// Writes access control records in the whole cluster; a record without a value is removed. Replies `true` once the
+    /// Writes records of `auth` or of features in the whole cluster; a record without a value is removed. Replies `true` once the
     /// records are on disk, or `false` immediately if the disk is stuck.
-    WriteAccess { records: Vec<AccessRecord>, reply: Reply<bool> },
-    /// Writes or removes an LwM2M registration in the whole cluster. Answers like [`RecordCommand::WriteAccess`].
+    Write { records: Vec<RecordWrite>, reply: Reply<bool> },
+    /// Writes or removes an LwM2M registration in the whole cluster. Answers like [`RecordCommand::Write`].
     WriteRegistration { key: Vec<u8>, value: Option<Vec<u8>>, reply: Reply<bool> },
     /// Removes a batch of expired LwM2M registrations after the key `after`. Replies with the key to continue from, if any.
     ExpireRegistrations { after: Option<Vec<u8>>, reply: Reply<Option<Vec<u8>>> },
-    /// Returns a snapshot of all access control records.
-    AccessSnapshot(Reply<Snapshot>),
+    /// Returns a snapshot of the records of operators.
+    Snapshot(Reply<RecordSnapshot>),
     /// Writes retained messages in the whole cluster. Once the accepted messages are on disk, replies with the topics of the
     /// messages that the retainer has refused.
     WriteRetained { messages: Vec<Message>, reply: Reply<Vec<String>> },
@@ -215,9 +216,6 @@ impl From<AlarmCommand> for ControlCommand {
         ControlCommand::Alarms(command)
     }
 }
-
-/// The key and value of an access control record. A value of `None` removes the record.
-pub type AccessRecord = (Vec<u8>, Option<Vec<u8>>);
 
 /// Handle through which other threads and tasks send commands to the control thread.
 #[derive(Clone)]

@@ -44,7 +44,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use auth::AccessStore;
 use cluster::{Cause, Digest, Node};
 use discovery::DiscoveryHandle;
 use platform::abort_on_panic::AbortOnPanic;
@@ -53,6 +52,7 @@ use tokio::sync::{Notify, oneshot};
 
 use crate::alarms::Alarms;
 use crate::events::NodeEvent;
+use crate::records::{FeatureRecords, RecordStore};
 use crate::shard::SharedNodeState;
 use crate::shard::message::ShardHandle;
 
@@ -84,7 +84,7 @@ pub struct ControlParts {
     pub interest:
         platform::double_buffer::DoubleBuffer<broker::routing::routes::Interest, broker::routing::routes::Change>,
     pub shared: Arc<SharedNodeState>,
-    pub access: AccessStore,
+    pub access: RecordStore,
     pub registrations: crate::registrations::RegistrationStore,
     pub alarms: Alarms,
     /// Timestamps of the records that were loaded from disk.
@@ -342,6 +342,10 @@ impl Control {
             alarms: self.alarms.active().count() as u64,
             uptime: self.started.elapsed(),
         }
+    }
+
+    pub(crate) fn feature_records(&self) -> Arc<parking_lot::RwLock<FeatureRecords>> {
+        self.fx.data.access.feature_records()
     }
 
     /// Returns a dialer that connects to other nodes with this node's identity.

@@ -18,7 +18,7 @@ impl Control {
             }
             RecordCommand::ExpireRetained(reply) => send_reply(reply, self.expire_retained()),
             RecordCommand::ExpireBans => self.expire_bans(),
-            RecordCommand::WriteAccess { records, reply } => {
+            RecordCommand::Write { records, reply } => {
                 let now = self.fx.clock.cluster_now();
                 for (key, value) in records {
                     self.node.write_map_record(ACCESS, &key, value.as_deref(), now, &mut self.fx);
@@ -39,7 +39,7 @@ impl Control {
                 }
                 send_reply(reply, last);
             }
-            RecordCommand::AccessSnapshot(reply) => send_reply(reply, self.fx.data.access.snapshot()),
+            RecordCommand::Snapshot(reply) => send_reply(reply, self.fx.data.access.snapshot()),
             RecordCommand::WriteRetained { messages, reply } => {
                 let is_refused = |message: &Message| !self.write_retained(message);
                 let refused: Vec<Message> = messages.into_iter().filter(is_refused).collect();
@@ -64,7 +64,7 @@ impl Control {
         }
     }
 
-    /// Writes an access record, or removes it (`None`), with the lowest timestamp that replaces the current record, so that
+    /// Writes a record of `auth`, or removes it (`None`), with the lowest timestamp that replaces the current record, so that
     /// any later write of another node wins.
     fn write_access_low_priority(&mut self, key: &[u8], value: Option<&[u8]>) {
         let stamp = self.fx.data.access.write_low_priority(key, value);

@@ -70,7 +70,7 @@ impl Control {
             self.joined_rules = RulesAfterJoin::Running;
         } else if self.joined_rules == RulesAfterJoin::Missing {
             self.joined_rules = RulesAfterJoin::Arrived(self.fx.clock.now());
-            self.fx.watchers.notify(NodeEvent::RulesChanged);
+            self.fx.watchers.notify(NodeEvent::RecordsReplaced);
         }
         let is_closed = self.waits_for_join || self.joined_rules != RulesAfterJoin::Running;
         let was_closed = self.fx.is_closed.swap(is_closed, Ordering::AcqRel);

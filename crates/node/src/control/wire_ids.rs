@@ -22,7 +22,7 @@ pub const PERSISTENT: &[u8] = &[1];
 
 /// Retained messages: topic → message.
 pub const RETAINED: MapId = MapId(1);
-/// Bans, users and ACL rules: see [`auth`].
+/// Bans, users, ACL rules and the records of features: see [`crate::records`].
 pub const ACCESS: MapId = MapId(2);
 /// LwM2M registrations: see [`crate::registrations`]. Releases before 0.4 ignore this map.
 pub const REGISTRATIONS: MapId = MapId(3);

@@ -7,7 +7,6 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use std::{fs, io};
 
-use auth::AccessStore;
 use auth::passwords::LegacyHash;
 use broker::Stamp;
 use cluster::replica::Origin;
@@ -21,6 +20,7 @@ use serde::Serialize;
 use store::Store;
 
 use super::own_data;
+use node::RecordStore;
 use node::delayed::DelayedStore;
 use node::retained::RetainedStore;
 
@@ -108,7 +108,8 @@ fn store_all(settings: &Settings, data: &Data) -> Result<RecordCounts, String> {
     let store = Store::open(dir).map_err(text)?;
     let thread = disk::start(store.clone()).map_err(|error| format!("The disk thread: {error}"))?;
     let disk = thread.disk();
-    let mut access = AccessStore::open(&store, disk.clone(), clock.clone(), |_| {}).map_err(text)?;
+    let mut access =
+        RecordStore::open(&store, disk.clone(), clock.clone(), gateways::TOPIC_IDS, |_| {}).map_err(text)?;
     let retainer = settings.retainer.clone();
     let retained =
         RetainedStore::open(&settings.node.data_dir, &store, disk.clone(), clock, retainer, |_| {}).map_err(text)?;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use auth::{AccessControl, AccessStore};
+use auth::AccessControl;
 use cluster::{NodeId, Stamp};
 use config::Settings;
 use parking_lot::RwLock;
@@ -11,6 +11,7 @@ use platform::disk::{self, DiskThread};
 use store::Store;
 
 use super::{import, own_data};
+use node::RecordStore;
 use node::alarms::Alarms;
 use node::delayed::DelayedStore;
 use node::ready::StartError;
@@ -23,7 +24,7 @@ pub(super) struct Storage {
     pub disk: DiskThread,
     pub retained: Arc<RwLock<RetainedStore>>,
     pub delayed: Arc<DelayedStore>,
-    pub access: AccessStore,
+    pub access: RecordStore,
     pub access_control: Arc<AccessControl>,
     pub registrations: RegistrationStore,
     pub alarms: Alarms,
@@ -50,11 +51,17 @@ impl Storage {
         let mut delayed = delayed.map_err(unreadable)?;
         delayed.has_copies = node::replica::is_replication_enabled(settings);
         let delayed = Arc::new(delayed);
-        let access = AccessStore::open(&store, disk.disk(), clock.clone(), |stamp| stamps.push(stamp));
+        let access =
+            RecordStore::open(&store, disk.disk(), clock.clone(), gateways::TOPIC_IDS, |stamp| stamps.push(stamp));
         let access = access.map_err(unreadable)?;
         let access_control = Arc::new(
-            AccessControl::open(settings, &access, auth::open_back_ends(settings).map_err(StartError)?)
-                .map_err(StartError)?,
+            AccessControl::open(
+                settings,
+                access.lists(),
+                access.version(),
+                auth::open_back_ends(settings).map_err(StartError)?,
+            )
+            .map_err(StartError)?,
         );
         if is_new {
             RegistrationStore::mark_as_new(&store).map_err(unreadable)?;

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use auth::DefinitionKind;
 use config::cluster_values::removed_object;
 use node::LifecyclePhase;
 use platform::Clock;
@@ -18,7 +17,7 @@ use crate::plugins::handle::{ApplyMode, SettingsJob};
 use crate::rest::query::{self, Query, Responder, TIMEOUT};
 use crate::rest::{Scope, query_table};
 use crate::settings::edits::EditRequest;
-use crate::settings::history::{Author, ChangeRecord, Edits, History};
+use crate::settings::history::{Author, ChangeRecord, Edits, History, SETTINGS_CHANGES};
 use crate::settings::report::{Fault, Faults, Outcome, Report, combine_outcomes};
 use crate::state::Admin;
 
@@ -129,8 +128,7 @@ async fn coordinate_change(admin: &Admin, order: ChangeRequest, author: Author, 
     }
     let record = history.new_record(Clock::epoch().0, author, undoes, edits);
     let report = commit(admin, record, report).await?;
-    let obsolete: Vec<_> =
-        history.obsolete_ids().into_iter().map(|id| (DefinitionKind::Settings.key(id), None)).collect();
+    let obsolete: Vec<_> = history.obsolete_ids().into_iter().map(|id| (SETTINGS_CHANGES.key(id), None)).collect();
     // If deleting the obsolete records fails, the next change repeats it.
     let _ = records::write(&admin.node, obsolete).await;
     Ok(report)
@@ -151,7 +149,7 @@ fn check_removed(request: &EditRequest, edits: &Edits, report: &Report) -> Resul
 /// Writes a change, and waits until the nodes use it. Rolls it back if a port or file has become unavailable since the
 /// check.
 async fn commit(admin: &Admin, record: ChangeRecord, mut report: Report) -> Outcome {
-    let key = DefinitionKind::Settings.key(&record.id);
+    let key = SETTINGS_CHANGES.key(&record.id);
     let confirm = Perform(SettingsJob::Confirm(record.edits.clone()));
     let written = records::write(&admin.node, vec![(key.clone(), Some(json!(record)))]).await;
     report.warnings.extend(written.err().map(|refusal| refusal.message));
@@ -194,7 +192,7 @@ async fn query_nodes<Q: Query>(
 
 /// Returns a digest of this node's settings history. A record never changes, so only the ids are hashed.
 fn digest(admin: &Admin) -> [u8; 32] {
-    let records = admin.node.access_control().lists().definitions(DefinitionKind::Settings);
+    let records = admin.node.records(SETTINGS_CHANGES).all();
     records.keys().fold(Sha256::new(), |hash, id| hash.chain_update(id.as_bytes())).finalize().into()
 }
 

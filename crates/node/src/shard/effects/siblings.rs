@@ -89,7 +89,7 @@ mod tests {
     use crate::session_logs::SessionLogs;
     use crate::shard::SharedNodeState;
     use crate::shard::lanes::Lanes;
-    use auth::{AccessControl, AccessStore};
+    use auth::AccessControl;
     use config::{MemoryLimit, Retainer};
     use platform::double_buffer::DoubleBuffer;
 
@@ -101,7 +101,6 @@ mod tests {
         let (disk, clock) = (thread.disk(), Arc::new(Clock::new(cluster::NodeId([1; 16]))));
         let retained =
             RetainedStore::open(dir.path(), &store, disk.clone(), clock.clone(), Retainer::default(), |_| {});
-        let access = AccessStore::open(&store, disk.clone(), clock.clone(), |_| {}).expect("opens");
         let release = concat!(env!("CARGO_MANIFEST_DIR"), "/../../release");
         let settings = config::load(release.as_ref(), &config::Environment::default()).expect("the shipped settings");
         let (control, _inbox) = platform::inbox::inbox(Box::new(tokio::sync::Notify::new()));
@@ -114,7 +113,9 @@ mod tests {
             retained: retained.expect("opens"),
             delayed: Arc::new(DelayedStore::open(&store, disk.clone(), None).expect("opens")),
             registrations: Arc::default(),
-            access_control: Arc::new(AccessControl::open(&settings, &access, Vec::new()).expect("the shipped rules")),
+            access_control: Arc::new(
+                AccessControl::open(&settings, Arc::default(), Arc::default(), Vec::new()).expect("the shipped rules"),
+            ),
             session_logs: SessionLogs::open(&store, disk.clone(), 2).expect("opens").0,
             stores_sessions: false,
             has_replicated_sessions: Arc::default(),

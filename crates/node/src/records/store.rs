@@ -1,10 +1,11 @@
-//! The replicated map of access records (bans, users, ACL entries), in memory and on disk. Only the control thread writes it.
+//! The records of `auth` and of the features, in memory and on disk. Only the control thread writes it.
 
-use std::collections::BTreeMap;
-use std::ops::{Bound, Range};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use auth::{Kind, ListChange, Lists};
 use broker::retained::Tombstones;
 use cluster::replica::{BucketDigests, Origin, Stamp};
 use cluster::{Records, VisitRecords};
@@ -13,8 +14,7 @@ use platform::Clock;
 use platform::disk::{self, Disk, Write};
 use store::{Space, Store, StoreError};
 
-use crate::lists::{Change, Kind, Lists};
-use crate::topic_ids::TopicIds;
+use super::{FeatureRecords, RecordKind, RecordMap, split_key};
 
 /// The timestamp of the last write, and the value. A value of `None` is a tombstone.
 type Record = (Stamp, Option<Bytes>);
@@ -22,48 +22,60 @@ type Record = (Stamp, Option<Bytes>);
 /// A key or a value.
 type Bytes = Arc<[u8]>;
 
-/// A snapshot of the bans, users, ACL entries and accounts. It shares the records, so taking it copies no data.
-pub struct Snapshot(Vec<(Bytes, Bytes)>);
+/// A snapshot of the records of operators. It shares the records, so taking it copies no data.
+pub struct RecordSnapshot(Vec<(Bytes, Bytes)>);
 
-impl Snapshot {
-    /// Decodes the records into [`Lists`]. This is slow, so call it on a separate thread.
-    pub fn into_lists(self) -> Lists {
+impl RecordSnapshot {
+    /// Decodes the users, ACL entries, bans and accounts. This is slow, so call it on a separate thread.
+    pub fn lists(&self) -> Lists {
         let mut lists = Lists::default();
-        for (key, value) in self.0 {
-            lists.apply(&key, Some(&value));
+        for (key, value) in &self.0 {
+            lists.apply(key, Some(value));
         }
         lists
     }
+
+    pub fn records(&self, kind: RecordKind) -> RecordMap {
+        let id_in = |key| split_key(key).filter(|(word, _)| *word == kind.0).map(|(_, id)| id);
+        Arc::new(self.0.iter().filter_map(|(key, value)| Some((id_in(key)?.into(), value.clone()))).collect())
+    }
 }
 
-/// The access records, and the [`Lists`] that are built from them.
-pub struct AccessStore {
+/// The replicated map, and the [`Lists`] and the records of features that are built from it.
+pub struct RecordStore {
     records: BTreeMap<Bytes, Record>,
     /// Tombstones of removed records. Their number is limited, because flapping detection keeps creating new bans.
     removed: Tombstones,
     buckets: BucketDigests,
     lists: Arc<RwLock<Lists>>,
     version: Arc<AtomicU32>,
-    /// New bans since the last [`AccessStore::take_banned`].
+    of_features: Arc<RwLock<FeatureRecords>>,
+    /// The keys of the records that belong to sessions, from the first to the first one after them.
+    session_keys: [Vec<u8>; 2],
+    /// New bans since the last [`RecordStore::take_banned`].
     banned: Vec<(Kind, String)>,
-    /// True if ACL entries have changed since the last [`AccessStore::take_acl_changed`].
+    /// True if ACL entries have changed since the last [`RecordStore::take_acl_changed`].
     acl_changed: bool,
-    rules_changed: bool,
+    /// The kinds whose records have changed since the last [`RecordStore::take_changed_kinds`].
+    changed_kinds: BTreeSet<Box<str>>,
+    was_wiped: bool,
     disk: Disk,
     space: Space,
     clock: Arc<Clock>,
 }
 
-impl AccessStore {
-    /// Loads the records from disk and calls `seen` with the stamp of each.
+impl RecordStore {
+    /// Loads the records from disk and calls `seen` with the stamp of each. The records of `session_kind` belong to sessions instead
+    /// of operators: they are in no export or backup, and do not count as data when two clusters meet.
     pub fn open(
         store: &Store,
         disk: Disk,
         clock: Arc<Clock>,
+        session_kind: RecordKind,
         mut seen: impl FnMut(Stamp),
-    ) -> Result<AccessStore, StoreError> {
+    ) -> Result<RecordStore, StoreError> {
         let space = store.space("access")?;
-        let mut this = AccessStore {
+        let mut this = RecordStore {
             records: BTreeMap::new(),
             removed: Tombstones::default(),
             buckets: BucketDigests::default(),
@@ -71,7 +83,10 @@ impl AccessStore {
             version: Arc::default(),
             banned: Vec::new(),
             acl_changed: false,
-            rules_changed: false,
+            of_features: Arc::default(),
+            session_keys: [session_kind.key(""), format!("{}\0all\x01", session_kind.0).into_bytes()],
+            changed_kinds: BTreeSet::new(),
+            was_wiped: false,
             disk,
             space,
             clock,
@@ -99,25 +114,34 @@ impl AccessStore {
         self.version.clone()
     }
 
+    pub(crate) fn feature_records(&self) -> Arc<RwLock<FeatureRecords>> {
+        self.of_features.clone()
+    }
+
     /// Returns the new bans since the last call that are still in force.
-    pub fn take_banned(&mut self) -> Vec<(Kind, String)> {
+    pub(crate) fn take_banned(&mut self) -> Vec<(Kind, String)> {
         let (lists, now) = (self.lists.read(), Clock::epoch().0 / 1_000);
         self.banned.drain(..).filter(|(kind, who)| lists.is_banned_as(*kind, who, now)).collect()
     }
 
     /// True if ACL entries have changed since the last call.
-    pub fn take_acl_changed(&mut self) -> bool {
+    pub(crate) fn take_acl_changed(&mut self) -> bool {
         std::mem::take(&mut self.acl_changed)
     }
 
-    /// True if rules, resources or settings have changed since the last call.
-    pub fn take_rules_changed(&mut self) -> bool {
-        std::mem::take(&mut self.rules_changed)
+    /// Returns the kinds of features whose records have changed since the last call.
+    pub(crate) fn take_changed_kinds(&mut self) -> BTreeSet<Box<str>> {
+        std::mem::take(&mut self.changed_kinds)
+    }
+
+    /// True if all records were deleted since the last call.
+    pub(crate) fn take_wiped(&mut self) -> bool {
+        std::mem::take(&mut self.was_wiped)
     }
 
     /// Writes or removes a record with the lowest timestamp above its current one, so that a later write by another node
     /// wins. Returns that timestamp.
-    pub fn write_low_priority(&mut self, key: &[u8], value: Option<&[u8]>) -> Stamp {
+    pub(crate) fn write_low_priority(&mut self, key: &[u8], value: Option<&[u8]>) -> Stamp {
         let node = self.clock.stamp().node;
         let stamp = Stamp { time: 0, node }.after(self.stamp(key).unwrap_or_default());
         self.apply(key, stamp, value, Origin::Local);
@@ -125,13 +149,13 @@ impl AccessStore {
     }
 
     /// Returns whether no command has written any record. Users from the settings do not count, because
-    /// [`AccessStore::write_low_priority`] has given them time 0.
-    pub fn has_no_operator_writes(&self) -> bool {
+    /// [`RecordStore::write_low_priority`] has given them time 0.
+    pub(crate) fn has_no_operator_writes(&self) -> bool {
         self.operator_records().all(|(_, (stamp, _))| stamp.time == 0)
     }
 
     /// Deletes all records, on disk too.
-    pub fn wipe(&mut self) {
+    pub(crate) fn wipe(&mut self) {
         for key in std::mem::take(&mut self.records).into_keys() {
             self.disk.write(Write {
                 space: self.space.clone(),
@@ -144,18 +168,19 @@ impl AccessStore {
         *self.lists.write() = Lists::default();
         self.version.fetch_add(1, Ordering::Release);
         self.acl_changed = true;
-        self.rules_changed = true;
+        self.of_features.write().clear();
+        self.was_wiped = true;
     }
 
-    /// Returns all records as they are now.
-    pub fn snapshot(&self) -> Snapshot {
+    /// Returns the records of operators as they are now.
+    pub(crate) fn snapshot(&self) -> RecordSnapshot {
         let live = self.operator_records().filter_map(|(key, (_, value))| Some((key.clone(), value.clone()?)));
-        Snapshot(live.collect())
+        RecordSnapshot(live.collect())
     }
 
     /// Returns all records as lines of key and JSON, for the backup before a wipe. The text includes the secrets of
     /// resources and settings.
-    pub fn dump(&self) -> Vec<u8> {
+    pub(crate) fn dump(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for (key, value) in self.operator_records().filter_map(|(k, (_, v))| Some((k, v.as_ref()?))) {
             out.extend_from_slice(String::from_utf8_lossy(key).replace('\0', " ").as_bytes());
@@ -166,9 +191,9 @@ impl AccessStore {
         out
     }
 
-    /// Returns all records except the MQTT-SN topic ids, which belong to sessions instead of operators.
+    /// Returns all records except those that belong to sessions.
     fn operator_records(&self) -> impl Iterator<Item = (&Bytes, &Record)> {
-        let Range { start, end } = TopicIds::KEYS;
+        let [start, end] = self.session_keys.each_ref().map(Vec::as_slice);
         let before = self.records.range::<[u8], _>((Bound::Unbounded, Bound::Excluded(start)));
         before.chain(self.records.range::<[u8], _>((Bound::Included(end), Bound::Unbounded)))
     }
@@ -185,24 +210,23 @@ impl AccessStore {
         } else {
             self.removed.insert(name, stamp);
         }
-        if let Some(client_id) = TopicIds::client_id_in_key(key) {
-            return self.lists.write().topic_ids.set(client_id, shared);
+        if !Lists::owns_key(key) {
+            if let Some((kind, id)) = split_key(key) {
+                self.of_features.write().entry(kind.into()).or_default().set(id, shared);
+                self.changed_kinds.insert(kind.into());
+            }
+            return;
         }
         match self.lists.write().apply(key, value) {
-            Some(Change::Banned(kind, who)) => self.banned.push((kind, who)),
-            Some(Change::Acl) => self.acl_changed = true,
-            Some(Change::Rules) => {
-                // The cached permissions of clients stay valid.
-                self.rules_changed = true;
-                return;
-            }
+            Some(ListChange::Banned(kind, who)) => self.banned.push((kind, who)),
+            Some(ListChange::Acl) => self.acl_changed = true,
             None => {}
         }
         self.version.fetch_add(1, Ordering::Release);
     }
 }
 
-impl Records for AccessStore {
+impl Records for RecordStore {
     fn stamp(&self, key: &[u8]) -> Option<Stamp> {
         self.records.get(key).map(|(stamp, _)| *stamp)
     }
@@ -252,11 +276,14 @@ impl Records for AccessStore {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Ban, User};
+    use auth::{Ban, User};
 
-    fn open(store: &Store, disk: Disk) -> AccessStore {
+    const RULES: RecordKind = RecordKind("rule");
+    const OF_SESSIONS: RecordKind = RecordKind("ids");
+
+    fn open(store: &Store, disk: Disk) -> RecordStore {
         let clock = Arc::new(Clock::new(cluster::NodeId([1; 16])));
-        AccessStore::open(store, disk, clock, |_| {}).expect("opens")
+        RecordStore::open(store, disk, clock, OF_SESSIONS, |_| {}).expect("opens")
     }
 
     fn ban(until: u64) -> Vec<u8> {
@@ -280,6 +307,31 @@ mod tests {
         assert!(first < removed && removed < second, "another node may have written the second ban meanwhile");
         access.apply(&key, second, Some(&ban(u64::MAX)), Origin::Peer);
         assert_eq!(access.take_banned(), [(Kind::ClientId, "x".to_owned())]);
+        thread.stop();
+    }
+
+    #[test]
+    fn records_of_features_are_kept_by_kind_and_those_of_sessions_are_in_no_backup() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let store = Store::open(dir.path()).expect("opens");
+        let thread = platform::disk::start(store.clone()).expect("starts");
+        let mut records = open(&store, thread.disk());
+        let (stamp, features) = (Stamp { time: 5 << 16, node: 7 }, records.feature_records());
+        records.apply(&OF_SESSIONS.key("c"), stamp, Some(b"12"), Origin::Peer);
+        assert!(records.has_no_operator_writes());
+        assert_eq!(features.read()["ids"].bytes, 256 + 3);
+        for key in [&b"rule\0all\0r"[..], b"rule\0all\0r\0later", b"rule\0someone\0s", b"rule\0all\0\xff"] {
+            records.apply(key, stamp, Some(b"{}"), Origin::Peer);
+        }
+        assert_eq!(records.take_changed_kinds(), ["ids".into(), "rule".into()].into());
+        assert_eq!(records.version().load(Ordering::Relaxed), 0, "cached permissions stay valid");
+        let (rules, snapshot) = (features.read()["rule"].by_id.clone(), records.snapshot());
+        assert!(rules.keys().map(|id| &**id).eq(["r"]) && snapshot.records(RULES) == rules);
+        assert!(snapshot.records(OF_SESSIONS).is_empty() && records.dump().starts_with(b"rule all r {}\n"));
+        records.write_low_priority(&RULES.key("r"), None);
+        assert_eq!((rules.len(), features.read()["rule"].by_id.len(), features.read()["rule"].bytes), (1, 0, 0));
+        records.wipe();
+        assert!(records.take_wiped() && features.read().is_empty());
         thread.stop();
     }
 
