@@ -2,6 +2,7 @@
 //! responses to setting changes all use this list (ADR 0073).
 
 use crate::settings::Settings;
+use crate::settings::back_ends::table::BackEndSettings;
 use crate::settings::gateways::Options;
 use crate::settings::listener::Listener;
 use crate::settings::zone::AnonymousPolicy;
@@ -78,14 +79,11 @@ fn check_internal_zone(settings: &Settings) -> Option<String> {
     ))
 }
 
-/// Reports the use of the shipped JWT secret. That secret is ignored if a public key or a key set is configured.
 fn check_jwt_secret(settings: &Settings) -> Option<String> {
-    let is_set = |key| settings.values.entry(key).is_some();
-    let is_open = settings.modules.plugins.is_on("emqx_auth_jwt")
-        && settings.values.is_as_shipped("auth.jwt.secret")
-        && !is_set("auth.jwt.pubkey")
-        && !is_set("auth.jwt.jwks");
-    is_open.then(|| "auth.jwt.secret is the shipped one: everybody can sign tokens with it".to_owned())
+    match settings.back_ends.all.iter().find(|source| source.name == "jwt")?.settings() {
+        Ok(BackEndSettings::Jwt(jwt)) => jwt.exposure().map(str::to_owned),
+        _ => None,
+    }
 }
 
 fn check_stomp_logins(settings: &Settings) -> Option<String> {
@@ -129,6 +127,7 @@ mod tests {
             ),
             ("LOADED_PLUGINS=emqx_auth_jwt", "emqx_auth_jwt"),
             ("LOADED_PLUGINS=emqx_auth_jwt AUTH__JWT__SECRET=own", ""),
+            ("LOADED_PLUGINS=emqx_auth_jwt AUTH__JWT__JWKS=http://127.0.0.1/keys", ""),
             ("ALLOW_ANONYMOUS=false", ""),
             ("LISTENER__TCP__INTERNAL=11883", ""),
             ("LISTENER__TCP__INTERNAL=11883 ALLOW_ANONYMOUS=false", "internal_zone"),

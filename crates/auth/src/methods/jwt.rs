@@ -19,8 +19,6 @@ use crate::method::Denial;
 use key_set::{KeyLookup, KeySet};
 use keys::Key;
 
-/// The secret in the shipped configuration, which everybody knows.
-const SHIPPED_SECRET: &str = "emqxsecret";
 /// Maximum size of a token that is verified on a shard thread. Its signature may be as long as that of 4,096-bit RSA.
 const QUICK_TOKEN_BYTES: usize = 4 << 10;
 const QUICK_SIGNATURE_BYTES: usize = 512;
@@ -42,14 +40,11 @@ impl JwtVerifier {
     pub fn new(settings: &JwtBackEnd) -> Result<JwtVerifier, String> {
         let mut fixed = Vec::new();
         if let Some(secret) = &settings.secret {
-            let is_alone = settings.pubkey.is_none() && settings.jwks.is_none();
-            if secret.reveal() != SHIPPED_SECRET {
-                fixed.extend(keys::from_secret(secret.reveal().as_bytes()));
-            } else if is_alone {
-                tracing::warn!("auth.jwt.secret is the shipped one: everybody can sign tokens with it");
-                fixed.extend(keys::from_secret(SHIPPED_SECRET.as_bytes()));
-            } else {
+            let exposure = settings.exposure().inspect(|warning| tracing::warn!("{warning}"));
+            if exposure.is_none() && settings.has_shipped_secret() {
                 tracing::warn!("auth.jwt.secret is the shipped one, which everybody knows, and is not used");
+            } else {
+                fixed.extend(keys::from_secret(secret.reveal().as_bytes()));
             }
         }
         if let Some(path) = &settings.pubkey {

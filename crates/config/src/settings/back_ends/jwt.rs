@@ -41,6 +41,19 @@ settings! {
     }
 }
 
+impl JwtBackEnd {
+    /// True if the secret is that of the shipped configuration, which everybody knows.
+    pub fn has_shipped_secret(&self) -> bool {
+        self.secret.as_ref().is_some_and(|secret| secret.reveal() == "emqxsecret")
+    }
+
+    /// Returns a warning if the shipped secret verifies tokens. It does not beside a public key or a key set.
+    pub fn exposure(&self) -> Option<&'static str> {
+        (self.has_shipped_secret() && self.pubkey.is_none() && self.jwks.is_none())
+            .then_some("auth.jwt.secret is the shipped one: everybody can sign tokens with it")
+    }
+}
+
 pub(crate) fn rows() -> Vec<Row> {
     [JwtBackEnd::rows(), IGNORED.to_vec()].concat()
 }
