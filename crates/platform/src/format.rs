@@ -61,9 +61,15 @@ pub fn parse_rfc3339(text: &str) -> Option<u64> {
         .collect::<Option<_>>()?;
     let signs: String = [4, 7, 10, 13, 16].iter().filter_map(|at| local.chars().nth(*at)).collect();
     let &[year, month, day, hour, minute, second] = &*fields else { return None };
+    let is_leap_year = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
+    let last_day = match month {
+        2 => 28 + i64::from(is_leap_year),
+        4 | 6 | 9 | 11 => 30,
+        _ => 31,
+    };
     let is_valid = ["--T::", "--t::", "-- ::"].contains(&&*signs)
         && (1..=12).contains(&month)
-        && (1..=31).contains(&day)
+        && (1..=last_day).contains(&day)
         && hour < 24
         && minute < 60
         && second <= 60;
@@ -152,6 +158,10 @@ mod tests {
             "2024-03-05",
             "2024-03-05T08:00:00",
             "2024-13-05T08:00:00Z",
+            "2024-02-31T08:00:00Z",
+            "2023-02-29T08:00:00Z",
+            "2100-02-29T08:00:00Z",
+            "2024-04-31T08:00:00Z",
             "2024-03-05T08:00:00+é1",
             "x".repeat(30).as_str(),
         ] {

@@ -5,7 +5,7 @@
 //! or more changes: the lengths of the key (2 bytes) and of the value (4), both big endian, then the key and the value.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, BufReader, Read};
+use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
@@ -61,7 +61,11 @@ impl ChangeLog {
             for name in &sealed {
                 let file = name.path_in(path);
                 let mut scan = scan_log_file(&file, name.salt, &mut visit)?;
-                scan.is_cut_off &= sealed.last() == Some(name);
+                let is_active = sealed.last() == Some(name);
+                scan.is_cut_off &= is_active;
+                if is_active && let Some(tail) = scan.damaged.pop_if(|last| is_tail_of_zeros(&file, last.start)) {
+                    OpenOptions::new().write(true).open(&file)?.set_len(tail.start)?;
+                }
                 if !scan.damaged.is_empty() {
                     remove_damage(&file, &scan, store, space)?;
                 }
@@ -233,6 +237,13 @@ fn scan_log_file(path: &Path, salt: u64, visit: &mut impl FnMut(&[u8], &[u8])) -
         }
     }
     Ok(scan)
+}
+
+/// True if a file has only zeros from `start` on. A power cut leaves them where the file's length has reached the disk before
+/// its data, which is no damage. An unreadable page is damage.
+fn is_tail_of_zeros(path: &Path, start: u64) -> bool {
+    let Ok(mut input) = File::open(path).map(BufReader::new) else { return false };
+    input.seek(SeekFrom::Start(start)).is_ok() && input.bytes().all(|byte| matches!(byte, Ok(0)))
 }
 
 fn next_change<'a>(changes: &mut &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {

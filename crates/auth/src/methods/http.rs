@@ -7,13 +7,15 @@ use std::borrow::Cow;
 use std::fmt::Write;
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use broker::access::{Grant, Operation, Verdict};
+use config::value::split_credentials;
 use config::{HttpBackEnd, HttpRequest};
 use connectors::http::Client;
 use connectors::{Fault, TimeLimits};
 use http_body_util::Full;
 use hyper::body::Bytes;
-use hyper::header::{CONTENT_TYPE, HOST, HeaderMap, HeaderName, HeaderValue};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, Request, StatusCode, Uri};
 use net::http::BODY_BYTES_MAX;
 use serde_json::Value;
@@ -184,6 +186,11 @@ impl Endpoint {
         headers.insert(HOST, HeaderValue::from_str(&host).map_err(|why| why.to_string())?);
         if request.is_post {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static(FORM));
+        }
+        // A header of the settings replaces this one.
+        if let Some((name, password)) = url.authority().and_then(|authority| split_credentials(authority.as_str()).1) {
+            let login = format!("Basic {}", BASE64_STANDARD.encode(format!("{name}:{password}")));
+            headers.insert(AUTHORIZATION, HeaderValue::try_from(login).map_err(|why| why.to_string())?);
         }
         for (name, value) in &request.headers {
             let header = HeaderName::from_bytes(name.as_bytes()).map_err(|why| format!("header {name}: {why}"))?;

@@ -84,6 +84,21 @@ fn an_incomplete_write_is_cut_off_and_a_record_in_its_value_is_ignored() {
 }
 
 #[test]
+fn zeros_after_the_last_record_are_damage_only_in_a_sealed_file() {
+    let data = Data::new();
+    let (mut log, _) = data.open().expect("opens");
+    append(&mut log, "a", &[0; 9]);
+    for zeros in [1, 5_000] {
+        log.file.set_len(log.end + zeros).expect("grows");
+        assert_eq!((data.open().expect("opens").0.end, data.store.take_damage()), (log.end, vec![]));
+    }
+    log.file.set_len(log.end + 5_000).expect("grows");
+    log.seal().expect("seals");
+    assert_eq!(data.keys(), "a");
+    assert!(matches!(data.store.take_damage()[..], [Damage { only_last_write: false, .. }]));
+}
+
+#[test]
 fn a_later_format_is_refused() {
     let data = Data::new();
     let (log, _) = data.open().expect("opens");

@@ -75,8 +75,9 @@ fn is_match(wanted: &str, filter: &str) -> bool {
 fn percent_decode(text: &str) -> String {
     let (mut bytes, mut rest) = (Vec::with_capacity(text.len()), text.as_bytes());
     while let Some((first, behind)) = rest.split_first() {
-        let digits = behind.first_chunk::<2>().and_then(|digits| std::str::from_utf8(digits).ok());
-        let byte = digits.filter(|_| *first == b'%').and_then(|digits| u8::from_str_radix(digits, 16).ok());
+        let digits =
+            behind.first_chunk::<2>().filter(|digits| *first == b'%' && digits.iter().all(u8::is_ascii_hexdigit));
+        let byte = digits.and_then(|digits| u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok());
         bytes.push(byte.unwrap_or(*first));
         rest = if byte.is_some() { &behind[2..] } else { behind };
     }
@@ -90,7 +91,7 @@ mod tests {
     #[test]
     fn a_topic_may_be_encoded_twice() {
         for (given, expected) in
-            [("t/%23", "t/#"), ("t/#", "t/#"), ("100%", "100%"), ("%zz%2b", "%zz+"), ("%ff", "%ff")]
+            [("t/%23", "t/#"), ("t/#", "t/#"), ("100%", "100%"), ("%zz%2b", "%zz+"), ("%ff", "%ff"), ("a%+5", "a%+5")]
         {
             assert_eq!(percent_decode(given), expected, "{given}");
         }

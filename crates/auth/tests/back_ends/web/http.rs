@@ -226,6 +226,22 @@ async fn certificates_are_checked_if_the_settings_say_so() {
 }
 
 #[tokio::test]
+async fn a_login_in_the_url_is_sent_unless_a_header_is_set() {
+    let service = Service::start(|_, _| Reaction::Answer("200 OK", String::new())).await;
+    let dir = tempfile::tempdir().unwrap();
+    let port = service.port;
+    let url =
+        format!("auth.http.auth_req.url = http://u:p%40@127.0.0.1:{port}/a@b\nauth.http.auth_req.params = u=%u\n");
+    for (line, expected) in
+        [("", "Basic dTpwQA=="), ("auth.http.auth_req.headers.authorization = Bearer t\n", "Bearer t")]
+    {
+        assert_eq!(login(&*open(dir.path(), &(url.clone() + line))).await, allowed());
+        let request = service.requests.lock().pop().unwrap();
+        assert!(request.lines().filter_map(|line| line.strip_prefix("authorization: ")).eq([expected]), "{request}");
+    }
+}
+
+#[tokio::test]
 async fn requests_look_as_in_4_4() {
     let service = Service::start(|_, _| Reaction::Answer("200 OK", String::new())).await;
     let dir = tempfile::tempdir().unwrap();
@@ -253,7 +269,7 @@ async fn requests_look_as_in_4_4() {
     let expected = "u=undefined&c=pump+7&P=undefined&a=192.0.2.7&r=mqtt&p=1883&C=null&d=null&m=undefined&A=null&t=null&x=x-%25u&%C3%84=%C3%A9+b";
     let head = format!(
         "POST /login?key=1 HTTP/1.1\r\nhost: 127.0.0.1:{port}\r\ncontent-type: application/x-www-form-urlencoded\r\n\
-         x-api_key: hidden\r\ncontent-length: {}\r\n\r\n{expected}",
+         authorization: Basic dXNlcjpoaWRkZW4=\r\nx-api_key: hidden\r\ncontent-length: {}\r\n\r\n{expected}",
         expected.len()
     );
     assert_eq!(last(), head);
