@@ -4,16 +4,12 @@
 //! for a request of 160, and 96 for 80: if no page of the right size exists, they add the alignment to the size, and so never
 //! create such a page. The plain functions align every block to 8 bytes anyway.
 
-mod gaps;
-
 use std::alloc::{GlobalAlloc, Layout};
 use std::time::Duration;
 
 use libmimalloc_sys::{
     mi_collect, mi_free, mi_malloc, mi_malloc_aligned, mi_realloc, mi_realloc_aligned, mi_zalloc, mi_zalloc_aligned,
 };
-
-pub use gaps::release_gaps;
 
 /// The allocator, for `#[global_allocator]`.
 pub struct Allocator;

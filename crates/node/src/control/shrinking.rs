@@ -1,6 +1,6 @@
 //! Frees the memory that the control thread allocated during a load peak. [`crate::reclaim`] decides when.
 
-use platform::allocator::{release_free_memory, release_free_memory_of_libc, release_gaps};
+use platform::allocator::{release_free_memory, release_free_memory_of_libc};
 
 use super::Control;
 use crate::shard::message::{BufferPoolPolicy, ShardCommand};
@@ -13,9 +13,6 @@ impl Control {
         // The first caller returns the free pages of all threads to the OS. That is slow, so do it here, before the shards
         // do.
         release_free_memory();
-        if pools == BufferPoolPolicy::Free {
-            release_gaps();
-        }
         release_free_memory_of_libc();
         self.fx.shards.iter().for_each(|shard| shard.tell(ShardCommand::Shrink(pools)));
     }

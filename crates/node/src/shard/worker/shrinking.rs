@@ -2,7 +2,7 @@
 
 use broker::collections::shrink::Shrink;
 use mqtt::Now;
-use platform::allocator::{release_free_memory, release_gaps};
+use platform::allocator::release_free_memory;
 
 use super::Worker;
 use crate::shard::message::BufferPoolPolicy;
@@ -29,8 +29,5 @@ impl Worker {
             self.received_frames = Default::default();
         }
         self.release_memory();
-        if pools == BufferPoolPolicy::Free {
-            release_gaps();
-        }
     }
 }
