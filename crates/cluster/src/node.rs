@@ -590,6 +590,9 @@ impl Node {
 #[path = "node/harness.rs"]
 mod harness;
 #[cfg(test)]
+#[path = "node/harness_driver.rs"]
+mod harness_driver;
+#[cfg(test)]
 #[path = "node/tests.rs"]
 mod tests;
 #[cfg(test)]

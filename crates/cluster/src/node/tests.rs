@@ -1,4 +1,5 @@
-use super::harness::{Driver, Harness, RETAINED, ROUTES};
+use super::harness::Harness;
+use super::harness_driver::{Driver, RETAINED, ROUTES};
 use super::*;
 use crate::bus::handshake::{self, ConnectionPurpose};
 use crate::effects::WipeReason;

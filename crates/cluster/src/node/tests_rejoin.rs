@@ -1,6 +1,7 @@
 //! Members that return after a leave, after a removal, under another name, or without their disk.
 
-use super::harness::{Driver, Harness};
+use super::harness::Harness;
+use super::harness_driver::Driver;
 use super::tests::{cluster, seeds};
 use super::*;
 

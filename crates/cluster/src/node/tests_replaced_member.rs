@@ -1,6 +1,7 @@
 //! Nodes that have the name of an absent member.
 
-use super::harness::{Driver, Harness};
+use super::harness::Harness;
+use super::harness_driver::Driver;
 use super::tests::{cluster, seeds};
 use super::*;
 
