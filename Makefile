@@ -60,7 +60,7 @@ test-stored: ## opens the stored data of each release
 	@tools/setup.sh lab
 	@tools/test.sh stored
 
-test-upgrade: ## mixed clusters with the real program of the last release, or of FROM=0.2; ONLY="a b" picks some
+test-upgrade: ## upgrades with the real programs of earlier releases; ONLY="a b" picks some
 	@tools/setup.sh lab
 	@tools/test.sh upgrade $(ONLY)
 

@@ -18,7 +18,7 @@ if [[ ${ONLY:-} == durable ]]; then
 		${AGAINST:+--against "$AGAINST"} ${ROUNDS:+--rounds "$ROUNDS"} ${BACKLOG_MB:+--backlog "$BACKLOG_MB"} "$@"
 fi
 if [[ ${ONLY:-} == operations ]]; then
-	[[ ${PARTS:-upgrade-earlier} != *upgrade-earlier* ]] || AGAINST=${AGAINST:-$(tools/released.sh 9598d99)}
+	[[ ${PARTS:-upgrade-earlier} != *upgrade-earlier* ]] || AGAINST=${AGAINST:-$(tools/released.sh)}
 	exec "$(target_dir)/release/emqx_bench" operations --ours _rel/emqx ${PARTS:+--parts "$PARTS"} ${AGAINST:+--against "$AGAINST"} "$@"
 fi
 for command in rules gateways; do

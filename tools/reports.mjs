@@ -105,7 +105,7 @@ for (const word of reasons) if (!entries.includes(word)) faults.push(`a reason t
 
 // The second file also has the alarms that are only warnings. Its last tables list the causes of drops.
 const alarms = [
-  ...wordsOf("node/src/alarms/problems.rs", /\brow\(\s*"(\w+)"/g),
+  ...wordsOf("node/src/alarms/problems.rs", /\bproblem_kind\(\s*"(\w+)"/g),
   ...wordsOf("../docs/guide/alarms.md", /(?<=^\| (?:`[^`]+`, )*)`([a-z_]+)[`/](?=[\s\S]*\| `messages_dropped\/)/gm),
 ];
 const kinds = wordsOf("dashboard/pages/views/alarms/kinds.js", /^ +(\w+): /gm);

@@ -27,8 +27,12 @@ build_programs() { build_bench --bin emqx && tools/release.sh quick >/dev/null; 
 # Earlier releases are built before the tests, which have a time limit.
 earlier_releases() {
 	[[ $what != upgrade ]] || prepare "release ${FROM:-before this one}" tools/released.sh ${FROM:+"$FROM"}
-	# These tests are skipped in a clone without its history.
-	[[ ${queue[*]} != *containers/upgrade* ]] || stage "release 9598d99" tools/released.sh 9598d99 || true
+	local release
+	for release in 0.1 0.2 0.3; do
+		[[ ${queue[*]} != *upgrade/old-* ]] || prepare "release $release" tools/released.sh $release
+		# These tests are skipped in a clone without its history.
+		[[ $release == 0.1 || ${queue[*]} != *containers/upgrade* ]] || stage "release $release" tools/released.sh $release || true
+	done
 }
 
 untracked() { git ls-files --others --exclude-standard 2>/dev/null || true; }

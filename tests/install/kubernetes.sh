@@ -157,7 +157,7 @@ run() {
 	publish
 	for pod in "${@%=*}"; do until_ok 30 in_pod "$pod" startupProbe && until_ok 30 in_pod "$pod" readinessProbe; done
 }
-# in_pod POD SCRIPT [ARGUMENT...] : runs a script that pod.py has made, in the container: a probe, a hook, or `exec COMMAND...`.
+# in_pod POD SCRIPT [ARGUMENT...] : runs a script that pod.py has made, in the container: a probe, or `exec COMMAND...`.
 in_pod() {
 	local first
 	first=$(pgrep -P "${runs[$1]}") || { echo "the container of $1 does not run: $(tail -n 3 "$DIR/$1.log")"; return 1; }
@@ -167,7 +167,7 @@ in_pod() {
 # end POD... : deletes the pods, but not their claims.
 end() {
 	local pod began=$SECONDS
-	for pod; do (in_pod "$pod" preStop; kill -TERM "$(pgrep -P "${runs[$pod]}")") & done
+	for pod; do kill -TERM "$(pgrep -P "${runs[$pod]}")"; done
 	for pod; do wait "${runs[$pod]}" || fail "$pod ends with status $?: $(tail -n 5 "$DIR/$pod.log")"; done
 	((SECONDS - began < 60)) || fail "the pods took $((SECONDS - began)) s to end, which is more than their grace period"
 	for pod; do unset "host[$pod]"; rm -r "$DIR/pods/$pod"; done

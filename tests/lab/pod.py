@@ -5,7 +5,7 @@ Usage: unshare --mount --pid --fork --mount-proc pod.py DIR POD ADDRESS        o
 
 DIR has `manifests.yaml`, the folder `image` with the contents of /opt/emqx, `account` with the files of the service account, and
 `cookie`, which is what Kubernetes puts into an empty secret. It gets `claims` and `pods` with the volumes, and in pods/POD the
-scripts `exec COMMAND...`, `startupProbe`, `readinessProbe`, `livenessProbe` and `preStop`, to be run inside. Needs PyYAML.
+scripts `exec COMMAND...`, `startupProbe`, `readinessProbe` and `livenessProbe`, to be run inside. Needs PyYAML.
 """
 import os, re, shlex, shutil, subprocess, sys
 from pathlib import Path
@@ -60,7 +60,7 @@ enter = ["setpriv", f"--reuid={pod_rights['runAsUser']}", f"--regid={pod_rights[
 files = volume("files")
 ports = {port["name"]: port["containerPort"] for port in container["ports"]}
 scripts = {"exec": '"$@"'}
-for name, step in (container | container["lifecycle"]).items():
+for name, step in container.items():
     if not isinstance(step, dict):
         continue
     if "exec" in step:

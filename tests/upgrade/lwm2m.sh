@@ -4,7 +4,6 @@
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
 . tests/upgrade/lib.sh
-! is_before 0.3 || skip "release $release has no gateways"
 lab 3
 
 # with_gateway HOST INSTALLATION

@@ -6,10 +6,7 @@ set -euo pipefail
 . tests/upgrade/lib.sh
 lab 3
 
-# Releases 0.1 and 0.2 ship with sessions in memory.
-settings=()
-is_before 0.3 || settings=(mqtt.session_durability=memory)
-for h in s1 s2 s3; do INSTALLATION=$old node $h "emqx@$h.emqx.io" "${settings[@]}"; start $h; done
+for h in s1 s2 s3; do INSTALLATION=$old node $h "emqx@$h.emqx.io" mqtt.session_durability=memory; start $h; done
 for h in s2 s3; do says "Join the cluster successfully." ctl $h cluster join emqx@s1.emqx.io; done
 whole=$(status emqx@s1.emqx.io emqx@s2.emqx.io emqx@s3.emqx.io)
 
@@ -19,13 +16,10 @@ upgrade() {
 	all_see "s1 s2 s3" "$whole"
 }
 device() { on "$1" mosquitto_sub -i device -c -q 1 -t t "${@:2}"; }
-waits_for_s3() { [[ $(ctl s1 durable status) == "No sessions are replicated yet; waiting for emqx@s3.emqx.io"* ]]; }
 is_replicated() { [[ $(ctl s2 durable status) == "1 replicated session with 2 messages"*"Voters: emqx@s1.emqx.io, emqx@s2.emqx.io, emqx@s3.emqx.io"* ]]; }
 
 upgrade s1
 upgrade s2
-# Later releases keep a replica as soon as one member has `quorum`.
-! is_before 0.2 || until_ok 30 waits_for_s3 || fail "the status does not name the old node alone: $(ctl s1 durable status)"
 device s1 -E
 has_route() { [[ $(ctl s3 routes show t) == "t -> "* ]]; }
 until_ok 30 has_route || fail "the old node lacks the route of the session"

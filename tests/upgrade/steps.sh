@@ -40,7 +40,7 @@ prints ok ctl s1 acl add _all 'plant/#' pub deny qos2
 prints ok ctl s1 acl add _all later pub deny
 until_ok 5 has_right s2 later || fail "the old node lacks a right of the new one"
 says "Not authorized" publish s1 2
-is_before 0.2 || says "Not authorized" publish s2 2
+says "Not authorized" publish s2 2
 prints "" publish s2 1
 
 to s2 "$new"

@@ -4,7 +4,6 @@
 set -euo pipefail
 . "$(dirname "$0")/../stories/lib.sh"
 . tests/upgrade/lib.sh
-! is_before 0.2 || skip "release $release has no replicated sessions"
 story 3
 INSTALLATION=$old cluster s1 s2 s3
 begin_traffic
@@ -20,18 +19,11 @@ replace_program() {
 	clients settle
 }
 replace_program s1 "$new"
-if is_before 0.3; then
-	shows "emqx@s2.emqx.io, emqx@s3.emqx.io: the node runs an older release" ctl s1 conf set log.level info
-else
-	await_listeners s1
-	says "" ctl s1 conf set zone.external.max_inflight 33
-	for h in s2 s3; do eventually shows 33 ctl $h conf get zone.external.max_inflight; done
-fi
+await_listeners s1
+says "" ctl s1 conf set zone.external.max_inflight 33
+for h in s2 s3; do eventually shows 33 ctl $h conf get zone.external.max_inflight; done
 
 step "the new node is evacuated among old ones"
-await_listeners s1
-! is_before 0.3 || refuses "Rebalance start error: invalid --migrate-to: $(name_of s2) runs an earlier release" \
-	ctl s1 rebalance start --evacuation --migrate-to "$(name_of s2)"
 prints '{"evacuations":[],"rebalances":[]}' ctl s1 rebalance status --json
 says started ctl s1 rebalance start --evacuation --wait-health-check 1 --wait-takeover 1
 LAB_TIMEOUT=120 says "The node is empty" ctl s1 rebalance wait

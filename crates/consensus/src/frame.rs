@@ -50,7 +50,8 @@ pub(crate) struct BlobRequest {
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum SnapshotPart<'a> {
-    BeginFormat1(SnapshotHead),
+    /// Never sent. The variant keeps the numbers of the others.
+    Reserved,
     Piece(#[serde(borrow)] Raw<'a>),
     End {
         leader: ReplicaId,
@@ -80,20 +81,15 @@ pub(crate) struct Status {
     pub marks: EffectMarks,
     /// Term and index of the node's last log entry.
     pub last: (u64, u64),
-    /// Term and index of the node's last applied entry. The status of earlier versions ends before this field or the next.
-    #[serde(deserialize_with = "codec::or_default")]
+    /// Term and index of the node's last applied entry.
     pub applied: (u64, u64),
     /// See [`crate::Setup::rules`].
-    #[serde(deserialize_with = "codec::or_default")]
     pub rules: u8,
     /// True if the node is short of disk space, see [`crate::Shortage`].
-    #[serde(deserialize_with = "codec::or_default")]
     pub lacks_disk: bool,
-    #[serde(deserialize_with = "codec::or_default")]
     pub lacks_memory: bool,
-    #[serde(deserialize_with = "codec::or_default")]
     pub regard: Option<ReceiverInfo>,
-    /// The longest duration of the node's recent disk syncs.
+    /// The longest duration of the node's recent disk syncs. The status of release 0.3 ends before this field.
     #[serde(deserialize_with = "codec::or_default")]
     pub sync_ms: Option<u64>,
     #[serde(deserialize_with = "codec::or_default")]
@@ -251,11 +247,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_status_of_an_earlier_version_has_applied_nothing() {
-        let Some(Frame::Status(status)) = codec::decode(&[crate::FORMAT, 0, 0, 7, 1, 0, 0, 0, 0, 0, 2, 9]) else {
-            panic!("a status")
-        };
-        assert_eq!((status.replica, status.last, status.applied), (ReplicaId(7), (2, 9), (0, 0)));
-        assert_eq!((status.rules, status.regard), (0, None));
+    fn the_status_of_release_0_3_has_defaults_for_the_later_fields() {
+        let bytes = [crate::FORMAT, 0, 0, 7, 1, 0, 0, 0, 0, 0, 2, 9, 2, 8, 2, 0, 1, 1, 5, 6, 1];
+        let Some(Frame::Status(status)) = codec::decode(&bytes) else { panic!("a status") };
+        assert_eq!((status.replica, status.last, status.applied), (ReplicaId(7), (2, 9), (2, 8)));
+        let regard = ReceiverInfo { replica: ReplicaId(5), applied: 6, consent: StopConsent::Heard };
+        assert_eq!((status.rules, status.lacks_memory, status.regard), (2, true, Some(regard)));
+        assert_eq!((status.sync_ms, status.usage, status.settled), (None, Usage::Served, None));
     }
 }

@@ -291,7 +291,7 @@ impl<M: Machine, T> Group<M, T> {
                 if self.peers.silence_ms(from, now.at) > 2 * STATUS_MS && self.leader(now) == Some(from) {
                     self.proposals.resend();
                 }
-                // The status of an earlier release has no `settled` time.
+                // The status of release 0.3 has no `settled` time.
                 let settled = status.settled.unwrap_or(now.unix);
                 if settled > 0 && status.group == self.id() {
                     self.peers.set_settled_time(from, settled);

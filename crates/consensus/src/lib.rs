@@ -47,8 +47,7 @@ pub use recovery::Recovery;
 
 /// The format of frames and entries.
 const FORMAT: u8 = 1;
-/// A node that supports this version of [`Setup::rules`] also supports snapshots of format 2, and the frames for damaged
-/// blobs.
+/// The version of [`Setup::rules`] in release 0.3. The entries of release 0.2, and those before the first rise, have version 0.
 pub const FORMAT_2_RULES: u8 = 2;
 
 /// The current time by both clocks of a node, in milliseconds.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::{AddressMap, Blob, Fork, JournaledBytes, LiveBlobSet, NodeKey, PendingPiece};
+use crate::{AddressMap, Blob, Fork, JournaledBytes, LiveBlobSet, NodeKey};
 
 /// Describes the Raft log entry that is being applied.
 #[derive(Clone, Copy, Debug, Default)]
@@ -113,12 +113,11 @@ pub trait Machine {
     fn lowest_loadable_address(&self) -> Option<u64>;
 
     fn image(&self) -> Self::Image;
-    /// The state as an image of format 1. The rules version must be below [`crate::FORMAT_2_RULES`].
-    fn image_of_format_1(&self) -> Box<dyn Iterator<Item = PendingPiece> + Send>;
     /// Returns a loader with an empty state.
     fn loader(&self) -> Self::Loader;
     /// Adds the next piece of an image. Returns false if it is malformed.
     fn load(loader: &mut Self::Loader, piece: &[u8], moves: &AddressMap) -> bool;
+    /// Like `load`, for a checkpoint in a journal of format 1. Its pieces contain the blobs.
     fn load_format_1(loader: &mut Self::Loader, piece: JournaledBytes<'_>) -> bool;
     /// Replaces the state with the one that `loader` has built.
     fn install(&mut self, loader: Self::Loader);

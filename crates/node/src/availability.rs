@@ -60,14 +60,12 @@ pub enum HandoffStatus {
     /// The peer is starting, is being drained, lacks memory or disk space, or does not answer.
     NotNow,
     Stopping,
-    /// The peer runs an older release, which accepts a session only when the client connects to it.
-    Outdated,
 }
 
 impl HandoffStatus {
     pub(crate) fn encode(self) -> [u8; 1] {
         match self {
-            HandoffStatus::NotNow | HandoffStatus::Outdated => [0],
+            HandoffStatus::NotNow => [0],
             HandoffStatus::Recipient => [1],
             HandoffStatus::Stopping => [2],
         }

@@ -162,10 +162,8 @@ fn handoff_failure_reason(peers: &[PeerHandoffStatus]) -> Option<&'static str> {
     let any = |handoff_status| peers.iter().any(|peer| peer.handoff_status == handoff_status);
     if any(HandoffStatus::Recipient) {
         Some("the other nodes have declined them: check their memory and their session_durability")
-    } else if any(HandoffStatus::NotNow) {
-        Some("the other nodes are starting, evacuated, short of memory or silent")
     } else {
-        any(HandoffStatus::Outdated).then_some("the other nodes run an earlier release")
+        any(HandoffStatus::NotNow).then_some("the other nodes are starting, evacuated, short of memory or silent")
     }
 }
 

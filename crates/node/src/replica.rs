@@ -211,7 +211,6 @@ impl ReplicaHost {
         let running = self.running.take().map(|(replica, _)| replica);
         let Some(mut replica) = running.or(self.recovery.take().map(start)) else { return };
         replica.set_nodes(&view.others.iter().map(|other| (other.key, other.standing)).collect::<Vec<_>>(), now);
-        replica.set_old_member(view.others.iter().any(|other| other.is_old));
         self.early.drain(..).for_each(|batch| replica.submit(batch, now));
         (self.running, self.wake_at) = (Some((replica, view)), Some(0));
     }

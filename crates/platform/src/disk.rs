@@ -330,7 +330,7 @@ impl UnsyncedWrites {
         self.log = Some(log);
     }
 
-    /// Moves all retained messages to the record store, where earlier releases can read them. Their log is already synced.
+    /// Moves all retained messages to the record store, so that the next start reads no log. The log is already synced.
     fn run_final_checkpoint(&mut self, store: &Store, status: &DiskThreadState, deadline: Instant) {
         self.log.iter_mut().for_each(RetainedLog::begin_checkpoint);
         while self.is_copying() {
@@ -339,11 +339,6 @@ impl UnsyncedWrites {
             if (is_due && self.sync(store, status).is_err()) || Instant::now() >= deadline {
                 break;
             }
-        }
-        if self.log.as_ref().is_some_and(|log| !log.is_empty()) {
-            tracing::warn!(
-                "retained messages stay in data/retained for the next start. Releases before 0.3 do not read them there"
-            );
         }
     }
 }

@@ -40,12 +40,11 @@ pub struct Replication {
 
 impl Replication {
     pub fn of_shard(self) -> Settings {
-        Settings { delayed: true, replicates: self.durability == SessionDurability::Quorum, ..Settings::default() }
+        Settings { delayed: true, replicates: self.is_quorum(), ..Settings::default() }
     }
 
-    /// False for the release with the first rules, and for sessions in memory.
-    pub fn is_current(self) -> bool {
-        self.durability == SessionDurability::Quorum && self.rules == Sessions::RULES
+    pub fn is_quorum(self) -> bool {
+        self.durability == SessionDurability::Quorum
     }
 }
 
@@ -125,7 +124,7 @@ impl Replicated {
         for (old, fork) in &mut journal.set_aside {
             recovery.salvage(old.recover(1, 0), *fork);
         }
-        let buffer_bytes_max = settings.buffer_bytes_max.filter(|_| settings.is_current());
+        let buffer_bytes_max = settings.buffer_bytes_max.filter(|_| settings.is_quorum());
         Replicated {
             settings,
             replica: None,

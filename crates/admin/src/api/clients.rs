@@ -59,7 +59,7 @@ pub struct Client {
     pub username: Option<String>,
     pub proto_name: String,
     pub proto_ver: ProtoVer,
-    /// Between nodes a text travels here, because older nodes read `proto_ver` only as a number.
+    /// Between nodes a text travels here, because release 0.3 expects `proto_ver` as a number.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     #[schemars(skip)]
     proto_ver_text: Option<String>,

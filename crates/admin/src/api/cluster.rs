@@ -305,7 +305,10 @@ fn membership_refusal(cause: Cause, other: Option<&str>) -> Refusal {
         Cause::NameMismatch => {
             format!("{node} is the name of another running node, or another node answers there")
         }
-        Cause::IncompatibleVersion => format!("{node} runs a version that this one cannot talk to"),
+        Cause::IncompatibleVersion => format!(
+            "{node} runs a version that this one cannot talk to, such as 0.1 or 0.2. {}",
+            node::control::UPGRADE_ADVICE
+        ),
         Cause::BadCertificate => format!("TLS with {node} failed: its certificate or ours was refused"),
         Cause::JoinInProgress => format!("{node} is joining another node; try again when it has ended"),
         Cause::NodeNotInCluster => format!("{node} is not in a cluster with others"),

@@ -49,15 +49,12 @@ async fn local_report(admin: &Admin) -> NodeLoadReport {
     }
 }
 
-/// Collects the load reports of all nodes that answer. Nodes of an earlier release are not asked: they would never reply.
+/// Collects the load reports of all nodes that answer.
 pub(super) async fn collect_load_reports(admin: &Admin) -> Vec<(String, NodeLoadReport)> {
-    let brokers = query::ask_scope(admin, Scope::Cluster, ReadBroker).await.unwrap_or_default();
-    let nodes: Vec<String> = brokers.into_iter().filter(|(_, it)| it.can_drain).map(|(node, _)| node).collect();
-    let replies = query_nodes(admin, &nodes, ReadReport).await;
-    nodes.into_iter().zip(replies).filter_map(|(node, report)| Some((node, report?))).collect()
+    query::ask_scope(admin, Scope::Cluster, ReadReport).await.unwrap_or_default()
 }
 
-/// Checks that `nodes` are members that answer, support draining and accept clients. Errors name the option `field`.
+/// Checks that `nodes` are members that answer and accept clients. Errors name the option `field`.
 pub(super) async fn check_nodes(admin: &Admin, field: &str, nodes: &[String]) -> Result<(), String> {
     let members = admin.node.cluster_status().await;
     let is_member = |node| members.running_nodes.contains(node) || members.stopped_nodes.contains(node);
@@ -67,7 +64,6 @@ pub(super) async fn check_nodes(admin: &Admin, field: &str, nodes: &[String]) ->
     for (node, reply) in nodes.iter().zip(query_nodes(admin, nodes, ReadBroker).await) {
         let fault = match reply {
             None => "does not answer",
-            Some(reply) if !reply.can_drain => "runs an earlier release",
             Some(reply) if reply.is_closed => "takes no clients now",
             Some(_) => continue,
         };

@@ -8,7 +8,7 @@ use crate::http::sessions::{Digest, SessionCopy, SessionOwner, digest};
 use crate::rest::{Scope, query, query_table};
 use crate::state::Admin;
 
-/// Time limit for exchanging a session with the other nodes. Nodes of earlier versions never answer.
+/// Time limit for exchanging a session with the other nodes.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Limits the concurrent cluster-wide lookups of unknown session keys, because anybody can send such a key.
 static SEARCHES: Semaphore = Semaphore::const_new(4);

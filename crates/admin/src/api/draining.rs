@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::coordinator::{self, ALREADY_STARTED, NOT_STARTED, NOTHING_TO_BALANCE, ReadReport};
-use super::nodes::{ReadBroker, unavailable_reason};
+use super::nodes::unavailable_reason;
 use crate::draining::options::{EvacuationOptions, OptionFields, Options, RebalanceOptions};
 use crate::draining::progress::Progress;
 use crate::rest::query::{self, Query};
@@ -90,7 +90,7 @@ async fn availability(admin: &Admin, _: Request) -> Result<Answer> {
 
 async fn status(admin: &Admin, request: Request) -> Result<Answer> {
     let report = ask_node(admin, &request, query::TIMEOUT, ReadReport).await?;
-    unwrapped_json(match report.and_then(|report| report.as_donor) {
+    unwrapped_json(match report.as_donor {
         Some(progress) => Status::Enabled { process: progress.process_name().into(), progress: progress.into() },
         None => Status::Disabled,
     })
@@ -121,8 +121,7 @@ async fn start<Q: Query<Reply = StartStopResult>>(
 }
 
 async fn change(admin: &Admin, query: impl Query<Reply = StartStopResult>, request: Request) -> Result<Answer> {
-    let reply = ask_node(admin, &request, CHANGE_LIMIT, query).await?;
-    let changed = reply.unwrap_or_else(|| Err(format!("{} runs an earlier release", request.path_part("node"))));
+    let changed = ask_node(admin, &request, CHANGE_LIMIT, query).await?;
     changed.map_err(|message| {
         let word = [ALREADY_STARTED, NOT_STARTED, NOTHING_TO_BALANCE].into_iter().find(|word| *word == message);
         let other = if message.starts_with("invalid ") { "bad_parameter" } else { "failed" };
@@ -131,13 +130,10 @@ async fn change(admin: &Admin, query: impl Query<Reply = StartStopResult>, reque
     Answer::data(&json!([]))
 }
 
-/// Queries the node that the request path names. `None` if that node runs an earlier release.
-async fn ask_node<Q: Query>(admin: &Admin, request: &Request, limit: Duration, query: Q) -> Result<Option<Q::Reply>> {
-    if !query::ask_one(admin, request.single_node_scope(), ReadBroker).await.map_err(bad_request)?.can_drain {
-        return Ok(None);
-    }
+/// Queries the node that the request path names.
+async fn ask_node<Q: Query>(admin: &Admin, request: &Request, limit: Duration, query: Q) -> Result<Q::Reply> {
     match query::try_all(admin, request.single_node_scope(), limit, query).await.map_err(bad_request)?.pop() {
-        Some((_, Ok(reply))) => Ok(Some(reply)),
+        Some((_, Ok(reply))) => Ok(reply),
         _ => Err(bad_request(Refusal::node_down(&request.path_part("node")))),
     }
 }

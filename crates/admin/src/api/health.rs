@@ -1,6 +1,4 @@
 //! Readiness of this node and the problems of the cluster, both from the table in `problems.rs` (ADR 0026).
-//!
-//! Other members are asked for their alarms, because nodes of every version answer that query.
 
 use std::time::{Duration, Instant};
 

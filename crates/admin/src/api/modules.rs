@@ -17,11 +17,9 @@ use crate::rest::schema::OptionalData;
 use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table};
 use crate::state::Admin;
 
-/// The `result` of a change that takes effect at the next start of the node.
-pub const NEXT_START: &str = "next_start";
 /// Time limit for a module change on another node, which waits for its disk and may hash passwords.
 const CHANGE_LIMIT: Duration = Duration::from_secs(15);
-/// Time limit for the warnings of another node. Nodes of earlier releases never answer.
+/// Time limit for the warnings of another node.
 const WARNINGS_LIMIT: Duration = Duration::from_secs(2);
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
@@ -90,10 +88,10 @@ struct NodeModules {
     plugins: Option<Vec<Module>>,
 }
 
-/// The answer to a reload of a plugin, to a change with warnings, and to one that counts from the next start.
+/// The answer to a reload of a plugin, and to a change with warnings.
 #[derive(Serialize, JsonSchema)]
 struct Later {
-    /// `ok` or `next_start`.
+    /// Always `ok`.
     result: &'static str,
 }
 
@@ -103,19 +101,17 @@ async fn change(admin: &Admin, list: ModuleList, request: Request) -> Result<Ans
         return Err(Refusal::not_found(format!("{word} is none of load, unload, reload")));
     };
     let query = ChangeModule(list, request.path_part("name"), change);
-    let answer = combine_change_results(query::try_all(admin, scope(&request), CHANGE_LIMIT, query).await?, &request)?;
+    combine_change_results(query::try_all(admin, scope(&request), CHANGE_LIMIT, query).await?, &request)?;
     let warnings = match change {
         ModuleChange::Unload => Vec::new(),
         // Ignore an error: the change is already made, even if its node has stopped since then.
         _ => warnings(admin, &request).await.unwrap_or_default(),
     };
-    match answer {
-        // Scripts written for release 0.2 read the field `result` in the answer to a reload.
-        Answer::Done if !warnings.is_empty() || (list, change) == (Plugins, ModuleChange::Reload) => {
-            Ok(Answer::data(&Later { result: "ok" })?.with_warnings(&warnings))
-        }
-        answer => Ok(answer.with_warnings(&warnings)),
+    // Scripts written for release 0.2 read the field `result` in the answer to a reload.
+    if !warnings.is_empty() || (list, change) == (Plugins, ModuleChange::Reload) {
+        return Ok(Answer::data(&Later { result: "ok" })?.with_warnings(&warnings));
     }
+    Answer::ok()
 }
 
 async fn show_warnings(admin: &Admin, request: Request) -> Result<Answer> {
@@ -150,14 +146,13 @@ async fn local_warnings(node: &Node, name: String) -> Vec<String> {
 }
 
 /// Combines the results of a change on several nodes.
-fn combine_change_results(results: Vec<(String, query::Outcome<ChangeModule>)>, request: &Request) -> Result<Answer> {
-    let (mut is_changed, mut is_later, mut refusal) = (false, false, None);
+fn combine_change_results(results: Vec<(String, query::Outcome<ChangeModule>)>, request: &Request) -> Result<()> {
+    let (mut is_changed, mut refusal) = (false, None);
     for (name, changed) in results {
         // A node that does not answer may still accept an old secret, so a missing answer is a failure.
         let silent = |_| ModuleChangeResult::refused("nodedown", format!("{name} has not confirmed the change"));
         match changed.unwrap_or_else(silent) {
             ModuleChangeResult::Now => is_changed = true,
-            ModuleChangeResult::AtNextStart => (is_changed, is_later) = (true, true),
             // A node that was in the wanted state must not hide the failure of another one.
             ModuleChangeResult::Refused { error, .. } if refusal.is_some() && error.ends_with("_started") => {}
             ModuleChangeResult::Refused { error, message } => {
@@ -170,11 +165,10 @@ fn combine_change_results(results: Vec<(String, query::Outcome<ChangeModule>)>, 
     }
     match refusal {
         // Some nodes were in the wanted state before, and now all are.
-        Some(Refusal { error, .. }) if is_changed && error.ends_with("_started") => {}
-        Some(refusal) => return Err(refusal),
-        None => {}
+        Some(Refusal { error, .. }) if is_changed && error.ends_with("_started") => Ok(()),
+        Some(refusal) => Err(refusal),
+        None => Ok(()),
     }
-    if is_later { Answer::data(&Later { result: NEXT_START }) } else { Answer::ok() }
 }
 
 async fn change_local_module(admin: &Admin, list: ModuleList, name: &str, change: ModuleChange) -> ModuleChangeResult {
@@ -185,18 +179,5 @@ async fn change_local_module(admin: &Admin, list: ModuleList, name: &str, change
         }
         None if name == "emqx_exproto" => ModuleChangeResult::refused("not_supported", config::EXPROTO_REFUSAL),
         None => ModuleChangeResult::refused("not_found", format!("FlockMQ has no {name}")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn the_answer_says_if_an_earlier_release_changes_only_at_its_next_start() {
-        let results =
-            [ModuleChangeResult::Now, ModuleChangeResult::AtNextStart].map(|result| ("e@h".into(), Ok(result)));
-        let answer = combine_change_results(results.into(), &crate::tests::request("").await);
-        assert!(matches!(answer, Ok(Answer::Json(json)) if json == br#"{"code":0,"data":{"result":"next_start"}}"#));
     }
 }

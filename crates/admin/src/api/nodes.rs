@@ -133,12 +133,10 @@ async fn status(admin: &Admin, _: Request) -> Result<Answer> {
 pub(super) struct BrokerReply {
     #[serde(flatten)]
     pub broker: Broker,
-    /// True if the node accepts no clients. Earlier versions do not send this field.
-    #[serde(default)]
+    /// True if the node accepts no clients.
     pub is_closed: bool,
-    /// True if the node supports the queries for evacuation, rebalancing and changes of settings.
-    #[serde(default)]
-    pub can_drain: bool,
+    /// Always true. Release 0.3 reads this field before it asks for an evacuation or a change of settings.
+    can_drain: bool,
 }
 
 async fn brokers(admin: &Admin, request: Request) -> Result<Answer> {

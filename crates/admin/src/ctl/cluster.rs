@@ -120,7 +120,8 @@ fn with_cause(failed: &str, failure: Failure) -> Failure {
         }
     };
     let Refused { error, message, node } = refused;
-    let text = format!("{failed}: {cause}\n");
+    let advice = if error == "incompatible_version" { format!("{}.\n", printable(&message)) } else { String::new() };
+    let text = format!("{failed}: {cause}\n{advice}");
     Failure::Message(Box::new(FailureMessage { error, message, text, node, details: None }))
 }
 

@@ -162,11 +162,7 @@ fn history(call: &mut CommandCall<'_>) -> Outcome {
 
 /// Returns the settings whose keys begin with the argument.
 fn fetch_settings(call: &mut CommandCall<'_>) -> Result<ClusterSettings, Failure> {
-    let all: ClusterSettings = call.api.get(&format!("{PATH}/cluster?prefix={}", percent_encode(&call.arg(0))))?;
-    if !all.older.is_empty() {
-        writeln!(call.err, "Nodes of an older release are not compared: {}.", all.older.join(", "))?;
-    }
-    Ok(all)
+    call.api.get(&format!("{PATH}/cluster?prefix={}", percent_encode(&call.arg(0))))
 }
 
 fn not_found(key: &str) -> Failure {

@@ -23,7 +23,7 @@ const ADOPT_PAUSE: Duration = Duration::from_millis(250);
 const ADOPT_PATIENCE: Duration = Duration::from_secs(20);
 
 const ALONE: &str = "ALONE: new messages are on one disk, and may come twice when the other node is back\n";
-const OLD_RULES: &str = "Off until all members run this release: max_mqueue_bytes, work queues, going on alone, wills that survive their node\n";
+const OLD_RULES: &str = "Off until each member has started with release 0.3 or later: max_mqueue_bytes, work queues, going on alone, wills that survive their node\n";
 
 fn status(call: &mut CommandCall<'_>) -> Outcome {
     let (nodes, silent) = call.api.get_of_cluster::<NodeDurable>("/api/v4/durable_sessions")?;
@@ -94,8 +94,7 @@ pub(super) fn force_leave_loss_warning(call: &mut CommandCall<'_>) -> Option<Str
 
 fn most_current_replica(nodes: &[NodeDurable]) -> Option<&ReplicaStatus> {
     let replicas = nodes.iter().filter_map(|node| node.sessions.replica.as_ref());
-    // Prefer a replica that reports queued bytes, because a node of an earlier release reports no sizes.
-    replicas.max_by_key(|one| (one.has_quorum, one.generation, one.queued_bytes > 0, one.applied))
+    replicas.max_by_key(|one| (one.has_quorum, one.generation, one.applied))
 }
 
 fn node_line(NodeDurable { node, sessions: stored }: &NodeDurable) -> String {

@@ -7,7 +7,7 @@ use super::api_client::percent_encode;
 use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome, Refused};
 use super::term::printable;
-use crate::api::modules::{Module, NEXT_START};
+use crate::api::modules::Module;
 use crate::plugins::handle::{ModuleChange, ModuleList};
 use crate::rest::answer::Done;
 
@@ -54,10 +54,7 @@ fn change(call: &mut CommandCall<'_>, list: ModuleList, change: ModuleChange) ->
         (ModuleList::Plugins, ModuleChange::Reload) => ("Plugin", "reloaded", "Reload plugin"),
     };
     match call.api.send::<Done>(Method::PUT, &path, None) {
-        Ok(answer) => {
-            let later = if answer.result == NEXT_START { "It counts from the next start of the node.\n" } else { "" };
-            call.print(&answer, format!("{noun} {name} {done} successfully.\n{later}"))
-        }
+        Ok(answer) => call.print(&answer, format!("{noun} {name} {done} successfully.\n")),
         Err(Failure::Refused(Refused { error, message, .. })) => {
             // These errors are printed as one word, as in EMQ X 4.4. Other errors need their full message.
             let is_word = ["already_started", "not_started", "not_found"].contains(&&*error);

@@ -108,8 +108,6 @@ impl ModuleChange {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ModuleChangeResult {
     Now,
-    /// The change takes effect at the node's next start. Only nodes of earlier releases send this.
-    AtNextStart,
     /// Nothing has changed. `error` is `not_found`, `already_started`, `not_started` or another word.
     Refused {
         error: String,

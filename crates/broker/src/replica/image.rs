@@ -1,7 +1,7 @@
 //! An *image* is the encoded state of the replicated sessions, for checkpoints and snapshots. It has only the addresses of
 //! messages.
 
-pub(super) mod format_1;
+mod format_1;
 
 use std::borrow::Cow;
 

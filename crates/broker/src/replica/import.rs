@@ -117,8 +117,8 @@ impl Sessions {
         remainder
     }
 
-    /// Proposals with the sessions that clients have used since the fork, without their messages. Nodes of format 1
-    /// understand them too.
+    /// Proposals with the sessions that clients have used since the fork, without their messages. They take effect with
+    /// the rules of format 1 too.
     pub(super) fn import_subscriptions(&self, fork: Fork) -> Vec<Vec<u8>> {
         let mut proposals = VecDeque::new();
         for (_, session) in self.table.iter().filter(|(_, session)| was_used_since_fork(session, fork)) {

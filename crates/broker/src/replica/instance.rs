@@ -91,7 +91,7 @@ pub struct ReplicaMetrics {
     pub survey: QueueSurvey,
     /// The number of queues that are near their limit in bytes or refuse their publishers, and some of them.
     pub crowded: (usize, Vec<QueueMetrics>),
-    /// True if a member runs a release with format 1, so that all nodes use the old replication rules.
+    /// True while the Raft log has the rules of release 0.2: until each member has been heard with a later release.
     pub has_old_rules: bool,
     /// Messages that full queues have dropped while this node was the leader.
     pub dropped: u64,
@@ -117,8 +117,6 @@ pub struct Replica {
     unrouted: VecDeque<UnroutedBatch>,
     /// The time until which a starting node waits for a Raft leader.
     starts_until: u64,
-    /// A member runs a version without the Raft log.
-    has_old_member: bool,
     pub(super) shortages: ShortageState,
     pub(super) rezoning: ZoneLimitUpdater,
     /// The value last sent to the shards in [`Notice::Unwanted`].
@@ -158,7 +156,6 @@ impl Replica {
             feed: RouteFeed::default(),
             unrouted: VecDeque::new(),
             starts_until: now.at + START_MS,
-            has_old_member: false,
             shortages: ShortageState::default(),
             rezoning: ZoneLimitUpdater::default(),
             is_unwanted: false,
@@ -205,12 +202,6 @@ impl Replica {
     /// Sets which events the replica reports to observers from now on.
     pub fn set_event_selection(&mut self, selection: &crate::Selection) {
         self.group.machine_mut().wanted = selection.into();
-    }
-
-    /// Sets whether a member runs a version without the Raft log. No Raft log can be created then, so clients need not wait
-    /// for one.
-    pub fn set_old_member(&mut self, has_old_member: bool) {
-        self.has_old_member = has_old_member;
     }
 
     pub fn set_capacity(&mut self, capacity: Capacity) {
@@ -569,7 +560,7 @@ impl Replica {
         // refuse them.
         let has_no_log = || {
             let is_over = now.at >= self.starts_until && group.is_known_not_to_exist(now);
-            !group.exists(now) && (self.mode == ReplicaMode::Off || self.has_old_member || is_over)
+            !group.exists(now) && (self.mode == ReplicaMode::Off || is_over)
         };
         let mode = if group.has_caught_up_since_start() && group.leader(now).is_some() {
             ReplicaMode::Ready

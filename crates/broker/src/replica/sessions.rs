@@ -21,15 +21,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::iter::{from_fn, once};
 use std::sync::Arc;
 
-use consensus::{
-    AddressMap, Blob, EntryInfo, Fork, JournaledBytes, Machine, NodeKey, PendingPiece, StateSize, WorkSinceCheckpoint,
-};
+use consensus::{AddressMap, Blob, EntryInfo, Fork, JournaledBytes, Machine, NodeKey, StateSize, WorkSinceCheckpoint};
 use mqtt::{Epoch, Message};
 use serde::{Deserialize, Serialize};
 
 use super::backlog::BlockPool;
 use super::filters::{Subscriber, SubscriptionIndex};
-use super::image::{ImageLoader, SessionsImage, format_1};
+use super::image::{ImageLoader, SessionsImage};
 use super::notice::{Notice, WantedEvents};
 use super::queue::PACKET_IDS;
 use super::request::{AttachmentToken, Extension, Request, SessionUpdate, Subscription};
@@ -603,10 +601,6 @@ impl Machine for Sessions {
 
     fn image(&self) -> SessionsImage {
         SessionsImage::new(self)
-    }
-
-    fn image_of_format_1(&self) -> Box<dyn Iterator<Item = PendingPiece> + Send> {
-        Box::new(format_1::Format1Pieces::new(self))
     }
 
     fn loader(&self) -> ImageLoader {

@@ -11,6 +11,9 @@
 //! The cookie itself is never sent. A proof binds both challenges, both identities, the lane and the role, so it can be
 //! neither replayed nor reflected. The dialler proves first, so an unverified peer learns nothing that helps to guess the
 //! cookie. Confidentiality is left to TLS; [`Handshake::bind_to_tls_channel`] binds the proofs to its channel.
+//!
+//! Nodes of the releases 0.1 and 0.2 announce the same protocol version as 0.3, but their HELLO lacks the age of the cluster.
+//! They are refused (ADR 0078).
 
 use hmac::{Hmac, Mac};
 use sha2::{Digest, Sha256};
@@ -180,6 +183,9 @@ pub struct Handshake {
     /// The wall clock at the start.
     began_unix: u64,
     binding: Vec<u8>,
+    /// True if the HELLO is that of a release before 0.3.
+    is_peer_old: bool,
+    refused_old_peer: Option<NodeName>,
 }
 
 impl Handshake {
@@ -236,6 +242,8 @@ impl Handshake {
             give_up_at: now.at + TIME_LIMIT,
             began_unix: now.unix,
             binding: Vec::new(),
+            is_peer_old: false,
+            refused_old_peer: None,
         }
     }
 
@@ -291,6 +299,20 @@ impl Handshake {
         (!matches!(self.step, HandshakeStep::Over(_))).then_some(self.give_up_at)
     }
 
+    /// The name of the other node, if the handshake has failed because that node runs a release before 0.3.
+    pub fn refused_old_peer(&self) -> Option<&NodeName> {
+        self.refused_old_peer.as_ref()
+    }
+
+    fn refuse_if_old(&mut self, peer: &Peer, out: &mut Vec<u8>) -> Result<(), Cause> {
+        if !self.is_peer_old {
+            return Ok(());
+        }
+        self.refused_old_peer = Some(peer.name.clone());
+        write_frame(out, REFUSE, |out| put_cause(out, Cause::IncompatibleVersion));
+        Err(Cause::IncompatibleVersion)
+    }
+
     /// Processes all complete messages in `partial`.
     fn advance(&mut self, out: &mut Vec<u8>) -> Result<Option<Peer>, Cause> {
         loop {
@@ -328,6 +350,10 @@ impl Handshake {
                 let (peer, dialled_name) = self.read_hello(body).map_err(|cause| write_refusal(out, cause))?;
                 let transcript = self.transcript_hash(body);
                 if self.dialled_name.is_some() {
+                    // An old node must not get a link. A probe may reach a node of any cluster, so it checks the cookie first.
+                    if self.purpose != ConnectionPurpose::Probe {
+                        self.refuse_if_old(&peer, out)?;
+                    }
                     self.write_proof(&transcript, out);
                 } else {
                     self.write_hello(out);
@@ -339,7 +365,10 @@ impl Handshake {
                 self.check_proof(body, peer, dialled_name.as_ref(), &transcript, out).map(Some)
             }
             HandshakeStep::Proof { peer, transcript, .. } if kind == ACCEPT && self.dialled_name.is_some() => {
-                self.check_acceptance(body, peer, &transcript).map(Some)
+                let peer = self.check_acceptance(body, peer, &transcript)?;
+                // The other side has ended its handshake, and expects no refusal.
+                self.refuse_if_old(&peer, &mut Vec::new())?;
+                Ok(Some(peer))
             }
             _ => Err(Cause::NotAPeer),
         }
@@ -350,7 +379,7 @@ impl Handshake {
         write_frame(out, HELLO, |out| out.extend_from_slice(&self.hello));
     }
 
-    fn read_hello(&self, body: &[u8]) -> Result<(Peer, Option<NodeName>), Cause> {
+    fn read_hello(&mut self, body: &[u8]) -> Result<(Peer, Option<NodeName>), Cause> {
         let (mut low, mut high, mut id, mut name, mut incarnation) = (None, None, None, None, None);
         let (mut cluster, mut capabilities, mut nonce, mut purpose, mut dialled_name) = (None, 0, false, None, None);
         let (mut standing, mut age) = (RankFactors::default(), None);
@@ -386,6 +415,7 @@ impl Handshake {
             return Err(Cause::Myself);
         }
         let purpose = if self.dialled_name.is_some() { Some(self.purpose) } else { purpose };
+        self.is_peer_old = age.is_none();
         standing.birth_shift = age.map_or(0, |age| cluster.birth_shift(age, self.began_unix));
         let peer = Peer {
             id,
@@ -425,7 +455,7 @@ impl Handshake {
     }
 
     fn check_proof(
-        &self,
+        &mut self,
         body: &[u8],
         mut peer: Peer,
         dialled_name: Option<&NodeName>,
@@ -446,6 +476,7 @@ impl Handshake {
                 if sought && dialled_name.is_some_and(|dialled_name| *dialled_name != self.local.name) {
                     return Err(write_refusal(out, Cause::NameMismatch));
                 }
+                self.refuse_if_old(&peer, out)?;
                 let cookie = self.local.cookies[index].as_slice();
                 write_frame(out, ACCEPT, |out| {
                     put(out, 1, &mac(cookie, b"acceptor", transcript).finalize().into_bytes());

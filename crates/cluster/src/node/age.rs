@@ -26,7 +26,6 @@ impl Node {
         let age = if by_clock.abs_diff(ran_for) <= SKEW_MAX { by_clock } else { ran_for };
         let standing = RankFactors {
             stays_out,
-            // Earlier releases do not read `stays_out`, but they join no blank node that is younger.
             is_blank: stays_out || (is_alone && !self.has_data),
             birth_shift: cluster.birth_shift(age, now.unix),
         };
@@ -46,11 +45,7 @@ impl Node {
     pub(super) fn merge_cluster_running_time(&mut self, body: &[u8]) {
         let mut reader = Reader(body);
         let told = std::iter::from_fn(|| reader.field()).find(|(number, _)| *number == 3);
-        let told = match told.and_then(|(_, content)| as_u64(content)) {
-            Some(told) => told,
-            // Earlier releases send no running time, so use the cluster's age by the wall clock.
-            None => self.now.unix.saturating_sub(self.local.cluster.born_at),
-        };
+        let Some(told) = told.and_then(|(_, content)| as_u64(content)) else { return };
         let own = self.cluster_running_time(self.now);
         self.persist_due |= told > own.saturating_add(SKEW_MAX);
         self.set_cluster_running_time(own.max(told));
@@ -65,7 +60,7 @@ impl Node {
     }
 
     /// Corrects the creation time of a new cluster after the clock was set. Many hosts set their clock shortly after boot,
-    /// and earlier releases would join a cluster that claims to date from 1970. Only a cluster that no other node knows may
+    /// and the cluster would then claim to date from 1970. Only a cluster that no other node knows may
     /// change its creation time.
     fn correct_creation_time(&mut self, fx: &mut dyn Effects) {
         let is_known = self.local.members.all().nth(1).is_some();

@@ -1,7 +1,7 @@
 //! A cluster in memory for the tests of [`Node`]: hosts, and links that are slow, break and stall. One seed
 //! determines the whole run.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 use super::harness_driver::{Driver, RETAINED, ROUTES, TestMap};
 use super::*;

@@ -9,6 +9,13 @@ const DISCOVERED_FOR: u64 = 60_000;
 const DISCOVERED_MAX: usize = 256;
 
 impl Setup {
+    /// The identity in a stored state, and the names of the other members.
+    pub fn stored_members(state: &[u8]) -> Option<(Identity, Vec<NodeName>)> {
+        let LocalState { id, name, incarnation, cluster, members, .. } = LocalState::decode(state)?;
+        let others = members.members().filter(|member| member.id != id).map(|member| member.name.clone());
+        Some((Identity { id, name, incarnation, cluster }, others.collect()))
+    }
+
     /// The identity under its former name, if this data belongs to a member that is to continue under the configured
     /// name.
     pub fn renamed_from(&self) -> Option<Identity> {

@@ -13,7 +13,7 @@ use crate::id::ReplicaId;
 use crate::journal::SnapshotHead;
 use crate::lineage::{Lineage, LogPrefix, Usage};
 use crate::log::Log;
-use crate::{AddressMap, Effect, Event, Fork, JournaledBytes, Machine, NodeKey, Now, codec};
+use crate::{AddressMap, Effect, Event, Fork, Machine, NodeKey, Now, codec};
 
 const SMALL_STATE_BYTES: u64 = 1 << 20;
 
@@ -25,9 +25,9 @@ pub(super) struct IncomingSnapshot<L> {
     moves: AddressMap,
     /// The journal address of the first record of the snapshot.
     pub address: u64,
-    /// The bytes received so far, and the total size of the snapshot. Format 1 does not send the total.
+    /// The bytes received so far, and the total size of the snapshot.
     pub bytes: u64,
-    pub total: Option<u64>,
+    pub total: u64,
     parts: u64,
     /// The journal end address after each snapshot part that is not confirmed yet.
     unconfirmed: VecDeque<u64>,
@@ -49,11 +49,8 @@ impl<M: Machine, T> Group<M, T> {
         let is_next =
             |it: &mut IncomingSnapshot<M::Loader>| (it.from, it.head.index, it.parts) == (from, index, number);
         let incoming = match (part, self.incoming.take_if(is_next)) {
-            (SnapshotPart::BeginFormat1(head), _) if number == 0 => {
-                self.begin_snapshot_receipt(from, head, Vec::new(), None, now)
-            }
             (SnapshotPart::Begin { head, ancestors, bytes }, _) if number == 0 => {
-                self.begin_snapshot_receipt(from, head, ancestors, Some(bytes), now)
+                self.begin_snapshot_receipt(from, head, ancestors, bytes, now)
             }
             (SnapshotPart::Extents(extents), Some(mut incoming)) => {
                 let mut record = Vec::with_capacity(extents.iter().map(|(_, bytes)| bytes.0.len()).sum());
@@ -66,7 +63,8 @@ impl<M: Machine, T> Group<M, T> {
                 Some(incoming)
             }
             (SnapshotPart::Piece(piece), Some(mut incoming)) => {
-                self.load_piece(&mut incoming, piece.0).then_some(incoming)
+                incoming.bytes += piece.0.len() as u64;
+                M::load(&mut incoming.loader, piece.0, &incoming.moves).then_some(incoming)
             }
             (SnapshotPart::End { leader, term }, Some(incoming)) => {
                 return self.install_snapshot(incoming, leader, term, now);
@@ -85,7 +83,7 @@ impl<M: Machine, T> Group<M, T> {
         from: NodeKey,
         head: SnapshotHead,
         ancestors: Vec<LogPrefix>,
-        total: Option<u64>,
+        total: u64,
         now: Now,
     ) -> Option<IncomingSnapshot<M::Loader>> {
         let stays = Some(head.group) < self.id() || self.less_used_rival(now).is_some();
@@ -102,13 +100,13 @@ impl<M: Machine, T> Group<M, T> {
             true => head.index > own.applied && !self.is_contradicted_by(&head),
             false => fork.is_none(),
         });
-        if let Some(bytes) = total.filter(|bytes| !self.snapshot_fits(*bytes, 0)) {
+        if !self.snapshot_fits(total, 0) {
             let unused = fork.filter(|fork| self.is_unused_since(*fork));
-            if (is_obsolete || unused.is_some()) && self.snapshot_fits(bytes, self.capacity.journal_bytes) {
+            if (is_obsolete || unused.is_some()) && self.snapshot_fits(total, self.capacity.journal_bytes) {
                 unused.into_iter().for_each(|fork| self.preserve_for_merge(fork));
                 self.discard_state(Event::Discarded);
             }
-            self.unfit_snapshot = Some(bytes);
+            self.unfit_snapshot = Some(total);
             return None;
         }
         self.unfit_snapshot = None;
@@ -180,17 +178,6 @@ impl<M: Machine, T> Group<M, T> {
             voters.iter().any(|id| id.node() == self.setup.node) && voters.len() <= 1 + usize::from(has_changed);
         let confirmed = if was_only_voter { own.last_entry_id() } else { own.last_applied() };
         self.lineage.find_fork(LogPrefix(own.group, confirmed), head.group, ancestors)
-    }
-
-    /// Returns false if the piece is malformed.
-    fn load_piece(&mut self, incoming: &mut IncomingSnapshot<M::Loader>, bytes: &[u8]) -> bool {
-        incoming.bytes += bytes.len() as u64;
-        if incoming.total.is_some() {
-            return M::load(&mut incoming.loader, bytes, &incoming.moves);
-        }
-        let piece = JournaledBytes { bytes, address: self.journal.next_blob_address() };
-        self.journal.append_blobs(bytes.to_vec(), &mut self.out);
-        M::load_format_1(&mut incoming.loader, piece)
     }
 
     /// Confirms the snapshot parts that are on disk, and abandons a snapshot that makes no progress.

@@ -30,7 +30,7 @@ pub struct GroupReport {
     /// Number of entries of the leader that are not applied here.
     pub lag: u64,
     pub journal_bytes: u64,
-    /// Bytes received of an incoming snapshot, and its total size if that is known.
+    /// Bytes received of an incoming snapshot, and its total size.
     pub snapshot_bytes: Option<u64>,
     pub snapshot_total: Option<u64>,
     /// The bytes of a snapshot for which the disk has no space.
@@ -147,7 +147,7 @@ impl<M: Machine, T> Group<M, T> {
         let bare = GroupReport {
             unheard: self.silent_nodes(now),
             snapshot_bytes: self.incoming.as_ref().map(|incoming| incoming.bytes),
-            snapshot_total: self.incoming.as_ref().and_then(|incoming| incoming.total),
+            snapshot_total: self.incoming.as_ref().map(|incoming| incoming.total),
             unfit_snapshot: self.unfit_snapshot,
             is_alone: self.is_alone(),
             is_stuck: self.is_stuck(now),

@@ -1,5 +1,5 @@
 //! The leader sends a snapshot to a replica that cannot catch up from the log: first the journal extents with blobs, then
-//! the image. A node of format 1 gets an image that contains the blobs. `install.rs` is the receiving side.
+//! the image. `install.rs` is the receiving side.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -12,7 +12,7 @@ use crate::codec::{self, Raw};
 use crate::frame::{Frame, SnapshotPart};
 use crate::id::ReplicaId;
 use crate::journal::SnapshotHead;
-use crate::{Effect, FORMAT_2_RULES, Image, JournalRead, LiveBlobSet, Machine, NodeKey, Now, PendingPiece};
+use crate::{Effect, Image, JournalRead, LiveBlobSet, Machine, NodeKey, Now};
 
 /// Maximum number of snapshot parts in flight, and the size in bytes at which a part takes no further extent.
 const WINDOW: u64 = 8;
@@ -52,10 +52,6 @@ enum SendStage<I> {
         image: I,
     },
     Image(I),
-    Format1 {
-        drafts: Box<dyn Iterator<Item = PendingPiece> + Send>,
-        loading: Option<(u64, PendingPiece)>,
-    },
     Sent,
 }
 
@@ -113,19 +109,12 @@ impl<M: Machine, T> Group<M, T> {
                 continue;
             }
             leadership.snapshots.entry(node).or_insert_with(|| {
-                let (head, index, stage, at) =
-                    (engine.snapshot_head(&self.ledger), engine.applied, SendStage::Sent, now.at);
-                let mut new =
-                    OutgoingSnapshot { replica, index, stage, sent: 0, received: 0, sent_at: at, progress_at: at };
-                if status.rules.min(self.setup.rules) < FORMAT_2_RULES {
-                    new.send(SnapshotPart::BeginFormat1(head), now, &mut self.out);
-                    new.stage = SendStage::Format1 { drafts: self.machine.image_of_format_1(), loading: None };
-                } else {
-                    let (head, [walk, second_walk, image]) = (Box::new(head), [(); 3].map(|()| self.machine.image()));
-                    new.stage =
-                        SendStage::Walking { head, walk, second_walk, live: LiveBlobSet::default(), bytes: 0, image };
-                }
-                new
+                let (head, at) = (Box::new(engine.snapshot_head(&self.ledger)), now.at);
+                let [walk, second_walk, image] = [(); 3].map(|()| self.machine.image());
+                let stage =
+                    SendStage::Walking { head, walk, second_walk, live: LiveBlobSet::default(), bytes: 0, image };
+                let index = engine.applied;
+                OutgoingSnapshot { replica, index, stage, sent: 0, received: 0, sent_at: at, progress_at: at }
             });
         }
     }
@@ -177,13 +166,6 @@ impl<M: Machine, T> Group<M, T> {
                 }
                 None => SendStage::Extents { rest, reading: Some(ticket), image },
             },
-            SendStage::Format1 { drafts, loading: Some((ticket, draft)) } => match self.loads.done.remove(&ticket) {
-                Some(contents) => {
-                    send(SnapshotPart::Piece(Raw(&(draft.finish)(contents))), &mut self.out);
-                    SendStage::Format1 { drafts, loading: None }
-                }
-                None => SendStage::Format1 { drafts, loading: Some((ticket, draft)) },
-            },
             stage if !may_send => stage,
             SendStage::Extents { rest, image, .. } => {
                 let reading =
@@ -195,16 +177,6 @@ impl<M: Machine, T> Group<M, T> {
                 send(piece.as_ref().map_or(end, |piece| SnapshotPart::Piece(Raw(piece))), &mut self.out);
                 piece.map_or(SendStage::Sent, |_| SendStage::Image(image))
             }
-            SendStage::Format1 { mut drafts, .. } => match drafts.next() {
-                Some(draft) => SendStage::Format1 {
-                    drafts,
-                    loading: Some((self.load_for_snapshot(receiver, draft.blobs.clone()), draft)),
-                },
-                None => {
-                    send(end, &mut self.out);
-                    SendStage::Sent
-                }
-            },
             SendStage::Sent => SendStage::Sent,
         };
         outgoing.sent > before
@@ -222,7 +194,7 @@ impl<M: Machine, T> Group<M, T> {
         let mut all = Vec::new();
         for outgoing in self.leadership.iter().flat_map(|leadership| leadership.snapshots.values()) {
             match &outgoing.stage {
-                SendStage::Walking { .. } | SendStage::Format1 { .. } => return None,
+                SendStage::Walking { .. } => return None,
                 SendStage::Verifying { rest, .. } | SendStage::Extents { rest, .. } => all.extend(rest.iter().cloned()),
                 SendStage::Image(_) | SendStage::Sent => {}
             }

@@ -47,19 +47,14 @@ impl<M: Machine, T> Group<M, T> {
         }
         let stays = |node| self.peers.last_status(node).is_none_or(|s| !s.is_stopping && !s.is_stuck);
         let has_successor = self.peers.running().any(stays);
-        // An earlier version sends no consent. It removes the vote of a stopping node only if there are two voters.
-        let may_go = voters.len() > 2 || !voters.contains(&self.replica);
         let gives = |node, needed| {
             let status = self.peers.status(node, now.at);
-            status.is_some_and(|status| status.regard.map_or(may_go, |regard| regard.consent >= needed))
+            status.is_some_and(|status| status.regard.is_some_and(|regard| regard.consent >= needed))
         };
         // The leader may rely on a voter whose failure only this node has noticed.
-        let is_mistaken = |leader| {
-            let has_consented = self.peers.last_status(leader).is_some_and(|status| status.regard.is_some());
-            has_consented && 2 * running.clone().count() <= voters.len()
-        };
+        let is_leader_mistaken = 2 * running.clone().count() <= voters.len();
         let is_released = || {
-            self.leader(now).is_some_and(|leader| gives(leader, StopConsent::Granted) && !is_mistaken(leader))
+            self.leader(now).is_some_and(|leader| gives(leader, StopConsent::Granted) && !is_leader_mistaken)
                 && running.clone().all(|node| gives(node, StopConsent::Heard))
         };
         self.proposals.waiting.is_empty() && (!has_successor || is_released())

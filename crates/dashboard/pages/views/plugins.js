@@ -98,7 +98,7 @@ function consequence({ name, type }, change) {
     : t("It stays unloaded after a restart. Clients stay connected.");
 }
 
-/** The ways in which strangers would get in after a load. Nodes of earlier releases name none. @param {string} name @param {string[]} nodes */
+/** The ways in which strangers would get in after a load. @param {string} name @param {string[]} nodes */
 async function warningsOf(name, nodes) {
   const answers = await Promise.allSettled(
     nodes.map((node) => request("GET", `nodes/${segment(node)}/plugins/${segment(name)}/warnings`)),
@@ -126,12 +126,7 @@ async function askChange(plugin, change, nodes, then) {
       // This node is last, as the change may close its dashboard.
       for (const node of [...remaining].sort((a, b) => Number(a === own) - Number(b === own))) {
         try {
-          const { data, warnings: later = [] } = await request(
-            "PUT",
-            `nodes/${segment(node)}/${list}/${segment(name)}/${change}`,
-          );
-          if (data?.result === "next_start")
-            note(t("On {node} the change counts from its next start.", { node }), { isError: true });
+          const { warnings: later = [] } = await request("PUT", `nodes/${segment(node)}/${list}/${segment(name)}/${change}`);
           for (const text of later) if (!warnings.includes(text)) note(`${node}: ${translated(text)}`, { isError: true });
           remaining.delete(node);
         } catch (error) {

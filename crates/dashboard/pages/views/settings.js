@@ -63,16 +63,13 @@ function Values({ tabs }) {
     <button onClick=${onDone}>${t("Refresh")}</button>
     ${may("administrator") && html`<button onClick=${reload}>${t("Reload the files")}</button><button class="main" onClick=${several}>${t("Set values")}</button>`}
   `;
-  const { settings = [], older = [] } = found.data ?? {};
+  const { settings = [] } = found.data ?? {};
   const waiting = settings.filter(needsRestart).map((one) => one.name);
-  const warnings = [
-    waiting.length > 0 && t("These settings wait for a restart: {names}", { names: waiting.join(", ") }),
-    older.length > 0 && t("These nodes run an older version and use only their files: {nodes}", { nodes: older.join(", ") }),
-  ];
+  const warning = waiting.length > 0 && t("These settings wait for a restart: {names}", { names: waiting.join(", ") });
   return html`
     <${Page} title=${t("Settings")} actions=${actions}>
       ${tabs}
-      <div class="state">${warnings.map((text) => text && html`<p class="message warn" role="status">${text}</p>`)}</div>
+      <div class="state">${warning && html`<p class="message warn" role="status">${warning}</p>`}</div>
       <${Pending} of=${pending} settings=${settings} />
       <${Search} of=${found} onDone=${onDone} />
       <${Log} log=${log} />

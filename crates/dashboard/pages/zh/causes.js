@@ -300,7 +300,6 @@ export const causes = {
   "invalid {field}: {+why}": "{field} 无效：{+why}",
   "error {code}: {text}": "错误 {code}：{text}",
   "invalid {field}: {node} is not a member of this cluster": "{field} 无效：{node} 不是本集群的成员",
-  "{+node} runs an earlier release": "{+node} 运行的是旧版本",
   "{+node} takes no clients now": "{+node} 当前不接受客户端",
   "{node} no longer takes part": "{node} 已不再参与",
   "data/.evacuation cannot be removed: {+why}": "无法删除 data/.evacuation：{+why}",
@@ -333,8 +332,6 @@ export const causes = {
   "no running node has {name}": "运行中的节点都没有 {name}",
   "other changes are in progress: try again": "其他变更正在进行，请重试",
   "the change has not reached all nodes yet": "变更尚未到达所有节点",
-  "the node runs an older release, which cannot change settings while it runs: upgrade it first":
-    "节点版本较旧，无法在运行时修改配置，请先升级",
   "the nodes still exchange earlier changes: try again": "节点仍在同步之前的变更，请重试",
   "{node} does not answer. The history shows whether it has made the change": "{node} 无响应。请在变更历史中确认是否已修改",
   "{node} has not confirmed the change, and applies it as soon as it can": "{node} 尚未确认变更，将尽快应用",

@@ -74,7 +74,6 @@ export const changes = {
     "所有行在全部节点上一并生效，或全部不生效。也可以用来添加 Zone。",
   "Lines as in emqx.conf": "配置行，格式同 emqx.conf",
   "These settings wait for a restart: {names}": "以下配置等待重启后生效：{names}",
-  "These nodes run an older version and use only their files: {nodes}": "以下节点版本较旧，只使用各自的文件：{nodes}",
   "set for the cluster ({n})": "集群级配置（{n}）",
   "All values stay the same.": "所有值都没有变化。",
   "Nothing has changed.": "未做任何更改。",

@@ -450,7 +450,12 @@ export const cluster = {
   "A copy of the sessions is missing": "缺少一个会话副本",
   "A further failure may stop persistent sessions or lose messages.": "再有故障可能会使持久会话停止或丢失消息。",
   "Sessions are not replicated": "会话未被复制",
-  "A member is down or runs an older version.": "有成员宕机或运行较旧的版本。",
+  "A member has not answered yet.": "有成员尚未响应。",
+  "A node runs release 0.1 or 0.2": "有节点运行 0.1 或 0.2 版本",
+  "It cannot be in a cluster with this version. A node that has started beside it refuses clients.":
+    "它无法与本版本组成集群。在它运行期间启动的节点会拒绝客户端。",
+  "Upgrade all nodes to 0.3 first, or stop all nodes and start them with this version.":
+    "请先把所有节点升级到 0.3，或停止所有节点后再用本版本启动。",
   "A member is down": "成员宕机",
   "It has ended without a stop, or cannot be reached.": "它异常结束，或无法访问。",
   "Start it again, or remove it from the cluster.": "请重新启动它，或将其移出集群。",
@@ -471,7 +476,6 @@ export const cluster = {
   "It no longer checks clients. The other sources, allow_anonymous and acl_nomatch decide.":
     "它将不再检查客户端，改由其他来源、allow_anonymous 和 acl_nomatch 决定。",
   "It stays unloaded after a restart. Clients stay connected.": "重启后仍保持卸载。客户端保持连接。",
-  "On {node} the change counts from its next start.": "此变更在 {node} 下次启动时生效。",
   "Done on {nodes}.": "已在 {nodes} 上完成。",
   "{node} would not start with its files. Errors: {places}. emqx check_conf explains them.":
     "{node} 无法用当前配置文件启动。错误位置：{places}。运行 emqx check_conf 查看原因。",

@@ -71,7 +71,10 @@ pub(super) async fn apply_buffer_change(log: Option<&SinkBuffersHandle>, change:
     let Some(log) = log else { return Ok(0) };
     match tokio::time::timeout(REQUEST_LIMIT, log.ask(change)).await {
         Ok(Ok(BufferAnswer::Applied(count))) => Ok(count as usize),
-        Ok(Ok(_)) => Err("buffers in the Raft log cannot be changed while a member runs release 0.2".into()),
+        Ok(Ok(_)) => {
+            Err("buffers in the Raft log cannot be changed until each member has started with release 0.3 or later"
+                .into())
+        }
         _ => Err("the Raft log does not answer; the request may take effect when it has a quorum again".into()),
     }
 }

@@ -23,7 +23,7 @@ use crate::component::ResourceType;
 use crate::delivery::{BoxFuture, Sink};
 use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, SERVER_NAME, VERIFY};
 use crate::form::{Field, FieldKind, Params};
-use crate::source::election::{Election, POLL_INTERVAL, SilentPeerPolicy};
+use crate::source::election::{Election, POLL_INTERVAL};
 use crate::source::{self, Source, SourceChannel};
 use arrivals::LinkConsumer;
 use topics::{LingeringFilters, LinkTopics};
@@ -90,9 +90,7 @@ impl Source for ClusterLink {
             if !self.is_on_demand {
                 channel.set_wanted_filters(self.topics.all());
             }
-            // Waits for peers that do not answer: an older node's replica would queue linked messages for links, and so
-            // diverge.
-            let election = Election::new(channel, SilentPeerPolicy::Await);
+            let election = Election::new(channel);
             tokio::select! {
                 () = scan::track_wanted_filters(channel, &self.topics), if self.is_on_demand => {}
                 () = self.remote.run(&election, || self.serve(&election)) => {}

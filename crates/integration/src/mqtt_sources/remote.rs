@@ -47,7 +47,7 @@ pub(super) struct RemoteSession {
 #[derive(Clone)]
 enum State {
     NotRunning,
-    Inactive(Role),
+    Inactive,
     Active(Arc<Client>),
 }
 
@@ -87,7 +87,7 @@ impl RemoteSession {
         let follow_role = async {
             loop {
                 let role = roles.borrow_and_update().clone();
-                self.disconnect(State::Inactive(role.clone())).await;
+                self.disconnect(State::Inactive).await;
                 if role != Role::Active {
                     channel.request_health_check();
                 }
@@ -132,10 +132,7 @@ impl RemoteSession {
                 client.wait_connected().await?;
                 client.status().borrow().error().map_or(Ok(()), Err)
             }
-            State::Inactive(Role::WaitsFor(peer)) => {
-                Err(format!("{peer} does not answer; all nodes need a version that has this type of resource"))
-            }
-            State::Inactive(_) => Ok(()),
+            State::Inactive => Ok(()),
             // Tests with a random client id, because the real id would take over the session from the active node.
             State::NotRunning => {
                 let client_id = with_random_suffix(&self.options.client_id);

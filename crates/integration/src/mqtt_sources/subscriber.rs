@@ -16,7 +16,7 @@ use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, SERVER_NAME
 use crate::form::{Field, FieldKind, Params};
 use crate::sinks::mqtt::subscribed::RemoteFilterFile;
 use crate::sinks::mqtt::target::{Mountpoint, parse_filter, parse_mqtt_version};
-use crate::source::election::{Election, SilentPeerPolicy};
+use crate::source::election::Election;
 use crate::source::{self, Source, SourceChannel};
 
 #[rustfmt::skip]
@@ -94,7 +94,7 @@ impl Source for Subscriber {
         Box::pin(async {
             // A standby node also records the subscribed filters, because it may become the active node later.
             RemoteFilterFile::load(&channel.node, &channel.id, &self.subscriptions).await;
-            self.remote.run(&Election::new(channel, SilentPeerPolicy::Ignore), || self.serve(channel)).await;
+            self.remote.run(&Election::new(channel), || self.serve(channel)).await;
         })
     }
 

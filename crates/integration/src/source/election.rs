@@ -4,7 +4,7 @@
 //! Each node polls its running peers. It becomes active if no peer is active and no standby peer has a higher rank. It stays
 //! active unless a peer with a higher rank is active too.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,28 +26,18 @@ const PEER_LIMIT: Duration = Duration::from_secs(3);
 pub(crate) enum Role {
     Active,
     Standby,
-    /// The election waits for the named peer, which has never answered.
-    WaitsFor(String),
-}
-
-/// The way in which an election treats peers that have never answered, such as peers of an older version.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SilentPeerPolicy {
-    Ignore,
-    Await,
 }
 
 pub(crate) struct Election<'a> {
     pub channel: &'a Arc<SourceChannel>,
     pub role: watch::Sender<Role>,
-    silent_peers: SilentPeerPolicy,
     /// The topic filters that each peer last reported as wanted. Only the active node asks for them.
     demands: Mutex<BTreeMap<String, WantedFilters>>,
 }
 
 impl Election<'_> {
-    pub fn new(channel: &Arc<SourceChannel>, silent_peers: SilentPeerPolicy) -> Election<'_> {
-        Election { channel, role: watch::Sender::new(Role::Standby), silent_peers, demands: Mutex::default() }
+    pub fn new(channel: &Arc<SourceChannel>) -> Election<'_> {
+        Election { channel, role: watch::Sender::new(Role::Standby), demands: Mutex::default() }
     }
 
     /// The topic filters that are wanted by this node and by each peer.
@@ -57,30 +47,22 @@ impl Election<'_> {
 
     /// Takes part in the election until the node begins to stop.
     pub async fn run(&self) {
-        let (node, mut heard) = (&self.channel.node, BTreeSet::new());
+        let node = &self.channel.node;
         while node.phase() == LifecyclePhase::Running {
             let has_peers = node.has_peers();
             let mut peers = if has_peers { node.cluster_status().await.running_nodes } else { Vec::new() };
             peers.retain(|peer| *peer != node.name());
-            heard.retain(|peer| peers.contains(peer));
             // Keeps the filters of unreachable nodes, because messages are still queued for their persistent sessions.
             let is_cut = node.has_unreachable_peer();
             self.demands.lock().retain(|peer, _| is_cut || peers.contains(peer));
             let mut rivals = Vec::new();
             for (peer, answer) in peers.iter().zip(join_all(peers.iter().map(|peer| self.poll_peer(peer))).await) {
                 let Some(report) = answer else { continue };
-                heard.insert(peer.clone());
                 rivals.extend(report.is_candidate.then(|| (report.is_active, self.rank(peer))));
                 self.demands.lock().extend(report.demand.map(|demand| (peer.clone(), demand)));
             }
             let own = (self.is_active(), self.rank(node.name()));
-            let awaited =
-                peers.iter().find(|peer| self.silent_peers == SilentPeerPolicy::Await && !heard.contains(*peer));
-            self.set_role(match awaited {
-                Some(peer) => Role::WaitsFor(peer.clone()),
-                None if rivals.iter().all(|rival| *rival < own) => Role::Active,
-                None => Role::Standby,
-            });
+            self.set_role(if rivals.iter().all(|rival| *rival < own) { Role::Active } else { Role::Standby });
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }

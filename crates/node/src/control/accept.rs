@@ -79,13 +79,14 @@ async fn handshake_incoming(
     };
     let own = local.id;
     let handshake = Handshake::accept(local.clone(), platform::random::bytes(), clock.cluster_now());
-    let PeerConnection { peer, wire, rest } = match run_handshake(wire, handshake, Vec::new()).await {
-        Ok(connection) => connection,
-        Err(cause) => {
-            tracing::info!(?from, %cause, "a connection to the cluster port was refused");
-            return None;
-        }
-    };
+    let PeerConnection { peer, wire, rest } =
+        match run_handshake(wire, handshake, Vec::new(), &settings.old_nodes).await {
+            Ok(connection) => connection,
+            Err(cause) => {
+                tracing::info!(?from, %cause, "a connection to the cluster port was refused");
+                return None;
+            }
+        };
     match peer.purpose {
         ConnectionPurpose::Control => {
             Some(ControlMessage::LinkUp { dial: None, own, peer: Box::new(peer), wire: Box::new(wire), rest })

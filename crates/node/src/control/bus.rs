@@ -12,6 +12,7 @@ use net::tls::installation::Certificate;
 use net::tls::{self, TlsFiles};
 use net::wire::Wire;
 
+use super::old_nodes::OldNodes;
 use super::wire::AsyncWire;
 
 /// TCP user timeout: maximum time that sent data may stay unacknowledged by the peer's kernel.
@@ -28,6 +29,8 @@ pub struct BusSettings {
     pub tls: Option<(PathBuf, PathBuf)>,
     /// The cookie of this node, followed by additional cookies that are accepted from peers.
     pub cookies: Vec<Vec<u8>>,
+    /// The nodes that handshakes have refused because of their release.
+    pub old_nodes: OldNodes,
 }
 
 impl BusSettings {
@@ -97,6 +100,7 @@ pub(super) async fn run_handshake(
     wire: Wire,
     mut handshake: Handshake,
     mut out: Vec<u8>,
+    old_nodes: &OldNodes,
 ) -> Result<PeerConnection, Cause> {
     let limit = Duration::from_millis(cluster::bus::handshake::TIME_LIMIT);
     let running = async {
@@ -151,5 +155,11 @@ pub(super) async fn run_handshake(
             wire.ready(!out.is_empty() || !pushed).await.map_err(|_| Cause::Closed)?;
         }
     };
-    tokio::time::timeout(limit, running).await.unwrap_or(Err(Cause::TimedOut))
+    let result = tokio::time::timeout(limit, running).await.unwrap_or(Err(Cause::TimedOut));
+    if let Some(name) = handshake.refused_old_peer() {
+        old_nodes.record(name);
+    } else if let Ok(connection) = &result {
+        old_nodes.forget(&connection.peer.name);
+    }
+    result
 }

@@ -109,6 +109,9 @@ pub(super) async fn dial(
             break;
         }
     }
+    if matches!(tcp, Err(Cause::NodeDown)) {
+        settings.old_nodes.forget(&name);
+    }
     handshake_outgoing(settings, local, name, tcp?, purpose, clock).await
 }
 
@@ -124,7 +127,7 @@ async fn handshake_outgoing(
     let wire = wrap_in_tls_if_enabled(settings, tcp, &name)?;
     let mut out = Vec::new();
     let handshake = Handshake::dial(local, name, purpose, platform::random::bytes(), clock.cluster_now(), &mut out);
-    run_handshake(wire, handshake, out).await
+    run_handshake(wire, handshake, out, &settings.old_nodes).await
 }
 
 /// Returns the port on which a node listens for peers.

@@ -31,7 +31,7 @@ use super::peers::{PeerState, Peers};
 use super::sync::PendingSyncs;
 use super::sys_filters::SysFilters;
 use super::wire_ids::{
-    CAN_REPLICATE, CAN_TAKE_OFFERS, CAST_CONNECT_LANE, CAST_MOVES, CLIENTS, EXCLUSIVE, GROUPS, HOLDERS, REQUEST_API,
+    CAPABILITIES, CAST_CONNECT_LANE, CAST_MOVES, CLIENTS, EXCLUSIVE, GROUPS, HOLDERS, REQUEST_API,
     REQUEST_HANDOFF_STATUS, REQUEST_SYNC, ROUTES,
 };
 use crate::events::{NodeEvent, NodeEventWatchers};
@@ -120,7 +120,7 @@ impl ClusterEffects {
             incarnation: identity.incarnation,
             cluster: identity.cluster,
             cookies: self.dialer.bus.cookies.clone(),
-            capabilities: CAN_REPLICATE | CAN_TAKE_OFFERS,
+            capabilities: CAPABILITIES,
             standing: RankFactors { is_blank: true, ..RankFactors::default() },
         });
     }

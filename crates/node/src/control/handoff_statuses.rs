@@ -3,14 +3,13 @@
 
 use std::time::Duration;
 
-use cluster::bus::handshake::Peer;
 use cluster::{Cause, DownReason, LinkState, MemberLink};
 use tokio::sync::oneshot;
 
 use super::Control;
 use super::message::{CatchUpProgress, PeerHandoffStatus};
 use super::peers::LaneState;
-use super::wire_ids::{CAN_TAKE_OFFERS, REQUEST_HANDOFF_STATUS, REQUEST_SYNC};
+use super::wire_ids::REQUEST_HANDOFF_STATUS;
 use crate::availability::{HandoffStatus, LifecyclePhase};
 use crate::shard::message::{Reply, send_reply};
 
@@ -18,32 +17,21 @@ use crate::shard::message::{Reply, send_reply};
 const LIMIT: Duration = Duration::from_secs(2);
 
 impl Control {
-    pub(super) fn record_handoff_support(&mut self, peer: &Peer) {
-        if peer.capabilities & CAN_TAKE_OFFERS == 0 {
-            self.outdated.insert(peer.id);
-        } else {
-            self.outdated.remove(&peer.id);
-        }
-    }
-
     /// Asks each member that may be running for its handoff status. An answer also proves that all earlier frames on the
-    /// link have arrived, so a peer with an older release is sent a request too, of a kind that it knows.
+    /// link have arrived.
     pub(super) fn ask_handoff_statuses(&mut self, reply: Reply<Vec<PeerHandoffStatus>>) {
         let (now, mut asked) = (self.fx.clock.cluster_now(), Vec::new());
         for link in self.node.member_links(now).into_iter().filter(may_be_running) {
-            let is_outdated = self.outdated.contains(&link.id);
-            let kind = if is_outdated { REQUEST_SYNC } else { REQUEST_HANDOFF_STATUS };
             let (sender, response) = oneshot::channel();
-            if let Ok(request) = self.node.request(link.id, kind, &[], LIMIT, now) {
+            if let Ok(request) = self.node.request(link.id, REQUEST_HANDOFF_STATUS, &[], LIMIT, now) {
                 self.fx.requests.insert(request, sender);
             }
-            asked.push((link.name.to_string(), self.fx.peer(link.id).destination, is_outdated, response));
+            asked.push((link.name.to_string(), self.fx.peer(link.id).destination, response));
         }
         tokio::task::spawn_local(async move {
             let mut peers = Vec::new();
-            for (name, destination, is_outdated, response) in asked {
+            for (name, destination, response) in asked {
                 let handoff_status = match response.await {
-                    _ if is_outdated => HandoffStatus::Outdated,
                     Ok(Ok(body)) => HandoffStatus::decode(&body),
                     _ => HandoffStatus::NotNow,
                 };

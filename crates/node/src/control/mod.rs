@@ -22,6 +22,7 @@ mod member_alarms;
 mod member_links;
 pub(crate) mod message;
 mod notes;
+mod old_nodes;
 mod own_entries;
 mod peer_tables;
 mod peers;
@@ -33,11 +34,11 @@ mod shrinking;
 mod state_file;
 mod sync;
 mod sys_filters;
+mod upgrade_check;
 mod wipe;
 pub(crate) mod wire;
 pub mod wire_ids;
 
-use std::collections::HashSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -63,7 +64,9 @@ pub use copy_check::ensure_data_is_not_a_copy;
 pub use dial::Dialer;
 pub use discoverable::DiscoveryAdapter;
 pub use message::{ControlHandle, ControlMessage};
+pub use old_nodes::UPGRADE_ADVICE;
 pub use state_file::SavedState;
+pub use upgrade_check::ensure_no_old_member_runs;
 
 use effects::ClusterEffects;
 use member_alarms::MemberAlarms;
@@ -119,8 +122,6 @@ pub struct Control {
     /// Time of the latest periodic work.
     periodic_at: u64,
     replica_view: ReplicaMembershipView,
-    /// Peers that, as of their last connection, run an older release that does not accept offered sessions.
-    outdated: HashSet<cluster::NodeId>,
     shared: Arc<SharedNodeState>,
     has_replicated_sessions: Arc<AtomicBool>,
     /// True if the node started with sessions on disk and has not wiped its data since.
@@ -161,7 +162,6 @@ impl Control {
             discovers,
             periodic_at: 0,
             replica_view: ReplicaMembershipView::default(),
-            outdated: HashSet::new(),
             shared: parts.shared.clone(),
             has_replicated_sessions: parts.shared.has_replicated_sessions.clone(),
             has_stored_sessions: parts.has_stored_sessions,
@@ -230,8 +230,6 @@ impl Control {
                     }
                     return;
                 };
-                self.replica_view.record_peer_capabilities(&peer);
-                self.record_handoff_support(&peer);
                 self.update_rank();
                 self.node.link_up(link, dial, &peer, now, &mut self.fx);
                 if !rest.is_empty() {
@@ -273,6 +271,7 @@ impl Control {
             self.fx.data.retry_persist_state();
             self.supervise_lanes();
             self.update_clock_skew_alarm();
+            self.fx.dialer.bus.old_nodes.update_alarms(&mut self.alarms);
         }
         if !self.fx.handoffs.is_empty() {
             // A claim has to arrive before the handoff messages about its client id.

@@ -1,15 +1,10 @@
 //! Tells the session replica the identity of this node and the status of the other members.
 
-use std::collections::HashSet;
-
 use broker::replica::member_standings;
-use cluster::NodeId;
-use cluster::bus::handshake::Peer;
-use cluster::member::State;
 use consensus::NodeKey;
 
 use super::Control;
-use super::wire_ids::{ACCESS, CAN_REPLICATE};
+use super::wire_ids::ACCESS;
 use crate::replica::{ClusterView, OtherNode, ReplicaMessage};
 use crate::shard::message::ShardMessage;
 
@@ -17,24 +12,12 @@ use crate::shard::message::ShardMessage;
 pub(super) struct ReplicaMembershipView {
     /// The view that was last sent to the replica. `None` while the node joins or leaves a cluster.
     told: Option<ClusterView>,
-    /// Peers that, as of their last connection, run a release without replicated sessions.
-    old: HashSet<NodeId>,
-}
-
-impl ReplicaMembershipView {
-    pub fn record_peer_capabilities(&mut self, peer: &Peer) {
-        if peer.capabilities & CAN_REPLICATE == 0 {
-            self.old.insert(peer.id)
-        } else {
-            self.old.remove(&peer.id)
-        };
-    }
 }
 
 impl Control {
     /// Sends the current membership to the session replica if it has changed. `may_differ`: the members may have changed.
     pub(super) fn update_replica_view(&mut self, may_differ: bool) {
-        let ReplicaMembershipView { told, old } = &mut self.replica_view;
+        let ReplicaMembershipView { told } = &mut self.replica_view;
         // Send no view during a join: the replica must not conclude that this node is a single-node cluster.
         if self.node.awaits_map(ACCESS) {
             *told = None;
@@ -49,7 +32,6 @@ impl Control {
             name: member.name.to_string(),
             standing,
             destination: self.fx.peers.get_mut(member.id).map(|peer| peer.destination),
-            is_old: member.state == State::Member && old.contains(&member.id),
         });
         let (own, name) = (NodeKey::from_uuid(identity.id.0), identity.name.to_string());
         let view = ClusterView { own, name, incarnation: identity.incarnation, others: others.collect() };

@@ -56,6 +56,11 @@ impl SavedState {
     }
 }
 
+/// Returns the membership state if a release before 0.3 has written it, which wrote no checksum.
+pub(super) fn read_if_of_old_release(data_dir: &Path) -> Option<Vec<u8>> {
+    std::fs::read(data_dir.join(STATE_FILE)).ok().filter(|bytes| !bytes.starts_with(&CHECKSUM_FIELD))
+}
+
 enum StateFileContent {
     Missing,
     Damaged,

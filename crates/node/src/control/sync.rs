@@ -91,8 +91,6 @@ impl PendingSyncs {
     fn record_answer(&mut self, number: u64, peer: NodeId, answer: Result<&[u8], Cause>) {
         let Some(sync) = self.syncs.get_mut(&number) else { return };
         match answer {
-            // Old releases send no sequence number. Only exclusive filters need the number, and those releases do not have
-            // them.
             Ok(body) => sync.sequences.push((peer, body.try_into().map_or(0, u64::from_be_bytes))),
             Err(_) => sync.silent.push(peer),
         }

@@ -60,8 +60,8 @@ fn log_wipe_reason(why: &WipeReason, next: &str) {
 }
 
 impl Control {
-    /// Decides whether clients are admitted. They are refused while this node waits for a join, and after a wipe until the
-    /// users and bans of the new cluster have arrived and its rules are running.
+    /// Decides whether clients are admitted. They are refused while this node waits for a join or for old nodes to stop, and
+    /// after a wipe until the users and bans of the new cluster have arrived and its rules are running.
     pub(super) fn update_client_admission(&mut self) {
         let has_waited = std::mem::replace(&mut self.waits_for_join, self.node.replaced_member().is_some());
         if self.node.awaits_map(ACCESS) {
@@ -72,7 +72,9 @@ impl Control {
             self.joined_rules = RulesAfterJoin::Arrived(self.fx.clock.now());
             self.fx.watchers.notify(NodeEvent::RecordsReplaced);
         }
-        let is_closed = self.waits_for_join || self.joined_rules != RulesAfterJoin::Running;
+        let belongs = |name: &cluster::NodeName| self.discovers || self.node.members().any(|(it, _)| it.name == *name);
+        let is_among_old_nodes = self.fx.dialer.bus.old_nodes.any_precedes(self.started, belongs);
+        let is_closed = self.waits_for_join || self.joined_rules != RulesAfterJoin::Running || is_among_old_nodes;
         let was_closed = self.fx.is_closed.swap(is_closed, Ordering::AcqRel);
         if self.waits_for_join && !has_waited {
             self.fx.shards.iter().for_each(|shard| shard.tell(ShardCommand::DisconnectAll));

@@ -17,7 +17,7 @@ pub const HOLDERS: TableId = TableId(6);
 /// All owned tables.
 pub const TABLES: [TableId; 6] = [ROUTES, GROUPS, CLIENTS, EXCLUSIVE, PERSISTENT_GROUPS, HOLDERS];
 
-/// Value of a route that has persistent sessions. Other routes have an empty value, as all routes do in old releases.
+/// Value of a route that has persistent sessions. Other routes have an empty value.
 pub const PERSISTENT: &[u8] = &[1];
 
 /// Retained messages: topic → message.
@@ -27,20 +27,17 @@ pub const ACCESS: MapId = MapId(2);
 /// LwM2M registrations: see [`crate::registrations`]. Releases before 0.4 ignore this map.
 pub const REGISTRATIONS: MapId = MapId(3);
 
-/// Capability: the node takes part in replicated sessions.
-pub const CAN_REPLICATE: u64 = 1;
-/// Capability: the node answers [`REQUEST_HANDOFF_STATUS`], and accepts sessions and wills that other nodes offer.
-pub const CAN_TAKE_OFFERS: u64 = 1 << 1;
+/// The capabilities that release 0.3 looks for in a handshake. Bit 0: the node takes part in replicated sessions. Bit 1: it
+/// answers [`REQUEST_HANDOFF_STATUS`], and accepts sessions and wills that other nodes offer.
+pub const CAPABILITIES: u64 = 0b11;
 
 /// One-way message that carries a whole handoff message.
 pub const CAST_HANDOFF: u16 = 1;
 /// One-way message that carries a piece of a handoff message. The first byte is 1 in the last piece, else 0.
 pub const CAST_HANDOFF_PIECE: u16 = 2;
-/// One-way message that asks the receiver to connect to the sender, for the data lane of the shard number in the body. Old
-/// releases ignore it.
+/// One-way message that asks the receiver to connect to the sender, for the data lane of the shard number in the body.
 pub const CAST_CONNECT_LANE: u16 = 3;
-/// One-way message: clients of silent nodes have connected to the sender ([`broker::sessions::handoff::holders::Move`]). Old releases ignore
-/// it.
+/// One-way message: clients of silent nodes have connected to the sender ([`broker::sessions::handoff::holders::Move`]).
 pub const CAST_MOVES: u16 = 6;
 
 /// Sync request: the receiver answers once it has all changes of the sender's tables.

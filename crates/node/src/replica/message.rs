@@ -24,8 +24,6 @@ pub struct OtherNode {
     pub name: String,
     pub standing: MemberState,
     pub destination: Option<Destination>,
-    /// True if the node runs a release without replicated sessions.
-    pub is_old: bool,
 }
 
 /// Iterator over routes: each is a topic filter with the name of a node.

@@ -209,17 +209,11 @@ impl ReplicaHost {
     }
 
     fn not_replicated_message(&self, status: &ReplicaStatus) -> Option<String> {
-        if status.generation == 0 && status.snapshot_bytes.is_none() && !status.unheard.is_empty() {
-            return Some(format!(
+        let is_waiting = status.generation == 0 && status.snapshot_bytes.is_none() && !status.unheard.is_empty();
+        is_waiting.then(|| format!(
                 "This node has no replica of the sessions yet. It waits for {}: start or upgrade these nodes, or remove them",
                 status.unheard.join(", ")
-            ));
-        }
-        let old = self.running.as_ref()?.1.others.iter().find(|other| other.is_old)?;
-        Some(format!(
-            "{} runs an older version: replicated sessions do not get the QoS 1 and 2 messages of its clients. Upgrade it",
-            old.name
-        ))
+            ))
     }
 
     pub fn report_event(&self, event: Event, control: &ControlHandle) {

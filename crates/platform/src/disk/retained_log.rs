@@ -258,11 +258,6 @@ impl RetainedLog {
         }
     }
 
-    /// Returns whether the record store has all records.
-    pub(super) fn is_empty(&self) -> bool {
-        self.unsealed_since.is_none() && self.checkpoint.is_none()
-    }
-
     fn pause_checkpoint(&mut self, error: &StoreError) {
         tracing::warn!(%error, "the log of retained messages cannot be shortened now");
         self.paused_until = Instant::now() + RETRY_AFTER;

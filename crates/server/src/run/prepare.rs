@@ -17,7 +17,7 @@ use platform::inbox::Inbox;
 use store::Store;
 use tokio::sync::Notify;
 
-use super::settings::{cluster_setup, shard_count};
+use super::settings::{bus_settings, cluster_setup, shard_count};
 use super::sockets::Sockets;
 use super::storage::Storage;
 use super::{emqx5, first_start};
@@ -59,6 +59,9 @@ impl PreparedNode {
     pub async fn new(settings: &Settings) -> Result<PreparedNode, StartError> {
         let unapplied = emqx5::check(settings).map_err(StartError)?;
         let count = shard_count(settings);
+        control::ensure_no_old_member_runs(&settings.node.data_dir, &bus_settings(settings))
+            .await
+            .map_err(StartError)?;
         let Sockets { name, bus, peers, registration, listeners } = Sockets::bind(settings, count).await?;
         let Storage { clock, store, disk, retained, delayed, access, access_control, registrations, alarms, stamps } =
             Storage::open(settings)?;

@@ -24,6 +24,7 @@ pub(super) fn bus_settings(settings: &Settings) -> BusSettings {
             .flatten()
             .map(|path| (path, settings.root.clone())),
         cookies: cookies.map(|cookie| cookie.reveal().as_bytes().to_vec()).collect(),
+        old_nodes: Default::default(),
     }
 }
 

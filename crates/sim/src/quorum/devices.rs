@@ -267,7 +267,7 @@ impl Run<'_> {
         let topic = format!("{root}/{n}/{}", qos as u8);
         let number = self.history.publish(&topic, qos, delay_secs.map(|secs| secs * 1_000), now);
         self.history.messages[number as usize].is_waived =
-            delay_secs.is_some() && self.troubles.old_node.is_recent(now);
+            delay_secs.is_some() && self.troubles.memory_mode.is_recent(now);
         let topic = delay_secs.map_or(topic.clone(), |secs| format!("$delayed/{secs}/{topic}"));
         self.world.log(|| format!("c{n} publishes {number} to {topic}"));
         self.devices[n].client.publish(number, &topic, qos, false, &number.to_be_bytes())

@@ -6,12 +6,11 @@ use std::ops::Range;
 use broker::SessionDurability;
 use broker::replica::Sessions;
 use cluster::{Command, NodeName};
-use consensus::Capacity;
+use consensus::{Capacity, FORMAT_2_RULES};
 use rand::RngExt;
 use rand::seq::SliceRandom;
 
 use super::{Phase, Run};
-use crate::journal::Journal;
 use crate::process::Disk;
 use crate::replicated::Replication;
 use crate::world::AfterStop;
@@ -72,19 +71,13 @@ impl Run<'_> {
         left
     }
 
-    /// Two rolling restarts: to the release with the first rules, and back.
+    /// Two rolling restarts: to the rules of release 0.3, and back.
     fn downgrade_and_upgrade(&mut self, order: &[usize]) {
-        self.checks.wills.waive_copies();
-        self.history.messages.iter_mut().for_each(|message| message.is_waived |= message.delay.is_some());
-        for rules in [0, Sessions::RULES] {
+        for rules in [FORMAT_2_RULES, Sessions::RULES] {
             for &n in order {
                 self.configure(n, |settings| settings.rules = rules);
                 self.retire(n);
                 self.await_stop(&[n]);
-                if rules == 0 {
-                    // That release does not see the files of this one.
-                    self.world.hosts[n].disk.journal = Journal::default();
-                }
                 self.is_retired[n] = false;
                 self.start(n);
                 self.run_until("the node is back", Run::is_whole);

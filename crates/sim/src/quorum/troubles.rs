@@ -48,8 +48,8 @@ pub(super) struct Troubles {
     pub broadcast: Seen,
     pub full_buffer: Seen,
     pub clock_jump: Seen,
-    /// A node runs the release with the first rules, or keeps its sessions in memory.
-    pub old_node: Seen,
+    /// A node keeps its sessions in memory.
+    pub memory_mode: Seen,
 }
 
 impl Troubles {
@@ -83,14 +83,14 @@ impl Troubles {
             let own = host.replicated();
             let is_short = own.is_some_and(|own| own.is_memory_short());
             self.had_backlog |= own.is_some_and(|own| own.was_memory_short());
-            let is_old =
-                host.replication.iter().chain(own.map(|own| &own.settings)).any(|settings| !settings.is_current());
+            let is_in_memory =
+                host.replication.iter().chain(own.map(|own| &own.settings)).any(|settings| !settings.is_quorum());
             let seen = [
                 (self.is_impaired[n], &mut self.hosts[n]),
                 (host.sync_ms.1 >= SLOW_SYNC_MS, &mut self.slow_disk),
                 (own.is_some_and(|own| own.busy_until >= now + STALL_MS), &mut self.broadcast),
                 (is_short, &mut self.backlog),
-                (is_old, &mut self.old_node),
+                (is_in_memory, &mut self.memory_mode),
             ];
             seen.into_iter().filter(|(is, _)| *is).for_each(|(_, seen)| seen.note(now));
         }
@@ -102,7 +102,7 @@ impl Troubles {
 
     /// True if a node may have lacked a quorum, or the space for a request, since that time.
     pub fn any_since(&self, time: u64) -> bool {
-        let others = [self.network, self.slow_disk, self.shortage, self.backlog, self.broadcast, self.old_node];
+        let others = [self.network, self.slow_disk, self.shortage, self.backlog, self.broadcast, self.memory_mode];
         self.hosts.iter().chain(&others).any(|seen| seen.since(time))
     }
 }

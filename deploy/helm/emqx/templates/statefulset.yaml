@@ -98,11 +98,6 @@ spec:
             periodSeconds: 30
             timeoutSeconds: 20
             failureThreshold: 10
-          lifecycle:
-            preStop:
-              exec:
-                # The images of 0.1 and 0.2 lack node.stop_wait_health_check, so the hook waits for the service in their place.
-                command: [sh, -c, 'case $(/opt/emqx/bin/emqx versions) in *" 0.1.0 "*) sleep 5 ;; esac']
           {{- if .Values.containerSecurityContext.enabled }}
           securityContext: {{- omit .Values.containerSecurityContext "enabled" | toYaml | nindent 12 }}
           {{- end }}

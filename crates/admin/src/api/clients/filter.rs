@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::rest::{Refusal, Request, Result};
 
-/// The number that older nodes get in place of a text version such as `1.2`. No client of an older node has this version.
+/// The number that travels between nodes in place of a text version such as `1.2`. No MQTT client has this version.
 pub(super) const TEXT_VERSION: u8 = 1;
 
 /// Filter conditions for the list of clients. A client must meet every condition that is set.

@@ -20,7 +20,7 @@ pub struct ClusterSettings {
     pub settings: Vec<ComparedSetting>,
     /// The values that are set for the cluster. An empty one hides lines of the files.
     pub values: ClusterValues,
-    /// Nodes of an older release. They ignore the values of the cluster, and are not compared.
+    /// Always empty. Release 0.3 lists members of earlier releases here.
     pub older: Vec<String>,
 }
 
@@ -75,7 +75,7 @@ pub(super) async fn compare_nodes(admin: &Admin, request: Request) -> Result<Ans
     let mut values = History::of_node(&admin.node).values();
     values.retain(|key, _| key.starts_with(prefix));
     values.iter_mut().for_each(|(key, value)| *value = redacted_value(key, value));
-    Answer::data(&ClusterSettings { settings, values, older: members.older })
+    Answer::data(&ClusterSettings { settings, values, older: Vec::new() })
 }
 
 fn compare_setting(all: &[(String, ComparableSettings)], key: &str) -> Option<ComparedSetting> {

@@ -12,7 +12,6 @@ use sha2::{Digest, Sha256};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::access::records;
-use crate::api::nodes::ReadBroker;
 use crate::plugins::handle::{ApplyMode, SettingsJob};
 use crate::rest::query::{self, Query, Responder, TIMEOUT};
 use crate::rest::{Scope, query_table};
@@ -46,7 +45,7 @@ pub enum ChangeRequest {
 
 /// Sends a change to the running node with the lowest name. It makes all changes in turn, so each check sees earlier ones.
 pub async fn submit_change(admin: &Admin, order: ChangeRequest, account: String, mode: ApplyMode) -> Outcome {
-    let first = Members::survey(admin, Scope::Cluster).await.require_all_capable()?.running.into_iter().min();
+    let first = Members::survey(admin, Scope::Cluster).await.require_all_answers()?.running.into_iter().min();
     let first = first.ok_or_else(|| Fault::single("the node stops"))?;
     let query = Coordinate(order, Author { node: admin.node.name().to_owned(), account }, mode);
     let reply =
@@ -60,7 +59,7 @@ pub async fn submit_change(admin: &Admin, order: ChangeRequest, account: String,
 
 /// Makes the nodes reload their configuration files, but only if the files of all of them are valid.
 pub async fn reload(admin: &Admin, scope: Scope, mode: ApplyMode) -> Outcome {
-    let Members { running, away, .. } = Members::survey(admin, scope).await.require_all_capable()?;
+    let Members { running, away, .. } = Members::survey(admin, scope).await.require_all_answers()?;
     if running.is_empty() {
         return Err(Fault::single("the node stops"));
     }
@@ -107,7 +106,7 @@ pub async fn apply_received_changes(admin: &Admin) {
 async fn coordinate_change(admin: &Admin, order: ChangeRequest, author: Author, mode: ApplyMode) -> Outcome {
     let turn = timeout(2 * STEP_LIMIT, admin.settings_turn.lock()).await;
     let _turn = turn.map_err(|_| Fault::single("other changes are in progress: try again"))?;
-    let Members { running, away, digests, .. } = Members::survey_until_in_sync(admin).await.require_all_capable()?;
+    let Members { running, away, digests, .. } = Members::survey_until_in_sync(admin).await.require_all_answers()?;
     if digests.len() > 1 {
         return Err(Fault::single("the nodes still exchange earlier changes: try again"));
     }
@@ -203,27 +202,17 @@ pub(super) struct Members {
     /// The distinct digests of the settings histories of the running nodes.
     digests: BTreeSet<[u8; 32]>,
     pub away: Vec<String>,
-    pub older: Vec<String>,
     pub silent: Vec<String>,
 }
 
 impl Members {
     pub async fn survey(admin: &Admin, scope: Scope) -> Members {
-        let (mut members, mut current) = (Members::default(), Vec::new());
+        let mut members = Members::default();
         if scope == Scope::Cluster {
             members.away = admin.node.cluster_status().await.stopped_nodes;
         }
         let names = query::nodes_in(&admin.node, scope).await;
-        // Check the release first: an older node never answers the queries of this file. They were added together with
-        // draining.
-        for (name, reply) in query_nodes(admin, &names, TIMEOUT, ReadBroker).await {
-            match reply {
-                Some(reply) if reply.can_drain => current.push(name),
-                Some(_) => members.older.push(name),
-                None => members.silent.push(name),
-            }
-        }
-        for (name, reply) in query_nodes(admin, &current, TIMEOUT, ReadDigest).await {
+        for (name, reply) in query_nodes(admin, &names, TIMEOUT, ReadDigest).await {
             members.digests.extend(reply.flatten());
             match reply {
                 Some(Some(_)) => members.running.push(name),
@@ -246,12 +235,11 @@ impl Members {
         }
     }
 
-    /// Fails if a running node cannot check a change, because it runs an older release or does not answer.
-    fn require_all_capable(self) -> Result<Members, Faults> {
-        let older = "the node runs an older release, which cannot change settings while it runs: upgrade it first";
-        let unable = [(&self.older, older), (&self.silent, "the node does not answer")];
-        let fault = |(nodes, why): (&Vec<String>, &str)| Fault { nodes: nodes.clone(), ..Fault::from(why.to_owned()) };
-        let faults: Faults = unable.into_iter().filter(|(nodes, _)| !nodes.is_empty()).map(fault).collect();
-        if faults.is_empty() { Ok(self) } else { Err(faults) }
+    /// Fails if a running node does not answer, and so cannot check a change.
+    fn require_all_answers(self) -> Result<Members, Faults> {
+        if self.silent.is_empty() {
+            return Ok(self);
+        }
+        Err(vec![Fault { nodes: self.silent, ..Fault::from("the node does not answer".to_owned()) }])
     }
 }

@@ -343,7 +343,6 @@ fn composed_cases(harness: &Harness) -> Vec<(&'static str, u8, String)> {
          1.500 ms emqx@s1.emqx.io: no client subscribes to its topic\n",
         local_time(1_582_249_657_001)
     );
-    let next_start = "It counts from the next start of the node.\n";
     let telemetry = harness.run("telemetry get data").1;
     assert!(telemetry.contains("\"emqx_version\": \"4.4.19\""), "{telemetry}");
     vec![
@@ -364,9 +363,9 @@ fn composed_cases(harness: &Harness) -> Vec<(&'static str, u8, String)> {
         ),
         ("cluster heal", 0, format!("Heal the cluster successfully.\n{STATUS_LINE}")),
         ("clients list", 0, format!("{CLIENT_LINE}{DISCONNECTED_LINE}")),
-        ("modules unload emqx_mod_delayed", 0, format!("Module emqx_mod_delayed unloaded successfully.\n{next_start}")),
-        ("plugins unload emqx_retainer", 0, format!("Plugin emqx_retainer unloaded successfully.\n{next_start}")),
-        ("plugins reload emqx_retainer", 0, format!("Plugin emqx_retainer reloaded successfully.\n{next_start}")),
+        ("modules unload emqx_mod_delayed", 0, "Module emqx_mod_delayed unloaded successfully.\n".into()),
+        ("plugins unload emqx_retainer", 0, "Plugin emqx_retainer unloaded successfully.\n".into()),
+        ("plugins reload emqx_retainer", 0, "Plugin emqx_retainer reloaded successfully.\n".into()),
         ("telemetry get data", 0, telemetry),
         ("data export", 0, exported.clone()),
         ("data export --retained", 0, exported),

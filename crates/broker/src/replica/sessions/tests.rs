@@ -190,7 +190,7 @@ fn an_image_has_the_copies_of_wills_and_delayed_messages() {
                 assert_eq!(late.locate_blobs(None, [blob.sum].into()), [*blob]);
             }
             if rules == 0 || rng.below(20) == 0 {
-                late = copy_of(&late, &mut journal, rng.next());
+                late = copy_of(&late, rng.next());
             }
         }
     }
@@ -214,20 +214,10 @@ fn apply(sessions: &mut Sessions, journal: &mut Vec<u8>, seen: u64, bytes: &[u8]
     journal.extend(sessions.take_blobs());
 }
 
-/// By an image of format 1, if the rules allow that.
-fn copy_of(sessions: &Sessions, journal: &mut Vec<u8>, seed: u64) -> Sessions {
+fn copy_of(sessions: &Sessions, seed: u64) -> Sessions {
     let (mut loader, mut image) = (Sessions::new(1, seed).loader(), sessions.image());
-    if sessions.has_current_rules() {
-        let mut pieces = from_fn(|| image.next_piece(&mut LiveBlobSet::default()));
-        assert!(pieces.all(|piece| Sessions::load(&mut loader, &piece, &AddressMap::default())));
-        return loader.sessions;
-    }
-    for draft in sessions.image_of_format_1() {
-        let read = |blob: &Blob| Some(journal[blob.address as usize..][..blob.len as usize].to_vec().into());
-        let piece = (draft.finish)(draft.blobs.iter().map(read).collect());
-        assert!(Sessions::load_format_1(&mut loader, JournaledBytes { bytes: &piece, address: journal.len() as u64 }));
-        journal.extend(piece);
-    }
+    let mut pieces = from_fn(|| image.next_piece(&mut LiveBlobSet::default()));
+    assert!(pieces.all(|piece| Sessions::load(&mut loader, &piece, &AddressMap::default())));
     loader.sessions
 }
 
@@ -263,7 +253,7 @@ fn a_replica_that_began_with_an_image_has_the_same_state_as_one_that_applied_all
             assert_eq!((all.queued, &all.timers, &all.detached), (late.queued, &late.timers, &late.detached));
             assert_eq!((all.queued_bytes, all.session_bytes), (late.queued_bytes, late.session_bytes));
             if rng.below(30) == 0 {
-                late = copy_of(&late, &mut journal, rng.next());
+                late = copy_of(&late, rng.next());
             }
         }
     }
@@ -354,7 +344,7 @@ fn a_run_has_the_same_effect_as_its_requests_one_by_one() {
 }
 
 #[test]
-fn long_queues_make_small_images_of_both_formats() {
+fn long_queues_make_small_images() {
     let (mut sessions, mut rng, mut journal) = (Sessions::new(1, 0), Rng::new(0), Vec::new());
     let mut write = |_| {
         let (body, address) = (body(&mut rng), journal.len() as u64);
@@ -373,14 +363,9 @@ fn long_queues_make_small_images_of_both_formats() {
         );
         sessions.restore_items(&QueueOwner::Session(slot), items.clone());
     }
-    let bodies = journal.len();
     for rules in [0, Sessions::RULES] {
         sessions.counters.rules = rules;
-        assert!(
-            sessions.image().into_comparable_pieces()
-                == copy_of(&sessions, &mut journal, 1).image().into_comparable_pieces()
-        );
+        assert!(sessions.image().into_comparable_pieces() == copy_of(&sessions, 1).image().into_comparable_pieces());
     }
-    assert!(journal.len() - bodies < bodies + 3 * items.len(), "format 1 has each message once");
     assert!(sessions.image().into_comparable_pieces().concat().len() < 4 * items.len() * 26);
 }

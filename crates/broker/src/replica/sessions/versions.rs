@@ -1,5 +1,5 @@
-//! The versions of the replication rules. The rules of format 1 apply while any member runs a release that knows no others,
-//! and the state then has nothing that such a member lacks. The current rules add the [`Extension`]s, windows, byte limits
+//! The versions of the replication rules. The rules of format 1 remain for stored entries of the releases 0.2 and 0.3, and apply until
+//! the leader has heard a later version from each member. The current rules add the [`Extension`]s, windows, byte limits
 //! and work queues. Version 3 has the same state layout and only does more: it shortens queues, renumbers messages that stay
 //! in flight, gives offline sessions new limits, slices the fan-out of wills, releases sessions into memory, and queues
 //! ordered messages (ADR 0060 to 0062).

@@ -58,6 +58,37 @@ fn a_wrong_cookie_is_reported_on_both_sides() {
 }
 
 #[test]
+fn a_node_before_0_3_is_refused_and_only_a_dialled_link_names_it_without_the_cookie() {
+    use ConnectionPurpose::{Control, Probe};
+    let cases = [
+        (true, Control, "s", Cause::IncompatibleVersion),
+        (true, Probe, "s", Cause::IncompatibleVersion),
+        (true, Control, "other", Cause::BadCookie),
+        (false, Control, "s", Cause::IncompatibleVersion),
+        (false, Control, "other", Cause::IncompatibleVersion),
+        (false, Probe, "s", Cause::IncompatibleVersion),
+        (false, Probe, "other", Cause::BadCookie),
+    ];
+    for (is_dialler_old, purpose, cookie, cause) in cases {
+        let (mut to_a, mut to_b, now, mut age) = (Vec::new(), Vec::new(), Now::default(), Vec::new());
+        let mut a = Handshake::dial(local("a@h", 1, &["s"]), name("b@h"), purpose, [1; 32], now, &mut Vec::new());
+        let mut b = Handshake::accept(local("b@h", 2, &[cookie]), [2; 32], now);
+        let old = if is_dialler_old { &mut a } else { &mut b };
+        put_u64(&mut age, 13, old.local.rank().age(now.unix));
+        old.hello = old.hello.strip_suffix(&age[..]).expect("the age is the last field").to_vec();
+        let old_name = old.local.name.clone();
+        a.write_hello(&mut to_b);
+        b.receive(&std::mem::take(&mut to_b), &mut to_a);
+        a.receive(&std::mem::take(&mut to_a), &mut to_b);
+        let end_of_b = b.receive(&to_b, &mut to_a);
+        assert_eq!(a.receive(&to_a, &mut to_b), Progress::Close(cause), "{is_dialler_old} {purpose:?} {cookie}");
+        assert!(purpose == Probe || end_of_b == Progress::Close(cause), "{end_of_b:?}");
+        let new = if is_dialler_old { &b } else { &a };
+        assert_eq!(new.refused_old_peer(), (cause == Cause::IncompatibleVersion).then_some(&old_name));
+    }
+}
+
+#[test]
 fn a_further_cookie_is_enough_in_both_directions() {
     for (one, two) in [(["new", "old"].as_slice(), ["old"].as_slice()), (&["old"], &["new", "old"])] {
         let (a, b) = run(local("a@h", 1, one), local("b@h", 2, two), "b@h", 100);

@@ -106,8 +106,14 @@ function kinds() {
     },
     sessions_not_replicated: {
       title: t("Sessions are not replicated"),
-      text: t("A member is down or runs an older version."),
+      text: t("A member has not answered yet."),
       todo: t("Start or upgrade the nodes that the alarm names, or remove them."),
+      more: cluster,
+    },
+    node_too_old: {
+      title: t("A node runs release 0.1 or 0.2"),
+      text: t("It cannot be in a cluster with this version. A node that has started beside it refuses clients."),
+      todo: t("Upgrade all nodes to 0.3 first, or stop all nodes and start them with this version."),
       more: cluster,
     },
     node_down: {

@@ -15,7 +15,7 @@ import { askChange, review, whenApplied } from "./change.js";
  * @typedef {InUse & { name: string, default: string | null, has_effect: boolean, description: string, is_changed: boolean | null,
  *   plugin: string | null, is_live: boolean, applies: string, is_secret: boolean, is_per_node: boolean, shadowed: Layer[],
  *   agree: boolean, nodes?: InUse[] }} Setting It has `nodes` only if they differ in value or source.
- * @typedef {{ settings: Setting[], values: Record<string, string>, older: string[] }} ClusterSettings `values` are the cluster's own.
+ * @typedef {{ settings: Setting[], values: Record<string, string> }} ClusterSettings `values` are the cluster's own.
  */
 
 /** The state on each node, or one for all. @param {Setting} setting @returns {InUse[]} */

@@ -19,13 +19,13 @@ impl FirstReturn {
         self.0.get_or_insert(now);
     }
 
-    /// An import does not shorten a queue, and the release with the first rules refuses nothing.
+    /// An import does not shorten a queue, and neither does the move of a session from memory.
     pub fn holds(&self, history: &History, limit: QueueLimit, troubles: &Troubles) -> Verdict {
         let is_queued = |acknowledged_at: Option<u64>| acknowledged_at < self.0;
         let queued = history.acknowledged().filter(|(_, message)| is_queued(message.acknowledged_at));
         let count = queued.filter(|(_, message)| message.receivers.contains(&Audience::Limited)).count();
         let max = limit.len + if limit.overflow == OverflowPolicy::Refuse { IN_FLIGHT_MAX } else { 0 };
-        let is_excused = history.forks.any_since(0) || troubles.old_node.since(0);
+        let is_excused = history.forks.any_since(0) || troubles.memory_mode.since(0);
         require(count <= max || is_excused, "queue-limit", || {
             format!("a queue has kept {count} messages with {limit:?}")
         })

@@ -44,6 +44,6 @@ pub fn has_cause(refusal: &Refusal<'_>, plan: &Plan, troubles: &Troubles, now: u
         (troubles.broadcast.is_recent(now), FOR_BROADCAST),
     ];
     let name = circumstances.into_iter().find(|(applies, _)| *applies).map_or(NAME, |(_, name)| name);
-    let is_named = refusal.is_own_fault || lacks_quorum || is_full || troubles.old_node.is_recent(now);
+    let is_named = refusal.is_own_fault || lacks_quorum || is_full || troubles.memory_mode.is_recent(now);
     require(is_named, name, || format!("{} on n{}: {} without a cause", refusal.client, refusal.host, refusal.what))
 }

@@ -56,11 +56,6 @@ impl Wills {
         }
     }
 
-    /// The release with the first rules has no copies.
-    pub fn waive_copies(&mut self) {
-        self.all.values_mut().for_each(|will| will.is_promised &= will.kind != Kind::Clean);
-    }
-
     pub fn kind(&self, topic: &str) -> Option<Kind> {
         self.all.get(topic).map(|will| will.kind)
     }

@@ -1,0 +1,77 @@
+//! Nodes of the releases 0.1 and 0.2, which the handshake refuses (ADR 0078): their alarms, and their effect on clients.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cluster::NodeName;
+use parking_lot::Mutex;
+use serde_json::json;
+
+use crate::alarms::Alarms;
+
+/// The advice in each message about an old node.
+pub const UPGRADE_ADVICE: &str = "Upgrade all nodes to 0.3 first, or stop all nodes and start them with this version";
+
+/// Maximum number of old nodes that are remembered.
+const OLD_NODES_MAX: usize = 64;
+/// Time after its last handshake at which an old node counts as gone. Members and discovery connect more often.
+const FORGET_AFTER: Duration = Duration::from_secs(90);
+/// An old node that is met within this time after the start was running before this node.
+const START_PERIOD: Duration = Duration::from_secs(30);
+
+/// The old nodes that handshakes have met recently. All clones share one list.
+#[derive(Clone, Debug, Default)]
+pub struct OldNodes(Arc<Mutex<BTreeMap<NodeName, OldNode>>>);
+
+#[derive(Debug)]
+struct OldNode {
+    first_met: Instant,
+    /// `None` once the node has stopped or was upgraded.
+    last_met: Option<Instant>,
+}
+
+impl OldNodes {
+    pub(super) fn record(&self, name: &NodeName) {
+        let (mut all, now) = (self.0.lock(), Instant::now());
+        if all.len() < OLD_NODES_MAX || all.contains_key(name) {
+            all.entry(name.clone()).or_insert(OldNode { first_met: now, last_met: None }).last_met = Some(now);
+        }
+    }
+
+    pub(super) fn first(&self) -> Option<NodeName> {
+        self.0.lock().keys().next().cloned()
+    }
+
+    /// Records that no old node runs under this name any more.
+    pub(super) fn forget(&self, name: &NodeName) {
+        if let Some(old) = self.0.lock().get_mut(name) {
+            old.last_met = None;
+        }
+    }
+
+    /// Keeps one alarm active for each old node. Call this regularly.
+    pub(super) fn update_alarms(&self, alarms: &mut Alarms) {
+        self.0.lock().retain(|name, old| {
+            let alarm = format!("node_too_old/{name}");
+            let is_running = old.last_met.is_some_and(|at| at.elapsed() < FORGET_AFTER);
+            if is_running {
+                alarms.activate(&alarm, json!({ "node": name.as_str() }), old_node_message(name));
+            } else {
+                alarms.deactivate(&alarm);
+            }
+            is_running
+        });
+    }
+
+    /// True while an old node runs that belongs to this node's cluster and was there first. Clients of this node would miss
+    /// the messages of that node. An old node that comes later does not close a working cluster.
+    pub(super) fn any_precedes(&self, started: Instant, belongs: impl Fn(&NodeName) -> bool) -> bool {
+        let all = self.0.lock();
+        all.iter().any(|(name, old)| old.first_met < started + START_PERIOD && belongs(name))
+    }
+}
+
+pub(super) fn old_node_message(name: &NodeName) -> String {
+    format!("{name} runs release 0.1 or 0.2, which cannot be in a cluster with this version. {UPGRADE_ADVICE}")
+}

@@ -1,0 +1,16 @@
+#!/usr/bin/env bash
+# Test: the chart of release 0.2 with its default values is upgraded with all pods stopped, and keeps its data.
+# Takes: 300 s
+set -euo pipefail
+. "$(dirname "$0")/lib.sh"
+. tests/containers/chart.sh
+sandbox 9598d99
+start_kubernetes
+install_chart "$DIR/old/$CHART"
+leave_retained
+scale 0
+helm upgrade emqx $CHART >/dev/null
+scale 3
+expect_retained
+begin_traffic "$service:1883"
+end_traffic
