@@ -1,4 +1,4 @@
-//! A connection that carries many concurrent requests. A client library implements the protocol on it.
+//! A connection that carries many concurrent requests.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +12,7 @@ use crate::server::TimeLimits;
 
 /// An open connection. It closes when this is dropped.
 pub(crate) struct Connection<Handle> {
-    /// The library's handle for sending requests, many at a time.
+    /// The handle for sending requests, many at a time.
     pub handle: Handle,
     driver: AbortHandle,
     opened_at: Instant,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use broker::access::{Grant, Operation, Verdict};
 use config::{RedisBackEnd, RedisCommands};
-use connectors::redis::{Client, Options, Value};
+use connectors::redis::{Login, Reader, Value};
 use connectors::{Fault, Server, TimeLimits};
 
 use crate::back_end::password_hash::PasswordHash;
@@ -16,7 +16,7 @@ use crate::method::Denial;
 use crate::restriction::Restriction;
 
 pub(crate) struct Redis {
-    redis: Client,
+    redis: Reader,
     commands: RedisCommands,
     password_hash: PasswordHash,
     limits: TimeLimits,
@@ -30,12 +30,16 @@ impl Redis {
         let of = |why| format!("auth.redis: {why}");
         let limits = TimeLimits { connect: settings.connect_timeout, answer: settings.answer_limit };
         let servers = Server::for_addresses(&settings.addresses, settings.tls.as_ref(), limits).map_err(of)?;
-        let (username, password) = (settings.username.as_deref(), settings.password.as_ref());
-        let options = Options { servers: &settings.servers, database: settings.database, username, password };
+        let login = Login {
+            // Without a password the node is the user `default`.
+            username: settings.username.clone().filter(|_| settings.password.is_some()),
+            password: settings.password.clone(),
+            database: settings.database.into(),
+        };
         Ok(Redis {
             limits,
             superuser_errors: SuperuserErrors::default(),
-            redis: Client::new(&servers, &options),
+            redis: Reader::new(&servers, &settings.servers, login),
             commands: settings.commands.clone(),
             password_hash: PasswordHash::parse(&settings.password_hash).map_err(of)?,
         })
@@ -44,7 +48,7 @@ impl Redis {
     /// Runs a command, whose words may have placeholders.
     async fn run(&self, words: &[String], client: &ClientProfile) -> Result<Value, Fault> {
         let words: Vec<String> = words.iter().map(|word| fill(word, client)).collect();
-        self.redis.run(&words).await
+        self.redis.run(&Vec::from_iter(words.iter().map(String::as_str))).await
     }
 }
 
@@ -66,13 +70,12 @@ fn access_includes(access: &str, operation: Operation) -> Result<bool, String> {
 
 /// Returns whether an answer is `1`, as a text or a number.
 fn is_one(answer: &Value) -> bool {
-    *answer == Value::Int(1) || matches!(answer, Value::BulkString(text) if text == b"1")
+    *answer == Value::Integer(1) || matches!(answer, Value::Text(text) if text == b"1")
 }
 
 fn reply_bytes(element: &Value) -> Option<&[u8]> {
     match element {
-        Value::BulkString(bytes) => Some(bytes),
-        Value::SimpleString(text) => Some(text.as_bytes()),
+        Value::Text(bytes) | Value::Status(bytes) => Some(bytes),
         _ => None,
     }
 }
@@ -80,7 +83,7 @@ fn reply_bytes(element: &Value) -> Option<&[u8]> {
 /// Returns an element of the reply to `acl_cmd` as text. Numbers are converted, because scripts may return them.
 fn reply_text(element: &Value) -> Result<Cow<'_, str>, Fault> {
     let text = match element {
-        Value::Int(number) => Some(number.to_string().into()),
+        Value::Integer(number) => Some(number.to_string().into()),
         other => reply_bytes(other).map(String::from_utf8_lossy),
     };
     text.ok_or_else(|| Fault::BadAnswer("an element of the answer to acl_cmd is no string".into()))

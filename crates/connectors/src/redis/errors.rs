@@ -3,7 +3,7 @@
 use crate::fault::Fault;
 
 /// Codes of errors that concern the server, whatever the key is.
-pub(super) const SERVER_ERRORS: [&str; 9] =
+const SERVER_ERRORS: [&str; 9] =
     ["BUSY", "CLUSTERDOWN", "DENIED", "LOADING", "MASTERDOWN", "MISCONF", "NOAUTH", "OOM", "WRONGPASS"];
 /// Further error codes with which a server temporarily refuses writes.
 const NOT_NOW: [&str; 6] = ["ASK", "MOVED", "NOREPLICAS", "NOSCRIPT", "READONLY", "TRYAGAIN"];
@@ -32,12 +32,29 @@ const OF_COMMAND: [&str; 20] = [
     "ERR wrong number of arguments",
 ];
 
+fn error_code(error: &str) -> &str {
+    error.split(' ').next().unwrap_or_default()
+}
+
+/// True if the server cannot serve any command, so that another server should be asked.
+pub(super) fn concerns_server(error: &str) -> bool {
+    SERVER_ERRORS.contains(&error_code(error)) || error.starts_with("ERR max number of clients")
+}
+
+/// True if the error of a read is caused by the settings, not by one key.
+pub(super) fn concerns_all_keys(error: &str) -> bool {
+    match error.split_once(' ').unwrap_or((error, "")) {
+        ("MOVED" | "NOSCRIPT", _) => true,
+        ("NOPERM", detail) => detail.contains("to run the"),
+        (_, detail) => detail.starts_with("unknown command") || detail.starts_with("wrong number of arguments"),
+    }
+}
+
 /// Classifies the error of a write.
 pub(super) fn classify_error(error: &[u8]) -> Fault {
     let text = safe_error_text(error);
-    let code = text.split(' ').next().unwrap_or_default();
     let cause = format!("Redis answers {text}");
-    if SERVER_ERRORS.contains(&code) || NOT_NOW.contains(&code) || text.starts_with("ERR max number of clients") {
+    if concerns_server(&text) || NOT_NOW.contains(&error_code(&text)) {
         Fault::NoAnswer(cause)
     } else if OF_COMMAND.iter().any(|start| text.starts_with(start)) {
         Fault::BadAnswer(cause)

@@ -105,16 +105,8 @@ impl MasterLocator {
     }
 
     async fn ask_sentinel(&self, sentinel: &ServerAddress, name: &str) -> Result<Address, String> {
-        let bytes = self
-            .sentinels
-            .send_request(sentinel, &Request::from_command(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name]))
-            .await?;
-        let mut reply = Replies(&bytes);
-        let master = match (reply.next(), reply.next_text(), reply.next_text().map(str::parse)) {
-            (Some(Token::Error(error)), ..) => return Err(safe_error_text(error)),
-            (_, Some(host), Some(Ok(port))) => ServerAddress { host: host.to_owned(), port },
-            _ => return Err(format!("this sentinel does not know the master {name:?}")),
-        };
+        let reply = self.sentinels.send_request(sentinel, &master_address_request(name)).await?;
+        let master = parse_master_address(&reply, name)?;
         // A sentinel that has missed a failover names the former master.
         self.check_master(&master).await.map_err(|why| format!("{master}: {why}"))?;
         Ok(Arc::new(master))
@@ -137,5 +129,19 @@ impl MasterLocator {
             Some(Token::Error(error)) if !error.starts_with(b"NOPERM") => Err(safe_error_text(error)),
             _ => Ok(()),
         }
+    }
+}
+
+pub(super) fn master_address_request(name: &str) -> Request {
+    Request::from_command(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name])
+}
+
+/// Parses a sentinel's reply to [`master_address_request`].
+pub(super) fn parse_master_address(reply: &[u8], name: &str) -> Result<ServerAddress, String> {
+    let mut reply = Replies(reply);
+    match (reply.next(), reply.next_text(), reply.next_text().map(str::parse)) {
+        (Some(Token::Error(error)), ..) => Err(safe_error_text(error)),
+        (_, Some(host), Some(Ok(port))) => Ok(ServerAddress { host: host.to_owned(), port }),
+        _ => Err(format!("this sentinel does not know the master {name:?}")),
     }
 }

@@ -26,11 +26,28 @@ pub(super) fn first_key<'a>(mut words: impl Iterator<Item = &'a [u8]>) -> &'a [u
     words.nth(skipped).unwrap_or_default()
 }
 
-/// Parses the address in a redirect from `node`. An empty host means the host of `node` itself.
-pub(super) fn parse_redirect_address(node: &ServerAddress, address: &str) -> Option<ServerAddress> {
-    let (host, port) = address.rsplit_once(':')?;
-    let host = if host.is_empty() { &node.host } else { host };
-    Some(ServerAddress { host: host.to_owned(), port: port.parse().ok()? })
+/// An error that names the node for a key.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Redirect {
+    /// This node owns the slot.
+    Moved(ServerAddress),
+    /// This node imports the slot, and has the key already. It takes the command after `ASKING`.
+    Ask(ServerAddress),
+}
+
+impl Redirect {
+    /// Parses an error of `node`. An empty host means the host of `node` itself.
+    pub fn parse(node: &ServerAddress, error: &str) -> Option<Redirect> {
+        let mut words = error.split(' ');
+        let (code, (host, port)) = (words.next()?, words.nth(1)?.rsplit_once(':')?);
+        let host = if host.is_empty() { &node.host } else { host };
+        let address = ServerAddress { host: host.to_owned(), port: port.parse().ok()? };
+        match code {
+            "MOVED" => Some(Redirect::Moved(address)),
+            "ASK" => Some(Redirect::Ask(address)),
+            _ => None,
+        }
+    }
 }
 
 #[cfg(test)]
@@ -48,8 +65,9 @@ mod tests {
     #[test]
     fn nodes_name_others() {
         let node = |host: &str, port| ServerAddress { host: host.into(), port };
-        assert_eq!(parse_redirect_address(&node("h", 1), "::1:7000"), Some(node("::1", 7000)));
-        assert_eq!(parse_redirect_address(&node("h", 1), ":7000"), Some(node("h", 7000)));
-        assert_eq!(parse_redirect_address(&node("h", 1), "x"), None);
+        let parse = |error| Redirect::parse(&node("h", 1), error);
+        assert_eq!(parse("MOVED 7 ::1:7000"), Some(Redirect::Moved(node("::1", 7000))));
+        assert_eq!(parse("ASK 7 :7000"), Some(Redirect::Ask(node("h", 7000))));
+        assert_eq!([parse("MOVED 7 x"), parse("ERR at h:7000")], [None, None]);
     }
 }

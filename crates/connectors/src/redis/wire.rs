@@ -1,7 +1,7 @@
-//! Commands and replies in RESP2. Unlike the crate `redis`, this allocates nothing for a command or a reply.
+//! Commands and replies in RESP2. A batch needs no allocation for each of its commands or replies.
 
 /// Commands for one round trip.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Request {
     pub bytes: Vec<u8>,
     pub commands: usize,
@@ -38,13 +38,38 @@ impl Request {
 /// A RESP2 token: a whole reply, or the header of an array reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Token<'a> {
-    /// A status, a string, or the digits of a number.
+    Status(&'a [u8]),
     Text(&'a [u8]),
+    Integer(i64),
     Error(&'a [u8]),
     Nil,
     /// The header of an array. This many replies follow as its elements.
     Array(u32),
     Invalid,
+}
+
+/// A reply that is no error.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Value {
+    Nil,
+    Integer(i64),
+    Text(Vec<u8>),
+    Status(Vec<u8>),
+    Array(Vec<Value>),
+    /// The status `OK`, or an array within an array.
+    Other,
+}
+
+impl Value {
+    fn from_token(token: Token<'_>) -> Value {
+        match token {
+            Token::Nil => Value::Nil,
+            Token::Integer(number) => Value::Integer(number),
+            Token::Text(text) => Value::Text(text.into()),
+            Token::Status(text) if text != b"OK" => Value::Status(text.into()),
+            _ => Value::Other,
+        }
+    }
 }
 
 /// An iterator over the tokens in the bytes from a server. It ends before an incomplete token.
@@ -73,6 +98,20 @@ impl<'a> Replies<'a> {
         Some(missing)
     }
 
+    pub fn next_value(&mut self) -> Value {
+        match self.next() {
+            Some(Token::Array(count)) => {
+                Value::Array((0..count).map_while(|_| self.next_reply()).map(Value::from_token).collect())
+            }
+            token => token.map_or(Value::Other, Value::from_token),
+        }
+    }
+
+    /// Returns the first error, also one within an array.
+    pub fn first_error(mut self) -> Option<&'a [u8]> {
+        self.find_map(|token| if let Token::Error(error) = token { Some(error) } else { None })
+    }
+
     /// Takes the next token, and returns it if it is a text.
     pub fn next_text(&mut self) -> Option<&'a str> {
         if let Token::Text(text) = self.next()? { str::from_utf8(text).ok() } else { None }
@@ -88,7 +127,10 @@ impl<'a> Iterator for Replies<'a> {
         let length = |digits: &[u8]| str::from_utf8(digits).ok()?.parse::<u32>().ok().filter(|_| digits.len() <= 10);
         let (line, mut rest) = self.0.split_at(self.0.iter().position(|byte| *byte == b'\n')? + 1);
         let token = match line.strip_suffix(b"\r\n").unwrap_or_default() {
-            [b'+' | b':', text @ ..] => Token::Text(text),
+            [b'+', text @ ..] => Token::Status(text),
+            [b':', digits @ ..] => {
+                str::from_utf8(digits).unwrap_or_default().parse().map_or(Token::Invalid, Token::Integer)
+            }
             [b'-', text @ ..] => Token::Error(text),
             b"$-1" | b"*-1" => Token::Nil,
             [b'*', digits @ ..] => length(digits).map_or(Token::Invalid, Token::Array),
@@ -125,13 +167,21 @@ mod tests {
             assert_eq!((missing > 0, second.skip_replies(missing), second.0.len()), (true, Some(0), 0));
         }
         let mut replies = Replies(bytes);
-        let expected = [Token::Text(b"OK"), Token::Array(3), Token::Error(b"ERR no")];
+        let expected = [Token::Status(b"OK"), Token::Array(3), Token::Error(b"ERR no")];
         assert_eq!(expected.map(|_| replies.next_reply().unwrap()), expected);
     }
 
     #[test]
+    fn a_value_keeps_numbers_and_statuses_apart_from_strings() {
+        let mut replies = Replies(b"*6\r\n:-1\r\n$1\r\n1\r\n+1\r\n+OK\r\n*1\r\n:2\r\n$-1\r\n:3\r\n");
+        let (text, status) = (Value::Text(b"1".into()), Value::Status(b"1".into()));
+        let elements = vec![Value::Integer(-1), text, status, Value::Other, Value::Other, Value::Nil];
+        assert_eq!([replies.next_value(), replies.next_value()], [Value::Array(elements), Value::Integer(3)]);
+    }
+
+    #[test]
     fn another_protocol_is_noticed() {
-        for text in ["HTTP/1.1 400\r\n", "\n", "$x\r\n", "$1\r\nabc", "*99999999999\r\n"] {
+        for text in ["HTTP/1.1 400\r\n", "\n", "$x\r\n", ":x\r\n", "$1\r\nabc", "*99999999999\r\n"] {
             assert_eq!(Replies(text.as_bytes()).skip_replies(1), None, "{text}");
         }
     }

@@ -12,10 +12,11 @@ use config::{RedisServers, Secret, ServerAddress};
 use futures_util::future::join_all;
 use tokio::sync::Semaphore;
 
+use super::connection::Login;
 use super::errors::{classify_error, safe_error_text};
 use super::masters::{Address, MasterLocator};
 use super::pool::Pool;
-use super::slots::{first_key, hash_slot, parse_redirect_address};
+use super::slots::{Redirect, first_key, hash_slot};
 use super::wire::{Replies, Request, Token};
 use crate::fault::{Fault, ItemWriteResult};
 use crate::server::{NO_ANSWER, Server};
@@ -23,11 +24,9 @@ use crate::server::{NO_ANSWER, Server};
 /// Maximum number of consecutive cluster redirections.
 const REDIRECTIONS_MAX: u8 = 5;
 
-pub struct WriterOptions<'a> {
+pub struct WriterOptions {
     pub servers: RedisServers,
-    pub database: u64,
-    pub username: Option<&'a str>,
-    pub password: Option<Secret>,
+    pub login: Login,
     pub sentinel_password: Option<Secret>,
     /// Maximum number of concurrent batches.
     pub pool_size: usize,
@@ -58,13 +57,10 @@ struct SlotCommands<'a> {
 
 impl Writer {
     /// `servers` is not empty.
-    pub fn new(servers: &[Server], options: WriterOptions<'_>) -> Writer {
-        let mut login = auth_request(options.username, options.password.as_ref());
-        if options.database != 0 && options.servers != RedisServers::Cluster {
-            login.add(&["SELECT", &options.database.to_string()]);
-        }
-        let pool = Pool::new(servers[0].clone(), login);
-        let sentinels = Pool::new(servers[0].clone(), auth_request(None, options.sentinel_password.as_ref()));
+    pub fn new(servers: &[Server], options: WriterOptions) -> Writer {
+        let pool = Pool::new(servers[0].clone(), options.login.for_servers(&options.servers));
+        let sentinels =
+            Pool::new(servers[0].clone(), Login { password: options.sentinel_password, ..Login::default() });
         let seeds = servers.iter().map(|server| Arc::new(server.address.clone())).collect();
         Writer {
             masters: Arc::new(MasterLocator::new(options.servers, seeds, pool, sentinels)),
@@ -136,7 +132,7 @@ impl Writer {
             words.into_iter().for_each(|words| request.add_bytes(words));
             request.add(&["DISCARD"]);
             let answer = self.masters.pool.send_request(node, &request).await;
-            if !answer.is_ok_and(|bytes| Replies(&bytes).all(|token| reply_status(Some(token)).is_ok())) {
+            if !answer.is_ok_and(|bytes| Replies(&bytes).first_error().is_none()) {
                 // The connection may still be in its transaction.
                 self.masters.pool.forget(node);
                 return false;
@@ -169,9 +165,7 @@ impl Writer {
         request.add(&["WAIT", &self.replicas.to_string(), &self.replica_wait_ms.to_string()]);
         let bytes = self.masters.pool.send_request(node, &request).await?;
         match Replies(&bytes).last() {
-            Some(Token::Text(count)) if String::from_utf8_lossy(count).parse().unwrap_or(0) >= self.replicas => {
-                Ok(bytes)
-            }
+            Some(Token::Integer(count)) if u64::try_from(count).is_ok_and(|count| count >= self.replicas) => Ok(bytes),
             Some(Token::Error(error)) => Err(safe_error_text(error)),
             _ => Err(format!("fewer than {} replicas answer", self.replicas)),
         }
@@ -196,14 +190,13 @@ impl Writer {
         let mut replies = Replies(&bytes);
         for run in runs {
             let Err(error) = run.read_replies(&mut replies, results) else { continue };
-            let text = String::from_utf8_lossy(error);
-            let named = text.split(' ').nth(2).and_then(|address| parse_redirect_address(node, address));
+            let redirect = Redirect::parse(node, &String::from_utf8_lossy(error));
             let may_follow = self.masters.kind == RedisServers::Cluster && run.redirections < REDIRECTIONS_MAX;
             run.redirections += 1;
-            match named.filter(|_| may_follow) {
-                Some(owner) if text.starts_with("MOVED ") => self.masters.record_slot_owner(run.slot, owner),
+            match redirect.filter(|_| may_follow) {
+                Some(Redirect::Moved(owner)) => self.masters.record_slot_owner(run.slot, owner),
                 _ if run.next_commands().len() > 1 => run.is_one_by_one = true,
-                Some(importing) if text.starts_with("ASK ") => run.importing = Some(Arc::new(importing)),
+                Some(Redirect::Ask(importing)) => run.importing = Some(Arc::new(importing)),
                 _ => {
                     let fault = classify_error(error);
                     if matches!(fault, Fault::NoAnswer(_)) {
@@ -283,14 +276,6 @@ fn reply_status(reply: Option<Token<'_>>) -> Result<(), &[u8]> {
     if let Some(Token::Error(error)) = reply { Err(error) } else { Ok(()) }
 }
 
-fn auth_request(username: Option<&str>, password: Option<&Secret>) -> Request {
-    match (username, password.map(Secret::reveal)) {
-        (Some(username), password) => Request::from_command(&["AUTH", username, password.unwrap_or_default()]),
-        (None, Some(password)) => Request::from_command(&["AUTH", password]),
-        (None, None) => Request::default(),
-    }
-}
-
 #[cfg(test)]
 mod fuzz;
 
@@ -307,9 +292,7 @@ mod tests {
         let limits = TimeLimits { connect: Duration::ZERO, answer: Duration::ZERO };
         let options = WriterOptions {
             servers: RedisServers::Cluster,
-            database: 0,
-            username: None,
-            password: None,
+            login: Login::default(),
             sentinel_password: None,
             pool_size: 1,
             replicas: 0,

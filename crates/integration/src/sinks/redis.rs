@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use config::RedisServers;
 use connectors::Fault;
-use connectors::redis::{Writer, WriterOptions, is_denial};
+use connectors::redis::{Login, Writer, WriterOptions, is_denial};
 use serde_json::{Value, json};
 
 use super::data::{FOREIGN, Format, PartReader};
@@ -107,9 +107,11 @@ fn open(kind: RedisServers, config: &Params, environment: &Environment) -> Resul
     let lanes = config.number(POOL_SIZE.name) as usize;
     let options = WriterOptions {
         servers: kind,
-        database: config.number(DATABASE.name),
-        username: Some(config.text(USERNAME.name)).filter(|name| !name.is_empty()),
-        password: servers::secret(config, PASSWORD.name),
+        login: Login {
+            username: Some(config.text(USERNAME.name).to_owned()).filter(|name| !name.is_empty()),
+            password: servers::secret(config, PASSWORD.name),
+            database: config.number(DATABASE.name),
+        },
         sentinel_password: servers::secret(config, "sentinel_password"),
         pool_size: lanes,
         replicas: config.number(WAIT_REPLICAS.name),

@@ -5,7 +5,7 @@ use net::dial::AsyncStream;
 use super::*;
 use crate::harness::{Random, fuzz};
 use crate::readers::{Cuts, Script, finish, read_both_ways};
-use crate::redis::pool::exchange;
+use crate::redis::connection::exchange;
 
 /// A `|` stands for a line end.
 const REPLIES: [&str; 14] = [
@@ -35,7 +35,7 @@ fn reply(random: &mut Random, depth: usize) -> String {
 
 async fn ask(stream: Box<Script>, commands: usize) -> Result<Vec<u8>, String> {
     let request = Request { bytes: Vec::new(), commands };
-    exchange(&mut (stream as Box<dyn AsyncStream>), &request).await.map(|answer| answer.replies)
+    exchange(&mut (stream as Box<dyn AsyncStream>), &request, &mut Vec::new()).await
 }
 
 #[test]
