@@ -15,7 +15,9 @@ use net::dial::AsyncStream;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 
 use crate::server::Server;
-use crate::sql::{Account, AnswerSize, Connection, Database, QueryError, ROW_BYTES_MAX, Rows, Table, WriteError};
+use crate::sql::{
+    Account, AnswerSize, Connection, Database, ErrorClass, QueryError, ROW_BYTES_MAX, Rows, Table, WriteError,
+};
 use packet::{BoundValue, Column, PacketReader, encode_execute, has_more_results, is_eof_packet, put_frames};
 use write::Session;
 
@@ -44,6 +46,9 @@ impl Database for Mysql {
     /// The first transaction of a group waits for the semi-synchronous replica, and the others wait for that commit.
     const WAITING_COMMITS: &str = "SELECT count(*) FROM information_schema.processlist \
         WHERE (state LIKE '%semi-sync%' OR state LIKE '%commit%') AND time >= floor(?)";
+
+    /// The server has a time limit only for locks, so a slow statement gets no answer.
+    const UNANSWERED_WRITE: ErrorClass = ErrorClass::SlowRow;
 
     fn placeholder(_: usize) -> String {
         "?".into()

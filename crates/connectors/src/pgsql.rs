@@ -20,7 +20,7 @@ use postgres_protocol::{IsNull, Oid};
 use tokio::io::AsyncWriteExt;
 
 use crate::server::Server;
-use crate::sql::{Account, AnswerSize, Connection, Database, QueryError, Rows, Table, WriteError};
+use crate::sql::{Account, AnswerSize, Connection, Database, ErrorClass, QueryError, Rows, Table, WriteError};
 use wire::{ExchangeError, MessageStream};
 use write::Session;
 
@@ -45,6 +45,9 @@ impl Database for Postgresql {
 
     const WAITING_COMMITS: &str = "SELECT count(*) FROM pg_stat_activity WHERE usename = session_user \
         AND wait_event = 'SyncRep' AND query_start <= now() - $1::float8 * interval '1 second'";
+
+    /// The server cancels a slow statement, so a write without an answer is a commit, which may wait for a standby.
+    const UNANSWERED_WRITE: ErrorClass = ErrorClass::Timeout;
 
     fn placeholder(number: usize) -> String {
         format!("${number}")

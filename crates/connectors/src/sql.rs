@@ -42,6 +42,9 @@ pub trait Database: Send + Sync + 'static {
     /// A query that counts this account's commits that wait for a standby. Its parameter is their minimum age in seconds.
     const WAITING_COMMITS: &str;
 
+    /// The class of a write that gets no answer in time.
+    const UNANSWERED_WRITE: ErrorClass;
+
     /// Returns the SQL placeholder for the parameter with this number. The first parameter has the number 1.
     fn placeholder(number: usize) -> String;
 

@@ -272,9 +272,10 @@ fn classify(trouble: ExchangeError) -> WriteError {
         "54000" if ["index row", "array", "tsvector"].iter().any(|word| message.contains(word)) => ErrorClass::Value,
         "42601" if ["in tsvector", "in tsquery"].iter().any(|words| message.contains(words)) => ErrorClass::Value,
         "40001" | "40P01" => ErrorClass::Conflict,
-        "57014" | "55P03" => ErrorClass::Timeout,
+        "57014" => ErrorClass::SlowRow,
+        "55P03" => ErrorClass::Timeout,
         "54000" if message.contains("wraparound") => ErrorClass::Server,
-        "42501" if message.contains("row-level security") => ErrorClass::Raised,
+        "42501" if message.contains("row-level security") => ErrorClass::RowSecurity,
         "42501" => ErrorClass::Denied,
         // Errors of PL/pgSQL, and of extensions such as PostGIS.
         _ if is_in(&["P0", "XX000"]) => ErrorClass::Raised,

@@ -88,10 +88,10 @@ impl<D: Database> WritePool<D> {
         {
             let _ = timeout(CANCEL_TIME_MAX, Box::pin(connection.cancel(server))).await;
         }
-        let mut written = written.unwrap_or_else(|why| Err(ErrorClass::Timeout.into_error(why)));
+        let mut written = written.unwrap_or_else(|why| Err(D::UNANSWERED_WRITE.into_error(why)));
         match &mut written {
             // Close the idle connections, so that new connections reach the server that now has the host name or address.
-            Err(WriteError { class: ErrorClass::Server | ErrorClass::Timeout, why }) => {
+            Err(WriteError { class: ErrorClass::Server | ErrorClass::Timeout | ErrorClass::SlowRow, why }) => {
                 idle.lock().clear();
                 *why = self.with_address(why);
             }

@@ -133,14 +133,18 @@ pub enum ErrorClass {
     Statement,
     /// A privilege is missing. Checking the statement without rows may not detect that.
     Denied,
-    /// A trigger, a function or a policy has refused a row, and may refuse all. Nothing was written.
+    /// A trigger or a function has refused a row, and may refuse all. Nothing was written.
     Raised,
+    /// Row-level security has refused a row. It refuses all rows of a table without a policy. Nothing was written.
+    RowSecurity,
     /// A deadlock or another conflict with a transaction. Nothing was written.
     Conflict,
     /// The server is unreachable, read-only or has a problem.
     Server,
     /// The write has timed out. Smaller batches may succeed.
     Timeout,
+    /// A timeout that a row may have caused. If the server is the cause, a probe times out too.
+    SlowRow,
     Unknown,
 }
 

@@ -49,9 +49,4 @@ impl SqlDatabase for WritePool<Mysql> {
     async fn check(&self) -> Result<(), String> {
         WritePool::check(self).await
     }
-
-    /// Blames the row for any timeout except error 1205, the lock wait timeout, which is the only time limit of the server.
-    fn blames_row_for(time_out: &str) -> bool {
-        !time_out.contains("error 1205")
-    }
 }

@@ -69,10 +69,4 @@ impl SqlDatabase for WritePool<Postgresql> {
     async fn check(&self) -> Result<(), String> {
         WritePool::check(self).await
     }
-
-    /// Blames the row only if the server cancelled a slow statement. Any other timeout is a commit, which may wait for a
-    /// standby.
-    fn blames_row_for(time_out: &str) -> bool {
-        time_out.contains("error 57014")
-    }
 }

@@ -29,8 +29,10 @@ impl RowProbe {
         if self.trial_row::<T>(latest).is_some() && !self.is_tested.swap(true, Ordering::Relaxed) {
             // Boxing keeps the state of a second write out of the future of each batch.
             let class = Box::pin(self.run(target, latest)).await.err().map(|error| error.class);
-            let is_useless =
-                !matches!(class, None | Some(ErrorClass::Server | ErrorClass::Timeout | ErrorClass::Conflict));
+            let is_useless = !matches!(
+                class,
+                None | Some(ErrorClass::Server | ErrorClass::Timeout | ErrorClass::SlowRow | ErrorClass::Conflict)
+            );
             self.is_useless.store(is_useless, Ordering::Relaxed);
         }
     }

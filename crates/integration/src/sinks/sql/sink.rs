@@ -33,12 +33,6 @@ pub(super) trait SqlDatabase: Send + Sync + 'static {
     fn write(&self, rows: &Rows<'_>) -> impl Future<Output = Result<usize, WriteError>> + Send;
 
     fn check(&self) -> impl Future<Output = Result<(), String>> + Send;
-
-    /// True if a row may have caused this timeout. It must be a timeout that would also fail a probe if the server were the
-    /// cause.
-    fn blames_row_for(_time_out: &str) -> bool {
-        false
-    }
 }
 
 /// The current SQL statement of an action. Buffered records may contain earlier statements.
@@ -127,17 +121,16 @@ impl<T: SqlDatabase> SqlSink<T> {
                 if rows.count() > 1 { Outcome::Blocked(cause) } else { Outcome::Retry(cause) }
             }
             ErrorClass::Server => Outcome::Retry(cause),
-            ErrorClass::Timeout if T::blames_row_for(&error.why) => Outcome::Failed(cause),
             ErrorClass::Statement | ErrorClass::Denied | ErrorClass::Timeout => Outcome::Blocked(cause),
-            // A table without a row-level security policy refuses all rows. Only a probe with a delivered row would reveal
-            // that.
-            ErrorClass::Raised
-                if error.why.contains("row-level security")
-                    && self.latest.as_ref().is_none_or(|latest| self.probe.trial_row::<T>(latest).is_none()) =>
+            // Only a probe with a delivered row tells a bad row from a table that refuses all rows.
+            ErrorClass::RowSecurity
+                if self.latest.as_ref().is_none_or(|latest| self.probe.trial_row::<T>(latest).is_none()) =>
             {
                 Outcome::Blocked(cause)
             }
-            ErrorClass::Raised | ErrorClass::Unknown => Outcome::Failed(cause),
+            ErrorClass::Raised | ErrorClass::RowSecurity | ErrorClass::SlowRow | ErrorClass::Unknown => {
+                Outcome::Failed(cause)
+            }
         }
     }
 
