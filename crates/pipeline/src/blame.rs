@@ -126,9 +126,9 @@ impl BadRecordDetector {
             .map_or((0, false), |it| (it.bad, it.is_proven));
         let needs_probe = !is_blocked || bad_before > 0;
         let sign_since = |time| {
-            if health.has_delivered_since(time) || (needs_probe && health.has_probe_written_since(time)) {
+            if health.has_delivered_since(time) || (needs_probe && health.probes.has_written_since(time)) {
                 HealthEvidence::Writes
-            } else if needs_probe && health.has_passed_probe_since(time) {
+            } else if needs_probe && health.probes.has_passed_since(time) {
                 HealthEvidence::Answers
             } else {
                 HealthEvidence::None
@@ -140,7 +140,7 @@ impl BadRecordDetector {
         });
         let sign = earlier.as_ref().map_or(HealthEvidence::None, |it| sign_since(it.failed_at));
         let recent_sign = sign_since(Now(sent.0.saturating_sub(MOMENT_MS)));
-        let has_answered = earlier.as_ref().is_some_and(|it| health.has_passed_probe_since(it.failed_at));
+        let has_answered = earlier.as_ref().is_some_and(|it| health.probes.has_passed_since(it.failed_at));
         let mut evidence = earlier.unwrap_or_else(|| RecordEvidence::new(failure, health.history));
         evidence.failed_at = now;
         evidence.failures = evidence.failures.saturating_add(1);
@@ -164,12 +164,12 @@ impl BadRecordDetector {
         let is_confirmed = sign >= sign_min
             && ((age_ms >= patience_ms && evidence.confirmed >= CONFIRMED_MIN)
                 || (bad_before > 0 && evidence.confirmed >= QUICK_CONFIRMED));
-        let is_habit = bad_before >= HABIT_FROM && !health.is_down() && recent_sign >= sign_min;
+        let is_habit = bad_before >= HABIT_FROM && !health.breaker.is_down() && recent_sign >= sign_min;
         let is_bad = (is_confirmed || is_habit) && !failure.is_spared;
         let is_quick = !is_bad && bad_before > 0 && evidence.failures <= QUICK_CONFIRMED;
 
         if needs_probe || (may_scan && 2 * age_ms >= patience_ms) {
-            health.request_probe(if is_quick { QUICK_MS / 2 } else { PROBE_INTERVAL_MS }, !needs_probe, now);
+            health.probes.request(if is_quick { QUICK_MS / 2 } else { PROBE_INTERVAL_MS }, !needs_probe, now);
         }
         if !is_bad {
             *suspicion = Some(evidence);

@@ -116,7 +116,7 @@ impl Pipeline {
     /// Changes the options. Waiting records stay, and are tried at once.
     pub fn configure(&mut self, options: Options, time: Time, out: &mut Effects) {
         self.options = options;
-        self.health.restart_back_off();
+        self.health.breaker.restart_back_off();
         self.streams.make_due(time.now);
         self.dead.trim(self.dead_letter_bytes_max());
         self.make_room(out);
@@ -182,19 +182,19 @@ impl Pipeline {
         }
         out.batches.extend(self.start_trial(time.now));
         if self.probe_at().is_some_and(|at| at <= time.now) {
-            self.health.begin_probe(time.now);
+            self.health.probes.begin(time.now);
             out.batches.push(Batch { lane: 0, slot: usize::MAX, records: Vec::new() });
         }
     }
 
     fn probe_at(&self) -> Option<Now> {
-        self.health.probe_at().filter(|_| self.count > 0)
+        self.health.probes.due_at().filter(|_| self.count > 0)
     }
 
     fn release_held_records(&mut self, time: Time, out: &mut Effects) {
         let traffic = PipelineActivity {
             answers: self.stats.delivered + self.stats.rejected,
-            is_down: self.health.is_down(),
+            is_down: self.health.breaker.is_down(),
             age_max: self.held_ms_max(),
         };
         let released = self.turns.release(traffic, time);
@@ -213,7 +213,7 @@ impl Pipeline {
 
     fn start_trial(&mut self, now: Now) -> Option<Batch> {
         // During an outage the retries of other records already test the receiver.
-        if !self.flights.is_empty() || (self.health.is_down() && self.count > self.turns.held_count()) {
+        if !self.flights.is_empty() || (self.health.breaker.is_down() && self.count > self.turns.held_count()) {
             return None;
         }
         let (number, record) = self.turns.take_trial(now)?;
@@ -255,7 +255,8 @@ impl Pipeline {
             let retries = || self.flights.values().filter(|flight| flight.is_retry).count();
             retry = retry.filter(|_| retries() < lanes.div_ceil(2));
         }
-        let (first_at, retry_at) = (self.health.earliest_first_attempt_at(), self.health.earliest_retry_at());
+        let (first_at, retry_at) =
+            (self.health.breaker.earliest_first_attempt_at(), self.health.breaker.earliest_retry_at());
         let candidates = [(fresh, first_at), (retry, retry_at), (parked, retry_at)].into_iter();
         let timed = candidates.filter_map(|(next, allowed)| next.map(|(due, id)| (due.max(allowed).max(now), due, id)));
         timed.min().map(|(at, _, id)| (at, id))
@@ -295,7 +296,7 @@ impl Pipeline {
             while take(stream).is_some() && order == KeyOrdering::ByLane {}
             is_retry
         });
-        if order == KeyOrdering::ByKey && !is_retry && !self.health.is_down() {
+        if order == KeyOrdering::ByKey && !is_retry && !self.health.breaker.is_down() {
             while self.streams.fresh.first().copied().and_then(|(_, id)| self.streams.edit(id, &mut take)).is_some() {}
         }
         self.launch_batch(first, numbers, records, is_retry, time)
@@ -322,7 +323,7 @@ impl Pipeline {
         };
         let oldest = records.iter().map(|record| record.created).min().unwrap_or(time.epoch);
         self.flights.insert(slot, InflightBatch { stream: first, numbers, sent: time.now, oldest, is_retry });
-        self.health.record_batch_sent(self.limits.lanes, is_retry || slot >= self.limits.lanes, time.now);
+        self.health.breaker.record_batch_sent(self.limits.lanes, is_retry || slot >= self.limits.lanes, time.now);
         Batch { lane, slot, records }
     }
 
@@ -346,7 +347,7 @@ impl Pipeline {
             self.finish_record(number, &record, out);
             self.reject(record, cause, time, out);
             self.stats.last_error = last_error;
-            self.health.restart_back_off();
+            self.health.breaker.restart_back_off();
         }
     }
 

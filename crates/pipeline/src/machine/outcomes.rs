@@ -127,7 +127,7 @@ impl Pipeline {
             NextStep::BackOff => {
                 let is_own_fault = stream.suspicion.is_some() && self.health.has_recent_passed_probe(time.now);
                 if stream.failures == 0 && !is_own_fault {
-                    self.health.record_new_failure();
+                    self.health.breaker.record_new_failure();
                 }
                 (stream.failures, stream.is_stuck) = (stream.failures.saturating_add(1), by_key);
             }
@@ -138,7 +138,9 @@ impl Pipeline {
         }
         stream.phase = match step {
             // The back-off counts from the start of the attempt, so it includes any wait for a timeout.
-            NextStep::BackOff => Phase::Retrying(sent.plus(self.health.back_off_ms(stream.failures)).max(time.now)),
+            NextStep::BackOff => {
+                Phase::Retrying(sent.plus(self.health.breaker.back_off_ms(stream.failures)).max(time.now))
+            }
             NextStep::RepeatAt(at) => Phase::Retrying(at),
             NextStep::Search => Phase::Retrying(time.now),
             NextStep::Answered | NextStep::GivenUp | NextStep::Skipped => {

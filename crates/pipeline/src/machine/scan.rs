@@ -84,7 +84,7 @@ impl Pipeline {
         };
         self.streams.edit(scan.stream, |stream| {
             stream.insert(number, record);
-            stream.phase = Phase::Retrying(now.plus(self.health.back_off_ms(stream.failures)));
+            stream.phase = Phase::Retrying(now.plus(self.health.breaker.back_off_ms(stream.failures)));
         });
         self.stats.retried += 1;
         (scan.failed_at, scan.is_in_flight) = (now, false);
