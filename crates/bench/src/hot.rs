@@ -194,16 +194,7 @@ impl Node {
 
     fn connect(&mut self, conn: ConnId, id: &str) {
         let mut bytes = Vec::new();
-        let options = Connect {
-            version: wire::Version::V4,
-            client_id: id,
-            clean: true,
-            keep_alive: 0,
-            username: None,
-            password: None,
-            session_expiry: 0,
-            will: None,
-        };
+        let options = Connect::new(wire::Version::V4, id);
         wire::connect(&mut bytes, &options);
         let frame = mqtt::frame(&bytes, bytes.len()).ok().flatten().expect("the CONNECT is complete");
         let Ok(Packet::Connect(connect)) = Packet::decode(Version::V311, &frame) else {

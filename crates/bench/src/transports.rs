@@ -126,17 +126,7 @@ impl Client {
         tcp.set_read_timeout(Some(TIMEOUT))?;
         let stream = Stream::new(mio::net::TcpStream::from_std(tcp), address, layers)?;
         let mut client = Client { stream, input: vec![0; 2 * LARGE.payload_bytes], out: Vec::new() };
-        let connect = Connect {
-            version: Version::V4,
-            client_id: &format!("echo-{number}"),
-            clean: true,
-            keep_alive: 0,
-            username: None,
-            password: None,
-            session_expiry: 0,
-            will: None,
-        };
-        wire::connect(&mut client.out, &connect);
+        wire::connect(&mut client.out, &Connect::new(Version::V4, &format!("echo-{number}")));
         wire::subscribe(&mut client.out, Version::V4, 1, &[TOPIC], 1);
         client.exchange(2)?;
         Ok(client)

@@ -33,6 +33,22 @@ pub struct Connect<'a> {
     pub will: Option<Will<'a>>,
 }
 
+impl<'a> Connect<'a> {
+    /// Returns the options of a clean session without a keep alive, a login or a will.
+    pub fn new(version: Version, client_id: &'a str) -> Connect<'a> {
+        Connect {
+            version,
+            client_id,
+            clean: true,
+            keep_alive: 0,
+            username: None,
+            password: None,
+            session_expiry: 0,
+            will: None,
+        }
+    }
+}
+
 /// The will of a CONNECT.
 #[derive(Clone, Copy, Debug)]
 pub struct Will<'a> {

@@ -62,14 +62,10 @@ fn connection(run: &Run, login: &Login, session: &mut impl Session, dice: &mut D
     let node = run.balancer.pick(dice)?;
     let (stay, patience) = (dice.millis(200..10_000), dice.millis(1000..5000));
     let options = Connect {
-        version: login.version,
-        client_id: login.client_id,
         clean: !login.is_persistent,
         keep_alive: 60,
-        username: None,
-        password: None,
         session_expiry: if login.is_persistent { SESSION_EXPIRY } else { 0 },
-        will: None,
+        ..Connect::new(login.version, login.client_id)
     };
     run.history.note(login.client_id, &format!("connects to {}", node.address));
     let mut connection = BlockingConnection::open(node.address, &options, TURN)?;

@@ -35,14 +35,10 @@ fn connection(run: &Run, client_id: &str, message: Message, dice: &mut Dice) -> 
     let (topic, payload) = (message.topic(), message.payload());
     let (delay, session_expiry) = TIMES[message.number % TIMES.len()];
     let options = Connect {
-        version: Version::V5,
-        client_id,
-        clean: true,
         keep_alive: 60,
-        username: None,
-        password: None,
         session_expiry,
         will: Some(Will { topic: &topic, payload: payload.as_bytes(), qos: message.qos(), delay }),
+        ..Connect::new(Version::V5, client_id)
     };
     run.history.note(client_id, &format!("connects to {}", node.address));
     let mut connection = BlockingConnection::open(node.address, &options, Duration::from_millis(100))?;

@@ -62,16 +62,7 @@ fn print_peaks(cluster: &Cluster, title: &str) -> Fallible<()> {
 
 /// Sends messages without waiting. Returns the number that the broker has not refused.
 fn broadcast(cluster: &Cluster, count: u16, bytes: usize) -> Fallible<usize> {
-    let options = Connect {
-        version: Version::V5,
-        client_id: "back-end",
-        clean: true,
-        keep_alive: 0,
-        username: None,
-        password: None,
-        session_expiry: 0,
-        will: None,
-    };
+    let options = Connect::new(Version::V5, "back-end");
     let mut connection = BlockingConnection::open(cluster.nodes[0].address(), &options, PING_EVERY)?;
     for id in 1..=count {
         let payload = format!("{id:>bytes$}");

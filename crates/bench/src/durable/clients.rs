@@ -56,16 +56,7 @@ pub(super) fn create_offline(cluster: &Cluster, numbers: Range<usize>, filter: f
 }
 
 pub(crate) fn open(address: SocketAddr, spec: &ClientSpec, will: Option<Will<'_>>) -> io::Result<BlockingConnection> {
-    let options = Connect {
-        version: Version::V4,
-        client_id: &spec.client_id,
-        clean: spec.clean,
-        keep_alive: 300,
-        username: None,
-        password: None,
-        session_expiry: 0,
-        will,
-    };
+    let options = Connect { clean: spec.clean, keep_alive: 300, will, ..Connect::new(Version::V4, &spec.client_id) };
     BlockingConnection::open(address, &options, TURN)
 }
 

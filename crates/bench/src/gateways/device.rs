@@ -196,16 +196,7 @@ pub(super) fn number_of(payload: &[u8]) -> Option<u64> {
 
 pub(super) fn mqtt_connect(client_id: &str) -> Connect<'_> {
     let version = Version::V4;
-    Connect {
-        version,
-        client_id,
-        clean: true,
-        keep_alive: 3600,
-        username: None,
-        password: None,
-        session_expiry: 0,
-        will: None,
-    }
+    Connect { keep_alive: 3600, ..Connect::new(version, client_id) }
 }
 
 fn mqtt_login(client_id: &str, filter: &str) -> [Vec<u8>; 2] {

@@ -76,16 +76,8 @@ impl Device {
     }
 
     pub fn connect(&self, version: Version, will: Option<Will<'_>>, out: &mut Vec<u8>) {
-        let options = Connect {
-            version,
-            client_id: &self.name,
-            clean: false,
-            keep_alive: 3600,
-            username: None,
-            password: None,
-            session_expiry: 7200,
-            will,
-        };
+        let options =
+            Connect { clean: false, keep_alive: 3600, session_expiry: 7200, will, ..Connect::new(version, &self.name) };
         wire::connect(out, &options);
     }
 
