@@ -92,6 +92,21 @@ fn only_the_time_of_a_device_can_be_that_of_two_points() {
     assert!(render(&point(seconds).unwrap(), r#"{"t": 1700000000000}"#).unwrap_err().contains("precision"));
 }
 
+#[test]
+fn the_time_of_the_node_is_milliseconds_with_any_precision() {
+    for precision in ["ns", "us", "ms", "s", "h"] {
+        let line = |mode| {
+            let point = point(json!({"timestamp": "${timestamp}", "precision": precision, "equal_times": mode}));
+            render(&point.unwrap(), "").unwrap()
+        };
+        assert_eq!(line("overwrite"), "m f=1i 7000000", "{precision}");
+        for mode in ["auto", "keep_all"] {
+            let time: i64 = line(mode).rsplit(' ').next().unwrap().parse().unwrap();
+            assert_eq!(time / 1_000_000, 7, "{precision} {mode}");
+        }
+    }
+}
+
 #[tokio::test]
 async fn only_an_answer_that_blames_a_point_rejects_it() {
     let server = MockServer::start(204).await;

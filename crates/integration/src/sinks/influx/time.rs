@@ -8,7 +8,7 @@ use rules::Value;
 
 use crate::form::Params;
 
-/// The placeholders for the node's own timestamps. They have millisecond precision, so several messages may share a value.
+/// The placeholders for the node's own timestamps. They are milliseconds with any `precision`, so messages may share a value.
 const NODE_TIMES: [&str; 2] = ["${timestamp}", "${publish_received_at}"];
 /// If the system clock is set back by more nanoseconds than this, the timestamps of points go back with it.
 const STEP_BACK_MAX: i64 = 1_000_000_000;
@@ -26,7 +26,10 @@ pub(super) struct TimestampConverter {
 
 impl TimestampConverter {
     pub fn new(params: &Params, resource: &Params) -> Result<TimestampConverter, String> {
+        let template = params.text("timestamp").trim();
+        let is_node_time = NODE_TIMES.contains(&template);
         let unit = match resource.text("precision") {
+            _ if is_node_time => 1_000_000,
             "ns" => 1,
             "us" | "u" => 1_000,
             "s" => 1_000_000_000,
@@ -34,12 +37,12 @@ impl TimestampConverter {
             "h" => 3_600_000_000_000,
             _ => 1_000_000,
         };
-        let keeps_all = match (params.text("equal_times"), params.text("timestamp").trim()) {
+        let keeps_all = match (params.text("equal_times"), template) {
             (_, "") => false,
             ("keep_all", _) if unit == 1 => {
                 return Err("equal_times: keep_all needs a precision above ns".into());
             }
-            ("auto", template) => NODE_TIMES.contains(&template),
+            ("auto", _) => is_node_time,
             (mode, _) => mode == "keep_all",
         };
         let start = u64::from_ne_bytes(platform::random::bytes()) / 2;
