@@ -210,7 +210,10 @@ async fn local_dead_letters(
         // queue.
         let (skip, limit) =
             (part.skip + page.len()).checked_sub(count).map_or((0, 0), |skip| (skip, part.limit - page.len()));
-        let (letters, all) = queue.dead_letters(skip, limit).await;
+        let (letters, all) = match queue.dead_letters(skip, limit).await {
+            Ok(read) => read,
+            Err(why) => return ListSlice::failed(why),
+        };
         page.extend(letters.into_iter().map(|letter| (letter, action, queue)));
         count += all;
     }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::page::{Listing, Page};
 use super::query::{self, Query, REPLY_BYTES_MAX};
-use super::refusal::Result;
+use super::refusal::{Code, Refusal, Result};
 use super::request::Scope;
 use super::silent;
 use crate::state::Admin;
@@ -25,6 +25,9 @@ pub struct ListSlice<T> {
     items: Vec<T>,
     /// Number of items in the whole list.
     count: usize,
+    /// The reason why the node could not read its list. Release 0.3 ignores this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
 }
 
 impl<T: Serialize> ListSlice<T> {
@@ -40,7 +43,11 @@ impl<T: Serialize> ListSlice<T> {
             let fitting = items.iter().map(fits).take_while(|fits| *fits).count();
             items.truncate(fitting);
         }
-        ListSlice { items, count }
+        ListSlice { items, count, error: None }
+    }
+
+    pub fn failed(error: String) -> ListSlice<T> {
+        ListSlice { items: Vec::new(), count: 0, error: Some(error) }
     }
 }
 
@@ -59,14 +66,18 @@ pub async fn collect_page<T, Q: Query<Reply = ListSlice<T>>>(
         loop {
             let skip = (page.skip() + listing.items.len()).saturating_sub(listing.count);
             let part = ListRange { skip, limit: page.limit - listing.items.len(), bytes };
-            let ListSlice { items, count } = match query::ask_one(admin, Scope::Node(node.clone()), query(part)).await {
-                Err(_) if is_cluster => {
-                    listing.items.truncate(before);
-                    silent::record_nodes([node]);
-                    break;
-                }
-                reply => reply?,
-            };
+            let ListSlice { items, count, error } =
+                match query::ask_one(admin, Scope::Node(node.clone()), query(part)).await {
+                    Err(_) if is_cluster => {
+                        listing.items.truncate(before);
+                        silent::record_nodes([node]);
+                        break;
+                    }
+                    reply => reply?,
+                };
+            if let Some(error) = error {
+                return Err(Refusal::new(Code::Unknown, "read_failed", format!("{node}: {error}")));
+            }
             let is_complete = items.is_empty() || skip + items.len() >= count || items.len() == part.limit;
             listing.items.extend(items);
             if is_complete {

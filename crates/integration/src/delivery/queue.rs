@@ -153,16 +153,16 @@ impl Queue {
     }
 
     /// Returns a page of dead letters, newest first, and their total number. The page may be shorter if they are large.
-    pub async fn dead_letters(&self, skip: usize, limit: usize) -> (Vec<DeadLetter>, usize) {
+    pub async fn dead_letters(&self, skip: usize, limit: usize) -> Result<(Vec<DeadLetter>, usize), String> {
         let (mut page, own) = {
             let state = self.0.shared.state.lock();
             let all = state.machine.dead_letters();
             (Vec::from_iter(all.iter().rev().skip(skip).take(limit).cloned()), all.len())
         };
         let (more, replicated) =
-            self.0.shared.replicated.dead_letters(skip.saturating_sub(own), limit - page.len()).await;
+            self.0.shared.replicated.dead_letters(skip.saturating_sub(own), limit - page.len()).await?;
         page.extend(more);
-        (page, own + replicated)
+        Ok((page, own + replicated))
     }
 
     /// See [`super::Sink::describe`].

@@ -11,9 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::replica::{Buffer, BufferAnswer, BufferQuery, DeadLetterQuery};
+use mqtt::Epoch;
 use node::SinkBuffersHandle;
 use parking_lot::Mutex;
-use pipeline::{Consumer, DeadLetter, Pipeline, format};
+use pipeline::{Consumer, DeadLetter, Pipeline, Record, format};
 use tokio::sync::Notify;
 
 use super::metrics::QueueMetrics;
@@ -21,6 +22,7 @@ use super::refused_keys::RefusedKeys;
 
 /// Timeout for a request of an operator. It is shorter than the timeout of a query between nodes.
 const REQUEST_LIMIT: Duration = Duration::from_secs(4);
+const UNREADABLE: &str = "this dead letter cannot be read from the disk";
 
 /// The state that a queue shares with the task of its consumer.
 pub(super) struct ReplicatedState {
@@ -50,20 +52,37 @@ impl ReplicatedState {
         }
     }
 
-    pub async fn dead_letters(&self, skip: usize, limit: usize) -> (Vec<DeadLetter>, usize) {
+    pub async fn dead_letters(&self, skip: usize, limit: usize) -> Result<(Vec<DeadLetter>, usize), String> {
         let query = BufferQuery::DeadLetters(self.buffer.clone(), DeadLetterQuery::List { skip, limit });
-        let Some(log) = &self.log else { return (Vec::new(), 0) };
-        let Ok(BufferAnswer::Read(reading)) = log.ask(query).await else { return (Vec::new(), 0) };
-        let letters = reading.records.into_iter().filter_map(|(mark, record)| {
-            record.and_then(|(created, bytes)| format::decode_letter(mark.position + 1, created, &bytes))
-        });
-        (letters.collect(), reading.status.dead_letters as usize)
+        let Some(log) = &self.log else { return Ok((Vec::new(), 0)) };
+        let answer = tokio::time::timeout(REQUEST_LIMIT, log.ask(query)).await.ok().and_then(Result::ok);
+        decode_page(answer.unwrap_or(BufferAnswer::Unavailable), skip, limit)
     }
 
     /// Resends or deletes the dead letters, and returns their number.
     pub async fn change_dead_letters(&self, change: DeadLetterQuery) -> Result<usize, String> {
         apply_buffer_change(self.log.as_ref(), BufferQuery::DeadLetters(self.buffer.clone(), change)).await
     }
+}
+
+/// Returns the dead letters in the answer to [`DeadLetterQuery::List`], and their total number.
+fn decode_page(answer: BufferAnswer, skip: usize, limit: usize) -> Result<(Vec<DeadLetter>, usize), String> {
+    let reading = match answer {
+        // The buffer has no dead letters, or another node reports them.
+        BufferAnswer::Applied(_) => return Ok((Vec::new(), 0)),
+        BufferAnswer::Unavailable => return Err("the Raft log does not answer".into()),
+        BufferAnswer::Read(reading) => reading,
+    };
+    let count = reading.status.dead_letters as usize;
+    if reading.records.is_empty() && limit > 0 && skip < count {
+        return Err("the read of the dead letters was interrupted; try again".into());
+    }
+    let letters = reading.records.into_iter().map(|(mark, record)| {
+        let id = mark.position + 1;
+        let letter = record.and_then(|(created, bytes)| format::decode_letter(id, created, &bytes));
+        letter.unwrap_or_else(|| DeadLetter { id, time: Epoch(0), error: UNREADABLE.into(), record: Record::default() })
+    });
+    Ok((letters.collect(), count))
 }
 
 /// Applies a change to buffers in the Raft log, and returns the number of affected records.
@@ -76,5 +95,29 @@ pub(super) async fn apply_buffer_change(log: Option<&SinkBuffersHandle>, change:
                 .into())
         }
         _ => Err("the Raft log does not answer; the request may take effect when it has a quorum again".into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use broker::replica::{BufferReadResult, BufferStatus};
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_failed_read_is_not_an_empty_list() {
+        let of_two = |records| {
+            let status = BufferStatus { dead_letters: 2, ..BufferStatus::default() };
+            BufferAnswer::Read(BufferReadResult { status, records, ..BufferReadResult::default() })
+        };
+        assert!(decode_page(BufferAnswer::Unavailable, 0, 9).is_err() && decode_page(of_two(vec![]), 1, 9).is_err());
+        assert_eq!(decode_page(BufferAnswer::Applied(0), 0, 9), Ok((vec![], 0)));
+        for (skip, limit) in [(2, 9), (0, 0)] {
+            assert_eq!(decode_page(of_two(vec![]), skip, limit), Ok((vec![], 2)));
+        }
+        let mark = serde_json::from_value(json!({"position": 4, "checksum": [0, 0, 0, 0]})).unwrap();
+        let (letters, _) = decode_page(of_two(vec![(mark, None)]), 0, 1).unwrap();
+        assert_eq!((letters[0].id, &*letters[0].error), (5, UNREADABLE));
     }
 }
