@@ -3,6 +3,7 @@
 mod insert;
 mod tls;
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -75,7 +76,10 @@ impl Client {
                 ClientOptions::builder().hosts(hosts).direct_connection(true).build()
             }
             MongoServers::Several(servers) => {
-                ClientOptions::builder().hosts(servers.iter().map(to_driver_address).collect::<Vec<_>>()).build()
+                // The configured servers may all be down by now, so the members that the former driver knew count too.
+                let mut hosts: HashSet<_> = servers.iter().map(to_driver_address).collect();
+                hosts.extend(driver.topology.lock().iter().flat_map(|known| known.servers().into_keys().cloned()));
+                ClientOptions::builder().hosts(Vec::from_iter(hosts)).build()
             }
             // The driver takes `authSource` from the TXT record only if the address has a user name.
             MongoServers::SrvRecord(name) => ClientOptions::parse(format!("mongodb+srv://placeholder@{name}")).await?,
@@ -165,12 +169,17 @@ impl Client {
             },
             Err(_) => TIME_OUT.to_owned(),
         };
-        // Replace the driver instance: its other connections and monitors may hang too, and each would need its own timeout.
-        let mut current = self.driver.lock();
-        if Arc::ptr_eq(&current, &driver) {
-            *current = Arc::default();
-        }
+        self.replace_driver(&driver);
         Err(Fault::NoAnswer(format!("MongoDB does not answer: {why}")))
+    }
+
+    /// Replaces a driver after a timeout: its other connections and monitors may hang too, and each would need its own timeout.
+    fn replace_driver(&self, failed: &Arc<Driver>) {
+        let mut current = self.driver.lock();
+        if Arc::ptr_eq(&current, failed) {
+            let topology = Arc::new(Mutex::new(failed.topology.lock().clone()));
+            *current = Arc::new(Driver { database: OnceCell::new(), topology });
+        }
     }
 
     /// Returns the documents that match a filter, with these fields only.
@@ -210,7 +219,10 @@ impl Client {
                 }
                 (kind, _) => truncated_error_text(kind),
             },
-            Err(_) => TIME_OUT.to_owned(),
+            Err(_) => {
+                self.replace_driver(&driver);
+                TIME_OUT.to_owned()
+            }
         };
         Err(Fault::NoAnswer(format!("MongoDB does not answer: {why}")))
     }

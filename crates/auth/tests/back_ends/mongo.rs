@@ -1,5 +1,6 @@
 //! Authentication and ACL by real MongoDB servers.
 
+mod lost_connections;
 mod srv_record;
 
 use auth::BackEnd;
@@ -191,13 +192,20 @@ async fn questions_follow_the_primary_of_a_replica_set() {
     check_login(&format!("{}auth.mongo.type = unknown\n", settings(servers[1].port)), "in").await;
     let mongo = back_end(PLUGIN, &format!("{set}{SHORT_LIMIT}"));
     comes_to(&*mongo, "in").await;
+    // This back end knows the other members only from the primary.
+    let of_primary =
+        back_end(PLUGIN, &format!("{}auth.mongo.type = unknown\n{SHORT_LIMIT}", settings(servers[0].port)));
+    comes_to(&*of_primary, "in").await;
 
+    servers[0].process.signal("STOP");
+    comes_to(&*of_primary, "does not answer").await;
     servers[0].process.kill();
     comes_to(&*mongo, "Connection refused").await;
     comes_to(&*mongo, &format!("{} is a secondary", members[1])).await;
     check_login(&format!("{set}auth.mongo.r_mode = slave_ok\n"), "in").await;
     check_login(&settings(servers[1].port), "in").await;
     servers[1].elect().await;
+    comes_to(&*of_primary, "in").await;
     comes_to(&*mongo, "in").await;
     check_fault(&format!("{set}auth.mongo.rs_set_name = other\n"), "replica set other").await;
 }
