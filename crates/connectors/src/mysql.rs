@@ -1,7 +1,7 @@
 //! MySQL and MariaDB: the connection to the server and its prepared statements.
 //!
-//! The protocol: <https://dev.mysql.com/doc/dev/mysql-server/latest/PAGE_PROTOCOL.html>. Libraries for it bring their own TLS, which
-//! refuses the certificates that the server itself creates.
+//! The protocol: <https://dev.mysql.com/doc/dev/mysql-server/latest/PAGE_PROTOCOL.html>. `mysql_common` has its packets. Whole
+//! clients bring their own TLS, which refuses the certificates that the server itself creates.
 
 #[cfg(test)]
 mod fuzz;
@@ -11,17 +11,23 @@ mod write;
 
 use std::time::Duration;
 
+use bytes::BytesMut;
+use mysql_common::constants::Command;
+use mysql_common::io::ParseBuf;
+use mysql_common::packets::{Column, StmtPacket};
+use mysql_common::proto::codec::packet_to_chunks;
 use net::dial::AsyncStream;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 
 use crate::server::Server;
 use crate::sql::{
     Account, AnswerSize, Connection, Database, ErrorClass, QueryError, ROW_BYTES_MAX, Rows, Table, WriteError,
 };
-use packet::{BoundValue, Column, PacketReader, encode_execute, has_more_results, is_eof_packet, put_frames};
+use packet::{BoundValue, column_count, encode_execute, has_more_results, is_eof_packet, parse_row};
 use write::Session;
 
-const PREPARE: u8 = 0x16;
+/// The memory of a parsed column definition, without its names.
+const COLUMN_BYTES: usize = 256;
 
 /// Errors after which a new connection may work: the server stops, has closed this connection, or has lost the statement.
 const LOST: [u16; 7] = [1053, 1152, 1158, 1243, 1615, 1927, 4031];
@@ -150,7 +156,7 @@ impl OpenConnection {
     /// Adds the next result to the table, and returns the packet that ends it.
     async fn read_result_set(&mut self, table: &mut Table, size: &mut AnswerSize) -> Result<Vec<u8>, ExchangeError> {
         let answer = self.read_response_packet().await?;
-        let count = PacketReader(&answer).length_encoded_int().ok_or_else(malformed)?;
+        let count = column_count(&answer).ok_or_else(malformed)?;
         if count == 0 {
             return Ok(answer);
         }
@@ -160,11 +166,11 @@ impl OpenConnection {
             let row = self.read_response_packet().await?;
             if is_eof_packet(&row) {
                 if is_first {
-                    table.columns = columns.into_iter().map(|column| column.name).collect();
+                    table.columns = columns.iter().map(|column| column.name_str().into_owned()).collect();
                 }
                 return Ok(row);
             }
-            let row = PacketReader(&row).row(&columns).map_err(ExchangeError::Useless)?;
+            let row = parse_row(&row, &columns).map_err(ExchangeError::Useless)?;
             size.add_row(&row).map_err(ExchangeError::Useless)?;
             let rows = if is_first { &mut table.rows } else { &mut table.later_rows };
             rows.push(row);
@@ -173,20 +179,15 @@ impl OpenConnection {
 
     /// Prepares a query and returns its statement id.
     async fn prepare(&mut self, query: &str, parameters: usize) -> Result<u32, ExchangeError> {
-        self.send(&[&[PREPARE], query.as_bytes()].concat()).await?;
+        self.send(&[&[Command::COM_STMT_PREPARE as u8], query.as_bytes()].concat()).await?;
         let answer = self.read_response_packet().await?;
-        let mut packet = PacketReader(&answer);
-        let mut numbers = || {
-            packet.take(1)?;
-            Some((packet.u32()?, packet.u16()?, packet.u16()?))
-        };
-        let (statement, columns, placeholders) = numbers().ok_or_else(malformed)?;
-        self.read_columns(placeholders.into()).await?;
-        self.read_columns(columns.into()).await?;
-        if usize::from(placeholders) != parameters {
+        let prepared: StmtPacket = ParseBuf(&answer).parse(()).map_err(|_| malformed())?;
+        self.read_columns(prepared.num_params().into()).await?;
+        self.read_columns(prepared.num_columns().into()).await?;
+        if usize::from(prepared.num_params()) != parameters {
             return Err(ExchangeError::Useless("a query has a question mark of its own, outside of quotes".into()));
         }
-        Ok(statement)
+        Ok(prepared.statement_id())
     }
 
     /// Reads the definitions of columns, and the packet that ends them.
@@ -194,9 +195,8 @@ impl OpenConnection {
         let (mut columns, mut size) = (Vec::new(), AnswerSize::default());
         for _ in 0..count {
             let packet = self.read_response_packet().await?;
-            let column = PacketReader(&packet).column().ok_or_else(malformed)?;
-            size.add_bytes(size_of::<Column>() + column.name.capacity()).map_err(ExchangeError::Useless)?;
-            columns.push(column);
+            size.add_bytes(COLUMN_BYTES + packet.len()).map_err(ExchangeError::Useless)?;
+            columns.push(ParseBuf(&packet).parse(()).map_err(|_| malformed())?);
         }
         if count > 0 && !is_eof_packet(&self.read_response_packet().await?) {
             return Err(malformed());
@@ -205,17 +205,7 @@ impl OpenConnection {
     }
 
     async fn send(&mut self, command: &[u8]) -> Result<(), ExchangeError> {
-        let mut packets = Vec::new();
-        put_frames(&mut packets, command);
-        self.send_packets(&packets).await
-    }
-
-    async fn send_packets(&mut self, packets: &[u8]) -> Result<(), ExchangeError> {
-        let written = async {
-            self.stream.write_all(packets).await?;
-            self.stream.flush().await
-        };
-        written.await.map_err(|why| ExchangeError::Broken(why.to_string()))
+        write_packet(&mut self.stream, 0, command).await.map_err(ExchangeError::Broken)
     }
 
     /// Reads the next packet. An error packet becomes an `Err`.
@@ -232,6 +222,17 @@ impl OpenConnection {
 
 fn malformed() -> ExchangeError {
     ExchangeError::Broken("the server sends something else than the protocol of MySQL".into())
+}
+
+async fn write_packet(stream: &mut (impl AsyncWrite + Unpin), number: u8, mut content: &[u8]) -> Result<(), String> {
+    let mut frames = BytesMut::new();
+    packet_to_chunks(number, &mut content, &mut frames);
+    write_frames(stream, &frames).await
+}
+
+async fn write_frames(stream: &mut (impl AsyncWrite + Unpin), frames: &[u8]) -> Result<(), String> {
+    stream.write_all(frames).await.map_err(|why| why.to_string())?;
+    stream.flush().await.map_err(|why| why.to_string())
 }
 
 /// Reads a packet and its sequence number; `None` if the packet is too long.

@@ -10,7 +10,9 @@ const END: &[u8] = &[0xfe, 0, 0, 2, 0];
 const END_WITH_MORE: &[u8] = &[0xfe, 0, 0, 10, 0];
 
 fn frame(content: &[u8]) -> Vec<u8> {
-    packet::encode_packet(1, content)
+    let mut frames = BytesMut::new();
+    packet_to_chunks(1, &mut &content[..], &mut frames);
+    frames.into()
 }
 
 fn framed(packets: &[Vec<u8>]) -> Vec<u8> {
@@ -73,7 +75,7 @@ fn an_answer_has_one_outcome_however_it_is_cut() {
 #[test]
 fn a_login_has_one_outcome_however_it_is_cut() {
     let greeting = [&b"\x0a8.4\0"[..], &[1; 4 + 8], &[0; 1 + 2 + 3 + 2 + 11], &[2; 12], b"\0caching_sha2_password\0"];
-    let switch = |method: &str| [b"\xfe", method.as_bytes(), b"\0nonce\0"].concat();
+    let switch = |method: &str| [b"\xfe", method.as_bytes(), b"\0a nonce of 20 bytes.\0"].concat();
     let key = openssl::rsa::Rsa::generate(1024).unwrap().public_key_to_pem().unwrap();
     let packets =
         [greeting.concat(), switch("caching_sha2_password"), vec![1, 4], [&[1], &key[..]].concat(), OK.into()];
@@ -109,6 +111,6 @@ fn rows_of_nulls_cannot_fill_the_memory() {
 
 #[test]
 fn endless_columns_cannot_fill_the_memory() {
-    let named = [&b"\0\0\0\0\xfd\0\0\x0f"[..], &vec![b'a'; 0x0f_0000], &[0; 11]].concat();
+    let named = [&b"\x03def\0\0\0\xfd\0\0\x0f"[..], &vec![b'a'; 0x0f_0000], b"\0\x0c", &[0; 12]].concat();
     assert_too_large(&[frame(&[0xfe; 9]), frame(&named).repeat(100)]);
 }

@@ -1,16 +1,16 @@
 //! The handshake with which the node authenticates at a MySQL server.
 
 use config::Secret;
+use mysql_common::auth::plugins::caching_sha2_password::scramble_sha256;
+use mysql_common::auth::plugins::mysql_native_password::scramble_native;
+use mysql_common::io::{BufMutExt, ParseBuf};
 use net::dial::AsyncStream;
 use openssl::encrypt::Encrypter;
 use openssl::pkey::PKey;
 use openssl::rsa::Padding;
-use sha1::{Digest, Sha1};
-use sha2::Sha256;
-use tokio::io::AsyncWriteExt;
 
-use super::packet::{PacketReader, encode_packet, parse_error_packet, put_bytes};
-use super::read_packet;
+use super::packet::parse_error_packet;
+use super::{read_packet, write_packet};
 use crate::server::Server;
 use crate::sql::Account;
 
@@ -55,44 +55,35 @@ pub(crate) async fn open(server: &Server, account: &Account) -> Result<Box<dyn A
     let mut number = 1;
     if has_tls {
         // The fixed header of the handshake response, sent alone, is the request for TLS.
-        socket.write_all(&encode_packet(number, &answer)).await.map_err(|why| why.to_string())?;
+        write_packet(&mut socket, number, &answer).await?;
         number += 1;
     }
     let mut stream = server.upgrade_to_tls(socket).await?;
     let password = account.password.as_ref().map_or("", Secret::reveal);
     answer.extend_from_slice(account.username.as_bytes());
     answer.push(0);
-    put_bytes(&mut answer, &password_proof(&greeting.method, password, &greeting.nonce, has_tls).unwrap_or_default());
+    answer.put_lenenc_str(&password_proof(&greeting.method, password, &greeting.nonce, has_tls).unwrap_or_default());
     answer.extend_from_slice(account.database.as_bytes());
     answer.push(0);
     answer.extend_from_slice(greeting.method.as_bytes());
     answer.push(0);
-    write(&mut stream, number, &answer).await?;
+    write_packet(&mut stream, number, &answer).await?;
     finish_authentication(&mut stream, greeting, password, has_tls).await?;
     Ok(stream)
 }
 
+/// The library's `HandshakePacket` has an arithmetic overflow for some lengths of the nonce.
 pub(super) fn parse_greeting(packet: &[u8]) -> Option<Greeting> {
-    let mut rest = PacketReader(packet);
-    if rest.u8()? != 10 {
-        return None;
-    }
-    let _version = rest.until_zero();
-    let _connection = rest.u32()?;
-    let first = rest.take(8)?;
-    rest.take(1)?;
-    let low = rest.u16()?;
-    // Character set and status.
-    rest.take(3)?;
-    let high = rest.u16()?;
-    // Length of the nonce, and reserved bytes.
-    rest.take(11)?;
-    let second = rest.take(NONCE_BYTES - first.len())?;
-    rest.take(1)?;
+    let mut rest = ParseBuf(packet.strip_prefix(&[10])?);
+    let (_version, _connection) = (rest.eat_null_str(), rest.checked_eat(4)?);
+    let (first, _filler) = (rest.checked_eat(8)?, rest.checked_eat(1)?);
+    let (low, _character_set_and_status) = (rest.checked_eat_u16_le()?, rest.checked_eat(3)?);
+    let (high, _nonce_length_and_reserved) = (rest.checked_eat_u16_le()?, rest.checked_eat(11)?);
+    let (second, _zero) = (rest.checked_eat(NONCE_BYTES - first.len())?, rest.checked_eat(1)?);
     Some(Greeting {
         capabilities: u32::from(high) << 16 | u32::from(low),
         nonce: [first, second].concat(),
-        method: String::from_utf8_lossy(rest.until_zero()).into_owned(),
+        method: String::from_utf8_lossy(rest.eat_null_str()).into_owned(),
     })
 }
 
@@ -116,9 +107,9 @@ pub(super) async fn finish_authentication(
             [0, ..] => return Ok(()),
             // Authentication switch request: the account uses another authentication method.
             [0xfe, rest @ ..] => {
-                let mut rest = PacketReader(rest);
-                let method = String::from_utf8_lossy(rest.until_zero()).into_owned();
-                nonce = rest.until_zero().to_vec();
+                let mut rest = ParseBuf(rest);
+                let method = String::from_utf8_lossy(rest.eat_null_str()).into_owned();
+                nonce = rest.eat_null_str().to_vec();
                 password_proof(&method, password, &nonce, is_encrypted)
                     .ok_or_else(|| format!("the account of the node has the unknown login method {method:?}"))?
             }
@@ -131,32 +122,16 @@ pub(super) async fn finish_authentication(
             [1, key @ ..] => encrypt(password, &nonce, key).ok_or("the server sends an unusable key")?,
             _ => return Err(OTHER_PROTOCOL.into()),
         };
-        write(stream, number.wrapping_add(1), &answer).await?;
+        write_packet(stream, number.wrapping_add(1), &answer).await?;
     }
-}
-
-async fn write(stream: &mut Box<dyn AsyncStream>, number: u8, content: &[u8]) -> Result<(), String> {
-    let written = async {
-        stream.write_all(&encode_packet(number, content)).await?;
-        stream.flush().await
-    };
-    written.await.map_err(|why| why.to_string())
 }
 
 /// Returns the proof that the node knows the password; `None` for an unknown method.
 fn password_proof(method: &str, password: &str, nonce: &[u8], is_encrypted: bool) -> Option<Vec<u8>> {
-    let xor = |a: &[u8], b: &[u8]| a.iter().zip(b).map(|(a, b)| a ^ b).collect();
     match method {
-        "mysql_native_password" | "caching_sha2_password" if password.is_empty() => Some(Vec::new()),
-        "mysql_native_password" => {
-            let hash = Sha1::digest(password);
-            let key = Sha1::new().chain_update(nonce).chain_update(Sha1::digest(hash)).finalize();
-            Some(xor(&hash, &key))
-        }
+        "mysql_native_password" => Some(scramble_native(nonce, password.as_bytes()).map_or(Vec::new(), Vec::from)),
         "caching_sha2_password" => {
-            let hash = Sha256::digest(password);
-            let key = Sha256::new().chain_update(Sha256::digest(hash)).chain_update(nonce).finalize();
-            Some(xor(&hash, &key))
+            Some(scramble_sha256(nonce.first_chunk()?, password.as_bytes()).map_or(Vec::new(), Vec::from))
         }
         // Request the server's public key, unless TLS protects the password or the password is empty.
         "sha256_password" if !is_encrypted && !password.is_empty() => Some(vec![1]),

@@ -1,16 +1,15 @@
-//! Encodes and parses the fields of MySQL packets.
+//! The packets of MySQL for which the types of `mysql_common` do not serve, and the conversion of its values.
+
+use mysql_common::Value as WireValue;
+use mysql_common::constants::ColumnType::*;
+use mysql_common::constants::{Command, StatusFlags};
+use mysql_common::io::{BufMutExt, ParseBuf};
+use mysql_common::packets::{Column, NullBitmap};
+use mysql_common::value::{BinValue, ServerSide, ValueDeserializer};
 
 use crate::sql::Value;
 
-/// A reader for the unread rest of a packet. Its methods return `None` if the packet is too short.
-pub(crate) struct PacketReader<'a>(pub &'a [u8]);
-
-/// Definition of a column.
-pub(crate) struct Column {
-    pub name: String,
-    kind: u8,
-    is_unsigned: bool,
-}
+const SHORT_ROW: &str = "a row is shorter than its columns";
 
 /// The value of a parameter.
 pub(crate) enum BoundValue<'a> {
@@ -21,33 +20,10 @@ pub(crate) enum BoundValue<'a> {
     Bytes(&'a [u8]),
 }
 
-const EXECUTE: u8 = 0x17;
-/// Maximum payload length of a packet. A packet of exactly this length is continued in the next packet.
-const FRAME_BYTES_MAX: usize = 0xff_ffff;
-const UNSIGNED: u16 = 0x20;
-/// The status flag `SERVER_MORE_RESULTS_EXISTS`.
-const MORE_RESULTS: u16 = 0x8;
-
-/// Returns a packet with its header.
-pub(crate) fn encode_packet(number: u8, content: &[u8]) -> Vec<u8> {
-    let [a, b, c, _] = (content.len() as u32).to_le_bytes();
-    [&[a, b, c, number], content].concat()
-}
-
-/// Appends the packets of a command.
-pub(crate) fn put_frames(out: &mut Vec<u8>, command: &[u8]) {
-    let empty_end = command.len().is_multiple_of(FRAME_BYTES_MAX).then_some(&[][..]);
-    for (number, content) in command.chunks(FRAME_BYTES_MAX).chain(empty_end).enumerate() {
-        let [a, b, c, _] = (content.len() as u32).to_le_bytes();
-        out.extend([a, b, c, number as u8]);
-        out.extend_from_slice(content);
-    }
-}
-
-/// Returns the command that runs a prepared statement.
+/// Returns the command that runs a prepared statement. The library copies each value, and binds no decimals and no blobs.
 pub(crate) fn encode_execute<'a>(statement: u32, values: impl ExactSizeIterator<Item = BoundValue<'a>>) -> Vec<u8> {
     let mut command = Vec::with_capacity(16 + 32 * values.len());
-    command.push(EXECUTE);
+    command.push(Command::COM_STMT_EXECUTE as u8);
     command.extend(statement.to_le_bytes());
     // Flags: no cursor. Iteration count: 1.
     command.extend([0, 1, 0, 0, 0]);
@@ -59,25 +35,25 @@ pub(crate) fn encode_execute<'a>(statement: u32, values: impl ExactSizeIterator<
     }
     for (number, value) in values.enumerate() {
         command[types + 2 * number] = match value {
-            BoundValue::Integer(_) => 8,
-            BoundValue::Decimal(_) => 246,
-            BoundValue::Bytes(_) => 252,
-            BoundValue::Null | BoundValue::Text(_) => 253,
-        };
+            BoundValue::Integer(_) => MYSQL_TYPE_LONGLONG,
+            BoundValue::Decimal(_) => MYSQL_TYPE_NEWDECIMAL,
+            BoundValue::Bytes(_) => MYSQL_TYPE_BLOB,
+            BoundValue::Null | BoundValue::Text(_) => MYSQL_TYPE_VAR_STRING,
+        } as u8;
         match value {
             BoundValue::Null => command[nulls + number / 8] |= 1 << (number % 8),
             BoundValue::Integer(integer) => command.extend(integer.to_le_bytes()),
-            BoundValue::Decimal(text) | BoundValue::Text(text) => put_bytes(&mut command, text.as_bytes()),
-            BoundValue::Bytes(bytes) => put_bytes(&mut command, bytes),
+            BoundValue::Decimal(text) | BoundValue::Text(text) => command.put_lenenc_str(text.as_bytes()),
+            BoundValue::Bytes(bytes) => command.put_lenenc_str(bytes),
         }
     }
     command
 }
 
-/// Returns the code and the message of a packet that reports an error.
+/// Returns the code and the message of a packet that reports an error. An error before the login has no SQL state.
 pub(crate) fn parse_error_packet(packet: &[u8]) -> Option<(u16, String)> {
-    let mut rest = PacketReader(packet.strip_prefix(&[0xff])?);
-    let code = rest.u16()?;
+    let mut rest = ParseBuf(packet.strip_prefix(&[0xff])?);
+    let code = rest.checked_eat_u16_le()?;
     // `#`, and five characters of the SQL state.
     let message = if rest.0.starts_with(b"#") { rest.0.get(6..)? } else { rest.0 };
     Some((code, String::from_utf8_lossy(message).into_owned()))
@@ -88,134 +64,53 @@ pub(crate) fn is_eof_packet(packet: &[u8]) -> bool {
     packet.first() == Some(&0xfe) && packet.len() < 9
 }
 
-/// Returns whether another result follows the one that this EOF or OK packet ends.
+/// Returns the number of columns that the first packet of a result announces. It is 0 for an OK packet.
+pub(crate) fn column_count(packet: &[u8]) -> Option<u64> {
+    // 0xfb asks for a local file, which the node has not offered.
+    ParseBuf(packet).checked_eat_lenenc_int().filter(|_| packet[0] != 0xfb)
+}
+
+/// Returns whether another result follows the one that this EOF or OK packet ends. Unknown flags are no error.
 pub(crate) fn has_more_results(packet: &[u8]) -> Option<bool> {
-    let mut rest = PacketReader(packet.get(1..)?);
+    let mut rest = ParseBuf(packet.get(1..)?);
     if is_eof_packet(packet) {
-        let _warnings = rest.u16()?;
+        let _warnings = rest.checked_eat_u16_le()?;
     } else {
-        let (_changed_rows, _last_id) = (rest.length_encoded_int()?, rest.length_encoded_int()?);
+        let (_changed_rows, _last_id) = (rest.checked_eat_lenenc_int()?, rest.checked_eat_lenenc_int()?);
     }
-    Some(rest.u16()? & MORE_RESULTS != 0)
+    Some(rest.checked_eat_u16_le()? & StatusFlags::SERVER_MORE_RESULTS_EXISTS.bits() != 0)
 }
 
-/// Appends a length-encoded string.
-pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
-    match bytes.len() {
-        length @ 0..=250 => out.push(length as u8),
-        length @ 251..=0xffff => {
-            out.push(0xfc);
-            out.extend_from_slice(&(length as u16).to_le_bytes());
-        }
-        length => {
-            out.push(0xfe);
-            out.extend_from_slice(&(length as u64).to_le_bytes());
-        }
-    }
-    out.extend_from_slice(bytes);
+/// Parses a row of the answer to a prepared statement.
+pub(crate) fn parse_row(packet: &[u8], columns: &[Column]) -> Result<Vec<Value>, String> {
+    let mut rest = ParseBuf(packet.get(1..).ok_or(SHORT_ROW)?);
+    let nulls = rest.checked_eat(NullBitmap::<ServerSide>::bitmap_len(columns.len())).ok_or(SHORT_ROW)?;
+    let nulls = NullBitmap::<ServerSide, _>::from_bytes(nulls);
+    let value = |(at, column)| if nulls.is_null(at) { Ok(Value::Null) } else { parse_value(&mut rest, column) };
+    columns.iter().enumerate().map(value).collect()
 }
 
-impl<'a> PacketReader<'a> {
-    pub fn take(&mut self, count: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(count)?;
-        self.0 = rest;
-        Some(taken)
+fn parse_value(rest: &mut ParseBuf<'_>, column: &Column) -> Result<Value, String> {
+    let (kind, unsupported) =
+        (column.column_type(), || format!("the column {} is no text and no number", column.name_str()));
+    // Numbers, years, texts, bits, JSON, enumerations and bytes. The library panics on some other types.
+    if !matches!(kind as u8, 0..=5 | 8 | 9 | 13 | 15 | 16 | 245..=254) {
+        return Err(unsupported());
     }
-
-    fn array<const COUNT: usize>(&mut self) -> Option<[u8; COUNT]> {
-        self.take(COUNT)?.try_into().ok()
-    }
-
-    pub fn u8(&mut self) -> Option<u8> {
-        self.array().map(u8::from_le_bytes)
-    }
-
-    pub fn u16(&mut self) -> Option<u16> {
-        self.array().map(u16::from_le_bytes)
-    }
-
-    pub fn u32(&mut self) -> Option<u32> {
-        self.array().map(u32::from_le_bytes)
-    }
-
-    /// Reads a length-encoded integer.
-    pub fn length_encoded_int(&mut self) -> Option<u64> {
-        match self.u8()? {
-            small @ 0..=250 => Some(small.into()),
-            0xfc => self.u16().map(u64::from),
-            0xfd => self.array().map(|[a, b, c]| u32::from_le_bytes([a, b, c, 0]).into()),
-            0xfe => self.array().map(u64::from_le_bytes),
-            _ => None,
+    let parsed: ValueDeserializer<BinValue> = rest.parse((kind, column.flags())).map_err(|_| SHORT_ROW)?;
+    Ok(match (parsed.0, kind) {
+        (WireValue::Int(number), _) => Value::Integer(number),
+        (WireValue::UInt(large), _) => Value::Decimal(large.to_string()),
+        (WireValue::Float(number), _) => Value::Text(number.to_string()),
+        (WireValue::Double(number), _) => Value::Text(number.to_string()),
+        (WireValue::Bytes(digits), MYSQL_TYPE_DECIMAL | MYSQL_TYPE_NEWDECIMAL) => {
+            Value::Decimal(String::from_utf8_lossy(&digits).into_owned())
         }
-    }
-
-    /// Reads a length-encoded string.
-    fn bytes(&mut self) -> Option<&'a [u8]> {
-        let length = self.length_encoded_int()?;
-        self.take(usize::try_from(length).ok()?)
-    }
-
-    /// Takes bytes up to a zero, or all if there is none.
-    pub fn until_zero(&mut self) -> &'a [u8] {
-        let mut parts = self.0.splitn(2, |byte| *byte == 0);
-        let taken = parts.next().unwrap_or_default();
-        self.0 = parts.next().unwrap_or_default();
-        taken
-    }
-
-    pub fn column(&mut self) -> Option<Column> {
-        // Catalog, schema, table and original table.
-        for _ in 0..4 {
-            self.bytes()?;
+        // A BIT column is read as text, not as an integer, because it does not make a superuser in EMQ X 4.4.
+        (WireValue::Bytes(bits), MYSQL_TYPE_BIT) => {
+            Value::Text(bits.iter().fold(0, |number: u64, byte| number << 8 | u64::from(*byte)).to_string())
         }
-        let name = String::from_utf8_lossy(self.bytes()?).into_owned();
-        let _original_name = self.bytes()?;
-        // Length of the rest, character set, length of the column.
-        self.take(1 + 2 + 4)?;
-        let (kind, flags) = (self.u8()?, self.u16()?);
-        Some(Column { name, kind, is_unsigned: flags & UNSIGNED != 0 })
-    }
-
-    /// Reads a row of the answer to a prepared statement.
-    pub fn row(&mut self, columns: &[Column]) -> Result<Vec<Value>, String> {
-        let short = "a row is shorter than its columns";
-        // A zero, and a bit for each column that is NULL. The first two bits have no meaning.
-        self.take(1).ok_or(short)?;
-        let nulls = self.take((columns.len() + 2).div_ceil(8)).ok_or(short)?;
-        let is_null = |number: usize| nulls[(number + 2) / 8] & (1 << ((number + 2) % 8)) != 0;
-        let value = |(number, column): (usize, &Column)| match is_null(number) {
-            true => Ok(Value::Null),
-            false => self.value(column),
-        };
-        columns.iter().enumerate().map(value).collect()
-    }
-
-    fn value(&mut self, column: &Column) -> Result<Value, String> {
-        let value = match column.kind {
-            1 => self.integer(1, column),
-            2 | 13 => self.integer(2, column),
-            3 | 9 => self.integer(4, column),
-            8 => self.integer(8, column),
-            4 => self.array().map(|bytes| Value::Text(f32::from_le_bytes(bytes).to_string())),
-            5 => self.array().map(|bytes| Value::Text(f64::from_le_bytes(bytes).to_string())),
-            0 | 246 => self.bytes().map(|digits| Value::Decimal(String::from_utf8_lossy(digits).into_owned())),
-            // A BIT column is read as text, not as an integer, because it does not make a superuser in EMQ X 4.4.
-            16 => self.bytes().map(|bits| {
-                Value::Text(bits.iter().fold(0, |number: u64, byte| number << 8 | u64::from(*byte)).to_string())
-            }),
-            // Texts, bytes, enumerations and JSON.
-            15 | 245 | 247..=254 => self.bytes().map(|bytes| Value::from_bytes(bytes.to_vec())),
-            _ => return Err(format!("the column {} is no text and no number", column.name)),
-        };
-        value.ok_or_else(|| "a row is shorter than its columns".into())
-    }
-
-    fn integer(&mut self, length: usize, column: &Column) -> Option<Value> {
-        let bytes = self.take(length)?;
-        let is_negative = !column.is_unsigned && bytes.last()? & 0x80 != 0;
-        let mut extended = [if is_negative { 0xff } else { 0 }; 16];
-        extended[..length].copy_from_slice(bytes);
-        let number = i128::from_le_bytes(extended);
-        Some(i64::try_from(number).map_or_else(|_| Value::Decimal(number.to_string()), Value::Integer))
-    }
+        (WireValue::Bytes(bytes), _) => Value::from_bytes(bytes),
+        _ => return Err(unsupported()),
+    })
 }

@@ -5,12 +5,17 @@
 
 use std::time::Duration;
 
-use super::packet::{BoundValue, PacketReader, encode_execute, has_more_results, is_eof_packet, put_frames};
-use super::{ExchangeError, LOST, Mysql, OF_QUERY, OF_SERVER, OpenConnection, UNKNOWN_CHARACTERS, malformed};
+use bytes::BytesMut;
+use mysql_common::constants::Command;
+use mysql_common::io::ParseBuf;
+use mysql_common::proto::codec::packet_to_chunks;
+
+use super::packet::{BoundValue, column_count, encode_execute, has_more_results, is_eof_packet};
+use super::{
+    ExchangeError, LOST, Mysql, OF_QUERY, OF_SERVER, OpenConnection, UNKNOWN_CHARACTERS, malformed, write_frames,
+};
 use crate::sql::{Database, ErrorClass, PREPARED_MAX, Parameter, ParameterKind, Rows, WriteError};
 
-const QUERY: u8 = 0x03;
-const CLOSE: u8 = 0x19;
 /// After this many bytes of pipelined commands, their responses are read. Otherwise both sides could block on writing.
 const PIPELINE_BYTES: usize = 32 << 10;
 
@@ -103,7 +108,7 @@ impl OpenConnection {
         }
         if self.session.statements.len() >= PREPARED_MAX {
             for (_, _, statement) in std::mem::take(&mut self.session.statements) {
-                self.send(&[&[CLOSE][..], &statement.to_le_bytes()].concat()).await?;
+                self.send(&[&[Command::COM_STMT_CLOSE as u8][..], &statement.to_le_bytes()].concat()).await?;
             }
         }
         Ok(())
@@ -161,18 +166,16 @@ impl OpenConnection {
     }
 
     async fn execute_pipelined(&mut self, statement: u32, rows: &Rows<'_>) -> Result<usize, ExchangeError> {
-        let (mut packets, mut unanswered, mut refused) = (Vec::new(), 0, Ok(()));
+        let (mut packets, mut unanswered, mut refused) = (BytesMut::new(), 0, Ok(()));
         let mut changed = 0_usize;
         for (index, row) in rows.iter_rows().enumerate() {
-            put_frames(
-                &mut packets,
-                &self.check_packet_size(encode_execute(statement, row.iter().map(to_bound_value)))?,
-            );
+            let command = self.check_packet_size(encode_execute(statement, row.iter().map(to_bound_value)))?;
+            packet_to_chunks(0, &mut &command[..], &mut packets);
             unanswered += 1;
             if packets.len() < PIPELINE_BYTES && index + 1 < rows.count() {
                 continue;
             }
-            self.send_packets(&std::mem::take(&mut packets)).await?;
+            write_frames(&mut self.stream, &packets.split()).await.map_err(ExchangeError::Broken)?;
             for _ in 0..std::mem::take(&mut unanswered) {
                 match self.skip_results().await {
                     Err(error @ ExchangeError::Server(code, _)) if keeps_transaction_open(code) => {
@@ -202,7 +205,7 @@ impl OpenConnection {
     }
 
     async fn query(&mut self, text: &str) -> Result<(), ExchangeError> {
-        self.send(&[&[QUERY], text.as_bytes()].concat()).await?;
+        self.send(&[&[Command::COM_QUERY as u8], text.as_bytes()].concat()).await?;
         self.skip_results().await.map(drop)
     }
 
@@ -210,14 +213,14 @@ impl OpenConnection {
     async fn skip_results(&mut self) -> Result<usize, ExchangeError> {
         loop {
             let mut packet = self.read_response_packet().await?;
-            let columns = PacketReader(&packet).length_encoded_int().ok_or_else(malformed)?;
+            let columns = column_count(&packet).ok_or_else(malformed)?;
             self.read_columns(columns).await?;
             while columns > 0 && !is_eof_packet(&packet) {
                 packet = self.read_response_packet().await?;
             }
             if !has_more_results(&packet).ok_or_else(malformed)? {
                 let changed =
-                    packet.get(1..).filter(|_| columns == 0).and_then(|ok| PacketReader(ok).length_encoded_int());
+                    packet.get(1..).filter(|_| columns == 0).and_then(|ok| ParseBuf(ok).checked_eat_lenenc_int());
                 return Ok(changed.unwrap_or(0) as usize);
             }
         }
