@@ -30,19 +30,27 @@ pub fn read(path: &Path, comment: Option<char>) -> io::Result<String> {
 /// # Errors
 /// A message that names the line with invalid text, and the remedy.
 pub fn decode(bytes: &[u8], comment: Option<char>) -> Result<String, String> {
+    let text = decode_keeping_line_ends(bytes, comment)?;
+    Ok(if text.contains('\r') { text.replace("\r\n", "\n").replace('\r', "\n") } else { text })
+}
+
+/// Like [`decode`], but leaves carriage returns as they are.
+///
+/// # Errors
+/// The same as for [`decode`].
+pub fn decode_keeping_line_ends(bytes: &[u8], comment: Option<char>) -> Result<String, String> {
     if let Some(format) = foreign_file::binary_format(bytes) {
         return Err(format!("it is {format}, and not text"));
     }
-    let text = match bytes {
-        [0xEF, 0xBB, 0xBF, rest @ ..] => decode_utf8(rest, comment)?,
-        [0xFF, 0xFE, rest @ ..] => decode_utf16(rest, u16::from_le_bytes)?,
-        [0xFE, 0xFF, rest @ ..] => decode_utf16(rest, u16::from_be_bytes)?,
+    match bytes {
+        [0xEF, 0xBB, 0xBF, rest @ ..] => decode_utf8(rest, comment),
+        [0xFF, 0xFE, rest @ ..] => decode_utf16(rest, u16::from_le_bytes),
+        [0xFE, 0xFF, rest @ ..] => decode_utf16(rest, u16::from_be_bytes),
         // UTF-16 without a byte-order mark: these files begin with an ASCII character, and UTF-8 text has no zero byte.
-        [1..=255, 0, ..] => decode_utf16(bytes, u16::from_le_bytes)?,
-        [0, 1..=255, ..] => decode_utf16(bytes, u16::from_be_bytes)?,
-        _ => decode_utf8(bytes, comment)?,
-    };
-    Ok(if text.contains('\r') { text.replace("\r\n", "\n").replace('\r', "\n") } else { text })
+        [1..=255, 0, ..] => decode_utf16(bytes, u16::from_le_bytes),
+        [0, 1..=255, ..] => decode_utf16(bytes, u16::from_be_bytes),
+        _ => decode_utf8(bytes, comment),
+    }
 }
 
 fn decode_utf8(bytes: &[u8], comment: Option<char>) -> Result<String, String> {

@@ -45,10 +45,12 @@ impl PreSharedKeys {
 
     fn parse(file: &[u8], delimiter: &str) -> PreSharedKeys {
         // A file of text may have any encoding and line end that editors write.
-        let text = text_file::decode(file, Some('#'));
+        let text = text_file::decode_keeping_line_ends(file, Some('#'));
         let bytes = text.as_ref().map_or(file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file), String::as_bytes);
         let (mut all, mut form) = (PreSharedKeys::default(), KeyEncoding::Raw);
-        for (number, line) in (1_usize..).zip(bytes.split(|byte| *byte == b'\n')) {
+        // A key may contain a carriage return, so that ends lines only in a file of text that has no line feed.
+        let line_end = if text.is_ok() && !bytes.contains(&b'\n') { b'\r' } else { b'\n' };
+        for (number, line) in (1_usize..).zip(bytes.split(|byte| *byte == line_end)) {
             // Trailing white space in a text line is a mistake and is removed. In a binary line it belongs to the key.
             let binary = line.strip_suffix(b"\r").unwrap_or(line);
             match str::from_utf8(line).map_or(binary, |text| text.trim_end().as_bytes()) {
@@ -135,6 +137,14 @@ mod tests {
         assert_eq!(key(&keys, "dos"), b"\xfe\t");
         assert_eq!(key(&keys, "urn:imei:1"), b"\0\n\xff\r");
         assert_eq!((key(&keys, "text"), keys.faults), (b"00".to_vec(), vec![]));
+    }
+
+    #[test]
+    fn a_carriage_return_inside_a_key_of_text_belongs_to_the_key() {
+        for file in ["a:A\rB\nb:2\n", "a:A\rB\r\nb:2\r\n"] {
+            let keys = PreSharedKeys::parse(file.as_bytes(), ":");
+            assert_eq!((key(&keys, "a"), key(&keys, "b"), keys.faults), (b"A\rB".to_vec(), b"2".to_vec(), vec![]));
+        }
     }
 
     #[test]
