@@ -153,7 +153,7 @@ fn run_command(words: &[&str], node: &ControlledNode, json: bool, out: &mut dyn 
     if !is_topic(first) {
         return Err(misuse::unknown_first_word(first, commands()));
     }
-    if words.len() == 1 || words.last().is_some_and(|last| is_help(last)) {
+    if words.last().is_some_and(|last| is_help(last)) {
         return print_usage(Some(first), json, out);
     }
     let message = misuse::explain_mismatch(words, commands());

@@ -172,17 +172,18 @@ fn a_long_import_shows_its_progress() {
 fn the_usage_has_the_format_of_4_4() {
     let data_dir = TempDir::new().expect("a directory");
     let node = node_in(data_dir.path());
-    let (status, text, err) = run_line("cluster", &node);
+    let (status, text, err) = run_line("cluster help", &node);
     assert_eq!((status, err.as_str()), (0, ""));
     let lines: Vec<&str> = text.lines().collect();
     assert_eq!(lines[0], format!("{:<70}# Join the cluster", "cluster join <Node>"));
     assert_eq!(lines[1], format!("{:<70}# Leave the cluster", "cluster leave"));
     assert_eq!(lines[2], format!("{:<70}# Force the node leave from cluster", "cluster force-leave <Node>"));
     assert_eq!(lines[3], format!("{:<70}# Cluster status", "cluster status"));
-    for line in ["cluster help", "cluster -h", "cluster join --help", "help cluster"] {
+    for line in ["cluster -h", "cluster join --help", "help cluster"] {
         assert_eq!(run_line(line, &node), (0, text.clone(), String::new()), "{line}");
     }
     for (line, why) in [
+        ("cluster", "`cluster` is incomplete"),
         ("cluster foo", "`cluster` has no such subcommand"),
         ("cluster jion a", "`cluster jion` is no command; the nearest is `cluster join`"),
         ("cluster join", "`cluster join` is incomplete"),
@@ -213,7 +214,7 @@ fn the_usage_has_the_format_of_4_4() {
     let (status, out, _) = run_line("nosuch --json", &node);
     let document: Value = serde_json::from_str(&out).expect("a document");
     assert_eq!((status, &document["error"]), (1, &json!("unknown_command")));
-    let (status, out, _) = run_line("retainer --json", &node);
+    let (status, out, _) = run_line("retainer help --json", &node);
     let document: Value = serde_json::from_str(&out).expect("a document");
     assert_eq!((status, &document["usage"][0]["command"]), (0, &json!("retainer info")));
 }
