@@ -1,5 +1,7 @@
 //! Hides the secrets of resources and actions in answers, and restores them in a request that sends such an answer back.
 
+mod json_body;
+
 use std::collections::HashMap;
 use std::ops::Range;
 
@@ -161,6 +163,8 @@ fn collect_secrets<'a>(name: String, value: &'a mut Value, is_secret: bool, foun
             let mut parts =
                 if is_secret || is_masked_file || is_key || (is_header(&name) && (has_scheme || text == MASK)) {
                     vec![(name, 0..text.len())]
+                } else if name == "body" && text.trim_start().starts_with(['{', '[']) {
+                    json_body::find_secrets(&name, text)
                 } else {
                     let login = password_range_in_url(text).map(|range| (name.clone(), range));
                     login.into_iter().chain(secrets_in_query(&name, text)).collect()
@@ -264,6 +268,15 @@ mod tests {
                 json!({"headers": {"Authorization": MASK, "accept": "*"}}),
             ),
             (json!({"body": "api_key=a&t=${payload.t}"}), json!({"body": "api_key=******&t=${payload.t}"})),
+            (
+                json!({"body": r#"{"api_key": "a\"b", "v": ${payload}, "token":"${t}", "n": "token", "pass" :12, "m": 1}"#}),
+                json!({"body": r#"{"api_key": "******", "v": ${payload}, "token":"${t}", "n": "token", "pass" :******, "m": 1}"#}),
+            ),
+            (
+                json!({"body": r#"[{"auth": {"id": "a", "all": ["b", ${x}], "on": true}, "é": {"pwd": "c", "t": "d"}}, "e"]"#}),
+                json!({"body": r#"[{"auth": {"id": "******", "all": ["******", ${x}], "on": true}, "é": {"pwd": "******", "t": "d"}}, "e"]"#}),
+            ),
+            (json!({"body": r#"{"key": "cut\"#}), json!({"body": r#"{"key": "******"#})),
             (json!({"headers": {"x-site": "Bearer x"}}), json!({"headers": {"x-site": MASK}})),
             (
                 json!({"url": "http://j:a@h/?db=1&apikey=bb&apikey=c", "path": "/in?sig=d&key=${topic}"}),
