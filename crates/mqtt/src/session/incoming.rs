@@ -6,7 +6,8 @@ use std::num::NonZeroU64;
 
 use super::ack_queue::{AckQueue, AckTicket};
 use super::alias::InboundAliases;
-use super::{AcceptedPublish, PacketLimits, Session, Topic};
+use super::limits::PacketLimits;
+use super::{AcceptedPublish, Session, Topic};
 use crate::codec::Property;
 use crate::message::is_forwarded;
 use crate::packet::Publish;

@@ -11,11 +11,11 @@ mod deliveries;
 mod encode_cache;
 mod incoming;
 mod inflight;
+mod limits;
 mod outgoing;
 mod output_buffer;
 
 use std::borrow::Cow;
-use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use config::Zone;
@@ -27,6 +27,7 @@ pub use connect::{
 };
 pub use encode_cache::EncodeCache;
 pub use inflight::{InflightEntry, InflightState};
+pub use limits::check_publish;
 pub use outgoing::{DeliveryOptions, DeliveryOutcome};
 pub use output_buffer::{CloseCause, LARGE_PAYLOAD_BYTES, OutputBuffer};
 
@@ -36,6 +37,7 @@ use crate::packet::{Ack, AckKind, Connect, Disconnect, Packet, Publish, Suback, 
 use crate::{Epoch, MessageRef, Now, QoS, Reason, Version, topic};
 use ack_queue::AckQueue;
 use incoming::{IncomingState, PublishRejection};
+use limits::PacketLimits;
 use outgoing::{AckOutcome, OutgoingState};
 
 /// Returns the maximum size in bytes of a packet from the clients of a zone.
@@ -131,88 +133,6 @@ pub enum Request<'p> {
         /// New Session Expiry Interval in seconds, if the client changes it.
         session_expiry: Option<u32>,
     },
-}
-
-/// Settings and limits that the session needs for each packet.
-#[derive(Clone, Copy, Debug)]
-struct PacketLimits {
-    version: Version,
-    /// Highest QoS of messages from the client.
-    qos_max: u8,
-    /// True if the QoS of a message above `qos_max` is downgraded. Otherwise such a message is refused.
-    lowers_qos: bool,
-    retain_available: bool,
-    strict: bool,
-    /// True if the session existed before this connection. Then the client may repeat a PUBREL that an earlier
-    /// connection has handled.
-    is_resumed: bool,
-    topic_levels_max: Option<u16>,
-    /// Maximum size in bytes of a packet to the client.
-    client_packet_max: u32,
-    /// Receive Maximum of the client. The inflight window must not exceed it, even after the zone settings change.
-    client_receive_max: u16,
-    await_rel_timeout_ms: Option<NonZeroU64>,
-}
-
-impl PacketLimits {
-    fn new(version: Version, zone: &Zone, client_packet_max: u32) -> PacketLimits {
-        PacketLimits {
-            version,
-            qos_max: zone.max_qos_allowed,
-            lowers_qos: false,
-            retain_available: zone.retain_available,
-            strict: zone.strict_mode,
-            is_resumed: false,
-            topic_levels_max: zone.max_topic_levels,
-            client_packet_max,
-            client_receive_max: u16::MAX,
-            await_rel_timeout_ms: zone.await_rel_timeout.and_then(|time| NonZeroU64::new(time.as_millis() as u64)),
-        }
-    }
-
-    /// Checks the QoS and retain flag of a PUBLISH against the limits in the CONNACK [MQTT-3.2.2-11] [MQTT-3.2.2-14].
-    /// Returns the QoS of the resulting message.
-    #[inline]
-    fn check_qos_and_retain(&self, mut qos: QoS, retain: bool) -> Result<QoS, Reason> {
-        if qos as u8 > self.qos_max {
-            qos = self.lowered_qos().ok_or(Reason::QosNotSupported)?;
-        }
-        if retain && !self.retain_available {
-            return Err(Reason::RetainNotSupported);
-        }
-        Ok(qos)
-    }
-
-    #[cold]
-    #[inline]
-    fn lowered_qos(&self) -> Option<QoS> {
-        QoS::from_bits(self.qos_max).filter(|_| self.lowers_qos)
-    }
-
-    /// Checks the topic of a PUBLISH. The codec has already checked all other rules for topic names.
-    #[inline]
-    fn check_topic(&self, topic: &str) -> Result<(), Reason> {
-        if self.strict && topic::has_discouraged_characters(topic) {
-            return Err(Reason::MalformedPacket);
-        }
-        if !topic::has_at_most_levels(topic, self.topic_levels_max) {
-            return Err(Reason::TopicNameInvalid);
-        }
-        Ok(())
-    }
-}
-
-/// Checks a message of a client against the limits of its zone. Does not check the ACL.
-///
-/// # Errors
-/// Returns the reason code for the client if the message violates a limit.
-pub fn check_publish(topic: &str, qos: QoS, retain: bool, zone: &Zone) -> Result<(), Reason> {
-    let rules = PacketLimits::new(Version::V5, zone, PACKET_BYTES_MAX);
-    rules.check_qos_and_retain(qos, retain)?;
-    if !topic::valid_name(topic, None) {
-        return Err(Reason::TopicNameInvalid);
-    }
-    rules.check_topic(topic)
 }
 
 /// The protocol state of one connected client.
