@@ -85,6 +85,34 @@ mod tests {
         assert_eq!(geteuid(), before);
     }
 
+    /// Runs the current test again with this data directory, in a child process that the command `launcher` starts.
+    fn run_in_child(launcher: &[&str], directory: &Path) -> std::process::Output {
+        let mut child = Command::new("env");
+        child.args(launcher).arg(std::env::current_exe().unwrap());
+        child.args(["--nocapture", "--exact", std::thread::current().name().unwrap()]).env(DIRECTORY, directory);
+        let output = child.output().unwrap();
+        assert!(output.status.success() && String::from_utf8_lossy(&output.stdout).contains("1 passed"), "{output:?}");
+        output
+    }
+
+    #[test]
+    fn root_warns_if_it_may_not_change_its_user() {
+        if let Some(directory) = std::env::var_os(DIRECTORY) {
+            become_previous_user(Path::new(&directory));
+            return assert!(geteuid().is_root());
+        }
+        if !geteuid().is_root() {
+            return assert!(set_user(0, 0).is_err());
+        }
+        let directory = tempfile::tempdir().unwrap();
+        let lock = fs::File::create(directory.path().join(lock::NAME)).unwrap();
+        std::os::unix::fs::fchown(&lock, Some(54_321), None).unwrap();
+        // Like a container without this capability.
+        let launcher = ["setpriv", "--inh-caps=-setuid", "--bounding-set=-setuid"];
+        let warning = String::from_utf8(run_in_child(&launcher, directory.path()).stderr).unwrap();
+        assert!(warning.contains("stays root, as it cannot become the user 54321: Operation not"), "{warning}");
+    }
+
     #[test]
     fn root_becomes_the_owner_of_the_lock_and_keeps_no_group() {
         if let Some(directory) = std::env::var_os(DIRECTORY) {
@@ -102,13 +130,7 @@ mod tests {
             if geteuid().is_root() {
                 std::os::unix::fs::fchown(&lock, Some(user), Some(user)).unwrap();
             }
-            let mut child = Command::new(std::env::current_exe().unwrap());
-            child.args(["--exact", std::thread::current().name().unwrap()]).env(DIRECTORY, directory.path());
-            let output = child.output().unwrap();
-            assert!(
-                output.status.success() && String::from_utf8_lossy(&output.stdout).contains("1 passed"),
-                "{output:?}"
-            );
+            run_in_child(&[], directory.path());
         }
     }
 }
