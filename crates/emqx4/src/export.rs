@@ -104,6 +104,8 @@ impl Data {
         let settings = serde_json::from_value::<Option<_>>(own["settings"].clone())
             .map_err(|_| ExportError::Field("settings must be an object whose values are texts".to_owned()))?;
         let mut data = Data { settings: settings.unwrap_or_default(), ..Data::default() };
+        // Every export has a date. A list that an operator has written says nothing about a fleet.
+        data.is_of_old_installation = export["date"].is_string() && own["new_installation"] != true;
         data.rule_rows.rules.extend(rows("rules").cloned());
         data.rule_rows
             .resources

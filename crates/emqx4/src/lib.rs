@@ -42,6 +42,8 @@ pub struct Data {
     pub delayed: Vec<Delayed>,
     /// The settings that are set for the whole cluster.
     pub settings: config::ClusterValues,
+    /// True for the export of a cluster that began with EMQ X, or with a release before 0.4.
+    pub is_of_old_installation: bool,
     pub rule_rows: RuleRows,
     /// The records of the resources and rules that FlockMQ can run. The importer builds them from `rule_rows`.
     pub rule_records: Vec<Record>,

@@ -375,7 +375,7 @@ fn an_export_comes_back_as_it_was() {
     let counted = count.clone();
     let writer = ExportWriter::new(Vec::new(), Box::new(move || _ = counted.fetch_add(1, Ordering::Relaxed)));
     let text = writer
-        .write(&lists, Default::default(), &Default::default(), "2020-03-24 18:31:21", || {
+        .write(&lists, Default::default(), &Default::default(), true, "2020-03-24 18:31:21", || {
             messages.pop().unwrap_or_default()
         })
         .unwrap();

@@ -24,8 +24,8 @@ impl<W: Write> ExportWriter<W> {
         ExportWriter { out, written }
     }
 
-    /// Writes the whole export, and returns the writer. `date` is the local time. `messages` returns the next batch of
-    /// retained messages, and an empty list at the end.
+    /// Writes the whole export, and returns the writer. `is_new_installation`: see [`crate::Data::is_of_old_installation`].
+    /// `date` is the local time. `messages` returns the next batch of retained messages, and an empty list at the end.
     ///
     /// # Errors
     /// Writing to the output failed.
@@ -34,6 +34,7 @@ impl<W: Write> ExportWriter<W> {
         lists: &Lists,
         rule_rows: RuleRows,
         settings: &config::ClusterValues,
+        is_new_installation: bool,
         date: &str,
         mut messages: impl FnMut() -> Vec<Message>,
     ) -> io::Result<W> {
@@ -72,6 +73,9 @@ impl<W: Write> ExportWriter<W> {
         }
         if !settings.is_empty() {
             writeln!(self.out, "\"settings\":{},", json!(settings))?;
+        }
+        if is_new_installation {
+            writeln!(self.out, "\"new_installation\":true,")?;
         }
         writeln!(self.out, "\"roles\":{roles}}}}}")?;
         Ok(self.out)

@@ -1,4 +1,4 @@
-//! The replicated map of LwM2M registrations, in memory and on disk (ADR 0071). Only the control thread writes it. The node
+//! The replicated map of the registrations of devices, in memory and on disk (ADR 0071). Only the control thread writes it. The node
 //! interprets the header of a record, and the gateway interprets its body.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,13 +17,13 @@ const FORMAT: u8 = 1;
 const RECORD_BYTES: usize = 128;
 /// Key of the marker record of a cluster that was first installed with release 0.4 or later. Its stamp is equal on all
 /// nodes.
-const NEW_INSTALLATION: &str = "!new";
+pub(crate) const NEW_INSTALLATION: &str = "!new";
 const NEW_INSTALLATION_STAMP: Stamp = Stamp { time: 1, node: 0 };
 
 /// The first eight bytes of a key, which are enough to look up its record.
 type KeyPrefix = [u8; 8];
 
-/// The value of an LwM2M registration record.
+/// The value of a registration record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RegistrationRecord<'a> {
     /// Expiry time in milliseconds since 1970.
@@ -58,7 +58,7 @@ impl<'a> RegistrationRecord<'a> {
     }
 }
 
-/// The LwM2M registrations in memory, readable from any thread.
+/// The registrations in memory, readable from any thread.
 #[derive(Default)]
 pub struct Registrations {
     /// A record without a value is a tombstone.
@@ -136,7 +136,7 @@ fn decode_record<'a>(
     Some((str::from_utf8(key).ok()?, stamp.time, RegistrationRecord::decode(value.as_deref()?)?))
 }
 
-/// Writes the LwM2M registrations to memory and disk.
+/// Writes the registrations to memory and disk.
 pub struct RegistrationStore {
     shared: Arc<RwLock<Registrations>>,
     removed: Tombstones,

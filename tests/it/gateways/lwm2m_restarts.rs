@@ -137,3 +137,23 @@ fn a_full_store_raises_an_alarm_and_refuses_no_device() {
     node.start();
     assert_eq!([&meters[0], &meters[7]].map(|it| it.update(&node)), [0x44, 0x83]);
 }
+
+#[test]
+fn only_an_export_of_an_older_installation_makes_a_new_one_count_as_upgraded() {
+    let mut node = started("emqx_lwm2m", "");
+    let export = |node: &Node| {
+        let file = node.json(&["data", "export"])["filename"].as_str().unwrap().to_owned();
+        std::fs::read_to_string(node.root.join("data").join(file)).unwrap()
+    };
+    let mark = "\"new_installation\":true,";
+    let own = export(&node);
+    for (text, stays_new) in [(&*own, true), (r#"{"version": "4.4"}"#, true), (&own.replace(mark, ""), false)] {
+        let file = node.root.join("import.json");
+        std::fs::write(&file, text).unwrap();
+        node.ctl(&["data", "import", file.to_str().unwrap()]).ok();
+        assert_eq!(export(&node).contains(mark), stays_new, "{text}");
+    }
+    node.logs("lwm2m.check_identity = auto now only warns");
+    node.kill();
+    assert!(!export(node.start()).contains(mark));
+}

@@ -168,13 +168,14 @@ impl Transfer {
         self.add_to_progress_total(lists.count() + rows.rules.len() + rows.resources.len() + retained);
         let progress = self.progress.clone();
         let written = Box::new(move || progress.lock().done += 1);
-        let mut last = None;
+        let (mut last, is_new_installation) = (None, self.node.is_new_installation());
         let messages = || if with_retained { self.next_retained(&mut last) } else { Vec::new() };
         let file = self.exports.create(name, at, |out| {
             ExportWriter::new(out, written).write(
                 &lists,
                 rows,
                 &History::from_records(&snapshot.records(SETTINGS_CHANGES)).values(),
+                is_new_installation,
                 &local_time(at * 1_000),
                 messages,
             )
@@ -226,6 +227,12 @@ impl Transfer {
             let (mut data, settings) = (self.read(source)?, self.node.settings());
             RuleImport::new(&settings, &settings.node.data_dir).with_stored(&self.node).convert(&mut data);
             self.add_to_progress_total(data.count() + data.retained.len());
+            if data.is_of_old_installation && self.node.is_new_installation() {
+                tracing::warn!("the export is of an older installation, so lwm2m.check_identity = auto now only warns");
+                if !self.node.mark_installation_as_old().blocking_recv().unwrap_or(false) {
+                    return Err(Failure::import("the disk takes nothing: no entry is imported"));
+                }
+            }
             let mut done = Imported::default();
             let legacy_hash = LegacyHash::from_settings(&settings);
             let mut records = data.records(legacy_hash).peekable();
