@@ -14,6 +14,10 @@ pub const BURST_BYTES: u64 = 256 << 10;
 /// The approximate size of the IP, UDP and CoAP headers together.
 pub const HEADER_BYTES: usize = 48;
 const BUCKETS: usize = 1024;
+/// The number of wrong answers that one device may give, so that it cannot use up the guesses of its network.
+pub const DEVICE_GUESSES_MAX: u8 = 16;
+/// The charge for a wrong answer. Guessing a message id then takes a day on average.
+const GUESS_BYTES: usize = 4 << 10;
 
 /// Token buckets by a hash of the network. Each is stored as the time when it is full again.
 pub struct AmplificationLimiter {
@@ -42,6 +46,17 @@ impl AmplificationLimiter {
     pub fn refund(&mut self, to: IpAddr, bytes: usize) {
         let bucket = self.bucket(to);
         bucket.0 = bucket.0.saturating_sub(bytes as u64);
+    }
+
+    /// Counts an answer whose message id may be a blind guess, in a limiter that is kept for this purpose. Returns true if
+    /// the answer is right, and neither its device nor its network has guessed too often.
+    pub fn accept_guess(&mut self, from: IpAddr, is_right: bool, device_guesses_left: &mut u8, now: Now) -> bool {
+        let is_accepted = *device_guesses_left > 0 && self.try_spend(from, GUESS_BYTES, now) && is_right;
+        if is_accepted {
+            self.refund(from, GUESS_BYTES);
+        }
+        *device_guesses_left = device_guesses_left.saturating_sub((!is_right).into());
+        is_accepted
     }
 
     fn bucket(&mut self, ip: IpAddr) -> &mut Now {

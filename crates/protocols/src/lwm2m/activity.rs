@@ -78,7 +78,7 @@ impl DeviceActivity {
 
     /// Handles an ACK, a reset or a response that is no duplicate. Returns false if nothing awaits it.
     pub fn receive_response(&mut self, message: &Message, reply: ReplyTarget, turn: &mut DeviceEnvironment) -> bool {
-        let Some(found) = self.inflight.find(message) else { return false };
+        let Some(found) = self.inflight.find(message, turn) else { return false };
         if !self.receipts.has_capacity(turn) {
             // Only a NON is lost for good. Retransmission brings every other kind of message again.
             if message.header.kind == Kind::NonConfirmable {

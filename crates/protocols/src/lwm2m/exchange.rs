@@ -6,7 +6,7 @@ use mqtt::Now;
 
 use super::order::{CommandFailure, PreparedCommand};
 use super::path::segments;
-use super::turn::{ContactLevel, DeviceEnvironment};
+use super::turn::DeviceEnvironment;
 use super::uplink::{self, Response, Uplink};
 use crate::allowance::HEADER_BYTES;
 use crate::coap::block::{Block, BlockAssembly};
@@ -147,7 +147,7 @@ impl Exchange {
     fn transmit_or_ping(&mut self, turn: &mut DeviceEnvironment) {
         let ExchangeWait::Ack { copies, .. } = &self.wait else { return };
         let (peer, bytes) = (turn.endpoint.peer, HEADER_BYTES + copies.datagram().len());
-        if peer.association.is_none() && turn.endpoint.contact < ContactLevel::Answered {
+        if !turn.is_address_verified() {
             if !turn.shared.allowance.try_spend(peer.ip, bytes, turn.now) {
                 let id = *self.ping_id.get_or_insert_with(|| turn.new_message_id());
                 return turn.send(&message::ping(id));

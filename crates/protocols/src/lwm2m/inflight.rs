@@ -62,7 +62,7 @@ impl Inflight {
         self.exchanges.push(exchange);
     }
 
-    pub fn find(&mut self, message: &Message) -> Option<ResponseTarget> {
+    pub fn find(&mut self, message: &Message, turn: &mut DeviceEnvironment) -> Option<ResponseTarget> {
         let header = message.header;
         if matches!(header.kind, Kind::Acknowledgement | Kind::Reset) {
             // As in EMQ X 4.4, an ACK with a response code may also have an empty token.
@@ -70,7 +70,10 @@ impl Inflight {
                 it.unacknowledged_id() == Some(header.id) && [it.token, Token::default()].contains(&header.token)
             };
             let ping = || self.exchanges.iter().position(|it| it.ping_id == Some(header.id)).map(ResponseTarget::Ping);
-            return self.exchanges.iter().position(fits).map(ResponseTarget::Exchange).or_else(ping);
+            let found = self.exchanges.iter().position(fits).map(ResponseTarget::Exchange).or_else(ping);
+            let has_own_token = matches!(found, Some(ResponseTarget::Exchange(_))) && header.token != Token::default();
+            let is_accepted = has_own_token || (!self.exchanges.is_empty() && turn.accept_message_id(found.is_some()));
+            return found.filter(|_| is_accepted);
         }
         let is_observed = self.observations.find(header.token).is_some();
         // A notification is not the answer to a cancellation, nor to a request whose ACK may still bring the answer.

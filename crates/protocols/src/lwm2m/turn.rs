@@ -16,7 +16,7 @@ use super::storage::Storage;
 use super::store::name_tag;
 use super::topics::{DeviceTopic, TopicTemplates};
 use super::warnings::RateLimitedLog;
-use crate::allowance::AmplificationLimiter;
+use crate::allowance::{AmplificationLimiter, DEVICE_GUESSES_MAX};
 use crate::coap::duplicates::Duplicates;
 use crate::coap::message::Token;
 use crate::datagram::{Effects, Peer};
@@ -68,6 +68,22 @@ impl DeviceEnvironment<'_> {
             self.shared.storage.record_first_contact(self.session);
         }
         self.endpoint.contact = self.endpoint.contact.max(contact);
+        if contact == ContactLevel::Answered {
+            self.endpoint.guesses_left = DEVICE_GUESSES_MAX;
+        }
+    }
+
+    /// Returns whether the device has proved that it receives at its address, by DTLS or by an answer.
+    pub fn is_address_verified(&self) -> bool {
+        self.endpoint.peer.association.is_some() || self.endpoint.contact == ContactLevel::Answered
+    }
+
+    /// Returns whether an ACK or a reset without a token counts. Only its message id, of 16 bits, tells it from a forgery.
+    pub fn accept_message_id(&mut self, is_right: bool) -> bool {
+        if self.is_address_verified() {
+            return is_right;
+        }
+        self.shared.guesses.accept_guess(self.endpoint.peer.ip, is_right, &mut self.endpoint.guesses_left, self.now)
     }
 
     /// Returns a token of 32 random bits (RFC 7252 §5.3.1) and the name's tag, which identifies the device on any port and
@@ -162,6 +178,8 @@ pub struct Endpoint {
     held_bytes: u32,
     /// The length of the device's longest uplink topic.
     topic_bytes: u16,
+    /// The number of wrong message ids that the device may still answer with while its address is not verified.
+    guesses_left: u8,
     message_id: u16,
     packet_id: u16,
 }
@@ -184,6 +202,7 @@ impl Endpoint {
             move_due_secs: 0,
             held_bytes: 0,
             topic_bytes: lengths.into_iter().fold(0, usize::max).try_into().unwrap_or(u16::MAX),
+            guesses_left: DEVICE_GUESSES_MAX,
             message_id: shared.random.next_u64() as u16,
             packet_id: 0,
         }
@@ -231,7 +250,9 @@ pub struct GatewayTables {
     /// The commands of `lwm2m.auto_observe`, by path.
     pub automatic_orders: Map<String, Arc<PreparedCommand>>,
     pub warnings: RateLimitedLog,
+    /// Rate limits for unverified addresses: for the bytes sent to them, and for their answers with wrong message ids.
     pub allowance: AmplificationLimiter,
+    guesses: AmplificationLimiter,
     pub storage: Storage,
     held_bytes: usize,
 }
@@ -250,6 +271,7 @@ impl GatewayTables {
             automatic_orders: Map::with_hasher(seed),
             warnings: RateLimitedLog::default(),
             allowance: AmplificationLimiter::new(seed),
+            guesses: AmplificationLimiter::new(seed),
             storage: Storage::default(),
             held_bytes: 0,
         }

@@ -5,7 +5,7 @@
 use std::hash::BuildHasher;
 
 use super::io::DeviceIo;
-use crate::allowance::{BURST_BYTES, HEADER_BYTES};
+use crate::allowance::{BURST_BYTES, DEVICE_GUESSES_MAX, HEADER_BYTES};
 
 /// Each datagram from a device allows the gateway to send this many times its size, as in QUIC.
 const CREDIT_FACTOR: usize = 3;
@@ -16,9 +16,6 @@ const CHALLENGES_MAX: u8 = 4;
 /// An address that has ignored all challenges is probably a victim of spoofing, and is charged this many times a datagram's
 /// size.
 const SILENCE_FACTOR: usize = 4;
-/// The charge for a wrong answer, taken from a second token bucket of the network. Guessing an id then takes a day on
-/// average.
-const GUESS_BYTES: usize = 4 << 10;
 
 #[derive(Clone, Copy)]
 pub struct AddressVerification {
@@ -30,14 +27,16 @@ pub struct AddressVerification {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum VerificationState {
     Given,
-    /// Not verified yet, with the number of wrong answers still allowed. So one device cannot use up the guesses of its
-    /// network.
+    /// Not verified yet, with the number of wrong answers still allowed.
     Open(u8),
 }
 
 impl AddressVerification {
-    pub const NEW: AddressVerification =
-        AddressVerification { credit_bytes: 0, challenges: CHALLENGES_MAX, proof: VerificationState::Open(16) };
+    pub const NEW: AddressVerification = AddressVerification {
+        credit_bytes: 0,
+        challenges: CHALLENGES_MAX,
+        proof: VerificationState::Open(DEVICE_GUESSES_MAX),
+    };
 
     pub fn credit_received_datagram(&mut self, bytes: usize) {
         let credit = usize::from(self.credit_bytes) + CREDIT_FACTOR * (HEADER_BYTES + bytes);
@@ -79,13 +78,11 @@ impl DeviceIo<'_> {
 
     /// Records a right or wrong answer to a challenge. A right answer verifies the address.
     pub fn record_challenge_answer(&mut self, is_right: bool) {
-        let Some(peer) = self.peer.filter(|_| !self.is_address_verified()) else { return };
-        let VerificationState::Open(left @ 1..) = self.trust.proof else { return };
-        if self.shared.guesses.try_spend(peer.ip, GUESS_BYTES, self.now) && is_right {
-            self.shared.guesses.refund(peer.ip, GUESS_BYTES);
+        if let Some(peer) = self.peer.filter(|_| !self.is_address_verified())
+            && let VerificationState::Open(left) = &mut self.trust.proof
+            && self.shared.guesses.accept_guess(peer.ip, is_right, left, self.now)
+        {
             self.trust.proof = VerificationState::Given;
-        } else if !is_right {
-            self.trust.proof = VerificationState::Open(left - 1);
         }
     }
 }

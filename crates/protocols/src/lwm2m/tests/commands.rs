@@ -199,3 +199,24 @@ fn addresses_that_have_not_answered_share_the_allowance_of_their_network() {
     let bytes: usize = sent.iter().map(|(_, datagram)| datagram.len()).sum();
     assert!(bytes as u64 <= crate::allowance::BURST_BYTES + 60_000, "{bytes}");
 }
+
+#[test]
+fn blind_guesses_of_a_message_id_prove_no_address_and_a_real_answer_still_counts() {
+    let mut world = World::new(Lwm2m::default());
+    // The first devices use up the guesses of their network.
+    for (port, wrong_guesses) in (1..).zip([u16::MAX, 16, 16, 16, 0]) {
+        world.peer.port = port;
+        world.post(&format!("rd?ep=d{port}&lwm2m=1"), "");
+        world.session = SessionId(u32::from(port) - 1);
+        let [request] = world.command("read", "/3/0/0");
+        world.fx.calls.clear();
+        for offset in (1..=wrong_guesses).chain([0]) {
+            let [high, low] = request.header.id.wrapping_add(offset).to_be_bytes();
+            world.gateway.receive(&world.peer, &[0x70, 0, high, low], world.now, &mut world.fx);
+        }
+        assert_eq!(world.fx.calls, [], "a reset would drop the command");
+        world.gateway.receive(&world.peer, &content(&request, "x").encode(), world.now, &mut world.fx);
+        assert!(matches!(&world.fx.calls[..], [(_, Call::Publish { .. })]), "{:?}", world.fx.calls);
+        world.step();
+    }
+}
