@@ -59,6 +59,13 @@ for crate in mqtt cluster consensus broker rules pipeline protocols config; do
 			grep -vE '(^[^:]*/tests?(/|\.rs))|//|std::net::(SocketAddr|IpAddr|\{((IpAddr|Ipv[46]Addr|SocketAddr)(, )?)+\})' || true)
 done
 
+# The broker and the node treat a gateway by its properties in config, never by its name. Comments and tests may name one.
+while IFS= read -r line; do fault "names a gateway: $line"; done < <(
+	find crates/{broker,node}/src -name '*.rs' ! -name tests.rs ! -path '*/tests/*' -exec awk '
+		/^mod tests \{/ { nextfile }
+		{ code = tolower($0); sub(/\/\/.*/, "", code) }
+		code ~ /lwm2m|stomp|coap|mqtt.?sn|(^|[^a-z0-9])sn([^a-z0-9]|$)/ { print FILENAME ":" FNR }' {} +)
+
 # Every file of a crate is in its module tree.
 while IFS= read -r f; do
 	name=$(basename "$f" .rs)

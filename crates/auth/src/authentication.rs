@@ -87,9 +87,10 @@ impl Sources {
     /// Decides whether a client may connect. After a slow check, call this again with its answer.
     pub fn decide(&self, request: &LoginRequest<'_>, zone: &Zone, earlier: Option<SlowAnswer>) -> Decision {
         match self.decide_step_by_step(request, zone, earlier, &mut DecisionTrace::default()) {
-            Decision::Allow(grant) if self.hook.is_some() && request.common_name.or(request.subject).is_some() => {
+            Decision::Allow(mut grant) if self.hook.is_some() && request.common_name.or(request.subject).is_some() => {
                 let names = [request.common_name, request.subject].map(|name| name.unwrap_or_default().to_owned());
-                self.allow_with(grant, |grant| grant.certificate = Some(names.into()))
+                Arc::make_mut(grant.get_or_insert_default()).certificate = Some(names.into());
+                Decision::Allow(grant)
             }
             decision => decision,
         }
@@ -101,22 +102,22 @@ impl Sources {
         self.lists.read().ban_of(client.client_id, client.username, client.peer.ip(), now_secs).is_some()
     }
 
-    /// Allows a client. If an access hook is set, `note` adds a fact to the grant that only the hook needs.
-    fn allow_with(&self, mut grant: Option<Arc<Grant>>, note: impl FnOnce(&mut Grant)) -> Decision {
-        if self.hook.is_some() {
-            note(Arc::make_mut(grant.get_or_insert_default()));
-        }
-        Decision::Allow(grant)
-    }
-
-    /// Allows a client that an authentication method has accepted. An MQTT-SN password is the gateway's, not the client's.
+    /// Allows a client that an authentication method has accepted.
     fn allow_verified(&self, mut grant: Option<Arc<Grant>>, request: &LoginRequest<'_>) -> Decision {
-        if request.gateway.is_some_and(|kind| kind != config::gateways::Kind::Sn)
+        if request.gateway.is_some_and(|kind| !kind.properties().has_shared_login)
             && request.password.is_some_and(|password| !password.is_empty())
         {
             Arc::make_mut(grant.get_or_insert_default()).has_own_password = true;
         }
-        self.allow_with(grant, |grant| grant.is_verified = true)
+        self.allow_known(grant, request)
+    }
+
+    /// Allows a client that is not anonymous. The grant says so only on demand, as a grant costs memory.
+    fn allow_known(&self, mut grant: Option<Arc<Grant>>, request: &LoginRequest<'_>) -> Decision {
+        if self.hook.is_some() || request.needs_is_verified {
+            Arc::make_mut(grant.get_or_insert_default()).is_verified = true;
+        }
+        Decision::Allow(grant)
     }
 
     pub(crate) fn decide_step_by_step(
@@ -139,7 +140,7 @@ impl Sources {
         });
         if request.is_known {
             trail.record_step(DecisionSource::User, Some(Verdict::Allow), || "It has proved who it is.".into());
-            return self.allow_with(None, |grant| grant.is_verified = true);
+            return self.allow_known(None, request);
         }
         let allow_unknown = zone.allow_anonymous == AnonymousPolicy::Allow;
         if zone.bypass_auth_plugins {
@@ -323,6 +324,7 @@ pub(crate) mod tests {
             subject: None,
             mountpoint: None,
             is_known: false,
+            needs_is_verified: false,
             certificate_username: None,
             certificate_client_id: None,
         }

@@ -26,6 +26,8 @@ pub struct LoginRequest<'a> {
     pub mountpoint: Option<&'a str>,
     /// Whether the client is already authenticated, by its certificate or by SCRAM. If so, no method is consulted.
     pub is_known: bool,
+    /// True if the caller needs [`Grant::is_verified`], also without a hook.
+    pub needs_is_verified: bool,
     /// User name that the client's certificate gives (`peer_cert_as_username`).
     pub certificate_username: Option<&'a str>,
     /// Client id that the client's certificate gives (`peer_cert_as_clientid`).

@@ -26,6 +26,8 @@ pub enum Control<'a> {
     Moved(SocketAddr),
     /// The gateway could not deliver a message.
     Dropped { topic: &'a str, qos: QoS, loss: LossReason },
+    /// A persistent session must outlast the loss of its connection by these seconds, or by the expiry of its zone if that is longer.
+    KeepSession(u32),
     /// Ends the connection.
     End(EndReason),
 }
@@ -79,6 +81,7 @@ mod tag {
     pub const MOVED: u8 = 3;
     pub const DROPPED: u8 = 4;
     pub const END: u8 = 5;
+    pub const KEEP_SESSION: u8 = 6;
 }
 
 // The variants of each enum, indexed by their numbers in the encoding.
@@ -120,6 +123,10 @@ impl<'a> Control<'a> {
                 out.extend([tag::DROPPED, qos as u8, loss as u8]);
                 out.put_binary(topic.as_bytes());
             }
+            Control::KeepSession(secs) => {
+                out.push(tag::KEEP_SESSION);
+                out.put_u32(secs);
+            }
             Control::End(end) => out.extend([tag::END, end as u8]),
         });
     }
@@ -147,6 +154,7 @@ impl<'a> Control<'a> {
                 loss: read_variant(&LOSSES, reader)?,
                 topic: reader.string()?,
             },
+            tag::KEEP_SESSION => Control::KeepSession(reader.u32()?),
             tag::END => Control::End(read_variant(&ENDS, reader)?),
             _ => return Err(Reason::MalformedPacket),
         };
@@ -166,7 +174,7 @@ mod tests {
     fn each_request_is_decoded_as_it_was_encoded_and_no_part_of_it_is_valid() {
         let (topic, qos) = ("a/b", QoS::ExactlyOnce);
         let will = Will { topic, payload: &[7; 200], qos, retain: true, properties: Properties::NONE };
-        let mut all = vec![Control::SetWill(Some(will)), Control::SetWill(None)];
+        let mut all = vec![Control::SetWill(Some(will)), Control::SetWill(None), Control::KeepSession(70_000)];
         all.extend(["10.0.0.1:5", "[fe80::1%2]:5"].map(|text| Control::Moved(text.parse().unwrap())));
         all.extend(ACCESSES.map(|access| Control::Authorize { packet_id: 300, topic, access }));
         all.extend(LOSSES.map(|loss| Control::Dropped { topic, qos, loss }));

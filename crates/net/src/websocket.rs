@@ -51,6 +51,13 @@ pub enum InnerProtocol {
     Stomp,
 }
 
+impl InnerProtocol {
+    /// The protocol of a listener that belongs to this gateway, or to none.
+    pub fn from_gateway(gateway: Option<config::gateways::Kind>) -> InnerProtocol {
+        if gateway == Some(config::gateways::Kind::Stomp) { InnerProtocol::Stomp } else { InnerProtocol::Mqtt }
+    }
+}
+
 /// The origins of web pages that may connect.
 #[derive(Clone, Debug, Default)]
 pub struct AllowedOrigins {

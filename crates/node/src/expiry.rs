@@ -1,4 +1,4 @@
-//! Removes retained messages, bans and LwM2M registrations that have expired.
+//! Removes retained messages, bans and registrations of devices that have expired.
 
 use std::time::Duration;
 

@@ -76,6 +76,7 @@ pub enum Call {
     Ping,
     SetWill(Option<(String, Vec<u8>)>),
     Moved(SocketAddr),
+    KeepSession(u32),
     Dropped {
         topic: String,
         loss: LossReason,
@@ -127,6 +128,7 @@ impl Sessions for Recorder {
             Request::Ping => Call::Ping,
             Request::SetWill(will) => Call::SetWill(will.map(|will| (will.topic.into(), will.payload.into()))),
             Request::Moved(address) => Call::Moved(address),
+            Request::KeepSession(secs) => Call::KeepSession(secs),
             Request::Dropped { topic, loss, .. } => Call::Dropped { topic: topic.into(), loss },
         };
         if self.open.contains(&session) {
@@ -193,6 +195,10 @@ impl Effects for Recorder {
 }
 
 impl crate::stomp::Effects for Recorder {
+    fn sessions(&mut self) -> &mut dyn Sessions {
+        self
+    }
+
     fn open(&mut self, session: SessionId, login: &Login<'_>) -> Result<(), Reason> {
         self.log_in(session, login)
     }

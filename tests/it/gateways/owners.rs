@@ -44,6 +44,11 @@ fn only_its_user_gets_a_session_and_refused_logins_do_not_count_as_flapping() {
             assert_eq!(node.connect(id).username("thief").refused(), REFUSED);
         }
     }
+    // A device without credentials reserves its id against anonymous clients only.
+    assert_eq!(ask(&devices[0], "POST rd?ep=unused&lwm2m=1.1", b"</3/0>"), 201);
+    nodes[1].routes("lwm2m/unused/dn/#", &nodes[0]);
+    assert_eq!(nodes[1].connect("unused").username("thief").refused(), REFUSED);
+    nodes[1].connect("unused").login("joe", "secret").open().ping();
     nodes[0].logs("has a session of another user or protocol");
     assert_eq!(present.message().text(), "kept");
     present.ping();

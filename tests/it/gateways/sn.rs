@@ -197,3 +197,24 @@ fn a_sleeper_wakes_up_at_another_node_and_a_forgotten_device_is_told_so() {
     woken.gets(DISCONNECT).send(b"\x16dev").gets(DISCONNECT);
     until("no session is left", || client(&nodes[0], "dev").is_null());
 }
+
+#[test]
+fn a_session_outlasts_a_sleep_beyond_its_expiry_through_a_crash_and_a_stop() {
+    let mut node = Node::new();
+    node.set("zone.external.session_expiry_interval", "1m");
+    enable(&node, PLUGIN, "");
+    node.start();
+    let expiry = |node: &Node| client(node, "dev")["expiry_interval"].clone();
+    for end in [Node::kill, Node::stop] {
+        let sensor = Sensor::connected(&node, "dev", PERSISTENT);
+        assert_eq!(expiry(&node), 60);
+        sensor.send(b"\x12\x22\0\x01ab").gets(b"\x13\x20\0\0\0\x01\0").send(b"\x18\x03\xe8").gets(DISCONNECT);
+        until("the session has the duration of the sleep", || expiry(&node) == 1_100);
+        // This write to the Raft log comes later.
+        node.connect("marker").expiry(1).open().close();
+        end(&mut node);
+        node.start();
+        node.connect("marker").expiry(1).open().close();
+        assert_eq!(expiry(&node), 1_100);
+    }
+}

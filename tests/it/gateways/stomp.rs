@@ -4,6 +4,9 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::{Shutdown, TcpStream};
 
 use super::{address, enable, started};
+use crate::authority::Authority;
+use crate::carriers::tls;
+use crate::certificates;
 use crate::client::LIMIT;
 use crate::http_api::{API, send};
 use crate::node::{Node, cluster_with, until};
@@ -194,4 +197,23 @@ fn the_jobs_of_a_persistent_worker_survive_its_node_and_are_closed_to_other_user
         let frame = worker.frame();
         assert!(frame.starts_with("MESSAGE|subscription:new|") && frame.ends_with(&format!("||{job}@")), "{frame}");
     }
+}
+
+#[test]
+fn the_name_in_a_certificate_replaces_the_login() {
+    let mut node = Node::new();
+    let authority = Authority::new(&node.root.join("etc"), "root");
+    let (own, truck) = (authority.issue("server", &["localhost"]), authority.issue("truck 7", &[]));
+    let files = format!("certfile = {}|keyfile = {}|cacertfile = {}", own.cert(), own.key(), authority.file());
+    let lines = format!("|ssl = on|{files}|verify = verify_peer|peer_cert_as_username = cn");
+    enable(&node, PLUGIN, &lines.replace('|', "\nstomp.listener."));
+    node.start();
+    let config = certificates::config(&authority.file, &truck);
+    let mut stream = BufReader::new(tls(TcpStream::connect(address(&node)).unwrap(), &config).unwrap());
+    let connect = b"CONNECT\naccept-version:1.2\nclient-id:w\nclean-session:true\nlogin:guest\npasscode:guest\n\n\0";
+    stream.get_mut().write_all(connect).unwrap();
+    let mut answer = Vec::new();
+    stream.read_until(0, &mut answer).unwrap();
+    assert!(answer.starts_with(b"CONNECTED"), "{}", answer.escape_ascii());
+    assert_eq!(node.json(&["clients", "show", "w"])["username"], "truck 7");
 }

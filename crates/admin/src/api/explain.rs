@@ -184,6 +184,7 @@ fn explain_connect(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> Ve
         subject: None,
         mountpoint: zone.mountpoint.as_deref(),
         is_known: false,
+        needs_is_verified: false,
         certificate_username: None,
         certificate_client_id: None,
     };

@@ -14,12 +14,14 @@ pub struct Grant {
     pub mountpoint: Option<String>,
     /// The ACL in the client's token. Without one, the ACL sources are asked.
     pub acl: Option<TokenAcl>,
-    /// True if an authentication source accepted the client, and not `allow_anonymous`. This field and `certificate` are
-    /// only set while a hook needs them.
+    /// True if an authentication source accepted the client, and not `allow_anonymous`. It is only set while a hook or
+    /// `mqtt.session_owner` needs it.
     pub is_verified: bool,
     /// True if an authentication source has accepted a password that a gateway's client has sent itself.
     pub has_own_password: bool,
-    /// Common name and subject of the client's certificate.
+    /// True if a gateway's client has shown a pre-shared key or a certificate.
+    pub has_own_key: bool,
+    /// Common name and subject of the client's certificate, while a hook needs them.
     pub certificate: Option<Box<[String; 2]>>,
     /// The client id that the ACL, bans, messages and events use instead of the real one. Many sessions may share this id.
     pub acts_as: Option<Arc<str>>,

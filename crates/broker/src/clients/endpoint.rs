@@ -50,12 +50,17 @@ impl Gateway {
         Some(Gateway::new(kind, QoS::ExactlyOnce as u8))
     }
 
-    /// Returns a copy with the client's protocol version. As in EMQ X 4.4, MQTT-SN and CoAP always have version 1.
+    /// Returns a copy with the client's protocol version, if its protocol has versions.
     pub fn with_version(self, text: &str) -> Gateway {
-        match self.kind {
-            Kind::Sn | Kind::Coap => self,
-            Kind::Stomp | Kind::Lwm2m => Gateway { version: ProtocolVersion::Text(VersionText::new(text)), ..self },
+        if self.kind.properties().has_version_text {
+            return Gateway { version: ProtocolVersion::Text(VersionText::new(text)), ..self };
         }
+        self
+    }
+
+    /// True if an expiry above that of the zone may be for the sleep of a client, and so has to stay.
+    pub(crate) fn may_need_expiry(self, secs: u32, of_zone: u32) -> bool {
+        (of_zone..=self.kind.properties().sleep_secs_max).contains(&secs)
     }
 }
 
@@ -85,11 +90,7 @@ impl Protocol {
 
     /// The value of the field `protocol` in events and in requests to back ends.
     pub fn lowercase_name(gateway: Option<Kind>) -> &'static str {
-        match gateway {
-            None => "mqtt",
-            Some(Kind::Sn) => "mqtt-sn",
-            Some(kind) => kind.listener_prefix(),
-        }
+        gateway.map_or("mqtt", |kind| kind.properties().lowercase_name)
     }
 }
 

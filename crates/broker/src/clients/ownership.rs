@@ -1,12 +1,12 @@
 //! The owner of a session, and the rule for a client that wants its client id (ADR 0069). `shard/ownership.rs` finds the owner.
 
 use config::SessionOwner;
-use config::gateways::Kind;
 use serde::{Deserialize, Serialize};
 
 use crate::access::Grant;
 use crate::clients::client::{Client, LoginAttributes};
-use crate::clients::endpoint::Endpoint;
+use crate::clients::endpoint::{Endpoint, Gateway};
+use crate::clients::pending_conn::PendingConn;
 use crate::replica::request::ConnectionFacts;
 
 /// The listener, user name and mountpoint of a session's latest connection. Every release stores them with the session.
@@ -17,8 +17,11 @@ pub(crate) struct OwnerIdentity<'a> {
     mount: &'a str,
     /// True if the mountpoint came from authentication, not from the zone. A stored session does not record this.
     is_mount_granted: bool,
-    /// The client of a gateway has proved the user name by a password.
-    has_own_password: bool,
+    /// True if the client has proved its user name: by a password of its own, if it is the client of a gateway.
+    is_authenticated: bool,
+    /// True for the client of a gateway that has shown no password, key or certificate. Only the owner's node knows this.
+    #[serde(skip)]
+    is_anonymous_device: bool,
 }
 
 /// Limits which sessions a client may resume or end. The value is stored in the Raft log, so add new variants at the end.
@@ -44,7 +47,7 @@ pub(crate) struct Claimant<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum TakeoverDecision {
     Admit,
-    /// The session has messages of another mountpoint, so the client gets a new session.
+    /// The session is of another mountpoint or of an anonymous device, so the client gets a new session.
     BeginAnew,
     Refuse,
 }
@@ -57,12 +60,27 @@ impl TakeoverDecision {
 
 impl TakeoverRestriction {
     pub fn for_login(listener: &Endpoint, grant: Option<&Grant>, setting: SessionOwner) -> TakeoverRestriction {
-        match listener.gateway.map(|gateway| gateway.kind) {
+        match listener.gateway {
             Some(_) if !grant.is_some_and(|grant| grant.has_own_password) => TakeoverRestriction::SameUserAndProtocol,
-            Some(Kind::Stomp) => TakeoverRestriction::SameUser,
+            Some(gateway) if gateway.kind.properties().takes_only_own_sessions => TakeoverRestriction::SameUser,
             _ if setting == SessionOwner::Username => TakeoverRestriction::SameUser,
             _ => TakeoverRestriction::None,
         }
+    }
+}
+
+impl PendingConn {
+    /// Calls `judge` with this login as a claimant that only other mountpoints limit.
+    pub(crate) fn as_tenant<T>(&self, judge: impl FnOnce(Claimant<'_>) -> T) -> T {
+        let names = self.login_attributes();
+        let identity = OwnerIdentity::from_login(&self.info.listener, names.as_ref(), self.info.grant.as_deref());
+        judge(Claimant::without_session(identity, TakeoverRestriction::None))
+    }
+
+    /// True if the session of `owner` is of another tenant, so that this login must not resume it.
+    #[cold]
+    pub(crate) fn is_other_tenant_than(&self, owner: &Client) -> bool {
+        self.as_tenant(|it| it.decide_takeover(OwnerIdentity::from_client(owner))) != TakeoverDecision::Admit
     }
 }
 
@@ -72,17 +90,23 @@ impl<'a> OwnerIdentity<'a> {
         names: Option<&'a LoginAttributes>,
         grant: Option<&Grant>,
     ) -> OwnerIdentity<'a> {
+        let (has_password, has_key, is_verified) =
+            grant.map(|grant| (grant.has_own_password, grant.has_own_key, grant.is_verified)).unwrap_or_default();
+        let is_anonymous =
+            |it: Gateway| it.kind.properties().has_shared_login || !(has_password || has_key || is_verified);
         OwnerIdentity {
             listener: &listener.id,
             username: names.and_then(|names| names.username.as_deref()).filter(|name| !name.is_empty()),
             mount: names.and_then(|names| names.mount.as_deref()).unwrap_or_default(),
             is_mount_granted: grant.is_some_and(|grant| grant.mountpoint.is_some()),
-            has_own_password: grant.is_some_and(|grant| grant.has_own_password),
+            is_authenticated: if listener.gateway.is_some() { has_password } else { is_verified },
+            is_anonymous_device: listener.gateway.is_some_and(is_anonymous),
         }
     }
 
     pub fn from_client(client: &'a Client) -> OwnerIdentity<'a> {
-        OwnerIdentity::from_login(&client.info.listener, client.names.as_deref(), client.subject().grant)
+        let owner = OwnerIdentity::from_login(&client.info.listener, client.names.as_deref(), client.subject().grant);
+        if client.expiry > 0 { owner.for_persistent_session() } else { owner }
     }
 
     pub fn from_facts(facts: &ConnectionFacts<'a>) -> OwnerIdentity<'a> {
@@ -92,8 +116,21 @@ impl<'a> OwnerIdentity<'a> {
             mount: facts.mount,
             is_mount_granted: false,
             // Without its own password, a gateway's client would have a stricter restriction than `SameUser`.
-            has_own_password: facts.restriction == TakeoverRestriction::SameUser,
+            is_authenticated: facts.restriction == TakeoverRestriction::SameUser,
+            is_anonymous_device: facts.restriction == TakeoverRestriction::SameUserAndProtocol,
         }
+        .for_persistent_session()
+    }
+
+    /// A stored session does not record the credentials of its client, so a user name of the client's own counts as one.
+    fn for_persistent_session(mut self) -> OwnerIdentity<'a> {
+        self.is_anonymous_device = self.is_anonymous_device && (self.username.is_none() || self.has_shared_login());
+        self
+    }
+
+    /// True if the user name is a setting of the client's gateway.
+    fn has_shared_login(&self) -> bool {
+        Gateway::from_listener_id(self.listener).is_some_and(|gateway| gateway.kind.properties().has_shared_login)
     }
 
     /// The protocol name, which is the first part of the listener id.
@@ -107,24 +144,30 @@ impl<'a> Claimant<'a> {
         Claimant { names, restriction, created_at: u64::MAX }
     }
 
-    /// True if the claimant may take over any session.
+    /// True if the claimant needs no check before its claim: it may end any session, and has no mountpoint.
     pub fn is_unrestricted(&self) -> bool {
         self.restriction == TakeoverRestriction::None && self.names.mount.is_empty()
     }
 
     pub fn decide_takeover(&self, owner: OwnerIdentity<'_>) -> TakeoverDecision {
         let Claimant { names, restriction, .. } = *self;
+        // An operator may change the user name that all clients of a gateway share.
+        let has_same_name =
+            || names.username == owner.username || (names.protocol() == owner.protocol() && names.has_shared_login());
         // The same user at the same listener is the same tenant, also after an operator has changed the mount point of the zone.
-        let is_same_tenant = names.mount.is_empty()
-            || names.mount == owner.mount
-            || (!names.is_mount_granted && (names.listener, names.username) == (owner.listener, owner.username));
-        let is_same_user = is_same_tenant && names.username == owner.username;
+        let is_same_tenant = names.mount == owner.mount
+            || (!names.is_mount_granted && names.listener == owner.listener && has_same_name());
+        let is_same_user = || is_same_tenant && has_same_name();
         match restriction {
             TakeoverRestriction::None if is_same_tenant => TakeoverDecision::Admit,
             TakeoverRestriction::None => TakeoverDecision::BeginAnew,
-            TakeoverRestriction::SameUser if is_same_user => TakeoverDecision::Admit,
+            TakeoverRestriction::SameUser if is_same_user() => TakeoverDecision::Admit,
+            // Anybody can be such a device, so its client id is not reserved against a known user.
+            TakeoverRestriction::SameUser if names.is_authenticated && owner.is_anonymous_device => {
+                TakeoverDecision::BeginAnew
+            }
             TakeoverRestriction::SameUserAndProtocol
-                if is_same_user && names.protocol() == owner.protocol() && !owner.has_own_password =>
+                if is_same_user() && names.protocol() == owner.protocol() && !owner.is_authenticated =>
             {
                 TakeoverDecision::Admit
             }
@@ -132,12 +175,9 @@ impl<'a> Claimant<'a> {
         }
     }
 
-    /// Encodes the claimant. The result is empty if the claimant is unrestricted.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
-        if !self.is_unrestricted() {
-            consensus::codec::put(&mut bytes, self);
-        }
+        consensus::codec::put(&mut bytes, self);
         bytes
     }
 }
@@ -151,7 +191,8 @@ mod tests {
         username: Some("device"),
         mount: "acme/",
         is_mount_granted: false,
-        has_own_password: false,
+        is_authenticated: false,
+        is_anonymous_device: true,
     };
 
     fn admission(
@@ -185,7 +226,7 @@ mod tests {
 
     #[test]
     fn a_user_name_without_its_password_takes_no_session_from_one_with_it() {
-        let verified = OwnerIdentity { has_own_password: true, ..DEVICE };
+        let verified = OwnerIdentity { is_authenticated: true, is_anonymous_device: false, ..DEVICE };
         assert_eq!(admission(DEVICE, TakeoverRestriction::SameUserAndProtocol, verified), TakeoverDecision::Refuse);
         assert_eq!(admission(verified, TakeoverRestriction::SameUser, DEVICE), TakeoverDecision::Admit);
     }

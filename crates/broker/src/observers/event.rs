@@ -282,20 +282,14 @@ impl ConnectionEndCause {
     /// The name of the cause in listener counters and in client events.
     pub fn name(self) -> &'static str {
         match self {
-            ConnectionEndCause::Gateway(Kind::Lwm2m, EndReason::Normal) => "deregister",
-            ConnectionEndCause::Gateway(Kind::Lwm2m, EndReason::TimedOut) => "life_timer_expired",
-            ConnectionEndCause::Gateway(Kind::Stomp, EndReason::TimedOut) => "heartbeat_timeout",
-            ConnectionEndCause::Gateway(Kind::Coap, EndReason::TimedOut) => "check_alive",
+            ConnectionEndCause::Gateway(kind, EndReason::Normal) => kind.properties().normal_reason,
+            ConnectionEndCause::Gateway(kind, EndReason::TimedOut) => kind.properties().timeout_reason,
+            ConnectionEndCause::Gateway(kind, EndReason::Lost) => kind.properties().lost_reason,
             ConnectionEndCause::Gateway(_, EndReason::Overslept) => "asleep_timeout",
             ConnectionEndCause::Gateway(_, EndReason::ProtocolError) => "frame_error",
-            ConnectionEndCause::Normal | ConnectionEndCause::Gateway(_, EndReason::Normal | EndReason::Unwanted) => {
-                "normal"
-            }
-            ConnectionEndCause::Lost | ConnectionEndCause::Gateway(Kind::Stomp, EndReason::Lost) => "tcp_closed",
-            ConnectionEndCause::Gateway(_, EndReason::Lost) => "closed",
-            ConnectionEndCause::KeepAlive | ConnectionEndCause::Gateway(Kind::Sn, EndReason::TimedOut) => {
-                "keepalive_timeout"
-            }
+            ConnectionEndCause::Normal | ConnectionEndCause::Gateway(_, EndReason::Unwanted) => "normal",
+            ConnectionEndCause::Lost => "tcp_closed",
+            ConnectionEndCause::KeepAlive => "keepalive_timeout",
             ConnectionEndCause::Refused(reason) => reason.name(),
             ConnectionEndCause::TakenOver => "takeovered",
             ConnectionEndCause::Discarded => "discarded",

@@ -309,6 +309,16 @@ pub(crate) struct AttachmentToken {
     pub attachment: u64,
 }
 
+/// Upper bound for the number of attach requests in one Raft log entry.
+pub(super) const ATTACHES_PER_ENTRY: u64 = 1 << 20;
+
+impl AttachmentToken {
+    /// The index of the Raft log entry that has made this attachment.
+    pub fn entry_index(self) -> u64 {
+        self.attachment / ATTACHES_PER_ENTRY
+    }
+}
+
 /// Identifies a connection within its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ConnAddress {

@@ -88,8 +88,9 @@ impl Replica {
         }
         let facts: ConnectionFacts<'_> = codec::take(&mut &*session.facts)?;
         let (queue, of_zone) = *self.rezoning.zones.get(facts.zone)?;
-        let is_from_client = facts.level == Version::V5.level() && Gateway::from_listener_id(facts.listener).is_none();
         let own = session.rules.expiry;
+        let is_from_client = Gateway::from_listener_id(facts.listener)
+            .map_or(facts.level == Version::V5.level(), |gateway| gateway.may_need_expiry(own, of_zone));
         let expiry = if is_from_client || own == 0 { own } else { of_zone };
         ((queue, expiry) != (session.queue_rules(), own)).then(|| {
             Extension::Limit { id: &session.id, attached_in: session.attached_in, queue, expiry }.encode_into(out)

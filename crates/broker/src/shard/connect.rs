@@ -68,8 +68,10 @@ impl Shard {
 
     /// Handles a CONNECT for a client id that this shard has: an older connection ends, and its session is resumed or
     /// discarded.
-    pub(crate) fn connect_known(&mut self, slot: u32, pending: PendingConn, now: Now, fx: &mut impl Effects) {
-        match self.clients[slot].state {
+    pub(crate) fn connect_known(&mut self, slot: u32, mut pending: PendingConn, now: Now, fx: &mut impl Effects) {
+        let known = &self.clients[slot];
+        pending.clean_start |= !known.mountpoint().is_empty() && pending.is_other_tenant_than(known);
+        match known.state {
             State::Fetching(_) => return self.wait_for_incoming_session(slot, pending, now, fx),
             State::Leaving(_) => return self.wait_for_leaving(slot, pending, fx),
             State::Adopting(_) => return self.wait_for_adoption(slot, pending, fx),

@@ -12,12 +12,13 @@ use mqtt::{MessageRef, Now, Packet, Properties, QoS, Reason, Version};
 use super::{Shard, check_filter};
 use crate::access::{Operation, UniformVerdicts, Verdict};
 use crate::clients::client::{Client, ConnId, State};
+use crate::clients::pending_conn::zone_expiry_secs;
 use crate::clients::will::Will;
 use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::event::{ConnectionEndCause, Event, Profile};
 use crate::replica::notice::ReplicaMode;
-use crate::replica::request::SessionUpdate;
+use crate::replica::request::{Extension, QueueRules, SessionUpdate};
 use crate::sessions::quorum::wait::DeferredPings;
 
 impl Shard {
@@ -43,6 +44,7 @@ impl Shard {
             },
             Control::Moved(peer) => self.set_client_address(slot, peer, now, fx),
             Control::Dropped { topic, qos, loss } => self.record_gateway_drop(slot, topic, qos, loss, fx),
+            Control::KeepSession(secs) => self.keep_session(slot, secs, fx),
             Control::End(end) => {
                 let keeps_will = !matches!(end, EndReason::Normal | EndReason::Unwanted);
                 self.prepare_disconnect(slot, keeps_will, (end == EndReason::Unwanted).then_some(0), fx);
@@ -114,6 +116,21 @@ impl Shard {
                 will.verdict = Some(Arc::new(verdict.into()));
             }
         }
+    }
+
+    /// Sets the expiry of a persistent session to that of its zone, but at least to `secs`.
+    fn keep_session(&mut self, slot: u32, secs: u32, fx: &mut impl Effects) {
+        let client = &self.clients[slot];
+        let expiry = secs.max(zone_expiry_secs(&client.zone));
+        if client.expiry == 0 || client.expiry == expiry {
+            return;
+        }
+        // The Raft log would otherwise learn the expiry only with the end of the connection, which a crash does not report.
+        if let Some(attached_in) = self.outbox.attachment(slot).map(|own| own.handle.entry_index()) {
+            let queue = QueueRules::from_zone(&client.zone);
+            self.outbox.push_extension(&Extension::Limit { id: &client.id, attached_in, queue, expiry });
+        }
+        self.set_expiry(slot, expiry, fx);
     }
 
     fn set_client_address(&mut self, slot: u32, peer: SocketAddr, now: Now, fx: &mut impl Effects) {

@@ -376,7 +376,8 @@ impl Shard {
         let is_v5 = client.info.version == Version::V5;
         // MQTT 5.0 has No Local and Retain As Published. An MQTT 3.x bridge cannot request them, and always gets both.
         let is_old_bridge = client.info.is_bridge && !is_v5;
-        let follows_zone = !is_v5 || client.protocol().gateway == Some(config::gateways::Kind::Sn);
+        let follows_zone =
+            !is_v5 || client.protocol().gateway.is_some_and(|kind| kind.properties().obeys_ignore_loop_deliver);
         Options {
             qos: (asked.qos as u8).min(zone.max_qos_allowed),
             no_local: asked.no_local || is_old_bridge || (follows_zone && zone.ignore_loop_deliver),

@@ -63,11 +63,11 @@ impl Shard {
     /// disconnect.
     pub(crate) fn apply_zone_expiry(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
-        let is_from_client = client.info.version.is_v5() && client.info.listener.gateway.is_none();
-        if is_from_client || client.expiry == 0 || client.expiry == zone_expiry_secs(&client.zone) {
+        let (secs, gateway) = (zone_expiry_secs(&client.zone), client.info.listener.gateway);
+        let is_from_client = gateway.map_or(client.info.version.is_v5(), |it| it.may_need_expiry(client.expiry, secs));
+        if is_from_client || client.expiry == 0 || client.expiry == secs {
             return;
         }
-        let secs = zone_expiry_secs(&client.zone);
         if let State::Disconnected(kept) = &mut client.state {
             let ended = Some(client.info.disconnected_at).filter(|at| *at > 0).unwrap_or(fx.epoch().0);
             let left = (ended + u64::from(secs) * 1_000).saturating_sub(fx.epoch().0);

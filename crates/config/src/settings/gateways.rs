@@ -13,7 +13,7 @@ use super::zone::Zones;
 use crate::reader::Reader;
 use crate::switches::Switches;
 use crate::table::{Row, rows};
-pub use kind::Kind;
+pub use kind::{Kind, Properties};
 pub use options::{AutoObserve, Coap, IdentityCheck, Lwm2m, Sn, Stomp, UpdateCondition};
 
 /// A gateway whose plugin is loaded.

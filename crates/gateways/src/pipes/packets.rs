@@ -55,6 +55,7 @@ pub fn encode_request(request: Request<'_>, out: &mut Vec<u8>) {
         Request::Authorize { packet_id, topic, access } => Control::Authorize { packet_id, topic, access }.encode(out),
         Request::SetWill(will) => Control::SetWill(will).encode(out),
         Request::Moved(address) => Control::Moved(address).encode(out),
+        Request::KeepSession(secs) => Control::KeepSession(secs).encode(out),
         Request::Dropped { topic, qos, loss } => Control::Dropped { topic, qos, loss }.encode(out),
     }
 }

@@ -4,13 +4,12 @@ use std::io::{self, IoSlice};
 use std::net::{Shutdown, SocketAddr};
 use std::sync::Arc;
 
-use config::Zone;
 use mqtt::{Now, Reason};
 use net::stream::Stream;
 use net::tls::identity::Credential;
 use node::listeners::GatewayListener;
 use platform::Clock;
-use protocols::session::{EndReason, Login, Request, SessionId, Sessions};
+use protocols::session::{Login, SessionId, Sessions};
 use protocols::stomp::{Connection, Effects};
 
 use crate::pipes::Pipes;
@@ -220,25 +219,11 @@ struct TcpEffects<'a> {
     stream: &'a mut Stream,
 }
 
-impl Sessions for TcpEffects<'_> {
-    fn zone(&self) -> &Zone {
-        self.pipes.zone()
-    }
-
-    fn request(&mut self, session: SessionId, request: Request<'_>) {
-        self.pipes.request(session, request);
-    }
-
-    fn has_capacity(&mut self, session: SessionId) -> bool {
-        self.pipes.has_capacity(session)
-    }
-
-    fn close(&mut self, session: SessionId, end: EndReason) {
-        self.pipes.close(session, end);
-    }
-}
-
 impl Effects for TcpEffects<'_> {
+    fn sessions(&mut self) -> &mut dyn Sessions {
+        self.pipes
+    }
+
     fn open(&mut self, session: SessionId, login: &Login<'_>) -> Result<(), Reason> {
         let ConnectionOrigin { peer, listener, .. } = self.origin;
         self.pipes.open(

@@ -170,9 +170,9 @@ pub enum RecordCommand {
     /// Writes records of `auth` or of features in the whole cluster; a record without a value is removed. Replies `true` once the
     /// records are on disk, or `false` immediately if the disk is stuck.
     Write { records: Vec<RecordWrite>, reply: Reply<bool> },
-    /// Writes or removes an LwM2M registration in the whole cluster. Answers like [`RecordCommand::Write`].
+    /// Writes or removes the registration of a device in the whole cluster. Answers like [`RecordCommand::Write`].
     WriteRegistration { key: Vec<u8>, value: Option<Vec<u8>>, reply: Reply<bool> },
-    /// Removes a batch of expired LwM2M registrations after the key `after`. Replies with the key to continue from, if any.
+    /// Removes a batch of expired registrations after the key `after`. Replies with the key to continue from, if any.
     ExpireRegistrations { after: Option<Vec<u8>>, reply: Reply<Option<Vec<u8>>> },
     /// Returns a snapshot of the records of operators.
     Snapshot(Reply<RecordSnapshot>),

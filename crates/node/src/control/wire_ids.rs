@@ -24,7 +24,7 @@ pub const PERSISTENT: &[u8] = &[1];
 pub const RETAINED: MapId = MapId(1);
 /// Bans, users, ACL rules and the records of features: see [`crate::records`].
 pub const ACCESS: MapId = MapId(2);
-/// LwM2M registrations: see [`crate::registrations`]. Releases before 0.4 ignore this map.
+/// Registrations of devices: see [`crate::registrations`]. Releases before 0.4 ignore this map.
 pub const REGISTRATIONS: MapId = MapId(3);
 
 /// The capabilities that release 0.3 looks for in a handshake. Bit 0: the node takes part in replicated sessions. Bit 1: it

@@ -38,7 +38,7 @@ pub(super) fn build_listener(
             address_header: forwarded_header_name(&web.proxy_address_header, from),
             port_header: forwarded_header_name(&web.proxy_port_header, from),
             compression: web.compression,
-            content: if from.gateway.is_some() { InnerProtocol::Stomp } else { InnerProtocol::Mqtt },
+            content: InnerProtocol::from_gateway(from.gateway),
         })
     });
     Listener {

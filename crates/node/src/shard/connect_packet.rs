@@ -7,7 +7,6 @@ use std::sync::{Arc, OnceLock};
 use auth::{AccessControl, AclRequest, ClientProfile, Decision, Denial, Grant, LoginRequest, SlowCheck, Sources};
 use broker::access::{Operation, Verdict};
 use broker::{ConnInfo, Pressure, Zone};
-use config::gateways::Kind;
 use mqtt::packet::{Connect, ConnectError, OwnedConnect, kind};
 use mqtt::session::{OutputBuffer, packet_bytes_max, refuse_connect};
 use mqtt::{Reason, Version, frame_for_version};
@@ -16,9 +15,6 @@ use super::SharedNodeState;
 use super::message::home_shard_index;
 use super::pending::{Login, PendingConnection};
 use crate::listener::Listener;
-
-/// Length of the alphanumeric client id that is assigned to a STOMP client, as in EMQ X 4.4.
-const STOMP_ID_LENGTH: usize = 47;
 
 /// The outcome of the admission check for a client that is not refused.
 pub enum Admitted {
@@ -80,6 +76,7 @@ pub fn admit_client(
     pending: &PendingConnection,
     listener: &Listener,
     sources: &Sources,
+    session_owner: config::SessionOwner,
     shared: &SharedNodeState,
 ) -> Result<Admitted, Reason> {
     let earlier = login.answer.take();
@@ -111,6 +108,7 @@ pub fn admit_client(
         is_known: login.proof.is_some()
             || is_certified
             || pending.gateway.as_ref().is_some_and(|gateway| gateway.is_authenticated),
+        needs_is_verified: session_owner == config::SessionOwner::Username,
         certificate_username: names.and_then(|names| names.username.as_deref()),
         certificate_client_id: names.and_then(|names| names.client_id.as_deref()),
     };
@@ -129,6 +127,9 @@ pub fn admit_client(
     };
     if let Some(id) = pending.acts_as() {
         Arc::make_mut(grant.get_or_insert_default()).acts_as = Some(id.clone());
+    }
+    if pending.gateway.is_some() && names.is_some() {
+        Arc::make_mut(grant.get_or_insert_default()).has_own_key = true;
     }
     // Keep a profile if there is a certificate: its names are not available later, when an ACL back end may be loaded.
     let profile = (sources.has_remote_acl() || names.is_some()).then(|| {
@@ -227,12 +228,12 @@ fn is_v5_connect(bytes: &[u8]) -> bool {
 
 /// Returns a random client id whose home is this shard.
 fn generate_client_id(listener: &Listener, shard: usize, shared: &SharedNodeState) -> String {
-    let is_stomp = listener.endpoint.gateway.is_some_and(|gateway| gateway.kind == Kind::Stomp);
+    let length = listener.endpoint.gateway.and_then(|gateway| gateway.kind.properties().assigned_id_length);
     loop {
-        let id = if is_stomp {
+        let id = if let Some(length) = length {
             let character = |byte: u8| char::from_digit(u32::from(byte) % 36, 36);
-            let random = platform::random::bytes::<STOMP_ID_LENGTH>();
-            random.into_iter().filter_map(character).collect()
+            let random = platform::random::bytes::<{ u8::MAX as usize }>();
+            random.into_iter().take(length.into()).filter_map(character).collect()
         } else {
             broker::assigned_client_id(u128::from_ne_bytes(platform::random::bytes()))
         };

@@ -5,7 +5,6 @@ use std::io;
 use std::net::SocketAddr;
 
 use broker::{ClientIdentity, ConnectionEndCause};
-use config::gateways::Kind;
 use mqtt::Reason;
 use mqtt::codec::announced_bytes;
 use mqtt::gateway::EndReason;
@@ -53,12 +52,10 @@ pub(super) fn log_client_disconnected(
             clientid, %peer, reason,
             "a client was disconnected: another connection uses the same client id"
         ),
-        // A timeout is the normal end for CoAP.
-        ConnectionEndCause::KeepAlive
-        | ConnectionEndCause::Gateway(
-            Kind::Sn | Kind::Stomp | Kind::Lwm2m,
-            EndReason::TimedOut | EndReason::Overslept,
-        ) => {
+        ConnectionEndCause::Gateway(kind, EndReason::TimedOut) if kind.properties().is_timeout_normal => {
+            tracing::debug!(clientid, %peer, reason, "a client's connection has ended");
+        }
+        ConnectionEndCause::KeepAlive | ConnectionEndCause::Gateway(_, EndReason::TimedOut | EndReason::Overslept) => {
             tracing::info!(
                 clientid, %peer, reason,
                 "a client was disconnected: it was silent for longer than its keep-alive allows"

@@ -77,7 +77,7 @@ pub struct SharedNodeState {
     pub has_current_log: AtomicBool,
     /// Users, ACL rules and bans.
     pub access_control: Arc<AccessControl>,
-    /// LwM2M registrations of the cluster.
+    /// The registrations of devices at the gateways of the cluster.
     pub registrations: Arc<RwLock<crate::registrations::Registrations>>,
     /// The disk thread. Publishers wait if its queue is long.
     pub disk: Disk,

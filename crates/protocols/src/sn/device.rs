@@ -73,6 +73,13 @@ pub enum State {
     },
 }
 
+impl State {
+    /// The announced duration of the sleep; 0 if the device is no sleeper.
+    fn sleep_secs(self) -> u16 {
+        if let State::Asleep { seconds } | State::Awake { seconds } = self { seconds } else { 0 }
+    }
+}
+
 /// The state of the Ping that checks whether the broker has more messages for a device that has woken up.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum PendingMessagesProbe {
@@ -368,8 +375,9 @@ impl Device {
         Ok(())
     }
 
-    /// Handles waiting datagrams, checks timeouts and sends queued messages. Returns the time for the next call.
-    pub fn advance(&mut self, io: &mut DeviceIo<'_>) -> Result<Option<Now>, EndReason> {
+    /// Handles waiting datagrams, checks timeouts and sends queued messages. Returns the time for the next call. `before`
+    /// is the state before the latest input.
+    pub fn advance(&mut self, before: State, io: &mut DeviceIo<'_>) -> Result<Option<Now>, EndReason> {
         while self
             .backlog
             .as_deref()
@@ -387,6 +395,7 @@ impl Device {
             return Err(end);
         }
         let is_awake = matches!(self.state, State::Awake { .. });
+        sleep::update_expiry(before.sleep_secs(), self.state.sleep_secs(), io);
         self.flush(io)?;
         self.outgoing.take_if(|outgoing| outgoing.is_idle());
         if is_awake && self.outgoing.is_none() && self.probe == PendingMessagesProbe::None {
@@ -425,8 +434,8 @@ impl Device {
         Some((self.heard_at.plus(ms), end))
     }
 
-    /// Closes the connection, and reports the messages that are lost with it.
-    pub fn close(&mut self, end: EndReason, io: &mut DeviceIo<'_>) {
+    /// Closes the connection, and reports the messages that are lost with it. `before`: see [`Device::advance`].
+    pub fn close(&mut self, end: EndReason, before: State, io: &mut DeviceIo<'_>) {
         io.shared.storage.forget(io.session);
         if end == EndReason::Lost {
             io.send(Packet::DISCONNECT);
@@ -438,6 +447,9 @@ impl Device {
             && let Some(packet) = Packet::decode(&datagram)
         {
             incoming::refuse_congested(packet, &self.topics, io);
+        }
+        if end != EndReason::Lost {
+            sleep::update_expiry(before.sleep_secs(), 0, io);
         }
         io.fx.close(io.session, end);
     }

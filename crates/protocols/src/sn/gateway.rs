@@ -250,7 +250,8 @@ impl Gateway {
         let (state, bytes, trust) = (device.state, device.counted_bytes as usize, device.trust);
         let peer = (device.reach == Reachability::Attached).then_some(device.peer);
         let io = &mut DeviceIo { session, peer, bytes, trust, now, shared: &mut self.shared, fx };
-        let outcome = input(device, io).and_then(|()| device.advance(io)).inspect_err(|end| device.close(*end, io));
+        let outcome =
+            input(device, io).and_then(|()| device.advance(state, io)).inspect_err(|end| device.close(*end, state, io));
         (device.counted_bytes, device.trust) = (device.bytes() as u32, io.trust);
         *memory_counter(&mut self.shared, state) -= bytes;
         *memory_counter(&mut self.shared, device.state) += device.counted_bytes as usize;

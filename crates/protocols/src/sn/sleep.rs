@@ -1,7 +1,9 @@
 //! The sleep of a device (§6.14): its time limit, and the stored data with which another node can resume it (ADR 0070).
 
+use super::io::DeviceIo;
 use super::packet::{Field, Flags};
 use super::will::WillParts;
+use crate::session::Request;
 
 /// Maximum size of the will that is stored with a sleep. A device with a larger will has to connect again.
 const WILL_BYTES_MAX: usize = 1 << 10;
@@ -9,6 +11,16 @@ const WILL_BYTES_MAX: usize = 1 << 10;
 /// Milliseconds after which a sleeping device counts as lost: its sleep duration plus the tolerance of §7.2.
 pub fn timeout_ms(seconds: u16) -> u64 {
     u64::from(seconds) * if seconds > 60 { 1_100 } else { 1_500 }
+}
+
+/// Makes the session outlast a sleep that is longer than its expiry, also if the node stops meanwhile. The arguments are the
+/// former and the new duration in seconds, or 0 for no sleep.
+pub fn update_expiry(before: u16, after: u16, io: &mut DeviceIo<'_>) {
+    let timeout_secs = |seconds| timeout_ms(seconds).div_ceil(1_000);
+    let is_long = |seconds| timeout_secs(seconds) > io.fx.zone().session_expiry_interval.as_secs();
+    if before != after && (is_long(before) || is_long(after)) {
+        io.request(Request::KeepSession(timeout_secs(after) as u32));
+    }
 }
 
 /// The latest sleep of a device with a persistent session.

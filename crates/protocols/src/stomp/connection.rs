@@ -106,7 +106,7 @@ impl Connection {
         self.read_buffered_frames(now, fx);
         let end = match &mut self.state {
             State::Greeting { give_up_at } => (now >= *give_up_at).then_some(EndReason::TimedOut),
-            State::Open(session) => session.expire(&mut self.output, now, fx),
+            State::Open(session) => session.expire(&mut self.output, now, fx.sessions()),
             State::LoggingIn(_) | State::Closed => None,
         };
         if let Some(end) = end {
@@ -135,7 +135,7 @@ impl Connection {
         loop {
             self.wants_input = match &mut self.state {
                 State::Greeting { .. } => true,
-                State::Open(session) => session.run_pending_steps(fx),
+                State::Open(session) => session.run_pending_steps(fx.sessions()),
                 State::LoggingIn(_) | State::Closed => false,
             };
             if !self.wants_input || input.is_empty() {
@@ -155,7 +155,7 @@ impl Connection {
 
     fn read_frame(&mut self, frame: &Frame<'_>, now: Now, fx: &mut dyn Effects) -> Result<(), Fault> {
         if let State::Open(session) = &mut self.state {
-            return session.receive(frame, self.output.version, now, fx);
+            return session.receive(frame, self.output.version, now, fx.sessions());
         }
         let (version, terms) = login::begin(self.id, frame, &self.settings, now, fx)?;
         (self.output.version, self.state) = (version, State::LoggingIn(terms));
@@ -173,9 +173,9 @@ impl Connection {
 
     fn close(&mut self, end: EndReason, fx: &mut dyn Effects) {
         if let State::Open(session) = &mut self.state {
-            session.drop_parked(fx);
+            session.drop_parked(fx.sessions());
         }
-        fx.close(self.id, end);
+        fx.sessions().close(self.id, end);
         self.enter_closed();
     }
 

@@ -22,7 +22,10 @@ pub(super) struct ConnectParameters {
 }
 
 /// The actions through which a STOMP connection reaches the broker.
-pub trait Effects: Sessions {
+pub trait Effects {
+    /// The sessions of the gateway.
+    fn sessions(&mut self) -> &mut dyn Sessions;
+
     /// Begins a login. `Event::Connected` or `Event::Ended` follows within a limited time.
     ///
     /// # Errors

@@ -6,9 +6,11 @@ use std::collections::VecDeque;
 use mqtt::packet::Publish;
 use mqtt::{Now, Properties, QoS};
 
+use super::subscriptions::SHARED;
+
 /// At this number of parked bytes the connection takes no more events from the broker.
 const BYTES_MAX: usize = 16 << 20;
-/// Milliseconds for which messages that wait for a SUBSCRIBE may block all others, before the connection ends.
+/// Milliseconds for which messages that wait for a SUBSCRIBE may block all others or be kept from their shared group, before the connection ends.
 const STALL_MS: u64 = 30_000;
 
 #[derive(Default)]
@@ -16,6 +18,8 @@ pub(super) struct ParkedMessages {
     messages: VecDeque<ParkedMessage>,
     bytes: usize,
     in_flight: usize,
+    /// True if a message is of a shared group, whose other members could have it.
+    has_shared: bool,
     give_up_at: Option<Now>,
 }
 
@@ -46,7 +50,7 @@ impl ParkedMessages {
         let head = Publish { dup, qos, retain, topic: "", packet_id, properties: Properties::NONE, payload: &[] };
         let (topic, properties, payload) = (topic.into(), properties.raw().into(), payload.into());
         self.push(ParkedMessage { identifier, head, topic, properties, payload });
-        if self.is_full() || self.in_flight >= window {
+        if self.is_full() || self.has_shared || self.in_flight >= window {
             self.give_up_at.get_or_insert(now.plus(STALL_MS));
         }
     }
@@ -54,6 +58,7 @@ impl ParkedMessages {
     fn push(&mut self, message: ParkedMessage) {
         self.bytes += message.bytes();
         self.in_flight += usize::from(message.head.qos > QoS::AtMostOnce);
+        self.has_shared |= message.identifier & SHARED != 0;
         self.messages.push_back(message);
     }
 
@@ -63,7 +68,7 @@ impl ParkedMessages {
         for message in old.messages {
             if is_wanted(message.identifier) { taken.push(message) } else { self.push(message) }
         }
-        self.give_up_at = old.give_up_at.filter(|_| taken.is_empty() || self.is_full());
+        self.give_up_at = old.give_up_at.filter(|_| taken.is_empty() || self.is_full() || self.has_shared);
         taken
     }
 
@@ -71,7 +76,7 @@ impl ParkedMessages {
         self.bytes >= BYTES_MAX
     }
 
-    /// If the parked messages block all others: the time at which the connection must end, and the topic of the oldest
+    /// If the parked messages hold up others: the time at which the connection must end, and the topic of the oldest
     /// message.
     pub fn stall_deadline(&self) -> Option<(Now, &str)> {
         Some((self.give_up_at?, &self.messages.front()?.topic))

@@ -1,9 +1,9 @@
 //! The subscriptions of a connection. The broker has one for each destination, which all STOMP ids of that destination share.
 //!
 //! The MQTT subscription identifier leads from a message back to its destination, even if the topic was rewritten or
-//! mounted. Its upper bits are the destination's number. Its lowest byte names the id that has subscribed last, which alone
-//! gets the retained messages. In a persistent session the number is a hash of the destination, so it is the same for each
-//! connection.
+//! mounted. Its upper bits are the destination's number. Its lowest byte says whether the destination is shared, and names the
+//! id that has subscribed last, which alone gets the retained messages. In a persistent session the number is a hash of the
+//! destination, so it is the same for each connection.
 
 use std::collections::BTreeMap;
 
@@ -20,8 +20,10 @@ const BYTES_MAX: usize = 8 << 20;
 /// The memory overhead of a subscription in addition to its texts.
 const ENTRY_BYTES: usize = 256;
 const LEFT_BYTES: usize = 16;
-/// The largest destination number. A subscription identifier has 28 bits, of which 8 name the STOMP id.
+/// The largest destination number. A subscription identifier has 28 bits, of which 7 name the STOMP id.
 const NUMBER_MAX: u32 = (1 << 20) - 1;
+/// The bit of a subscription identifier that marks a shared destination.
+pub(super) const SHARED: u32 = 1 << 7;
 
 /// The `ack` header of a SUBSCRIBE.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -72,7 +74,7 @@ struct Destination {
     filter: Box<str>,
     is_shared: bool,
     subscriptions: Vec<Subscription>,
-    last_tag: u8,
+    last_tag: u32,
 }
 
 impl Destination {
@@ -123,14 +125,14 @@ impl Subscriptions {
             let is_shared = matches!(parsed, ParsedFilter::Shared { .. });
             Destination { filter: filter.into(), is_shared, subscriptions: Vec::new(), last_tag: 0 }
         });
-        let Destination { subscriptions, last_tag, .. } = destination;
+        let Destination { subscriptions, last_tag, is_shared, .. } = destination;
         if subscriptions.len() >= IDS_PER_DESTINATION_MAX {
             return Err(Fault::Rule("The destination has 32 subscriptions already"));
         }
-        while subscriptions.iter().any(|other| other.identifier as u8 == *last_tag) {
-            *last_tag = last_tag.wrapping_add(1);
+        while subscriptions.iter().any(|other| other.identifier % SHARED == *last_tag) {
+            *last_tag = (*last_tag + 1) % SHARED;
         }
-        let identifier = number << 8 | u32::from(*last_tag);
+        let identifier = number << 8 | if *is_shared { SHARED } else { 0 } | *last_tag;
         subscriptions.push(Subscription { id: id.into(), mode, identifier });
         self.by_id.insert(id.into(), number);
         self.bytes += subscription_bytes(id, filter);

@@ -1,4 +1,4 @@
-//! New limits for a session without a connection. `replicated/rezoning.rs` requests them.
+//! New limits for a session. `replica/rezoning.rs` requests them for absent clients, and a shard for a client that goes to sleep.
 
 use consensus::codec;
 
@@ -6,13 +6,11 @@ use super::Sessions;
 use crate::replica::request::{ConnectionFacts, QueueRules};
 
 impl Sessions {
-    /// Sets new limits and expiry for an offline session. A queue that is above a new limit is not shortened.
+    /// Sets new limits and expiry for a session. A queue that is above a new limit is not shortened.
     pub(super) fn set_limits(&mut self, id: &str, attached_in: u64, queue: QueueRules, expiry: u32) {
-        let is_absent = |slot: &u32| {
-            let session = &self.table[*slot];
-            session.is_absent() && session.attached_in == attached_in
+        let Some(slot) = self.table.find(id).filter(|slot| self.table[*slot].attached_in == attached_in) else {
+            return;
         };
-        let Some(slot) = self.table.find(id).filter(is_absent) else { return };
         self.work.has_new_rules = true;
         let limits = self.update_session(slot, |session| {
             // Unpack the queue before the limits change, as it must get the old limits by which it was accounted.

@@ -8,12 +8,9 @@ use crate::clients::ownership::{Claimant, OwnerIdentity, TakeoverDecision};
 use crate::clients::will::ConnectionEnd;
 use crate::replica::notice::{AttachAnswer, AttachedSession, CountedSessionEvent, Notice};
 use crate::replica::pace::DeliveryRate;
-use crate::replica::request::{AttachRequest, AttachmentToken, ConnectionFacts, SessionTerms};
+use crate::replica::request::{ATTACHES_PER_ENTRY, AttachRequest, AttachmentToken, ConnectionFacts, SessionTerms};
 use crate::replica::session::{DetachReason, Presence, Session, connected_at};
 use crate::{ConnectionEndCause, SessionChange};
-
-/// Upper bound for the number of attach requests in one Raft log entry.
-const ATTACHES_PER_ENTRY: u64 = 1 << 20;
 
 impl Sessions {
     pub(super) fn attach(&mut self, node: NodeKey, seen: u64, mut attach: AttachRequest<'_>) {
@@ -50,8 +47,7 @@ impl Sessions {
         let judge = |slot: u32| {
             let new = codec::take::<ConnectionFacts<'_>>(&mut &*terms.facts.0)?;
             let claimant = Claimant::without_session(OwnerIdentity::from_facts(&new), new.restriction);
-            let old = (!claimant.is_unrestricted()).then_some(&*self.table[slot].facts)?;
-            Some(claimant.decide_takeover(OwnerIdentity::from_facts(&codec::take(&mut &*old)?)))
+            Some(claimant.decide_takeover(OwnerIdentity::from_facts(&codec::take(&mut &*self.table[slot].facts)?)))
         };
         slot.and_then(judge).unwrap_or(TakeoverDecision::Admit)
     }

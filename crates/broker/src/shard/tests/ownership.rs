@@ -7,6 +7,7 @@ use mqtt::{Now, Reason};
 use super::harness::nodes::{Client, Cluster, Connect, Node, SILENT_MS};
 use super::harness::{ConnectOptions, Harness, PERSISTENT, V5};
 use crate::Gateway;
+use crate::access::Grant;
 use crate::sessions::handoff::migration::HandoffMessage;
 
 const REFUSED: Reason = Reason::ClientIdNotValid;
@@ -89,9 +90,8 @@ fn a_device_replaces_and_resumes_its_own_session_and_any_client_of_mqtt_may_take
         let nodes = cluster(3, durability, SessionOwner::Any);
         let device = |n: usize| nodes[n].connect("id").gateway(Kind::Sn).user("sn");
         leave_session(&nodes, device(0).expiry(600), "t");
-        assert_eq!(device(1).user("other").answer(), REFUSED);
         assert_eq!(device(1).gateway(Kind::Coap).answer(), REFUSED);
-        let mut last = finds_its_message(device(1).expiry(600));
+        let mut last = finds_its_message(device(1).user("changed in the settings").expiry(600));
         for next in [device(1), device(2), nodes[0].connect("id")] {
             let next = next.open();
             assert_eq!(std::mem::replace(&mut last, next).ended(), Some(Reason::SessionTakenOver));
@@ -176,6 +176,53 @@ fn a_client_never_resumes_the_session_of_another_mount_point() {
             let mut other = tenant(n, "bolt").open();
             nodes[0].client("publisher").publish("acme/t", "live", 1);
             assert_eq!((other.is_present, other.message_within(1_000)), (false, None));
+        }
+    }
+}
+
+#[test]
+fn a_client_without_a_mount_point_resumes_only_its_own_session_of_an_earlier_one() {
+    for durability in DURABILITIES {
+        for n in [0, 1] {
+            let nodes = cluster(2, durability, SessionOwner::Any);
+            let tenant = || owner(&nodes[0]).zone(|it| it.mountpoint = Some("acme/".into()));
+            leave_session(&nodes, tenant(), "acme/t");
+            let mut other = owner(&nodes[n]).user("plain").open();
+            nodes[0].client("publisher").publish("acme/t", "live", 1);
+            assert_eq!((other.is_present, other.message_within(1_000)), (false, None));
+            leave_session(&nodes, tenant(), "acme/t");
+            finds_its_message(owner(&nodes[n]));
+        }
+    }
+}
+
+#[test]
+fn a_known_user_takes_its_id_from_a_device_without_credentials_and_from_no_other() {
+    let verified = Grant { is_verified: true, ..Grant::default() };
+    for durability in DURABILITIES {
+        for n in [0, 1] {
+            let nodes = cluster(2, durability, SessionOwner::Username);
+            let (device, user) =
+                (|kind| nodes[0].connect("id").gateway(kind), || owner(&nodes[n]).grant(verified.clone()));
+            let sensor = device(Kind::Sn).user("sn").grant(verified.clone()).expiry(600);
+            for squatter in [device(Kind::Lwm2m), device(Kind::Coap).user("made up"), sensor] {
+                let mut squatter = squatter.open();
+                nodes.wait(100);
+                assert_eq!(owner(&nodes[n]).answer(), REFUSED, "an anonymous client has no better right");
+                let client = user().expiry(1).open();
+                assert_eq!((client.is_present, squatter.ended()), (false, Some(Reason::SessionTakenOver)));
+                assert_eq!(device(Kind::Lwm2m).answer(), REFUSED);
+                client.close();
+                nodes.wait(5_000);
+            }
+            let keyed = device(Kind::Lwm2m).grant(Grant { has_own_key: true, ..Grant::default() });
+            for protected in [keyed, device(Kind::Stomp).user("worker").expiry(600)] {
+                let client = protected.open();
+                nodes.wait(100);
+                assert_eq!(user().answer(), REFUSED);
+                client.close();
+                nodes.wait(100);
+            }
         }
     }
 }

@@ -102,7 +102,8 @@ impl Worker {
                 Err(reason) => self.deny_login(at, &login, reason, now),
             };
         }
-        match connect_packet::admit_client(&mut login, pending, listener, &self.sources, &self.shared) {
+        let session_owner = self.shard.session_owner();
+        match connect_packet::admit_client(&mut login, pending, listener, &self.sources, session_owner, &self.shared) {
             Ok(Admitted::Now(info, profile)) => self.log_in(at, &login, info, profile, now),
             Ok(Admitted::Later(check)) => self.start_login_check(at, login, check, now),
             Err(reason) => self.deny_login(at, &login, reason, now),

@@ -118,6 +118,7 @@ fn a_sleeper_gets_all_its_messages_behind_a_new_port_and_then_pingresp() {
 fn a_sleeper_may_be_late_by_half_of_a_short_sleep_and_a_tenth_of_a_long_one() {
     for (seconds, limit_ms) in [(4, 6_000), (60, 90_000), (61, 67_100), (u16::MAX, 72_088_500)] {
         let mut world = World::connected();
+        world.fx.zone.session_expiry_interval = std::time::Duration::from_secs(86_400);
         world.send(sleep(seconds)).wait(limit_ms - 1).send(WAKE).event(Event::Pong).gets(&[BYE, Pingresp]);
         world.wait(limit_ms - 1).calls(&[Call::Ping]).wait(1).calls(&[Call::Close(EndReason::Overslept)]);
     }

@@ -134,3 +134,14 @@ fn a_device_that_has_connected_again_is_no_sleeper_after_a_crash() {
     let record = written.try_iter().last().expect("the end of the sleep is written");
     node(record, true).0.send(WAKE).gets(&[BYE]).calls(&[]);
 }
+
+#[test]
+fn a_session_outlasts_a_long_sleep_until_the_device_connects_or_oversleeps() {
+    let (mut world, _written) = node(slept(), true);
+    world.fx.zone.session_expiry_interval = std::time::Duration::from_secs(60);
+    world.send(WAKE).verdict(verdict(true)).calls(&[Call::KeepSession(110), Call::Ping]).event(Event::Pong);
+    world.send(connect("dev", 0)).wait(2).calls(&[Call::KeepSession(0)]);
+    world.send(sleep(40)).wait(2).calls(&[]).send(sleep(u16::MAX)).wait(2);
+    world.calls(&[Call::KeepSession(config::gateways::Kind::Sn.properties().sleep_secs_max)]);
+    world.wait(73_000_000).calls(&[Call::KeepSession(0), Call::Close(EndReason::Overslept)]);
+}

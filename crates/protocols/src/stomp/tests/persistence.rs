@@ -30,18 +30,34 @@ fn a_client_id_counts_only_together_with_clean_session() {
 fn messages_of_an_earlier_connection_wait_for_their_subscription_in_any_order() {
     let mut first = worker();
     let (jobs, news) = (first.subscribe(JOBS), first.subscribe("id:news|destination:news|ack:client"));
-    assert_eq!(jobs, 104_784_896, "stored sessions have this number");
+    assert_eq!(jobs, 104_785_024, "stored sessions have this number");
 
     let mut second = worker();
     for (identifier, packet_id) in [(jobs, 1), (news, 2), (jobs, 3)] {
         assert_eq!(second.deliver(identifier, packet_id), []);
     }
-    assert_eq!((second.at(3_600_000), second.read()), (vec![], String::new()));
+    assert_eq!((second.at(29_999), second.read()), (vec![], String::new()));
     assert_eq!(second.subscribe("id:other|destination:news|ack:client"), news);
     assert_eq!(second.receivers(), ["other"]);
     assert_eq!(second.subscribe(JOBS), jobs);
     assert_eq!(second.receivers(), ["jobs", "jobs"]);
     assert_eq!(second.send("ACK|id:3||@"), [puback(3)]);
+}
+
+#[test]
+fn a_worker_without_subscribe_keeps_its_own_messages_but_no_job_of_its_group() {
+    let mut first = worker();
+    let (jobs, news) = (first.subscribe(JOBS), first.subscribe("id:news|destination:news|ack:client"));
+    let mut idle = worker();
+    idle.deliver(news, 1);
+    assert_eq!((idle.at(3_600_000), idle.read()), (vec![], String::new()));
+
+    idle.deliver(jobs, 2);
+    idle.subscribe("id:news|destination:news|ack:client");
+    assert_eq!(idle.receivers(), ["news"]);
+    assert_eq!(idle.at(3_629_999), []);
+    assert_eq!(idle.at(3_630_000), [Call::Close(EndReason::ProtocolError)]);
+    idle.assert_error("The session has messages for t");
 }
 
 #[test]

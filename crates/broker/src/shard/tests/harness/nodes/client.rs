@@ -362,6 +362,7 @@ pub struct Connect {
     clean_start: bool,
     username: Option<&'static str>,
     gateway: Option<Gateway>,
+    grant: Option<std::sync::Arc<crate::access::Grant>>,
     keep_alive: u16,
     properties: Vec<u8>,
     /// Topic and payload.
@@ -384,6 +385,7 @@ impl Connect {
             clean_start,
             username: None,
             gateway: None,
+            grant: None,
             keep_alive,
             properties,
             will,
@@ -413,6 +415,10 @@ impl Connect {
 
     pub fn gateway(self, kind: config::gateways::Kind) -> Connect {
         Connect { gateway: Some(Gateway::new(kind, 2)), ..self }
+    }
+
+    pub fn grant(self, grant: crate::access::Grant) -> Connect {
+        Connect { grant: Some(grant.into()), ..self }
     }
 
     pub fn keep_alive(self, secs: u16) -> Connect {
@@ -492,7 +498,8 @@ impl Connect {
         let mut bytes = Vec::new();
         packet::Packet::Connect(connect).encode(version, &mut bytes);
         let conn = world.change(|world| {
-            let conn = world.sockets.open(world.harness.home(node, &id), version, conn_info(&id, zone, self.gateway));
+            let info = crate::ConnInfo { grant: self.grant.clone(), ..conn_info(&id, zone, self.gateway) };
+            let conn = world.sockets.open(world.harness.home(node, &id), version, info);
             world.sockets.send(conn, &bytes);
             conn
         });
