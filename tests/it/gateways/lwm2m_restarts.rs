@@ -143,7 +143,7 @@ fn only_an_export_of_an_older_installation_makes_a_new_one_count_as_upgraded() {
     let mut node = started("emqx_lwm2m", "");
     let export = |node: &Node| {
         let file = node.json(&["data", "export"])["filename"].as_str().unwrap().to_owned();
-        std::fs::read_to_string(node.root.join("data").join(file)).unwrap()
+        std::fs::read_to_string(node.root.join("data/backup").join(file)).unwrap()
     };
     let mark = "\"new_installation\":true,";
     let own = export(&node);
