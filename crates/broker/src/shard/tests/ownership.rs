@@ -202,8 +202,10 @@ fn a_known_user_takes_its_id_from_a_device_without_credentials_and_from_no_other
     for durability in DURABILITIES {
         for n in [0, 1] {
             let nodes = cluster(2, durability, SessionOwner::Username);
-            let (device, user) =
-                (|kind| nodes[0].connect("id").gateway(kind), || owner(&nodes[n]).grant(verified.clone()));
+            let (device, user) = (
+                |kind| nodes[0].connect("id").gateway(kind),
+                || nodes[n].connect("id").user("shop").grant(verified.clone()),
+            );
             let sensor = device(Kind::Sn).user("sn").grant(verified.clone()).expiry(600);
             for squatter in [device(Kind::Lwm2m), device(Kind::Coap).user("made up"), sensor] {
                 let mut squatter = squatter.open();
