@@ -6,13 +6,15 @@ use std::sync::Arc;
 
 use broker::access::AllowAll;
 use broker::routing::routes::{Change, Destination, Interest};
+use broker::replica::Records;
+use broker::sessions::handoff::holders::HolderChange;
 use broker::{
-    Completion, ConnId, ConnInfo, ConnectionEndCause, Effects, Event, InterestChange, PacketInput, RouteSyncScope,
+    Completion, ConnId, ConnInfo, ConnectionEndCause, NodeEffects, ConnectionEffects, PeerEffects, StorageEffects, ObserverEffects, AllowedPackets, ByteChain, ClientNames, DropReason, Interception, PostponedMessage, Pressure, Profile, Rewritable, Rewritten, Event, InterestChange, PacketInput, RouteSyncScope,
     Settings, Shard, ShardConfig, Stamp, Ticket, Zone,
 };
-use mqtt::packet::Packet;
+use mqtt::packet::{Packet, SubscriptionOptions};
 use mqtt::session::OutputBuffer;
-use mqtt::{Epoch, Message, Now, Version};
+use mqtt::{MessageRef, Epoch, Message, Now, Version};
 
 use crate::wire::{self, Ack, Connect, PublishTemplate};
 
@@ -99,15 +101,30 @@ struct MemoryEffects {
     stamps: u64,
 }
 
-impl Effects for MemoryEffects {
+impl NodeEffects for MemoryEffects {
     fn epoch(&self) -> Epoch {
         Epoch(1_800_000_000_000)
     }
 
-    fn interest(&self) -> &Interest {
-        &self.interest
+    fn next_stamp(&mut self) -> Stamp {
+        self.stamps += 1;
+        Stamp { time: self.stamps, node: 1 }
     }
 
+    fn pressure(&self) -> Pressure {
+        Pressure::None
+    }
+
+    fn accepts_client_messages(&self) -> bool {
+        true
+    }
+
+    fn accepts_offer(&self, _: u64) -> bool {
+        true
+    }
+}
+
+impl ConnectionEffects for MemoryEffects {
     fn out(&mut self, conn: ConnId) -> &mut OutputBuffer {
         let at = conn.0 as usize;
         if !self.is_touched[at] {
@@ -123,12 +140,42 @@ impl Effects for MemoryEffects {
 
     fn pause(&mut self, _: ConnId) {}
 
+    fn hold_back_input(&mut self, _: ConnId, _: AllowedPackets) {}
+
+    fn let_pings_pass(&mut self, _: ConnId) {}
+
+    fn hold_until_routed(&mut self, _: ConnId) {}
+
+    fn hold_until_stored(&mut self, _: ConnId) {}
+
     fn resume(&mut self, _: ConnId) {}
+
+    fn try_consume_quota(&mut self, _: ConnId) -> bool {
+        true
+    }
+
+    fn is_being_read(&self, _: ConnId, _: Now) -> bool {
+        true
+    }
+}
+
+impl PeerEffects for MemoryEffects {
+    fn interest(&self) -> &Interest {
+        &self.interest
+    }
 
     fn forward(&mut self, _: Destination, frame: [&[u8]; 2]) {
         frame.iter().for_each(|piece| self.forwards.extend_from_slice(piece));
         self.ends.push(self.forwards.len());
     }
+
+    fn forward_shared(&mut self, destination: Destination, head: &[u8], message: &Message) {
+        self.forward(destination, [head, message.as_bytes()]);
+    }
+
+    fn report_dropped_for_peer(&mut self, _: Destination, _: DropReason, _: u64) {}
+
+    fn holders_changed(&mut self, _: HolderChange) {}
 
     fn interest_changed(&mut self, _: InterestChange<'_>) {}
 
@@ -142,13 +189,14 @@ impl Effects for MemoryEffects {
 
     fn release_exclusive(&mut self, _: &str, _: Ticket) {}
 
-    fn next_stamp(&mut self) -> Stamp {
-        self.stamps += 1;
-        Stamp { time: self.stamps, node: 1 }
-    }
-
     fn send_handoff(&mut self, _: Destination, _: &str, _: &[u8]) {}
 
+    fn send_session(&mut self, peer: Destination, client: &str, session: ByteChain) {
+        self.send_handoff(peer, client, &session.to_vec());
+    }
+}
+
+impl StorageEffects for MemoryEffects {
     fn retain(&mut self, _: &Message, _: Option<Stamp>, _: Ticket) -> (Completion, Option<Stamp>) {
         (Completion::Over, None)
     }
@@ -163,7 +211,54 @@ impl Effects for MemoryEffects {
         false
     }
 
+    fn store_delayed(&mut self, _: &MessageRef<'_>, _: Epoch, _: Stamp, _: Ticket) -> bool {
+        false
+    }
+
+    fn await_sessions_stored(&mut self, _: Ticket) -> Completion {
+        Completion::Over
+    }
+}
+
+impl ObserverEffects for MemoryEffects {
     fn report_event(&mut self, _: Event<'_>) {}
+
+    fn intercept(&mut self, _: Profile<'_>, _: &MessageRef<'_>) -> Interception {
+        Interception::Pass
+    }
+
+    fn rewrite(&self, _: Rewritable<'_>, _: ClientNames<'_>) -> Rewritten {
+        Ok(None)
+    }
+
+    fn auto_subscriptions(&self, _: Profile<'_>) -> Vec<(String, SubscriptionOptions)> {
+        Vec::new()
+    }
+
+    fn is_server_made_filter(&self, _: &str, _: ClientNames<'_>) -> bool {
+        false
+    }
+
+    fn feature_message(&mut self, _: u64, _: &MessageRef<'_>) {}
+
+    fn next_follow_up(&mut self, _: Option<ConnId>) -> Option<Message> {
+        None
+    }
+
+    fn drain_records(&mut self, _: impl FnMut(&mut Records)) {}
+
+    fn pass_ticket_to_observers(&mut self, _: Ticket) {}
+
+    fn review(
+        &mut self,
+        _: Profile<'_>,
+        _: &MessageRef<'_>,
+        _: impl FnOnce() -> PostponedMessage,
+    ) -> bool {
+        false
+    }
+
+    fn review_skipped(&mut self, _: Option<Profile<'_>>, _: &MessageRef<'_>) {}
 }
 
 struct Node {

@@ -1,5 +1,5 @@
-//! The interface between a shard and its driver. The driver implements [`Effects`]. A shard calls it once for each effect,
-//! in the order in which the effects have to happen.
+//! The interface between a shard and its driver. The driver implements the five parts of [`Effects`]. A shard calls
+//! the driver once for each effect, in the order in which the effects have to happen.
 
 use std::sync::Arc;
 
@@ -83,14 +83,31 @@ pub enum AllowedPackets {
     MessagesAndPings,
 }
 
-/// The driver of a shard.
-pub trait Effects {
+/// The driver of a shard. No method has a default body, so each driver states what it leaves out.
+pub trait Effects: NodeEffects + ConnectionEffects + PeerEffects + StorageEffects + ObserverEffects {}
+
+impl<T: NodeEffects + ConnectionEffects + PeerEffects + StorageEffects + ObserverEffects> Effects for T {}
+
+/// The clocks of the node, and its capacity for more work.
+pub trait NodeEffects {
     /// The wall clock, for times that outlive the process. It is read once a turn.
     fn epoch(&self) -> Epoch;
 
-    /// The snapshot of the other destinations' interest. It does not change during a turn.
-    fn interest(&self) -> &Interest;
+    /// Returns a new hybrid logical timestamp, which is later than all earlier ones.
+    fn next_stamp(&mut self) -> Stamp;
 
+    /// The node's current level of memory pressure.
+    fn pressure(&self) -> Pressure;
+
+    /// Whether messages of clients are accepted: no sibling shard is too far behind.
+    fn accepts_client_messages(&self) -> bool;
+
+    /// Whether the node takes a session or a will of this size that a peer offers.
+    fn accepts_offer(&self, bytes: u64) -> bool;
+}
+
+/// The sockets of the clients.
+pub trait ConnectionEffects {
     /// The output of a connection, which is sent at the end of the turn. It exists from [`crate::Shard::connect`] until the
     /// shard or the driver closes the connection.
     fn out(&mut self, conn: ConnId) -> &mut OutputBuffer;
@@ -99,47 +116,38 @@ pub trait Effects {
     /// no more input from it.
     fn close(&mut self, conn: ConnId, cause: ConnectionEndCause);
 
-    /// Stops reading from a connection until [`Effects::resume`].
+    /// Stops reading from a connection until [`ConnectionEffects::resume`].
     fn pause(&mut self, conn: ConnId);
 
-    /// Holds back all incoming packets of a connection, except one kind, until [`Effects::resume`]. An answer is
-    /// outstanding, and answers to later packets must not overtake it. With a driver that ignores this call, they may
-    /// overtake.
-    fn hold_back_input(&mut self, _conn: ConnId, _but: AllowedPackets) {}
+    /// Holds back all incoming packets of a connection, except one kind, until [`ConnectionEffects::resume`]. An answer is
+    /// outstanding, and answers to later packets must not overtake it.
+    fn hold_back_input(&mut self, conn: ConnId, but: AllowedPackets);
 
     /// Also lets PINGREQ pass while input is held back: [`AllowedPackets::Messages`] becomes
     /// [`AllowedPackets::MessagesAndPings`].
-    fn let_pings_pass(&mut self, _conn: ConnId) {}
+    fn let_pings_pass(&mut self, conn: ConnId);
 
     /// Keeps the output of a connection back until all destinations know the routes of this shard.
-    fn hold_until_routed(&mut self, _conn: ConnId) {}
+    fn hold_until_routed(&mut self, conn: ConnId);
 
     /// Keeps the output of a connection back until the next entry of [`crate::Shard::take_session_changes`] is on disk.
-    fn hold_until_stored(&mut self, _conn: ConnId) {}
+    fn hold_until_stored(&mut self, conn: ConnId);
 
     /// Reads from a connection again.
     fn resume(&mut self, conn: ConnId);
 
     /// Takes one message from the quota of a connection; false if the quota is used up. Called where [`crate::Zone::quota`]
     /// is set.
-    fn try_consume_quota(&mut self, _conn: ConnId) -> bool {
-        true
-    }
+    fn try_consume_quota(&mut self, conn: ConnId) -> bool;
 
     /// True if the driver reads from the connection. If it does not, the client's silence is no keep-alive timeout.
-    fn is_being_read(&self, _conn: ConnId, _now: Now) -> bool {
-        true
-    }
+    fn is_being_read(&self, conn: ConnId, now: Now) -> bool;
+}
 
-    /// The node's current level of memory pressure.
-    fn pressure(&self) -> Pressure {
-        Pressure::None
-    }
-
-    /// Whether messages of clients are accepted: no sibling shard is too far behind.
-    fn accepts_client_messages(&self) -> bool {
-        true
-    }
+/// Sibling shards and other nodes: frames, routes, claims and handoffs.
+pub trait PeerEffects {
+    /// The snapshot of the other destinations' interest. It does not change during a turn.
+    fn interest(&self) -> &Interest;
 
     /// Sends a frame to another destination, in order with all other frames from this shard to that destination. The frame
     /// is given in two pieces, so that the payload need not be copied.
@@ -147,16 +155,14 @@ pub trait Effects {
 
     /// Like `forward`, for a frame of `head` and a large message. The driver may keep a reference to the message instead of
     /// a copy.
-    fn forward_shared(&mut self, destination: Destination, head: &[u8], message: &Message) {
-        self.forward(destination, [head, message.as_bytes()]);
-    }
+    fn forward_shared(&mut self, destination: Destination, head: &[u8], message: &Message);
 
     /// Reports messages that waited for a peer and are dropped.
-    fn report_dropped_for_peer(&mut self, _peer: Destination, _reason: DropReason, _count: u64) {}
+    fn report_dropped_for_peer(&mut self, peer: Destination, reason: DropReason, count: u64);
 
     /// Passes a change to this node's table of persistent subscribers ([`crate::sessions::handoff::holders::Holders`]), in order with
-    /// [`Effects::interest_changed`].
-    fn holders_changed(&mut self, _change: HolderChange) {}
+    /// [`PeerEffects::interest_changed`].
+    fn holders_changed(&mut self, change: HolderChange);
 
     /// Passes a change of this shard's subscriptions to the other destinations.
     fn interest_changed(&mut self, change: InterestChange<'_>);
@@ -164,17 +170,6 @@ pub trait Effects {
     /// Asks whether the destinations in `extent` know all route changes made so far. If they do not yet,
     /// [`crate::Shard::on_routes_synced`] is called later with the ticket.
     fn await_route_sync(&mut self, extent: RouteSyncScope, ticket: Ticket) -> Completion;
-
-    /// Asks whether the entries of [`crate::Shard::take_session_changes`] so far are on disk. If not yet, [`crate::Shard::routes_in`] is called
-    /// with the ticket.
-    fn await_sessions_stored(&mut self, _ticket: Ticket) -> Completion {
-        Completion::Over
-    }
-
-    /// Whether the node takes a session or a will of this size that a peer offers.
-    fn accepts_offer(&self, _bytes: u64) -> bool {
-        true
-    }
 
     /// Claims a client id for this node in the registries of the peers; `None` releases it.
     fn claim(&mut self, client: &Arc<str>, stamp: Option<Stamp>);
@@ -186,18 +181,16 @@ pub trait Effects {
     /// Releases an exclusive subscription that was granted to the request with that ticket.
     fn release_exclusive(&mut self, filter: &str, ticket: Ticket);
 
-    /// Returns a new hybrid logical timestamp, which is later than all earlier ones.
-    fn next_stamp(&mut self) -> Stamp;
-
     /// Sends bytes to the home shard of a client id on a peer, for [`crate::Shard::receive_handoff`]. They arrive reliably and in
     /// order as long as the peer is up.
     fn send_handoff(&mut self, peer: Destination, client: &str, bytes: &[u8]);
 
     /// Like `send_handoff`, for the bytes of a whole session. The driver may copy them piece by piece.
-    fn send_session(&mut self, peer: Destination, client: &str, session: crate::ByteChain) {
-        self.send_handoff(peer, client, &session.to_vec());
-    }
+    fn send_session(&mut self, peer: Destination, client: &str, session: crate::ByteChain);
+}
 
+/// The stores of the node: retained and delayed messages, and the session log.
+pub trait StorageEffects {
     /// Retains a message, or deletes the retained message of its topic if the payload is empty. If the write has to reach
     /// the disk first, [`crate::Shard::release_hold`] is called with the ticket. For a will, `at` is its timestamp. Returns
     /// the timestamp of the write, or `None` if the message is refused or a later one is already retained.
@@ -210,68 +203,61 @@ pub trait Effects {
     /// arrive later. Until then, new subscriptions must not get an older retained message.
     fn retained_by_peer(&mut self, message: &Message, stamp: Stamp);
 
-    /// Keeps a message and gives it to [`crate::Shard::publish_local`] at `due`, also after a restart of the node. When it is on
-    /// disk, [`crate::Shard::release`] is called with the ticket. Returns false if there is no capacity for it. Called where
-    /// [`crate::Settings::delayed`] is set.
-    fn store_delayed(&mut self, _message: &MessageRef<'_>, _due: Epoch, _stamp: Stamp, _ticket: Ticket) -> bool {
-        false
-    }
-
     /// Searches retained messages, as [`crate::retained::Retained::matches`] does.
     fn search_retained(&mut self, search: &mut RetainedSearch<'_>, into: &mut Vec<Message>) -> bool;
 
-    /// Asks the observers for the replacement of a topic or filter. The call has no side effect, and may be repeated.
-    fn rewrite(&self, _original: Rewritable<'_>, _by: ClientNames<'_>) -> Rewritten {
-        Ok(None)
-    }
+    /// Keeps a message and gives it to [`crate::Shard::publish_local`] at `due`, also after a restart of the node. When it is on
+    /// disk, [`crate::Shard::release_hold`] is called with the ticket. Returns false if there is no capacity for it. Called where
+    /// [`crate::Settings::delayed`] is set.
+    fn store_delayed(&mut self, message: &MessageRef<'_>, due: Epoch, stamp: Stamp, ticket: Ticket) -> bool;
 
-    /// The subscriptions that observers make for a client that has connected.
-    fn auto_subscriptions(&self, _client: Profile<'_>) -> Vec<(String, SubscriptionOptions)> {
-        Vec::new()
-    }
+    /// Asks whether the entries of [`crate::Shard::take_session_changes`] so far are on disk. If not yet, [`crate::Shard::on_routes_synced`] is called
+    /// with the ticket.
+    fn await_sessions_stored(&mut self, ticket: Ticket) -> Completion;
+}
 
-    /// True if the filter may come from a topic rewrite or a server-side subscription, so that the ACL cannot judge it.
-    fn is_server_made_filter(&self, _filter: &str, _to: ClientNames<'_>) -> bool {
-        false
-    }
-
-    /// Reports an event. The shard may omit the events that [`crate::Shard::select`] has not asked for, except refusals,
+/// The features that observe the shard, see [`Event`].
+pub trait ObserverEffects {
+    /// Reports an event. The shard may omit the events that [`crate::Shard::select_events`] has not asked for, except refusals,
     /// `Connected`, `Disconnected`, `Denied` and `ExclusiveLost`.
     fn report_event(&mut self, event: Event<'_>);
 
+    /// Reports [`Event::Publishing`], and returns the answer of the observers.
+    fn intercept(&mut self, client: Profile<'_>, message: &MessageRef<'_>) -> Interception;
+
+    /// Asks the observers for the replacement of a topic or filter. The call has no side effect, and may be repeated.
+    fn rewrite(&self, original: Rewritable<'_>, by: ClientNames<'_>) -> Rewritten;
+
+    /// The subscriptions that observers make for a client that has connected.
+    fn auto_subscriptions(&self, client: Profile<'_>) -> Vec<(String, SubscriptionOptions)>;
+
+    /// True if the filter may come from a topic rewrite or a server-side subscription, so that the ACL cannot judge it.
+    fn is_server_made_filter(&self, filter: &str, to: ClientNames<'_>) -> bool;
+
     /// Delivers a message to a feature that has subscribed with [`crate::Shard::subscribe_feature`].
-    fn feature_message(&mut self, _id: u64, _message: &mqtt::MessageRef<'_>) {}
+    fn feature_message(&mut self, id: u64, message: &mqtt::MessageRef<'_>);
 
     /// Takes the next *follow-up*: a message that an observer publishes because of an event. `cause` is the connection whose PUBLISH
     /// is being handled.
-    fn next_follow_up(&mut self, _cause: Option<ConnId>) -> Option<Message> {
-        None
-    }
+    fn next_follow_up(&mut self, cause: Option<ConnId>) -> Option<Message>;
 
     /// Calls `take` with the records for sinks that observers have made since the last call.
-    fn drain_records(&mut self, _take: impl FnMut(&mut crate::replica::Records)) {}
+    fn drain_records(&mut self, take: impl FnMut(&mut crate::replica::Records));
 
     /// Passes the ticket to the observers that delay the acknowledgement for their records. [`crate::Shard::release_hold`]
     /// ends the delay.
-    fn pass_ticket_to_observers(&mut self, _ticket: Ticket) {}
+    fn pass_ticket_to_observers(&mut self, ticket: Ticket);
 
-    /// Returns true if an observer checks the message asynchronously, after all interceptions. [`crate::Shard::reviewed`] is
+    /// Returns true if an observer checks the message asynchronously, after all interceptions. [`crate::Shard::resume_after_review`] is
     /// then called with the result of `postpone`. Until then the connection passes only PINGREQ, even after
-    /// [`Effects::resume`].
+    /// [`ConnectionEffects::resume`].
     fn review(
         &mut self,
-        _client: Profile<'_>,
-        _message: &MessageRef<'_>,
-        _postpone: impl FnOnce() -> PostponedMessage,
-    ) -> bool {
-        false
-    }
+        client: Profile<'_>,
+        message: &MessageRef<'_>,
+        postpone: impl FnOnce() -> PostponedMessage,
+    ) -> bool;
 
-    /// Reports a message that is published without [`Effects::review`].
-    fn review_skipped(&mut self, _client: Option<Profile<'_>>, _message: &MessageRef<'_>) {}
-
-    /// Reports [`Event::Publishing`], and returns the answer of the observers.
-    fn intercept(&mut self, _client: Profile<'_>, _message: &MessageRef<'_>) -> Interception {
-        Interception::Pass
-    }
+    /// Reports a message that is published without [`ObserverEffects::review`].
+    fn review_skipped(&mut self, client: Option<Profile<'_>>, message: &MessageRef<'_>);
 }

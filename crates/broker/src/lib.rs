@@ -29,7 +29,7 @@ pub use collections::byte_chain::ByteChain;
 pub use config::{SessionDurability, Zone};
 pub use delayed::target_topic as delayed_target;
 pub use drops::{DropReason, DropTally, Drops};
-pub use effects::{AllowedPackets, Completion, Effects, InterestChange, Pressure, RouteSyncScope, Ticket};
+pub use effects::{AllowedPackets, Completion, Effects, NodeEffects, ConnectionEffects, PeerEffects, StorageEffects, ObserverEffects, InterestChange, Pressure, RouteSyncScope, Ticket};
 pub use observers::event::{
     ConnectRequest, ConnectionEndCause, Event, EventKind, Interception, NextHop, Profile, SentPublishFields,
     SessionChange, SubscribeDetails,

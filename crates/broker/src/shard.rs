@@ -223,8 +223,8 @@ impl Shard {
         self.settings = settings;
     }
 
-    /// Takes a packet of a connection that [`Shard::connect`] has accepted. Not to be called between [`Effects::pause`] and
-    /// [`Effects::resume`], nor after the shard has closed the connection.
+    /// Takes a packet of a connection that [`Shard::connect`] has accepted. Not to be called between [`crate::ConnectionEffects::pause`] and
+    /// [`crate::ConnectionEffects::resume`], nor after the shard has closed the connection.
     pub fn handle_packet(&mut self, conn: ConnId, packet: Packet<'_>, now: Now, fx: &mut impl Effects) {
         self.handle_packets(conn, packet, PacketInput::default(), now, fx);
     }
@@ -379,7 +379,7 @@ impl Shard {
         }
     }
 
-    /// Continues the action that has waited for [`Effects::await_route_sync`] with this ticket.
+    /// Continues the action that has waited for [`crate::PeerEffects::await_route_sync`] with this ticket.
     pub fn on_routes_synced(&mut self, ticket: Ticket, now: Now, fx: &mut impl Effects) {
         match self.pending.take(ticket) {
             Some(PendingAction::Subscribe { slot, serial, packet_id, codes }) => {

@@ -9,10 +9,11 @@ use broker::retained::RetainedSearch;
 use broker::routing::routes::{Destination, GroupCount, Interest};
 use broker::sessions::handoff::holders::HolderChange;
 use broker::{
-    Completion, ConnId, ConnectionEndCause, Effects, Event, InterestChange, RouteSyncScope, Stamp, Ticket, delayed,
+    Completion, ConnId, ConnectionEndCause, NodeEffects, ConnectionEffects, PeerEffects, StorageEffects, ObserverEffects, AllowedPackets, ByteChain, ClientNames, DropReason, Interception, PostponedMessage, Pressure, Profile, Rewritable, Rewritten, Event, InterestChange, RouteSyncScope, Stamp, Ticket, delayed,
 };
 use cluster::bus::lane::{FrameSink, KIND_MIN, Lane, Limits};
 use cluster::{Incarnation, NodeId, Now, Origin, Records};
+use mqtt::packet::SubscriptionOptions;
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message, MessageRef, Version};
 
@@ -180,15 +181,29 @@ pub struct ShardEffects<'a> {
     pub node: &'a mut cluster::Node,
 }
 
-impl Effects for ShardEffects<'_> {
+impl NodeEffects for ShardEffects<'_> {
     fn epoch(&self) -> Epoch {
         Epoch(self.now.unix)
     }
 
-    fn interest(&self) -> &Interest {
-        &self.control.interest
+    fn next_stamp(&mut self) -> Stamp {
+        self.control.clock.tick(self.node.identity().id, None, self.now)
     }
 
+    fn pressure(&self) -> Pressure {
+        Pressure::None
+    }
+
+    fn accepts_client_messages(&self) -> bool {
+        true
+    }
+
+    fn accepts_offer(&self, _: u64) -> bool {
+        true
+    }
+}
+
+impl ConnectionEffects for ShardEffects<'_> {
     fn out(&mut self, conn: ConnId) -> &mut OutputBuffer {
         &mut self.io.socket(conn).out
     }
@@ -201,8 +216,30 @@ impl Effects for ShardEffects<'_> {
         self.io.socket(conn).paused = true;
     }
 
+    fn hold_back_input(&mut self, _: ConnId, _: AllowedPackets) {}
+
+    fn let_pings_pass(&mut self, _: ConnId) {}
+
+    fn hold_until_routed(&mut self, _: ConnId) {}
+
+    fn hold_until_stored(&mut self, _: ConnId) {}
+
     fn resume(&mut self, conn: ConnId) {
         self.io.socket(conn).paused = false;
+    }
+
+    fn try_consume_quota(&mut self, _: ConnId) -> bool {
+        true
+    }
+
+    fn is_being_read(&self, _: ConnId, _: mqtt::Now) -> bool {
+        true
+    }
+}
+
+impl PeerEffects for ShardEffects<'_> {
+    fn interest(&self) -> &Interest {
+        &self.control.interest
     }
 
     fn forward(&mut self, destination: Destination, frame: [&[u8]; 2]) {
@@ -219,6 +256,12 @@ impl Effects for ShardEffects<'_> {
         while !out.lane.has_capacity_for(length) && out.lane.drop_oldest().is_some() {}
         self.io.refused += u64::from(out.lane.push_pieces(FORWARD, frame).is_err());
     }
+
+    fn forward_shared(&mut self, destination: Destination, head: &[u8], message: &Message) {
+        self.forward(destination, [head, message.as_bytes()]);
+    }
+
+    fn report_dropped_for_peer(&mut self, _: Destination, _: DropReason, _: u64) {}
 
     fn holders_changed(&mut self, change: HolderChange) {
         self.io.to_control.push(ControlMessage::Holders(change));
@@ -251,15 +294,17 @@ impl Effects for ShardEffects<'_> {
         self.io.to_control.push(ControlMessage::GiveBack { filter: filter.to_owned(), ticket });
     }
 
-    fn next_stamp(&mut self) -> Stamp {
-        self.control.clock.tick(self.node.identity().id, None, self.now)
-    }
-
     fn send_handoff(&mut self, peer: Destination, client: &str, bytes: &[u8]) {
         assert_eq!(broker::handoff_client_id(bytes), Some(client), "the bytes name the client");
         self.io.to_control.push(ControlMessage::Handoff { peer, bytes: TracedBytes(bytes.to_vec()) });
     }
 
+    fn send_session(&mut self, peer: Destination, client: &str, session: ByteChain) {
+        self.send_handoff(peer, client, &session.to_vec());
+    }
+}
+
+impl StorageEffects for ShardEffects<'_> {
     fn retain(&mut self, message: &Message, at: Option<Stamp>, ticket: Ticket) -> (Completion, Option<Stamp>) {
         let view = message.view();
         let (key, value) = (view.topic.as_bytes(), (!view.payload.is_empty()).then_some(message.as_bytes()));
@@ -299,11 +344,52 @@ impl Effects for ShardEffects<'_> {
         true
     }
 
+    fn await_sessions_stored(&mut self, _: Ticket) -> Completion {
+        Completion::Over
+    }
+}
+
+impl ObserverEffects for ShardEffects<'_> {
     fn report_event(&mut self, event: Event<'_>) {
         self.io.rule.iter_mut().for_each(|rule| rule.observe(&event));
+    }
+
+    fn intercept(&mut self, _: Profile<'_>, _: &MessageRef<'_>) -> Interception {
+        Interception::Pass
+    }
+
+    fn rewrite(&self, _: Rewritable<'_>, _: ClientNames<'_>) -> Rewritten {
+        Ok(None)
+    }
+
+    fn auto_subscriptions(&self, _: Profile<'_>) -> Vec<(String, SubscriptionOptions)> {
+        Vec::new()
+    }
+
+    fn is_server_made_filter(&self, _: &str, _: ClientNames<'_>) -> bool {
+        false
+    }
+
+    fn feature_message(&mut self, _: u64, _: &MessageRef<'_>) {}
+
+    fn next_follow_up(&mut self, _: Option<ConnId>) -> Option<Message> {
+        None
     }
 
     fn drain_records(&mut self, take: impl FnMut(&mut broker::replica::Records)) {
         self.io.rule.iter_mut().map(|rule| &mut rule.records).for_each(take);
     }
+
+    fn pass_ticket_to_observers(&mut self, _: Ticket) {}
+
+    fn review(
+        &mut self,
+        _: Profile<'_>,
+        _: &MessageRef<'_>,
+        _: impl FnOnce() -> PostponedMessage,
+    ) -> bool {
+        false
+    }
+
+    fn review_skipped(&mut self, _: Option<Profile<'_>>, _: &MessageRef<'_>) {}
 }

@@ -20,7 +20,7 @@ use crate::routing::routes::{Destination, Set};
 use crate::routing::subscription::{Options, Subscription};
 use crate::routing::targets::RouteCache;
 
-/// Identifies a connection of a shard's driver. The numbers are small, and may be reused after [`crate::Effects::close`] or
+/// Identifies a connection of a shard's driver. The numbers are small, and may be reused after [`crate::ConnectionEffects::close`] or
 /// [`crate::Shard::on_connection_closed`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnId(pub u32);

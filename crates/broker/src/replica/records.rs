@@ -54,12 +54,12 @@ impl From<&Event<'_>> for RecordTrigger {
     }
 }
 
-/// The records of one observer, until its shard takes them by [`crate::Effects::records`].
+/// The records of one observer, until its shard takes them by [`crate::ObserverEffects::drain_records`].
 #[derive(Clone, Default)]
 pub struct Records {
     /// The trigger of the records that are pushed next.
     pub trigger: RecordTrigger,
-    /// True if the message's acknowledgement must wait for the observer, see [`crate::Effects::pass_ticket_to_observers`].
+    /// True if the message's acknowledgement must wait for the observer, see [`crate::ObserverEffects::pass_ticket_to_observers`].
     pub wants_hold: bool,
     /// The records, each with the length of its encoded message; 0 if the record exceeded the byte limit.
     list: Vec<(Arc<Buffer>, RecordTrigger, usize)>,

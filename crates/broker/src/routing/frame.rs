@@ -221,7 +221,7 @@ pub(crate) fn put_text(into: &mut Vec<u8>, text: &str) {
     into.extend_from_slice(&text.as_bytes()[..len.into()]);
 }
 
-/// The message of a frame as [`crate::Effects::forward`] gets it. The message of a burst has no payload.
+/// The message of a frame as [`crate::PeerEffects::forward`] gets it. The message of a burst has no payload.
 pub fn message<'a>([head, payload]: [&'a [u8]; 2]) -> Option<mqtt::MessageRef<'a>> {
     let frame = parse(head)?;
     let payload = if frame.head.is_burst { &[] } else { payload };

@@ -164,7 +164,7 @@ impl Shard {
         }
     }
 
-    /// Handles a message that a peer has sent with [`Effects::send_handoff`], for a client id whose home is this shard.
+    /// Handles a message that a peer has sent with [`crate::PeerEffects::send_handoff`], for a client id whose home is this shard.
     pub fn receive_handoff(&mut self, from: Destination, bytes: &[u8], now: Now, fx: &mut impl Effects) {
         let Some((client, request, message)) = HandoffMessage::decode(bytes) else {
             self.stats.frames_bad += 1;

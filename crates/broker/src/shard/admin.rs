@@ -124,7 +124,7 @@ impl Shard {
         true
     }
 
-    /// Returns all that this shard has announced by [`Effects::interest_changed`]: plain filters, and groups with their
+    /// Returns all that this shard has announced by [`crate::PeerEffects::interest_changed`]: plain filters, and groups with their
     /// member counts. A driver uses it to rebuild its tables.
     pub fn announced_routes(&self) -> (Vec<&str>, Vec<(String, GroupCount)>) {
         self.subscriptions.announced_interest()

@@ -50,7 +50,7 @@ impl Shard {
         self.subscriptions.set_selection(selection);
     }
 
-    /// Logs the records of the observers, and publishes the messages of [`Effects::next_follow_up`]. Returns true if any
+    /// Logs the records of the observers, and publishes the messages of [`crate::ObserverEffects::next_follow_up`]. Returns true if any
     /// message was published. The driver passes `None` as `client`.
     #[inline(never)]
     pub fn publish_follow_ups(&mut self, client: Option<u32>, fx: &mut impl Effects) -> bool {

@@ -21,7 +21,7 @@ impl Shard {
         self.pending.insert(ticket, PendingAction::Exclusive(Box::new(answer)));
     }
 
-    /// Handles the answer to [`Effects::request_exclusive`]. `granted` tells for each filter whether it is granted.
+    /// Handles the answer to [`crate::PeerEffects::request_exclusive`]. `granted` tells for each filter whether it is granted.
     pub fn exclusive_answered(&mut self, ticket: Ticket, granted: &[bool], now: Now, fx: &mut impl Effects) {
         match self.pending.take(ticket) {
             Some(PendingAction::Exclusive(answer)) => self.subscribe_exclusive(*answer, ticket, granted, now, fx),

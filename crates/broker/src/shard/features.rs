@@ -21,8 +21,8 @@ pub(crate) struct FeatureSubscriber {
 }
 
 impl Shard {
-    /// Replaces the filters of a feature, which gets their messages by [`Effects::feature_message`]. Returns the ticket of
-    /// [`Effects::await_route_sync`], unless all destinations know the filters already.
+    /// Replaces the filters of a feature, which gets their messages by [`crate::ObserverEffects::feature_message`]. Returns the ticket of
+    /// [`crate::PeerEffects::await_route_sync`], unless all destinations know the filters already.
     pub fn subscribe_feature(&mut self, id: u64, texts: &[String], fx: &mut impl Effects) -> Option<Ticket> {
         let slot = FIRST_SLOT + (id % u64::from(FIRST_SLOT)) as u32;
         let filters = texts.iter().filter_map(|text| match ParsedFilter::parse(text, None)? {

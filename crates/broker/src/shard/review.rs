@@ -1,4 +1,4 @@
-//! Messages that wait for a review by an external process, see [`Effects::review`]. A delayed message is reviewed when it is
+//! Messages that wait for a review by an external process, see [`crate::ObserverEffects::review`]. A delayed message is reviewed when it is
 //! due.
 
 use mqtt::session::AckTicket;

@@ -1,4 +1,4 @@
-//! Topics and filters that observers replace, see [`Effects::rewrite`].
+//! Topics and filters that observers replace, see [`crate::ObserverEffects::rewrite`].
 
 use mqtt::topic::{ParsedFilter, valid_name};
 use mqtt::{Message, MessageRef};

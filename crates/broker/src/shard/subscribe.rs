@@ -144,7 +144,7 @@ impl Shard {
         Ok(options.qos)
     }
 
-    /// Adds the automatic subscriptions of [`Effects::auto_subscriptions`]. The client is not read until they are in force:
+    /// Adds the automatic subscriptions of [`crate::ObserverEffects::auto_subscriptions`]. The client is not read until they are in force:
     /// they wait like a SUBSCRIBE without reason codes.
     #[cold]
     pub(crate) fn subscribe_at_connect(&mut self, slot: u32, conn: ConnId, now: Now, fx: &mut impl Effects) {

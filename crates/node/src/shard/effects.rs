@@ -12,7 +12,7 @@ use broker::retained::RetainedSearch;
 use broker::routing::routes::{Destination, Interest};
 use broker::sessions::handoff::holders::HolderChange;
 use broker::{
-    AllowedPackets, Completion, ConnId, ConnectionEndCause, DropReason, Drops, Effects, Event, InterestChange,
+    AllowedPackets, Completion, ConnId, ConnectionEndCause, DropReason, Drops, NodeEffects, ConnectionEffects, PeerEffects, StorageEffects, ObserverEffects, Event, InterestChange,
     Pressure, RouteSyncScope, Stamp, Ticket,
 };
 use mqtt::session::OutputBuffer;
@@ -41,7 +41,7 @@ const DISK_BYTES_MAX: usize = 64 << 20;
 const NOTES_WAIT_MS: u64 = 2;
 const NOTES_MAX: usize = 1024;
 
-/// Implements [`Effects`] for a shard thread.
+/// Implements [`broker::Effects`] for a shard thread.
 pub struct ShardEffects {
     pub(super) shared: Arc<SharedNodeState>,
     pub(super) siblings: Vec<ShardHandle>,
@@ -203,15 +203,29 @@ impl ShardEffects {
     }
 }
 
-impl Effects for ShardEffects {
+impl NodeEffects for ShardEffects {
     fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    fn interest(&self) -> &Interest {
-        self.interest.as_ref().expect("a shard's machine runs only inside a turn")
+    fn next_stamp(&mut self) -> Stamp {
+        self.shared.clock.stamp()
     }
 
+    fn pressure(&self) -> Pressure {
+        self.shared.memory.pressure()
+    }
+
+    fn accepts_client_messages(&self) -> bool {
+        !self.siblings_are_behind
+    }
+
+    fn accepts_offer(&self, bytes: u64) -> bool {
+        self.shared.accepts_offered_session(bytes)
+    }
+}
+
+impl ConnectionEffects for ShardEffects {
     fn out(&mut self, conn: ConnId) -> &mut OutputBuffer {
         &mut self.mark_dirty(conn).out
     }
@@ -251,18 +265,6 @@ impl Effects for ShardEffects {
         }
     }
 
-    fn rewrite(&self, original: broker::Rewritable<'_>, by: broker::ClientNames<'_>) -> broker::Rewritten {
-        self.observers.list.iter().find_map(|(_, it)| it.rewrite(original, by).transpose()).transpose()
-    }
-
-    fn auto_subscriptions(&self, client: broker::Profile<'_>) -> Vec<(String, mqtt::packet::SubscriptionOptions)> {
-        self.observers.list.iter().flat_map(|(_, it)| it.auto_subscriptions(client)).collect()
-    }
-
-    fn is_server_made_filter(&self, filter: &str, to: broker::ClientNames<'_>) -> bool {
-        self.observers.list.iter().any(|(_, it)| it.may_have_subscribed(filter, to))
-    }
-
     fn hold_until_stored(&mut self, conn: ConnId) {
         if std::mem::replace(&mut self.output(conn).stored_after, StoredAfter::THIS_TURN) != StoredAfter::THIS_TURN {
             self.unstored.push(conn.0);
@@ -286,13 +288,11 @@ impl Effects for ShardEffects {
         let is_held = output.stored_after.is_earlier_turn();
         output.paused_until <= now && output.pause == InputPause::None && !is_held && self.accepts_client_messages()
     }
+}
 
-    fn pressure(&self) -> Pressure {
-        self.shared.memory.pressure()
-    }
-
-    fn accepts_client_messages(&self) -> bool {
-        !self.siblings_are_behind
+impl PeerEffects for ShardEffects {
+    fn interest(&self) -> &Interest {
+        self.interest.as_ref().expect("a shard's machine runs only inside a turn")
     }
 
     fn forward(&mut self, destination: Destination, frame: [&[u8]; 2]) {
@@ -345,16 +345,6 @@ impl Effects for ShardEffects {
         Completion::Later
     }
 
-    fn await_sessions_stored(&mut self, ticket: Ticket) -> Completion {
-        let sender = self.siblings[usize::from(self.destination.number())].sender.clone();
-        self.shared.session_logs.when_stored(Box::new(move || sender.send(ShardMessage::RoutesIn(ticket))));
-        Completion::Later
-    }
-
-    fn accepts_offer(&self, bytes: u64) -> bool {
-        self.shared.accepts_offered_session(bytes)
-    }
-
     fn claim(&mut self, client: &Arc<str>, stamp: Option<Stamp>) {
         self.notes.push(ShardNotification::Claim { client: Arc::clone(client), stamp });
     }
@@ -371,10 +361,6 @@ impl Effects for ShardEffects {
         self.notes.push(ShardNotification::GiveBack { filter: filter.into(), ticket });
     }
 
-    fn next_stamp(&mut self) -> Stamp {
-        self.shared.clock.stamp()
-    }
-
     fn send_handoff(&mut self, peer: Destination, _client: &str, bytes: &[u8]) {
         self.notes.push(ShardNotification::Handoff { peer, bytes: bytes.to_vec().into() });
     }
@@ -382,7 +368,9 @@ impl Effects for ShardEffects {
     fn send_session(&mut self, peer: Destination, _client: &str, session: broker::ByteChain) {
         self.notes.push(ShardNotification::Handoff { peer, bytes: session });
     }
+}
 
+impl StorageEffects for ShardEffects {
     fn retain(&mut self, message: &Message, at: Option<Stamp>, ticket: Ticket) -> (Completion, Option<Stamp>) {
         let MessageRef { topic, qos, .. } = message.view();
         let written = match at {
@@ -422,6 +410,10 @@ impl Effects for ShardEffects {
         self.retaining.add(None);
     }
 
+    fn search_retained(&mut self, search: &mut RetainedSearch<'_>, into: &mut Vec<Message>) -> bool {
+        self.shared.retained.read().matches(search, self.epoch, into)
+    }
+
     fn store_delayed(&mut self, message: &MessageRef<'_>, due: Epoch, stamp: Stamp, ticket: Ticket) -> bool {
         // `must_pause_publisher` misses delayed messages that use a topic alias, so the disk queue needs this second limit.
         if self.shared.disk.bytes_waiting() >= 2 * DISK_BYTES_MAX {
@@ -431,8 +423,60 @@ impl Effects for ShardEffects {
         self.shared.delayed.write(message, due, stamp, then)
     }
 
-    fn search_retained(&mut self, search: &mut RetainedSearch<'_>, into: &mut Vec<Message>) -> bool {
-        self.shared.retained.read().matches(search, self.epoch, into)
+    fn await_sessions_stored(&mut self, ticket: Ticket) -> Completion {
+        let sender = self.siblings[usize::from(self.destination.number())].sender.clone();
+        self.shared.session_logs.when_stored(Box::new(move || sender.send(ShardMessage::RoutesIn(ticket))));
+        Completion::Later
+    }
+}
+
+impl ObserverEffects for ShardEffects {
+    fn report_event(&mut self, event: Event<'_>) {
+        self.observers.notify(&event, self.epoch);
+        match event {
+            Event::Connected { client, .. } => {
+                self.denials.forget(client.id());
+                self.record_client_history(client.id(), PastEventKind::Connected, client.identity().peer);
+            }
+            Event::Disconnected { client, cause, .. } => {
+                disconnects::log_client_disconnected(&client.identity(), cause, self.bad_packet.take());
+                self.record_client_history(client.id(), PastEventKind::Disconnected(cause), client.identity().peer);
+            }
+            Event::Connack { request: &broker::ConnectRequest { client, .. }, reason } if reason.is_error() => {
+                self.traffic.turned_away += u64::from(reason == mqtt::Reason::ServerBusy);
+                self.record_client_history(client.client_id, PastEventKind::Refused(reason), client.peer);
+                disconnects::log_client_refused(&client, reason);
+            }
+            Event::Denied { client, operation, topic } => {
+                self.denials.record_denial(client.id(), operation, topic, self.epoch.0);
+                let operation = if operation.is_publish() { "publish" } else { "subscribe" };
+                tracing::warn!(clientid = client.id(), topic, "the rules do not allow a client to {operation}");
+            }
+            Event::ExclusiveLost { client, filter } => {
+                tracing::warn!(
+                    client = client.id(),
+                    filter,
+                    "two clients had a filter for themselves, on two sides of a cut: this one's subscription ends, as it was the later"
+                );
+            }
+            _ => {}
+        }
+    }
+
+    fn intercept(&mut self, client: broker::Profile<'_>, message: &MessageRef<'_>) -> broker::Interception {
+        self.observers.intercept(client, message, self.epoch)
+    }
+
+    fn rewrite(&self, original: broker::Rewritable<'_>, by: broker::ClientNames<'_>) -> broker::Rewritten {
+        self.observers.list.iter().find_map(|(_, it)| it.rewrite(original, by).transpose()).transpose()
+    }
+
+    fn auto_subscriptions(&self, client: broker::Profile<'_>) -> Vec<(String, mqtt::packet::SubscriptionOptions)> {
+        self.observers.list.iter().flat_map(|(_, it)| it.auto_subscriptions(client)).collect()
+    }
+
+    fn is_server_made_filter(&self, filter: &str, to: broker::ClientNames<'_>) -> bool {
+        self.observers.list.iter().any(|(_, it)| it.may_have_subscribed(filter, to))
     }
 
     fn feature_message(&mut self, id: u64, message: &mqtt::MessageRef<'_>) {
@@ -479,41 +523,5 @@ impl Effects for ShardEffects {
 
     fn review_skipped(&mut self, client: Option<broker::Profile<'_>>, message: &MessageRef<'_>) {
         self.observers.review_skipped(client, message, self.epoch);
-    }
-
-    fn intercept(&mut self, client: broker::Profile<'_>, message: &MessageRef<'_>) -> broker::Interception {
-        self.observers.intercept(client, message, self.epoch)
-    }
-
-    fn report_event(&mut self, event: Event<'_>) {
-        self.observers.notify(&event, self.epoch);
-        match event {
-            Event::Connected { client, .. } => {
-                self.denials.forget(client.id());
-                self.record_client_history(client.id(), PastEventKind::Connected, client.identity().peer);
-            }
-            Event::Disconnected { client, cause, .. } => {
-                disconnects::log_client_disconnected(&client.identity(), cause, self.bad_packet.take());
-                self.record_client_history(client.id(), PastEventKind::Disconnected(cause), client.identity().peer);
-            }
-            Event::Connack { request: &broker::ConnectRequest { client, .. }, reason } if reason.is_error() => {
-                self.traffic.turned_away += u64::from(reason == mqtt::Reason::ServerBusy);
-                self.record_client_history(client.client_id, PastEventKind::Refused(reason), client.peer);
-                disconnects::log_client_refused(&client, reason);
-            }
-            Event::Denied { client, operation, topic } => {
-                self.denials.record_denial(client.id(), operation, topic, self.epoch.0);
-                let operation = if operation.is_publish() { "publish" } else { "subscribe" };
-                tracing::warn!(clientid = client.id(), topic, "the rules do not allow a client to {operation}");
-            }
-            Event::ExclusiveLost { client, filter } => {
-                tracing::warn!(
-                    client = client.id(),
-                    filter,
-                    "two clients had a filter for themselves, on two sides of a cut: this one's subscription ends, as it was the later"
-                );
-            }
-            _ => {}
-        }
     }
 }

@@ -408,7 +408,7 @@ impl ArrivingSession {
     }
 }
 
-/// The client id in bytes of [`crate::Effects::send_handoff`], by which the receiving node finds the home shard.
+/// The client id in bytes of [`crate::PeerEffects::send_handoff`], by which the receiving node finds the home shard.
 pub fn handoff_client_id(bytes: &[u8]) -> Option<&str> {
     let mut reader = ByteReader(bytes);
     (reader.byte()? == VERSION).then_some(())?;

@@ -4,7 +4,7 @@ use mqtt::packet::Publish;
 use mqtt::{Epoch, Message, Now, Properties};
 
 use super::harness::*;
-use crate::Effects;
+use crate::NodeEffects;
 
 #[test]
 fn subscribers_get_the_very_buffer_unless_its_head_is_outdated() {

@@ -1,7 +1,7 @@
 //! Frames for sibling shards: one batch per sibling in each loop iteration, with back-pressure.
 
 use broker::routing::routes::Destination;
-use broker::{DropReason, Effects};
+use broker::{DropReason, ObserverEffects as _, PeerEffects as _};
 use mqtt::MessageRef;
 
 use super::ShardEffects;
@@ -77,6 +77,7 @@ impl ShardEffects {
 mod tests {
     use std::sync::Arc;
 
+    use broker::NodeEffects as _;
     use broker::routing::routes::{Change, Interest};
     use platform::Clock;
     use store::Store;

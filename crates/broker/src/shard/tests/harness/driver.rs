@@ -4,14 +4,17 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use cluster::Stamp;
+use mqtt::packet::SubscriptionOptions;
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message, MessageRef, Now};
 
 use crate::clients::client::ConnId;
 use crate::delayed::{self, Key};
 use crate::drops::DropReason;
-use crate::effects::{AllowedPackets, Completion, Effects, InterestChange, Pressure, RouteSyncScope, Ticket};
+use crate::effects::{AllowedPackets, Completion, NodeEffects, ConnectionEffects, PeerEffects, StorageEffects, ObserverEffects, InterestChange, Pressure, RouteSyncScope, Ticket};
 use crate::observers::event::{ConnectionEndCause, Event};
+use crate::replica::Records;
+use crate::{ByteChain, ClientNames, Interception, PostponedMessage, Profile, Rewritable, Rewritten};
 use crate::retained::{Retained, RetainedSearch};
 use crate::routing::routes::{Destination, Interest};
 use crate::sessions::handoff::holders::HolderChange;
@@ -99,16 +102,30 @@ impl Driver {
     }
 }
 
-/// The only observer is [`Driver::selection`], which changes and publishes nothing. So the calls for observers keep their defaults.
-impl Effects for Driver {
+impl NodeEffects for Driver {
     fn epoch(&self) -> Epoch {
         Epoch(self.epoch)
     }
 
-    fn interest(&self) -> &Interest {
-        &self.interest
+    fn next_stamp(&mut self) -> Stamp {
+        self.stamps += 1;
+        Stamp { time: (self.epoch << 16) + self.stamps, node: self.node }
     }
 
+    fn pressure(&self) -> Pressure {
+        self.pressure
+    }
+
+    fn accepts_client_messages(&self) -> bool {
+        true
+    }
+
+    fn accepts_offer(&self, _: u64) -> bool {
+        self.takes_offers
+    }
+}
+
+impl ConnectionEffects for Driver {
     fn out(&mut self, conn: ConnId) -> &mut OutputBuffer {
         self.written.insert(conn);
         self.outs.entry(conn).or_default()
@@ -146,12 +163,26 @@ impl Effects for Driver {
         self.paused.retain(|c| *c != conn);
     }
 
+    fn try_consume_quota(&mut self, _: ConnId) -> bool {
+        true
+    }
+
     fn is_being_read(&self, conn: ConnId, _: Now) -> bool {
         !self.unread.contains(&conn) && !self.paused.contains(&conn) && !self.held_back.contains_key(&conn)
+    }
+}
+
+impl PeerEffects for Driver {
+    fn interest(&self) -> &Interest {
+        &self.interest
     }
 
     fn forward(&mut self, destination: Destination, frame: [&[u8]; 2]) {
         self.forwards.push_back((destination, frame.concat()));
+    }
+
+    fn forward_shared(&mut self, destination: Destination, head: &[u8], message: &Message) {
+        self.forward(destination, [head, message.as_bytes()]);
     }
 
     fn report_dropped_for_peer(&mut self, peer: Destination, reason: DropReason, count: u64) {
@@ -174,20 +205,6 @@ impl Effects for Driver {
         Completion::Later
     }
 
-    fn await_sessions_stored(&mut self, ticket: Ticket) -> Completion {
-        let Some(tickets) = &mut self.unsynced else { return Completion::Over };
-        tickets.push(ticket);
-        Completion::Later
-    }
-
-    fn pressure(&self) -> Pressure {
-        self.pressure
-    }
-
-    fn accepts_offer(&self, _: u64) -> bool {
-        self.takes_offers
-    }
-
     fn claim(&mut self, client: &Arc<str>, stamp: Option<Stamp>) {
         self.claims.push_back((client.to_string(), stamp));
     }
@@ -200,16 +217,17 @@ impl Effects for Driver {
         self.exclusive.push_back(ExclusiveEffect::GiveBack(filter.to_owned(), ticket));
     }
 
-    fn next_stamp(&mut self) -> Stamp {
-        self.stamps += 1;
-        Stamp { time: (self.epoch << 16) + self.stamps, node: self.node }
-    }
-
     fn send_handoff(&mut self, peer: Destination, client: &str, bytes: &[u8]) {
         assert_eq!(crate::handoff_client_id(bytes), Some(client));
         self.handoffs.push_back((peer, bytes.to_vec()));
     }
 
+    fn send_session(&mut self, peer: Destination, client: &str, session: ByteChain) {
+        self.send_handoff(peer, client, &session.to_vec());
+    }
+}
+
+impl StorageEffects for Driver {
     fn retain(&mut self, message: &Message, at: Option<Stamp>, ticket: Ticket) -> (Completion, Option<Stamp>) {
         let now = self.next_stamp();
         let written = match at {
@@ -232,6 +250,10 @@ impl Effects for Driver {
         self.retained.put(message, stamp);
     }
 
+    fn search_retained(&mut self, search: &mut RetainedSearch<'_>, into: &mut Vec<Message>) -> bool {
+        self.retained.matches(search, self.epoch, into)
+    }
+
     fn store_delayed(&mut self, message: &MessageRef<'_>, due: Epoch, stamp: Stamp, ticket: Ticket) -> bool {
         let has_capacity = self.delayed.len() < self.delayed_max;
         if has_capacity {
@@ -241,10 +263,15 @@ impl Effects for Driver {
         has_capacity
     }
 
-    fn search_retained(&mut self, search: &mut RetainedSearch<'_>, into: &mut Vec<Message>) -> bool {
-        self.retained.matches(search, self.epoch, into)
+    fn await_sessions_stored(&mut self, ticket: Ticket) -> Completion {
+        let Some(tickets) = &mut self.unsynced else { return Completion::Over };
+        tickets.push(ticket);
+        Completion::Later
     }
+}
 
+/// The only observer is [`Driver::selection`], which changes and publishes nothing.
+impl ObserverEffects for Driver {
     fn report_event(&mut self, event: Event<'_>) {
         self.events.push(format!("{event:?}"));
         let (client, message) = event.client_and_message();
@@ -261,6 +288,43 @@ impl Effects for Driver {
             self.selected.push(format!("{what} {} {payload}", client.map_or("-", |client| client.client_id)));
         }
     }
+
+    fn intercept(&mut self, _: Profile<'_>, _: &MessageRef<'_>) -> Interception {
+        Interception::Pass
+    }
+
+    fn rewrite(&self, _: Rewritable<'_>, _: ClientNames<'_>) -> Rewritten {
+        Ok(None)
+    }
+
+    fn auto_subscriptions(&self, _: Profile<'_>) -> Vec<(String, SubscriptionOptions)> {
+        Vec::new()
+    }
+
+    fn is_server_made_filter(&self, _: &str, _: ClientNames<'_>) -> bool {
+        false
+    }
+
+    fn feature_message(&mut self, _: u64, _: &MessageRef<'_>) {}
+
+    fn next_follow_up(&mut self, _: Option<ConnId>) -> Option<Message> {
+        None
+    }
+
+    fn drain_records(&mut self, _: impl FnMut(&mut Records)) {}
+
+    fn pass_ticket_to_observers(&mut self, _: Ticket) {}
+
+    fn review(
+        &mut self,
+        _: Profile<'_>,
+        _: &MessageRef<'_>,
+        _: impl FnOnce() -> PostponedMessage,
+    ) -> bool {
+        false
+    }
+
+    fn review_skipped(&mut self, _: Option<Profile<'_>>, _: &MessageRef<'_>) {}
 }
 
 pub(super) enum ExclusiveEffect {

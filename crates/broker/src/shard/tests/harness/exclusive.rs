@@ -4,7 +4,7 @@ use mqtt::Now;
 
 use super::driver::ExclusiveEffect;
 use super::{Harness, Machine};
-use crate::effects::Effects;
+use crate::effects::NodeEffects;
 use crate::routing::exclusive::{ClaimRequester, Effect, ExclusiveClaims};
 use crate::routing::routes::Destination;
 

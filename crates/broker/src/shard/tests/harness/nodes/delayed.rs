@@ -8,7 +8,7 @@ use mqtt::{Epoch, Message};
 use super::super::Machine;
 use super::world::World;
 use crate::delayed::{Key, due_time, key};
-use crate::effects::Effects;
+use crate::effects::NodeEffects;
 use crate::replica::{DelayedCopyAnswer, DelayedCopyQuery, DelayedSyncTasks, INHERIT_MS};
 
 /// Milliseconds between two looks at the Raft log.
