@@ -66,6 +66,20 @@ while IFS= read -r line; do fault "names a gateway: $line"; done < <(
 		{ code = tolower($0); sub(/\/\/.*/, "", code) }
 		code ~ /lwm2m|stomp|coap|mqtt.?sn|(^|[^a-z0-9])sn([^a-z0-9]|$)/ { print FILENAME ":" FNR }' {} +)
 
+# The MQTT files of a shard do not know how a session is kept (ADR 0075). Privacy hides most of these words from them, but not the
+# inputs of the driver.
+broker=crates/broker/src
+words='[Oo]utbox|session_log|is_(connection_)?replicated|is_stored|is_kept_here|has_raft_log|awaited_changes|\w*[Dd]urability|\w*Transit'
+while IFS= read -r line; do fault "this belongs in $broker/sessions: $line"; done < <(
+	grep -rnwE "$words" $broker/shard.rs $broker/shard --exclude-dir=tests --exclude=tests.rs || true)
+while IFS= read -r line; do fault "only sessions/calls offers methods to the shard: $line"; done < <(
+	find $broker/sessions -name '*.rs' -not -path '*/calls/*' -exec awk '
+		/^impl Shard / { inside = 1 } /^}/ { inside = 0 }
+		inside && /pub\(crate\) fn/ && last !~ /cfg\(test\)/ { print FILENAME ":" FNR }
+		{ last = $0 }' {} +)
+fields=$(sed -n '/^pub struct Shard {/,/^}/p' $broker/shard.rs | grep -cE '^ +(pub[^ ]* )?[a-z_]+: ')
+((fields <= 20)) || fault "Shard has $fields fields; the limit is 20"
+
 # Every file of a crate is in its module tree.
 while IFS= read -r f; do
 	name=$(basename "$f" .rs)
@@ -97,7 +111,7 @@ for link in $(grep -oE 'docs/guide/[a-z-]+\.md#[a-z0-9-]+' <<<"$table" | sort -u
 done
 
 tools/comments.sh || fault "comments open with a question word instead of their subject (listed above)"
-node tools/cycles.mjs || fault "import cycles are too large (listed above)"
+node tools/cycles.mjs || fault "circles of imports or calls differ from their limits (listed above)"
 node tools/links.mjs || fault "links lead nowhere (listed above)"
 
 for f in $(git ls-files '*.sh' .ci/run); do bash -n "$f" || fault "$f does not parse"; done

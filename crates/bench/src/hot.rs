@@ -5,16 +5,18 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use broker::access::AllowAll;
-use broker::routing::routes::{Change, Destination, Interest};
 use broker::replica::Records;
+use broker::routing::routes::{Change, Destination, Interest};
 use broker::sessions::handoff::holders::HolderChange;
 use broker::{
-    Completion, ConnId, ConnInfo, ConnectionEndCause, NodeEffects, ConnectionEffects, PeerEffects, StorageEffects, ObserverEffects, AllowedPackets, ByteChain, ClientNames, DropReason, Interception, PostponedMessage, Pressure, Profile, Rewritable, Rewritten, Event, InterestChange, PacketInput, RouteSyncScope,
-    Settings, Shard, ShardConfig, Stamp, Ticket, Zone,
+    AllowedPackets, ByteChain, ClientNames, Completion, ConnId, ConnInfo, ConnectionEffects, ConnectionEndCause,
+    DropReason, Event, Interception, InterestChange, NodeEffects, ObserverEffects, PacketInput, PeerEffects,
+    PostponedMessage, Pressure, Profile, Rewritable, Rewritten, RouteSyncScope, Settings, Shard, ShardConfig, Stamp,
+    StorageEffects, Ticket, Zone,
 };
 use mqtt::packet::{Packet, SubscriptionOptions};
 use mqtt::session::OutputBuffer;
-use mqtt::{MessageRef, Epoch, Message, Now, Version};
+use mqtt::{Epoch, Message, MessageRef, Now, Version};
 
 use crate::wire::{self, Ack, Connect, PublishTemplate};
 
@@ -249,12 +251,7 @@ impl ObserverEffects for MemoryEffects {
 
     fn pass_ticket_to_observers(&mut self, _: Ticket) {}
 
-    fn review(
-        &mut self,
-        _: Profile<'_>,
-        _: &MessageRef<'_>,
-        _: impl FnOnce() -> PostponedMessage,
-    ) -> bool {
+    fn review(&mut self, _: Profile<'_>, _: &MessageRef<'_>, _: impl FnOnce() -> PostponedMessage) -> bool {
         false
     }
 

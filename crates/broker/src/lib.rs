@@ -29,7 +29,10 @@ pub use collections::byte_chain::ByteChain;
 pub use config::{SessionDurability, Zone};
 pub use delayed::target_topic as delayed_target;
 pub use drops::{DropReason, DropTally, Drops};
-pub use effects::{AllowedPackets, Completion, Effects, NodeEffects, ConnectionEffects, PeerEffects, StorageEffects, ObserverEffects, InterestChange, Pressure, RouteSyncScope, Ticket};
+pub use effects::{
+    AllowedPackets, Completion, ConnectionEffects, Effects, InterestChange, NodeEffects, ObserverEffects, PeerEffects,
+    Pressure, RouteSyncScope, StorageEffects, Ticket,
+};
 pub use observers::event::{
     ConnectRequest, ConnectionEndCause, Event, EventKind, Interception, NextHop, Profile, SentPublishFields,
     SessionChange, SubscribeDetails,
@@ -43,8 +46,9 @@ pub use routing::frame::{
     message_offset as frame_message_offset,
 };
 pub use routing::subscription::Options;
-pub use sessions::handoff::migration::handoff_client_id;
-pub use sessions::handoff::pushes::SessionMoveCounts;
-pub use sessions::local::session_log::{LogEntry, StoredSession, StoredSessions};
+
+pub use sessions::{
+    EvictionOptions, LogEntry, Occupancy, SessionMoveCounts, StoredSession, StoredSessions, handoff_client_id,
+};
 pub use settings::Settings;
-pub use shard::{EvictionOptions, Occupancy, PacketInput, Shard, ShardConfig, assigned_client_id, check_filter};
+pub use shard::{PacketInput, Shard, ShardConfig, assigned_client_id, check_filter};

@@ -9,12 +9,14 @@
 //! | `table`, `id_filter`, `filters` | all sessions, and the index of their subscriptions |
 //! | `sessions`, `sessions/` | the replicated machine: what each request does, also for shared groups |
 //! | `walk`, `image`, `import`, `sweep` | walks through all queues: for checkpoints and snapshots, imports, maintenance |
-//! | `replica`, `route_feed`, `standing`, `listing` | the machine on one node: towards shards, `Interest`, members and operators |
+//! | `instance`, `route_feed`, `standing`, `listing` | the machine on one node: towards shards, `Interest`, members and operators |
 //! | `admission`, `relief`, `shortage` | the weight of messages, and the queues on which a shortage of disk or memory falls |
 //! | `rezoning` | new limits for absent sessions |
 //! | `copies`, `paged` | the wills of clean sessions and the delayed messages, of which the Raft log has copies |
 //! | `records`, `buffers`, `buffer_query` | the buffers of sinks: the way in, and the way out |
-//! | `outbox`, `attachment`, `wait`, `patience`, `feed`, `switch_back` | the side of a shard, whose inputs are in `attach`, `replicate`, `fetch`, `adopt` and `switch_back` of `shard/` |
+//! | `patience`, `unreleased` | the time that clients wait for a quorum; QoS 2 messages that a client may repeat |
+//!
+//! The side of a shard is in `sessions/quorum/`.
 
 pub(crate) mod admission;
 mod backlog;

@@ -7,6 +7,7 @@ pub(crate) mod group_backlog;
 pub(crate) mod groups;
 pub mod linked;
 pub(crate) mod lookup;
+pub(crate) mod publication_marks;
 pub mod routes;
 pub(crate) mod subscription;
 pub(crate) mod subscriptions;

@@ -1,6 +1,55 @@
 //! The ways to keep a session: in memory, on the disk of this node (`local`), or on a quorum of disks (`quorum`). Sessions of the
-//! first two kinds move between nodes by `handoff`.
+//! first two kinds move between nodes by `handoff` (ADR 0075).
+//!
+//! The MQTT files of `shard/` reach all this only through the *calls* below. Everything else here is private, or is an input of
+//! the driver, such as the notices of the replica, handoff frames, the session log and a stop. The shard itself uses one of these
+//! inputs, `log_records`.
+//!
+//! | file in `calls/` | event | calls |
+//! |---|---|---|
+//! | `connect` | a CONNECT needs its session | `find_session` |
+//! | `connection` | a connection begins or ends; a session ends | `session_opened`, `session_disconnected`, `forget_waiting_conn`, `end_session` |
+//! | `timers`, `steps` | a wait ends | `expire_session`, `expire_session_waits`, `continue_session_step` |
+//! | `changes`, `wills` | a session changes | `session_changed`, `session_subscribed`, `hold_answer`, `set_expiry`, `will_replaced`, `will_rules_changed` |
+//! | `packets` | a client acknowledges or pings | `session_acknowledged`, `hold_pingresp` |
+//! | `publish`, `delayed` | a message comes in | `answer_dispatched`, `answer_when_kept`, and the steps for its part in the Raft log |
+//! | `delivery` | a message goes out | `queue_for_later`, `refill_mailbox`, and the steps for its way to a session |
+//! | `client` | the directory or the routes need a fact | methods of one client |
+//!
+//! | other file | task |
+//! |---|---|
+//! | `state`, `durability`, `transit`, `step` | the state of a shard, of a client, and of a session that moves |
+//! | `takeover`, `claims`, `ownership`, `owner_checks` | the right of a connection to its client id |
+//! | `queue`, `wills` | the mailbox and the will of a session |
+//! | `bulk`, `evict`, `shortage`, `allowance` | inputs of the driver for many sessions: a stop, an evacuation, a shortage of memory |
 
+mod allowance;
+mod bulk;
+mod calls;
+mod claims;
+mod durability;
+mod evict;
 pub mod handoff;
-pub(crate) mod local;
-pub(crate) mod quorum;
+mod local;
+mod owner_checks;
+mod ownership;
+mod queue;
+mod quorum;
+mod shortage;
+mod state;
+mod step;
+mod takeover;
+mod transit;
+mod wills;
+
+pub(crate) use calls::changes::{Changed, HeldAnswer};
+pub(crate) use calls::delivery::BurstDelivery;
+pub(crate) use calls::publish::{PublishAnswer, PublishMark};
+pub(crate) use durability::OpaqueDurability;
+pub use evict::{EvictionOptions, Occupancy};
+pub use handoff::migration::handoff_client_id;
+pub use handoff::pushes::SessionMoveCounts;
+pub use local::session_log::{LogEntry, StoredSession, StoredSessions};
+pub(crate) use state::ShardSessions;
+pub(crate) use step::OpaqueStep;
+pub(crate) use transit::{ArrivingSession, OpaqueTransit};

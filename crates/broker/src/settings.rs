@@ -60,3 +60,12 @@ impl Default for Settings {
         Settings::new(&Broker::default(), &Retainer::default(), &Access::default())
     }
 }
+
+impl Settings {
+    /// True if the topic is that of a delayed message. The topic includes the mountpoint: as in EMQ X 4.4, a client with a
+    /// mountpoint cannot delay messages.
+    #[inline]
+    pub(crate) fn is_delayed(&self, topic: &str) -> bool {
+        self.delayed && crate::delayed::is_delayed(topic)
+    }
+}

@@ -35,5 +35,5 @@ pub use name::{NAME_BYTES_MAX, NameError, NodeName, PORT_BASE, port_of};
 pub use node::{
     DiscoveryMode, Identity, LinkState, MemberLink, Node, ReplacedMember, Setup, StartError, Status, TableDigest,
 };
-pub use now::Now;
+pub use now::{Now, earlier};
 pub use replica::{Origin, Stamp};

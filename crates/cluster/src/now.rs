@@ -17,7 +17,8 @@ impl Now {
 }
 
 /// The earlier of two optional deadlines.
-pub(crate) fn earlier(a: Option<u64>, b: Option<u64>) -> Option<u64> {
+#[inline]
+pub fn earlier<T: Ord>(a: Option<T>, b: Option<T>) -> Option<T> {
     match (a, b) {
         (Some(a), Some(b)) => Some(a.min(b)),
         (a, None) => a,

@@ -9,7 +9,9 @@ use broker::retained::RetainedSearch;
 use broker::routing::routes::{Destination, GroupCount, Interest};
 use broker::sessions::handoff::holders::HolderChange;
 use broker::{
-    Completion, ConnId, ConnectionEndCause, NodeEffects, ConnectionEffects, PeerEffects, StorageEffects, ObserverEffects, AllowedPackets, ByteChain, ClientNames, DropReason, Interception, PostponedMessage, Pressure, Profile, Rewritable, Rewritten, Event, InterestChange, RouteSyncScope, Stamp, Ticket, delayed,
+    AllowedPackets, ByteChain, ClientNames, Completion, ConnId, ConnectionEffects, ConnectionEndCause, DropReason,
+    Event, Interception, InterestChange, NodeEffects, ObserverEffects, PeerEffects, PostponedMessage, Pressure,
+    Profile, Rewritable, Rewritten, RouteSyncScope, Stamp, StorageEffects, Ticket, delayed,
 };
 use cluster::bus::lane::{FrameSink, KIND_MIN, Lane, Limits};
 use cluster::{Incarnation, NodeId, Now, Origin, Records};
@@ -382,12 +384,7 @@ impl ObserverEffects for ShardEffects<'_> {
 
     fn pass_ticket_to_observers(&mut self, _: Ticket) {}
 
-    fn review(
-        &mut self,
-        _: Profile<'_>,
-        _: &MessageRef<'_>,
-        _: impl FnOnce() -> PostponedMessage,
-    ) -> bool {
+    fn review(&mut self, _: Profile<'_>, _: &MessageRef<'_>, _: impl FnOnce() -> PostponedMessage) -> bool {
         false
     }
 

@@ -1,11 +1,10 @@
-//! A client in its home shard: the data that outlives its connections, and its connection or handoff state.
+//! A client in its home shard: the data that outlives its connections, and its connection.
 
-use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use cluster::Stamp;
-use config::{QueueLimit, Zone};
+use config::Zone;
 use mqtt::session::{InflightState, Session};
 use mqtt::{Epoch, Now, QoS, Version};
 
@@ -13,12 +12,13 @@ use crate::access::{AclCache, AclSubject, Grant, UniformVerdicts};
 use crate::clients::counts::Counts;
 use crate::clients::endpoint::{Endpoint, Protocol};
 use crate::clients::mailbox::{Mailbox, QueuedMessage};
-use crate::clients::pending_conn::{PendingConn, WaitingConn};
+use crate::clients::pending_conn::PendingConn;
 use crate::clients::will::Will;
 use crate::collections::timers;
-use crate::routing::routes::{Destination, Set};
+use crate::routing::routes::Set;
 use crate::routing::subscription::{Options, Subscription};
 use crate::routing::targets::RouteCache;
+use crate::sessions::{ArrivingSession, OpaqueDurability, OpaqueTransit};
 
 /// Identifies a connection of a shard's driver. The numbers are small, and may be reused after [`crate::ConnectionEffects::close`] or
 /// [`crate::Shard::on_connection_closed`].
@@ -46,12 +46,8 @@ pub(crate) struct Client {
     pub(crate) arriving: Option<Box<ArrivingSession>>,
     /// Serial number of the client's last accepted connection; 0 if it has had none on this shard.
     pub(crate) serial: u64,
-    /// True if the session is in the local session log on disk, or has to be written to it.
-    pub(crate) is_stored: bool,
-    /// The session is on a quorum of disks, and attached to this connection: see [`crate::replica`].
-    pub(crate) is_replicated: bool,
-    /// True if the session may have changes that are not in the session log yet.
-    pub(crate) has_changed: bool,
+    /// The way in which the session is kept.
+    pub(crate) durability: OpaqueDurability,
     /// The earliest time for which a timer is set; [`timers::NEVER`]: none.
     pub(crate) armed: Now,
 }
@@ -122,81 +118,10 @@ pub(crate) enum State {
         conn: ConnId,
         session: Box<Session>,
     },
-    /// The session is being fetched from a peer: its client has connected, or the peer has offered it.
-    Fetching(Box<FetchingSession>),
     /// Not connected; the session is kept.
     Disconnected(Box<DisconnectedSession>),
-    /// The session was handed off to a peer. Messages that still arrive here are sent on to that peer.
-    Leaving(Box<LeavingSession>),
-    /// The client has connected, and waits for its session from the Raft log.
-    Attaching(Box<AttachingSession>),
-    /// The session moves into the Raft log.
-    Adopting(Box<AdoptingSession>),
-}
-
-/// State of a connection that waits for its replicated session from the Raft log.
-pub(crate) struct AttachingSession {
-    /// The connection that waits for the session; `None` if the client has closed the connection.
-    pub(crate) waiting: Option<WaitingConn>,
-    /// Identifies the last request to the Raft log.
-    pub(crate) serial: u64,
-    pub(crate) since: Now,
-    /// Maximum number of inflight messages of the connection.
-    pub(crate) window: u16,
-    pub(crate) probe: crate::replica::request::SessionProbe,
-    pub(crate) restriction: crate::clients::ownership::TakeoverRestriction,
-}
-
-/// State of a session that is moving from memory into the Raft log.
-#[derive(Default)]
-pub(crate) struct AdoptingSession {
-    /// Identifies this attempt to move the session into the Raft log.
-    pub(crate) serial: u64,
-    pub(crate) kept: DisconnectedSession,
-    pub(crate) done_at: Option<Now>,
-    /// A new connection that waits for the session. `asked` is the request of another node that also waits.
-    pub(crate) waiting: Option<WaitingConn>,
-    pub(crate) asked: Option<SessionRequest>,
-}
-
-/// State of a session that this node has requested from another node.
-pub(crate) struct FetchingSession {
-    pub(crate) from: Destination,
-    pub(crate) request: u64,
-    /// Timestamp of the ownership claim in the request. The client may have reconnected since, with a newer claim.
-    pub(crate) stamp: Stamp,
-    /// True if the other node was asked to discard the session instead of sending it.
-    pub(crate) discard: bool,
-    /// The connection that waits for the session; `None` if the client has closed the connection.
-    pub(crate) waiting: Option<WaitingConn>,
-    pub(crate) give_up_at: Now,
-    /// The request of another node for the session. It is served as soon as the session has arrived.
-    pub(crate) next: Option<SessionRequest>,
-    /// Timestamp of the ownership claim of the node that was asked first.
-    pub(crate) old_stamp: Stamp,
-    /// The expiry and will timers of a session that its old node has offered. The timers continue on this node.
-    pub(crate) offered: Option<DisconnectedSession>,
-}
-
-/// The request of another node for a session.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct SessionRequest {
-    pub(crate) from: Destination,
-    pub(crate) request: u64,
-    /// True if the session must be discarded instead of handed off.
-    pub(crate) discard: bool,
-    pub(crate) stamp: Stamp,
-}
-
-impl SessionRequest {
-    /// Stores this request in `next`, unless the request there has the newer claim. Returns the request that loses. A
-    /// request may arrive twice after an interruption of the link.
-    pub(crate) fn store_if_newer(self, next: &mut Option<SessionRequest>) -> Option<SessionRequest> {
-        if next.is_some_and(|known| known.stamp > self.stamp) {
-            return Some(self);
-        }
-        next.replace(self).filter(|known| (known.from, known.request) != (self.from, self.request))
-    }
+    /// The session moves between nodes, or between memory and the Raft log.
+    InTransit(OpaqueTransit),
 }
 
 /// A session without a connection.
@@ -217,73 +142,6 @@ impl DisconnectedSession {
             inflight: InflightState::default(),
             ends_at: (expiry_secs != NEVER).then(|| in_secs(expiry_secs)),
             will_at: will.map(|will| in_secs(will.delay.min(expiry_secs))),
-        }
-    }
-}
-
-/// State of a session that was handed off to another node.
-pub(crate) struct LeavingSession {
-    pub(crate) to: Destination,
-    pub(crate) request: u64,
-    /// Timestamp of the ownership claim in the peer's request.
-    pub(crate) stamp: Stamp,
-    /// The session state is kept, like the mailbox, in case the peer dies before the handoff is complete.
-    pub(crate) kept: DisconnectedSession,
-    /// Messages that have arrived since the session was sent to the peer.
-    pub(crate) late: VecDeque<QueuedMessage>,
-    pub(crate) step: LeavingStep,
-    /// A new connection of the client to this node, which waits until the session has left.
-    pub(crate) next: Option<WaitingConn>,
-}
-
-/// Progress of a handoff, seen from the old node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LeavingStep {
-    /// The peer has the session and is making its routes known.
-    Given { give_up_at: Now },
-    /// All nodes know the new routes; messages that were in flight here are still accepted.
-    Settled { done_at: Now },
-}
-
-/// Progress of a handoff, seen from the new node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ArrivingStep {
-    /// Only in a merge: the client has a session here, and its older session was requested from another node.
-    Asked,
-    /// The session is here; some nodes do not know its routes yet.
-    TakenIn,
-    /// The old node was told that all nodes know the new routes of the session.
-    Settled,
-}
-
-/// State of a session that was handed off to this node, while the old node may still have messages for it.
-pub(crate) struct ArrivingSession {
-    pub(crate) from: Destination,
-    pub(crate) request: u64,
-    /// New messages that are held back until the older messages from the old node have arrived.
-    pub(crate) held: VecDeque<QueuedMessage>,
-    /// True if the client has changed its subscriptions since the session arrived.
-    pub(crate) resubscribed: bool,
-    pub(crate) give_up_at: Now,
-    pub(crate) step: ArrivingStep,
-    /// True if the client already had a session here. That session keeps its subscriptions, and takes only the older one's
-    /// messages.
-    pub(crate) is_merge: bool,
-    /// The request of another node for the session. It is served as soon as this handoff is complete.
-    pub(crate) next: Option<SessionRequest>,
-}
-
-impl ArrivingSession {
-    pub(crate) fn new(from: Destination, request: u64, step: ArrivingStep, give_up_at: Now) -> ArrivingSession {
-        ArrivingSession {
-            from,
-            request,
-            held: VecDeque::new(),
-            resubscribed: false,
-            give_up_at,
-            step,
-            is_merge: step == ArrivingStep::Asked,
-            next: None,
         }
     }
 }
@@ -318,9 +176,7 @@ impl Client {
             acl_cache: None,
             arriving: None,
             serial: 0,
-            is_stored: false,
-            is_replicated: false,
-            has_changed: false,
+            durability: OpaqueDurability::default(),
             armed: timers::NEVER,
         }
     }
@@ -342,11 +198,6 @@ impl Client {
     /// See [`Session::message_qos`].
     pub(crate) fn message_qos(&self, qos: QoS) -> QoS {
         if let State::Connected { session, .. } = &self.state { session.message_qos(qos) } else { qos }
-    }
-
-    /// True if this node keeps the session when its connection ends.
-    pub(crate) fn is_kept_here(&self) -> bool {
-        self.expiry > 0 && !self.is_replicated
     }
 
     /// False while the session is in transit from or to another node. Client lists then omit the client.
@@ -398,65 +249,11 @@ impl Client {
         self.subscriptions().iter().filter_map(|s| s.group()).collect()
     }
 
-    /// The place for a connection that waits for the session. `None` if the session is here, so that no connection can wait.
-    pub(crate) fn waiting_conn_mut(&mut self) -> Option<&mut Option<WaitingConn>> {
-        match &mut self.state {
-            State::Fetching(fetching) => Some(&mut fetching.waiting),
-            State::Leaving(leaving) => Some(&mut leaving.next),
-            State::Attaching(attaching) => Some(&mut attaching.waiting),
-            State::Adopting(adopting) => Some(&mut adopting.waiting),
-            State::Connected { .. } | State::Disconnected(_) => None,
-        }
-    }
-
     /// The client's queued and unacknowledged messages from non-shared subscriptions that may be delivered again, in order.
     pub(crate) fn non_shared_messages(&self) -> Vec<QueuedMessage> {
         let inflight = if let State::Disconnected(kept) = &self.state { Some(&kept.inflight) } else { None };
         let window = inflight.into_iter().flat_map(unacknowledged_messages);
         window.chain(self.mailbox.iter().cloned()).filter(|queued| queued.group == 0).collect()
-    }
-
-    /// Total bytes of the queued and inflight messages of the client.
-    pub(crate) fn kept_bytes(&self) -> usize {
-        let bytes = |inflight: &InflightState| inflight.messages().map(|m| m.as_bytes().len()).sum::<usize>();
-        let window = match &self.state {
-            State::Connected { session, .. } => session.inflight_bytes(),
-            State::Disconnected(kept) => bytes(&kept.inflight),
-            State::Leaving(leaving) => bytes(&leaving.kept.inflight),
-            State::Adopting(adopting) => bytes(&adopting.kept.inflight),
-            State::Fetching(_) | State::Attaching(_) => 0,
-        };
-        let replays = self.mailbox.replays().map(|replay| size_of_val(replay) + replay.filter.len()).sum::<usize>();
-        self.mailbox.bytes() + replays + window
-    }
-
-    /// True if more messages are queued for the client than its zone allows. A replicated session is exempt: its mailbox is
-    /// only a view of its queue in the Raft log, and is filled at once when the client reconnects.
-    pub(crate) fn is_overfull(&self) -> bool {
-        let QueueLimit { messages, bytes } = self.zone.force_shutdown_policy;
-        let is_above = messages.is_some_and(|max| self.mailbox.len() - self.mailbox.queued_behind_wills().0 > max)
-            || bytes.is_some_and(|max| self.mailbox.bytes() - self.mailbox.queued_behind_wills().1 > max);
-        is_above && !self.is_replicated
-    }
-
-    /// The earliest time at which a timer of the client is due.
-    pub(crate) fn wake_at(&self) -> Option<Now> {
-        // A session in transit to or from another node may be overfull until it has arrived.
-        if self.is_here() && self.is_overfull() {
-            return Some(Now(0));
-        }
-        let state = match &self.state {
-            State::Connected { session, .. } => session.next_deadline(),
-            State::Fetching(fetching) => Some(fetching.give_up_at),
-            State::Attaching(_) => None,
-            State::Adopting(adopting) => adopting.done_at,
-            State::Disconnected(kept) => earlier(kept.ends_at, kept.will_at),
-            State::Leaving(leaving) => match leaving.step {
-                LeavingStep::Given { give_up_at } => Some(give_up_at),
-                LeavingStep::Settled { done_at } => Some(done_at),
-            },
-        };
-        earlier(state, self.arriving.as_ref().map(|a| a.give_up_at))
     }
 }
 
@@ -465,14 +262,6 @@ pub(crate) fn unacknowledged_messages(inflight: &InflightState) -> impl Iterator
     inflight
         .messages_qos1()
         .map(|(group, message)| QueuedMessage::new(message.clone(), Options { qos: 1, ..Options::default() }, group))
-}
-
-pub(crate) fn earlier(a: Option<Now>, b: Option<Now>) -> Option<Now> {
-    match (a, b) {
-        (Some(a), Some(b)) => Some(a.min(b)),
-        (a, None) => a,
-        (None, b) => b,
-    }
 }
 
 #[cfg(test)]

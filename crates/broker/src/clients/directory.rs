@@ -28,10 +28,6 @@ pub(crate) struct Directory {
     /// Slots by connection; [`NOBODY`] where there is none.
     conns: Vec<u32>,
     timers: Timers,
-    /// Slots of stored sessions that may have changed since [`Directory::take_changed`].
-    changed: Vec<u32>,
-    /// Counts changes that have to be on disk before a client is answered.
-    pub(crate) awaited_changes: u64,
     /// Serial number of the last connection that was accepted.
     last_serial: u64,
     /// Clients that are connected.
@@ -64,8 +60,6 @@ impl Directory {
             hasher: FixedState::with_seed(seed),
             conns: Vec::new(),
             timers: Timers::default(),
-            changed: Vec::new(),
-            awaited_changes: 0,
             last_serial: 0,
             connected: 0,
         }
@@ -136,48 +130,7 @@ impl Directory {
         let hash = self.hasher.hash_one(&*self[slot].id);
         let rehash = |&s: &u32| self.hasher.hash_one(&*self.clients[s as usize].id);
         remove_and_shrink(self.ids.part_mut(hash), hash, |&s| s == slot, rehash);
-        let client = *self.clients.remove(slot as usize);
-        if client.is_stored {
-            self.changed.push(slot);
-            self.awaited_changes += 1;
-        }
-        client
-    }
-
-    /// Records that a session may have changed. Sessions that are not stored on disk are ignored.
-    #[inline]
-    pub(crate) fn mark_changed(&mut self, slot: u32) {
-        if self.clients[slot as usize].is_stored {
-            self.mark_stored_session_changed(slot, false);
-        }
-    }
-
-    /// Records a change of a stored session that has to be on disk before the client is answered.
-    #[inline]
-    pub(crate) fn mark_changed_awaiting_disk(&mut self, slot: u32) {
-        if self.clients[slot as usize].is_stored {
-            self.mark_stored_session_changed(slot, true);
-        }
-    }
-
-    #[cold]
-    #[inline(never)]
-    pub(crate) fn mark_stored_session_changed(&mut self, slot: u32, is_awaited: bool) {
-        self.awaited_changes += u64::from(is_awaited);
-        if !std::mem::replace(&mut self.clients[slot as usize].has_changed, true) {
-            self.changed.push(slot);
-        }
-    }
-
-    /// The slots of stored sessions that may have changed, and of those that have ended.
-    pub(crate) fn take_changed(&mut self) -> Vec<u32> {
-        let changed = std::mem::take(&mut self.changed);
-        for slot in &changed {
-            if let Some(client) = self.clients.get_mut(*slot as usize) {
-                (client.has_changed, client.is_stored) = (false, client.belongs_on_disk());
-            }
-        }
-        changed
+        *self.clients.remove(slot as usize)
     }
 
     /// The slot of the client that uses the connection, also while the connection still waits for its session.

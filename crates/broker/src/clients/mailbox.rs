@@ -22,7 +22,7 @@ const TURN: u32 = 10;
 /// A message that waits for a session, with the options of its subscription.
 #[derive(Clone, Debug)]
 pub(crate) struct QueuedMessage {
-    /// Identifies the message when two sessions of one client have it, see [`crate::sessions::handoff::publication_marks`]. It is 0 if unknown,
+    /// Identifies the message when two sessions of one client have it, see [`crate::sessions::handoff::dedup`]. It is 0 if unknown,
     /// and for a message of a shared group outside a handoff.
     pub(crate) publication: PublicationId,
     pub(crate) message: Message,

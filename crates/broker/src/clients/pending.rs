@@ -6,51 +6,22 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use mqtt::packet::RetainHandling;
 
-use crate::clients::client::SessionRequest;
 use crate::collections::shrink::Shrink;
 use crate::effects::Ticket;
 use crate::routing::subscription::Options;
-use crate::sessions::quorum::switch_back_state::SwitchedSession;
+use crate::sessions::OpaqueStep;
 
 /// The step to take when the driver answers a request. `serial` identifies the connection (see
 /// [`crate::clients::client::Client::serial`]), as the client may have reconnected by then.
 pub(crate) enum PendingAction {
-    /// Continue to move a session into the Raft log.
-    Adopt {
-        slot: u32,
-        serial: u64,
-    },
-    /// Continue to move sessions from the Raft log back into memory.
-    LiveCopies,
-    Release(Vec<SwitchedSession>),
     /// Send the SUBACK once the other destinations know the new routes.
-    Subscribe {
-        slot: u32,
-        serial: u64,
-        packet_id: u16,
-        codes: Vec<u8>,
-    },
-    /// Tell the old node of a session that the routes are known.
-    Settle {
-        slot: u32,
-        request: u64,
-    },
-    /// Like `Settle`, once the session is also on disk.
-    SettleStored {
-        slot: u32,
-        request: u64,
-    },
-    /// Refuse another node's request for a session, once that node knows the newer ownership claim.
-    Decline {
-        client: Arc<str>,
-        request: SessionRequest,
-    },
+    Subscribe { slot: u32, serial: u64, packet_id: u16, codes: Vec<u8> },
+    /// Continue to move a session.
+    Session(OpaqueStep),
     /// Finish a SUBSCRIBE with exclusive filters.
     Exclusive(Box<ExclusiveSubscribe>),
     /// Find out which exclusive filters a session may keep after its handoff from a peer.
-    KeepExclusive {
-        filters: Vec<Arc<str>>,
-    },
+    KeepExclusive { filters: Vec<Arc<str>> },
 }
 
 /// A SUBSCRIBE with exclusive filters. The client's connection is not read until the SUBSCRIBE is answered.
@@ -149,6 +120,10 @@ impl PendingAnswers {
 
 impl PendingAction {
     fn waits_for_routes(&self) -> bool {
-        matches!(self, PendingAction::Subscribe { .. } | PendingAction::Settle { .. } | PendingAction::Decline { .. })
+        match self {
+            PendingAction::Subscribe { .. } => true,
+            PendingAction::Session(step) => step.delays_subacks(),
+            PendingAction::Exclusive(_) | PendingAction::KeepExclusive { .. } => false,
+        }
     }
 }

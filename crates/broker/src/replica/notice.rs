@@ -1,6 +1,6 @@
 //! Notices of the replica to the shards of its node.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use consensus::{BlobContents, CommitOutlook, NodeKey};
@@ -217,4 +217,13 @@ pub(crate) struct AttachedSession {
     pub backlog: BacklogSummary,
     /// New messages of QoS 0 must not overtake the messages before this position.
     pub late_until: u64,
+}
+
+/// A barrier: a shard waits until all shards of the cluster have made a request after a Raft log entry. Only its own replica
+/// tracks this.
+pub(crate) struct FlushBarrier {
+    pub round: u64,
+    pub index: u64,
+    /// The shards of each node that have not confirmed the flush yet.
+    pub awaited: BTreeMap<NodeKey, BTreeSet<u16>>,
 }

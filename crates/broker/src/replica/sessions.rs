@@ -28,7 +28,7 @@ use serde::{Deserialize, Serialize};
 use super::backlog::BlockPool;
 use super::filters::{Subscriber, SubscriptionIndex};
 use super::image::{ImageLoader, SessionsImage};
-use super::notice::{Notice, WantedEvents};
+use super::notice::{FlushBarrier, Notice, WantedEvents};
 use super::queue::PACKET_IDS;
 use super::request::{AttachmentToken, Extension, Request, SessionUpdate, Subscription};
 use super::run::RequestReader;
@@ -38,7 +38,6 @@ use super::walk::{QueueOwner, WorkQueues};
 use crate::clients::will::ConnectionEnd;
 use crate::routing::routes::split_shared_filter;
 use crate::routing::subscription::Target;
-use crate::sessions::quorum::switch_back_state::FlushBarrier;
 use crate::{ConnectionEndCause, OwnedProfile};
 use queues::{PinnedAddresses, QueueFill};
 

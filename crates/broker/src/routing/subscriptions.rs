@@ -129,8 +129,8 @@ impl Subscriptions {
                 None
             }
         };
-        if let Some(arriving) = &mut client.arriving {
-            arriving.resubscribed |= before != Some(subscription);
+        if before != Some(subscription) {
+            client.mark_resubscribed();
         }
         added
     }
@@ -173,10 +173,8 @@ impl Subscriptions {
     ) -> (Subscription, AddOutcome) {
         let number = self.groups.find(name, filter).unwrap_or_else(|| self.groups.create(name, filter));
         let id = self.index.insert(filter, Target::for_group(number)).id;
-        let (member, is_connected) = (Target::new(slot, options.pack()), client.is_connected());
-        let is_new = self.groups.group_mut(number).is_some_and(|g| {
-            if client.is_replicated { g.insert_replicated(slot) } else { g.insert(member, is_connected) }
-        });
+        let member = Target::new(slot, options.pack());
+        let is_new = self.groups.group_mut(number).is_some_and(|group| client.join_group(group, member));
         let subscription = Subscription::new(id, Some(number), options);
         let before = client.subscriptions.as_ref().and_then(|own| own.find(subscription.key())).copied();
         if is_new {
@@ -203,9 +201,7 @@ impl Subscriptions {
         if ended.group().is_none() {
             client.mailbox.end_replays(self.index.filter(ended.filter));
         }
-        if let Some(arriving) = &mut client.arriving {
-            arriving.resubscribed = true;
-        }
+        client.mark_resubscribed();
         self.remove_from_index(slot, client, ended, fx);
         true
     }
@@ -365,7 +361,7 @@ impl Subscriptions {
         text: &str,
         fx: &mut impl Effects,
     ) {
-        let counts = |s: &Subscription| client.is_kept_here() && s.options().qos > 0;
+        let counts = |s: &Subscription| client.needs_persistent_route(s);
         let (before, after) = (before.filter(counts), after.filter(counts));
         if before.is_some() != after.is_some()
             && let Some(changed) = before.or(after)
@@ -386,18 +382,6 @@ impl Subscriptions {
         }
         if (before == 0) != (after == 0) {
             fx.interest_changed(InterestChange::Persistent(text, is_added));
-        }
-    }
-}
-
-impl Client {
-    /// Tells the other nodes how long a persistent session lives, or that it has no subscriptions any more.
-    #[inline]
-    pub(crate) fn announce_lifetime(&self, fx: &mut impl Effects) {
-        if self.is_kept_here() {
-            let lifetime = SessionLifetime { expiry_secs: self.expiry, is_connected: self.is_connected() };
-            let lifetime = self.subscriptions.is_some().then_some(lifetime);
-            fx.holders_changed(HolderChange::Entry(ClientIdHash::from_client_id(&self.id).session_key(), lifetime));
         }
     }
 }

@@ -19,21 +19,21 @@
 //! | 3, 6 | waits until step 6 is done | that node has to ask the new one | the session stays here |
 //! | 4, 5 | takes over, as on one node | that node gets the session after step 7 | step 7 without late messages |
 //!
-//! `give.rs` has steps 3 and 6. `merge.rs` handles a client that has a session on both nodes, `peers.rs` handles claims and
-//! lost nodes, and `snapshot.rs` serializes and restores a session. `push.rs` begins a handoff without a client.
+//! `give.rs` has steps 3 and 6. `merge.rs` handles a client that has a session on both nodes, `peers.rs` has the inputs
+//! from other nodes, and `snapshot.rs` serializes and restores a session. `push.rs` begins a handoff without a client.
 
-pub(crate) mod absent;
-pub(crate) mod give;
-pub(crate) mod held_wills;
+mod absent;
+pub(super) mod dedup;
+mod give;
+pub(super) mod held_wills;
 pub mod holders;
-pub(crate) mod merge;
+mod merge;
 pub(crate) mod migration;
-pub(crate) mod peers;
-pub(crate) mod publication_marks;
-pub(crate) mod push;
-pub(crate) mod pushes;
+mod peers;
+mod push;
+pub(super) mod pushes;
 pub mod registry;
-pub(crate) mod snapshot;
+mod snapshot;
 
 use std::sync::Arc;
 
@@ -41,31 +41,28 @@ use cluster::Stamp;
 use mqtt::session::InflightState;
 use mqtt::{Now, Reason};
 
-use crate::clients::client::{
-    ArrivingSession, ArrivingStep, Client, FetchingSession, LeavingStep, SessionRequest, State,
-};
+use crate::clients::client::{Client, State};
 use crate::clients::mailbox::QueuedMessage;
-use crate::clients::owner_checks::OwnerQueryTarget;
-use crate::clients::ownership::TakeoverDecision;
-use crate::clients::pending::PendingAction;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
-use crate::effects::{Completion, Effects, RouteSyncScope};
+use crate::effects::{Effects, RouteSyncScope};
 use crate::routing::routes::Destination;
 use crate::sessions::handoff::migration::{HandoffMessage, MovingSession};
+use crate::sessions::step::SessionStep;
+use crate::sessions::transit::{ArrivingSession, ArrivingStep, FetchingSession, LeavingStep, Transit};
 use crate::shard::Shard;
 
 /// Milliseconds that a connection waits for its session from a peer.
-pub(crate) const FETCH_LIMIT_MS: u64 = 15_000;
+pub(super) const FETCH_LIMIT_MS: u64 = 15_000;
 /// Maximum time in milliseconds that the old node keeps a session after it has sent it to the new node.
-pub(crate) const LEAVING_LIMIT_MS: u64 = 30_000;
+const LEAVING_LIMIT_MS: u64 = 30_000;
 /// Maximum time in milliseconds that the new node waits for the late messages of a handoff.
-pub(crate) const ARRIVING_LIMIT_MS: u64 = 30_000;
+const ARRIVING_LIMIT_MS: u64 = 30_000;
 
 /// Steps 1 and 2: the new node claims the client id and asks for the session.
 impl Shard {
     /// Step 1 of a handoff: claims a client id that is unknown here, but may have a session on another node. `since` is the
     /// arrival time of the connection.
-    pub(crate) fn connect_unknown_client(
+    pub(super) fn connect_unknown_client(
         &mut self,
         pending: PendingConn,
         since: Stamp,
@@ -73,7 +70,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let id: Arc<str> = pending.info.client_id.as_str().into();
-        let owner = if self.settings.registry { self.registry.owner(&id) } else { None };
+        let owner = if self.settings.registry { self.sessions.registry.owner(&id) } else { None };
         // The newer connection gets the newer claim, even if the clocks of the two nodes differ.
         let stamp = since.after(owner.map(|(_, stamp)| stamp).unwrap_or_default());
         self.claim(&id, Some(stamp), fx);
@@ -107,10 +104,10 @@ impl Shard {
             old_stamp,
             offered: None,
         };
-        let mut client = Client::new(id, &pending, stamp, State::Fetching(Box::new(fetching)), fx.epoch());
+        let mut client = Client::new(id, &pending, stamp, Transit::Fetching(fetching).into_state(), fx.epoch());
         // The session needs an owner even if this connection ends before the session arrives.
         client.names = pending.login_attributes().map(Box::new);
-        if let State::Fetching(fetching) = &mut client.state {
+        if let Some(Transit::Fetching(fetching)) = client.state.transit_mut() {
             fetching.waiting = Some(WaitingConn { pending, since: stamp });
             fetching.send_request(&client.id, fx);
         }
@@ -120,7 +117,7 @@ impl Shard {
     }
 
     /// The client connects again while its session is being fetched: the older connection is refused.
-    pub(crate) fn wait_for_incoming_session(
+    pub(super) fn wait_for_incoming_session(
         &mut self,
         slot: u32,
         pending: PendingConn,
@@ -130,7 +127,7 @@ impl Shard {
         // The client may have connected to a third node in between, so the claim must be newer than that connection too.
         self.renew_claim(slot, fx);
         let (conn, client) = (pending.conn, &mut self.clients[slot]);
-        let State::Fetching(fetching) = &mut client.state else { return };
+        let Some(Transit::Fetching(fetching)) = client.state.transit_mut() else { return };
         let last = fetching.waiting.replace(WaitingConn { pending, since: client.stamp });
         let (id, outdated) = (Arc::clone(&client.id), fetching.next.take());
         fx.pause(conn);
@@ -143,11 +140,11 @@ impl Shard {
     }
 
     /// Ends a handoff whose old node does not answer, and refuses the waiting connection. The client may try again.
-    pub(crate) fn abort_session_fetch(&mut self, slot: u32, fx: &mut impl Effects) {
+    pub(super) fn abort_session_fetch(&mut self, slot: u32, fx: &mut impl Effects) {
         let client = self.remove_client(slot, fx);
         self.claim(&client.id, None, fx);
-        let State::Fetching(fetching) = client.state else { return };
-        let FetchingSession { waiting, next, .. } = *fetching;
+        let Some(Transit::Fetching(fetching)) = client.state.into_transit() else { return };
+        let FetchingSession { waiting, next, .. } = fetching;
         if let Some(waiting) = waiting {
             self.refuse_waiting(waiting, Reason::ServerUnavailable, fx);
         }
@@ -155,87 +152,12 @@ impl Shard {
             request.refuse(&client.id, fx);
         }
     }
-
-    /// Refuses a waiting connection that a newer connection of the same client has replaced.
-    pub(crate) fn refuse_replaced(&mut self, waiting: Option<WaitingConn>, fx: &mut impl Effects) {
-        if let Some(waiting) = waiting {
-            // A CONNACK has no code for a session that was taken over.
-            self.refuse_waiting(waiting, Reason::Unspecified, fx);
-        }
-    }
-
-    /// Handles a message that a peer has sent with [`crate::PeerEffects::send_handoff`], for a client id whose home is this shard.
-    pub fn receive_handoff(&mut self, from: Destination, bytes: &[u8], now: Now, fx: &mut impl Effects) {
-        let Some((client, request, message)) = HandoffMessage::decode(bytes) else {
-            self.stats.frames_bad += 1;
-            return;
-        };
-        let slot = self.clients.find(client);
-        match (message, slot) {
-            (HandoffMessage::Ask { discard, stamp }, _) => {
-                self.session_requested(client, SessionRequest { from, request, discard, stamp }, now, fx);
-            }
-            (HandoffMessage::AskAs { discard, stamp, claimant }, _) => {
-                let request = SessionRequest { from, request, discard, stamp };
-                self.session_requested_by(client, request, claimant, now, fx);
-            }
-            (HandoffMessage::Admission(admission), _) => {
-                self.owner_checked((client, request), OwnerQueryTarget::Peer(from), admission, now, fx);
-            }
-            // A node of an earlier release answers an owner check with "no session".
-            (HandoffMessage::Give(None), _) if self.owner_checks.contains(request) => {
-                self.owner_checked((client, request), OwnerQueryTarget::Peer(from), TakeoverDecision::Admit, now, fx);
-            }
-            (HandoffMessage::AskFor { key, discard, stamp }, _) => {
-                // If the requesting node has left the cluster meanwhile, it needs no answer.
-                if let Some(from) = fx.interest().find_by_node_key(key) {
-                    self.session_requested(client, SessionRequest { from, request, discard, stamp }, now, fx);
-                }
-            }
-            (HandoffMessage::Give(session), Some(slot)) => {
-                self.receive_session(slot, from, request, session, now, fx);
-            }
-            (HandoffMessage::Settled, Some(slot)) => self.session_settled(slot, from, request, now, fx),
-            (HandoffMessage::Late(unsent), Some(slot)) if self.is_leaving_for(slot, from, request) => {
-                self.restore_unsent_qos2(slot, unsent);
-            }
-            (HandoffMessage::Late(messages), slot) => {
-                let is_expected = |slot: &u32| {
-                    let arriving = self.clients[*slot].arriving.as_ref();
-                    arriving.is_some_and(|arriving| (arriving.from, arriving.request) == (from, request))
-                };
-                match slot.filter(is_expected) {
-                    Some(slot) => self.finish_incoming_handoff(slot, messages, now, fx),
-                    // The session has ended, or no longer waits for the late messages.
-                    None => messages.iter().for_each(|queued| {
-                        self.give_back_to_group(queued, fx);
-                    }),
-                }
-            }
-            (HandoffMessage::Offer(offer), _) => self.session_offered(from, client, offer, now, fx),
-            (HandoffMessage::OfferDeclined, Some(slot)) => self.pushes.mark_declined(slot, from),
-            (HandoffMessage::Will { due_in_ms, header }, _) => {
-                self.will_offered(from, client, header, now.plus(due_in_ms), fx)
-            }
-            (HandoffMessage::WillAnswer { is_taken }, _) => self.held_wills.finish_transfer(client, from, is_taken),
-            (HandoffMessage::WillCancelled(stamp), _) => self.cancel_held_will(client, stamp, fx),
-            (HandoffMessage::WillPublished { claim, is_presumed }, slot) => {
-                // For a presumed loss, the Raft log itself ends a replicated connection, so that the client reconnects only
-                // once.
-                let is_it = |own: &Client| own.stamp == claim && !(is_presumed && own.is_replicated);
-                if let Some(slot) = slot.filter(|slot| is_it(&self.clients[*slot])) {
-                    self.will_was_published(slot, now, fx);
-                }
-            }
-            (HandoffMessage::Give(_) | HandoffMessage::Settled | HandoffMessage::OfferDeclined, None) => {}
-        }
-    }
 }
 
-/// Steps 4 and 5 of a handoff: the new node restores the session and announces its routes.
+/// Step 4: the new node restores the session and announces its routes. Step 5 waits for the driver, see `calls/steps.rs`.
 impl Shard {
     /// Handles the answer of the old node to a session request. `session` is `None` if that node has no session.
-    pub(crate) fn receive_session(
+    fn receive_session(
         &mut self,
         slot: u32,
         from: Destination,
@@ -245,10 +167,13 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         if self.awaits_merge(slot, request) {
-            return self.merge_older_session(slot, from, request, session, now, fx);
+            return match session.and_then(MovingSession::decode) {
+                Some(older) => self.merge_older_session(slot, from, request, older, now, fx),
+                None => self.finish_incoming_handoff(slot, Vec::new(), now, fx),
+            };
         }
         let client = &mut self.clients[slot];
-        let State::Fetching(fetching) = &mut client.state else { return };
+        let Some(Transit::Fetching(fetching)) = client.state.transit_mut() else { return };
         // `from` is not checked: the node that was asked may have passed the request on.
         if fetching.request != request {
             return;
@@ -257,7 +182,7 @@ impl Shard {
         // request has crossed a push of the session to another node, which now has the session.
         if session.is_none()
             && let Some(waiting) = &fetching.waiting
-            && let Some((owner, claimed)) = self.registry.owner(&client.id)
+            && let Some((owner, claimed)) = self.sessions.registry.owner(&client.id)
             && (fetching.stamp < client.stamp || (owner != fetching.from && claimed.time == fetching.old_stamp.time))
         {
             (fetching.discard, fetching.stamp) = (waiting.pending.clean_start, client.stamp);
@@ -315,8 +240,8 @@ impl Shard {
         let give_up_at = now.plus(ARRIVING_LIMIT_MS);
         let arriving = ArrivingSession::new(from, request, ArrivingStep::TakenIn, give_up_at);
         self.clients[slot].arriving = Some(Box::new(arriving));
-        let offered = match &mut self.clients[slot].state {
-            State::Fetching(fetching) => fetching.offered.take(),
+        let offered = match self.clients[slot].state.transit_mut() {
+            Some(Transit::Fetching(fetching)) => fetching.offered.take(),
             _ => None,
         };
         let inflight = self.restore_session_snapshot(slot, session, now, fx);
@@ -333,7 +258,7 @@ impl Shard {
             }
         }
         self.clients.arm_timer(slot);
-        self.after_routes_synced(RouteSyncScope::Delivered, PendingAction::Settle { slot, request }, now, fx);
+        self.after_routes_synced(RouteSyncScope::Delivered, SessionStep::Settle { slot, request }, now, fx);
     }
 
     /// Accepts a connection that has waited for a handoff. `inflight` is the inflight window of its session, or `None` if
@@ -350,12 +275,12 @@ impl Shard {
         let is_present = inflight.is_some();
         if !is_present {
             // The last session has ended, so the in-doubt messages of an older session are discarded too.
-            self.dedup.take_in_doubt(slot);
+            self.sessions.dedup.take_in_doubt(slot);
         }
         // Meanwhile a newer claim may have arrived from a node whose clock is ahead. This connection is still the latest
         // one, so it renews its claim.
         let client = &self.clients[slot];
-        if self.registry.owner(&client.id).is_some_and(|(_, claimed)| claimed >= client.stamp) {
+        if self.sessions.registry.owner(&client.id).is_some_and(|(_, claimed)| claimed >= client.stamp) {
             self.renew_claim(slot, fx);
         }
         if !is_present && self.has_raft_log() {
@@ -370,34 +295,13 @@ impl Shard {
         }
         self.complete_connect(slot, &pending, is_present, now, fx);
     }
-
-    /// Sends step 5 only when a stored session is on the local disk: the old node removes it from its own disk in step 6.
-    pub(crate) fn settle_when_stored(&mut self, slot: u32, request: u64, fx: &mut impl Effects) {
-        if self.clients.get(slot).is_some_and(|client| client.is_stored) {
-            let ticket = self.pending.next_ticket();
-            if fx.await_sessions_stored(ticket) == Completion::Later {
-                return self.pending.insert(ticket, PendingAction::SettleStored { slot, request });
-            }
-        }
-        self.announce_settled(slot, request, fx);
-    }
-
-    /// Step 5 of a handoff: tells the old node that all nodes know the new routes.
-    pub(crate) fn announce_settled(&mut self, slot: u32, request: u64, fx: &mut impl Effects) {
-        // A stopping node does not confirm the handoff, so that the old node keeps the session.
-        let Some(client) = self.clients.get_mut(slot).filter(|_| !self.is_stopping) else { return };
-        if let Some(arriving) = client.arriving.as_mut().filter(|a| a.request == request) {
-            arriving.step = ArrivingStep::Settled;
-            fx.send_handoff(arriving.from, &client.id, &HandoffMessage::Settled.encode(&client.id, request));
-        }
-    }
 }
 
 /// The new node stops gracefully before the handoff is complete. The old node then keeps the session, and may deliver only
 /// the QoS 2 messages that the new node has not sent.
 impl Shard {
     /// The new node returns the QoS 2 messages that it has not sent. Earlier releases ignore them.
-    pub(crate) fn return_unsent_qos2(&mut self, slot: u32, fx: &mut impl Effects) {
+    pub(super) fn return_unsent_qos2(&mut self, slot: u32, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
         if let Some(arriving) = client.arriving.as_ref().filter(|arriving| !arriving.is_merge) {
             let message = HandoffMessage::Late(client.mailbox.take_qos2());
@@ -406,13 +310,13 @@ impl Shard {
     }
 
     fn is_leaving_for(&self, slot: u32, to: Destination, request: u64) -> bool {
-        matches!(&self.clients[slot].state, State::Leaving(leaving) if (leaving.to, leaving.request) == (to, request))
+        matches!(self.clients[slot].state.transit(), Some(Transit::Leaving(leaving)) if (leaving.to, leaving.request) == (to, request))
     }
 
     /// The old node replaces the QoS 2 messages of a session in handoff with the unsent ones that the new node has returned.
     fn restore_unsent_qos2(&mut self, slot: u32, unsent: Vec<QueuedMessage>) {
         let client = &mut self.clients[slot];
-        let State::Leaving(leaving) = &mut client.state else { return };
+        let Some(Transit::Leaving(leaving)) = client.state.transit_mut() else { return };
         client.mailbox.take_qos2();
         leaving.kept.inflight.release_qos2();
         unsent.into_iter().rev().for_each(|queued| leaving.late.push_front(queued));
@@ -426,7 +330,7 @@ impl Shard {
 /// Step 7: the new node puts the messages in order.
 impl Shard {
     /// Step 7 of a handoff: queues the late messages from the old node, if any, before the messages that were held back.
-    pub(crate) fn finish_incoming_handoff(
+    pub(super) fn finish_incoming_handoff(
         &mut self,
         slot: u32,
         late: Vec<QueuedMessage>,
@@ -446,7 +350,7 @@ impl Shard {
         let is_new = |l: &QueuedMessage| l.group != 0 || seen.binary_search(&l.publication).is_err();
         let is_wanted = |l: &QueuedMessage| is_new(l) && !(is_merge && self.is_for_older_session(slot, l));
         let held: Vec<QueuedMessage> = arriving.held.into_iter().filter(is_wanted).collect();
-        self.dedup.finish_handoff(slot, seen, now);
+        self.sessions.dedup.finish_handoff(slot, seen, now);
         self.enqueue_all(slot, merge_late_and_held(late, held).into_iter().map(QueuedMessage::clear_id_if_shared), fx);
         if arriving.resubscribed {
             // Publishers still picked the old node for shared groups that the client has left meanwhile.

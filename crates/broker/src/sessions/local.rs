@@ -1,6 +1,6 @@
 //! Sessions on the disk of this node: logs their changes, and restores them after a start.
 
-pub(crate) mod session_log;
+pub(super) mod session_log;
 
 use std::sync::Arc;
 
@@ -20,27 +20,17 @@ impl Shard {
     /// [`Shard::take_session_changes`] is on disk.
     #[inline]
     pub fn awaited_changes(&self) -> u64 {
-        self.clients.awaited_changes
-    }
-
-    /// Holds back the output of a client until its stored session is on disk. If a crash made the node forget a QoS 2 packet
-    /// identifier that the client has seen, the client would drop the next message with that identifier.
-    #[cold]
-    pub(crate) fn store_before_output(&mut self, slot: u32, fx: &mut impl Effects) {
-        if let State::Connected { conn, .. } = self.clients[slot].state {
-            self.clients.mark_stored_session_changed(slot, true);
-            fx.hold_until_stored(conn);
-        }
+        self.sessions.session_log.awaited_changes
     }
 
     /// Takes the changes of stored sessions since the last call, as one entry of the session log. Called at the end of a
     /// turn.
     pub fn take_session_changes(&mut self) -> Option<LogEntry> {
-        let changed = self.clients.take_changed();
+        let changed = self.sessions.session_log.take_changed(&mut self.clients);
         if changed.is_empty() {
             return None;
         }
-        self.session_log.build_next_entry(changed, |slot| self.clients.get(slot), &self.subscriptions)
+        self.sessions.session_log.build_next_entry(changed, |slot| self.clients.get(slot), &self.subscriptions)
     }
 
     /// Restores a session that was stored before this node started. A client that has connected since keeps its new session.
@@ -55,7 +45,7 @@ impl Shard {
         self.claim(&id, Some(stamp), fx);
         let inflight = self.restore_session_snapshot(slot, session, now, fx);
         // No message from before the restart is still in flight, so nothing needs deduplication.
-        self.dedup.forget(slot);
+        self.sessions.dedup.forget(slot);
         if self.clients[slot].will.is_some() {
             // A crash has ended the connection. Stamp the will now, while this node has no later retained value for its
             // topic.
@@ -80,7 +70,7 @@ impl Shard {
     pub(crate) fn take_session_changes_checked(&mut self) -> Option<LogEntry> {
         let entry = self.take_session_changes();
         for (slot, client) in self.clients.iter() {
-            self.session_log.assert_matches_session(slot, client, &self.subscriptions);
+            self.sessions.session_log.assert_matches_session(slot, client, &self.subscriptions);
         }
         entry
     }

@@ -1,16 +1,31 @@
 //! The side of a shard towards the replicated sessions of [`crate::replica`] (ADR 0021).
+//!
+//! | file | task |
+//! |---|---|
+//! | `outbox`, `replicate`, `wait`, `commits` | batches of requests, and the answers that wait for their commit |
+//! | `notices` | the input from the replica |
+//! | `attach`, `open`, `attachment` | a connection gets its session, and hands it back |
+//! | `publish`, `order`, `records`, `admission` | messages and records on their way into the Raft log |
+//! | `fetch`, `feed`, `work_queues`, `acks`, `pings` | messages on their way out, and the answers of their clients |
+//! | `adopt`, `switch_back`, `switch_back_state` | sessions move from memory into the Raft log, and back |
 
-pub(crate) mod adopt;
-pub(crate) mod attach;
-pub(crate) mod attachment;
-pub(crate) mod delayed_copies;
-pub(crate) mod feed;
-pub(crate) mod fetch;
-pub(crate) mod order;
-pub(crate) mod outbox;
-pub(crate) mod records;
-pub(crate) mod replicate;
-pub(crate) mod switch_back;
-pub(crate) mod switch_back_state;
-pub(crate) mod wait;
-pub(crate) mod work_queues;
+mod acks;
+mod admission;
+mod adopt;
+mod attach;
+mod attachment;
+mod commits;
+mod feed;
+pub(super) mod fetch;
+mod notices;
+mod open;
+mod order;
+pub(super) mod outbox;
+mod pings;
+mod publish;
+mod records;
+mod replicate;
+mod switch_back;
+pub(super) mod switch_back_state;
+pub(super) mod wait;
+mod work_queues;

@@ -1,8 +1,8 @@
-//! Checks of permissions, and the end of subscriptions that the rules do not allow any more.
+//! Checks of permissions: for packets, for wills, and for subscriptions after a change of the rules.
 
 use std::sync::Arc;
 
-use mqtt::{Now, Packet, Properties};
+use mqtt::{Now, Packet};
 
 use super::{Shard, check_filter};
 use crate::access::{Access, AclAnswer, AuthorizationStage, Operation, UniformVerdicts, Verdict};
@@ -11,29 +11,28 @@ use crate::delayed;
 use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::event::{Event, EventKind, Profile};
-use crate::routing::routes::Member;
-use crate::routing::subscription::Subscription;
+use crate::sessions::Changed;
 
 impl Shard {
     /// Whether a client may do `operation` on a topic or filter, which is named without the mountpoint.
     #[inline]
-    pub(crate) fn check_acl(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
+    fn check_acl(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
         self.permissions.check(&mut self.clients[slot], operation, topic, now, &mut self.stats)
     }
 
     /// Checks whether a client may publish to a topic. A delayed message also needs permission for the topic after the delay
     /// prefix.
     #[inline(always)]
-    pub(crate) fn may_publish(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
+    pub(super) fn may_publish(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
         match self.check_acl(slot, operation, topic, now) {
-            Verdict::Allow if self.is_delayed(topic) => self.may_publish_delayed(slot, operation, topic, now),
+            Verdict::Allow if self.settings.is_delayed(topic) => self.may_publish_delayed(slot, operation, topic, now),
             verdict => verdict,
         }
     }
 
     /// Checks the topic of a PUBLISH or a filter of a SUBSCRIBE, and tells the observers.
     #[inline(always)]
-    pub(crate) fn authorize(
+    pub(super) fn authorize(
         &mut self,
         slot: u32,
         operation: Operation,
@@ -83,7 +82,7 @@ impl Shard {
 
     /// Whether a client may keep or get a subscription that was allowed before; the filter is named without the mountpoint. Back
     /// ends are not asked again.
-    pub(crate) fn still_may_subscribe(
+    pub(super) fn still_may_subscribe(
         &mut self,
         slot: u32,
         operation: Operation,
@@ -118,7 +117,7 @@ impl Shard {
     /// Begins the authorization of a packet, and returns the checks that need a back end. `list` reports each check to its
     /// second argument.
     #[inline]
-    pub(crate) fn collect_missing_verdicts(
+    pub(super) fn collect_missing_verdicts(
         &mut self,
         conn: ConnId,
         now: Now,
@@ -178,38 +177,6 @@ impl Shard {
         })
     }
 
-    /// Ends the subscriptions that the changed ACL no longer allows, with their pending retained messages. One call checks a
-    /// part of the clients. Returns true if another call has to follow.
-    pub fn recheck_subscriptions(&mut self, now: Now, fx: &mut impl Effects) -> bool {
-        let Some(slots) = self.permissions.next_unchecked(self.clients.slot_end()) else { return false };
-        for slot in slots {
-            // A session whose client has not connected here yet is checked when it connects, as only then its login is
-            // known.
-            if self.clients.get(slot).is_some_and(|client| client.zone.enable_acl && client.serial > 0) {
-                self.recheck_will(slot, now);
-                self.recheck_client(slot, now, fx);
-            }
-        }
-        true
-    }
-
-    /// Ends the subscriptions of one client that the rules do not allow.
-    pub(crate) fn recheck_client(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        let client = &self.clients[slot];
-        let filter = |filter| client.strip_mountpoint(self.subscriptions.index.filter(filter)).to_owned();
-        let each = |s: &Subscription| (s.key(), s.options().operation(), filter(s.filter));
-        let all: Vec<_> = client.subscriptions().iter().map(each).collect();
-        for (key, operation, filter) in all {
-            if !self.still_may_subscribe(slot, operation, &filter, now, fx) {
-                self.end_subscription(slot, key, Properties::NONE, fx);
-                if let Some(attachment) = self.outbox.attachment(slot) {
-                    attachment.has_lost_permission = true;
-                }
-                self.clients.mark_changed(slot);
-            }
-        }
-    }
-
     /// Replaces the ACL rules, and discards the verdicts that were cached for the old rules.
     pub fn set_access(&mut self, access: Box<dyn Access>) {
         self.permissions.set_rules(access);
@@ -241,7 +208,7 @@ impl Shard {
             && let Some(will) = &mut self.clients[slot].will
         {
             will.verdict = verdict.map(|verdict| Arc::new(verdict.into()));
-            self.schedule_will_copy(slot);
+            self.session_changed(slot, Changed::WillVerdict);
         }
     }
 

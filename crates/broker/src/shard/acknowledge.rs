@@ -1,7 +1,7 @@
 //! Acknowledges a PUBLISH: at once, or when all waits on its ticket have ended ([`crate::clients::tickets`]).
 
+use mqtt::Reason;
 use mqtt::session::AckTicket;
-use mqtt::{Now, Reason};
 
 use super::Shard;
 use crate::clients::client::{ConnId, State};
@@ -12,13 +12,6 @@ impl Shard {
     /// The tickets of deferred acknowledgements, to which the driver can add its own waits.
     pub fn tickets(&mut self) -> &mut Tickets {
         &mut self.tickets
-    }
-
-    /// Ends one wait that delays the acknowledgement with this ticket. An error in `reason` refuses the message.
-    pub fn release_hold(&mut self, ticket: Ticket, reason: Reason, now: Now, fx: &mut impl Effects) {
-        if let Some((slot, conn)) = self.end_hold(ticket, reason, fx) {
-            self.resume_after_ack(slot, conn, now, fx);
-        }
     }
 
     /// Ends one wait on a ticket, and acknowledges the PUBLISH if it was the last. Returns the client if it was
@@ -67,22 +60,6 @@ impl Shard {
     ) {
         self.tickets.attach_ack(ticket, DeferredAck { slot, serial: self.clients[slot].serial, ack, reason });
         fx.hold_back_input(conn, AllowedPackets::Messages);
-    }
-
-    /// Resumes reading from a client after an acknowledgement was sent, unless other answers or back-pressure prevent it.
-    pub(crate) fn resume_after_ack(&mut self, slot: u32, conn: ConnId, now: Now, fx: &mut impl Effects) {
-        let client = &self.clients[slot];
-        if let State::Connected { session, .. } = &client.state
-            && !self.pending.has_suback(client.serial)
-            && !session.has_many_pending_acks()
-            && !self.outbox.is_slowed(client.serial)
-        {
-            fx.resume(conn);
-            if session.has_pending_acks() {
-                fx.hold_back_input(conn, AllowedPackets::Messages);
-            }
-        }
-        self.end_if_closing(slot, conn, now, fx);
     }
 
     /// Refuses a message for which there is no capacity. Before 5.0 a PUBLISH cannot be refused: the connection ends, and the client

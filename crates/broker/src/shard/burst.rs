@@ -1,11 +1,11 @@
 //! A *burst* is a sequence of consecutive messages from one client to one topic. All subscribers get all of them, and every
 //! decision for the first message also applies to the others.
 
-use mqtt::session::{AcceptedPublish, AckTicket, Burst, BurstLimits, EncodeCache, Topic, packet_bytes_max};
+use mqtt::session::{AcceptedPublish, Burst, BurstLimits, EncodeCache, Topic, packet_bytes_max};
 use mqtt::{MessageRef, QoS};
 use smallvec::SmallVec;
 
-use super::deliver::{MessageOrigin, OUTPUT_HIGH_BYTES, delivery_qos};
+use super::deliver::{MessageOrigin, OUTPUT_HIGH_BYTES};
 use super::dispatch::{DispatchMetadata, Recipients};
 use super::{PacketInput, Shard};
 use crate::access::Operation;
@@ -17,16 +17,14 @@ use crate::routing::frame::{self, Frame, FrameHeader, FrameRecipients, Publicati
 use crate::routing::routes::Destination;
 use crate::routing::subscription::Target;
 use crate::routing::targets::{RouteCache, Targets};
+use crate::sessions::BurstDelivery;
 
 /// Maximum number of deliveries for one burst, so that other clients are served too.
 const DELIVERIES_MAX: usize = 50_000;
-/// Maximum bytes of topics and client ids that one burst writes to the Raft log, where each message repeats them.
-const LOGGED_NAMES_BYTES_MAX: usize = 64 << 10;
-
 impl Shard {
     /// Returns the burst of a PUBLISH and the packets after it, if any can be handled together with it. `message` has the
     /// topic with its mountpoint. `targets` is updated to the targets of that topic.
-    pub(crate) fn detect_burst<'a>(
+    pub(super) fn detect_burst<'a>(
         &mut self,
         slot: u32,
         published: &'a AcceptedPublish<'_>,
@@ -48,12 +46,7 @@ impl Shard {
         }
         let is_answered = published.qos > QoS::AtMostOnce;
         let State::Connected { session, .. } = &client.state else { return None };
-        // Acknowledgements are sent in order, and only acknowledgements that wait for the Raft log can queue up behind
-        // others.
         let is_behind_others = is_answered && session.has_pending_acks();
-        if is_behind_others && !self.has_raft_log() {
-            return None;
-        }
         let topic = message.topic;
         self.look_up_targets(targets, topic, fx);
         // No burst if observers watch: an observed client on any node may get these messages, and they would all have the
@@ -62,11 +55,10 @@ impl Shard {
             return None;
         }
         let mut count_max = DELIVERIES_MAX / (targets.own.len() + targets.groups.len()).max(1);
-        if is_answered && targets.has_log {
-            count_max = count_max.min(self.raft_burst_capacity(slot, topic, targets));
-        } else if is_behind_others
-            || (targets.has_log && (targets.destinations.contains(&Destination::LOG) || trail.may_have_topic(topic)))
-        {
+        if targets.has_log {
+            count_max = count_max.min(self.burst_capacity(slot, message, targets, trail)?);
+        } else if is_behind_others {
+            // Acknowledgements are sent in order, and only those that wait for the Raft log can queue up behind others.
             return None;
         }
         if is_answered && targets.unreachable_nodes().next().is_some() {
@@ -84,25 +76,9 @@ impl Shard {
         (burst.count() > 1).then_some(burst)
     }
 
-    /// Maximum number of messages of a QoS 1 burst that [`Shard::log_burst`] accepts now.
-    #[inline(never)]
-    fn raft_burst_capacity(&self, slot: u32, topic: &str, targets: &Targets) -> usize {
-        let client = &self.clients[slot];
-        match &client.state {
-            State::Connected { session, .. }
-                if self.has_raft_log() && self.outbox.refusal_reason(topic).is_none() && targets.groups.is_empty() =>
-            {
-                let names = LOGGED_NAMES_BYTES_MAX / (topic.len() + client.id.len());
-                let by_weight = self.outbox.capacity_for(self.outbox.weight_of(topic));
-                session.capacity_for_pending_acks().min(AckTicket::MESSAGES_MAX).min(names).min(by_weight)
-            }
-            _ => 0,
-        }
-    }
-
     /// Gives a burst to all subscribers of its topic except the Raft log. `first` is its first message, from which the
     /// others differ only in the payload.
-    pub(crate) fn publish_burst(
+    pub(super) fn publish_burst(
         &mut self,
         from: u32,
         burst: &Burst<'_>,
@@ -142,7 +118,7 @@ impl Shard {
     }
 
     /// Takes a burst from another destination. See [`Shard::receive_forwarded`].
-    pub(crate) fn on_forwarded_burst(
+    pub(super) fn on_forwarded_burst(
         &mut self,
         from: Destination,
         frame: &Frame<'_>,
@@ -192,8 +168,7 @@ impl Shard {
         single.clear();
         for target in &targets.own {
             let is_unwanted = target.options().no_local && self.is_own_message(target.session(), first.1, from);
-            // A session from another node may have had some of the messages there.
-            let may_be_whole = may_be_whole && !is_unwanted && !self.dedup.has_history(target.session());
+            let may_be_whole = may_be_whole && !is_unwanted;
             let is_watched = targets.is_observed && self.is_watched(Some(target.session()), Some(first.1));
             if !may_be_whole || is_watched || !self.deliver_whole_burst(*target, burst, first.1, cache, fx) {
                 single.push(*target);
@@ -259,14 +234,14 @@ impl Shard {
     ) -> bool {
         let options = target.options();
         let Some(client) = self.clients.get_mut(target.session()) else { return false };
-        if client.is_replicated && delivery_qos(options.qos, first.qos, &client.zone) > 0 {
-            // This client gets the messages through the Raft log.
-            return !self.outbox.holds_live_copies();
+        match self.sessions.burst_delivery(target, client, first.qos) {
+            BurstDelivery::Direct => {}
+            BurstDelivery::OneByOne => return false,
+            BurstDelivery::ThroughLog => return true,
         }
         let is_plain = (first.qos == QoS::AtMostOnce || options.qos == 0)
             && options.identifier == 0
             && !client.zone.upgrade_qos
-            && client.arriving.is_none()
             && !client.mailbox.may_hold_qos0();
         let State::Connected { conn, session } = &mut client.state else { return false };
         if !is_plain {

@@ -1,30 +1,24 @@
-//! Delivery, the last step of a message: into the window and the output of a connected client, into its mailbox, or to the
-//! queue of a session that moves between nodes.
+//! Delivery, the last step of a message: into the window and the output of a connected client, at once or from its mailbox.
 
-use config::{OverflowPolicy, SessionDurability, Zone};
+use config::Zone;
 use mqtt::session::{DeliveryOptions, DeliveryOutcome, EncodeCache};
 use mqtt::{MessageRef, QoS};
 
 use super::Shard;
 use crate::clients::client::State;
-use crate::clients::mailbox::{PushOutcome, QueuedMessage};
+use crate::clients::mailbox::QueuedMessage;
 use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::event::EventKind;
-use crate::replica::queue::packet_id;
 use crate::routing::frame::{FrameHeader, FrameRecipients, PublicationId};
 use crate::routing::groups::MemberSelector;
 use crate::routing::linked;
 use crate::routing::subscription::{Options, Target};
+use crate::sessions::Changed;
 use crate::stats::Stats;
 
 /// Bytes in a connection's output buffer above which the client counts as too slow for more messages.
 pub(crate) const OUTPUT_HIGH_BYTES: usize = 1 << 20;
-/// Maximum number of messages that are held for a session during a handoff, unless its mailbox limit is higher.
-const MOVING_MAX: usize = 10_000;
-/// Maximum bytes in the mailbox of a clean session, in zones where `max_mqueue_bytes` is meant for queues on disk.
-const CLEAN_BYTES_MAX: u64 = 64 << 20;
-
 /// The properties of a message that are the same for all its non-shared subscribers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MessageOrigin {
@@ -77,7 +71,7 @@ impl Shard {
     }
 
     /// True if the client has published the message itself.
-    pub(crate) fn is_own_message(&self, slot: u32, message: &MessageRef<'_>, from: Option<u32>) -> bool {
+    pub(super) fn is_own_message(&self, slot: u32, message: &MessageRef<'_>, from: Option<u32>) -> bool {
         let by_id = || self.clients.get(slot).is_some_and(|c| linked::is_own_message(message, &c.id));
         from.map_or_else(by_id, |from| from == slot)
     }
@@ -85,7 +79,7 @@ impl Shard {
     /// Delivers a message to the selected local member of a shared group. With `shared_dispatch_ack_enabled`, a member whose
     /// mailbox is full is skipped if another has capacity. With [`FrameRecipients::Picks`] the message was redispatched from
     /// a member that has gone.
-    pub(crate) fn deliver_to_member(
+    pub(super) fn deliver_to_member(
         &mut self,
         group: u32,
         pick: MemberSelector,
@@ -148,16 +142,13 @@ impl Shard {
         };
         let wanted = options.qos;
         options.qos = delivery_qos(wanted, message.qos, &client.zone);
-        if client.is_replicated && (options.qos > 0 || (via.is_ordered && wanted > 0)) {
-            // This client gets the message through the Raft log.
-            if self.outbox.holds_live_copies() && options.qos > 0 {
-                self.hold_live_copy(slot, options, message, cache);
-            }
+        let DeliveryPath { publication, group, is_observed, is_ordered } = via;
+        let may_use_log = options.qos > 0 || (is_ordered && wanted > 0);
+        if self.sessions.gets_through_log(slot, client, may_use_log, options, message, cache) {
             return;
         }
         self.stats.messages_delivered += 1;
-        let DeliveryPath { publication, group, is_observed, is_ordered } = via;
-        if group == 0 && !self.dedup.is_new(slot, publication, options.qos) {
+        if group == 0 && !self.sessions.is_new_to(slot, publication, options.qos) {
             return;
         }
         if client.arriving.is_none()
@@ -172,7 +163,7 @@ impl Shard {
             }
             let is_next = match options.qos {
                 0 if !client.mailbox.may_hold_qos0() => true,
-                0 => !self.outbox.must_delay_qos0(slot, &client.mailbox, message),
+                0 => !self.sessions.must_delay_qos0(slot, &client.mailbox, message),
                 _ => client.mailbox.is_empty(),
             };
             if is_next && !is_slow && (options.qos == 0 || session.has_inflight_capacity()) {
@@ -190,7 +181,7 @@ impl Shard {
                 match session.deliver(message, cache, &delivery, epoch, out) {
                     DeliveryOutcome::WindowFull => {}
                     outcome => {
-                        let is_stored = client.is_stored;
+                        self.sessions.sent_at_once(slot, client, options.qos, fx);
                         if outcome == DeliveryOutcome::Sent {
                             count_sent(&mut self.stats, options.qos);
                             client.info.counts.count_sent(options.qos);
@@ -200,12 +191,7 @@ impl Shard {
                         } else {
                             self.report_not_sent(slot, message, outcome, fx);
                         }
-                        if is_stored && options.qos > 0 {
-                            self.clients.mark_stored_session_changed(slot, true);
-                            if options.qos == 2 {
-                                self.store_before_output(slot, fx);
-                            }
-                        }
+
                         return;
                     }
                 }
@@ -215,104 +201,18 @@ impl Shard {
             self.report_queued(slot, message, options.qos, fx);
         }
         let queued = QueuedMessage::new(cache.shared_message(message).clone(), options, group);
-        let client = &mut self.clients[slot];
-        if is_ordered && options.qos > 0 && client.arriving.is_none() && client.is_here() {
-            client.mailbox.record_will(&queued);
-        }
-        self.queue_for_later(slot, QueuedMessage { publication, ..queued }, fx);
-    }
-
-    /// Keeps a message for a session that cannot take it now, or that is in transit to or from another node.
-    #[inline(never)]
-    fn queue_for_later(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
-        if queued.options().qos > 0 {
-            self.clients.mark_changed_awaiting_disk(slot);
-        }
-        let client = &mut self.clients[slot];
-        let queue = match (&mut client.state, &mut client.arriving) {
-            (State::Leaving(leaving), _) => &mut leaving.late,
-            (_, Some(arriving)) => &mut arriving.held,
-            _ if client.is_replicated => {
-                return self.enqueue_live_qos0(slot, queued.clear_id_if_shared(), fx);
-            }
-            _ => return self.enqueue(slot, queued.clear_id_if_shared(), fx),
-        };
-        queue.push_back(queued);
-        if queue.len() > client.zone.max_mqueue_len.map_or(MOVING_MAX, |max| max.max(MOVING_MAX)) {
-            let Some(oldest) = queue.pop_front() else { return };
-            client.mailbox.count_dropped();
-            self.record_drop(Some(slot), &oldest.message.view(), DropReason::QueueFull, fx);
-        }
-    }
-
-    /// Puts a message into a mailbox.
-    pub(crate) fn enqueue(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
-        self.clients.mark_changed(slot);
-        let client = &mut self.clients[slot];
-        if client.is_replicated && client.zone.mqueue_overflow == OverflowPolicy::Refuse {
-            client.mailbox.allow_inherited();
-        }
-        if client.is_replicated
-            && let Some(oldest) = client.mailbox.displaced_by(queued.message.view().topic, &client.zone)
-        {
-            let oldest = oldest.clone();
-            self.log_dropped(slot, &oldest);
-        }
-        let client = &mut self.clients[slot];
-        // The old node has accepted the QoS 0 messages of an arriving session: they are kept.
-        let keeps_qos0 = client.is_connected() || client.arriving.is_some();
-        let before = (client.mailbox.bytes() - client.mailbox.queued_behind_wills().1) as u64;
-        let pushed = client.mailbox.push(queued, &client.zone, keeps_qos0);
-        if let Some(max) = client.zone.max_mqueue_bytes
-            && client.mailbox.bytes() as u64 > max.min(CLEAN_BYTES_MAX)
-            && !client.is_replicated
-        {
-            let is_for_disk = client.zone.session_durability == SessionDurability::Quorum && client.expiry == 0;
-            let max = if is_for_disk { max.min(CLEAN_BYTES_MAX) } else { max };
-            // A queue above a lowered limit keeps its size: a new message displaces only the bytes that it needs.
-            while let Some(oldest) = self.clients[slot].mailbox.drop_oldest_if_above(max.max(before)) {
-                self.record_drop(Some(slot), &oldest.view(), DropReason::QueueFull, fx);
-            }
-        }
-        if self.clients[slot].is_overfull() {
-            // The timer ends the client later, after the other subscribers have got this message.
-            self.clients.arm_timer(slot);
-        }
-        match pushed {
-            PushOutcome::Kept => {}
-            PushOutcome::Displaced(oldest) => self.record_drop(Some(slot), &oldest.view(), DropReason::QueueFull, fx),
-            PushOutcome::Refused(message) => self.record_drop(Some(slot), &message.view(), DropReason::Offline, fx),
-        }
-    }
-
-    /// Puts many messages into a mailbox. When it is full, queued messages are first sent to a connected client to make
-    /// space.
-    pub(crate) fn enqueue_all(
-        &mut self,
-        slot: u32,
-        messages: impl IntoIterator<Item = QueuedMessage>,
-        fx: &mut impl Effects,
-    ) {
-        for queued in messages {
-            let client = &self.clients[slot];
-            if !client.mailbox.has_capacity(queued.message.view().topic, &client.zone) {
-                self.send_queued(slot, fx);
-            }
-            self.enqueue(slot, queued, fx);
-        }
+        self.queue_for_later(slot, QueuedMessage { publication, ..queued }, is_ordered, fx);
     }
 
     /// Sends messages that wait for a client while its window and its output have capacity: first its mailbox, then retained
     /// messages for its new subscriptions.
     pub(crate) fn send_queued(&mut self, slot: u32, fx: &mut impl Effects) {
         self.send_from_mailbox(slot, fx);
-        if self.clients[slot].is_replicated {
-            self.feed_mailbox(slot, fx);
-        }
+        self.refill_mailbox(slot, fx);
     }
 
     pub(crate) fn send_from_mailbox(&mut self, slot: u32, fx: &mut impl Effects) {
-        self.clients.mark_changed(slot);
+        self.session_changed(slot, Changed::State);
         loop {
             let client = &mut self.clients[slot];
             let State::Connected { conn, session } = &mut client.state else { return };
@@ -342,44 +242,25 @@ impl Shard {
         }
     }
 
-    /// Sends a message from the Raft log at once if nothing is queued before it, and queues it otherwise.
-    pub(crate) fn send_or_enqueue(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
-        let client = &self.clients[slot];
-        let State::Connected { conn, session } = &client.state else { return };
-        if client.mailbox.is_empty() && session.has_inflight_capacity() && fx.out(*conn).len() <= OUTPUT_HIGH_BYTES {
-            return self.send_message(slot, &queued, fx);
-        }
-        self.enqueue(slot, queued, fx);
-        self.send_from_mailbox(slot, fx);
-    }
-
     /// Sends a message to a connected client whose window has capacity.
     #[inline(always)]
-    fn send_message(&mut self, slot: u32, queued: &QueuedMessage, fx: &mut impl Effects) {
+    pub(crate) fn send_message(&mut self, slot: u32, queued: &QueuedMessage, fx: &mut impl Effects) {
         let (client, options) = (&mut self.clients[slot], queued.options());
+        self.sessions.choose_packet_id(slot, client, queued);
         let State::Connected { conn, session } = &mut client.state else { return };
-        if client.is_replicated
-            && (options.qos > 0 || queued.publication != crate::sessions::quorum::fetch::LIVE)
-            && let Some(attachment) = self.outbox.attachment(slot)
-        {
-            attachment.sent = attachment.sent.max(queued.publication.0 + 1);
-            session.set_next_packet_id(packet_id(queued.publication.0));
-        }
         let ids = [options.identifier];
         let delivery = to_delivery_options(options, &ids, queued.group);
         let mut cache = EncodeCache::with_message(queued.message.clone());
         let message = queued.message.view();
         let outcome = session.deliver(&message, &mut cache, &delivery, fx.epoch(), fx.out(*conn));
         debug_assert!(outcome != DeliveryOutcome::WindowFull, "the window has capacity");
+        self.sessions.left_mailbox(slot, client, queued, outcome, fx);
         if outcome != DeliveryOutcome::Sent {
-            self.report_not_sent(slot, &message, outcome, fx);
-            return self.log_dropped(slot, queued);
+            return self.report_not_sent(slot, &message, outcome, fx);
         }
         client.info.counts.count_sent(options.qos);
         count_sent(&mut self.stats, options.qos);
-        if client.is_stored && options.qos == 2 {
-            self.store_before_output(slot, fx);
-        }
+
         if self.wants_event(EventKind::Delivered) {
             self.report_delivered(slot, &message, options, fx);
         }

@@ -3,7 +3,6 @@
 
 use cluster::Stamp;
 use mqtt::message::IN_PLACE_BYTES_MIN;
-use mqtt::packet::Publish;
 use mqtt::session::EncodeCache;
 use mqtt::{MessageRef, QoS, Reason};
 use smallvec::SmallVec;
@@ -11,10 +10,9 @@ use smallvec::SmallVec;
 use super::Shard;
 use super::deliver::MessageOrigin;
 use super::events::report_forwarded;
-use crate::clients::client::{ConnId, State};
 use crate::drops::DropReason;
 use crate::effects::Effects;
-use crate::observers::event::{NextHop, Profile};
+use crate::observers::event::NextHop;
 use crate::routing::frame::{self, FrameHeader, FrameRecipients};
 use crate::routing::groups::{GroupTargets, MemberSelector, SelectionInput, choose_member};
 use crate::routing::routes::Destination;
@@ -67,7 +65,7 @@ impl Recipients {
 
 impl Shard {
     /// Gives a message to all subscribers of its topic except the publisher `from`, which gets it after the acknowledgement.
-    pub(crate) fn dispatch(
+    pub(super) fn dispatch(
         &mut self,
         message: &MessageRef<'_>,
         cache: &mut EncodeCache,
@@ -100,7 +98,7 @@ impl Shard {
     }
 
     /// Gives a message to targets that were already looked up. There must be at least one target.
-    pub(crate) fn dispatch_to(
+    pub(super) fn dispatch_to(
         &mut self,
         message: &MessageRef<'_>,
         cache: &mut EncodeCache,
@@ -110,11 +108,11 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> Recipients {
         let is_ordered = match from {
-            Some(_) => routes.targets.has_log && self.needs_log_ordering(message, &mut routes.trail),
+            Some(_) => routes.targets.has_log && self.sessions.must_keep_order(message, Some(&mut routes.trail)),
             None => {
                 is_will
                     && (message.qos > QoS::AtMostOnce
-                        || (routes.targets.has_log && self.can_order_through_log(message)))
+                        || (routes.targets.has_log && self.sessions.must_keep_order(message, None)))
             }
         };
         let targets = &routes.targets;
@@ -199,18 +197,10 @@ impl Shard {
             let all: SmallVec<[Destination; 8]> = destinations.iter().chain(&*absent).copied().collect();
             self.send_frames((message, cache), head, &all, groups, &picks, fx);
             for destination in absent.iter().filter(|destination| !destination.is_log()) {
-                self.count_buffered_for_peer(*destination, message, fx);
+                self.sessions.count_buffered_for_peer(*destination, message, fx);
             }
         }
         members
-    }
-
-    /// The topic that a PUBLISH of a connection goes to, after its alias, its mountpoint and rewriting.
-    pub fn effective_topic(&self, conn: ConnId, publish: &Publish<'_>, fx: &impl Effects) -> Option<String> {
-        let client = &self.clients[self.clients.slot_of_conn(conn)?];
-        let State::Connected { session, .. } = &client.state else { return None };
-        let topic = [client.mountpoint(), session.topic_of(publish)?].concat();
-        Some(self.rewritten_topic(&topic, Profile(client).into(), fx).ok().flatten().unwrap_or(topic))
     }
 
     /// The other destinations to which a message of this topic may be sent.
@@ -225,7 +215,7 @@ impl Shard {
     }
 
     /// Sends one frame to each destination that has plain subscribers or picked members. Without picks all destinations get the same frame.
-    pub(crate) fn send_frames(
+    pub(super) fn send_frames(
         &mut self,
         (message, cache): (&MessageRef<'_>, &mut EncodeCache),
         head: FrameHeader,
@@ -265,7 +255,7 @@ impl Shard {
                 message.encode_head(&mut bytes);
                 self.send_frame(destination, [&bytes, message.payload], fx);
             } else if destination == Destination::LOG {
-                self.outbox.stage_shared(&bytes, cache.shared_message(message));
+                self.sessions.stage_shared(&bytes, cache.shared_message(message));
             } else {
                 fx.forward_shared(destination, &bytes, cache.shared_message(message));
                 self.stats.messages_forward += u64::from(destination.is_peer());
@@ -275,9 +265,9 @@ impl Shard {
     }
 
     #[inline(always)]
-    pub(crate) fn send_frame(&mut self, destination: Destination, frame: [&[u8]; 2], fx: &mut impl Effects) {
+    pub(super) fn send_frame(&mut self, destination: Destination, frame: [&[u8]; 2], fx: &mut impl Effects) {
         if destination == Destination::LOG {
-            return self.outbox.stage(frame);
+            return self.sessions.stage(frame);
         }
         fx.forward(destination, frame);
         self.stats.messages_forward += u64::from(destination.is_peer());
@@ -285,7 +275,7 @@ impl Shard {
 
     /// Updates `targets` to the targets of `topic`, unless they are already up to date.
     #[inline(always)]
-    pub(crate) fn look_up_targets(&mut self, targets: &mut Targets, topic: &str, fx: &impl Effects) {
+    pub(super) fn look_up_targets(&mut self, targets: &mut Targets, topic: &str, fx: &impl Effects) {
         self.targets.refresh(targets, topic, &self.subscriptions, fx.interest());
     }
 

@@ -3,7 +3,7 @@
 
 use mqtt::packet::{Ack, AckKind, Connect, Packet, Publish};
 use mqtt::session::CloseCause;
-use mqtt::{MessageRef, Properties, QoS, Reason};
+use mqtt::{Epoch, MessageRef, QoS, Reason};
 
 use super::Shard;
 use super::deliver::to_delivery_options;
@@ -11,12 +11,10 @@ use crate::clients::client::{ConnId, State};
 use crate::clients::pending_conn::ConnInfo;
 use crate::drops::{DropReason, Drops};
 use crate::effects::Effects;
-use crate::observers::event::{
-    ConnectRequest, Event, EventKind, NextHop, Profile, SentPublishFields, SessionChange, SubscribeDetails,
-};
+use crate::observers::event::{ConnectRequest, Event, EventKind, NextHop, Profile, SentPublishFields, SessionChange};
 use crate::observers::profile::OwnedProfile;
 use crate::observers::selection::Selection;
-use crate::replica::notice::SessionEvent;
+use crate::replica::records::{PublishOrigin, RecordingOutcome};
 use crate::routing::routes::Destination;
 use crate::routing::subscription::Options;
 
@@ -25,7 +23,7 @@ const FILTERS_MAX: usize = 20;
 /// Maximum number of acknowledgements that are examined for observers in advance.
 const ACKS_MAX: usize = 64;
 
-/// Details of the message that is being published. Only the events for observers need them.
+/// Details of the message that is being published. Only the events and records of observers need them.
 #[derive(Default)]
 pub(crate) struct PublishSource {
     /// The DUP flag and the QoS of the last PUBLISH.
@@ -33,6 +31,7 @@ pub(crate) struct PublishSource {
     pub(crate) qos: QoS,
     /// The client that the will belongs to, if the message is a will.
     pub(crate) will_of: Option<OwnedProfile>,
+    pub(crate) recording: RecordingOutcome,
 }
 
 impl PublishSource {
@@ -50,24 +49,6 @@ impl Shard {
         self.subscriptions.set_selection(selection);
     }
 
-    /// Logs the records of the observers, and publishes the messages of [`crate::ObserverEffects::next_follow_up`]. Returns true if any
-    /// message was published. The driver passes `None` as `client`.
-    #[inline(never)]
-    pub fn publish_follow_ups(&mut self, client: Option<u32>, fx: &mut impl Effects) -> bool {
-        let cause = client.and_then(|slot| match self.clients[slot].state {
-            State::Connected { conn, .. } => Some(conn),
-            _ => None,
-        });
-        let mut has_published = false;
-        fx.drain_records(|records| self.log_records(records));
-        while let Some(message) = fx.next_follow_up(cause) {
-            self.publish_local(&message.view(), fx);
-            fx.drain_records(|records| self.log_records(records));
-            has_published = true;
-        }
-        has_published
-    }
-
     #[inline(always)]
     pub(crate) fn wants_event(&self, kind: EventKind) -> bool {
         self.subscriptions.selection().has(kind)
@@ -76,7 +57,7 @@ impl Shard {
     /// True if an observer watches this client or message. A burst must then be split into single messages.
     #[cold]
     #[inline(never)]
-    pub(crate) fn is_watched(&self, slot: Option<u32>, message: Option<&MessageRef<'_>>) -> bool {
+    pub(super) fn is_watched(&self, slot: Option<u32>, message: Option<&MessageRef<'_>>) -> bool {
         self.subscriptions.selection().watches(self.profile(slot).map(Profile::identity), message)
     }
 
@@ -94,7 +75,7 @@ impl Shard {
     /// Counts and reports a PUBLISH that the MQTT session has dropped: a duplicate, or one beyond the Receive Maximum.
     #[cold]
     #[inline(never)]
-    pub(crate) fn record_rejected_publish(
+    pub(super) fn record_rejected_publish(
         &mut self,
         slot: u32,
         conn: ConnId,
@@ -198,14 +179,14 @@ impl Shard {
 
     /// Takes the counts of the messages that were dropped or refused since the last call.
     pub fn take_drops(&mut self, fx: &mut impl Effects) -> Drops {
-        let unlogged = std::mem::take(&mut self.outbox.drops);
+        let unlogged = self.sessions.take_drops();
         self.record_external_drops(&unlogged, fx);
         std::mem::take(&mut self.drops)
     }
 
     #[cold]
     #[inline(never)]
-    pub(crate) fn report_published(
+    pub(super) fn report_published(
         &self,
         from: Option<u32>,
         message: &MessageRef<'_>,
@@ -225,14 +206,14 @@ impl Shard {
     }
 
     /// True if the QoS was lowered to 0, but a gateway waits for the acknowledgement. See [`Event::Published`].
-    pub(crate) fn is_qos_lowered(&self, from: Option<u32>, message: &MessageRef<'_>) -> bool {
+    pub(super) fn is_qos_lowered(&self, from: Option<u32>, message: &MessageRef<'_>) -> bool {
         message.qos < self.source.qos
             && from.is_some_and(|slot| self.clients[slot].message_qos(self.source.qos) == QoS::AtMostOnce)
     }
 
     #[cold]
     #[inline(never)]
-    pub(crate) fn report_arrived(&self, from: Destination, message: &MessageRef<'_>, fx: &mut impl Effects) {
+    pub(super) fn report_arrived(&self, from: Destination, message: &MessageRef<'_>, fx: &mut impl Effects) {
         if from.is_peer() {
             fx.report_event(Event::Arrived { message, from: fx.interest().node_key(from) });
         }
@@ -255,7 +236,7 @@ impl Shard {
     /// Reports that a message is about to be queued for a client, unless the mailbox will refuse the message.
     #[cold]
     #[inline(never)]
-    pub(crate) fn report_queued(&self, slot: u32, message: &MessageRef<'_>, qos: u8, fx: &mut impl Effects) {
+    pub(super) fn report_queued(&self, slot: u32, message: &MessageRef<'_>, qos: u8, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         if qos > 0 || client.is_connected() || client.arriving.is_some() || client.zone.mqueue_store_qos0 {
             fx.report_event(Event::Queued { client: client.identity(), message });
@@ -264,7 +245,7 @@ impl Shard {
 
     #[cold]
     #[inline(never)]
-    pub(crate) fn report_delivered(
+    pub(super) fn report_delivered(
         &self,
         slot: u32,
         message: &MessageRef<'_>,
@@ -293,7 +274,7 @@ impl Shard {
     /// hold further acknowledgements which no observer wants, and which may be handled in the same step.
     #[cold]
     #[inline(never)]
-    pub(crate) fn report_ack(&self, slot: u32, packet: &Packet<'_>, rest: &[u8], fx: &mut impl Effects) -> usize {
+    pub(super) fn report_ack(&self, slot: u32, packet: &Packet<'_>, rest: &[u8], fx: &mut impl Effects) -> usize {
         let Packet::Ack(ack) = *packet else { return rest.len() };
         let client = &self.clients[slot];
         let (State::Connected { session, .. }, AckKind::Puback | AckKind::Pubrec) = (&client.state, ack.kind) else {
@@ -310,40 +291,80 @@ impl Shard {
         let further = rest.chunks(Ack::PLAIN_BYTES).take(ACKS_MAX).map_while(Ack::decode_plain);
         further.take_while(|next| watched(next).is_none()).count() * Ack::PLAIN_BYTES
     }
+
+    /// Reports the messages of a session that the node is about to end as dropped. A session with only unsent output counts
+    /// as one message.
+    pub(crate) fn report_session_drops(&mut self, slot: u32, reason: DropReason, fx: &mut impl Effects) {
+        let client = &self.clients[slot];
+        let inflight = match &client.state {
+            State::Connected { session, .. } => session.inflight_count(),
+            State::Disconnected(kept) => kept.inflight.len(),
+            _ => 0,
+        };
+        self.record_drops(Some(slot), (client.mailbox.len() + inflight).max(1), reason, fx);
+    }
+
+    /// Runs `publish` and returns its result. Fails if the Raft log has refused a record of a QoS 1 or 2 message.
+    pub fn with_records_required<T>(
+        &mut self,
+        root: PublishOrigin,
+        publish: impl FnOnce(&mut Shard) -> T,
+    ) -> Result<T, DropReason> {
+        self.source.recording = RecordingOutcome { root, ..RecordingOutcome::default() };
+        let result = publish(self);
+        self.source.recording.root = PublishOrigin::Unknown;
+        self.source.recording.failure.map_or(Ok(result), Err)
+    }
+
+    /// Sets whether the next PUBLISH is refused, before it has any effect.
+    pub fn refuse_next_publish(&mut self, reason: Option<DropReason>) {
+        self.source.recording.refusal = reason;
+    }
+
+    /// Calls `look` with the event that a PUBLISH would cause, without publishing. `topic` is already rewritten.
+    pub fn preview_publish_event<T>(
+        &self,
+        conn: ConnId,
+        topic: &str,
+        publish: &Publish<'_>,
+        created: Epoch,
+        look: impl FnOnce(&Event<'_>) -> Option<T>,
+    ) -> Option<T> {
+        let client = Profile(&self.clients[self.clients.slot_of_conn(conn)?]);
+        let Publish { payload, properties, retain, dup, .. } = *publish;
+        let qos = client.0.message_qos(publish.qos);
+        let message = &MessageRef {
+            topic,
+            payload,
+            properties,
+            qos,
+            retain,
+            created,
+            expiry: None,
+            publisher: client.id().as_bytes(),
+        };
+        look(&Event::Published {
+            client: Some(client),
+            message,
+            is_retained: retain,
+            is_dup: dup,
+            is_lowered: qos < publish.qos,
+        })
+    }
 }
 
 #[cold]
 #[inline(never)]
-pub(crate) fn report_connack(connect: &Connect<'_>, info: &ConnInfo, reason: Reason, fx: &mut impl Effects) {
+pub(super) fn report_connack(connect: &Connect<'_>, info: &ConnInfo, reason: Reason, fx: &mut impl Effects) {
     let connect = Connect { client_id: &info.client_id, ..*connect };
     let request = &ConnectRequest::new(&connect, info.peer, info.listener.address, info.listener.gateway, &info.zone);
     fx.report_event(Event::Connack { request, reason });
 }
 
-/// Reports an event of a replicated session that is not attached to any shard.
-#[cold]
-pub(crate) fn report_replicated_event(client: Profile<'_>, event: &SessionEvent, fx: &mut impl Effects) {
-    fx.report_event(match event {
-        SessionEvent::Changed(change) => Event::Session { client, change: *change },
-        SessionEvent::Subscribed { subscription, is_new } => Event::Subscribed {
-            client,
-            filter: &subscription.filter,
-            options: Options::unpack(subscription.options),
-            request: SubscribeDetails { is_new: *is_new, ..SubscribeDetails::default() },
-        },
-        SessionEvent::Unsubscribed(ended) => Event::Unsubscribed {
-            client,
-            filter: &ended.filter,
-            options: Options::unpack(ended.options),
-            properties: Properties::NONE,
-        },
-    });
-}
-
 /// Reports the destinations of a message that are outside this node. `hop` tells whether they can be reached.
 #[cold]
 #[inline(never)]
-pub(crate) fn report_forwarded(
+pub(super) fn report_forwarded(
     message: &MessageRef<'_>,
     destinations: &[Destination],
     hop: fn(u64) -> NextHop,

@@ -49,7 +49,7 @@ impl Shard {
     /// publication id, and are always delivered.
     #[cold]
     #[inline(never)]
-    pub(crate) fn deliver_to_feature(
+    pub(super) fn deliver_to_feature(
         &mut self,
         slot: u32,
         publication: PublicationId,

@@ -9,6 +9,7 @@ use smallvec::SmallVec;
 use super::Shard;
 use super::deliver::MessageOrigin;
 use super::dispatch::RemotePicks;
+use super::retained_wills::is_outdated_will;
 use crate::clients::will::is_will_stamp;
 use crate::effects::Effects;
 use crate::observers::event::EventKind;
@@ -57,7 +58,7 @@ impl Shard {
             && is_will_stamp(stamp)
             && from.is_peer()
             && !frame.has_picks()
-            && Shard::is_outdated_will(&message, stamp, fx)
+            && is_outdated_will(&message, stamp, fx)
         {
             return;
         }

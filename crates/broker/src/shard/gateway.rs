@@ -1,4 +1,4 @@
-//! Gateway requests that have no MQTT packet, and the delayed PINGRESP that a waking client relies on (ADR 0055).
+//! Gateway requests that have no MQTT packet (ADR 0055).
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -7,19 +7,17 @@ use mqtt::gateway::{Access, Control, EndReason, LossReason};
 use mqtt::packet::{self, Ack, AckKind};
 use mqtt::session::check_will;
 use mqtt::topic::valid_name;
-use mqtt::{MessageRef, Now, Packet, Properties, QoS, Reason, Version};
+use mqtt::{MessageRef, Now, Properties, QoS, Reason, Version};
 
 use super::{Shard, check_filter};
 use crate::access::{Operation, UniformVerdicts, Verdict};
-use crate::clients::client::{Client, ConnId, State};
+use crate::clients::client::{Client, ConnId};
 use crate::clients::pending_conn::zone_expiry_secs;
 use crate::clients::will::Will;
 use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::event::{ConnectionEndCause, Event, Profile};
-use crate::replica::notice::ReplicaMode;
-use crate::replica::request::{Extension, QueueRules, SessionUpdate};
-use crate::sessions::quorum::wait::DeferredPings;
+use crate::sessions::Changed;
 
 impl Shard {
     /// Handles a gateway request, under the same conditions as [`Shard::handle_packet`]. A client that is not behind a gateway is
@@ -94,16 +92,8 @@ impl Shard {
         client.will = will.map(|will| Box::new(Will::new(&will, client.mountpoint(), &client.id, fx.epoch())));
         if let Some(will) = will {
             self.keep_will_verdict(slot, &will, now);
-            self.schedule_will_copy(slot);
-        } else {
-            self.remove_will_copy(slot);
         }
-        if self.clients[slot].is_replicated {
-            let will = self.will_for_log(slot, now, fx);
-            self.outbox.push_session_change(slot, SessionUpdate::Will(will));
-        }
-        self.session_log.invalidate_header(slot);
-        self.clients.mark_changed_awaiting_disk(slot);
+        self.will_replaced(slot, now, fx);
     }
 
     /// Stores the ACL verdict that back ends have just given for a will. They cannot be asked when the will is due.
@@ -125,11 +115,7 @@ impl Shard {
         if client.expiry == 0 || client.expiry == expiry {
             return;
         }
-        // The Raft log would otherwise learn the expiry only with the end of the connection, which a crash does not report.
-        if let Some(attached_in) = self.outbox.attachment(slot).map(|own| own.handle.entry_index()) {
-            let queue = QueueRules::from_zone(&client.zone);
-            self.outbox.push_extension(&Extension::Limit { id: &client.id, attached_in, queue, expiry });
-        }
+        self.session_changed(slot, Changed::Expiry(expiry));
         self.set_expiry(slot, expiry, fx);
     }
 
@@ -141,8 +127,7 @@ impl Shard {
             (client.verdicts, client.acl_cache) = (UniformVerdicts::default(), None);
             self.recheck_client(slot, now, fx);
         }
-        self.session_log.invalidate_header(slot);
-        self.clients.mark_changed(slot);
+        self.session_changed(slot, Changed::Header);
     }
 
     /// Counts a message that a gateway has dropped. The gateway knows only its topic and its QoS.
@@ -158,51 +143,6 @@ impl Shard {
         let message =
             MessageRef { topic, payload: &[], properties, qos, retain: false, created, expiry: None, publisher: &[] };
         self.record_drop(Some(slot), &message, reason, fx);
-    }
-}
-
-/// A replicated session may get its next message from the Raft log long after the client has acknowledged the previous one.
-/// The PINGRESP waits for that message, because a PINGRESP makes the gateway send its client back to sleep.
-impl Shard {
-    #[cold]
-    pub(crate) fn defer_pingresp(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        self.outbox.mark_urgent();
-        let (client, batch) = (&self.clients[slot], self.outbox.latest_batch());
-        let until = now.plus(crate::replica::short_wait_ms(client.zone.session_quorum_wait));
-        let first = DeferredPings { slot, batch, until, count: 0 };
-        let earlier = self.outbox.pings.remove(&client.serial).unwrap_or(first);
-        self.answer_or_defer_pings(
-            client.serial,
-            DeferredPings { batch, count: earlier.count + 1, ..earlier },
-            now,
-            fx,
-        );
-    }
-
-    #[inline]
-    pub(crate) fn answer_pings(&mut self, now: Now, fx: &mut impl Effects) {
-        if !self.outbox.pings.is_empty() {
-            for (serial, pings) in std::mem::take(&mut self.outbox.pings) {
-                self.answer_or_defer_pings(serial, pings, now, fx);
-            }
-        }
-    }
-
-    #[cold]
-    fn answer_or_defer_pings(&mut self, serial: u64, pings: DeferredPings, now: Now, fx: &mut impl Effects) {
-        let Some(client) = self.clients.get_mut(pings.slot).filter(|client| client.serial == serial) else {
-            return;
-        };
-        let State::Connected { conn, session } = &mut client.state else { return };
-        let may_get_more = session.has_inflight_capacity()
-            && (client.mailbox.total_queued() > 0 || !self.outbox.is_confirmed(pings.batch));
-        if may_get_more && self.outbox.mode == ReplicaMode::Ready && now < pings.until {
-            self.outbox.pings.insert(serial, pings);
-            return;
-        }
-        for _ in 0..pings.count {
-            session.receive(Packet::Pingreq, now, fx.out(*conn));
-        }
     }
 }
 

@@ -8,6 +8,7 @@ use mqtt::{Message, MessageRef, Now, QoS, Reason};
 
 use super::deliver::MessageOrigin;
 use super::dispatch::{DispatchMetadata, ObserverOutcome};
+use super::retained_wills::will_stamp;
 use super::{PacketInput, Shard};
 use crate::access::{Operation, Verdict};
 use crate::clients::client::{ConnId, PublisherCache, State};
@@ -16,45 +17,13 @@ use crate::delayed;
 use crate::drops::DropReason;
 use crate::effects::{Completion, Effects, Pressure, Ticket};
 use crate::observers::event::{Event, EventKind, Interception, Profile};
-use crate::replica::trail::RecentPublishes;
 use crate::routing::targets::RouteCache;
-
-/// Number of messages that a consumer may publish during a resource shortage before it has to acknowledge a message.
-pub(crate) const SPARED_MAX: u8 = 32;
-/// Maximum number of gateway clients that cache the routes of their last topic.
-pub(crate) const GATEWAY_PUBLISHERS_MAX: usize = 1024;
-
-/// The remaining allowance of a connection that has published during a memory shortage.
-pub(crate) struct ShortageAllowance {
-    serial: u64,
-    /// Number of messages that had been sent to the client at its last PUBLISH, and number that it may still publish.
-    sent: u64,
-    left: u64,
-}
+use crate::sessions::PublishAnswer;
 
 impl Shard {
-    /// True if a consumer may publish although memory is short: a few messages, and one more for each message that it
-    /// receives. Before MQTT 5.0 a PUBLISH cannot be refused, so the driver stops reading. But the acknowledgements that
-    /// would free memory may come after that PUBLISH.
-    #[cold]
-    pub fn allow_publish_in_shortage(&mut self, conn: ConnId) -> bool {
-        let Some(slot) = self.clients.slot_of_conn(conn) else { return false };
-        let client = &self.clients[slot];
-        if !matches!(&client.state, State::Connected { session, .. } if session.inflight_count() > 0 || self.outbox.feed(slot).is_some())
-        {
-            return false;
-        }
-        let (serial, sent, most) = (client.serial, client.info.counts.messages_out().total(), SPARED_MAX.into());
-        let spared = self.spared.entry(slot).or_insert(ShortageAllowance { serial, sent, left: most });
-        let left =
-            if spared.serial == serial { (spared.left + sent.saturating_sub(spared.sent)).min(most) } else { most };
-        *spared = ShortageAllowance { serial, sent, left: left.saturating_sub(1) };
-        left > 0
-    }
-
     /// Publishes the message of a client. Returns the number of input bytes after the packet that were handled in the same
     /// burst.
-    pub(crate) fn publish_from_client(
+    pub(super) fn publish_from_client(
         &mut self,
         slot: u32,
         conn: ConnId,
@@ -109,7 +78,7 @@ impl Shard {
                     break 'publish;
                 }
             }
-            if self.is_delayed(message.topic) {
+            if self.settings.is_delayed(message.topic) {
                 self.accept_delayed_publish(slot, conn, published.ticket, message, now, fx);
             } else {
                 used = self.publish_now(slot, conn, published, message, input, routes, now, fx);
@@ -122,23 +91,13 @@ impl Shard {
         used
     }
 
-    /// Creates a route cache. Gateway devices are many and mostly idle, so only some keep theirs. Caches with shared group
-    /// picks stay.
     #[cold]
     fn new_publisher_cache(&mut self, slot: u32, fx: &impl Effects) -> Box<PublisherCache> {
         if self.clients[slot].info.listener.gateway.is_some() {
-            if self.gateway_publishers.len() == GATEWAY_PUBLISHERS_MAX
-                && let Some(oldest) =
-                    self.gateway_publishers.pop_front().filter(|slot| self.clients.get(*slot).is_some())
-            {
-                self.clients[oldest].publisher.take_if(|publisher| publisher.routes.picks.is_empty());
-            }
-            self.gateway_publishers.push_back(slot);
+            self.gateways.add_publisher(slot, &mut self.clients);
         }
-        let mut routes = RouteCache { token: self.rng.next(), ..RouteCache::default() };
-        if self.outbox.releasing.get(&self.clients[slot].id).is_some_and(|release| !release.asks_log) {
-            routes.trail = RecentPublishes::after_will(self.outbox.latest_batch(), fx.epoch());
-        }
+        let trail = self.sessions.new_trail(&self.clients[slot].id, fx);
+        let routes = RouteCache { token: self.rng.next(), trail, ..RouteCache::default() };
         Box::new(PublisherCache { client_id: self.clients[slot].acting_id().clone(), routes })
     }
 
@@ -163,7 +122,7 @@ impl Shard {
         if self.refuse_if_memory_short(slot, conn, published, fx) {
             return Err(DropReason::MemoryShort);
         }
-        if let Some(reason) = self.recording.refusal {
+        if let Some(reason) = self.source.recording.refusal {
             self.refuse_publish(slot, conn, published.ticket, fx);
             return Err(reason);
         }
@@ -247,7 +206,7 @@ impl Shard {
         let mut cache = self.take_encode_cache();
         let (ticket, retained) = if message.retain { self.retain(message, None, &mut cache, fx) } else { (None, None) };
         let burst = self.detect_burst(slot, published, message, input, routes, fx);
-        let staged = self.outbox.staged_count;
+        let mark = self.sessions.publish_mark();
         let recipients = match &burst {
             Some(burst) => self.publish_burst(slot, burst, message, &mut cache, routes, fx),
             None => self.dispatch(
@@ -259,25 +218,13 @@ impl Shard {
                 fx,
             ),
         };
-        if let Some(burst) = &burst
-            && message.qos > QoS::AtMostOnce
-            && routes.targets.has_log
-        {
-            routes.trail.record_message(message, self.outbox.next_batch());
-            self.log_burst(slot, published.ticket, burst, message, now, fx);
-        } else if published.ticket.qos() > QoS::AtMostOnce && recipients.observed != ObserverOutcome::Done {
-            self.answer_observed_publish(slot, published.ticket, &recipients, ticket, staged, now, fx);
-        } else if published.ticket.qos() > QoS::AtMostOnce {
-            let reason = recipients.reason(message.qos);
-            let may_wait =
-                self.has_raft_log() && (self.outbox.staged_count != staged || message.qos == QoS::ExactlyOnce);
-            if !may_wait || !self.log_publish(slot, published.ticket, reason, ticket, staged, now, fx) {
-                self.answer_publish(slot, conn, published.ticket, reason, ticket, fx);
-            }
-            if let Some(burst) = &burst
-                && let State::Connected { session, .. } = &self.clients[slot].state
-            {
-                session.acknowledge_burst(burst, reason, fx.out(conn));
+        if published.ticket.qos() > QoS::AtMostOnce {
+            let (ack, reason) = (published.ticket, recipients.reason(message.qos));
+            let answer = PublishAnswer { slot, conn, ack, reason, ticket, mark };
+            if recipients.observed == ObserverOutcome::Done {
+                self.answer_dispatched(answer, message, burst.as_ref(), routes, now, fx);
+            } else {
+                self.answer_observed_publish(slot, ack, &recipients, ticket, mark, now, fx);
             }
         }
         // The client gets its own message after the answer.
@@ -294,7 +241,7 @@ impl Shard {
 
     /// Delivers a message to the client that has published it.
     #[inline(never)]
-    pub(crate) fn deliver_to_publisher(
+    pub(super) fn deliver_to_publisher(
         &mut self,
         slot: u32,
         RouteCache { targets, trail, .. }: &RouteCache,
@@ -345,11 +292,11 @@ impl Shard {
         end: Option<ConnectionEnd>,
         fx: &mut impl Effects,
     ) -> Option<Ticket> {
-        if self.is_delayed(message.topic) {
+        if self.settings.is_delayed(message.topic) {
             return self.store_delayed_message(None, message, fx).1;
         }
         let mut cache = self.take_encode_cache();
-        let at = end.and_then(|end| self.will_stamp(message, end, fx));
+        let at = end.and_then(|end| will_stamp(message, end, fx));
         let (ticket, retained) = if message.retain { self.retain(message, at, &mut cache, fx) } else { (None, None) };
         self.stats.messages_publish += 1;
         let mut routes = self.targets.relayed.take().unwrap_or_default();
@@ -388,15 +335,9 @@ impl Shard {
         ((wait == Completion::Later).then_some(ticket), stamp)
     }
 
-    /// True if the topic is that of a delayed message. The topic includes the mountpoint: as in EMQ X 4.4, a client with a
-    /// mountpoint cannot delay messages.
-    pub(crate) fn is_delayed(&self, topic: &str) -> bool {
-        self.settings.delayed && delayed::is_delayed(topic)
-    }
-
     /// Stores the delayed message of a client, and answers its PUBLISH.
     #[inline(never)]
-    pub(crate) fn accept_delayed_publish(
+    pub(super) fn accept_delayed_publish(
         &mut self,
         slot: u32,
         conn: ConnId,
@@ -409,11 +350,12 @@ impl Shard {
             self.record_drop(Some(slot), message, DropReason::NoCapacity, fx);
             return self.refuse_publish(slot, conn, ack, fx);
         }
-        let staged = self.outbox.staged_count;
+        let mark = self.sessions.publish_mark();
         let (reason, ticket) = self.store_delayed_message(Some(slot), message, fx);
-        if reason.is_error() || !self.log_publish(slot, ack, reason, ticket, staged, now, fx) {
-            self.answer_publish(slot, conn, ack, reason, ticket, fx);
+        if reason.is_error() {
+            return self.answer_publish(slot, conn, ack, reason, ticket, fx);
         }
+        self.answer_when_kept(PublishAnswer { slot, conn, ack, reason, ticket, mark }, now, fx);
     }
 
     /// Stores a delayed message. Returns the reason code and, if the message was accepted, the ticket that the answer waits
@@ -436,7 +378,7 @@ impl Shard {
             return (Reason::QuotaExceeded, None);
         }
         self.stats.messages_delayed += 1;
-        self.replicate_delayed_message(publisher, delayed::key(due, stamp), &later);
+        self.keep_delayed_copy(publisher, delayed::key(due, stamp), &later);
         fx.report_event(Event::Delayed { message });
         // The subscribers of a delayed message are looked up only when it is published, so the answer is always success.
         (Reason::Success, Some(ticket))
@@ -444,7 +386,7 @@ impl Shard {
 
     /// Counts the messages that a client has published, and their PUBACK or PUBREC packets.
     #[inline(always)]
-    pub(crate) fn count_published(&mut self, slot: u32, qos: QoS, count: u64) {
+    pub(super) fn count_published(&mut self, slot: u32, qos: QoS, count: u64) {
         self.clients[slot].info.counts.count_received(qos, count);
         let stats = &mut self.stats;
         stats.messages_received += count;

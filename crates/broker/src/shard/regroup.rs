@@ -6,7 +6,6 @@ use mqtt::{Message, MessageRef, Now, QoS};
 
 use super::Shard;
 use super::dispatch::RemotePicks;
-use crate::clients::client::{Client, State};
 use crate::clients::mailbox::QueuedMessage;
 use crate::drops::DropReason;
 use crate::effects::Effects;
@@ -16,6 +15,7 @@ use crate::routing::groups::{
 };
 use crate::routing::routes::Destination;
 use crate::routing::targets::Targets;
+use crate::sessions::Changed;
 
 impl Shard {
     /// Gives a message whose shared group member has gone to another member, if there is any. `hops_left` limits how often
@@ -102,12 +102,7 @@ impl Shard {
         is_heir: impl Fn(&CandidateDestination) -> bool,
         fx: &mut impl Effects,
     ) {
-        let client = &self.clients[slot];
-        // For replicated sessions, the Raft log itself returns the messages to their groups.
-        if client.is_replicated || !client.is_here() {
-            return;
-        }
-        let mut of_groups = client.group_messages();
+        let mut of_groups = self.clients[slot].group_messages();
         of_groups.retain(|queued| is_given(queued.group));
         let mut firsts: Vec<&QueuedMessage> = of_groups.iter().collect();
         firsts.sort_by_key(|queued| queued.group);
@@ -118,7 +113,7 @@ impl Shard {
             return;
         }
         self.clients[slot].remove_group_messages(&tags);
-        self.clients.mark_changed(slot);
+        self.session_changed(slot, Changed::State);
         for queued in of_groups.iter().filter(|queued| tags.contains(&queued.group)) {
             self.give_back_to_group(queued, fx);
         }
@@ -139,7 +134,7 @@ impl Shard {
     /// Queues a new message in the backlog of its shared group if the picked member is unreachable, or if earlier messages
     /// wait there. Returns false if the message can go to the member.
     #[cold]
-    pub(crate) fn hold_for_group_if_needed(
+    pub(super) fn hold_for_group_if_needed(
         &mut self,
         group: &GroupTargets,
         member: &CandidateDestination,
@@ -153,13 +148,13 @@ impl Shard {
             self.keep_for_group(&key, destination, message.to_message(), fx);
         }
         if member.is_absent {
-            self.count_buffered_for_peer(destination, message, fx);
+            self.sessions.count_buffered_for_peer(destination, message, fx);
         }
         waits
     }
 
     /// Keeps a message of QoS 1 or 2 until its group has a member that can be reached.
-    pub(crate) fn keep_for_group(
+    pub(super) fn keep_for_group(
         &mut self,
         key: &str,
         destination: Destination,
@@ -210,29 +205,5 @@ impl Shard {
     fn has_reachable_member(&self, key: &str, fx: &impl Effects) -> bool {
         let group = self.subscriptions.group_targets_by_key(key, fx.interest());
         group.is_some_and(|group| group.candidates.iter().any(|c| !c.is_absent))
-    }
-}
-
-impl Client {
-    /// Messages of shared groups that another member may get instead: queued QoS 1 and 2 messages, and inflight QoS 1
-    /// messages of a disconnected session. QoS 2 messages that were sent stay with the client [MQTT-4.8.2-5].
-    pub(crate) fn group_messages(&self) -> Vec<QueuedMessage> {
-        let inflight = if let State::Disconnected(kept) = &self.state { Some(&kept.inflight) } else { None };
-        let window = inflight.into_iter().flat_map(crate::clients::client::unacknowledged_messages);
-        let held = self.arriving.iter().flat_map(|arriving| &arriving.held);
-        let waiting = self.mailbox.iter().chain(held).filter(|q| q.group != 0 && q.options().qos > 0);
-        window.filter(|queued| queued.group != 0).chain(waiting.cloned()).collect()
-    }
-
-    /// Removes the messages of [`Client::group_messages`] whose group tag is in `tags`.
-    fn remove_group_messages(&mut self, tags: &[u32]) {
-        let is_removed = |queued: &QueuedMessage| queued.options().qos > 0 && tags.contains(&queued.group);
-        if let State::Disconnected(kept) = &mut self.state {
-            kept.inflight.remove_qos1(tags);
-        }
-        self.mailbox.extract(is_removed);
-        if let Some(arriving) = &mut self.arriving {
-            arriving.held.retain(|queued| !is_removed(queued));
-        }
     }
 }

@@ -3,12 +3,11 @@
 
 use super::Shard;
 use super::deliver::delivery_qos;
-use crate::clients::mailbox::{QueuedMessage, RetainedReplay};
+use crate::clients::mailbox::RetainedReplay;
 use crate::effects::Effects;
 use crate::retained::RetainedSearch;
 use crate::routing::linked;
 use crate::routing::subscription::Options;
-use crate::sessions::quorum::attachment::Attachment;
 
 /// Number of retained messages that are fetched at a time for a new subscription.
 const REPLAY_BATCH: usize = 64;
@@ -18,7 +17,7 @@ const LOOKS_MAX: usize = 2_000;
 impl Shard {
     /// Schedules the retained messages for a new subscription. They are searched only when all nodes know the subscription,
     /// because a newer message may come until then.
-    pub(crate) fn schedule_retained_replay(&mut self, slot: u32, filter: &str, options: Options) {
+    pub(super) fn schedule_retained_replay(&mut self, slot: u32, filter: &str, options: Options) {
         // While the retainer is off, stored retained messages cannot be replaced, so they count as outdated.
         if !self.settings.retains {
             return;
@@ -30,7 +29,7 @@ impl Shard {
     }
 
     /// Begins to send the scheduled retained messages of new subscriptions.
-    pub(crate) fn start_retained_replay(&mut self, slot: u32, fx: &mut impl Effects) {
+    pub(super) fn start_retained_replay(&mut self, slot: u32, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         if !self.pending.has_suback(client.serial) && client.mailbox.replays().next().is_some() {
             // Queue up to a batch of retained messages before any newly published message. Otherwise the client would take
@@ -50,9 +49,8 @@ impl Shard {
 
     /// Moves the next retained messages of a new subscription into the mailbox. Returns false if there are no more, or if the
     /// search has to go on in the next turn, so that other clients are served too.
-    pub(crate) fn fetch_retained_batch(&mut self, slot: u32, fx: &mut impl Effects) -> bool {
-        let waits = |own: &mut Attachment| own.awaits_retained || own.switch.is_some();
-        if self.searching.contains(&slot) || self.outbox.attachment(slot).is_some_and(waits) {
+    pub(super) fn fetch_retained_batch(&mut self, slot: u32, fx: &mut impl Effects) -> bool {
+        if self.searching.contains(&slot) || self.sessions.delays_retained(slot) {
             return false;
         }
         let client = &mut self.clients[slot];
@@ -83,17 +81,8 @@ impl Shard {
                 }
                 let message = if is_link { linked::with_retained_at(&message.view()) } else { message };
                 let qos = delivery_qos(options.qos, message.view().qos, &client.zone);
-                if client.is_replicated && qos > 0 {
-                    self.outbox.queue_retained(slot, client.serial, &message, Options { qos, ..options }.pack());
-                    found = true;
-                    continue;
-                }
-                // The capacity was checked. Retained QoS 0 messages are queued even where other QoS 0 messages are not.
-                let mut queued = QueuedMessage::new(message, Options { qos, ..options }, 0);
-                if client.is_replicated {
-                    queued.publication = crate::sessions::quorum::fetch::LIVE;
-                }
-                client.mailbox.push_unchecked(queued);
+                self.sessions.queue_retained(slot, client, message, Options { qos, ..options });
+                found = true;
             }
             found |= !client.mailbox.is_empty();
         }

@@ -1,35 +1,27 @@
 //! Messages that wait for a review by an external process, see [`crate::ObserverEffects::review`]. A delayed message is reviewed when it is
 //! due.
 
+use mqtt::MessageRef;
 use mqtt::session::AckTicket;
-use mqtt::topic::valid_name;
-use mqtt::{Message, MessageRef, Now, QoS, Reason};
 
 use super::Shard;
-use super::dispatch::DispatchMetadata;
-use super::dispatch::Recipients;
 use crate::clients::client::{ConnId, State};
 use crate::clients::will::ConnectionEnd;
-use crate::drops::DropReason;
-use crate::effects::{AllowedPackets, Effects};
+use crate::effects::Effects;
 use crate::observers::event::{EventKind, Profile};
 use crate::observers::profile::OwnedProfile;
-use crate::observers::review::{PostponedMessage, PostponedPacket, ReviewResult};
-use crate::routing::targets::RouteCache;
-
-/// Maximum size of payload plus properties that fits into a packet with any topic.
-const PAYLOAD_BYTES_MAX: usize = 255 << 20;
+use crate::observers::review::{PostponedMessage, PostponedPacket};
 
 impl Shard {
     /// False if no observer can want to review a message.
     pub fn is_reviewable(&self, message: &MessageRef<'_>) -> bool {
-        self.wants_event(EventKind::Publishing) && !self.is_delayed(message.topic)
+        self.wants_event(EventKind::Publishing) && !self.settings.is_delayed(message.topic)
     }
 
     /// Returns true if the message of a PUBLISH now waits for a review by an external process.
     #[cold]
     #[inline(never)]
-    pub(crate) fn submit_publish_for_review(
+    pub(super) fn submit_publish_for_review(
         &mut self,
         slot: u32,
         conn: ConnId,
@@ -47,7 +39,7 @@ impl Shard {
         is_postponed
     }
 
-    pub(crate) fn submit_for_review(
+    pub(super) fn submit_for_review(
         &self,
         client: Profile<'_>,
         packet: Option<PostponedPacket>,
@@ -69,128 +61,5 @@ impl Shard {
         if self.is_reviewable(message) {
             fx.review_skipped(self.source.will_client_of(message), message);
         }
-    }
-
-    /// Returns the connection that published a message under review, if it is still connected.
-    pub fn connection_awaiting_review(&self, postponed: &PostponedMessage) -> Option<ConnId> {
-        postponed.packet.and_then(|packet| self.clients.conn_with_serial(packet.slot, packet.serial))
-    }
-
-    /// Continues with a message after its external review. The driver has already resumed the connection.
-    pub fn resume_after_review(
-        &mut self,
-        postponed: PostponedMessage,
-        revision: ReviewResult,
-        now: Now,
-        fx: &mut impl Effects,
-    ) {
-        match postponed.packet {
-            Some(packet) if self.connection_awaiting_review(&postponed).is_some() => {
-                self.resume_publish(packet, postponed.message, revision, now, fx)
-            }
-            // The client will send this QoS 2 message again, and it must not be published twice. [MQTT-4.4.0-1]
-            Some(packet) if packet.ack.qos2_packet_id().is_some() => {}
-            _ => {
-                self.source.will_of = Some(postponed.client);
-                if let Ok(message) = self.apply_revision(None, postponed.message, revision, fx) {
-                    self.publish_rewritten(&message.view(), postponed.end, fx);
-                }
-                self.source.will_of = None;
-            }
-        }
-    }
-
-    /// Applies the result of a review: returns the message, or counts it as dropped. The driver passes `None` as `client`.
-    pub fn apply_revision(
-        &mut self,
-        client: Option<u32>,
-        message: Message,
-        revision: ReviewResult,
-        fx: &mut impl Effects,
-    ) -> Result<Message, DropReason> {
-        let reason = match revision {
-            ReviewResult::Keep => return Ok(message),
-            ReviewResult::Drop => DropReason::Intercepted,
-            ReviewResult::Change { topic, payload, qos } => {
-                let fits = topic.len() <= usize::from(u16::MAX)
-                    && payload.len() + message.view().properties.raw().len() <= PAYLOAD_BYTES_MAX;
-                match u8::try_from(qos).ok().and_then(QoS::from_bits) {
-                    Some(qos) if fits && valid_name(&topic, None) && !topic.contains('\0') => {
-                        return Ok(MessageRef { topic: &topic, payload: &payload, qos, ..message.view() }.to_message());
-                    }
-                    _ => DropReason::InvalidRevision,
-                }
-            }
-        };
-        self.record_drop(client, &message.view(), reason, fx);
-        Err(reason)
-    }
-
-    fn resume_publish(
-        &mut self,
-        packet: PostponedPacket,
-        original: Message,
-        revision: ReviewResult,
-        now: Now,
-        fx: &mut impl Effects,
-    ) {
-        let (PostponedPacket { conn, slot, ack, is_dup, .. }, qos) = (packet, packet.ack.qos());
-        let client = &mut self.clients[slot];
-        let State::Connected { session, .. } = &mut client.state else { return };
-        session.resume_publish(ack, now);
-        if session.has_pending_acks() {
-            fx.hold_back_input(conn, AllowedPackets::Messages);
-        }
-        if client.is_stored && qos == QoS::ExactlyOnce {
-            self.clients.mark_stored_session_changed(slot, true);
-        }
-        (self.source.is_dup, self.source.qos) = (is_dup, qos);
-        match self.apply_revision(Some(slot), original, revision, fx).as_ref().map(Message::view) {
-            Ok(message) if self.is_delayed(message.topic) => {
-                self.accept_delayed_publish(slot, conn, ack, &message, now, fx)
-            }
-            Ok(message) => self.publish_revised(packet, qos, &message, now, fx),
-            Err(DropReason::Intercepted) => {
-                let reason = Recipients::default().reason(qos);
-                if !self.log_publish(slot, ack, reason, None, self.outbox.staged_count, now, fx) {
-                    self.answer_publish(slot, conn, ack, reason, None, fx);
-                }
-            }
-            Err(_) => self.answer_publish(slot, conn, ack, Reason::ImplementationSpecific, None, fx),
-        }
-        self.clients.arm_timer(slot);
-        self.end_if_closing(slot, conn, now, fx);
-    }
-
-    /// Publishes a reviewed message, and answers its PUBLISH. `qos` is that of the packet, and may differ from that of the
-    /// message.
-    fn publish_revised(
-        &mut self,
-        packet: PostponedPacket,
-        qos: QoS,
-        message: &MessageRef<'_>,
-        now: Now,
-        fx: &mut impl Effects,
-    ) {
-        let PostponedPacket { slot, ack, .. } = packet;
-        let (mut publisher, mut unused) = (self.clients[slot].publisher.take(), RouteCache::default());
-        let routes = publisher.as_mut().map_or(&mut unused, |publisher| &mut publisher.routes);
-        let mut cache = self.take_encode_cache();
-        let (ticket, retained) = if message.retain { self.retain(message, None, &mut cache, fx) } else { (None, None) };
-        let staged = self.outbox.staged_count;
-        let recipients =
-            self.dispatch(message, &mut cache, Some(slot), DispatchMetadata { retained, is_will: false }, routes, fx);
-        if qos > QoS::AtMostOnce {
-            self.answer_observed_publish(slot, ack, &recipients, ticket, staged, now, fx);
-        }
-        if recipients.include_publisher {
-            self.deliver_to_publisher(slot, routes, message, &mut cache, fx);
-        }
-        if routes.trail.has_ended {
-            self.end_log_ordering(slot, &mut routes.trail, now, fx);
-        }
-        self.targets.cache_if_large(&mut routes.targets);
-        self.buffers.encode_cache = Some(cache);
-        self.clients[slot].publisher = publisher;
     }
 }

@@ -1,9 +1,11 @@
 //! Topics and filters that observers replace, see [`crate::ObserverEffects::rewrite`].
 
+use mqtt::packet::Publish;
 use mqtt::topic::{ParsedFilter, valid_name};
 use mqtt::{Message, MessageRef};
 
 use super::Shard;
+use crate::clients::client::{ConnId, State};
 use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::event::{EventKind, Profile};
@@ -56,7 +58,7 @@ impl Shard {
     }
 
     /// The replacement for a filter of a SUBSCRIBE or UNSUBSCRIBE. It keeps the prefix, such as `$share/GROUP/`.
-    pub(crate) fn rewritten_filter(&self, slot: u32, text: &str, fx: &impl Effects) -> Rewritten {
+    pub(super) fn rewritten_filter(&self, slot: u32, text: &str, fx: &impl Effects) -> Rewritten {
         if !self.wants_event(EventKind::Subscribing) {
             return Ok(None);
         }
@@ -68,5 +70,13 @@ impl Shard {
         // requested kind.
         let is_same_kind = ParsedFilter::parse(&new, None).is_some_and(|parsed| parsed.filter() == filter);
         if is_same_kind && new.len() <= TEXT_BYTES_MAX { Ok(Some(new)) } else { Err(InvalidRewrite) }
+    }
+
+    /// The topic that a PUBLISH of a connection goes to, after its alias, its mountpoint and rewriting.
+    pub fn effective_topic(&self, conn: ConnId, publish: &Publish<'_>, fx: &impl Effects) -> Option<String> {
+        let client = &self.clients[self.clients.slot_of_conn(conn)?];
+        let State::Connected { session, .. } = &client.state else { return None };
+        let topic = [client.mountpoint(), session.topic_of(publish)?].concat();
+        Some(self.rewritten_topic(&topic, Profile(client).into(), fx).ok().flatten().unwrap_or(topic))
     }
 }

@@ -1,24 +1,23 @@
-//! SUBSCRIBE and UNSUBSCRIBE.
+//! SUBSCRIBE, and the time of its SUBACK.
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
 use config::{DenyAction, Zone};
-use mqtt::packet::{RetainHandling, Subscribe, SubscribeFilter, SubscriptionOptions, Unsubscribe};
+use mqtt::packet::{RetainHandling, Subscribe, SubscribeFilter, SubscriptionOptions};
 use mqtt::topic::{ParsedFilter, has_wildcard};
 use mqtt::{Now, Properties, QoS, Reason, Version};
 
 use super::Shard;
 use crate::access::{Operation, Verdict};
-use crate::clients::client::{ConnId, State};
+use crate::clients::client::{Client, ConnId, State};
 use crate::clients::pending::{ExclusiveFilter, ExclusiveSubscribe, PendingAction};
-use crate::effects::{AllowedPackets, Effects, Pressure, RouteSyncScope};
+use crate::effects::{AllowedPackets, Completion, Effects, Pressure, RouteSyncScope};
 use crate::observers::event::{Event, EventKind, Profile, SubscribeDetails};
-use crate::replica::request::SessionUpdate;
 use crate::routing::groups::shared_key;
 use crate::routing::subscription::Options;
 use crate::routing::subscriptions::AddOutcome;
-use crate::sessions::quorum::wait::AfterCommit;
+use crate::sessions::{Changed, HeldAnswer};
 
 /// The events of a SUBSCRIBE. They are reported after all filters are checked, as the first event lists all allowed filters.
 #[derive(Default)]
@@ -40,7 +39,7 @@ impl SubscribeEvents<'_> {
 }
 
 impl Shard {
-    pub(crate) fn handle_subscribe(
+    pub(super) fn handle_subscribe(
         &mut self,
         slot: u32,
         conn: ConnId,
@@ -65,7 +64,7 @@ impl Shard {
         if let Some(events) = events {
             events.report(Profile(&self.clients[slot]), packet.properties, fx);
         }
-        self.clients.mark_changed_awaiting_disk(slot);
+        self.session_changed(slot, Changed::ConfirmedState);
         let is_denied = answer.codes.contains(&Reason::NotAuthorized.code());
         let client = &mut self.clients[slot];
         if is_denied && client.zone.acl_deny_action == DenyAction::Disconnect {
@@ -77,10 +76,8 @@ impl Shard {
         if !answer.wanted.is_empty() {
             fx.pause(conn);
             self.request_exclusive_filters(answer, fx);
-        } else if self.delays_suback(&answer) {
-            fx.hold_back_input(conn, AllowedPackets::Subscriptions);
-            self.suback_when_routes_known(answer, now, fx);
-        } else {
+        } else if !self.delay_suback(&mut answer, |fx| fx.hold_back_input(conn, AllowedPackets::Subscriptions), now, fx)
+        {
             self.answer_subscribe(slot, conn, packet_id, &answer.codes, fx);
         }
     }
@@ -113,7 +110,7 @@ impl Shard {
             return Err(Reason::QuotaExceeded);
         }
         let options = self.subscription_options(slot, wanted, packet.subscription_id().unwrap_or(0));
-        let (group, filter) = self.group_and_mounted_filter(slot, subscribed);
+        let (group, filter) = self.clients[slot].group_and_mounted_filter(subscribed);
         let retain_handling = wanted.options.retain_handling;
         if self.subscriptions.has_exclusive() || matches!(subscribed, ParsedFilter::Exclusive(_)) {
             let held = self.subscriptions.index.find(&filter);
@@ -133,7 +130,7 @@ impl Shard {
         let client = &mut self.clients[slot];
         let added = self.subscriptions.add(slot, client, group.as_deref(), &filter, options, fx);
         answer.is_announced |= added.is_announced;
-        self.propagate_subscription(slot, group.as_deref(), &filter, fx);
+        self.session_subscribed(slot, group.as_deref(), &filter, fx);
         if let Some(events) = events {
             let request = SubscribeDetails { is_new: added.is_new, retain_handling, properties: packet.properties };
             events.made.push((filter_with_group(group.as_deref(), &filter), options, request));
@@ -147,7 +144,7 @@ impl Shard {
     /// Adds the automatic subscriptions of [`crate::ObserverEffects::auto_subscriptions`]. The client is not read until they are in force:
     /// they wait like a SUBSCRIBE without reason codes.
     #[cold]
-    pub(crate) fn subscribe_at_connect(&mut self, slot: u32, conn: ConnId, now: Now, fx: &mut impl Effects) {
+    pub(super) fn subscribe_at_connect<E: Effects>(&mut self, slot: u32, conn: ConnId, now: Now, fx: &mut E) {
         let all = fx.auto_subscriptions(Profile(&self.clients[slot]));
         if all.is_empty() {
             return;
@@ -156,7 +153,7 @@ impl Shard {
         for (text, asked) in all {
             let Some(parsed) = ParsedFilter::parse(&text, None) else { continue };
             let options = self.subscription_options(slot, &SubscribeFilter { filter: &text, options: asked }, 0);
-            let (group, filter) = self.group_and_mounted_filter(slot, parsed);
+            let (group, filter) = self.clients[slot].group_and_mounted_filter(parsed);
             let added = self.subscriptions.add(slot, &mut self.clients[slot], group.as_deref(), &filter, options, fx);
             is_announced |= added.is_announced;
             let retain_handling = asked.retain_handling;
@@ -166,21 +163,20 @@ impl Shard {
                 self.schedule_retained_replay(slot, &filter, options);
             }
         }
-        self.clients.mark_changed_awaiting_disk(slot);
+        self.session_changed(slot, Changed::ConfirmedState);
         let (serial, codes, wanted) = (self.clients[slot].serial, Vec::new(), Vec::new());
-        let answer = ExclusiveSubscribe { slot, serial, packet_id: 0, codes, is_announced, wanted };
-        if self.delays_suback(&answer) {
+        let mut answer = ExclusiveSubscribe { slot, serial, packet_id: 0, codes, is_announced, wanted };
+        let hold = |fx: &mut E| {
             fx.hold_until_routed(conn);
             fx.pause(conn);
-            self.suback_when_routes_known(answer, now, fx);
-        } else {
+        };
+        if !self.delay_suback(&mut answer, hold, now, fx) {
             self.start_retained_replay(slot, fx);
         }
     }
 
-    /// Reports a new or changed subscription to the Raft log, to the table of persistent sessions per route, and to the
-    /// observers.
-    pub(crate) fn announce_subscription(
+    /// Reports a new or changed subscription to its session and to the observers.
+    pub(super) fn announce_subscription(
         &mut self,
         slot: u32,
         group: Option<&str>,
@@ -189,38 +185,85 @@ impl Shard {
         request: SubscribeDetails<'_>,
         fx: &mut impl Effects,
     ) {
-        self.propagate_subscription(slot, group, filter, fx);
+        self.session_subscribed(slot, group, filter, fx);
         if self.wants_event(EventKind::Subscribed) {
             let filter = &filter_with_group(group, filter);
             fx.report_event(Event::Subscribed { client: Profile(&self.clients[slot]), filter, options, request });
         }
     }
 
-    /// Reports a new or changed subscription to the Raft log and to the table of persistent sessions per route.
-    fn propagate_subscription(&mut self, slot: u32, group: Option<&str>, filter: &str, fx: &mut impl Effects) {
-        self.log_subscription(slot, group, filter);
-        self.report_subscribed(slot, group, filter, fx);
-    }
-
-    pub(crate) fn delays_suback(&self, answer: &ExclusiveSubscribe) -> bool {
-        answer.is_announced
-            || self.clients[answer.slot].is_replicated
-            || self.subscriptions.has_unawaited_routes
-            || self.pending.delays_suback(answer.serial)
+    /// Returns true if a SUBACK has to wait for its session or for routes. `hold` then holds the connection back.
+    pub(super) fn delay_suback<E: Effects>(
+        &mut self,
+        answer: &mut ExclusiveSubscribe,
+        hold: impl FnOnce(&mut E),
+        now: Now,
+        fx: &mut E,
+    ) -> bool {
+        let ExclusiveSubscribe { slot, serial, packet_id, is_announced, .. } = *answer;
+        if self.hold_answer(slot, HeldAnswer::Suback, packet_id, &mut answer.codes, now, fx) {
+            hold(fx);
+            return true;
+        }
+        let waits = is_announced || self.subscriptions.has_unawaited_routes || self.pending.delays_suback(serial);
+        if waits {
+            hold(fx);
+            self.pending.add_suback(serial);
+            self.suback_when_routes_known(slot, serial, packet_id, std::mem::take(&mut answer.codes), now, fx);
+        }
+        waits
     }
 
     /// Sends a SUBACK once all nodes know the routes: only then does the client get every message that is published from now on.
-    pub(crate) fn suback_when_routes_known(&mut self, answer: ExclusiveSubscribe, now: Now, fx: &mut impl Effects) {
-        let ExclusiveSubscribe { slot, serial, packet_id, codes, .. } = answer;
-        self.pending.add_suback(serial);
-        if self.clients[slot].is_replicated {
-            return self.answer_after_log(slot, AfterCommit::Suback { id: packet_id, codes }, now, fx);
+    pub(crate) fn suback_when_routes_known(
+        &mut self,
+        slot: u32,
+        serial: u64,
+        packet_id: u16,
+        codes: Vec<u8>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        self.subscriptions.has_unawaited_routes = false;
+        let ticket = self.pending.next_ticket();
+        match fx.await_route_sync(RouteSyncScope::Cluster, ticket) {
+            Completion::Over => self.finish_subscribe(slot, serial, packet_id, &codes, now, fx),
+            Completion::Later => {
+                self.pending.insert(ticket, PendingAction::Subscribe { slot, serial, packet_id, codes })
+            }
         }
-        let pending = PendingAction::Subscribe { slot, serial, packet_id, codes };
-        self.after_routes_synced(RouteSyncScope::Cluster, pending, now, fx);
     }
 
-    pub(crate) fn answer_subscribe(
+    /// Sends a SUBACK that has waited, if its connection still exists.
+    pub(super) fn finish_subscribe(
+        &mut self,
+        slot: u32,
+        serial: u64,
+        packet_id: u16,
+        codes: &[u8],
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        self.pending.remove_suback(serial);
+        if let Some(conn) = self.clients.conn_with_serial(slot, serial) {
+            self.resume_reading(slot, conn, fx);
+            self.answer_subscribe(slot, conn, packet_id, codes, fx);
+            self.end_if_closing(slot, conn, now, fx);
+        }
+    }
+
+    /// Reads from a client again unless more answers are outstanding.
+    pub(super) fn resume_reading(&mut self, slot: u32, conn: ConnId, fx: &mut impl Effects) {
+        let client = &self.clients[slot];
+        if let State::Connected { session, .. } = &client.state
+            && !session.has_pending_acks()
+            && !self.pending.has_suback(client.serial)
+        {
+            fx.resume(conn);
+        }
+    }
+
+    pub(super) fn answer_subscribe(
         &mut self,
         slot: u32,
         conn: ConnId,
@@ -238,106 +281,6 @@ impl Shard {
         self.stats.packets_sent += 1;
         self.clients[slot].count_control_packet();
         self.start_retained_replay(slot, fx);
-    }
-
-    pub(crate) fn handle_unsubscribe(
-        &mut self,
-        slot: u32,
-        conn: ConnId,
-        packet: &Unsubscribe<'_>,
-        now: Now,
-        fx: &mut impl Effects,
-    ) {
-        self.stats.client_unsubscribe += 1;
-        if self.wants_event(EventKind::Unsubscribing) {
-            self.report_unsubscribing(slot, packet, fx);
-        }
-        let mut codes = Vec::new();
-        for text in packet.filters() {
-            // The subscription may be older than the rewrite rule.
-            let rewritten = self.rewritten_filter(slot, text, fx).ok().flatten();
-            let is_ended = rewritten.is_some_and(|new| self.unsubscribe(slot, &new, packet.properties, fx))
-                || self.unsubscribe(slot, text, packet.properties, fx);
-            codes.push(if is_ended { Reason::Success } else { Reason::NoSubscriptionExisted }.code());
-        }
-        let client = &mut self.clients[slot];
-        if let (None, Some(cache)) = (&client.subscriptions, &mut client.acl_cache) {
-            cache.drop_excess_filter_entries();
-        }
-        if !client.is_replicated {
-            return self.answer_unsubscribe(slot, conn, packet.packet_id, &codes, fx);
-        }
-        fx.pause(conn);
-        self.pending.add_suback(self.clients[slot].serial);
-        self.answer_after_log(slot, AfterCommit::Unsuback { id: packet.packet_id, codes }, now, fx);
-    }
-
-    #[cold]
-    fn report_unsubscribing(&self, slot: u32, packet: &Unsubscribe<'_>, fx: &mut impl Effects) {
-        let key = |text| {
-            let rewritten = self.rewritten_filter(slot, text, fx).ok().flatten();
-            ParsedFilter::parse(rewritten.as_deref().unwrap_or(text), None).map(filter_for_event)
-        };
-        let keys: Vec<_> = packet.filters().filter_map(key).collect();
-        let filters: Vec<_> = keys.iter().map(String::as_str).collect();
-        let client = Profile(&self.clients[slot]);
-        fx.report_event(Event::Unsubscribing { client, filters: &filters, properties: packet.properties });
-    }
-
-    pub(crate) fn answer_unsubscribe(
-        &mut self,
-        slot: u32,
-        conn: ConnId,
-        packet_id: u16,
-        codes: &[u8],
-        fx: &mut impl Effects,
-    ) {
-        let State::Connected { session, .. } = &mut self.clients[slot].state else { return };
-        session.send_unsuback(packet_id, codes, fx.out(conn));
-        self.stats.packets_unsuback_sent += 1;
-        self.stats.packets_sent += 1;
-        self.clients[slot].count_control_packet();
-    }
-
-    /// Ends a subscription whose filter is written as the client wrote it. Returns false if there is none.
-    fn unsubscribe(&mut self, slot: u32, text: &str, properties: Properties<'_>, fx: &mut impl Effects) -> bool {
-        let Some(subscribed) = ParsedFilter::parse(text, None) else { return false };
-        let (group, filter) = self.group_and_mounted_filter(slot, subscribed);
-        let Some(key) = self.subscriptions.key(group.as_deref(), &filter) else { return false };
-        self.clients.mark_changed_awaiting_disk(slot);
-        self.end_subscription(slot, key, properties, fx)
-    }
-
-    /// Ends a subscription. Returns false if the session has no subscription with this key.
-    pub(crate) fn end_subscription(
-        &mut self,
-        slot: u32,
-        key: u64,
-        properties: Properties<'_>,
-        fx: &mut impl Effects,
-    ) -> bool {
-        let client = &mut self.clients[slot];
-        if client.is_replicated
-            && let Some(ended) = client.subscription(key)
-        {
-            self.outbox.push_session_change(slot, SessionUpdate::Unsubscribe(&self.subscriptions.filter_text(ended)));
-        }
-        if self.subscriptions.selection().has(EventKind::Unsubscribed)
-            && let Some(ended) = client.subscription(key)
-        {
-            fx.report_event(Event::Unsubscribed {
-                client: Profile(client),
-                filter: &self.subscriptions.filter_text(ended),
-                options: ended.options(),
-                properties,
-            });
-        }
-        let is_shared = client.subscription(key).is_some_and(|ended| ended.group().is_some());
-        let is_ended = self.subscriptions.end(slot, client, key, fx);
-        if is_shared {
-            self.give_back_to_left_groups(slot, fx);
-        }
-        is_ended
     }
 
     /// Checks one filter of a SUBSCRIBE. `asked` is the number of exclusive filters of the packet that are not granted yet;
@@ -388,22 +331,10 @@ impl Shard {
 
     /// True if a SUBSCRIBE would only change the options of a subscription.
     fn has_subscribed(&self, slot: u32, subscribed: ParsedFilter<'_>) -> bool {
-        let (group, filter) = self.group_and_mounted_filter(slot, subscribed);
+        let (group, filter) = self.clients[slot].group_and_mounted_filter(subscribed);
         let key = self.subscriptions.key(group.as_deref(), &filter);
         let own = self.clients[slot].subscriptions.as_ref();
         key.zip(own).is_some_and(|(key, own)| own.find(key).is_some())
-    }
-
-    /// Returns the name of the shared group, if any, and the filter with the client's mountpoint.
-    fn group_and_mounted_filter<'a>(&self, slot: u32, subscribed: ParsedFilter<'a>) -> (Option<String>, Cow<'a, str>) {
-        let filter = match self.clients[slot].mountpoint() {
-            "" => Cow::Borrowed(subscribed.filter()),
-            mount => Cow::Owned([mount, subscribed.filter()].concat()),
-        };
-        match subscribed {
-            ParsedFilter::Shared { group, .. } => (Some(group.to_owned()), filter),
-            ParsedFilter::Plain(_) | ParsedFilter::Exclusive(_) => (None, filter),
-        }
     }
 
     /// Subscribes a client to a filter at an operator's request. Returns false if there is no such client, or the filter is
@@ -412,14 +343,14 @@ impl Shard {
         let (Some(slot), Some(subscribed)) = (self.clients.find(client), ParsedFilter::parse(text, None)) else {
             return false;
         };
-        if matches!(subscribed, ParsedFilter::Exclusive(_)) || matches!(self.clients[slot].state, State::Attaching(_)) {
+        if matches!(subscribed, ParsedFilter::Exclusive(_)) || !self.clients[slot].accepts_subscriptions() {
             return false;
         }
-        let (group, filter) = self.group_and_mounted_filter(slot, subscribed);
+        let (group, filter) = self.clients[slot].group_and_mounted_filter(subscribed);
         let options = Options { qos: qos as u8, ..Options::default() };
         let client = &mut self.clients[slot];
         let added = self.subscriptions.add(slot, client, group.as_deref(), &filter, options, fx);
-        self.clients.mark_changed(slot);
+        self.session_changed(slot, Changed::State);
         let request = SubscribeDetails { is_new: added.is_new, ..SubscribeDetails::default() };
         self.announce_subscription(slot, group.as_deref(), &filter, options, request, fx);
         if group.is_none() && added.is_new {
@@ -427,12 +358,6 @@ impl Shard {
             self.start_retained_replay(slot, fx);
         }
         true
-    }
-
-    /// Unsubscribes a client from a filter at an operator's request. Returns false if there is no such client or
-    /// subscription.
-    pub fn unsubscribe_for_client(&mut self, client: &str, text: &str, fx: &mut impl Effects) -> bool {
-        self.clients.find(client).is_some_and(|slot| self.unsubscribe(slot, text, Properties::NONE, fx))
     }
 
     /// The sorted QoS 1 and 2 filters of persistent sessions, including shared ones. The driver restores its tables from
@@ -448,7 +373,7 @@ impl Shard {
 }
 
 /// A filter as events name it: with its group, and without `$exclusive/`.
-fn filter_for_event(parsed: ParsedFilter<'_>) -> String {
+pub(super) fn filter_for_event(parsed: ParsedFilter<'_>) -> String {
     let group = if let ParsedFilter::Shared { group, .. } = parsed { Some(group) } else { None };
     filter_with_group(group, parsed.filter())
 }
@@ -472,10 +397,24 @@ pub fn check_filter<'a>(text: &'a str, zone: &Zone) -> Result<ParsedFilter<'a>, 
 }
 
 /// Whether a subscription gets the retained messages. [MQTT-3.3.1-9, -10, -11]
-pub(crate) fn should_send_retained(handling: RetainHandling, added: AddOutcome) -> bool {
+pub(super) fn should_send_retained(handling: RetainHandling, added: AddOutcome) -> bool {
     match handling {
         RetainHandling::Always => true,
         RetainHandling::IfNew => added.is_new,
         RetainHandling::Never => false,
+    }
+}
+
+impl Client {
+    /// Returns the name of the shared group, if any, and the filter with the client's mountpoint.
+    pub(super) fn group_and_mounted_filter<'a>(&self, subscribed: ParsedFilter<'a>) -> (Option<String>, Cow<'a, str>) {
+        let filter = match self.mountpoint() {
+            "" => Cow::Borrowed(subscribed.filter()),
+            mount => Cow::Owned([mount, subscribed.filter()].concat()),
+        };
+        match subscribed {
+            ParsedFilter::Shared { group, .. } => (Some(group.to_owned()), filter),
+            ParsedFilter::Plain(_) | ParsedFilter::Exclusive(_) => (None, filter),
+        }
     }
 }

@@ -12,8 +12,8 @@ use broker::retained::RetainedSearch;
 use broker::routing::routes::{Destination, Interest};
 use broker::sessions::handoff::holders::HolderChange;
 use broker::{
-    AllowedPackets, Completion, ConnId, ConnectionEndCause, DropReason, Drops, NodeEffects, ConnectionEffects, PeerEffects, StorageEffects, ObserverEffects, Event, InterestChange,
-    Pressure, RouteSyncScope, Stamp, Ticket,
+    AllowedPackets, Completion, ConnId, ConnectionEffects, ConnectionEndCause, DropReason, Drops, Event,
+    InterestChange, NodeEffects, ObserverEffects, PeerEffects, Pressure, RouteSyncScope, Stamp, StorageEffects, Ticket,
 };
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Frame, Message, MessageRef, Now, QoS, Version};

@@ -51,7 +51,7 @@ impl ShardView<'_> {
     /// Returns whether this shard knows a session of the client. Some shard does if the session exists anywhere in the
     /// cluster.
     pub fn knows_session(self, client: &str) -> bool {
-        self.shard.knows_session(client) || self.replica.is_some_and(|replica| replica.knows_session(client))
+        self.shard.is_claimed(client) || self.replica.is_some_and(|replica| replica.knows_session(client))
     }
 
     pub fn index_entry(self, client: &str) -> Option<IndexEntry> {

@@ -47,7 +47,9 @@ use std::time::Duration;
 use auth::{Ban, Kind};
 use broker::collections::slots::{Slots, page_slots};
 use broker::routing::routes::Destination;
-use broker::{ConnId, ConnectionEndCause, NodeEffects as _, PacketInput, Pressure, Shard, ShardConfig};
+use broker::{
+    ConnId, ConnectionEffects as _, ConnectionEndCause, NodeEffects as _, PacketInput, Pressure, Shard, ShardConfig,
+};
 use mio::{Events, Interest, Poll, Token};
 use mqtt::packet::{Packet, kind};
 use mqtt::session::OutputBuffer;

@@ -1,14 +1,13 @@
-//! The Raft log's part in moving replicated sessions back into memory: see `shard/switch_back.rs`.
+//! The Raft log's part in moving replicated sessions back into memory: see `sessions/quorum/switch_back.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use consensus::NodeKey;
 
 use super::Sessions;
-use crate::replica::notice::Notice;
+use crate::replica::notice::{FlushBarrier, Notice};
 use crate::replica::session::{DetachReason, Presence};
 use crate::routing::groups::group_tag;
-use crate::sessions::quorum::switch_back_state::FlushBarrier;
 
 impl Sessions {
     pub(super) fn begin_flush(&mut self, from: NodeKey, shard: u16, round: u64) {

@@ -1,24 +1,18 @@
 //! Reports to [`crate::sessions::handoff::holders`] while a peer is unreachable: its clients that have connected here, and the bytes buffered
 //! for it.
 
-use mqtt::MessageRef;
-
 use crate::clients::client::Client;
 use crate::clients::ownership::TakeoverRestriction;
 use crate::effects::Effects;
-use crate::routing::routes::Destination;
 use crate::sessions::handoff::holders::{ClientIdHash, ClientMove, HolderChange, HolderKey};
 use crate::shard::Shard;
-
-/// Bytes buffered for an unreachable peer are reported in steps of at least this size.
-const REPORTED_BYTES: usize = 64 << 10;
 
 impl Shard {
     /// Reports a session that replaces older sessions on unreachable peers, with its subscriptions.
     #[cold]
-    pub(crate) fn report_client_move(&self, slot: u32, fx: &mut impl Effects) {
+    pub(in crate::sessions) fn report_client_move(&self, slot: u32, fx: &mut impl Effects) {
         let client = &self.clients[slot];
-        if client.is_replicated || !client.is_here() || !self.registry.has_unreachable_claim(&client.id) {
+        if client.is_replicated() || !client.is_here() || !self.sessions.registry.has_unreachable_claim(&client.id) {
             return;
         }
         let holder = ClientIdHash::from_client_id(&client.id);
@@ -36,8 +30,14 @@ impl Shard {
     /// Reports a subscription of a session that replaces older sessions on unreachable peers, which then need no messages
     /// for the filter.
     #[inline]
-    pub(crate) fn report_subscribed(&self, slot: u32, group: Option<&str>, filter: &str, fx: &mut impl Effects) {
-        if self.registry.has_unreachable_peer() && !self.clients[slot].is_replicated {
+    pub(in crate::sessions) fn report_subscribed(
+        &self,
+        slot: u32,
+        group: Option<&str>,
+        filter: &str,
+        fx: &mut impl Effects,
+    ) {
+        if self.sessions.registry.has_unreachable_peer() {
             let client = &self.clients[slot];
             let shared = group.map(|name| crate::routing::groups::shared_key(name, filter));
             let key = ClientIdHash::from_client_id(&client.id).subscription_key(shared.as_deref().unwrap_or(filter));
@@ -48,7 +48,7 @@ impl Shard {
     /// Reports the end of a session that replaced older sessions on unreachable peers. The older sessions end when their
     /// nodes are back.
     #[cold]
-    pub(crate) fn report_moved_session_end(&self, client: &Client, fx: &mut impl Effects) {
+    pub(in crate::sessions) fn report_moved_session_end(&self, client: &Client, fx: &mut impl Effects) {
         self.report_holder_move(client, ClientIdHash::from_client_id(&client.id).session_key(), true, fx);
     }
 
@@ -57,25 +57,9 @@ impl Shard {
         if client.restriction(self.settings.session_owner) == TakeoverRestriction::SameUserAndProtocol {
             return;
         }
-        for destination in self.registry.unreachable_older_claimants(&client.id, client.stamp) {
+        for destination in self.sessions.registry.unreachable_older_claimants(&client.id, client.stamp) {
             let node_key = fx.interest().node_key(destination);
             fx.holders_changed(HolderChange::Moved(ClientMove { node_key, key, ends_older }));
-        }
-    }
-
-    /// Counts a message that is buffered for an unreachable peer.
-    #[cold]
-    pub(crate) fn count_buffered_for_peer(
-        &mut self,
-        destination: Destination,
-        message: &MessageRef<'_>,
-        fx: &mut impl Effects,
-    ) {
-        let bytes = self.unreported_bytes.entry(destination).or_default();
-        *bytes += message.topic.len() + message.properties.raw().len() + message.payload.len();
-        *bytes += message.publisher.len() + crate::routing::frame::HEAD_BYTES;
-        if *bytes >= REPORTED_BYTES {
-            fx.holders_changed(HolderChange::Queued(destination, std::mem::take(bytes)));
         }
     }
 }

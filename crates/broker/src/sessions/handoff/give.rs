@@ -4,15 +4,17 @@ use std::sync::Arc;
 
 use mqtt::Now;
 
-use crate::clients::client::{LeavingSession, LeavingStep, SessionRequest, State};
-use crate::clients::pending::PendingAction;
+use crate::clients::client::State;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::{Effects, RouteSyncScope};
 use crate::observers::event::{ConnectionEndCause, SessionChange};
 use crate::routing::routes::Destination;
+use crate::sessions::calls::changes::Changed;
 use crate::sessions::handoff::LEAVING_LIMIT_MS;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::handoff::registry::{AbsenceReason, claim_for_pushed_session};
+use crate::sessions::step::SessionStep;
+use crate::sessions::transit::{LeavingSession, LeavingStep, SessionRequest, Transit};
 use crate::shard::Shard;
 
 /// Milliseconds after which a frame that was sent according to the old routes has surely reached the session's shard.
@@ -21,18 +23,26 @@ const LATE_MS: u64 = 100;
 /// Step 3: the old node gives the session.
 impl Shard {
     /// Handles the request of another node for a session.
-    pub(crate) fn session_requested(&mut self, client: &str, request: SessionRequest, now: Now, fx: &mut impl Effects) {
+    pub(in crate::sessions) fn session_requested(
+        &mut self,
+        client: &str,
+        request: SessionRequest,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
         let Some(slot) = self.clients.find(client) else { return self.refuse_session(client, request, fx) };
         let known = &mut self.clients[slot];
         if known.stamp >= request.stamp {
             let id = Arc::clone(&known.id);
             return self.decline_session_request(id, request, now, fx);
         }
-        if known.arriving.is_some() || matches!(known.state, State::Fetching(_) | State::Adopting(_)) {
+        if known.arriving.is_some()
+            || matches!(known.state.transit(), Some(Transit::Fetching(_) | Transit::Adopting(_)))
+        {
             return self.queue_session_request(slot, request, now, fx);
         }
         let mut waiting = None;
-        if let State::Leaving(leaving) = &mut known.state {
+        if let Some(Transit::Leaving(leaving)) = known.state.transit_mut() {
             if leaving.to != request.from {
                 // The session was given to another node, so pass the request on to that node.
                 return request.forward_to(leaving.to, client, fx);
@@ -91,7 +101,7 @@ impl Shard {
                     step: LeavingStep::Given { give_up_at: now.plus(LEAVING_LIMIT_MS) },
                     next: None,
                 };
-                self.clients[slot].state = State::Leaving(Box::new(leaving));
+                self.clients[slot].state = Transit::Leaving(leaving).into_state();
                 self.stats.session_takeovered += 1;
                 self.report_session(slot, SessionChange::TakenOver, fx);
                 self.send_session_snapshot(slot, request, fx);
@@ -115,13 +125,13 @@ impl Shard {
     fn queue_session_request(&mut self, slot: u32, request: SessionRequest, now: Now, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
         let id = Arc::clone(&client.id);
-        let outdated = match (&mut client.state, &mut client.arriving) {
-            (State::Fetching(fetching), _) => {
+        let outdated = match (client.state.transit_mut(), &mut client.arriving) {
+            (Some(Transit::Fetching(fetching)), _) => {
                 let (outdated, waiting) = (request.store_if_newer(&mut fetching.next), fetching.waiting.take());
                 self.refuse_replaced(waiting, fx);
                 outdated
             }
-            (State::Adopting(adopting), _) => request.store_if_newer(&mut adopting.asked),
+            (Some(Transit::Adopting(adopting)), _) => request.store_if_newer(&mut adopting.asked),
             (_, Some(arriving)) => {
                 let outdated = request.store_if_newer(&mut arriving.next);
                 self.close_taken_over(slot, ConnectionEndCause::TakenOver, now, fx);
@@ -136,21 +146,21 @@ impl Shard {
 
     /// Refuses a session request, because a newer connection has the session. The answer waits until the requesting node
     /// knows the newer claim: otherwise that node would begin a new session.
-    pub(crate) fn decline_session_request(
+    pub(in crate::sessions) fn decline_session_request(
         &mut self,
         client: Arc<str>,
         request: SessionRequest,
         now: Now,
         fx: &mut impl Effects,
     ) {
-        self.after_routes_synced(RouteSyncScope::Cluster, PendingAction::Decline { client, request }, now, fx);
+        self.after_routes_synced(RouteSyncScope::Cluster, SessionStep::Decline { client, request }, now, fx);
     }
 
     /// Pauses a new connection of a client whose session is being handed off, until the session has left this node.
-    pub(crate) fn wait_for_leaving(&mut self, slot: u32, pending: PendingConn, fx: &mut impl Effects) {
+    pub(in crate::sessions) fn wait_for_leaving(&mut self, slot: u32, pending: PendingConn, fx: &mut impl Effects) {
         let (conn, client) = (pending.conn, &mut self.clients[slot]);
-        let State::Leaving(leaving) = &mut client.state else { return };
-        let claimed = self.registry.owner(&client.id).map(|(_, stamp)| stamp).unwrap_or_default();
+        let Some(Transit::Leaving(leaving)) = client.state.transit_mut() else { return };
+        let claimed = self.sessions.registry.owner(&client.id).map(|(_, stamp)| stamp).unwrap_or_default();
         let since = fx.next_stamp().after(claimed.max(leaving.stamp));
         let last = leaving.next.replace(WaitingConn { pending, since });
         fx.pause(conn);
@@ -159,7 +169,7 @@ impl Shard {
     }
 
     /// Cancels a handoff and keeps the session here, because the new node no longer wants the session, or is lost.
-    pub(crate) fn cancel_outgoing_handoff(
+    pub(super) fn cancel_outgoing_handoff(
         &mut self,
         slot: u32,
         absence: Option<AbsenceReason>,
@@ -167,13 +177,13 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let client = &mut self.clients[slot];
-        let State::Leaving(leaving) = &mut client.state else { return };
+        let Some(Transit::Leaving(leaving)) = client.state.transit_mut() else { return };
         let (late, waiting) = (std::mem::take(&mut leaving.late), leaving.next.take());
         // A client gets no message before all nodes know the claim of its connection.
         let had_no_client = absence == Some(AbsenceReason::Ended)
-            && self.registry.claim_of(leaving.to, &client.id) == Some(claim_for_pushed_session(client.stamp));
+            && self.sessions.registry.claim_of(leaving.to, &client.id) == Some(claim_for_pushed_session(client.stamp));
         client.state = State::Disconnected(Box::new(std::mem::take(&mut leaving.kept)));
-        self.clients.mark_changed(slot);
+        self.session_changed(slot, Changed::State);
         if let Some(absence) = absence.filter(|_| !had_no_client) {
             self.mark_qos2_in_doubt(slot, absence, fx);
         }
@@ -199,7 +209,7 @@ impl Shard {
 /// Step 6: the old node sends late messages and forgets the session.
 impl Shard {
     /// The new node reports that all nodes know its routes. Frames sent by the old routes are still accepted for a moment.
-    pub(crate) fn session_settled(
+    pub(super) fn session_settled(
         &mut self,
         slot: u32,
         from: Destination,
@@ -208,7 +218,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let client = &mut self.clients[slot];
-        let State::Leaving(leaving) = &mut client.state else { return };
+        let Some(Transit::Leaving(leaving)) = client.state.transit_mut() else { return };
         if (leaving.to, leaving.request) != (from, request) {
             return;
         }
@@ -221,10 +231,10 @@ impl Shard {
     }
 
     /// Step 6 of a handoff: sends the late messages to the new node, and removes the session.
-    pub(crate) fn finish_outgoing_handoff(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    pub(in crate::sessions) fn finish_outgoing_handoff(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let client = self.remove_client(slot, fx);
-        let State::Leaving(leaving) = client.state else { return };
-        let LeavingSession { to, request, late, next, .. } = *leaving;
+        let Some(Transit::Leaving(leaving)) = client.state.into_transit() else { return };
+        let LeavingSession { to, request, late, next, .. } = leaving;
         fx.send_handoff(to, &client.id, &HandoffMessage::Late(late.into()).encode(&client.id, request));
         self.claim(&client.id, None, fx);
         if let Some(waiting) = next {
@@ -234,10 +244,10 @@ impl Shard {
 
     /// Handles a timeout of handoff step 5. If the new node claims the client id, it has the session and gets the late
     /// messages.
-    pub(crate) fn handle_settle_timeout(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    pub(in crate::sessions) fn handle_settle_timeout(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let client = &self.clients[slot];
-        let State::Leaving(leaving) = &client.state else { return };
-        let owner = self.registry.owner(&client.id);
+        let Some(Transit::Leaving(leaving)) = client.state.transit() else { return };
+        let owner = self.sessions.registry.owner(&client.id);
         if owner.is_some_and(|(destination, stamp)| destination == leaving.to && stamp > client.stamp) {
             self.finish_outgoing_handoff(slot, now, fx);
         } else {
@@ -246,9 +256,9 @@ impl Shard {
     }
 
     /// Connects a client that has waited until its session left this node. A new handoff begins with step 1.
-    pub(crate) fn connect_after_handoff(&mut self, waiting: WaitingConn, now: Now, fx: &mut impl Effects) {
+    pub(in crate::sessions) fn connect_after_handoff(&mut self, waiting: WaitingConn, now: Now, fx: &mut impl Effects) {
         let WaitingConn { pending, since } = &waiting;
-        if self.registry.owner(&pending.info.client_id).is_some_and(|(_, claimed)| claimed > *since) {
+        if self.sessions.registry.owner(&pending.info.client_id).is_some_and(|(_, claimed)| claimed > *since) {
             return self.refuse_replaced(Some(waiting), fx);
         }
         self.clients.unbind(pending.conn);

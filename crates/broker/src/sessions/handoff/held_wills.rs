@@ -27,7 +27,7 @@ pub(crate) struct HeldWill {
     /// Timestamp of the ownership claim of the connection that has ended.
     pub(crate) stamp: Stamp,
     pub(crate) due_at: Now,
-    /// The will and its client, as an encoded [`crate::sessions::local::session_log::Header`].
+    /// The will and its client, as an encoded [`crate::sessions::local::session_log::SessionHeader`].
     pub(crate) header: Box<[u8]>,
 }
 

@@ -3,7 +3,7 @@
 //!
 //! The steps are those of a handoff (`handoff.rs`), but the session exists already. It keeps its subscriptions and its will.
 //! The messages of the older session are delivered before all that come since. A message that both sessions have received
-//! is delivered once, see [`crate::sessions::handoff::publication_marks`]. A session that began with a clean start takes nothing: the older one
+//! is delivered once, see [`crate::sessions::handoff::dedup`]. A session that began with a clean start takes nothing: the older one
 //! ends, and its will is published.
 
 use std::collections::BTreeSet;
@@ -11,24 +11,26 @@ use std::collections::BTreeSet;
 use mqtt::session::InflightState;
 use mqtt::{Now, QoS, topic};
 
-use crate::clients::client::{ArrivingSession, ArrivingStep, State, unacknowledged_messages};
+use crate::clients::client::{State, unacknowledged_messages};
 use crate::clients::mailbox::QueuedMessage;
-use crate::clients::pending::PendingAction;
 use crate::effects::{Effects, RouteSyncScope};
 use crate::routing::frame::PublicationId;
 use crate::routing::linked;
 use crate::routing::routes::Destination;
 use crate::routing::subscription::Subscription;
+use crate::sessions::calls::changes::Changed;
 use crate::sessions::handoff::ARRIVING_LIMIT_MS;
 use crate::sessions::handoff::migration::{HandoffMessage, MovingSession};
 use crate::sessions::handoff::registry::AbsenceReason;
+use crate::sessions::step::SessionStep;
+use crate::sessions::transit::{ArrivingSession, ArrivingStep};
 use crate::shard::Shard;
 use crate::shard::deliver::delivery_qos;
 
 impl Shard {
     /// Requests an older session of the client from another node, if there is any. Skips `done`, whose session was just
     /// received.
-    pub(crate) fn merge_next_older_session(
+    pub(super) fn merge_next_older_session(
         &mut self,
         slot: u32,
         done: Option<Destination>,
@@ -38,11 +40,11 @@ impl Shard {
         let Some(client) = self.clients.get_mut(slot) else { return };
         let stamp = client.stamp;
         // Only the node with the newest session of the client requests the older sessions.
-        let is_newest = self.registry.owner(&client.id).is_none_or(|(_, claimed)| claimed < stamp);
-        if client.arriving.is_some() || !client.is_here() || !is_newest || client.is_replicated {
+        let is_newest = self.sessions.registry.owner(&client.id).is_none_or(|(_, claimed)| claimed < stamp);
+        if client.arriving.is_some() || !client.is_here() || !is_newest || client.is_replicated() {
             return;
         }
-        let older = self.registry.peers_with_older_claim(&client.id, stamp);
+        let older = self.sessions.registry.peers_with_older_claim(&client.id, stamp);
         let mut older = older.into_iter().filter(|destination| Some(*destination) != done);
         let claimant = &client.encode_claimant(self.settings.session_owner);
         if client.info.discards_older {
@@ -58,29 +60,26 @@ impl Shard {
         fx.send_handoff(from, &client.id, &message.encode(&client.id, request));
         let arriving = ArrivingSession::new(from, request, ArrivingStep::Asked, now.plus(ARRIVING_LIMIT_MS));
         client.arriving = Some(Box::new(arriving));
-        self.dedup.remember(slot, []);
+        self.sessions.dedup.remember(slot, []);
         self.clients.arm_timer(slot);
     }
 
     /// True if `request` is the pending session request of [`Shard::merge_next_older_session`].
-    pub(crate) fn awaits_merge(&self, slot: u32, request: u64) -> bool {
+    pub(super) fn awaits_merge(&self, slot: u32, request: u64) -> bool {
         let arriving = self.clients[slot].arriving.as_ref();
         arriving.is_some_and(|a| a.step == ArrivingStep::Asked && a.request == request)
     }
 
-    /// Merges the messages of an older session into the current one. `older` is `None` if that session no longer exists.
-    pub(crate) fn merge_older_session(
+    /// Merges the messages of an older session into the current one.
+    pub(super) fn merge_older_session(
         &mut self,
         slot: u32,
         from: Destination,
         request: u64,
-        older: Option<&[u8]>,
+        older: MovingSession,
         now: Now,
         fx: &mut impl Effects,
     ) {
-        let Some(older) = older.and_then(MovingSession::decode) else {
-            return self.finish_incoming_handoff(slot, Vec::new(), now, fx);
-        };
         let Some(arriving) = &mut self.clients[slot].arriving else { return };
         (arriving.from, arriving.step) = (from, ArrivingStep::TakenIn);
         // The client must not again get messages that the older session has delivered. Messages that are still queued in the
@@ -93,19 +92,19 @@ impl Shard {
         };
         arriving.held.retain(|queued| !has_got(queued));
         let inflight = InflightState::decode(&older.inflight).unwrap_or_default();
-        let mut messages = self.dedup.take_in_doubt(slot);
+        let mut messages = self.sessions.dedup.take_in_doubt(slot);
         messages.retain(|queued| older.received.binary_search(&queued.publication).is_err());
         messages.extend(unacknowledged_messages(&inflight).chain(older.messages));
         let messages = self.select_undelivered(slot, messages, fx);
-        self.dedup.remember(slot, older.received);
+        self.sessions.dedup.remember(slot, older.received);
         self.enqueue_all(slot, messages, fx);
         self.send_queued(slot, fx);
-        self.after_routes_synced(RouteSyncScope::Delivered, PendingAction::Settle { slot, request }, now, fx);
+        self.after_routes_synced(RouteSyncScope::Delivered, SessionStep::Settle { slot, request }, now, fx);
     }
 
     /// Selects the messages of an older session that the client has not got yet. Messages of a shared group that the newer
     /// session does not belong to go to another member, if there is any.
-    pub(crate) fn select_undelivered(
+    pub(super) fn select_undelivered(
         &mut self,
         slot: u32,
         messages: Vec<QueuedMessage>,
@@ -122,7 +121,7 @@ impl Shard {
                 tags.contains(&queued.group) || !self.give_back_to_group(&queued, fx)
             } else {
                 // If it is unknown whether the newer session also has the message, a duplicate is accepted only for QoS 1.
-                match (self.dedup.has_received(slot, queued.publication), queued.options().qos) {
+                match (self.sessions.dedup.has_received(slot, queued.publication), queued.options().qos) {
                     (Some(is_received), 1 | 2) => !is_received,
                     (_, 1) => true,
                     _ => queued.message.view().created.0 < created_at,
@@ -132,19 +131,19 @@ impl Shard {
                 owed.push(queued);
             }
         }
-        self.dedup.remember(slot, owed.iter().map(|queued| queued.publication));
+        self.sessions.dedup.remember(slot, owed.iter().map(|queued| queued.publication));
         owed
     }
 
     /// True for a QoS 2 message that arrived during a merge, but was published before the newer session began, and so has
     /// come through the older session. QoS 1 messages may be delivered twice.
-    pub(crate) fn is_for_older_session(&self, slot: u32, queued: &QueuedMessage) -> bool {
+    pub(super) fn is_for_older_session(&self, slot: u32, queued: &QueuedMessage) -> bool {
         let view = queued.message.view();
         queued.group == 0 && view.qos == QoS::ExactlyOnce && view.created.0 < self.clients[slot].info.created_at
     }
 
     /// Matches late messages against the current subscriptions, which the client has changed since it left its old node.
-    pub(crate) fn rematch_late_messages(&self, slot: u32, late: Vec<QueuedMessage>) -> Vec<QueuedMessage> {
+    pub(super) fn rematch_late_messages(&self, slot: u32, late: Vec<QueuedMessage>) -> Vec<QueuedMessage> {
         let client = &self.clients[slot];
         let (mut messages, mut seen) = (Vec::new(), BTreeSet::new());
         for queued in late {
@@ -175,18 +174,18 @@ impl Shard {
 
     /// Starts to record which messages a session receives, because an unreachable node may have another session of the
     /// client.
-    pub(crate) fn track_received_messages(&mut self, slot: u32) {
+    pub(in crate::sessions) fn track_received_messages(&mut self, slot: u32) {
         let client = &self.clients[slot];
-        if !client.is_replicated && (client.expiry > 0 || !client.info.discards_older) {
-            self.dedup.remember_all(slot);
-            self.dedup.remember(slot, client.mailbox.iter().map(|queued| queued.publication));
+        if !client.is_replicated() && (client.expiry > 0 || !client.info.discards_older) {
+            self.sessions.dedup.remember_all(slot);
+            self.sessions.dedup.remember(slot, client.mailbox.iter().map(|queued| queued.publication));
         }
     }
 
     /// Marks the QoS 2 messages of a handed-off session as in doubt: the new node is lost, and may have delivered them. They
     /// must not be delivered twice, so they wait until that node is back, and are dropped if it has ended.
-    pub(crate) fn mark_qos2_in_doubt(&mut self, slot: u32, absence: AbsenceReason, fx: &mut impl Effects) {
-        self.clients.mark_changed(slot);
+    pub(super) fn mark_qos2_in_doubt(&mut self, slot: u32, absence: AbsenceReason, fx: &mut impl Effects) {
+        self.session_changed(slot, Changed::State);
         let client = &mut self.clients[slot];
         if let State::Disconnected(kept) = &mut client.state {
             kept.inflight.release_qos2();
@@ -194,9 +193,9 @@ impl Shard {
         let in_doubt = client.mailbox.take_qos2();
         let publications: Vec<PublicationId> = client.mailbox.iter().map(|queued| queued.publication).collect();
         if absence == AbsenceReason::OutOfReach {
-            self.dedup.remember_all(slot);
-            self.dedup.remember(slot, publications);
-            self.dedup.keep_in_doubt(slot, in_doubt);
+            self.sessions.dedup.remember_all(slot);
+            self.sessions.dedup.remember(slot, publications);
+            self.sessions.dedup.keep_in_doubt(slot, in_doubt);
         } else {
             self.record_drops(Some(slot), in_doubt.len(), crate::DropReason::NodeLost, fx);
         }

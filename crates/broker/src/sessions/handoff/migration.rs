@@ -1,11 +1,10 @@
 //! A session in transit to another node: its bytes, and the messages that the two nodes exchange while it moves. The
-//! steps are in `shard/handoff.rs`. Every message begins with a version and names the client and the request. Numbers are
+//! steps are in `handoff.rs`. Every message begins with a version and names the client and the request. Numbers are
 //! big endian.
 
 use cluster::Stamp;
 use mqtt::Message;
 
-use crate::clients::client::{ArrivingSession, ArrivingStep, FetchingSession, SessionRequest};
 use crate::clients::mailbox::{QueuedMessage, RetainedReplay};
 use crate::clients::ownership::TakeoverDecision;
 use crate::collections::byte_chain::ByteChain;
@@ -13,6 +12,7 @@ use crate::effects::Effects;
 use crate::routing::frame::{ByteReader, PublicationId, put_bytes, put_text};
 use crate::routing::routes::Destination;
 use crate::routing::subscription::Options;
+use crate::sessions::transit::{ArrivingSession, ArrivingStep, FetchingSession, SessionRequest};
 
 const VERSION: u8 = 1;
 const ASK: u8 = 1;
@@ -51,9 +51,9 @@ pub(crate) struct MovingSession {
     pub(crate) will: Option<(Message, u32)>,
     /// Pending deliveries of retained messages to the session's subscriptions.
     pub(crate) replays: Vec<RetainedReplay>,
-    /// The last publication id that the old node has seen from each shard, see [`crate::sessions::handoff::publication_marks`].
+    /// The last publication id that the old node has seen from each shard, see [`crate::routing::publication_marks`].
     pub(crate) marks: Vec<PublicationId>,
-    /// See [`crate::sessions::handoff::publication_marks::MigrationDedup::received_publications`]. The first releases lack this field and the
+    /// See [`crate::sessions::handoff::dedup::MigrationDedup::received_publications`]. The first releases lack this field and the
     /// next.
     pub(crate) received: Vec<PublicationId>,
     /// See [`crate::clients::client::LatestConnection::discards_older`].
@@ -237,7 +237,7 @@ pub(crate) struct SessionOffer<'a> {
     pub(crate) bytes: u64,
     pub(crate) keepalive: u16,
     pub(crate) is_stored: bool,
-    /// An encoded [`crate::sessions::local::session_log::Header`].
+    /// An encoded [`crate::sessions::local::session_log::SessionHeader`].
     pub(crate) header: &'a [u8],
 }
 

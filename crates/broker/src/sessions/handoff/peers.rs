@@ -1,28 +1,92 @@
-//! Events of other nodes that concern client ids and sessions: claims, and nodes that are lost or come back.
+//! Events of other nodes that concern client ids and sessions: handoff messages, claims, and nodes that are lost or come back.
 
 use std::sync::Arc;
 
 use cluster::Stamp;
 use mqtt::Now;
 
-use crate::clients::client::{ArrivingStep, LeavingStep, State};
+use crate::clients::client::Client;
+use crate::clients::ownership::TakeoverDecision;
 use crate::effects::Effects;
 use crate::observers::event::ConnectionEndCause;
 use crate::routing::routes::Destination;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::handoff::registry::AbsenceReason;
+use crate::sessions::owner_checks::OwnerQueryTarget;
+use crate::sessions::transit::{ArrivingStep, LeavingStep, SessionRequest, Transit};
 use crate::shard::Shard;
 
 /// Milliseconds that a session is kept after the new node has released its client id: the notice of its end may be in
 /// flight.
 const RELEASED_MS: u64 = 1_000;
-/// Milliseconds that a session waits for a handoff request after another node has claimed its client id.
-const SUPERSEDED_MS: u64 = 60_000;
-
 impl Shard {
-    /// True if this node or a reachable peer has the client id.
-    pub fn is_claimed(&self, id: &str) -> bool {
-        self.clients.find(id).is_some() || self.registry.owner(id).is_some()
+    /// Handles a message that a peer has sent with [`crate::PeerEffects::send_handoff`], for a client id whose home is this shard.
+    pub fn receive_handoff(&mut self, from: Destination, bytes: &[u8], now: Now, fx: &mut impl Effects) {
+        let Some((client, request, message)) = HandoffMessage::decode(bytes) else {
+            self.stats.frames_bad += 1;
+            return;
+        };
+        let slot = self.clients.find(client);
+        match (message, slot) {
+            (HandoffMessage::Ask { discard, stamp }, _) => {
+                self.session_requested(client, SessionRequest { from, request, discard, stamp }, now, fx);
+            }
+            (HandoffMessage::AskAs { discard, stamp, claimant }, _) => {
+                let request = SessionRequest { from, request, discard, stamp };
+                self.session_requested_by(client, request, claimant, now, fx);
+            }
+            (HandoffMessage::Admission(admission), _) => {
+                self.owner_checked((client, request), OwnerQueryTarget::Peer(from), admission, now, fx);
+            }
+            // A node of an earlier release answers an owner check with "no session".
+            (HandoffMessage::Give(None), _) if self.sessions.owner_checks.contains(request) => {
+                self.owner_checked((client, request), OwnerQueryTarget::Peer(from), TakeoverDecision::Admit, now, fx);
+            }
+            (HandoffMessage::AskFor { key, discard, stamp }, _) => {
+                // If the requesting node has left the cluster meanwhile, it needs no answer.
+                if let Some(from) = fx.interest().find_by_node_key(key) {
+                    self.session_requested(client, SessionRequest { from, request, discard, stamp }, now, fx);
+                }
+            }
+            (HandoffMessage::Give(session), Some(slot)) => {
+                self.receive_session(slot, from, request, session, now, fx);
+            }
+            (HandoffMessage::Settled, Some(slot)) => self.session_settled(slot, from, request, now, fx),
+            (HandoffMessage::Late(unsent), Some(slot)) if self.is_leaving_for(slot, from, request) => {
+                self.restore_unsent_qos2(slot, unsent);
+            }
+            (HandoffMessage::Late(messages), slot) => {
+                let is_expected = |slot: &u32| {
+                    let arriving = self.clients[*slot].arriving.as_ref();
+                    arriving.is_some_and(|arriving| (arriving.from, arriving.request) == (from, request))
+                };
+                match slot.filter(is_expected) {
+                    Some(slot) => self.finish_incoming_handoff(slot, messages, now, fx),
+                    // The session has ended, or no longer waits for the late messages.
+                    None => messages.iter().for_each(|queued| {
+                        self.give_back_to_group(queued, fx);
+                    }),
+                }
+            }
+            (HandoffMessage::Offer(offer), _) => self.session_offered(from, client, offer, now, fx),
+            (HandoffMessage::OfferDeclined, Some(slot)) => self.sessions.pushes.mark_declined(slot, from),
+            (HandoffMessage::Will { due_in_ms, header }, _) => {
+                self.will_offered(from, client, header, now.plus(due_in_ms), fx)
+            }
+            (HandoffMessage::WillAnswer { is_taken }, _) => {
+                self.sessions.held_wills.finish_transfer(client, from, is_taken)
+            }
+            (HandoffMessage::WillCancelled(stamp), _) => self.cancel_held_will(client, stamp, fx),
+            (HandoffMessage::WillPublished { claim, is_presumed }, slot) => {
+                // For a presumed loss, the Raft log itself ends a replicated connection, so that the client reconnects only
+                // once.
+                let is_it = |own: &Client| own.stamp == claim && !(is_presumed && own.is_replicated());
+                if let Some(slot) = slot.filter(|slot| is_it(&self.clients[*slot])) {
+                    self.will_was_published(slot, now, fx);
+                }
+            }
+            (HandoffMessage::Give(_) | HandoffMessage::Settled | HandoffMessage::OfferDeclined, None) => {}
+        }
     }
 
     /// A peer has claimed a client id whose home is this shard.
@@ -34,7 +98,7 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        self.registry.claim(peer, client, stamp);
+        self.sessions.registry.claim(peer, client, stamp);
         self.cancel_held_will(client, stamp, fx);
         self.reconcile_wills(peer, client, stamp, fx);
         self.resolve_claim_conflict(client, stamp, now, fx);
@@ -42,11 +106,11 @@ impl Shard {
 
     /// A peer has released a client id.
     pub fn handle_peer_release(&mut self, peer: Destination, client: &str, now: Now) {
-        let released = self.registry.release(peer, client);
+        let released = self.sessions.registry.release(peer, client);
         // The peer was given the session, and no longer wants it. Or the session has ended there, and another message
         // follows.
         if let Some(slot) = self.clients.find(client)
-            && let State::Leaving(leaving) = &mut self.clients[slot].state
+            && let Some(Transit::Leaving(leaving)) = self.clients[slot].state.transit_mut()
             && (leaving.to, Some(leaving.stamp)) == (peer, released)
             && let LeavingStep::Given { give_up_at } = &mut leaving.step
         {
@@ -58,16 +122,16 @@ impl Shard {
     /// Repeats the unanswered requests to a peer that had wrongly counted this node as down, so that messages to it were
     /// lost. Duplicate requests do no harm.
     pub fn peer_interrupted(&mut self, peer: Destination, fx: &mut impl Effects) {
-        self.pushes.give_up_on(peer);
-        self.held_wills.abort_transfers_to(Some(peer));
+        self.sessions.pushes.give_up_on(peer);
+        self.sessions.held_wills.abort_transfers_to(Some(peer));
         self.resend_owner_checks(peer, fx);
-        if self.registry.assign_recent_wills_to_split(fx.epoch()) {
-            for (client, stamp) in self.registry.record_peer_return(peer, fx.next_stamp()) {
+        if self.sessions.registry.assign_recent_wills_to_split(fx.epoch()) {
+            for (client, stamp) in self.sessions.registry.record_peer_return(peer, fx.next_stamp()) {
                 self.reconcile_wills(peer, &client, stamp, fx);
             }
         }
         for (_, client) in self.clients.iter() {
-            if let State::Fetching(fetching) = &client.state
+            if let Some(Transit::Fetching(fetching)) = client.state.transit()
                 && fetching.from == peer
             {
                 fetching.send_request(&client.id, fx);
@@ -85,12 +149,12 @@ impl Shard {
 
     /// Handles a peer that no longer serves clients: its client id claims are ignored, and handoffs with it end.
     pub fn handle_peer_down(&mut self, peer: Destination, absence: AbsenceReason, now: Now, fx: &mut impl Effects) {
-        self.registry.mark_absent(peer, absence);
+        self.sessions.registry.mark_absent(peer, absence);
         if absence == AbsenceReason::OutOfReach {
-            self.registry.assign_recent_wills_to_split(fx.epoch());
+            self.sessions.registry.assign_recent_wills_to_split(fx.epoch());
         }
-        self.pushes.give_up_on(peer);
-        self.held_wills.abort_transfers_to(Some(peer));
+        self.sessions.pushes.give_up_on(peer);
+        self.sessions.held_wills.abort_transfers_to(Some(peer));
         self.update_partition_state(now);
         for slot in self.clients.slots() {
             if absence == AbsenceReason::OutOfReach && self.clients.contains(slot) {
@@ -101,15 +165,15 @@ impl Shard {
             if let Some(arriving) = &mut client.arriving {
                 arriving.next.take_if(|request| request.from == peer);
             }
-            match &mut client.state {
-                State::Fetching(fetching) if fetching.from != peer => {
+            match client.state.transit_mut() {
+                Some(Transit::Fetching(fetching)) if fetching.from != peer => {
                     fetching.next.take_if(|request| request.from == peer);
                 }
-                State::Fetching(fetching) => {
+                Some(Transit::Fetching(fetching)) => {
                     let request = fetching.request;
                     self.receive_session(slot, peer, request, None, now, fx);
                 }
-                State::Leaving(leaving) if leaving.to == peer => {
+                Some(Transit::Leaving(leaving)) if leaving.to == peer => {
                     self.cancel_outgoing_handoff(slot, Some(absence), now, fx)
                 }
                 _ => {}
@@ -124,8 +188,8 @@ impl Shard {
 
     /// Handles a peer that is reachable again: its claims are valid again, and local sessions yield to its newer sessions.
     pub fn handle_peer_back(&mut self, peer: Destination, now: Now, fx: &mut impl Effects) {
-        for (client, stamp) in self.registry.mark_reachable(peer, fx.next_stamp()) {
-            if let Some((ended, claimant)) = self.registry.take_ended_since(&client, stamp) {
+        for (client, stamp) in self.sessions.registry.mark_reachable(peer, fx.next_stamp()) {
+            if let Some((ended, claimant)) = self.sessions.registry.take_ended_since(&client, stamp) {
                 // The client's newest session has ended here, so the older session on the peer has to end too.
                 let message = HandoffMessage::AskAs { discard: true, stamp: ended, claimant: &claimant };
                 fx.send_handoff(peer, &client, &message.encode(&client, self.rng.next()));
@@ -140,8 +204,8 @@ impl Shard {
     /// A peer has left the cluster.
     pub fn handle_peer_left(&mut self, peer: Destination, now: Now, fx: &mut impl Effects) {
         self.handle_peer_down(peer, AbsenceReason::Ended, now, fx);
-        self.registry.remove_peer(peer);
-        self.unreported_bytes.remove(&peer);
+        self.sessions.registry.remove_peer(peer);
+        self.sessions.unreported_bytes.remove(&peer);
     }
 
     /// Handles another node's claim of a client id. If that claim is newer, the local connection ends, and the session waits
@@ -154,31 +218,20 @@ impl Shard {
         self.close_taken_over(slot, ConnectionEndCause::TakenOver, now, fx);
         let Some(slot) = self.clients.find(client) else { return };
         self.expire_soon_if_superseded(slot, now);
-        if let State::Fetching(fetching) = &mut self.clients[slot].state {
+        if let Some(Transit::Fetching(fetching)) = self.clients[slot].state.transit_mut() {
             let waiting = fetching.waiting.take();
             self.refuse_replaced(waiting, fx);
         }
         self.clients.arm_timer(slot);
     }
 
-    /// Limits how long a disconnected session waits for a handoff request, if another node claims its client id.
-    pub(crate) fn expire_soon_if_superseded(&mut self, slot: u32, now: Now) {
-        let client = &mut self.clients[slot];
-        if let State::Disconnected(kept) = &mut client.state
-            && self.registry.reconnected_to(&client.id, client.stamp).is_some()
-        {
-            let until = now.plus(SUPERSEDED_MS);
-            kept.ends_at = Some(kept.ends_at.map_or(until, |at| at.min(until)));
-        }
-    }
-
     /// Tells the deduplication whether the cluster is partitioned, after a peer is lost, is back, or has left.
     fn update_partition_state(&mut self, now: Now) {
-        if self.registry.has_unreachable_peer() {
-            self.dedup.on_split_started();
+        if self.sessions.registry.has_unreachable_peer() {
+            self.sessions.dedup.on_split_started();
         } else {
-            self.dedup.on_split_healed(now);
-            self.registry.forget_ended();
+            self.sessions.dedup.on_split_healed(now);
+            self.sessions.registry.forget_ended();
         }
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use mqtt::Now;
 
 use crate::access::Verdict;
-use crate::clients::client::{Client, DisconnectedSession, FetchingSession, State};
+use crate::clients::client::{Client, DisconnectedSession, State};
 use crate::effects::Effects;
 use crate::routing::routes::Destination;
 use crate::sessions::handoff::FETCH_LIMIT_MS;
@@ -16,6 +16,7 @@ use crate::sessions::handoff::migration::{HandoffMessage, SessionOffer};
 use crate::sessions::handoff::pushes::SessionMoveCounts;
 use crate::sessions::handoff::registry::claim_for_pushed_session;
 use crate::sessions::local::session_log::{SessionHeader, encode_header};
+use crate::sessions::transit::{FetchingSession, Transit};
 use crate::shard::Shard;
 
 /// Maximum number of client slots that one step of a session push examines.
@@ -25,20 +26,20 @@ const SLOTS_A_STEP: usize = 4_096;
 impl Shard {
     /// Begins to push up to `count` sessions, each to a random recipient. The attempts of an earlier push are not counted any more.
     pub fn begin_push(&mut self, count: usize, recipients: Vec<Destination>) {
-        self.pushes.begin(count, recipients, self.clients.slot_end());
+        self.sessions.pushes.begin(count, recipients, self.clients.slot_end());
     }
 
     /// Offers up to `batch` more sessions. Returns the attempts that have ended since the last call, or `None` if the push
     /// is over.
     pub fn continue_push(&mut self, batch: usize, now: Now, fx: &mut impl Effects) -> Option<SessionMoveCounts> {
-        if self.pushes.is_over() {
+        if self.sessions.pushes.is_over() {
             return None;
         }
-        let ended = self.pushes.take_ended(&self.clients, now);
+        let ended = self.sessions.pushes.take_ended(&self.clients, now);
         let (mut offers, mut slots) = (0, 0);
         while offers < batch
             && slots < SLOTS_A_STEP
-            && let Some(slot) = self.pushes.next_slot(self.clients.slot_end())
+            && let Some(slot) = self.sessions.pushes.next_slot(self.clients.slot_end())
         {
             slots += 1;
             if self.clients.get(slot).is_some_and(|client| self.is_movable(client)) {
@@ -51,19 +52,23 @@ impl Shard {
 
     /// True if a session is in transit between this node and another one.
     pub fn has_handoffs(&self) -> bool {
-        let is_moving = |client: &Client| matches!(client.state, State::Fetching(_) | State::Leaving(_));
+        let is_moving =
+            |client: &Client| matches!(client.state.transit(), Some(Transit::Fetching(_) | Transit::Leaving(_)));
         self.clients.iter().any(|(_, client)| client.arriving.is_some() || is_moving(client))
     }
 
     /// The number of persistent sessions that would end with the process.
     pub fn sessions_in_memory(&self) -> usize {
-        self.clients.iter().filter(|(_, client)| client.is_here() && client.is_kept_here() && !client.is_stored).count()
+        self.clients
+            .iter()
+            .filter(|(_, client)| client.is_here() && client.is_kept_here() && !client.is_stored())
+            .count()
     }
 
     fn is_movable(&self, client: &Client) -> bool {
         matches!(client.state, State::Disconnected(_))
             && client.arriving.is_none()
-            && self.registry.owner(&client.id).is_none_or(|(_, claimed)| claimed < client.stamp)
+            && self.sessions.registry.owner(&client.id).is_none_or(|(_, claimed)| claimed < client.stamp)
     }
 
     fn offer_session(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
@@ -77,22 +82,22 @@ impl Shard {
             will_in_ms: kept.will_at.filter(|_| is_will_allowed).map(|at| at.since(now)),
             bytes: bytes as u64,
             keepalive: client.info.keepalive,
-            is_stored: client.is_stored,
+            is_stored: client.is_stored(),
             header: &header,
         };
-        let to = self.pushes.add_attempt(slot, Arc::clone(&client.id), bytes, self.rng.next(), now);
+        let to = self.sessions.pushes.add_attempt(slot, Arc::clone(&client.id), bytes, self.rng.next(), now);
         HandoffMessage::Offer(offer).send(to, &client.id, fx);
     }
 }
 
 /// Session push on the node that receives the sessions.
 impl Shard {
-    pub(crate) fn can_accept_offer(&self, bytes: u64, fx: &impl Effects) -> bool {
+    pub(in crate::sessions) fn can_accept_offer(&self, bytes: u64, fx: &impl Effects) -> bool {
         self.settings.registry && !self.is_stopping && fx.accepts_offer(bytes)
     }
 
     /// Handles the offer of a session: claims the client id and requests the session (handoff steps 1 and 2), or declines.
-    pub(crate) fn session_offered(
+    pub(super) fn session_offered(
         &mut self,
         from: Destination,
         id: &str,
@@ -106,7 +111,7 @@ impl Shard {
         };
         let mut client = Client::from_stored_header(id.to_owned(), &header, self.settings.zone(&header.zone));
         let is_contested = self.clients.find(id).is_some()
-            || self.registry.owner(id).is_some_and(|(_, claimed)| claimed > header.stamp);
+            || self.sessions.registry.owner(id).is_some_and(|(_, claimed)| claimed > header.stamp);
         if is_contested || !self.can_accept_offer(offer.bytes, fx) || (offer.is_stored && !client.belongs_on_disk()) {
             return HandoffMessage::OfferDeclined.send(from, id, fx);
         }
@@ -127,7 +132,7 @@ impl Shard {
         fetching.send_request(id, fx);
         // The expiry interval arrives with the session. Until then the session log must not count this slot as in use.
         (client.stamp, client.expiry, client.info.keepalive) = (stamp, 0, offer.keepalive);
-        client.state = State::Fetching(Box::new(fetching));
+        client.state = Transit::Fetching(fetching).into_state();
         let slot = self.clients.add(client);
         self.clients.arm_timer(slot);
     }
@@ -136,7 +141,7 @@ impl Shard {
 impl Client {
     /// Sets the timers of a pushed session that has arrived. The old node has authorized the will, as only it knew the
     /// login.
-    pub(crate) fn continue_timers(&mut self, timers: DisconnectedSession) {
+    pub(super) fn continue_timers(&mut self, timers: DisconnectedSession) {
         self.will.take_if(|_| timers.will_at.is_none());
         if let Some(will) = &mut self.will {
             will.verdict = Some(Arc::new(Verdict::Allow.into()));

@@ -1,14 +1,15 @@
 //! The progress of a *push*, in which a shard offers sessions of offline clients to other nodes. The steps are in
-//! `shard/push.rs`.
+//! `push.rs`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use mqtt::Now;
 
-use crate::clients::client::{LeavingStep, State};
+use crate::clients::client::{Client, State};
 use crate::clients::directory::Directory;
 use crate::routing::routes::Destination;
+use crate::sessions::transit::{LeavingStep, Transit};
 
 /// Maximum number of offered sessions, and of their bytes, in unfinished handoffs. More would delay the handoffs of
 /// connecting clients.
@@ -150,13 +151,14 @@ impl SessionPush {
 impl HandoffAttempt {
     fn progress(&self, slot: u32, clients: &Directory) -> AttemptProgress {
         let client = clients.get(slot).filter(|client| Arc::ptr_eq(&client.id, &self.client));
-        match client.map(|client| &client.state) {
-            None => AttemptProgress::Moved,
-            Some(State::Leaving(leaving)) if matches!(leaving.step, LeavingStep::Settled { .. }) => {
-                AttemptProgress::Settled
+        let Some(Client { state, .. }) = client else { return AttemptProgress::Moved };
+        let is_open = match state.transit() {
+            Some(Transit::Leaving(leaving)) if matches!(leaving.step, LeavingStep::Settled { .. }) => {
+                return AttemptProgress::Settled;
             }
-            Some(State::Leaving(_) | State::Disconnected(_)) if !self.has_failed => AttemptProgress::Open,
-            Some(_) => AttemptProgress::Failed,
-        }
+            Some(transit) => matches!(transit, Transit::Leaving(_)),
+            None => matches!(state, State::Disconnected(_)),
+        };
+        if is_open && !self.has_failed { AttemptProgress::Open } else { AttemptProgress::Failed }
     }
 }

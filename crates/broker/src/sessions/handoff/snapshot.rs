@@ -1,38 +1,39 @@
 //! Session snapshots for a handoff: taken on the old node, and restored on the new node.
 
-use mqtt::Epoch;
-use mqtt::Now;
 use mqtt::session::InflightState;
 use mqtt::topic::ParsedFilter;
+use mqtt::{Epoch, Now};
 
 use crate::clients::client::{DisconnectedSession, State};
 use crate::clients::will::Will;
 use crate::effects::Effects;
 use crate::routing::routes::split_shared_filter;
 use crate::routing::subscription::Options;
+use crate::sessions::calls::changes::Changed;
 use crate::sessions::handoff::migration::MovingSession;
+use crate::sessions::transit::Transit;
 use crate::shard::Shard;
 
 impl Shard {
     /// Returns a snapshot of the session of a disconnected client.
-    pub(crate) fn snapshot_session(&self, slot: u32, now: Epoch) -> MovingSession {
+    pub(super) fn snapshot_session(&self, slot: u32, now: Epoch) -> MovingSession {
         let client = &self.clients[slot];
         let allowed_will = client.will.as_ref().filter(|will| will.is_allowed() != Some(false));
         let mut session = MovingSession {
             created_at: client.info.created_at,
             expiry_secs: client.expiry,
-            messages: self.dedup.in_doubt(slot).iter().chain(client.mailbox.iter()).cloned().collect(),
+            messages: self.sessions.dedup.in_doubt(slot).iter().chain(client.mailbox.iter()).cloned().collect(),
             will: allowed_will.map(|will| (will.message.clone(), will.delay)),
             replays: client.mailbox.replays().cloned().collect(),
             marks: self.publications.recent_marks(now.0 / 1000),
-            received: self.dedup.received_publications(slot),
+            received: self.sessions.dedup.received_publications(slot),
             discards_older: client.info.discards_older,
             ..MovingSession::default()
         };
-        match &client.state {
-            State::Disconnected(kept) => kept.inflight.encode(&mut session.inflight),
-            State::Leaving(leaving) => leaving.kept.inflight.encode(&mut session.inflight),
-            State::Connected { .. } | State::Fetching(_) | State::Attaching(_) | State::Adopting(_) => {}
+        match (&client.state, client.state.transit()) {
+            (State::Disconnected(kept), _) => kept.inflight.encode(&mut session.inflight),
+            (_, Some(Transit::Leaving(leaving))) => leaving.kept.inflight.encode(&mut session.inflight),
+            _ => {}
         }
         for subscription in client.subscriptions() {
             let text = self.subscriptions.filter_text(*subscription);
@@ -45,7 +46,7 @@ impl Shard {
     }
 
     /// Restores a session from a snapshot, in the disconnected state. Returns its inflight window.
-    pub(crate) fn restore_session_snapshot(
+    pub(in crate::sessions) fn restore_session_snapshot(
         &mut self,
         slot: u32,
         session: MovingSession,
@@ -58,13 +59,13 @@ impl Shard {
         client.will = session.will.map(|(message, delay)| Box::new(Will { message, delay, verdict: None }));
         let kept = DisconnectedSession::starting_at(now, client.expiry, client.will.as_deref());
         client.state = State::Disconnected(Box::new(kept));
-        client.is_stored = client.belongs_on_disk();
-        self.outbox.has_unadopted |= self.outbox.should_replicate(client);
-        self.clients.mark_changed(slot);
-        self.dedup.begin_handoff(slot, session.marks);
-        self.dedup.remember_all(slot);
-        self.dedup.remember(slot, session.received);
-        self.dedup.remember(slot, session.messages.iter().map(|queued| queued.publication));
+        client.store_if_due();
+        self.sessions.outbox.has_unadopted |= self.sessions.outbox.should_replicate(client);
+        self.session_changed(slot, Changed::State);
+        self.sessions.dedup.begin_handoff(slot, session.marks);
+        self.sessions.dedup.remember_all(slot);
+        self.sessions.dedup.remember(slot, session.received);
+        self.sessions.dedup.remember(slot, session.messages.iter().map(|queued| queued.publication));
         let mut exclusive = Vec::new();
         for (text, options) in session.subscriptions {
             let (group, filter) = match (split_shared_filter(&text), exclusive_filter(&text)) {
@@ -85,7 +86,7 @@ impl Shard {
         // filter.
         self.reclaim_exclusive_filters(slot, exclusive, fx);
         // Add the in-doubt messages that an older session has left on this node.
-        let older = self.dedup.take_in_doubt(slot);
+        let older = self.sessions.dedup.take_in_doubt(slot);
         let older = self.select_undelivered(slot, older, fx);
         let client = &mut self.clients[slot];
         for queued in older.into_iter().chain(session.messages) {

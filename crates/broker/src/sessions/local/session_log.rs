@@ -12,19 +12,21 @@ use std::collections::VecDeque;
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::Arc;
 
-use config::SessionDurability;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use mqtt::Message;
 use mqtt::session::InflightEntry;
+use record::LogEntryWriter;
 use smallvec::SmallVec;
 
 use crate::clients::client::{Client, State};
+use crate::clients::directory::Directory;
 use crate::clients::mailbox::QueuedMessage;
 use crate::collections::shrink::Shrink;
+use crate::effects::Effects;
 use crate::routing::subscription::Subscription;
 use crate::routing::subscriptions::Subscriptions;
-use record::LogEntryWriter;
+use crate::sessions::durability::Durability;
 
 pub(crate) use stored::{SessionHeader, encode_header};
 pub use stored::{StoredSession, StoredSessions};
@@ -50,6 +52,10 @@ pub struct LogEntry {
 /// The session log of a shard's sessions.
 #[derive(Default)]
 pub(crate) struct SessionLog {
+    /// Slots of the stored sessions that may have changed since the last entry, and of those that have ended.
+    changed: Vec<u32>,
+    /// Counts the changes that have to be on disk before a client is answered.
+    pub(crate) awaited_changes: u64,
     /// The sessions as the session log describes them, by slot.
     known: HashMap<u32, LoggedSession, FixedState>,
     /// The number of the entry in which each session was written in full, with the session's slot. Some pairs are outdated.
@@ -131,14 +137,55 @@ impl<'a> CurrentMessage<'a> {
     }
 }
 
-impl Client {
-    /// Whether the session belongs on disk.
-    pub(crate) fn belongs_on_disk(&self) -> bool {
-        self.is_kept_here() && self.zone.session_durability == SessionDurability::Local
-    }
-}
-
 impl SessionLog {
+    /// Records that a session may have changed, if it is stored. With `is_awaited`, answers to its client wait for the disk.
+    #[inline(always)]
+    pub(crate) fn mark_changed(&mut self, slot: u32, client: &mut Client, is_awaited: bool) {
+        if let Durability::Local { has_changed } = &mut client.durability.0 {
+            self.add_change(slot, has_changed, is_awaited);
+        }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn add_change(&mut self, slot: u32, has_changed: &mut bool, is_awaited: bool) {
+        self.awaited_changes += u64::from(is_awaited);
+        if !std::mem::replace(has_changed, true) {
+            self.changed.push(slot);
+        }
+    }
+
+    /// Records that a client has left the directory.
+    pub(crate) fn mark_removed(&mut self, slot: u32, client: &Client) {
+        if client.is_stored() {
+            self.add_change(slot, &mut false, true);
+        }
+    }
+
+    /// Holds back the output of a client until its session is on disk, if it is stored. If a crash made the node forget a QoS 2
+    /// packet identifier that the client has seen, the client would drop the next message with that identifier.
+    #[cold]
+    pub(crate) fn store_before_output(&mut self, slot: u32, client: &mut Client, fx: &mut impl Effects) {
+        if let State::Connected { conn, .. } = client.state
+            && client.is_stored()
+        {
+            self.mark_changed(slot, client, true);
+            fx.hold_until_stored(conn);
+        }
+    }
+
+    /// Takes the slots for the next entry. A session that no longer belongs on disk is kept in memory from now on.
+    pub(crate) fn take_changed(&mut self, clients: &mut Directory) -> Vec<u32> {
+        let changed = std::mem::take(&mut self.changed);
+        for slot in &changed {
+            if let Some(client) = clients.get_mut(*slot).filter(|client| !client.is_replicated()) {
+                client.durability.0 = Durability::Memory;
+                client.store_if_due();
+            }
+        }
+        changed
+    }
+
     /// Forces the next entry to rewrite a session's header. The hash does not detect a new address, or a new will in the
     /// memory of an old will.
     pub(crate) fn invalidate_header(&mut self, slot: u32) {

@@ -8,15 +8,15 @@ use std::collections::BTreeMap;
 use mqtt::session::InflightEntry;
 use mqtt::{Now, Reason};
 
-use crate::clients::client::{AdoptingSession, Client, State};
+use crate::clients::client::{Client, State};
 use crate::clients::mailbox::QueuedMessage;
-use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::Effects;
 use crate::observers::event::ConnectionEndCause;
 use crate::replica::notice::ReplicaMode;
 use crate::replica::request::{AdoptedSession, CheckedMessageBytes, Request, Subscription};
 use crate::routing::subscription::Options;
 use crate::sessions::quorum::wait::AfterCommit;
+use crate::sessions::transit::{AdoptingSession, Transit};
 use crate::shard::Shard;
 
 /// Number of client slots that one sweep examines, which makes 10,000 per second.
@@ -26,22 +26,21 @@ const PART_BYTES: usize = 4 << 20;
 /// Bytes by which a request may exceed `PART_BYTES`: the first request also has the inflight window, and no message is
 /// split.
 const EXCESS_BYTES_MAX: usize = 12 << 20;
-/// Milliseconds to wait before the move, so that the Raft log has all new messages that the mailbox also has.
-const SETTLE_MS: u64 = 100;
-
 impl Shard {
     /// Moves all persistent sessions into the Raft log from now on, whatever their zones say. Returns how many are not there
     /// yet.
     pub fn replicate_all_sessions(&mut self) -> usize {
-        self.outbox.has_unadopted |= !std::mem::replace(&mut self.outbox.adopts_all, true);
-        let in_memory =
-            self.clients.iter().filter(|(_, c)| c.is_kept_here() && !matches!(c.state, State::Attaching(_)));
-        in_memory.count().max(usize::from(!self.outbox.is_confirmed(self.outbox.last_adoption)))
+        self.sessions.outbox.has_unadopted |= !std::mem::replace(&mut self.sessions.outbox.adopts_all, true);
+        let in_memory = self
+            .clients
+            .iter()
+            .filter(|(_, c)| c.is_kept_here() && !matches!(c.state.transit(), Some(Transit::Attaching(_))));
+        in_memory.count().max(usize::from(!self.sessions.outbox.is_confirmed(self.sessions.outbox.last_adoption)))
     }
 
     /// Starts the move into the Raft log (step 1) for the sessions in the next range of slots.
-    pub(crate) fn start_next_adoptions(&mut self, now: Now, fx: &mut impl Effects) {
-        let outbox = &mut self.outbox;
+    pub(super) fn start_next_adoptions(&mut self, now: Now, fx: &mut impl Effects) {
+        let outbox = &mut self.sessions.outbox;
         if outbox.mode != ReplicaMode::Ready || outbox.needs_backpressure() {
             return;
         }
@@ -50,15 +49,16 @@ impl Shard {
         };
         outbox.adopting_from = Some(from + SLOTS_A_SWEEP).filter(|next| *next < self.clients.slot_end());
         for slot in from..from + SLOTS_A_SWEEP {
-            let Some(client) = self.clients.get(slot).filter(|c| self.outbox.should_replicate(c) && !c.is_replicated)
+            let Some(client) =
+                self.clients.get(slot).filter(|c| self.sessions.outbox.should_replicate(c) && !c.is_replicated())
             else {
                 continue;
             };
-            let is_contested = client.arriving.is_some() || self.registry.owner(&client.id).is_some();
+            let is_contested = client.arriving.is_some() || self.sessions.registry.owner(&client.id).is_some();
             if client.is_here() && !is_contested && fits_adoption_requests(client) {
                 self.prepare_adoption(slot, now, fx);
             } else {
-                self.outbox.has_unadopted |= !matches!(client.state, State::Attaching(_));
+                self.sessions.outbox.has_unadopted |= !matches!(client.state.transit(), Some(Transit::Attaching(_)));
             }
         }
     }
@@ -73,8 +73,8 @@ impl Shard {
         let State::Disconnected(kept) = &mut client.state else { return };
         let kept = std::mem::take(&mut **kept);
         client.state =
-            State::Adopting(Box::new(AdoptingSession { serial, kept, done_at: None, waiting: None, asked: None }));
-        self.outbox.push_request(&Request::Prepare(client.session_terms(&mut Vec::new()), subscriptions));
+            Transit::Adopting(AdoptingSession { serial, kept, done_at: None, waiting: None, asked: None }).into_state();
+        self.sessions.outbox.push_request(&Request::Prepare(client.session_terms(&mut Vec::new()), subscriptions));
         self.wait_for_log(slot, serial, AfterCommit::Adopt, now);
     }
 
@@ -82,37 +82,20 @@ impl Shard {
         self.clients[slot].subscriptions().iter().map(|own| self.subscription_for_log(slot, *own)).collect()
     }
 
-    pub(crate) fn wait_for_adoption(&mut self, slot: u32, pending: PendingConn, fx: &mut impl Effects) {
-        fx.pause(pending.conn);
-        self.clients.bind(pending.conn, slot);
-        let waiting = WaitingConn { pending, since: fx.next_stamp() };
-        let last = self.clients[slot].waiting_conn_mut().and_then(|last| last.replace(waiting));
-        self.refuse_replaced(last, fx);
-    }
-
     fn adopting_state(&mut self, slot: u32, serial: u64) -> Option<&mut AdoptingSession> {
-        match &mut self.clients.get_mut(slot)?.state {
-            State::Adopting(adopting) if adopting.serial == serial => Some(adopting),
+        match self.clients.get_mut(slot)?.state.transit_mut() {
+            Some(Transit::Adopting(adopting)) if adopting.serial == serial => Some(adopting),
             _ => None,
-        }
-    }
-
-    /// All messages that bypassed the Raft log have reached this node. The move is completed after a delay in which they
-    /// reach this shard.
-    pub(crate) fn on_adoption_routes_synced(&mut self, slot: u32, serial: u64, now: Now) {
-        if let Some(adopting) = self.adopting_state(slot, serial) {
-            adopting.done_at = Some(now.plus(SETTLE_MS));
-            self.clients.arm_timer(slot);
         }
     }
 
     /// Completes the move of a session into the Raft log (step 2), by sending its will, its inflight window and its
     /// messages.
-    pub(crate) fn finish_adoption(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    pub(in crate::sessions) fn finish_adoption(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let (will, subscriptions) = (self.will_for_log(slot, now, fx), self.subscriptions_for_log(slot));
         let (client, mut buffer) = (&self.clients[slot], Vec::new());
-        let State::Adopting(adopting) = &client.state else { return };
-        if self.outbox.is_full() || !fits_adoption_requests(client) {
+        let Some(Transit::Adopting(adopting)) = client.state.transit() else { return };
+        if self.sessions.outbox.is_full() || !fits_adoption_requests(client) {
             return self.give_up_adopting(slot, adopting.serial, now, fx);
         }
         let (inflight, terms) = (&adopting.kept.inflight, client.session_terms(&mut buffer));
@@ -123,18 +106,18 @@ impl Shard {
         // The replica inserts each part between the window and the queued messages, so the last part is sent first.
         for part in split_into_parts(&client.mailbox.iter().collect::<Vec<_>>()).into_iter().rev() {
             let mut adopted = first.take().unwrap_or_else(|| {
-                self.outbox.close_batch();
+                self.sessions.outbox.close_batch();
                 let (subscriptions, (will, awaiting_rel, messages)) = (subscriptions.clone(), Default::default());
                 AdoptedSession { terms, subscriptions, will, awaiting_rel, messages }
             });
             adopted
                 .messages
                 .extend(part.iter().map(|m| (0, Some(CheckedMessageBytes(m.message.as_bytes())), m.options, m.group)));
-            self.outbox.push_request(&Request::Adopt(Box::new(adopted)));
+            self.sessions.outbox.push_request(&Request::Adopt(Box::new(adopted)));
         }
-        self.outbox.last_adoption = self.outbox.next_batch();
+        self.sessions.outbox.last_adoption = self.sessions.outbox.next_batch();
         let client = self.remove_replicated_client(slot, now, fx);
-        let State::Adopting(adopting) = client.state else { return };
+        let Some(Transit::Adopting(adopting)) = client.state.into_transit() else { return };
         if let Some(request) = adopting.asked {
             self.refuse_session(&client.id, request, fx);
         }
@@ -144,7 +127,7 @@ impl Shard {
     }
 
     /// Cancels the move of a session into the Raft log. The session stays in memory for now.
-    pub(crate) fn give_up_adopting(&mut self, slot: u32, serial: u64, now: Now, fx: &mut impl Effects) {
+    pub(super) fn give_up_adopting(&mut self, slot: u32, serial: u64, now: Now, fx: &mut impl Effects) {
         let Some(AdoptingSession { kept, waiting, asked, .. }) = self.adopting_state(slot, serial).map(std::mem::take)
         else {
             return;
@@ -152,8 +135,8 @@ impl Shard {
         self.clients[slot].state = State::Disconnected(Box::new(kept));
         self.clients.arm_timer(slot);
         let id = self.clients[slot].id.clone();
-        self.outbox.push_request(&Request::Unprepare(&id));
-        self.outbox.has_unadopted = true;
+        self.sessions.outbox.push_request(&Request::Unprepare(&id));
+        self.sessions.outbox.has_unadopted = true;
         if let Some(waiting) = waiting {
             self.refuse_waiting(waiting, Reason::ServerUnavailable, fx);
         }

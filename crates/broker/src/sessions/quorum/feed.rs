@@ -1,4 +1,4 @@
-//! Queue items that a shard has got without their message bytes, and its requests to read the bytes. `shard/fetch.rs` has
+//! Queue items that a shard has got without their message bytes, and its requests to read the bytes. `fetch.rs` has
 //! the inputs.
 
 use std::collections::{BTreeMap, VecDeque};

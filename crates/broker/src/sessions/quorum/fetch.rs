@@ -1,7 +1,6 @@
 //! Delivers messages from the Raft log. A connection that keeps up gets each message when its log entry is applied. A slower
 //! connection gets only disk addresses, and the messages are read from disk as its mailbox empties.
 
-use consensus::BlobContents;
 use mqtt::session::InflightEntry;
 
 use crate::clients::client::State;
@@ -16,7 +15,8 @@ use crate::replica::queue::{packet_id, position_of};
 use crate::replica::request::{Extension, SessionUpdate};
 use crate::routing::frame::PublicationId;
 use crate::routing::subscription::{Options, Subscription};
-use crate::sessions::quorum::feed::{DeliveryFeed, FetchRequester, fill_in_message, first_missing_blobs};
+use crate::sessions::quorum::feed::{DeliveryFeed, FetchRequester, first_missing_blobs};
+use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::shard::Shard;
 use crate::shard::deliver::{OUTPUT_HIGH_BYTES, to_delivery_options};
 
@@ -29,18 +29,18 @@ const UNREAD_FEW: usize = 256;
 /// Maximum number of bytes of new QoS 0 messages that wait behind older messages.
 const LATE_BYTES_MAX: usize = 8 << 20;
 /// Placeholder publication id for a message that has bypassed the Raft log, in the mailbox of a replicated session.
-pub(crate) const LIVE: PublicationId = PublicationId(u64::MAX);
+pub(in crate::sessions) const LIVE: PublicationId = PublicationId(u64::MAX);
 
 impl Shard {
-    pub(crate) fn deliver_from_raft_log(&mut self, slot: u32, serial: u64, mut next: Delivery, fx: &mut impl Effects) {
-        let Some(attachment) = self.outbox.attachment(slot).filter(|a| a.serial == serial) else {
-            return self.outbox.unopened.get_mut(&serial).map_or((), |unopened| unopened.items.push(next));
+    pub(super) fn deliver_from_raft_log(&mut self, slot: u32, serial: u64, mut next: Delivery, fx: &mut impl Effects) {
+        let Some(attachment) = self.sessions.outbox.attachment(slot).filter(|a| a.serial == serial) else {
+            return self.sessions.outbox.unopened.get_mut(&serial).map_or((), |unopened| unopened.items.push(next));
         };
         attachment.received = next.item.position + 1;
         attachment.is_member |= next.item.group != 0;
         let (bytes, unread) =
             (self.clients[slot].mailbox.bytes(), attachment.feed.as_ref().map(|feed| feed.unread.len()));
-        if attachment.switch.is_some() && self.skips_item_during_switch(slot, &next.item) {
+        if attachment.switch.is_some() && self.sessions.outbox.skips_item_during_switch(slot, &next.item) {
             return;
         }
         let is_behind =
@@ -51,45 +51,45 @@ impl Shard {
         if unread.is_none() && next.message.is_some() && next.item.qos() > 0 {
             return self.enqueue_from_raft_log(slot, next, fx);
         }
-        if let Some(feed) = self.outbox.open_feed(slot) {
+        if let Some(feed) = self.sessions.outbox.open_feed(slot) {
             if next.item.qos() == 0 && next.item.group == 0 {
                 feed.late_until = feed.late_until.max(next.item.position + 1);
             }
             feed.unread.push_back(next);
         }
-        self.outbox.schedule_feed(slot);
+        self.sessions.outbox.schedule_feed(slot);
     }
 
-    pub(crate) fn update_backlog(&mut self, slot: u32, serial: u64, backlog: BacklogSummary) {
-        if let Some(attachment) = self.outbox.attachment(slot).filter(|a| a.serial == serial) {
+    pub(super) fn update_backlog(&mut self, slot: u32, serial: u64, backlog: BacklogSummary) {
+        if let Some(attachment) = self.sessions.outbox.attachment(slot).filter(|a| a.serial == serial) {
             attachment.backlog = backlog;
             if backlog.has_qos0 {
-                self.outbox.hold_live_until(slot, backlog.end);
+                self.sessions.outbox.hold_live_until(slot, backlog.end);
             }
-            self.outbox.schedule_feed(slot);
-            self.outbox.mark_urgent();
-        } else if let Some(unopened) = self.outbox.unopened.get_mut(&serial) {
+            self.sessions.outbox.schedule_feed(slot);
+            self.sessions.outbox.mark_urgent();
+        } else if let Some(unopened) = self.sessions.outbox.unopened.get_mut(&serial) {
             unopened.attached.backlog = backlog;
         }
     }
 
     /// Records that inflight messages have got new queue positions before `end`. They must not count as unsent, or be sent
     /// again.
-    pub(crate) fn record_inflight_moved(&mut self, slot: u32, serial: u64, end: u64) {
-        if let Some(attachment) = self.outbox.attachment(slot).filter(|a| a.serial == serial) {
+    pub(super) fn record_inflight_moved(&mut self, slot: u32, serial: u64, end: u64) {
+        if let Some(attachment) = self.sessions.outbox.attachment(slot).filter(|a| a.serial == serial) {
             (attachment.received, attachment.sent) = (attachment.received.max(end), attachment.sent.max(end));
         }
     }
 
     /// Feeds the connections that have got new messages, so that one disk read serves all new messages of each.
-    pub(crate) fn feed_touched_mailboxes(&mut self, fx: &mut impl Effects) {
-        std::mem::take(&mut self.outbox.touched).into_iter().for_each(|slot| self.feed_mailbox(slot, fx));
+    pub(super) fn feed_touched_mailboxes(&mut self, fx: &mut impl Effects) {
+        std::mem::take(&mut self.sessions.outbox.touched).into_iter().for_each(|slot| self.feed_mailbox(slot, fx));
     }
 
     /// Moves the loaded messages of a connection to its mailbox, and requests the next messages from disk.
     #[inline(never)]
-    pub(crate) fn feed_mailbox(&mut self, slot: u32, fx: &mut impl Effects) {
-        let Some(attachment) = self.outbox.attachment(slot) else { return };
+    pub(in crate::sessions) fn feed_mailbox(&mut self, slot: u32, fx: &mut impl Effects) {
+        let Some(attachment) = self.sessions.outbox.attachment(slot) else { return };
         let (mut fed, backlog, serial, mut feed) =
             (attachment.received, attachment.backlog, attachment.serial, attachment.feed.take());
         if let Some(feed) = &mut feed {
@@ -117,22 +117,22 @@ impl Shard {
                 && self.may_fetch_more(slot, fx)
             {
                 feed.is_fetching = true;
-                self.outbox.fetches.waiting.push_back(FetchRequester::Connection { slot, serial });
+                self.sessions.outbox.fetches.waiting.push_back(FetchRequester::Connection { slot, serial });
             }
         }
         let is_over =
             feed.take_if(|feed| feed.unread.is_empty() && feed.late_until == 0 && !feed.is_fetching).is_some();
         if is_over {
-            self.outbox.fetches.end_feed();
+            self.sessions.outbox.fetches.end_feed();
         }
         let (unread, holds_qos0) = feed.as_ref().map_or((0, false), |feed| (feed.unread.len(), feed.late_until > 0));
         let mailbox = &mut self.clients[slot].mailbox;
         mailbox.set_raft_log_backlog(unread + backlog.len as usize, holds_qos0);
-        let Some(attachment) = self.outbox.attachment(slot) else { return };
+        let Some(attachment) = self.sessions.outbox.attachment(slot) else { return };
         attachment.feed = feed;
         if !mailbox.has_qos0_in_memory() && std::mem::take(&mut attachment.has_qos0) {
             let passed = Extension::Passed(attachment.handle, fed);
-            self.outbox.push_extension(&passed);
+            self.sessions.outbox.push_extension(&passed);
         }
         self.start_fetches();
     }
@@ -149,9 +149,9 @@ impl Shard {
             self.record_drops(Some(slot), 1, DropReason::Expired, fx);
             if self.wants_event(EventKind::DroppedOnDisk) {
                 let errand = FetchPurpose::Dropped(OwnedProfile::from_client(&self.clients[slot]), DropReason::Expired);
-                self.queue_errand(errand, item.into());
+                self.sessions.outbox.queue_errand(errand, item.into());
             }
-            self.mark_item_skipped(slot, &item);
+            self.sessions.outbox.mark_item_skipped(slot, &item);
             return feed.unread.pop_front().is_some();
         }
         if is_repeated
@@ -188,7 +188,7 @@ impl Shard {
             &to_delivery_options(options, &[options.identifier], item.group),
         );
         if options.qos == 0 || !session.retransmit(entry, fx.epoch(), fx.out(*conn)) {
-            self.mark_item_skipped(slot, &item);
+            self.sessions.outbox.mark_item_skipped(slot, &item);
         } else if self.wants_event(EventKind::Delivered) {
             self.report_resent(slot, 1, fx);
         }
@@ -197,7 +197,7 @@ impl Shard {
     /// Sends or queues a message from the Raft log. In a replicated session, its queue position serves as its publication
     /// id.
     fn enqueue_from_raft_log(&mut self, slot: u32, next: Delivery, fx: &mut impl Effects) {
-        let (Some(queued), Some(attachment)) = (next.into_queued(), self.outbox.attachment(slot)) else {
+        let (Some(queued), Some(attachment)) = (next.into_queued(), self.sessions.outbox.attachment(slot)) else {
             return;
         };
         attachment.has_qos0 |= queued.options().qos == 0;
@@ -205,40 +205,25 @@ impl Shard {
             mqtt::topic::matches(self.subscriptions.index.filter(s.filter), queued.message.view().topic)
         };
         if attachment.has_lost_permission && !self.clients[slot].subscriptions().iter().any(is_subscribed) {
-            return self.log_dropped(slot, &queued);
+            return self.sessions.outbox.log_dropped(slot, &queued);
         }
         self.stats.messages_delivered += 1;
         self.send_or_enqueue(slot, queued, fx);
     }
 
-    pub(crate) fn enqueue_held_message(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
+    pub(super) fn enqueue_held_message(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
         self.allow_inherited(slot);
         self.send_or_enqueue(slot, queued, fx);
     }
 
-    /// Tells the Raft log that a queued message of a replicated session was dropped.
-    pub(crate) fn log_dropped(&mut self, slot: u32, queued: &QueuedMessage) {
-        self.mark_item_skipped(
-            slot,
-            &QueueItem { position: queued.publication.0, options: queued.options, ..QueueItem::default() },
-        );
-    }
-
-    fn mark_item_skipped(&mut self, slot: u32, item: &QueueItem) {
-        match self.outbox.attachment(slot) {
-            Some(attachment) if item.qos() == 0 => attachment.has_qos0 = true,
-            _ => self.outbox.push_session_change(slot, SessionUpdate::Taken(packet_id(item.position))),
-        }
-    }
-
     /// Queues a QoS 0 message that has bypassed the Raft log, behind older messages from the log.
-    pub(crate) fn enqueue_live_qos0(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
+    pub(in crate::sessions) fn enqueue_live_qos0(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
         let (queued, client) = (QueuedMessage { publication: LIVE, ..queued }, &mut self.clients[slot]);
         // A QoS 0 message must not push an acknowledged message out of the mailbox.
         client.mailbox.allow_inherited();
         let fits = client.mailbox.bytes() < RANKED_BYTES + LATE_BYTES_MAX
             && client.mailbox.has_capacity(queued.message.view().topic, &client.zone);
-        match self.outbox.feed(slot).filter(|feed| feed.late_until > 0) {
+        match self.sessions.outbox.feed(slot).filter(|feed| feed.late_until > 0) {
             None if fits => self.enqueue(slot, queued, fx),
             Some(feed) if feed.late_bytes < LATE_BYTES_MAX => {
                 feed.late_bytes += queued_message_bytes(&queued);
@@ -250,8 +235,8 @@ impl Shard {
     }
 
     /// Handles a PUBREC. If it is for a message that an earlier connection has sent, that message must not be sent again.
-    pub(crate) fn cancel_resend_on_pubrec(&mut self, slot: u32, id: u16) {
-        let Some(DeliveryFeed { unread, repeats_until, .. }) = self.outbox.feed(slot) else { return };
+    pub(super) fn cancel_resend_on_pubrec(&mut self, slot: u32, id: u16) {
+        let Some(DeliveryFeed { unread, repeats_until, .. }) = self.sessions.outbox.feed(slot) else { return };
         let position = position_of(id, unread.front().map_or(0, |first| first.item.position));
         if let Ok(at) = unread.binary_search_by_key(&position, |next| next.item.position)
             && position < *repeats_until
@@ -275,7 +260,7 @@ impl Shard {
 
     fn fetch_budget_bytes(&self, slot: u32) -> usize {
         let is_ranked = self.clients.get(slot).is_some_and(|client| !client.zone.mqueue_priorities.is_empty());
-        let fetches = &self.outbox.fetches;
+        let fetches = &self.sessions.outbox.fetches;
         if is_ranked {
             (RANKED_BYTES / fetches.feeds.max(1)).max(fetches.read_ahead_per_connection())
         } else {
@@ -283,15 +268,19 @@ impl Shard {
         }
     }
 
-    pub(crate) fn start_fetches(&mut self) {
-        while let Some(reader) = self.outbox.fetches.next_reader() {
+    pub(super) fn start_fetches(&mut self) {
+        while let Some(reader) = self.sessions.outbox.fetches.next_reader() {
             let (hint, blobs) = match reader {
-                FetchRequester::Errands => {
-                    (None, first_missing_blobs(self.outbox.fetches.errands.iter().map(|(_, next)| next), MAILBOX_BYTES))
-                }
+                FetchRequester::Errands => (
+                    None,
+                    first_missing_blobs(
+                        self.sessions.outbox.fetches.errands.iter().map(|(_, next)| next),
+                        MAILBOX_BYTES,
+                    ),
+                ),
                 FetchRequester::Connection { slot, serial } => {
                     let share = self.fetch_budget_bytes(slot);
-                    let Some(attachment) = self.outbox.attachment(slot).filter(|a| a.serial == serial) else {
+                    let Some(attachment) = self.sessions.outbox.attachment(slot).filter(|a| a.serial == serial) else {
                         continue;
                     };
                     (
@@ -300,41 +289,19 @@ impl Shard {
                     )
                 }
             };
-            self.outbox.fetch(reader, hint, blobs);
+            self.sessions.outbox.fetch(reader, hint, blobs);
         }
     }
 
-    pub(crate) fn handle_fetch_result(&mut self, number: u64, contents: BlobContents, fx: &mut impl Effects) {
-        match self.outbox.fetches.finish_read(number, contents) {
-            Some((FetchRequester::Connection { slot, serial }, read)) => {
-                let (attachment, mut lost) = (self.outbox.attachment(slot).filter(|a| a.serial == serial), Vec::new());
-                if let Some(feed) = attachment.and_then(|attachment| attachment.feed.as_mut()) {
-                    feed.is_fetching = false;
-                    feed.unread.retain_mut(|next| {
-                        let stays = fill_in_message(next, &read);
-                        lost.extend((!stays).then_some(next.item));
-                        stays
-                    });
-                    lost.iter().for_each(|item| self.mark_item_skipped(slot, item));
-                    self.record_drops(Some(slot), lost.len(), DropReason::Damaged, fx);
-                    self.feed_mailbox(slot, fx);
-                }
-            }
-            Some((FetchRequester::Errands, read)) => {
-                while let Some((errand, next)) = self
-                    .outbox
-                    .fetches
-                    .errands
-                    .pop_front_if(|(_, next)| !fill_in_message(next, &read) || next.missing_blob().is_none())
-                {
-                    self.run_errand(errand, next, fx);
-                }
-                let fetches = &mut self.outbox.fetches;
-                fetches.waiting.extend(fetches.errands.front().map(|_| FetchRequester::Errands));
-            }
-            None => {}
+    /// Sends a message from the Raft log at once if nothing is queued before it, and queues it otherwise.
+    fn send_or_enqueue(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
+        let client = &self.clients[slot];
+        let State::Connected { conn, session } = &client.state else { return };
+        if client.mailbox.is_empty() && session.has_inflight_capacity() && fx.out(*conn).len() <= OUTPUT_HIGH_BYTES {
+            return self.send_message(slot, &queued, fx);
         }
-        self.start_fetches();
+        self.enqueue(slot, queued, fx);
+        self.send_from_mailbox(slot, fx);
     }
 }
 
@@ -346,5 +313,22 @@ impl Delivery {
     pub(crate) fn into_queued(self) -> Option<QueuedMessage> {
         let QueueItem { position, options, group, .. } = self.item;
         Some(QueuedMessage { publication: PublicationId(position), message: self.message?, options, group })
+    }
+}
+
+impl RaftOutbox {
+    /// Tells the Raft log that a queued message of a replicated session was dropped.
+    pub(crate) fn log_dropped(&mut self, slot: u32, queued: &QueuedMessage) {
+        self.mark_item_skipped(
+            slot,
+            &QueueItem { position: queued.publication.0, options: queued.options, ..QueueItem::default() },
+        );
+    }
+
+    pub(super) fn mark_item_skipped(&mut self, slot: u32, item: &QueueItem) {
+        match self.attachment(slot) {
+            Some(attachment) if item.qos() == 0 => attachment.has_qos0 = true,
+            _ => self.push_session_change(slot, SessionUpdate::Taken(packet_id(item.position))),
+        }
     }
 }

@@ -19,14 +19,16 @@ use mqtt::session::EncodeCache;
 use mqtt::{MessageRef, Now, Reason};
 
 use crate::clients::mailbox::QueuedMessage;
-use crate::clients::pending::PendingAction;
 use crate::effects::{Effects, RouteSyncScope};
 use crate::observers::event::ConnectionEndCause;
 use crate::replica::item::QueueItem;
 use crate::replica::request::Extension;
 use crate::routing::subscription::{Options, Subscription};
+use crate::sessions::durability::Durability;
 use crate::sessions::quorum::attachment::Attachment;
+use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::switch_back_state::{SwitchBackStep, SwitchedSession};
+use crate::sessions::step::SessionStep;
 use crate::shard::Shard;
 
 /// Maximum number of clients in one switch-back round, and of slots that are searched for them.
@@ -41,22 +43,22 @@ const FLUSH_LIMIT_MS: u64 = 5_000;
 
 impl Shard {
     /// Runs the next step of moving replicated sessions back into memory, if that step is due.
-    pub(crate) fn advance_switch_back(&mut self, now: Now, fx: &mut impl Effects) {
-        if self.outbox.switch_back_at().is_none_or(|at| now < at) {
+    pub(in crate::sessions) fn advance_switch_back(&mut self, now: Now, fx: &mut impl Effects) {
+        if self.sessions.outbox.switch_back_at().is_none_or(|at| now < at) {
             return;
         }
-        match self.outbox.switch_back.step {
+        match self.sessions.outbox.switch_back.step {
             SwitchBackStep::Idle => self.begin_switch_back(now, fx),
             SwitchBackStep::Recorded => {
-                let state = &mut self.outbox.switch_back;
+                let state = &mut self.sessions.outbox.switch_back;
                 (state.step, state.due_at) = (SwitchBackStep::Flushing, now.plus(FLUSH_LIMIT_MS));
                 let flush = Extension::Flush { shard: self.subscriptions.destination.number(), round: state.round };
-                self.outbox.push_extension(&flush);
+                self.sessions.outbox.push_extension(&flush);
             }
             SwitchBackStep::Flushing => {
-                let slots = std::mem::take(&mut self.outbox.switch_back.slots);
+                let slots = std::mem::take(&mut self.sessions.outbox.switch_back.slots);
                 slots.into_iter().for_each(|slot| self.stay_replicated(slot, fx));
-                self.outbox.switch_back.step = SwitchBackStep::Idle;
+                self.sessions.outbox.switch_back.step = SwitchBackStep::Idle;
             }
             SwitchBackStep::Drained => self.finish_switch_back(now, fx),
             SwitchBackStep::Recording | SwitchBackStep::Draining => {}
@@ -64,18 +66,19 @@ impl Shard {
     }
 
     fn begin_switch_back(&mut self, now: Now, fx: &mut impl Effects) {
-        let (first, mut slots) = (self.outbox.switch_back.next_slot, Vec::new());
+        let (first, mut slots) = (self.sessions.outbox.switch_back.next_slot, Vec::new());
         let (mut slot, end) = (first, self.clients.slot_end());
         while slot < end.min(first + SLOTS_MAX) && slots.len() < CLIENTS_MAX {
             let is_for_memory =
                 self.clients.get(slot).is_some_and(|it| it.zone.session_durability == SessionDurability::Memory);
-            if let Some(attachment) = self.outbox.attachment(slot).filter(|it| is_for_memory && is_drained(it)) {
+            if let Some(attachment) = self.sessions.outbox.attachment(slot).filter(|it| is_for_memory && is_drained(it))
+            {
                 attachment.switch = Some(Box::default());
                 slots.push(slot);
             }
             slot += 1;
         }
-        let state = &mut self.outbox.switch_back;
+        let state = &mut self.sessions.outbox.switch_back;
         (state.next_slot, state.due_at) = if slot < end { (slot, now) } else { (0, now.plus(PAUSE_MS)) };
         if !slots.is_empty() {
             (state.round, state.slots, state.held_bytes) = (state.round + 1, slots, 0);
@@ -84,36 +87,31 @@ impl Shard {
     }
 
     fn await_live_copies(&mut self, step: SwitchBackStep, now: Now, fx: &mut impl Effects) {
-        (self.outbox.switch_back.step, self.outbox.switch_back.due_at) = (step, Now(u64::MAX));
-        self.after_routes_synced(RouteSyncScope::Delivered, PendingAction::LiveCopies, now, fx);
-    }
-
-    pub(crate) fn live_copies_arrived(&mut self, now: Now) {
-        let state = &mut self.outbox.switch_back;
-        state.step =
-            if state.step == SwitchBackStep::Recording { SwitchBackStep::Recorded } else { SwitchBackStep::Drained };
-        state.due_at = now.plus(SETTLE_MS);
+        (self.sessions.outbox.switch_back.step, self.sessions.outbox.switch_back.due_at) = (step, Now(u64::MAX));
+        self.after_routes_synced(RouteSyncScope::Delivered, SessionStep::LiveCopies, now, fx);
     }
 
     /// Ends the flush step. A shared group member stays replicated until its groups are drained: the Raft log keeps no queue
     /// for members that are only in memory.
-    pub(crate) fn finish_switch_back_flush(
+    pub(super) fn finish_switch_back_flush(
         &mut self,
         round: u64,
         queued_groups: &BTreeSet<Arc<str>>,
         now: Now,
         fx: &mut impl Effects,
     ) {
-        if (self.outbox.switch_back.round, self.outbox.switch_back.step) != (round, SwitchBackStep::Flushing) {
+        if (self.sessions.outbox.switch_back.round, self.sessions.outbox.switch_back.step)
+            != (round, SwitchBackStep::Flushing)
+        {
             return;
         }
-        for slot in self.outbox.switch_back.slots.clone() {
+        for slot in self.sessions.outbox.switch_back.slots.clone() {
             let is_ready =
                 |own: &mut Attachment| is_drained(own) && own.switch.as_ref().is_some_and(|it| !it.is_incomplete);
             let has_queue = |own: &Subscription| {
                 own.group().is_some() && queued_groups.contains(&*self.subscriptions.filter_text(*own))
             };
-            if !self.outbox.attachment(slot).is_some_and(is_ready)
+            if !self.sessions.outbox.attachment(slot).is_some_and(is_ready)
                 || self.clients[slot].subscriptions().iter().any(has_queue)
             {
                 self.stay_replicated(slot, fx);
@@ -124,52 +122,21 @@ impl Shard {
 
     /// Removes a client from the switch-back round, so that its session stays replicated.
     fn stay_replicated(&mut self, slot: u32, fx: &mut impl Effects) {
-        if self.outbox.attachment(slot).and_then(|own| own.switch.take()).is_some() {
+        if self.sessions.outbox.attachment(slot).and_then(|own| own.switch.take()).is_some() {
             // Send the retained messages that were held back during the round.
             self.send_queued(slot, fx);
         }
     }
 
-    /// Returns true if a client that is switching back to memory must skip this queue item of the Raft log.
-    #[cold]
-    pub(crate) fn skips_item_during_switch(&mut self, slot: u32, item: &QueueItem) -> bool {
-        let step = self.outbox.switch_back.step;
-        let overlap = self.outbox.attachment(slot).and_then(|own| own.switch.as_mut());
-        let is_doubled = item.group == 0 && item.qos() > 0;
-        if is_doubled && step < SwitchBackStep::Draining {
-            overlap.zip(item.stored).into_iter().for_each(|(overlap, stored)| overlap.add_from_raft_log(stored.blob));
-        }
-        is_doubled && step >= SwitchBackStep::Draining
-    }
-
-    #[cold]
-    pub(crate) fn hold_live_copy(
-        &mut self,
-        slot: u32,
-        options: Options,
-        message: &MessageRef<'_>,
-        cache: &mut EncodeCache,
-    ) {
-        let has_capacity = self.outbox.switch_back.held_bytes < HELD_BYTES_MAX;
-        let Some(overlap) = self.outbox.attachment(slot).and_then(|own| own.switch.as_mut()) else { return };
-        overlap.is_incomplete |= !has_capacity;
-        if has_capacity {
-            let message = cache.shared_message(message).clone();
-            let bytes = size_of::<QueuedMessage>() + message.as_bytes().len();
-            overlap.add_direct(QueuedMessage::new(message, options, 0));
-            self.outbox.switch_back.held_bytes += bytes;
-        }
-    }
-
     fn finish_switch_back(&mut self, now: Now, fx: &mut impl Effects) {
-        self.outbox.switch_back.step = SwitchBackStep::Idle;
-        let slots = std::mem::take(&mut self.outbox.switch_back.slots);
+        self.sessions.outbox.switch_back.step = SwitchBackStep::Idle;
+        let slots = std::mem::take(&mut self.sessions.outbox.switch_back.slots);
         let switched = slots.into_iter().filter_map(|slot| self.switch_back(slot, now, fx)).collect();
-        self.after_routes_synced(RouteSyncScope::Cluster, PendingAction::Release(switched), now, fx);
+        self.after_routes_synced(RouteSyncScope::Cluster, SessionStep::Release(switched), now, fx);
     }
 
     fn switch_back(&mut self, slot: u32, now: Now, fx: &mut impl Effects) -> Option<SwitchedSession> {
-        let own = self.outbox.attachment(slot)?;
+        let own = self.sessions.outbox.attachment(slot)?;
         let overlap = own.switch.take()?;
         // The switch fails if live copies are missing, or if shared group messages may still have to be read from disk.
         if overlap.is_incomplete || own.feed.is_some() {
@@ -178,9 +145,9 @@ impl Shard {
             self.disconnect_with_reason(slot, Reason::ServerBusy, ConnectionEndCause::Adopted, now, fx);
             return None;
         }
-        let Attachment { handle, received, .. } = self.outbox.set_attachment(slot, None)?;
+        let Attachment { handle, received, .. } = self.sessions.outbox.set_attachment(slot, None)?;
         let client = &mut self.clients[slot];
-        client.is_replicated = false;
+        client.durability.0 = Durability::Memory;
         client.mailbox.set_raft_log_backlog(0, false);
         for queued in client.mailbox.extract(|_| true) {
             // Clear the publication id: in a replicated session, that field holds the queue position.
@@ -199,15 +166,55 @@ impl Shard {
         self.send_queued(slot, fx);
         Some(SwitchedSession { id, attachment: handle.attachment, received })
     }
-
-    pub(crate) fn release_switched_sessions(&mut self, all: Vec<SwitchedSession>) {
-        for SwitchedSession { id, attachment, received } in all {
-            self.outbox.push_extension(&Extension::Release { id: &id, attachment, received });
-        }
-    }
 }
 
 /// True if the connection has all messages that the Raft log has for it.
 fn is_drained(attachment: &Attachment) -> bool {
     attachment.feed.is_none() && attachment.backlog.len == 0 && !attachment.awaits_retained
+}
+
+impl RaftOutbox {
+    /// Returns true if a client that is switching back to memory must skip this queue item of the Raft log.
+    #[cold]
+    pub(crate) fn skips_item_during_switch(&mut self, slot: u32, item: &QueueItem) -> bool {
+        let step = self.switch_back.step;
+        let overlap = self.attachment(slot).and_then(|own| own.switch.as_mut());
+        let is_doubled = item.group == 0 && item.qos() > 0;
+        if is_doubled && step < SwitchBackStep::Draining {
+            overlap.zip(item.stored).into_iter().for_each(|(overlap, stored)| overlap.add_from_raft_log(stored.blob));
+        }
+        is_doubled && step >= SwitchBackStep::Draining
+    }
+
+    #[cold]
+    pub(crate) fn hold_live_copy(
+        &mut self,
+        slot: u32,
+        options: Options,
+        message: &MessageRef<'_>,
+        cache: &mut EncodeCache,
+    ) {
+        let has_capacity = self.switch_back.held_bytes < HELD_BYTES_MAX;
+        let Some(overlap) = self.attachment(slot).and_then(|own| own.switch.as_mut()) else { return };
+        overlap.is_incomplete |= !has_capacity;
+        if has_capacity {
+            let message = cache.shared_message(message).clone();
+            let bytes = size_of::<QueuedMessage>() + message.as_bytes().len();
+            overlap.add_direct(QueuedMessage::new(message, options, 0));
+            self.switch_back.held_bytes += bytes;
+        }
+    }
+
+    pub(crate) fn live_copies_arrived(&mut self, now: Now) {
+        let state = &mut self.switch_back;
+        state.step =
+            if state.step == SwitchBackStep::Recording { SwitchBackStep::Recorded } else { SwitchBackStep::Drained };
+        state.due_at = now.plus(SETTLE_MS);
+    }
+
+    pub(crate) fn release_switched_sessions(&mut self, all: Vec<SwitchedSession>) {
+        for SwitchedSession { id, attachment, received } in all {
+            self.push_extension(&Extension::Release { id: &id, attachment, received });
+        }
+    }
 }

@@ -1,9 +1,9 @@
-//! The state of a shard whose replicated sessions go back into memory. `shard/switch_back.rs` has the steps.
+//! The state of a shard whose replicated sessions go back into memory. `switch_back.rs` has the steps.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use consensus::{Blob, NodeKey};
+use consensus::Blob;
 use mqtt::Now;
 
 use crate::clients::mailbox::QueuedMessage;
@@ -35,15 +35,6 @@ pub(crate) enum SwitchBackStep {
     /// From this step on, only the messages that come directly from publishers are delivered.
     Draining,
     Drained,
-}
-
-/// A barrier: a shard waits until all shards of the cluster have made a request after a Raft log entry. Only its own replica
-/// tracks this.
-pub(crate) struct FlushBarrier {
-    pub round: u64,
-    pub index: u64,
-    /// The shards of each node that have not confirmed the flush yet.
-    pub awaited: BTreeMap<NodeKey, BTreeSet<u16>>,
 }
 
 /// A session that is in memory, and still in the Raft log: see [`crate::replica::request::Extension::Release`].

@@ -6,8 +6,8 @@ use mqtt::Now;
 use mqtt::packet::AckKind;
 use mqtt::session::AckTicket;
 
-use crate::clients::client::SessionRequest;
 use crate::effects::Ticket;
+use crate::sessions::transit::SessionRequest;
 
 /// An action for a connection that waits until a batch is committed to the Raft log.
 pub(crate) struct CommitWait {
@@ -73,7 +73,7 @@ pub(crate) struct PendingClaimRelease {
     /// True if the batch leaves a session or a will in the Raft log, which the next connection has to find.
     pub asks_log: bool,
     /// The nodes that have asked for the client id.
-    pub requests: Vec<SessionRequest>,
+    pub(in crate::sessions) requests: Vec<SessionRequest>,
 }
 
 /// The PINGREQ packets of a gateway's client that wait for its next message.

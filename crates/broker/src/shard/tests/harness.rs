@@ -27,12 +27,12 @@ use mqtt::Now;
 pub use driver::Driver;
 pub use packets::{Conn, ConnectOptions, PERSISTENT, V5, q};
 
+use crate::LogEntry;
 use crate::access::AllowAll;
 use crate::routing::exclusive::{ExclusiveClaims, RoundId};
 use crate::routing::routes::{Change, Destination, GroupCount, Interest};
 use crate::sessions::handoff::holders::{HolderAnnouncement, Holders};
 use crate::sessions::handoff::registry::AbsenceReason;
-use crate::sessions::local::session_log::LogEntry;
 use crate::settings::Settings;
 use crate::shard::{Shard, ShardConfig};
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use mqtt::Now;
 
 use super::harness::*;
-use crate::sessions::local::session_log::StoredSessions;
+use crate::StoredSessions;
 
 /// A new process, `secs` seconds later, with the sessions that the session log of the first machine describes.
 pub(super) fn restart(old: &mut Harness, secs: u64) -> Harness {

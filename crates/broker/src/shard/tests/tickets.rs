@@ -18,7 +18,8 @@ fn publisher(options: ConnectOptions<'_>) -> (Harness, Conn) {
     let p = harness.connect(0, "p", options);
     harness.got(p);
     let m = &mut harness.machines[0];
-    (m.driver.disk, m.shard.outbox.mode) = (Completion::Later, ReplicaMode::Ready);
+    m.driver.disk = Completion::Later;
+    m.shard.set_replica_mode(ReplicaMode::Ready);
     m.driver.interest.apply(&Change::Add { destination: Destination::LOG, filter: "logged".into() });
     (harness, p)
 }
@@ -42,7 +43,7 @@ fn confirm(harness: &mut Harness) {
 
 fn miss_quorum(harness: &mut Harness) {
     let m = &mut harness.machines[0];
-    m.shard.expire_waits(Now(1 << 40), &mut m.driver);
+    m.shard.expire_session_waits(Now(1 << 40), &mut m.driver);
 }
 
 #[test]

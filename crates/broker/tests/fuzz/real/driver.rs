@@ -5,14 +5,18 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use broker::replica::Records;
 use broker::retained::{Retained, RetainedSearch};
 use broker::routing::routes::{Change, Destination, Interest};
-use broker::replica::Records;
 use broker::sessions::handoff::holders::HolderChange;
-use broker::{Completion, ConnId, ConnectionEndCause, NodeEffects, ConnectionEffects, PeerEffects, StorageEffects, ObserverEffects, AllowedPackets, ByteChain, ClientNames, DropReason, Interception, PostponedMessage, Pressure, Profile, Rewritable, Rewritten, Event, InterestChange, RouteSyncScope, Stamp, Ticket};
+use broker::{
+    AllowedPackets, ByteChain, ClientNames, Completion, ConnId, ConnectionEffects, ConnectionEndCause, DropReason,
+    Event, Interception, InterestChange, NodeEffects, ObserverEffects, PeerEffects, PostponedMessage, Pressure,
+    Profile, Rewritable, Rewritten, RouteSyncScope, Stamp, StorageEffects, Ticket,
+};
 use mqtt::packet::SubscriptionOptions;
 use mqtt::session::OutputBuffer;
-use mqtt::{MessageRef, Now, Epoch, Message};
+use mqtt::{Epoch, Message, MessageRef, Now};
 
 pub struct Driver {
     pub interest: Interest,
@@ -221,12 +225,7 @@ impl ObserverEffects for Driver {
 
     fn pass_ticket_to_observers(&mut self, _: Ticket) {}
 
-    fn review(
-        &mut self,
-        _: Profile<'_>,
-        _: &MessageRef<'_>,
-        _: impl FnOnce() -> PostponedMessage,
-    ) -> bool {
+    fn review(&mut self, _: Profile<'_>, _: &MessageRef<'_>, _: impl FnOnce() -> PostponedMessage) -> bool {
         false
     }
 

@@ -1,7 +1,7 @@
 //! Frames for sibling shards: one batch per sibling in each loop iteration, with back-pressure.
 
 use broker::routing::routes::Destination;
-use broker::{DropReason, ObserverEffects as _, PeerEffects as _};
+use broker::{DropReason, PeerEffects as _};
 use mqtt::MessageRef;
 
 use super::ShardEffects;

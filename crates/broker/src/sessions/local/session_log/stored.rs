@@ -50,7 +50,7 @@ pub(crate) struct SessionHeader {
 
 impl Client {
     /// Creates the client of a stored session, without its subscriptions and messages.
-    pub(crate) fn from_stored_header(id: String, header: &SessionHeader, zone: Arc<Zone>) -> Client {
+    pub(in crate::sessions) fn from_stored_header(id: String, header: &SessionHeader, zone: Arc<Zone>) -> Client {
         let (username, mount) = (header.username.as_deref(), Some(&*header.mount).filter(|m| !m.is_empty()));
         let names = (username.is_some() || mount.is_some()).then(|| {
             Box::new(LoginAttributes { username: username.map(Into::into), mount: mount.map(Into::into), grant: None })

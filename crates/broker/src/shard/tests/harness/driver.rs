@@ -11,13 +11,16 @@ use mqtt::{Epoch, Message, MessageRef, Now};
 use crate::clients::client::ConnId;
 use crate::delayed::{self, Key};
 use crate::drops::DropReason;
-use crate::effects::{AllowedPackets, Completion, NodeEffects, ConnectionEffects, PeerEffects, StorageEffects, ObserverEffects, InterestChange, Pressure, RouteSyncScope, Ticket};
+use crate::effects::{
+    AllowedPackets, Completion, ConnectionEffects, InterestChange, NodeEffects, ObserverEffects, PeerEffects, Pressure,
+    RouteSyncScope, StorageEffects, Ticket,
+};
 use crate::observers::event::{ConnectionEndCause, Event};
 use crate::replica::Records;
-use crate::{ByteChain, ClientNames, Interception, PostponedMessage, Profile, Rewritable, Rewritten};
 use crate::retained::{Retained, RetainedSearch};
 use crate::routing::routes::{Destination, Interest};
 use crate::sessions::handoff::holders::HolderChange;
+use crate::{ByteChain, ClientNames, Interception, PostponedMessage, Profile, Rewritable, Rewritten};
 
 pub struct Driver {
     pub interest: Interest,
@@ -315,12 +318,7 @@ impl ObserverEffects for Driver {
 
     fn pass_ticket_to_observers(&mut self, _: Ticket) {}
 
-    fn review(
-        &mut self,
-        _: Profile<'_>,
-        _: &MessageRef<'_>,
-        _: impl FnOnce() -> PostponedMessage,
-    ) -> bool {
+    fn review(&mut self, _: Profile<'_>, _: &MessageRef<'_>, _: impl FnOnce() -> PostponedMessage) -> bool {
         false
     }
 

@@ -1,4 +1,4 @@
-//! The rule of each field of a session for a merge, in the order of `replicated/sessions/merge.rs`. `packet_ids.rs` has the identifiers
+//! The rule of each field of a session for a merge, in the order of `replica/sessions/merge.rs`. `packet_ids.rs` has the identifiers
 //! of publishers. Each story is played on both sides, as either may win.
 
 use super::merging::{are_merged, goes_on_alone};

@@ -9,10 +9,10 @@ use mqtt::Now;
 use super::super::{Machine, peer};
 use super::host::Phase;
 use super::world::World;
+use crate::StoredSessions;
 use crate::effects::Completion;
 use crate::replica::{Replica, Sessions};
 use crate::sessions::handoff::registry::AbsenceReason;
-use crate::sessions::local::session_log::StoredSessions;
 use crate::{EvictionOptions, Occupancy};
 
 /// Milliseconds after which a node that stops gives up on the sessions and wills that no other node takes.

@@ -1,4 +1,4 @@
-//! The Raft log gets copies of delayed messages (ADR 0036).
+//! Calls for delayed messages, of which the Raft log gets copies (ADR 0036).
 
 use config::SessionDurability;
 use mqtt::{MessageRef, QoS};
@@ -18,24 +18,26 @@ impl Shard {
     /// True if a delayed message cannot be acknowledged, as the Raft log has no capacity for its copy, or for the backlogs of its topic.
     pub(crate) fn refuses_delayed(&self, publisher: Option<u32>, message: &MessageRef<'_>) -> bool {
         let (scarcity, topic) =
-            (&self.outbox.scarcity, crate::delayed::target_topic(message.topic).unwrap_or_default());
+            (&self.sessions.outbox.scarcity, crate::delayed::target_topic(message.topic).unwrap_or_default());
         message.qos > QoS::AtMostOnce
             && self.replicates_delayed(publisher)
-            && (scarcity.refuses_delayed() || scarcity.refuses_topic(topic) || self.outbox.is_full())
+            && (scarcity.refuses_delayed() || scarcity.refuses_topic(topic) || self.sessions.outbox.is_full())
     }
 
-    pub(crate) fn replicate_delayed_message(&mut self, publisher: Option<u32>, key: Key, message: &MessageRef<'_>) {
+    /// Sends the Raft log a copy of a delayed message that the node has stored, if the log keeps such copies.
+    pub(crate) fn keep_delayed_copy(&mut self, publisher: Option<u32>, key: Key, message: &MessageRef<'_>) {
         let is_awaited = message.qos > QoS::AtMostOnce;
-        let is_full = if is_awaited { self.outbox.is_full() } else { self.outbox.needs_backpressure() };
-        if self.replicates_delayed(publisher) && !self.outbox.scarcity.refuses_delayed() && !is_full {
+        let is_full =
+            if is_awaited { self.sessions.outbox.is_full() } else { self.sessions.outbox.needs_backpressure() };
+        if self.replicates_delayed(publisher) && !self.sessions.outbox.scarcity.refuses_delayed() && !is_full {
             let message = message.to_message();
-            self.outbox.push_lazy_extension(&Extension::Delayed(DelayedRequest::Keep(
+            self.sessions.outbox.push_lazy_extension(&Extension::Delayed(DelayedRequest::Keep(
                 key,
                 CheckedMessageBytes(message.as_bytes()),
             )));
             if is_awaited {
-                self.outbox.staged_count += 1;
-                self.outbox.mark_urgent();
+                self.sessions.outbox.staged_count += 1;
+                self.sessions.outbox.mark_urgent();
             }
         }
     }

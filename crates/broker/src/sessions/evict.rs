@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use mqtt::{Now, Reason};
 
-use super::Shard;
 use crate::clients::client::State;
 use crate::effects::Effects;
 use crate::observers::event::ConnectionEndCause;
 use crate::replica::request::{Extension, WillRequest};
+use crate::shard::Shard;
 
 /// Parameters for evicting clients to other nodes.
 #[derive(Clone, Debug, Default)]
@@ -42,7 +42,7 @@ impl Shard {
         Occupancy {
             connections,
             sessions: self.clients.len() as u64 - connections,
-            wills: self.held_wills.len() as u64,
+            wills: self.sessions.held_wills.len() as u64,
         }
     }
 
@@ -55,14 +55,14 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) -> usize {
-        if self.eviction_order.is_empty() && self.clients.connected > 0 {
+        if self.sessions.eviction_order.is_empty() && self.clients.connected > 0 {
             let connected = self.clients.iter().filter(|(_, client)| client.is_connected());
-            self.eviction_order = connected.map(|(slot, client)| (client.serial, slot)).collect();
-            self.eviction_order.sort_unstable();
+            self.sessions.eviction_order = connected.map(|(slot, client)| (client.serial, slot)).collect();
+            self.sessions.eviction_order.sort_unstable();
         }
         let mut evicted = 0;
         while evicted < count
-            && let Some((serial, slot)) = self.eviction_order.pop()
+            && let Some((serial, slot)) = self.sessions.eviction_order.pop()
         {
             if self.clients.conn_with_serial(slot, serial).is_some() {
                 self.evict_client(slot, eviction, now, fx);
@@ -82,7 +82,7 @@ impl Shard {
             will.delay = will.delay.min(client.expiry).max(eviction.will_grace_secs);
         }
         // A replicated session without an expiry ends together with its connection.
-        let is_for_log = client.is_replicated && client.expiry > 0;
+        let is_for_log = client.is_replicated() && client.expiry > 0;
         if holds_will && !is_for_log {
             self.hold_will(slot, now, fx);
         }
@@ -96,17 +96,7 @@ impl Shard {
         // The output is already closed, so the client gets no second DISCONNECT.
         self.disconnect_with_reason(slot, reason, cause, now, fx);
         if holds_will && is_for_log {
-            self.outbox.push_extension(&Extension::Will(WillRequest::Hold(&id)));
-        }
-    }
-
-    /// Resets the eviction order for a new connection, and cancels the waiting will if the client was evicted before.
-    #[inline]
-    pub(crate) fn update_eviction_on_connect(&mut self, slot: u32, fx: &mut impl Effects) {
-        self.eviction_order = Vec::new();
-        if self.held_wills.len() > 0 {
-            let id = Arc::clone(&self.clients[slot].id);
-            self.cancel_held_will(&id, self.clients[slot].stamp, fx);
+            self.sessions.outbox.push_extension(&Extension::Will(WillRequest::Hold(&id)));
         }
     }
 }

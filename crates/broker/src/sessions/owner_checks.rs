@@ -1,4 +1,4 @@
-//! Connections that wait to learn which user owns the session of their client id. `shard/ownership.rs` has the steps.
+//! Connections that wait to learn which user owns the session of their client id. `ownership.rs` has the steps.
 
 use std::collections::BTreeMap;
 

@@ -10,19 +10,21 @@ use config::SessionOwner;
 use consensus::codec;
 use mqtt::{Now, Reason};
 
-use super::Shard;
-use crate::clients::client::{Client, LoginAttributes, NEVER, SessionRequest, State};
-use crate::clients::owner_checks::{OwnerCheck, OwnerQueryTarget};
+use crate::clients::client::{Client, LoginAttributes, NEVER, State};
 use crate::clients::ownership::{Claimant, OwnerIdentity, TakeoverDecision, TakeoverRestriction};
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::Effects;
 use crate::replica::request::{ConnAddress, ConnectionFacts, SessionProbe};
 use crate::routing::routes::Destination;
+use crate::sessions::calls::changes::Changed;
 use crate::sessions::handoff::FETCH_LIMIT_MS;
 use crate::sessions::handoff::migration::HandoffMessage;
+use crate::sessions::owner_checks::{OwnerCheck, OwnerQueryTarget};
+use crate::sessions::transit::SessionRequest;
+use crate::shard::Shard;
 
 /// The CONNACK reason code for a client that wants the session of another owner.
-pub(crate) const REFUSAL: Reason = Reason::ClientIdNotValid;
+pub(super) const REFUSAL: Reason = Reason::ClientIdNotValid;
 /// The claim stamp in a request that only asks for the session owner. It is older than any real claim, so earlier releases
 /// answer that they have no session to give, and change nothing.
 const NO_CLAIM: Stamp = Stamp { time: 0, node: 0 };
@@ -46,12 +48,12 @@ impl Shard {
 
     /// Takes the client ids that have passed the session owner check since the last call, in zones that detect flapping.
     pub fn take_checked_logins(&mut self) -> Vec<String> {
-        std::mem::take(&mut self.owner_checks.passed)
+        std::mem::take(&mut self.sessions.owner_checks.passed)
     }
 
     #[inline(never)]
-    pub(crate) fn check_owner(&mut self, pending: PendingConn, now: Now, fx: &mut impl Effects) {
-        let claimed = self.registry.owner(&pending.info.client_id).map(|(_, stamp)| stamp);
+    pub(super) fn check_owner(&mut self, pending: PendingConn, now: Now, fx: &mut impl Effects) {
+        let claimed = self.sessions.registry.owner(&pending.info.client_id).map(|(_, stamp)| stamp);
         let check = OwnerCheck {
             waiting: WaitingConn { pending, since: fx.next_stamp().after(claimed.unwrap_or_default()) },
             give_up_at: now.plus(FETCH_LIMIT_MS),
@@ -74,7 +76,7 @@ impl Shard {
         let here = local
             .map_or(TakeoverDecision::Admit, |client| claimant.decide_takeover(OwnerIdentity::from_client(client)));
         let admission = check.admission.max(here);
-        let claim = self.registry.owner(id).filter(|claim| Some(*claim) != check.asked_claim);
+        let claim = self.sessions.registry.owner(id).filter(|claim| Some(*claim) != check.asked_claim);
         if admission == TakeoverDecision::Refuse {
             return self.refuse_waiting(check.waiting, REFUSAL, fx);
         }
@@ -90,18 +92,18 @@ impl Shard {
             OwnerQueryTarget::Peer(peer)
         } else if !check.has_asked_replica
             && self.has_raft_log()
-            && !local.is_some_and(|client| client.is_replicated)
-            && self.outbox.may_have_session_or_will(id)
+            && !local.is_some_and(|client| client.is_replicated())
+            && self.sessions.outbox.may_have_session_or_will(id)
         {
             let address = ConnAddress { shard: self.subscriptions.destination.number(), slot: 0, serial };
-            self.outbox.push_probe(address, id.into(), SessionProbe::Owner);
+            self.sessions.outbox.push_probe(address, id.into(), SessionProbe::Owner);
             check.has_asked_replica = true;
             OwnerQueryTarget::Replica
         } else {
             return self.admit_after_owner_check(check, admission, now, fx);
         };
         fx.pause(pending.conn);
-        self.owner_checks.insert(serial, OwnerCheck { awaited: Some(source), ..check });
+        self.sessions.owner_checks.insert(serial, OwnerCheck { awaited: Some(source), ..check });
     }
 
     fn admit_after_owner_check(
@@ -114,7 +116,7 @@ impl Shard {
         let mut pending = check.waiting.pending;
         pending.clean_start |= admission == TakeoverDecision::BeginAnew;
         if pending.info.zone.enable_flapping_detect {
-            self.owner_checks.passed.push(pending.info.client_id.clone());
+            self.sessions.owner_checks.passed.push(pending.info.client_id.clone());
         }
         if check.awaited.is_none() {
             return self.take_client_id(pending, now, fx);
@@ -142,7 +144,7 @@ impl Shard {
     }
 
     /// Handles the answer of a peer or of the Raft replica to a session owner check.
-    pub(crate) fn owner_checked(
+    pub(super) fn owner_checked(
         &mut self,
         (id, serial): (&str, u64),
         source: OwnerQueryTarget,
@@ -152,8 +154,8 @@ impl Shard {
     ) {
         let is_awaited =
             |check: &OwnerCheck| check.awaited == Some(source) && check.waiting.pending.info.client_id == id;
-        if self.owner_checks.waiting.get(&serial).is_some_and(is_awaited)
-            && let Some(check) = self.owner_checks.take(serial)
+        if self.sessions.owner_checks.waiting.get(&serial).is_some_and(is_awaited)
+            && let Some(check) = self.sessions.owner_checks.take(serial)
         {
             self.advance_owner_check(
                 serial,
@@ -166,14 +168,14 @@ impl Shard {
 
     /// Handles the replica's answer to an owner check: the encoded [`Facts`] of the session, or no bytes if it has no
     /// session.
-    pub(crate) fn receive_owner_from_replica(
+    pub(super) fn receive_owner_from_replica(
         &mut self,
         serial: u64,
         mut facts: &[u8],
         now: Now,
         fx: &mut impl Effects,
     ) {
-        let Some(check) = self.owner_checks.waiting.get(&serial) else { return };
+        let Some(check) = self.sessions.owner_checks.waiting.get(&serial) else { return };
         let (pending, owner) = (&check.waiting.pending, codec::take::<ConnectionFacts<'_>>(&mut facts));
         let (id, names) = (pending.info.client_id.clone(), pending.login_attributes());
         let claimant = self.claimant_of_login(pending, names.as_ref());
@@ -183,17 +185,19 @@ impl Shard {
     }
 
     /// Continues the owner checks that were waiting for a lost peer, without that peer.
-    pub(crate) fn repeat_owner_checks(&mut self, peer: Destination, now: Now, fx: &mut impl Effects) {
-        for serial in self.owner_checks.matching_serials(|check| check.awaited == Some(OwnerQueryTarget::Peer(peer))) {
-            if let Some(check) = self.owner_checks.take(serial) {
+    pub(super) fn repeat_owner_checks(&mut self, peer: Destination, now: Now, fx: &mut impl Effects) {
+        for serial in
+            self.sessions.owner_checks.matching_serials(|check| check.awaited == Some(OwnerQueryTarget::Peer(peer)))
+        {
+            if let Some(check) = self.sessions.owner_checks.take(serial) {
                 self.advance_owner_check(serial, OwnerCheck { asked_claim: None, ..check }, now, fx);
             }
         }
     }
 
     /// Sends the open owner queries again to a peer that has missed messages.
-    pub(crate) fn resend_owner_checks(&self, peer: Destination, fx: &mut impl Effects) {
-        for (serial, check) in &self.owner_checks.waiting {
+    pub(super) fn resend_owner_checks(&self, peer: Destination, fx: &mut impl Effects) {
+        for (serial, check) in &self.sessions.owner_checks.waiting {
             if check.awaited == Some(OwnerQueryTarget::Peer(peer)) {
                 let (pending, names) = (&check.waiting.pending, check.waiting.pending.login_attributes());
                 let claimant = self.claimant_of_login(pending, names.as_ref());
@@ -202,23 +206,23 @@ impl Shard {
         }
     }
 
-    pub(crate) fn expire_owner_checks(&mut self, now: Now, fx: &mut impl Effects) {
-        while let Some((&serial, first)) = self.owner_checks.waiting.first_key_value()
+    pub(super) fn expire_owner_checks(&mut self, now: Now, fx: &mut impl Effects) {
+        while let Some((&serial, first)) = self.sessions.owner_checks.waiting.first_key_value()
             && first.give_up_at <= now
-            && let Some(check) = self.owner_checks.take(serial)
+            && let Some(check) = self.sessions.owner_checks.take(serial)
         {
             self.refuse_waiting(check.waiting, Reason::ServerUnavailable, fx);
         }
     }
 
-    pub(crate) fn refuse_owner_checks(
+    pub(super) fn refuse_owner_checks(
         &mut self,
         is_meant: impl Fn(&WaitingConn) -> bool,
         reason: Reason,
         fx: &mut impl Effects,
     ) {
-        for serial in self.owner_checks.matching_serials(|check| is_meant(&check.waiting)) {
-            if let Some(check) = self.owner_checks.take(serial) {
+        for serial in self.sessions.owner_checks.matching_serials(|check| is_meant(&check.waiting)) {
+            if let Some(check) = self.sessions.owner_checks.take(serial) {
                 self.refuse_waiting(check.waiting, reason, fx);
             }
         }
@@ -237,7 +241,7 @@ impl Client {
 
     /// Encodes this client as a [`Claimant`], for the request for its older session on another node.
     #[cold]
-    pub(crate) fn encode_claimant(&self, setting: SessionOwner) -> Vec<u8> {
+    pub(super) fn encode_claimant(&self, setting: SessionOwner) -> Vec<u8> {
         let (restriction, created_at) = (self.restriction(setting), self.info.created_at);
         Claimant { names: OwnerIdentity::from_client(self), restriction, created_at }.encode()
     }
@@ -247,7 +251,7 @@ impl Client {
 impl Shard {
     /// Handles a peer's query for the owner of a session, or its request for the session if it has a second one of that
     /// client id.
-    pub(crate) fn session_requested_by(
+    pub(super) fn session_requested_by(
         &mut self,
         id: &str,
         mut request: SessionRequest,
@@ -292,8 +296,7 @@ impl Shard {
         let (id, stamp) = (Arc::clone(&client.id), client.stamp);
         let end = HandoffMessage::Ask { discard: true, stamp };
         fx.send_handoff(request.from, &id, &end.encode(&id, self.rng.next()));
-        self.session_log.invalidate_header(slot);
-        self.clients.mark_changed(slot);
+        self.session_changed(slot, Changed::Header);
         self.clients.arm_timer(slot);
     }
 }

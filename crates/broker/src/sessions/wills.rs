@@ -6,19 +6,16 @@ use std::sync::Arc;
 
 use cluster::Stamp;
 use config::SessionDurability;
-use mqtt::{MessageRef, Now, Reason};
+use mqtt::{MessageRef, Now};
 
-use super::Shard;
-use super::deliver::MessageOrigin;
 use crate::clients::client::Client;
-use crate::clients::will::{ConnectionEnd, RETURN_SECS, Will, is_will_stamp, writer_node};
+use crate::clients::will::{ConnectionEnd, Will, writer_node};
 use crate::drops::DropReason;
 use crate::effects::Effects;
-use crate::observers::event::{ConnectionEndCause, Profile};
+use crate::observers::event::Profile;
 use crate::observers::profile::OwnedProfile;
 use crate::replica::notice::LoggedWill;
 use crate::replica::request::{self, CheckedMessage, Extension, SessionUpdate, WillRequest};
-use crate::retained::RetainedSearch;
 use crate::routing::frame::{HOPS_MAX, PublicationId};
 use crate::routing::groups::shared_key;
 use crate::routing::routes::Destination;
@@ -26,115 +23,84 @@ use crate::routing::targets::Targets;
 use crate::sessions::handoff::held_wills::HeldWill;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::local::session_log::{SessionHeader, encode_header};
+use crate::sessions::quorum::outbox::RaftOutbox;
+use crate::shard::Shard;
+use crate::shard::deliver::MessageOrigin;
+use crate::shard::retained_wills::{is_retained_by_same_client, will_stamp};
 
 /// Maximum number of wills that one sweep sends to the Raft log.
 const SWEEP_MAX: usize = 4_096;
 
 /// Wills of clients that are still connected.
 impl Shard {
-    /// Schedules a copy of a will for the next sweep to the Raft log, so a short connection costs nothing. A replicated
-    /// session has already sent its will with the CONNECT, unless back ends have to authorize the will.
-    #[inline]
-    pub(crate) fn schedule_will_copy(&mut self, slot: u32) {
-        let client = &self.clients[slot];
-        let Some(will) = &client.will else { return };
-        let is_copied = self.outbox.wills.are_wanted && has_will_copy_in_log(client);
-        if client.is_connected() && (is_copied || (client.is_replicated && will.verdict.is_some())) {
-            self.outbox.wills.unsent.insert(slot);
-        }
+    pub(super) fn schedule_all_will_copies(&mut self) {
+        self.sessions.outbox.wills.are_wanted = true;
+        self.clients
+            .slots()
+            .into_iter()
+            .for_each(|slot| self.sessions.outbox.schedule_will_copy(slot, &self.clients[slot]));
     }
 
-    pub(crate) fn schedule_all_will_copies(&mut self) {
-        self.outbox.wills.are_wanted = true;
-        self.clients.slots().into_iter().for_each(|slot| self.schedule_will_copy(slot));
-    }
-
-    /// Sends or removes the copy of a will whose permission has changed.
-    pub(crate) fn recheck_will(&mut self, slot: u32, now: Now) {
-        if has_will_copy_in_log(&self.clients[slot])
-            && self.outbox.wills.stamps.contains_key(&slot) != self.is_will_allowed(slot, now)
-        {
-            self.schedule_will_copy(slot);
-        }
-    }
-
-    pub(crate) fn send_will_copies(&mut self, now: Now, fx: &impl Effects) {
+    pub(super) fn send_will_copies(&mut self, now: Now, fx: &impl Effects) {
         let mut unjudged = Vec::new();
         for _ in 0..SWEEP_MAX {
-            if !self.outbox.has_wills_to_send() || self.outbox.needs_backpressure() {
+            if !self.sessions.outbox.has_wills_to_send() || self.sessions.outbox.needs_backpressure() {
                 break;
             }
-            let Some(slot) = self.outbox.wills.unsent.pop_first() else { break };
+            let Some(slot) = self.sessions.outbox.wills.unsent.pop_first() else { break };
             let Some(will) = self.clients.get(slot).and_then(|client| client.will.as_ref()) else { continue };
             if will.verdict.as_ref().is_some_and(|verdict| verdict.get().is_none()) {
                 unjudged.push(slot);
                 continue;
             }
             match (self.will_for_log(slot, now, fx), &self.clients[slot]) {
-                (will, client) if client.is_replicated => {
-                    self.outbox.push_session_change(slot, SessionUpdate::Will(will))
+                (will, client) if client.is_replicated() => {
+                    self.sessions.outbox.push_session_change(slot, SessionUpdate::Will(will))
                 }
                 (Some(request::Will { message, .. }), client) => {
-                    let (stamps, shard) = (&mut self.outbox.wills.stamps, self.subscriptions.destination.number());
+                    let (stamps, shard) =
+                        (&mut self.sessions.outbox.wills.stamps, self.subscriptions.destination.number());
                     let renewed_by = stamps.contains_key(&slot).then_some(shard);
                     let (id, stamp) = (&*client.id, *stamps.entry(slot).or_insert(client.stamp.time));
-                    self.outbox.push_extension(&Extension::Will(WillRequest::Keep { id, stamp, message, renewed_by }));
+                    self.sessions.outbox.push_extension(&Extension::Will(WillRequest::Keep {
+                        id,
+                        stamp,
+                        message,
+                        renewed_by,
+                    }));
                 }
-                (None, _) => self.remove_will_copy(slot),
+                (None, _) => self.sessions.outbox.remove_will_copy(slot, &self.clients[slot]),
             }
         }
-        self.outbox.wills.unsent.extend(unjudged);
+        self.sessions.outbox.wills.unsent.extend(unjudged);
     }
 
     /// The will of a client for the Raft log, if the ACL allows it. The Raft log checks no permission when the will is due.
-    pub(crate) fn will_for_log(&mut self, slot: u32, now: Now, fx: &impl Effects) -> Option<request::Will> {
+    pub(super) fn will_for_log(&mut self, slot: u32, now: Now, fx: &impl Effects) -> Option<request::Will> {
         let will = self.clients[slot].will.clone().filter(|_| self.is_will_allowed(slot, now))?;
         let new = self.rewritten_message(Some(Profile(&self.clients[slot])), &will.message.view(), fx).ok()?;
         Some(request::Will { message: CheckedMessage(new.unwrap_or(will.message)), delay: will.delay })
     }
 
-    #[inline]
-    pub(crate) fn remove_will_copy(&mut self, slot: u32) {
-        self.outbox.wills.unsent.remove(&slot);
-        if let Some(stamp) = self.outbox.wills.stamps.remove(&slot) {
-            self.outbox
-                .push_lazy_extension(&Extension::Will(WillRequest::Remove { id: &self.clients[slot].id, stamp }));
-        }
-    }
-
     /// Settles the wills of a client whose connection on a peer may have begun during a network split.
     #[inline]
-    pub(crate) fn reconcile_wills(&mut self, peer: Destination, client: &str, claim: Stamp, fx: &mut impl Effects) {
-        if !self.registry.is_from_split(claim) {
+    pub(super) fn reconcile_wills(&mut self, peer: Destination, client: &str, claim: Stamp, fx: &mut impl Effects) {
+        if !self.sessions.registry.is_from_split(claim) {
             return;
         }
-        if let Some(is_presumed) = self.registry.take_will(client) {
+        if let Some(is_presumed) = self.sessions.registry.take_will(client) {
             HandoffMessage::WillPublished { claim, is_presumed }.send(peer, client, fx);
         }
         // Discard the will of an older local connection: it would be published after the messages of the newer connection.
         let old = self.clients.find(client).map(|slot| &mut self.clients[slot]);
         old.into_iter().filter(|old| old.is_connected() && old.stamp < claim).for_each(|old| old.will = None);
     }
-
-    /// Disconnects a client whose will other nodes have published, so that it reconnects and announces itself again.
-    pub(crate) fn will_was_published(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        if self.clients[slot].is_connected() {
-            self.retain_published_will(slot, now, fx);
-            // The merge of the Raft histories may lose the published will, so publish it again unless the client returns.
-            if let Some(will) = self.clients[slot].will.as_mut().filter(|_| self.outbox.is_alone) {
-                will.delay = RETURN_SECS;
-                self.hold_will(slot, now, fx);
-            }
-            self.clients[slot].will = None;
-            self.disconnect_with_reason(slot, Reason::ServerBusy, ConnectionEndCause::NoQuorum, now, fx);
-        }
-    }
 }
 
 /// The end of the connection, and the wait of an evicted client's will.
 impl Shard {
     /// Stamps a retained will with the time at which its connection has ended, unless the will already has that time.
-    pub(crate) fn stamp_will_end(&mut self, slot: u32, fx: &mut impl Effects) {
+    pub(super) fn stamp_will_end(&mut self, slot: u32, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         let Some(will) = client.will.as_ref().map(|will| will.message.view()).filter(|will| will.retain) else {
             return;
@@ -145,14 +111,15 @@ impl Shard {
         let silence_ms = 2_000 * u64::from(client.info.keepalive.wrapping_sub(1)) + 2_000;
         let alive = client.stamp.time.max(fx.next_stamp().unix_millis().saturating_sub(silence_ms) << 16);
         let time = ConnectionEnd::time_after(fx.retained_stamp(topic.as_deref().unwrap_or(will.topic)), alive);
-        let successor = self.registry.owner(&client.id).map(|(_, claim)| claim).filter(|it| *it > client.stamp);
+        let successor =
+            self.sessions.registry.owner(&client.id).map(|(_, claim)| claim).filter(|it| *it > client.stamp);
         if let Some(will) = &mut self.clients[slot].will {
             ConnectionEnd::Seen(successor.map_or(time, |claim| claim.time.min(time))).store_in_will(&mut will.message);
         }
     }
 
     /// Retains a will that other nodes have published. They do not know that its connection has lasted until now.
-    pub(crate) fn retain_published_will(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    pub(super) fn retain_published_will(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let open = self.clients[slot].will.clone();
         self.stamp_will_end(slot, fx);
         let will = self.will_for_log(slot, now, fx);
@@ -163,35 +130,39 @@ impl Shard {
         let own = fx.next_stamp().node;
         let is_own = |known: Stamp| known.node == own;
         let is_last = message.retain && fx.retained_stamp(message.topic).is_some_and(is_own);
-        if is_last && !self.is_delayed(message.topic) {
-            let stamp = self.will_stamp(&message, ConnectionEnd::from_will(&will.message.0), fx);
+        if is_last && !self.settings.is_delayed(message.topic) {
+            let stamp = will_stamp(&message, ConnectionEnd::from_will(&will.message.0), fx);
             self.retain(&message, stamp, &mut Default::default(), fx);
         }
     }
 
     /// Takes the will from a client that is about to be evicted, and lets it wait for the next connection to any node.
-    pub(crate) fn hold_will(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    pub(super) fn hold_will(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         self.stamp_will_end(slot, fx);
         let client = &self.clients[slot];
         let (id, stamp) = (Arc::clone(&client.id), client.stamp);
-        let is_known = self.outbox.is_ready() || self.outbox.wills.stamps.contains_key(&slot);
-        if is_known && self.outbox.has_rules_3 && (has_will_copy_in_log(client) || client.is_replicated) {
+        let is_known = self.sessions.outbox.is_ready() || self.sessions.outbox.wills.stamps.contains_key(&slot);
+        if is_known && self.sessions.outbox.has_rules_3 && (has_will_copy_in_log(client) || client.is_replicated()) {
             let Some(will) = self.will_for_log(slot, now, fx) else { return };
-            self.outbox.wills.stamps.remove(&slot);
-            self.outbox.push_extension(&Extension::Will(WillRequest::Start { id: &id, stamp: stamp.time, will }));
+            self.sessions.outbox.wills.stamps.remove(&slot);
+            self.sessions.outbox.push_extension(&Extension::Will(WillRequest::Start {
+                id: &id,
+                stamp: stamp.time,
+                will,
+            }));
             self.claim_until_applied(id, now).asks_log = true;
         } else if let Some(will) = &client.will {
             let (due_at, mut header) = (now.plus(u64::from(will.delay) * 1_000), Vec::new());
             encode_header(client, &mut header);
-            self.held_wills.insert(id, HeldWill { stamp, due_at, header: header.into() });
+            self.sessions.held_wills.insert(id, HeldWill { stamp, due_at, header: header.into() });
         }
         self.clients[slot].will = None;
     }
 
-    pub(crate) fn cancel_held_will(&mut self, client: &str, claim: Stamp, fx: &mut impl Effects) {
+    pub(super) fn cancel_held_will(&mut self, client: &str, claim: Stamp, fx: &mut impl Effects) {
         // Tell the peer that got the will: the new connection may have ended when the will arrives, so the peer would find
         // no claim.
-        if let Some(peer) = self.held_wills.cancel(client, claim) {
+        if let Some(peer) = self.sessions.held_wills.cancel(client, claim) {
             HandoffMessage::WillCancelled(claim).send(peer, client, fx);
         }
     }
@@ -199,12 +170,12 @@ impl Shard {
     /// Sends some held wills to one of these peers, as this node stops. A will counts as held until the peer has confirmed it.
     pub fn pass_on_wills(&mut self, recipients: &[Destination], now: Now, fx: &mut impl Effects) {
         let Some(&to) = recipients.get(self.rng.next() as usize % recipients.len().max(1)) else { return };
-        while let Some((client, will)) = self.held_wills.begin_next_transfer(to) {
+        while let Some((client, will)) = self.sessions.held_wills.begin_next_transfer(to) {
             HandoffMessage::Will { due_in_ms: will.due_at.since(now), header: &will.header }.send(to, client, fx);
         }
     }
 
-    pub(crate) fn will_offered(
+    pub(super) fn will_offered(
         &mut self,
         from: Destination,
         client: &str,
@@ -216,11 +187,11 @@ impl Shard {
             self.stats.frames_bad += 1;
             return;
         };
-        let is_taken = self.can_accept_offer(header.len() as u64, fx) && !self.held_wills.is_full();
+        let is_taken = self.can_accept_offer(header.len() as u64, fx) && !self.sessions.held_wills.is_full();
         if is_taken {
-            self.held_wills.insert(client.into(), HeldWill { stamp, due_at, header: header.into() });
+            self.sessions.held_wills.insert(client.into(), HeldWill { stamp, due_at, header: header.into() });
             let own = self.clients.find(client).map(|slot| self.clients[slot].stamp);
-            if let Some(claim) = own.max(self.registry.owner(client).map(|(_, claim)| claim)) {
+            if let Some(claim) = own.max(self.sessions.registry.owner(client).map(|(_, claim)| claim)) {
                 self.cancel_held_will(client, claim, fx);
             }
         }
@@ -231,8 +202,8 @@ impl Shard {
 /// Publication of wills.
 impl Shard {
     /// Publishes the held wills that are due at `until`.
-    pub(crate) fn publish_held_wills(&mut self, until: Now, now: Now, fx: &mut impl Effects) {
-        while let Some((client, held)) = self.held_wills.take_due(until) {
+    pub(super) fn publish_held_wills(&mut self, until: Now, now: Now, fx: &mut impl Effects) {
+        while let Some((client, held)) = self.sessions.held_wills.take_due(until) {
             let Some(mut header) = SessionHeader::decode(&held.header) else { continue };
             let Some((message, delay)) = header.will.take() else { continue };
             let owner = Client::from_stored_header(client.to_string(), &header, self.settings.zone(&header.zone));
@@ -242,7 +213,7 @@ impl Shard {
     }
 
     /// Publishes a will. Its message is created now, and its expiry counts from here. [MQTT-3.1.3-9]
-    pub(crate) fn publish_will(
+    pub(super) fn publish_will(
         &mut self,
         will: &Will,
         client: &Arc<str>,
@@ -250,44 +221,33 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        let (message, staged) = (MessageRef { created: fx.epoch(), ..will.message.view() }, self.outbox.staged_count);
-        if self.registry.has_unreachable_peer() {
-            self.registry.record_published_will(client.as_bytes(), false);
+        let (message, staged) =
+            (MessageRef { created: fx.epoch(), ..will.message.view() }, self.sessions.outbox.staged_count);
+        if self.sessions.registry.has_unreachable_peer() {
+            self.sessions.registry.record_published_will(client.as_bytes(), false);
         } else if fx.interest().reaches_any_peer() {
-            self.registry.record_recent_will(client.as_bytes(), message.created);
+            self.sessions.registry.record_recent_will(client.as_bytes(), message.created);
         }
         self.source.will_of = owner;
         self.publish_from_node(&message, Some(ConnectionEnd::from_will(&will.message)), fx);
         self.source.will_of = None;
-        if self.outbox.staged_count != staged {
+        if self.sessions.outbox.staged_count != staged {
             self.claim_until_applied(Arc::clone(client), now);
         }
     }
 
     /// A copy of a client for the events of its will, if an observer may want them.
-    pub(crate) fn will_owner_for_events(&self, will: &Will, client: &Client) -> Option<OwnedProfile> {
+    pub(super) fn will_owner_for_events(&self, will: &Will, client: &Client) -> Option<OwnedProfile> {
         self.subscriptions.selection().may_watch(will.message.view().topic).then(|| OwnedProfile::from_client(client))
-    }
-
-    /// The stamp of a retained will of this shard. Returns `None` for a will from an earlier release, which has no end time.
-    pub(crate) fn will_stamp(&self, will: &MessageRef<'_>, end: ConnectionEnd, fx: &impl Effects) -> Option<Stamp> {
-        matches!(end, ConnectionEnd::Seen(_)).then(|| end.stamp(will, fx.retained_stamp(will.topic), false))
-    }
-
-    /// True for a retained will from a peer if its client has since published a later value, which the will must not follow.
-    #[cold]
-    pub(crate) fn is_outdated_will(will: &MessageRef<'_>, stamp: Stamp, fx: &mut impl Effects) -> bool {
-        let is_later = |known: Stamp| known > stamp && !is_will_stamp(known);
-        fx.retained_stamp(will.topic).is_some_and(is_later) && is_retained_by_same_client(will, fx)
     }
 
     /// Retains a will from the Raft log. All nodes write the same stamp, unless one knows a later value from the lost node.
     fn retain_logged_will(&mut self, will: &LoggedWill, fx: &mut impl Effects) -> bool {
-        let (message, started) = (will.message.view(), self.outbox.wills.started);
+        let (message, started) = (will.message.view(), self.sessions.outbox.wills.started);
         let known = fx.retained_stamp(message.topic);
         // In a cluster of two, the other node may be back with later values, although the Raft histories have not merged
         // yet.
-        let is_gone = will.is_presumed && !(self.outbox.is_alone && fx.interest().reaches_any_peer());
+        let is_gone = will.is_presumed && !(self.sessions.outbox.is_alone && fx.interest().reaches_any_peer());
         let is_last = known.filter(|known| writer_node(*known) == will.node).is_some_and(|known| {
             // A client with another id may be the same device, and still be connected on the other side of a network split.
             let is_own = is_retained_by_same_client(&message, fx);
@@ -299,24 +259,24 @@ impl Shard {
 
     /// Delivers a will from the Raft log to sessions in memory. The log has queued it for replicated sessions and their
     /// groups.
-    pub(crate) fn deliver_will(&mut self, will: LoggedWill, now: Now, fx: &mut impl Effects) {
+    pub(super) fn deliver_will(&mut self, will: LoggedWill, now: Now, fx: &mut impl Effects) {
         let LoggedWill { message: ref whole, is_presumed, is_in_charge, .. } = will;
         let message = whole.view();
         // `is_cut` is false for a peer that this process has never reached, so check `is_presumed` too.
-        if self.registry.has_unreachable_peer() || is_presumed {
+        if self.sessions.registry.has_unreachable_peer() || is_presumed {
             // The Raft log ends only the connection that it has lost. A later retained value may come from another
             // connection.
             let is_later = |known: Stamp| matches!(will.end, ConnectionEnd::Silent(_)) && !will.end.may_be_after(known);
             let has_later_value = message.retain && fx.retained_stamp(message.topic).is_some_and(is_later);
-            self.registry.record_published_will(message.publisher, is_presumed && !has_later_value);
+            self.sessions.registry.record_published_will(message.publisher, is_presumed && !has_later_value);
         }
         if let Ok(client) = str::from_utf8(message.publisher)
-            && let Some((peer, claim)) = self.registry.owner(client).filter(|_| self.outbox.is_alone)
+            && let Some((peer, claim)) = self.sessions.registry.owner(client).filter(|_| self.sessions.outbox.is_alone)
         {
             self.reconcile_wills(peer, client, claim, fx);
         }
-        self.outbox.wills.published.insert(message.publisher, now);
-        if self.is_delayed(message.topic) {
+        self.sessions.outbox.wills.published.insert(message.publisher, now);
+        if self.settings.is_delayed(message.topic) {
             if is_in_charge {
                 self.publish_rewritten(&message, None, fx);
             }
@@ -348,15 +308,28 @@ impl Shard {
     }
 }
 
-/// True if the retained value of a will's topic is from the same client id.
-fn is_retained_by_same_client(will: &MessageRef<'_>, fx: &mut impl Effects) -> bool {
-    let (mut search, mut found) =
-        (RetainedSearch { filter: will.topic, after: None, messages_left: 1, looks_left: 2 }, Vec::new());
-    fx.search_retained(&mut search, &mut found);
-    found.first().is_some_and(|value| value.view().publisher == will.publisher)
+/// True if the Raft log keeps the will of a client outside any session.
+pub(super) fn has_will_copy_in_log(client: &Client) -> bool {
+    client.expiry == 0 && !client.is_replicated() && client.zone.session_durability == SessionDurability::Quorum
 }
 
-/// True if the Raft log keeps the will of a client outside any session.
-fn has_will_copy_in_log(client: &Client) -> bool {
-    client.expiry == 0 && !client.is_replicated && client.zone.session_durability == SessionDurability::Quorum
+impl RaftOutbox {
+    /// Schedules a copy of a will for the next sweep to the Raft log, so a short connection costs nothing. A replicated
+    /// session has already sent its will with the CONNECT, unless back ends have to authorize the will.
+    #[inline]
+    pub(super) fn schedule_will_copy(&mut self, slot: u32, client: &Client) {
+        let Some(will) = &client.will else { return };
+        let is_copied = self.wills.are_wanted && has_will_copy_in_log(client);
+        if client.is_connected() && (is_copied || (client.is_replicated() && will.verdict.is_some())) {
+            self.wills.unsent.insert(slot);
+        }
+    }
+
+    #[inline]
+    pub(super) fn remove_will_copy(&mut self, slot: u32, client: &Client) {
+        self.wills.unsent.remove(&slot);
+        if let Some(stamp) = self.wills.stamps.remove(&slot) {
+            self.push_lazy_extension(&Extension::Will(WillRequest::Remove { id: &client.id, stamp }));
+        }
+    }
 }

@@ -1,0 +1,146 @@
+//! Inputs that visit many sessions, whatever their state: a stop, a wipe, a ban, and new settings of zones.
+
+use std::ops::Range;
+
+use mqtt::{Now, Reason};
+
+use crate::clients::client::{Client, ConnId, State};
+use crate::clients::info::ClientIdentity;
+use crate::clients::pending_conn::{ConnInfo, WaitingConn};
+use crate::effects::Effects;
+use crate::observers::event::{ConnectionEndCause, SessionChange};
+use crate::sessions::transit::Transit;
+use crate::shard::Shard;
+
+impl Shard {
+    /// Ends all connections because the node stops; MQTT 5.0 clients get a DISCONNECT. Sessions that are not on disk end
+    /// with the process. If they have a will or messages of shared groups, they end now, while these can still be sent.
+    pub fn drain(&mut self, now: Now, fx: &mut impl Effects) {
+        self.is_stopping = true;
+        self.refuse_owner_checks(|_| true, Reason::ServerUnavailable, fx);
+        let slots = self.clients.slots();
+        for slot in &slots {
+            self.stop_client(*slot, ConnectionEndCause::Stopping, now, fx);
+        }
+        self.sessions.held_wills.abort_transfers_to(None);
+        self.publish_held_wills(Now(u64::MAX), now, fx);
+        // The Raft log must not keep wills that have been published or dropped.
+        self.sessions.outbox.mark_urgent();
+        let end = SessionChange::Terminated(ConnectionEndCause::Stopping.name());
+        for slot in slots {
+            if self.clients.get(slot).is_some_and(|client| !client.is_stored()) {
+                self.report_lost_messages(slot, fx);
+            }
+            let Some(client) = self.clients.get(slot) else { continue };
+            let is_member = !client.groups().is_empty() || !client.group_messages().is_empty();
+            let is_leaving = matches!(client.state.transit(), Some(Transit::Leaving(_)));
+            match client.state {
+                State::Disconnected(_) if client.is_stored() => self.give_back_to_peers(slot, fx),
+                State::Disconnected(_) if is_member || client.will.is_some() => self.end_session(slot, end, now, fx),
+                State::Disconnected(_) if client.arriving.is_none() => self.report_session(slot, end, fx),
+                State::Disconnected(_) => self.return_unsent_qos2(slot, fx),
+                State::InTransit(_) if is_leaving && !client.is_stored() => self.finish_outgoing_handoff(slot, now, fx),
+                _ => {}
+            }
+        }
+    }
+
+    /// Like [`Shard::drain`], for a node that will serve clients again.
+    pub fn disconnect_all(&mut self, now: Now, fx: &mut impl Effects) {
+        let was_stopping = self.is_stopping;
+        self.drain(now, fx);
+        self.is_stopping = was_stopping;
+    }
+
+    /// Ends all connections and sessions, as the node joins or leaves a cluster.
+    pub fn wipe(&mut self, now: Now, fx: &mut impl Effects) {
+        self.refuse_owner_checks(|_| true, Reason::ServerUnavailable, fx);
+        self.sessions.held_wills.abort_transfers_to(None);
+        self.publish_held_wills(Now(u64::MAX), now, fx);
+        for slot in self.clients.slots() {
+            self.stop_client(slot, ConnectionEndCause::Stopping, now, fx);
+            if self.clients.contains(slot) {
+                self.report_lost_messages(slot, fx);
+                self.end_session(slot, SessionChange::Terminated(ConnectionEndCause::Stopping.name()), now, fx);
+            }
+        }
+    }
+
+    /// Reports the messages that are lost with a session as dropped. Messages of shared groups go to other members instead.
+    fn report_lost_messages(&mut self, slot: u32, fx: &mut impl Effects) {
+        let client = &self.clients[slot];
+        if let State::Disconnected(kept) = &client.state {
+            let all = client.mailbox.len() + kept.inflight.messages().count();
+            let own = all.saturating_sub(client.group_messages().len());
+            self.record_drops(Some(slot), own, crate::DropReason::NodeStopped, fx);
+        }
+    }
+
+    /// Ends a connection whose listener was removed. A persistent session stays.
+    pub fn listener_removed(&mut self, conn: ConnId, now: Now, fx: &mut impl Effects) {
+        if let Some(slot) = self.clients.slot_of_conn(conn) {
+            self.stop_client(slot, ConnectionEndCause::ListenerRemoved, now, fx);
+        }
+    }
+
+    fn stop_client(&mut self, slot: u32, cause: ConnectionEndCause, now: Now, fx: &mut impl Effects) {
+        if let Some(Transit::Attaching(_)) = self.clients[slot].state.transit() {
+            return self.give_up_attaching(slot, Reason::ServerUnavailable, fx);
+        }
+        let waiting = self.clients.get_mut(slot).and_then(Client::waiting_conn_mut).and_then(Option::take);
+        if let Some(waiting) = waiting {
+            self.refuse_waiting(waiting, Reason::ServerUnavailable, fx);
+        }
+        self.disconnect_with_reason(slot, Reason::ServerShuttingDown, cause, now, fx);
+    }
+
+    /// Ends the clients that `matches` selects, and their sessions; connections that wait for a session are refused. `client_id`
+    /// limits it to one client. Clients of zones without bans stay.
+    pub fn ban(
+        &mut self,
+        client_id: Option<&str>,
+        matches: impl Fn(&ClientIdentity<'_>) -> bool,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let slots = match client_id.filter(|id| !self.gateways.is_acting_id(id)) {
+            Some(id) => self.clients.find(id).into_iter().collect(),
+            None => self.clients.slots(),
+        };
+        // The waiting client may have another user name or address than the one that had the session.
+        let is_banned = |waiting: &WaitingConn| {
+            let username = waiting.pending.username();
+            let ConnInfo { client_id, peer, zone, .. } = &waiting.pending.info;
+            zone.enable_ban && matches(&ClientIdentity { client_id, username, peer: *peer })
+        };
+        self.refuse_owner_checks(is_banned, Reason::Banned, fx);
+        for slot in slots {
+            let waiting = self.clients.get_mut(slot).and_then(Client::waiting_conn_mut);
+            if let Some(waiting) = waiting.and_then(|waiting| waiting.take_if(|it| is_banned(it))) {
+                self.refuse_waiting(waiting, Reason::Banned, fx);
+            }
+            let client = self.clients.get(slot);
+            if let Some(client) = client.filter(|client| client.zone.enable_ban && matches(&client.identity())) {
+                let id = client.id.clone();
+                self.kick(&id, now, fx);
+            }
+        }
+    }
+
+    /// Gives the disconnected sessions in `slots` the current settings of their zones. A session whose zone was removed
+    /// keeps the old settings. Returns true if higher slots remain.
+    pub fn set_zones_of_absent(&mut self, slots: Range<u32>, now: Now, fx: &mut impl Effects) -> bool {
+        for slot in slots.clone() {
+            if let Some(client) = self.clients.get(slot)
+                && !client.is_connected() && !matches!(client.state.transit(), Some(Transit::Attaching(_)))
+                && let Some(zone) = self.settings.zones.get(&client.zone.name)
+                // The durability differs if the listener has overridden the zone during the session's last connection.
+                && zone.session_durability == client.zone.session_durability
+            {
+                self.change_zone(slot, zone.clone());
+                self.apply_zone_expiry(slot, now, fx);
+            }
+        }
+        slots.end < self.clients.slot_end()
+    }
+}

@@ -1,0 +1,13 @@
+//! The boundary towards the MQTT files of `shard/`. No other file of `sessions/` offers them a method of the shard.
+
+pub(super) mod changes;
+mod client;
+mod connect;
+pub(super) mod connection;
+mod delayed;
+pub(super) mod delivery;
+mod packets;
+pub(super) mod publish;
+mod steps;
+mod timers;
+mod wills;

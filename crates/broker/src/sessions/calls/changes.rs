@@ -1,0 +1,146 @@
+//! Calls for changes of a session. Its durability decides where a change is written, and whether an answer waits for that.
+
+use mqtt::Now;
+
+use crate::clients::client::{NEVER, State};
+use crate::clients::pending_conn::zone_expiry_secs;
+use crate::effects::Effects;
+use crate::replica::request::{Extension, QueueRules, SessionUpdate};
+use crate::sessions::durability::Durability;
+use crate::sessions::quorum::wait::AfterCommit;
+use crate::sessions::state::ShardSessions;
+use crate::shard::Shard;
+
+/// The part of a session that has changed.
+#[derive(Clone, Copy)]
+pub(crate) enum Changed {
+    /// Its messages, subscriptions or times.
+    State,
+    /// Like `State`, and the next answer to the client confirms the change.
+    ConfirmedState,
+    /// The address or the claim of its client.
+    Header,
+    /// The subscription with this key is about to end.
+    Unsubscribing(u64),
+    /// The ACL has ended a subscription.
+    Permission,
+    /// The answer of back ends about its will.
+    WillVerdict,
+    /// Its expiry is about to become this many seconds, while its connection lasts.
+    Expiry(u32),
+}
+
+/// The packet that answers a change of subscriptions.
+#[derive(Clone, Copy)]
+pub(crate) enum HeldAnswer {
+    Suback,
+    Unsuback,
+}
+
+impl Shard {
+    /// Records a change in the session log or in the Raft log. A session in memory needs no record.
+    #[inline(always)]
+    pub(crate) fn session_changed(&mut self, slot: u32, changed: Changed) {
+        let (client, ShardSessions { outbox, session_log, .. }) = (&mut self.clients[slot], &mut self.sessions);
+        match changed {
+            Changed::State => session_log.mark_changed(slot, client, false),
+            Changed::ConfirmedState => session_log.mark_changed(slot, client, true),
+            Changed::Header => {
+                session_log.invalidate_header(slot);
+                session_log.mark_changed(slot, client, false);
+            }
+            Changed::Unsubscribing(key) => {
+                if client.is_replicated()
+                    && let Some(ended) = client.subscription(key)
+                {
+                    outbox
+                        .push_session_change(slot, SessionUpdate::Unsubscribe(&self.subscriptions.filter_text(ended)));
+                }
+            }
+            Changed::Permission => {
+                outbox.attachment(slot).into_iter().for_each(|own| own.has_lost_permission = true);
+                session_log.mark_changed(slot, client, false);
+            }
+            Changed::WillVerdict => outbox.schedule_will_copy(slot, client),
+            // The Raft log would otherwise learn the expiry only with the end of the connection, which a crash does not report.
+            Changed::Expiry(expiry) => {
+                if let Some(attached_in) = outbox.attachment(slot).map(|own| own.handle.entry_index()) {
+                    let queue = QueueRules::from_zone(&client.zone);
+                    outbox.push_extension(&Extension::Limit { id: &client.id, attached_in, queue, expiry });
+                }
+            }
+        }
+    }
+
+    /// Reports a new or changed subscription to the Raft log, or to the table of persistent sessions per route.
+    pub(crate) fn session_subscribed(&mut self, slot: u32, group: Option<&str>, filter: &str, fx: &mut impl Effects) {
+        let client = &self.clients[slot];
+        if !client.is_replicated() {
+            self.report_subscribed(slot, group, filter, fx);
+        } else if let Some(own) = self.subscriptions.key(group, filter).and_then(|key| client.subscription(key)) {
+            let subscription = self.subscription_for_log(slot, own);
+            self.sessions.outbox.push_session_change(slot, SessionUpdate::Subscribe(subscription));
+        }
+    }
+
+    /// Takes `codes` and returns true if the answer has to wait for the Raft log. It is then sent after the commit.
+    pub(crate) fn hold_answer(
+        &mut self,
+        slot: u32,
+        answer: HeldAnswer,
+        id: u16,
+        codes: &mut Vec<u8>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> bool {
+        let client = &self.clients[slot];
+        let (Durability::Quorum, &State::Connected { conn, .. }) = (client.durability.0, &client.state) else {
+            return false;
+        };
+        let codes = std::mem::take(codes);
+        self.pending.add_suback(client.serial);
+        let then = match answer {
+            HeldAnswer::Suback => AfterCommit::Suback { id, codes },
+            HeldAnswer::Unsuback => {
+                fx.pause(conn);
+                AfterCommit::Unsuback { id, codes }
+            }
+        };
+        self.answer_after_log(slot, then, now, fx);
+        true
+    }
+
+    /// Sets the seconds that a session outlives its connection. A value above 0 makes the session persistent.
+    pub(crate) fn set_expiry(&mut self, slot: u32, secs: u32, fx: &mut impl Effects) {
+        let client = &mut self.clients[slot];
+        let before = std::mem::replace(&mut client.expiry, secs);
+        client.store_if_due();
+        self.sessions.outbox.has_unadopted |= self.sessions.outbox.should_replicate(client) && !client.is_replicated();
+        if (before > 0) != (secs > 0) && !client.is_replicated() {
+            self.subscriptions.set_persistent(client, secs > 0, fx);
+        }
+        if client.subscriptions.is_some() {
+            client.announce_lifetime(fx);
+        }
+        self.session_changed(slot, Changed::State);
+    }
+
+    /// Applies the zone's expiry to a persistent session, unless its client has set its own. Expiry counts from the
+    /// disconnect.
+    pub(in crate::sessions) fn apply_zone_expiry(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        let client = &mut self.clients[slot];
+        let (secs, gateway) = (zone_expiry_secs(&client.zone), client.info.listener.gateway);
+        let is_from_client = gateway.map_or(client.info.version.is_v5(), |it| it.may_need_expiry(client.expiry, secs));
+        if is_from_client || client.expiry == 0 || client.expiry == secs {
+            return;
+        }
+        if let State::Disconnected(kept) = &mut client.state {
+            let ended = Some(client.info.disconnected_at).filter(|at| *at > 0).unwrap_or(fx.epoch().0);
+            let left = (ended + u64::from(secs) * 1_000).saturating_sub(fx.epoch().0);
+            kept.ends_at = (secs != NEVER).then(|| now.plus(left));
+            kept.will_at = kept.will_at.map(|at| at.min(kept.ends_at.unwrap_or(at)));
+        }
+        self.set_expiry(slot, secs, fx);
+        self.clients.arm_timer(slot);
+    }
+}

@@ -1,0 +1,40 @@
+//! The call for a new connection: it gets the session of its client id, wherever that is, or a new one.
+
+use mqtt::packet::Connect;
+use mqtt::{Now, Reason};
+
+use crate::clients::client::ConnId;
+use crate::clients::pending_conn::{ConnInfo, PendingConn};
+use crate::effects::{Effects, Pressure};
+use crate::shard::Shard;
+
+impl Shard {
+    /// Finds the session for a valid CONNECT. Ends in [`Shard::complete_connect`] or in a refusal, at once or after a wait.
+    #[inline]
+    pub(crate) fn find_session(
+        &mut self,
+        conn: ConnId,
+        connect: &Connect<'_>,
+        info: ConnInfo,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        if fx.pressure() >= Pressure::Admission && !self.may_have_queue(&info.client_id) {
+            return self.refuse_connect(conn, connect, &info, Reason::ServerBusy, fx);
+        }
+        let checks_owner = self.needs_owner_check(&info, connect.clean_start);
+        let pending = PendingConn::new(conn, connect, info);
+        if checks_owner { self.check_owner(pending, now, fx) } else { self.take_client_id(pending, now, fx) }
+    }
+
+    /// True if the client may have queued messages. While memory is short only such clients are admitted, as they free
+    /// memory by reading.
+    #[cold]
+    fn may_have_queue(&self, client_id: &str) -> bool {
+        match self.clients.find(client_id).map(|slot| &self.clients[slot]) {
+            Some(client) if client.is_here() && !client.is_replicated() => client.kept_bytes() > 0,
+            Some(_) => true,
+            None => self.has_raft_log() || self.sessions.registry.owner(client_id).is_some(),
+        }
+    }
+}

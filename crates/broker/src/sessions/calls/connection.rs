@@ -1,0 +1,227 @@
+//! Calls for a session whose connection has begun or ended, and for the end of a session.
+
+use std::sync::Arc;
+
+use mqtt::packet::Disconnect;
+use mqtt::{Now, Reason};
+
+use crate::clients::client::{Client, ConnId, DisconnectedSession, State};
+use crate::clients::will::RETURN_SECS;
+use crate::effects::Effects;
+use crate::observers::event::{ConnectionEndCause, Event, EventKind, Profile, SessionChange};
+use crate::sessions::calls::changes::Changed;
+use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
+use crate::sessions::transit::Transit;
+use crate::shard::Shard;
+
+impl Shard {
+    /// The CONNACK of a session is in the output of its new connection.
+    #[inline]
+    pub(crate) fn session_opened(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        if self.sessions.registry.has_unreachable_peer() {
+            self.track_received_messages(slot);
+            self.report_client_move(slot, fx);
+        }
+        let client = &mut self.clients[slot];
+        // The previous connection may have ended while its QoS exchanges were still waiting for the disk.
+        if let State::Connected { session, .. } = &client.state
+            && session.inflight_count() + session.awaiting_rel_count() > 0
+        {
+            self.sessions.session_log.store_before_output(slot, client, fx);
+        }
+        self.sessions.outbox.schedule_will_copy(slot, client);
+        self.sessions.eviction_order = Vec::new();
+        if self.sessions.held_wills.len() > 0 {
+            let (id, stamp) = (Arc::clone(&client.id), client.stamp);
+            self.cancel_held_will(&id, stamp, fx);
+        }
+        if self.sessions.outbox.wills.published.contains(&self.clients[slot].id, now) {
+            self.pause_until_applied(slot, now, fx);
+        }
+    }
+
+    /// A connection has ended while it was waiting for its session, or for the owner of its client id.
+    pub(crate) fn forget_waiting_conn(&mut self, conn: ConnId) {
+        let Some(slot) = self.clients.slot_of_conn(conn) else { return self.sessions.owner_checks.remove_conn(conn) };
+        if let Some(waiting) = self.clients[slot].waiting_conn_mut() {
+            *waiting = None;
+        }
+        self.clients.unbind(conn);
+    }
+
+    /// The connection of a session has ended: the session is kept, goes back to the Raft log, or ends too.
+    pub(crate) fn session_disconnected(
+        &mut self,
+        slot: u32,
+        cause: ConnectionEndCause,
+        packet: Option<Disconnect<'_>>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        forget_uncommitted_qos2(&mut self.clients[slot], &self.sessions.outbox.waits);
+        self.sessions.outbox.remove_will_copy(slot, &self.clients[slot]);
+        if self.clients[slot].will.is_some() {
+            self.stamp_will_end(slot, fx);
+        }
+        self.apply_zone_expiry(slot, now, fx);
+        let client = &mut self.clients[slot];
+        let kept = DisconnectedSession::starting_at(now, client.expiry, client.will.as_deref());
+        client.info.disconnected_at = fx.epoch().0;
+        fx.report_event(Event::Disconnected { client: Profile(client), cause, packet });
+        let end = SessionChange::ended_by(cause, packet);
+        if client.is_replicated() {
+            return self.end_replicated_connection(slot, cause, end, now, fx);
+        }
+        client.acl_cache = None;
+        client.publisher = None;
+        let connected = std::mem::replace(&mut client.state, State::Disconnected(Box::new(kept)));
+        if let (State::Connected { session, .. }, State::Disconnected(kept)) = (connected, &mut client.state) {
+            kept.inflight = session.into_inflight_state();
+        }
+        self.subscriptions.set_connected(slot, &client.groups(), false, fx);
+        if client.expiry > 0 {
+            if client.subscriptions.is_some() {
+                client.announce_lifetime(fx);
+            }
+            self.give_back_to_left_groups(slot, fx);
+        }
+        self.session_changed(slot, Changed::State);
+        self.expire_disconnected(slot, end, now, fx);
+        self.clients.arm_timer(slot);
+    }
+
+    fn end_replicated_connection(
+        &mut self,
+        slot: u32,
+        cause: ConnectionEndCause,
+        end: SessionChange,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let client = &mut self.clients[slot];
+        if cause == ConnectionEndCause::Kicked {
+            client.expiry = 0;
+        }
+        // The Raft log may have considered the connection lost long ago, and so have published its will already.
+        let waited = self.sessions.outbox.wills.outage.1.unwrap_or(now).since(self.sessions.outbox.wills.outage.0);
+        let is_due = client.will.as_ref().is_some_and(|will| u64::from(will.delay) * 1_000 <= waited);
+        if is_due && (cause == ConnectionEndCause::NoQuorum || !self.sessions.outbox.is_ready()) {
+            self.retain_published_will(slot, now, fx);
+        }
+        let client = &self.clients[slot];
+        // The Raft log does not know why the connection ended, so it reports only the end of sessions that have outlived
+        // their connections.
+        if client.expiry == 0 {
+            self.report_session(slot, end, fx);
+        }
+        self.detach_replicated_session(slot, now, fx);
+    }
+
+    /// Ends a session without connection, and its subscriptions. Its will is published if that has not been done, and messages
+    /// of shared groups that the client has not acknowledged go to other members.
+    pub(crate) fn end_session(&mut self, slot: u32, end: SessionChange, now: Now, fx: &mut impl Effects) {
+        if self.clients[slot].is_connected() {
+            return;
+        }
+        let group_messages = self.clients[slot].group_messages();
+        let may_publish_will = self.may_publish_will(slot, now, fx);
+        let mut client = self.remove_client(slot, fx);
+        if self
+            .sessions
+            .registry
+            .defer_ending_older(&client.id, client.stamp, || client.encode_claimant(self.settings.session_owner))
+        {
+            self.report_moved_session_end(&client, fx);
+        }
+        self.stats.session_terminated += 1;
+        if let Some(arriving) = client.arriving.take() {
+            arriving.abandon(&client.id, client.stamp, fx);
+        }
+        if let Some(will) = client.will.as_ref().filter(|_| may_publish_will) {
+            self.publish_will(will, &client.id, self.will_owner_for_events(will, &client), now, fx);
+        }
+        if self.sessions.outbox.releasing.is_empty() || !self.sessions.outbox.releasing.contains_key(&client.id) {
+            self.claim(&client.id, None, fx);
+        }
+        if self.wants_event(EventKind::Session) && client.is_here() {
+            fx.report_event(Event::Session { client: Profile(&client), change: end });
+        }
+        for queued in &group_messages {
+            self.give_back_to_group(queued, fx);
+        }
+        if let Some(Transit::Leaving(leaving)) = client.state.into_transit()
+            && let Some(waiting) = leaving.next
+        {
+            self.connect_after_handoff(waiting, now, fx);
+        }
+    }
+
+    /// Ends a session because its client wants a new session, or has a newer session elsewhere.
+    pub(in crate::sessions) fn discard_session(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        self.stats.session_discarded += 1;
+        self.end_session(slot, SessionChange::Discarded, now, fx);
+    }
+
+    /// Ends a connection because a newer connection has taken its client id.
+    pub(in crate::sessions) fn close_taken_over(
+        &mut self,
+        slot: u32,
+        cause: ConnectionEndCause,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        if let Some(Transit::Attaching(_)) = self.clients[slot].state.transit() {
+            // A CONNACK has no code for a session that was taken over.
+            return self.give_up_attaching(slot, Reason::Unspecified, fx);
+        }
+        self.disconnect_with_reason(slot, Reason::SessionTakenOver, cause, now, fx);
+    }
+
+    /// Publishes the will of an offline session if it is due, and ends the session if it has expired.
+    pub(super) fn expire_disconnected(&mut self, slot: u32, end: SessionChange, now: Now, fx: &mut impl Effects) {
+        let State::Disconnected(kept) = &mut self.clients[slot].state else { return };
+        if kept.will_at.is_some_and(|at| at <= now) {
+            kept.will_at = None;
+            let may_publish = self.may_publish_will(slot, now, fx);
+            let will = self.clients[slot].will.take();
+            if let Some(will) = will.filter(|_| may_publish) {
+                let client = &self.clients[slot];
+                self.publish_will(&will, &client.id.clone(), self.will_owner_for_events(&will, client), now, fx);
+            }
+        }
+        let State::Disconnected(kept) = &self.clients[slot].state else { return };
+        if kept.ends_at.is_some_and(|at| at <= now) {
+            self.end_session(slot, end, now, fx);
+        }
+    }
+
+    /// Disconnects a client whose will other nodes have published, so that it reconnects and announces itself again.
+    pub(in crate::sessions) fn will_was_published(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        if self.clients[slot].is_connected() {
+            self.retain_published_will(slot, now, fx);
+            // The merge of the Raft histories may lose the published will, so publish it again unless the client returns.
+            if let Some(will) = self.clients[slot].will.as_mut().filter(|_| self.sessions.outbox.is_alone) {
+                will.delay = RETURN_SECS;
+                self.hold_will(slot, now, fx);
+            }
+            self.clients[slot].will = None;
+            self.disconnect_with_reason(slot, Reason::ServerBusy, ConnectionEndCause::NoQuorum, now, fx);
+        }
+    }
+}
+
+/// Forgets the ids of uncommitted QoS 2 messages, so that a session in memory does not confirm them to its next connection.
+pub(in crate::sessions) fn forget_uncommitted_qos2<'a>(
+    client: &mut Client,
+    waits: impl IntoIterator<Item = &'a CommitWait>,
+) {
+    let is_kept = client.is_kept_here();
+    let State::Connected { session, .. } = &mut client.state else { return };
+    if is_kept && session.has_pending_acks() && session.awaiting_rel_count() > 0 {
+        for wait in waits.into_iter().filter(|wait| wait.serial == client.serial) {
+            if let AfterCommit::Publish { ack, .. } = wait.then {
+                session.forget_publish(ack);
+            }
+        }
+    }
+}

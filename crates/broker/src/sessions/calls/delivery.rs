@@ -1,0 +1,180 @@
+//! Calls for a message on its way out: the way by which a session gets it, and the record of its sending.
+
+use mqtt::session::{DeliveryOutcome, EncodeCache};
+use mqtt::{Message, MessageRef, QoS};
+
+use crate::clients::client::{Client, State};
+use crate::clients::mailbox::{Mailbox, QueuedMessage};
+use crate::drops::DropReason;
+use crate::effects::Effects;
+use crate::replica::queue::packet_id;
+use crate::routing::frame::PublicationId;
+use crate::routing::subscription::{Options, Target};
+use crate::sessions::durability::Durability;
+use crate::sessions::quorum::fetch::LIVE;
+use crate::sessions::state::ShardSessions;
+use crate::sessions::transit::Transit;
+use crate::shard::Shard;
+use crate::shard::deliver::delivery_qos;
+
+/// Maximum number of messages that are held for a session during a handoff, unless its mailbox limit is higher.
+const MOVING_MAX: usize = 10_000;
+
+/// The way in which a session gets the messages of a burst.
+pub(crate) enum BurstDelivery {
+    /// As a whole, if its connection allows that.
+    Direct,
+    OneByOne,
+    /// The Raft log delivers the messages.
+    ThroughLog,
+}
+
+impl ShardSessions {
+    /// True if the session gets this message from the Raft log, and not from its publisher's shard. `may_use_log` is false for
+    /// QoS 0 messages that bypass the log.
+    #[inline(always)]
+    pub(crate) fn gets_through_log(
+        &mut self,
+        slot: u32,
+        client: &Client,
+        may_use_log: bool,
+        options: Options,
+        message: &MessageRef<'_>,
+        cache: &mut EncodeCache,
+    ) -> bool {
+        let is_logged = client.is_replicated() && may_use_log;
+        if is_logged && self.outbox.holds_live_copies() && options.qos > 0 {
+            self.outbox.hold_live_copy(slot, options, message, cache);
+        }
+        is_logged
+    }
+
+    /// False if the session has received this publication on another node.
+    #[inline(always)]
+    pub(crate) fn is_new_to(&mut self, slot: u32, publication: PublicationId, qos: u8) -> bool {
+        self.dedup.is_new(slot, publication, qos)
+    }
+
+    /// Decides how a subscription gets a burst that was published with `qos`.
+    #[inline(always)]
+    pub(crate) fn burst_delivery(&self, target: Target, client: &Client, qos: QoS) -> BurstDelivery {
+        // A session from another node may have had some of the messages there.
+        if self.dedup.has_history(target.session()) {
+            BurstDelivery::OneByOne
+        } else if client.is_replicated() && delivery_qos(target.options().qos, qos, &client.zone) > 0 {
+            if self.outbox.holds_live_copies() { BurstDelivery::OneByOne } else { BurstDelivery::ThroughLog }
+        } else if client.arriving.is_some() {
+            BurstDelivery::OneByOne
+        } else {
+            BurstDelivery::Direct
+        }
+    }
+
+    /// True if a QoS 0 message has to wait for earlier ones, or for a will of its publisher.
+    #[inline(always)]
+    pub(crate) fn must_delay_qos0(&mut self, slot: u32, mailbox: &Mailbox, message: &MessageRef<'_>) -> bool {
+        self.outbox.must_delay_qos0(slot, mailbox, message)
+    }
+
+    /// A message has gone to the connection without passing through the mailbox.
+    #[inline(always)]
+    pub(crate) fn sent_at_once(&mut self, slot: u32, client: &mut Client, qos: u8, fx: &mut impl Effects) {
+        if client.is_stored() && qos > 0 {
+            self.session_log.mark_changed(slot, client, true);
+            if qos == 2 {
+                self.session_log.store_before_output(slot, client, fx);
+            }
+        }
+    }
+
+    /// Prepares the sending of a queued message. In a replicated session, its queue position decides its packet identifier.
+    #[inline(always)]
+    pub(crate) fn choose_packet_id(&mut self, slot: u32, client: &mut Client, queued: &QueuedMessage) {
+        if client.is_replicated()
+            && (queued.options().qos > 0 || queued.publication != LIVE)
+            && let State::Connected { session, .. } = &mut client.state
+            && let Some(attachment) = self.outbox.attachment(slot)
+        {
+            attachment.sent = attachment.sent.max(queued.publication.0 + 1);
+            session.set_next_packet_id(packet_id(queued.publication.0));
+        }
+    }
+
+    /// A queued message has been sent or dropped.
+    #[inline(always)]
+    pub(crate) fn left_mailbox(
+        &mut self,
+        slot: u32,
+        client: &mut Client,
+        queued: &QueuedMessage,
+        outcome: DeliveryOutcome,
+        fx: &mut impl Effects,
+    ) {
+        if outcome != DeliveryOutcome::Sent {
+            self.outbox.log_dropped(slot, queued);
+        } else if client.is_stored() && queued.options().qos == 2 {
+            self.session_log.store_before_output(slot, client, fx);
+        }
+    }
+
+    /// True if further retained messages have to wait: earlier ones are in the Raft log, or the session is leaving that log.
+    pub(crate) fn delays_retained(&mut self, slot: u32) -> bool {
+        self.outbox.attachment(slot).is_some_and(|own| own.awaits_retained || own.switch.is_some())
+    }
+
+    /// Queues a retained message for a new subscription. The caller has checked the capacity of the mailbox.
+    pub(crate) fn queue_retained(&mut self, slot: u32, client: &mut Client, message: Message, options: Options) {
+        if client.is_replicated() && options.qos > 0 {
+            return self.outbox.queue_retained(slot, client.serial, &message, options.pack());
+        }
+        // Retained QoS 0 messages are queued even where other QoS 0 messages are not.
+        let mut queued = QueuedMessage::new(message, options, 0);
+        if client.is_replicated() {
+            queued.publication = LIVE;
+        }
+        client.mailbox.push_unchecked(queued);
+    }
+}
+
+impl Shard {
+    /// Keeps a message for a session that cannot take it now, or that is in transit to or from another node.
+    /// `is_ordered` marks a will, which later messages of its client must not overtake.
+    #[inline(never)]
+    pub(crate) fn queue_for_later(
+        &mut self,
+        slot: u32,
+        queued: QueuedMessage,
+        is_ordered: bool,
+        fx: &mut impl Effects,
+    ) {
+        let client = &mut self.clients[slot];
+        if queued.options().qos > 0 {
+            if is_ordered && client.arriving.is_none() && client.is_here() {
+                client.mailbox.record_will(&queued);
+            }
+            self.sessions.session_log.mark_changed(slot, client, true);
+        }
+        let queue = match (client.state.transit_mut(), &mut client.arriving) {
+            (Some(Transit::Leaving(leaving)), _) => &mut leaving.late,
+            (_, Some(arriving)) => &mut arriving.held,
+            _ if client.durability.0 == Durability::Quorum => {
+                return self.enqueue_live_qos0(slot, queued.clear_id_if_shared(), fx);
+            }
+            _ => return self.enqueue(slot, queued.clear_id_if_shared(), fx),
+        };
+        queue.push_back(queued);
+        if queue.len() > client.zone.max_mqueue_len.map_or(MOVING_MAX, |max| max.max(MOVING_MAX)) {
+            let Some(oldest) = queue.pop_front() else { return };
+            client.mailbox.count_dropped();
+            self.record_drop(Some(slot), &oldest.message.view(), DropReason::QueueFull, fx);
+        }
+    }
+
+    /// The mailbox has sent all that it can. A replicated session may have further messages on disk.
+    #[inline(always)]
+    pub(crate) fn refill_mailbox(&mut self, slot: u32, fx: &mut impl Effects) {
+        if self.clients[slot].is_replicated() {
+            self.feed_mailbox(slot, fx);
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! Calls for packets that a replicated session handles in its own way.
+
+use mqtt::Now;
+use mqtt::packet::{Ack, AckKind};
+
+use crate::effects::Effects;
+use crate::shard::Shard;
+use crate::shard::received_acks::receive_acks;
+
+impl Shard {
+    /// Handles an acknowledgement, and those of the same kind at the start of `rest`. Returns the length of the latter.
+    #[inline(always)]
+    pub(crate) fn session_acknowledged(
+        &mut self,
+        slot: u32,
+        ack: Ack<'_>,
+        rest: &[u8],
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> usize {
+        let client = &mut self.clients[slot];
+        if client.is_replicated() {
+            return self.log_acks(slot, &ack, rest, now, fx);
+        }
+        let kind = ack.kind;
+        let (used, has_waiting) = receive_acks(client, ack, rest, &mut self.stats, now, fx);
+        // PUBREC and PUBREL must reach the disk first: a received QoS 2 message must not be resent, nor a new one be taken for
+        // a duplicate.
+        self.sessions.session_log.mark_changed(slot, client, matches!(kind, AckKind::Pubrec | AckKind::Pubrel));
+        if has_waiting {
+            self.send_queued(slot, fx);
+        }
+        used
+    }
+
+    /// Returns true if the PINGRESP has to wait for messages of the Raft log. It is then sent later.
+    #[inline]
+    pub(crate) fn hold_pingresp(&mut self, slot: u32, now: Now, fx: &mut impl Effects) -> bool {
+        let client = &self.clients[slot];
+        let waits = client.is_replicated() && client.info.listener.gateway.is_some();
+        if waits {
+            self.defer_pingresp(slot, now, fx);
+        }
+        waits
+    }
+}

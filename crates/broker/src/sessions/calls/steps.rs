@@ -1,0 +1,77 @@
+//! The call for steps that wait for the driver.
+
+use mqtt::Now;
+
+use crate::clients::pending::PendingAction;
+use crate::effects::{Completion, Effects, RouteSyncScope};
+use crate::sessions::handoff::migration::HandoffMessage;
+use crate::sessions::step::{OpaqueStep, SessionStep};
+use crate::sessions::transit::{ArrivingStep, Transit};
+use crate::shard::Shard;
+
+/// Milliseconds to wait before a session moves into the Raft log, so that the log has all new messages that the mailbox also has.
+const ADOPTION_SETTLE_MS: u64 = 100;
+
+impl Shard {
+    /// Takes a step whose wait has ended.
+    pub(crate) fn continue_session_step(&mut self, step: OpaqueStep, now: Now, fx: &mut impl Effects) {
+        match step.0 {
+            SessionStep::Settle { slot, request } => self.settle_when_stored(slot, request, fx),
+            SessionStep::SettleStored { slot, request } => self.announce_settled(slot, request, fx),
+            SessionStep::Decline { client, request } => request.refuse(&client, fx),
+            SessionStep::Adopt { slot, serial } => self.on_adoption_routes_synced(slot, serial, now),
+            SessionStep::LiveCopies => self.sessions.outbox.live_copies_arrived(now),
+            SessionStep::Release(switched) => self.sessions.outbox.release_switched_sessions(switched),
+        }
+    }
+
+    /// Takes `step` once the destinations in `extent` know all routes of this shard.
+    pub(in crate::sessions) fn after_routes_synced(
+        &mut self,
+        extent: RouteSyncScope,
+        step: SessionStep,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let (ticket, step) = (self.pending.next_ticket(), OpaqueStep(step));
+        match fx.await_route_sync(extent, ticket) {
+            Completion::Over => self.continue_session_step(step, now, fx),
+            Completion::Later => self.pending.insert(ticket, PendingAction::Session(step)),
+        }
+    }
+
+    /// Sends step 5 only when a stored session is on the local disk: the old node removes it from its own disk in step 6.
+    fn settle_when_stored(&mut self, slot: u32, request: u64, fx: &mut impl Effects) {
+        if self.clients.get(slot).is_some_and(|client| client.is_stored()) {
+            let ticket = self.pending.next_ticket();
+            if fx.await_sessions_stored(ticket) == Completion::Later {
+                return self
+                    .pending
+                    .insert(ticket, PendingAction::Session(OpaqueStep(SessionStep::SettleStored { slot, request })));
+            }
+        }
+        self.announce_settled(slot, request, fx);
+    }
+
+    /// Step 5 of a handoff: tells the old node that all nodes know the new routes.
+    fn announce_settled(&mut self, slot: u32, request: u64, fx: &mut impl Effects) {
+        // A stopping node does not confirm the handoff, so that the old node keeps the session.
+        let Some(client) = self.clients.get_mut(slot).filter(|_| !self.is_stopping) else { return };
+        if let Some(arriving) = client.arriving.as_mut().filter(|a| a.request == request) {
+            arriving.step = ArrivingStep::Settled;
+            fx.send_handoff(arriving.from, &client.id, &HandoffMessage::Settled.encode(&client.id, request));
+        }
+    }
+
+    /// All messages that bypassed the Raft log have reached this node. The adoption is completed after a delay in which they
+    /// reach this shard.
+    fn on_adoption_routes_synced(&mut self, slot: u32, serial: u64, now: Now) {
+        if let Some(Transit::Adopting(adopting)) =
+            self.clients.get_mut(slot).and_then(|client| client.state.transit_mut())
+            && adopting.serial == serial
+        {
+            adopting.done_at = Some(now.plus(ADOPTION_SETTLE_MS));
+            self.clients.arm_timer(slot);
+        }
+    }
+}

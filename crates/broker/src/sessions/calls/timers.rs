@@ -1,0 +1,73 @@
+//! Calls for timers.
+
+use mqtt::{Now, Reason};
+
+use crate::clients::client::State;
+use crate::drops::DropReason;
+use crate::effects::Effects;
+use crate::observers::event::{ConnectionEndCause, SessionChange};
+use crate::replica::request::SessionUpdate;
+use crate::sessions::calls::changes::Changed;
+use crate::sessions::transit::{LeavingStep, Transit};
+use crate::shard::Shard;
+
+impl Shard {
+    /// Runs the timers that belong to no client of the directory.
+    pub(crate) fn expire_session_waits(&mut self, now: Now, fx: &mut impl Effects) {
+        self.sessions.dedup.expire(now);
+        self.expire_waits(now, fx);
+        self.advance_switch_back(now, fx);
+        self.expire_owner_checks(now, fx);
+        self.publish_held_wills(now, now, fx);
+    }
+
+    /// Runs all timers of a client that are due.
+    pub(crate) fn expire_session(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        self.session_changed(slot, Changed::State);
+        if self.clients[slot].arriving.as_ref().is_some_and(|a| a.give_up_at <= now) {
+            self.finish_incoming_handoff(slot, Vec::new(), now, fx);
+        }
+        let Some(client) = self.clients.get(slot) else { return };
+        if client.is_here() && client.is_overfull() {
+            self.stats.session_discarded += 1;
+            self.report_session_drops(slot, DropReason::ForceShutdown, fx);
+            self.disconnect_with_reason(slot, Reason::QuotaExceeded, ConnectionEndCause::Overfull, now, fx);
+            if self.clients.contains(slot) {
+                self.end_session(slot, SessionChange::Terminated(ConnectionEndCause::Overfull.name()), now, fx);
+            }
+            return;
+        }
+        match &client.state {
+            State::Connected { session, .. } => {
+                let logged = if client.is_replicated() { session.awaiting_rel_ids() } else { Vec::new() };
+                self.expire_connected(slot, logged, now, fx);
+            }
+            State::Disconnected(_) => self.expire_disconnected(slot, SessionChange::EXPIRED, now, fx),
+            State::InTransit(_) => self.expire_transit(slot, now, fx),
+        }
+    }
+
+    /// Runs the timers of a connection. `logged` has the packet identifiers for which the Raft log awaits a PUBREL.
+    fn expire_connected(&mut self, slot: u32, logged: Vec<u16>, now: Now, fx: &mut impl Effects) {
+        self.run_connection_timers(slot, now, fx);
+        let State::Connected { conn, session } = &self.clients[slot].state else { return };
+        for id in logged.into_iter().filter(|id| !session.awaits_rel(*id)) {
+            self.sessions.outbox.push_session_change(slot, SessionUpdate::Released(id));
+        }
+        if fx.out(*conn).close_cause().is_some() {
+            self.end_connection(slot, ConnectionEndCause::KeepAlive, now, fx);
+        }
+    }
+
+    fn expire_transit(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        match self.clients[slot].state.transit().filter(|transit| transit.deadline().is_some_and(|at| at <= now)) {
+            Some(Transit::Fetching(_)) => self.abort_session_fetch(slot, fx),
+            Some(Transit::Leaving(leaving)) => match leaving.step {
+                LeavingStep::Given { .. } => self.handle_settle_timeout(slot, now, fx),
+                LeavingStep::Settled { .. } => self.finish_outgoing_handoff(slot, now, fx),
+            },
+            Some(Transit::Adopting(_)) => self.finish_adoption(slot, now, fx),
+            Some(Transit::Attaching(_)) | None => {}
+        }
+    }
+}

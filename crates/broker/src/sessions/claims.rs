@@ -1,0 +1,61 @@
+//! The client ids that this node claims among its peers, and the removal of a client from its shard.
+
+use std::sync::Arc;
+
+use cluster::Stamp;
+use mqtt::Now;
+
+use crate::clients::client::{Client, State};
+use crate::effects::Effects;
+use crate::shard::Shard;
+
+/// Milliseconds that a session waits for a handoff request after another node has claimed its client id.
+const SUPERSEDED_MS: u64 = 60_000;
+
+impl Shard {
+    /// True if this node or a reachable peer has the client id.
+    pub fn is_claimed(&self, id: &str) -> bool {
+        self.clients.find(id).is_some() || self.sessions.registry.owner(id).is_some()
+    }
+
+    /// Claims a client id for this node; `None` releases it.
+    pub(super) fn claim(&self, client: &Arc<str>, stamp: Option<Stamp>, fx: &mut impl Effects) {
+        if self.settings.registry {
+            fx.claim(client, stamp);
+        }
+    }
+
+    /// Claims the client id again for a new connection, with a timestamp that is later than the claims of all other nodes.
+    pub(super) fn renew_claim(&mut self, slot: u32, fx: &mut impl Effects) {
+        let client = &mut self.clients[slot];
+        let claimed = self.sessions.registry.owner(&client.id).map(|(_, stamp)| stamp).unwrap_or_default();
+        client.stamp = fx.next_stamp().after(claimed.max(client.stamp));
+        let (id, stamp) = (Arc::clone(&client.id), client.stamp);
+        self.claim(&id, Some(stamp), fx);
+    }
+
+    /// Removes a client and its subscriptions. Other destinations are told only that the subscriptions have ended.
+    pub(super) fn remove_client(&mut self, slot: u32, fx: &mut impl Effects) -> Client {
+        let client = &mut self.clients[slot];
+        if let Some(subscriptions) = client.subscriptions.take() {
+            for ended in subscriptions.as_slice() {
+                self.subscriptions.remove_from_index(slot, client, *ended, fx);
+            }
+            client.announce_lifetime(fx);
+        }
+        self.sessions.dedup.forget(slot);
+        self.sessions.session_log.mark_removed(slot, &self.clients[slot]);
+        self.clients.remove(slot)
+    }
+
+    /// Limits how long a disconnected session waits for a handoff request, if another node claims its client id.
+    pub(super) fn expire_soon_if_superseded(&mut self, slot: u32, now: Now) {
+        let client = &mut self.clients[slot];
+        if let State::Disconnected(kept) = &mut client.state
+            && self.sessions.registry.reconnected_to(&client.id, client.stamp).is_some()
+        {
+            let until = now.plus(SUPERSEDED_MS);
+            kept.ends_at = Some(kept.ends_at.map_or(until, |at| at.min(until)));
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Puts messages into the mailbox of a session, within the limits for its durability.
+
+use config::{OverflowPolicy, SessionDurability};
+
+use crate::clients::mailbox::{PushOutcome, QueuedMessage};
+use crate::drops::DropReason;
+use crate::effects::Effects;
+use crate::sessions::calls::changes::Changed;
+use crate::shard::Shard;
+
+/// Maximum bytes in the mailbox of a clean session, in zones where `max_mqueue_bytes` is meant for queues on disk.
+const CLEAN_BYTES_MAX: u64 = 64 << 20;
+
+impl Shard {
+    /// Puts a message into a mailbox.
+    pub(super) fn enqueue(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
+        self.session_changed(slot, Changed::State);
+        let client = &mut self.clients[slot];
+        if client.is_replicated() && client.zone.mqueue_overflow == OverflowPolicy::Refuse {
+            client.mailbox.allow_inherited();
+        }
+        if client.is_replicated()
+            && let Some(oldest) = client.mailbox.displaced_by(queued.message.view().topic, &client.zone)
+        {
+            let oldest = oldest.clone();
+            self.sessions.outbox.log_dropped(slot, &oldest);
+        }
+        let client = &mut self.clients[slot];
+        // The old node has accepted the QoS 0 messages of an arriving session: they are kept.
+        let keeps_qos0 = client.is_connected() || client.arriving.is_some();
+        let before = (client.mailbox.bytes() - client.mailbox.queued_behind_wills().1) as u64;
+        let pushed = client.mailbox.push(queued, &client.zone, keeps_qos0);
+        if let Some(max) = client.zone.max_mqueue_bytes
+            && client.mailbox.bytes() as u64 > max.min(CLEAN_BYTES_MAX)
+            && !client.is_replicated()
+        {
+            let is_for_disk = client.zone.session_durability == SessionDurability::Quorum && client.expiry == 0;
+            let max = if is_for_disk { max.min(CLEAN_BYTES_MAX) } else { max };
+            // A queue above a lowered limit keeps its size: a new message displaces only the bytes that it needs.
+            while let Some(oldest) = self.clients[slot].mailbox.drop_oldest_if_above(max.max(before)) {
+                self.record_drop(Some(slot), &oldest.view(), DropReason::QueueFull, fx);
+            }
+        }
+        if self.clients[slot].is_overfull() {
+            // The timer ends the client later, after the other subscribers have got this message.
+            self.clients.arm_timer(slot);
+        }
+        match pushed {
+            PushOutcome::Kept => {}
+            PushOutcome::Displaced(oldest) => self.record_drop(Some(slot), &oldest.view(), DropReason::QueueFull, fx),
+            PushOutcome::Refused(message) => self.record_drop(Some(slot), &message.view(), DropReason::Offline, fx),
+        }
+    }
+
+    /// Puts many messages into a mailbox. When it is full, queued messages are first sent to a connected client to make
+    /// space.
+    pub(super) fn enqueue_all(
+        &mut self,
+        slot: u32,
+        messages: impl IntoIterator<Item = QueuedMessage>,
+        fx: &mut impl Effects,
+    ) {
+        for queued in messages {
+            let client = &self.clients[slot];
+            if !client.mailbox.has_capacity(queued.message.view().topic, &client.zone) {
+                self.send_queued(slot, fx);
+            }
+            self.enqueue(slot, queued, fx);
+        }
+    }
+}

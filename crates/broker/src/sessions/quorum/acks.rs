@@ -1,0 +1,69 @@
+//! Acknowledgements from the clients of replicated sessions.
+
+use mqtt::Now;
+use mqtt::packet::{Ack, AckKind};
+use mqtt::session::Request;
+
+use crate::clients::client::State;
+use crate::effects::Effects;
+use crate::replica::request::SessionUpdate;
+use crate::sessions::quorum::wait::AfterCommit;
+use crate::shard::Shard;
+use crate::shard::received_acks::count_ack;
+
+impl Shard {
+    /// Handles an acknowledgement from a client with a replicated session. After a PUBACK, also handles the PUBACKs at the
+    /// start of `rest`, and returns their length in bytes.
+    #[inline(never)]
+    pub(in crate::sessions) fn log_acks(
+        &mut self,
+        slot: u32,
+        ack: &Ack<'_>,
+        rest: &[u8],
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> usize {
+        self.log_ack(slot, ack, now, fx);
+        let is_puback = |next: &Ack<'_>| next.kind == AckKind::Puback && ack.kind == AckKind::Puback;
+        let mut used = 0;
+        while let Some(next) = Ack::decode_plain(&rest[used..]).filter(is_puback) {
+            used += Ack::PLAIN_BYTES;
+            self.stats.packets_received += 1;
+            self.clients[slot].info.counts.packets_in += 1;
+            self.apply_replicated_ack(slot, &next, now, fx);
+        }
+        used
+    }
+
+    /// PUBREL and PUBCOMP let the client reuse a packet identifier. So they are sent only after the commit, when no node can
+    /// confuse a new message with the old one.
+    fn log_ack(&mut self, slot: u32, ack: &Ack<'_>, now: Now, fx: &mut impl Effects) {
+        let (kind, id) = (ack.kind, ack.packet_id);
+        let change = match kind {
+            AckKind::Pubrec if !ack.reason.is_error() => {
+                self.cancel_resend_on_pubrec(slot, id);
+                SessionUpdate::Received(id)
+            }
+            AckKind::Pubrel => SessionUpdate::Released(id),
+            _ => return self.apply_replicated_ack(slot, ack, now, fx),
+        };
+        self.sessions.outbox.push_session_change(slot, change);
+        self.answer_after_log(slot, AfterCommit::Ack { kind, id }, now, fx);
+    }
+
+    pub(super) fn apply_replicated_ack(&mut self, slot: u32, ack: &Ack<'_>, now: Now, fx: &mut impl Effects) {
+        let client = &mut self.clients[slot];
+        let State::Connected { conn, session } = &mut client.state else { return };
+        let request = session.receive_ack(ack, now, fx.out(*conn));
+        if count_ack(&mut self.stats, ack.kind, ack.reason, matches!(request, Some(Request::Missed))) {
+            client.info.counts.count_pubrel_or_pubcomp();
+        }
+        if matches!(request, Some(Request::Acked)) {
+            self.stats.messages_acked += 1;
+            self.sessions.outbox.push_session_change(slot, SessionUpdate::Taken(ack.packet_id));
+            if !client.mailbox.is_unused() {
+                self.send_queued(slot, fx);
+            }
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! Ends the waits for the Raft log: after the commit, after all nodes have applied it, or after a timeout.
+
+use mqtt::packet::Ack;
+use mqtt::{Now, Reason};
+
+use crate::drops::DropReason;
+use crate::effects::{Effects, RouteSyncScope};
+use crate::observers::event::ConnectionEndCause;
+use crate::replica::notice::AttachAnswer;
+use crate::sessions::calls::connection::forget_uncommitted_qos2;
+use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
+use crate::sessions::step::SessionStep;
+use crate::shard::Shard;
+
+impl Shard {
+    pub(super) fn finish_committed_wait(&mut self, wait: CommitWait, now: Now, fx: &mut impl Effects) {
+        let CommitWait { slot, serial, .. } = wait;
+        let conn = self.clients.conn_with_serial(slot, serial);
+        match (wait.then, conn) {
+            (
+                then @ (AfterCommit::Suback { .. }
+                | AfterCommit::Adopt
+                | AfterCommit::ReleaseApplied(_)
+                | AfterCommit::Read(_)),
+                _,
+            ) => {
+                return self.sessions.outbox.unrouted.push_back(CommitWait { then, ..wait });
+            }
+            (AfterCommit::Release(id), _) => self.release_claim(&id, serial, fx),
+            (AfterCommit::Attach, _) if self.sessions.outbox.unopened.contains_key(&serial) => {}
+            (AfterCommit::Attach, _) if !self.has_raft_log() => {
+                self.on_attach_answer(slot, serial, AttachAnswer::NoSession, now, fx)
+            }
+            (AfterCommit::Attach, _) => {
+                // A Raft snapshot has skipped the answer. After a reset, a second attach would publish the will of the first
+                // attach.
+                match self.attaching_state(slot, serial).map(|attaching| attaching.since) {
+                    Some(since) if self.is_still_newest(slot, since, None, now) => {
+                        self.on_attach_answer(slot, serial, AttachAnswer::AskAgain { rival_at: None }, now, fx)
+                    }
+                    Some(_) => self.give_up_attaching(slot, Reason::ServerUnavailable, fx),
+                    None => {}
+                }
+            }
+            (AfterCommit::Publish { ticket, .. }, _) => _ = self.end_hold(ticket, Reason::Success, fx),
+            (AfterCommit::Ack { kind, id }, Some(_)) => {
+                self.apply_replicated_ack(slot, &Ack::new(kind, id, Reason::Success), now, fx)
+            }
+            (AfterCommit::Unsuback { id, codes }, _) => {
+                self.pending.remove_suback(serial);
+                if let Some(conn) = conn {
+                    self.answer_unsubscribe(slot, conn, id, &codes, fx);
+                    self.send_queued(slot, fx);
+                }
+            }
+            (AfterCommit::Retained, _) => self.confirm_retained(slot, serial, fx),
+            (_, None) => {}
+        }
+        if let Some(conn) = conn {
+            self.resume_after_ack(slot, conn, now, fx);
+        }
+    }
+
+    fn confirm_retained(&mut self, slot: u32, serial: u64, fx: &mut impl Effects) {
+        if self.clients.conn_with_serial(slot, serial).is_some()
+            && let Some(attachment) = self.sessions.outbox.attachment(slot)
+        {
+            attachment.awaits_retained = false;
+            self.send_queued(slot, fx);
+        }
+    }
+
+    pub(super) fn finish_routed_wait(
+        &mut self,
+        CommitWait { slot, serial, then, .. }: CommitWait,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        match then {
+            AfterCommit::Suback { id, codes } => self.suback_when_routes_known(slot, serial, id, codes, now, fx),
+            AfterCommit::ReleaseApplied(id) => self.release_claim(&id, serial, fx),
+            AfterCommit::Read(serial) => self.resume_after_applied(slot, serial, now, fx),
+            _ => self.after_routes_synced(RouteSyncScope::Delivered, SessionStep::Adopt { slot, serial }, now, fx),
+        }
+    }
+
+    pub(in crate::sessions) fn expire_waits(&mut self, now: Now, fx: &mut impl Effects) {
+        if self.sessions.outbox.start_sweep_if_due(now) {
+            let overdue = self.sessions.outbox.take_overdue(now);
+            // These waits have left the outbox, and the first refusal may end the connection. So forget their QoS 2 ids
+            // first.
+            for wait in &overdue {
+                self.clients.get_mut(wait.slot).into_iter().for_each(|client| forget_uncommitted_qos2(client, [wait]));
+            }
+            for wait in overdue {
+                self.refuse_overdue(wait, now, fx);
+            }
+            self.answer_pings(now, fx);
+            self.let_pings_pass(now, fx);
+            self.send_will_copies(now, fx);
+            self.start_next_adoptions(now, fx);
+        }
+    }
+
+    /// Lets a PINGRESP overtake delayed acknowledgements after half of the keep-alive. Otherwise the client would
+    /// disconnect.
+    fn let_pings_pass(&self, now: Now, fx: &mut impl Effects) {
+        for wait in self.sessions.outbox.waits.iter().filter(|wait| now.since(wait.since) >= 500) {
+            if let Some(conn) = self.clients.conn_with_serial(wait.slot, wait.serial)
+                && (1..=now.since(wait.since) / 500).contains(&self.clients[wait.slot].info.keepalive.into())
+            {
+                fx.let_pings_pass(conn);
+            }
+        }
+    }
+
+    /// Fails a request that no quorum has confirmed in time. The request may still be committed if the leader has got it.
+    fn refuse_overdue(&mut self, CommitWait { slot, serial, then, .. }: CommitWait, now: Now, fx: &mut impl Effects) {
+        match &then {
+            AfterCommit::Release(id) | AfterCommit::ReleaseApplied(id) => {
+                return self.release_claim(id, serial, fx);
+            }
+            AfterCommit::Read(serial) => return self.resume_after_applied(slot, *serial, now, fx),
+            AfterCommit::Adopt => return self.give_up_adopting(slot, serial, now, fx),
+            AfterCommit::Attach if self.attaching_state(slot, serial).is_some() => {
+                self.give_up_attaching(slot, Reason::QuotaExceeded, fx)
+            }
+            AfterCommit::Suback { .. } | AfterCommit::Unsuback { .. } => self.pending.remove_suback(serial),
+            AfterCommit::Retained => return self.confirm_retained(slot, serial, fx),
+            _ => {}
+        }
+        if let AfterCommit::Publish { ack, ticket } = then {
+            self.tickets.cancel(ticket);
+            let client = self.clients.get(slot).filter(|client| client.serial == serial);
+            self.record_drops(client.map(|_| slot), ack.message_count(), DropReason::NoQuorum, fx);
+        } else {
+            self.stats.durable_refused += 1;
+        }
+        let Some(conn) = self.clients.conn_with_serial(slot, serial) else { return };
+        let client = &mut self.clients[slot];
+        client.publisher.iter_mut().for_each(|publisher| publisher.routes.trail.clear());
+        match then {
+            // A QoS 2 message of a replicated session comes exactly once only if the client repeats it with its packet identifier.
+            AfterCommit::Publish { ack, .. }
+                if client.info.version.is_v5() && !(client.is_replicated() && ack.qos2_packet_id().is_some()) =>
+            {
+                self.refuse_publish(slot, conn, ack, fx);
+                self.resume_after_ack(slot, conn, now, fx);
+            }
+            _ => self.disconnect_with_reason(slot, Reason::QuotaExceeded, ConnectionEndCause::NoQuorum, now, fx),
+        }
+    }
+
+    fn resume_after_applied(&mut self, slot: u32, serial: u64, now: Now, fx: &mut impl Effects) {
+        self.sessions.outbox.resume(serial);
+        if let Some(conn) = self.clients.conn_with_serial(slot, serial) {
+            self.resume_after_ack(slot, conn, now, fx);
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! The answer of the Raft log to `attach.rs`: the connection gets its replicated session, a new one in memory, or a refusal.
+
+use mqtt::session::InflightState;
+use mqtt::{Epoch, Now, Reason};
+
+use crate::clients::mailbox::ANY_CLIENT;
+use crate::clients::pending_conn::{PendingConn, WaitingConn};
+use crate::effects::Effects;
+use crate::replica::notice::{AttachAnswer, AttachedSession, ReplicaMode};
+use crate::replica::request::{Request, SessionProbe, SessionUpdate};
+use crate::routing::routes::split_shared_filter;
+use crate::routing::subscription::Options;
+use crate::sessions::durability::Durability;
+use crate::sessions::quorum::attachment::{Attachment, UnopenedSession};
+use crate::sessions::transit::AttachingSession;
+use crate::shard::Shard;
+
+/// Milliseconds for which a CONNECT may retry to take the session from a connection that it did not know of. After that, the
+/// other connection is probably the newer one, unless the delay comes only from a slow disk.
+const RETRY_MS: u64 = 1_000;
+
+impl Shard {
+    /// True if connections wait for [`Shard::open_next_session`].
+    pub fn has_unopened_sessions(&self) -> bool {
+        !self.sessions.outbox.unopened.is_empty()
+    }
+
+    /// Gives one connection the session that the Raft log has attached for it. Returns false if no connection waits. One
+    /// disk sync may commit thousands of CONNECTs, so the driver decides how many of them it opens in one turn.
+    pub fn open_next_session(&mut self, now: Now, fx: &mut impl Effects) -> bool {
+        let Some(&serial) = self.sessions.outbox.unopened.keys().next() else { return false };
+        self.open_session_by_serial(serial, now, fx);
+        true
+    }
+
+    pub(super) fn open_session_by_serial(&mut self, serial: u64, now: Now, fx: &mut impl Effects) {
+        if let Some(UnopenedSession { slot, mut attached, items }) = self.sessions.outbox.unopened.remove(&serial) {
+            // The items count as backlog until they are delivered. Otherwise new QoS 0 messages, which bypass the Raft log,
+            // would overtake them.
+            let backlog = attached.backlog;
+            attached.backlog.len += items.len() as u64;
+            self.on_attach_answer(slot, serial, AttachAnswer::Attached(attached), now, fx);
+            self.sessions
+                .outbox
+                .attachment(slot)
+                .into_iter()
+                .filter(|own| own.serial == serial)
+                .for_each(|own| own.backlog = backlog);
+            items.into_iter().for_each(|item| self.deliver_from_raft_log(slot, serial, item, fx));
+            self.feed_touched_mailboxes(fx);
+        }
+    }
+
+    pub(super) fn on_attach_answer(
+        &mut self,
+        slot: u32,
+        serial: u64,
+        answer: AttachAnswer,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        if let (&AttachAnswer::AskAgain { rival_at }, Some(&mut AttachingSession { waiting: Some(_), since, .. })) =
+            (&answer, self.attaching_state(slot, serial))
+            && (now.since(since) < RETRY_MS || self.is_still_newest(slot, since, rival_at, now))
+        {
+            return self.send_attach_request(slot, now, fx);
+        }
+        let mut attaching = self.attaching_state(slot, serial);
+        if let (AttachAnswer::NoSession, Some(AttachingSession { probe: SessionProbe::Queue, .. })) =
+            (&answer, &attaching)
+        {
+            return self.give_up_attaching(slot, Reason::ServerBusy, fx);
+        }
+        if let (AttachAnswer::Foreign, Some(_)) = (&answer, &attaching) {
+            return self.give_up_attaching(slot, crate::sessions::ownership::REFUSAL, fx);
+        }
+        let waiting =
+            attaching.as_mut().and_then(|a| a.waiting.take_if(|_| !matches!(answer, AttachAnswer::AskAgain { .. })));
+        let Some(WaitingConn { pending, .. }) = waiting else {
+            if attaching.is_some() {
+                self.give_up_attaching(slot, Reason::ServerUnavailable, fx);
+            }
+            if let AttachAnswer::Attached(attached) = answer {
+                let detach = SessionUpdate::Detach { sent: attached.sent, expiry: attached.expiry, will: None };
+                self.sessions.outbox.push_request(&Request::Session(attached.handle, detach));
+            }
+            return;
+        };
+        fx.resume(pending.conn);
+        let is_present = match answer {
+            AttachAnswer::Attached(attached) => self.open_attached(slot, serial, &pending, *attached, now, fx),
+            AttachAnswer::NoSession | AttachAnswer::AskAgain { .. } | AttachAnswer::Foreign => {
+                self.open_connection(slot, &pending, None, now, fx);
+                false
+            }
+        };
+        *if is_present { &mut self.stats.session_resumed } else { &mut self.stats.session_created } += 1;
+        self.complete_connect(slot, &pending, is_present, now, fx);
+    }
+
+    /// True if a waiting CONNECT is still the newest of its client id. That holds if this node has reached all others since,
+    /// as a newer claim would have ended it. It also holds if this node runs alone, as the other node's connections are
+    /// lost. Otherwise the clocks decide, as between claims: `rival_at` is the time of the CONNECT that has got the session
+    /// meanwhile.
+    pub(super) fn is_still_newest(&self, slot: u32, since: Now, rival_at: Option<Epoch>, now: Now) -> bool {
+        let may_wait = self.may_wait_for_log(self.clients[slot].zone.session_quorum_wait, since, now);
+        let is_steady = self.sessions.outbox.mode == ReplicaMode::Ready && self.sessions.outbox.disturbed_at < since;
+        let is_in_touch = is_steady && self.settings.registry && !self.sessions.registry.has_unreachable_peer();
+        let is_later = rival_at.is_some_and(|rival| rival.0 < self.clients[slot].info.connected_at);
+        may_wait && (is_in_touch || self.sessions.outbox.patience.is_alone() || is_later)
+    }
+
+    /// Opens the session that the Raft log has attached. Returns true if the session existed before.
+    fn open_attached(
+        &mut self,
+        slot: u32,
+        serial: u64,
+        pending: &PendingConn,
+        attached: AttachedSession,
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> bool {
+        let AttachedSession {
+            handle,
+            is_present,
+            created_at,
+            subscriptions,
+            awaiting_rel,
+            doubtful,
+            sent,
+            window,
+            backlog,
+            late_until,
+            ..
+        } = attached;
+        let inflight = InflightState::from_parts(Default::default(), awaiting_rel);
+        self.open_connection(slot, pending, Some(inflight), now, fx);
+        let attachment = Attachment {
+            handle,
+            serial,
+            received: sent,
+            sent,
+            awaits_retained: false,
+            has_lost_permission: false,
+            spared: 0,
+            feed: None,
+            backlog,
+            is_member: false,
+            has_qos0: false,
+            switch: None,
+            doubtful,
+            last_published: Default::default(),
+        };
+        self.sessions.outbox.set_attachment(slot, Some(attachment));
+        if late_until > 0
+            && let Some(feed) = self.sessions.outbox.open_feed(slot)
+        {
+            // After the loss of a node the whole window counts as sent, although only its first messages can really have
+            // been sent.
+            feed.tried_until = window.get(usize::from(pending.inflight_max())).map_or(sent, |item| item.position);
+            feed.has_pubrels = window.iter().any(|item| item.stored.is_none());
+            (feed.repeats_until, feed.late_until) = (sent, late_until);
+            feed.unread = window.into_iter().map(Into::into).collect();
+        }
+        let client = &mut self.clients[slot];
+        // The session log may still have an earlier session in this slot, whose end it has to write.
+        self.sessions.session_log.mark_changed(slot, client, false);
+        (client.durability.0, client.info.created_at) = (Durability::Quorum, created_at);
+        // Any backlog message may be a will. The backlog also has the offline QoS 0 messages, so if those are many, new ones
+        // wait for it anyway.
+        if backlog.len > 0 && client.zone.mqueue_store_qos0 {
+            client.mailbox.record_replicated_will(ANY_CLIENT, sent..backlog.end);
+            client.mailbox.set_raft_log_backlog(backlog.len as usize, false);
+        }
+        let mut is_announced = false;
+        for s in &subscriptions {
+            let (group, filter) =
+                split_shared_filter(&s.filter).map_or((None, &*s.filter), |(group, filter)| (Some(group), filter));
+            is_announced |=
+                self.subscriptions.add(slot, client, group, filter, Options::unpack(s.options), fx).is_announced;
+        }
+        self.reclaim_exclusive_filters(
+            slot,
+            subscriptions.into_iter().filter(|s| s.is_exclusive).map(|s| s.filter).collect(),
+            fx,
+        );
+        if is_announced {
+            // Messages of QoS 0 that are published after the CONNACK need the routes.
+            fx.hold_until_routed(pending.conn);
+        }
+        is_present
+    }
+}

@@ -1,0 +1,55 @@
+//! The delayed PINGRESP that a waking client of a gateway relies on (ADR 0055).
+
+use mqtt::Now;
+use mqtt::packet::Packet;
+
+use crate::clients::client::State;
+use crate::effects::Effects;
+use crate::replica::notice::ReplicaMode;
+use crate::sessions::quorum::wait::DeferredPings;
+use crate::shard::Shard;
+
+/// A replicated session may get its next message from the Raft log long after the client has acknowledged the previous one.
+/// The PINGRESP waits for that message, because a PINGRESP makes the gateway send its client back to sleep.
+impl Shard {
+    #[cold]
+    pub(in crate::sessions) fn defer_pingresp(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        self.sessions.outbox.mark_urgent();
+        let (client, batch) = (&self.clients[slot], self.sessions.outbox.latest_batch());
+        let until = now.plus(crate::replica::short_wait_ms(client.zone.session_quorum_wait));
+        let first = DeferredPings { slot, batch, until, count: 0 };
+        let earlier = self.sessions.outbox.pings.remove(&client.serial).unwrap_or(first);
+        self.answer_or_defer_pings(
+            client.serial,
+            DeferredPings { batch, count: earlier.count + 1, ..earlier },
+            now,
+            fx,
+        );
+    }
+
+    #[inline]
+    pub(super) fn answer_pings(&mut self, now: Now, fx: &mut impl Effects) {
+        if !self.sessions.outbox.pings.is_empty() {
+            for (serial, pings) in std::mem::take(&mut self.sessions.outbox.pings) {
+                self.answer_or_defer_pings(serial, pings, now, fx);
+            }
+        }
+    }
+
+    #[cold]
+    fn answer_or_defer_pings(&mut self, serial: u64, pings: DeferredPings, now: Now, fx: &mut impl Effects) {
+        let Some(client) = self.clients.get_mut(pings.slot).filter(|client| client.serial == serial) else {
+            return;
+        };
+        let State::Connected { conn, session } = &mut client.state else { return };
+        let may_get_more = session.has_inflight_capacity()
+            && (client.mailbox.total_queued() > 0 || !self.sessions.outbox.is_confirmed(pings.batch));
+        if may_get_more && self.sessions.outbox.mode == ReplicaMode::Ready && now < pings.until {
+            self.sessions.outbox.pings.insert(serial, pings);
+            return;
+        }
+        for _ in 0..pings.count {
+            session.receive(Packet::Pingreq, now, fx.out(*conn));
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! The part of the state of a shard that only `sessions` can open.
+
+use std::collections::BTreeMap;
+
+use cluster::earlier;
+use mqtt::Now;
+
+use crate::drops::Drops;
+use crate::routing::routes::Destination;
+use crate::sessions::allowance::ShortageAllowance;
+use crate::sessions::handoff::dedup::MigrationDedup;
+use crate::sessions::handoff::held_wills::HeldWills;
+use crate::sessions::handoff::pushes::SessionPush;
+use crate::sessions::handoff::registry::ClaimRegistry;
+use crate::sessions::local::session_log::SessionLog;
+use crate::sessions::owner_checks::OwnerChecks;
+use crate::sessions::quorum::outbox::RaftOutbox;
+use crate::stats::Gauges;
+
+/// The state of `quorum`, `local` and the handoff in one shard, apart from the state of each client.
+pub(crate) struct ShardSessions {
+    pub(super) outbox: RaftOutbox,
+    pub(super) session_log: SessionLog,
+    pub(super) registry: ClaimRegistry,
+    pub(super) dedup: MigrationDedup,
+    pub(super) pushes: SessionPush,
+    pub(super) held_wills: HeldWills,
+    pub(super) owner_checks: OwnerChecks,
+    /// Bytes buffered for each unreachable peer that have not been reported to [`super::handoff::holders`] yet.
+    pub(super) unreported_bytes: BTreeMap<Destination, usize>,
+    /// Consumers that may still publish during a shortage, by slot: see [`crate::Shard::allow_publish_in_shortage`].
+    pub(super) spared: BTreeMap<u32, ShortageAllowance>,
+    /// Serial numbers and slots of the connections, the newest last. Empty unless clients are being evicted.
+    pub(super) eviction_order: Vec<(u64, u32)>,
+}
+
+impl ShardSessions {
+    /// `seed` decides how the claims of peers are hashed.
+    pub(crate) fn new(seed: u64) -> ShardSessions {
+        ShardSessions {
+            outbox: RaftOutbox::default(),
+            session_log: SessionLog::default(),
+            registry: ClaimRegistry::new(seed),
+            dedup: MigrationDedup::default(),
+            pushes: SessionPush::default(),
+            held_wills: HeldWills::default(),
+            owner_checks: OwnerChecks::default(),
+            unreported_bytes: BTreeMap::new(),
+            spared: BTreeMap::new(),
+            eviction_order: Vec::new(),
+        }
+    }
+
+    /// The time of the next timer that belongs to no client of the directory.
+    #[inline]
+    pub(crate) fn wake_at(&self) -> Option<Now> {
+        earlier(self.outbox.wake_at(), earlier(self.held_wills.wake_at(), self.owner_checks.wake_at()))
+    }
+
+    /// The gauges of the session log. All others are 0.
+    pub(crate) fn gauges(&self) -> Gauges {
+        let log = &self.session_log;
+        Gauges { sessions_stored: log.len() as u64, session_log_bytes: log.bytes() as u64, ..Gauges::default() }
+    }
+
+    /// Takes the messages that the Raft log had no capacity for since the last call.
+    pub(crate) fn take_drops(&mut self) -> Drops {
+        std::mem::take(&mut self.outbox.drops)
+    }
+
+    /// Frees the memory that is left over from a peak.
+    pub(crate) fn shrink(&mut self) {
+        self.dedup.shrink();
+        self.session_log.shrink();
+        self.outbox.shrink();
+    }
+}

@@ -1,0 +1,32 @@
+//! The steps of moving sessions that wait for an answer of the driver.
+
+use std::sync::Arc;
+
+use crate::sessions::quorum::switch_back_state::SwitchedSession;
+use crate::sessions::transit::SessionRequest;
+
+/// A [`SessionStep`] that only `sessions` can open.
+pub(crate) struct OpaqueStep(pub(super) SessionStep);
+
+/// The step to take when routes are known, or when the session log is on disk.
+pub(super) enum SessionStep {
+    /// Tell the old node of a session that the routes are known.
+    Settle { slot: u32, request: u64 },
+    /// Like `Settle`, once the session is also on disk.
+    SettleStored { slot: u32, request: u64 },
+    /// Refuse another node's request for a session, once that node knows the newer ownership claim.
+    Decline { client: Arc<str>, request: SessionRequest },
+    /// Continue to move a session into the Raft log.
+    Adopt { slot: u32, serial: u64 },
+    /// Continue to move sessions from the Raft log back into memory.
+    LiveCopies,
+    /// Let the Raft log release sessions that are back in memory.
+    Release(Vec<SwitchedSession>),
+}
+
+impl OpaqueStep {
+    /// True if the step waits for route changes, which a new subscription may share.
+    pub(crate) fn delays_subacks(&self) -> bool {
+        matches!(self.0, SessionStep::Settle { .. } | SessionStep::Decline { .. })
+    }
+}

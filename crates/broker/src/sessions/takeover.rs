@@ -1,0 +1,128 @@
+//! A connection takes its client id: an older connection ends, and its session is resumed or discarded.
+
+use std::sync::Arc;
+
+use cluster::Stamp;
+use mqtt::Now;
+use mqtt::session::InflightState;
+
+use crate::clients::client::{Client, State};
+use crate::clients::pending_conn::{PendingConn, WaitingConn};
+use crate::effects::Effects;
+use crate::observers::event::{ConnectionEndCause, SessionChange};
+use crate::sessions::transit::Transit;
+use crate::shard::Shard;
+
+impl Shard {
+    /// Gives a connection the session of its client id, wherever that is, or a new one.
+    #[inline]
+    pub(super) fn take_client_id(&mut self, pending: PendingConn, now: Now, fx: &mut impl Effects) {
+        match self.clients.find(&pending.info.client_id) {
+            Some(slot) => self.connect_known(slot, pending, now, fx),
+            None => {
+                let since = fx.next_stamp();
+                self.connect_unknown_client(pending, since, now, fx);
+            }
+        }
+    }
+
+    /// Handles a CONNECT for a client id that this shard has: an older connection ends, and its session is resumed or
+    /// discarded.
+    pub(super) fn connect_known(&mut self, slot: u32, mut pending: PendingConn, now: Now, fx: &mut impl Effects) {
+        let known = &self.clients[slot];
+        pending.clean_start |= !known.mountpoint().is_empty() && pending.is_other_tenant_than(known);
+        match known.state.transit() {
+            Some(Transit::Fetching(_)) => return self.wait_for_incoming_session(slot, pending, now, fx),
+            Some(Transit::Leaving(_)) => return self.wait_for_leaving(slot, pending, fx),
+            Some(Transit::Adopting(_)) => return self.wait_for_adoption(slot, pending, fx),
+            Some(Transit::Attaching(_)) | None => {
+                let cause =
+                    if pending.clean_start { ConnectionEndCause::Discarded } else { ConnectionEndCause::TakenOver };
+                self.close_taken_over(slot, cause, now, fx);
+            }
+        }
+        // A session that does not outlive its connection has ended.
+        let Some(slot) = self.clients.find(&pending.info.client_id) else {
+            let since = fx.next_stamp();
+            return self.connect_unknown_client(pending, since, now, fx);
+        };
+        let client = &mut self.clients[slot];
+        let newer = self.sessions.registry.reconnected_to(&client.id, client.stamp);
+        // The other node may still wait for the session that is here.
+        let request =
+            newer.and_then(|destination| client.arriving.as_mut()?.next.take_if(|next| next.from == destination));
+        if newer.is_some() && request.is_none() {
+            return self.replace_outdated_session(slot, pending, now, fx);
+        }
+        let id = Arc::clone(&client.id);
+        if pending.clean_start {
+            self.discard_session(slot, now, fx);
+            let since = fx.next_stamp();
+            self.connect_unknown_client(pending, since, now, fx);
+        } else {
+            self.resume_session(slot, pending, now, fx);
+        }
+        if let Some(request) = request {
+            self.decline_session_request(id, request, now, fx);
+        }
+    }
+
+    /// Replaces a session that a network split has left behind here. The client has since been on another node, which has
+    /// its session.
+    fn replace_outdated_session(&mut self, slot: u32, pending: PendingConn, now: Now, fx: &mut impl Effects) {
+        let client = &self.clients[slot];
+        let id = Arc::clone(&client.id);
+        let messages = if pending.clean_start { Vec::new() } else { client.non_shared_messages() };
+        self.discard_session(slot, now, fx);
+        let since = fx.next_stamp();
+        self.connect_unknown_client(pending, since, now, fx);
+        if let Some(slot) = self.clients.find(&id) {
+            self.sessions.dedup.keep_in_doubt(slot, messages);
+        }
+    }
+
+    /// Begins a new session.
+    pub(super) fn begin_session(
+        &mut self,
+        id: Arc<str>,
+        pending: PendingConn,
+        stamp: Stamp,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        if self.has_raft_log() && self.needs_raft_log(&pending, fx) {
+            let slot =
+                self.clients.add(Client::new(id, &pending, stamp, State::Disconnected(Box::default()), fx.epoch()));
+            return self.request_replicated_session(slot, pending, now, fx);
+        }
+        let conn = pending.conn;
+        let state = State::Connected { conn, session: pending.open_session(InflightState::default(), now) };
+        let slot = self.clients.add(Client::new(id, &pending, stamp, state, fx.epoch()));
+        self.clients.bind(conn, slot);
+        self.stats.session_created += 1;
+        self.complete_connect(slot, &pending, false, now, fx);
+    }
+
+    /// Resumes a session that this node has kept.
+    fn resume_session(&mut self, slot: u32, pending: PendingConn, now: Now, fx: &mut impl Effects) {
+        self.renew_claim(slot, fx);
+        self.report_session(slot, SessionChange::TakenOver, fx);
+        let client = &mut self.clients[slot];
+        let inflight = match &mut client.state {
+            State::Disconnected(kept) => std::mem::take(&mut kept.inflight),
+            _ => InflightState::default(),
+        };
+        // The will is not published: the client is back before its delay has passed. [MQTT-3.1.3-9]
+        self.open_connection(slot, &pending, Some(inflight), now, fx);
+        self.stats.session_resumed += 1;
+        self.complete_connect(slot, &pending, true, now, fx);
+    }
+
+    fn wait_for_adoption(&mut self, slot: u32, pending: PendingConn, fx: &mut impl Effects) {
+        fx.pause(pending.conn);
+        self.clients.bind(pending.conn, slot);
+        let waiting = WaitingConn { pending, since: fx.next_stamp() };
+        let last = self.clients[slot].waiting_conn_mut().and_then(|last| last.replace(waiting));
+        self.refuse_replaced(last, fx);
+    }
+}

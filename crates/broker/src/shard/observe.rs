@@ -1,0 +1,85 @@
+//! The observers of a published message: their follow-up messages, their records, and their hold on its acknowledgement.
+
+use mqtt::session::AckTicket;
+use mqtt::{MessageRef, Now};
+
+use super::Shard;
+use super::dispatch::{ObserverOutcome, Recipients};
+use crate::clients::client::State;
+use crate::effects::{Effects, Ticket};
+use crate::replica::records::PublishOrigin;
+use crate::sessions::{PublishAnswer, PublishMark};
+
+impl Shard {
+    /// Reports a published message. For a client's message, also publishes the follow-up messages of observers, and returns
+    /// whether there were any. As in EMQ X 4.4 they go out first, so the acknowledgement waits for their quorum too.
+    #[inline(never)]
+    pub(crate) fn observe_published(
+        &mut self,
+        from: Option<u32>,
+        message: &MessageRef<'_>,
+        is_retained: bool,
+        fx: &mut impl Effects,
+    ) -> (ObserverOutcome, bool) {
+        self.report_published(from, message, is_retained, fx);
+        if from.is_none() {
+            fx.drain_records(|records| self.log_records(records));
+            return (ObserverOutcome::Done, false);
+        }
+        let qos = if self.is_qos_lowered(from, message) { self.source.qos } else { message.qos };
+        match self.with_records_required(PublishOrigin::Client(qos), |shard| shard.publish_follow_ups(from, fx)) {
+            Ok(has_published) if self.source.recording.wants_hold => (ObserverOutcome::Held, has_published),
+            Ok(has_published) => (ObserverOutcome::Done, has_published),
+            Err(reason) => {
+                self.record_drop(from, message, reason, fx);
+                (ObserverOutcome::Refused, false)
+            }
+        }
+    }
+
+    /// Answers a PUBLISH with QoS 1 or 2 as its observers demand.
+    #[cold]
+    #[inline(never)]
+    #[allow(clippy::too_many_arguments, reason = "a client, its answer, and its ticket")]
+    pub(super) fn answer_observed_publish(
+        &mut self,
+        slot: u32,
+        ack: AckTicket,
+        recipients: &Recipients,
+        mut ticket: Option<Ticket>,
+        mark: PublishMark,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let State::Connected { conn, session } = &self.clients[slot].state else { return };
+        let (conn, has_many) = (*conn, session.has_many_pending_acks());
+        match recipients.observed {
+            ObserverOutcome::Done => {}
+            ObserverOutcome::Refused => return self.refuse_publish(slot, conn, ack, fx),
+            ObserverOutcome::Held => fx.pass_ticket_to_observers(*ticket.insert(self.tickets.add_hold(ticket))),
+        }
+        let reason = recipients.reason(ack.qos());
+        self.answer_when_kept(PublishAnswer { slot, conn, ack, reason, ticket, mark }, now, fx);
+        if has_many && recipients.observed == ObserverOutcome::Held {
+            fx.pause(conn);
+        }
+    }
+
+    /// Logs the records of the observers, and publishes the messages of [`crate::ObserverEffects::next_follow_up`]. Returns true if any
+    /// message was published. The driver passes `None` as `client`.
+    #[inline(never)]
+    pub fn publish_follow_ups(&mut self, client: Option<u32>, fx: &mut impl Effects) -> bool {
+        let cause = client.and_then(|slot| match self.clients[slot].state {
+            State::Connected { conn, .. } => Some(conn),
+            _ => None,
+        });
+        let mut has_published = false;
+        fx.drain_records(|records| self.log_records(records));
+        while let Some(message) = fx.next_follow_up(cause) {
+            self.publish_local(&message.view(), fx);
+            fx.drain_records(|records| self.log_records(records));
+            has_published = true;
+        }
+        has_published
+    }
+}

@@ -1,0 +1,28 @@
+//! The place of a retained will among the retained values of its topic (ADR 0062).
+
+use cluster::Stamp;
+use mqtt::MessageRef;
+
+use crate::clients::will::{ConnectionEnd, is_will_stamp};
+use crate::effects::Effects;
+use crate::retained::RetainedSearch;
+
+/// The stamp of a retained will of this shard. Returns `None` for a will from an earlier release, which has no end time.
+pub(crate) fn will_stamp(will: &MessageRef<'_>, end: ConnectionEnd, fx: &impl Effects) -> Option<Stamp> {
+    matches!(end, ConnectionEnd::Seen(_)).then(|| end.stamp(will, fx.retained_stamp(will.topic), false))
+}
+
+/// True for a retained will from a peer if its client has since published a later value, which the will must not follow.
+#[cold]
+pub(super) fn is_outdated_will(will: &MessageRef<'_>, stamp: Stamp, fx: &mut impl Effects) -> bool {
+    let is_later = |known: Stamp| known > stamp && !is_will_stamp(known);
+    fx.retained_stamp(will.topic).is_some_and(is_later) && is_retained_by_same_client(will, fx)
+}
+
+/// True if the retained value of a will's topic is from the same client id.
+pub(crate) fn is_retained_by_same_client(will: &MessageRef<'_>, fx: &mut impl Effects) -> bool {
+    let (mut search, mut found) =
+        (RetainedSearch { filter: will.topic, after: None, messages_left: 1, looks_left: 2 }, Vec::new());
+    fx.search_retained(&mut search, &mut found);
+    found.first().is_some_and(|value| value.view().publisher == will.publisher)
+}

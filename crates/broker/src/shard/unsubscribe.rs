@@ -1,0 +1,144 @@
+//! The end of subscriptions: by UNSUBSCRIBE, by an operator, or because the ACL no longer allows them.
+
+use mqtt::packet::Unsubscribe;
+use mqtt::topic::ParsedFilter;
+use mqtt::{Now, Properties, Reason};
+
+use super::Shard;
+use super::subscribe::filter_for_event;
+use crate::clients::client::{ConnId, State};
+use crate::effects::Effects;
+use crate::observers::event::{Event, EventKind, Profile};
+use crate::routing::routes::Member;
+use crate::routing::subscription::Subscription;
+use crate::sessions::{Changed, HeldAnswer};
+
+impl Shard {
+    pub(super) fn handle_unsubscribe(
+        &mut self,
+        slot: u32,
+        conn: ConnId,
+        packet: &Unsubscribe<'_>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        self.stats.client_unsubscribe += 1;
+        if self.wants_event(EventKind::Unsubscribing) {
+            self.report_unsubscribing(slot, packet, fx);
+        }
+        let mut codes = Vec::new();
+        for text in packet.filters() {
+            // The subscription may be older than the rewrite rule.
+            let rewritten = self.rewritten_filter(slot, text, fx).ok().flatten();
+            let is_ended = rewritten.is_some_and(|new| self.unsubscribe(slot, &new, packet.properties, fx))
+                || self.unsubscribe(slot, text, packet.properties, fx);
+            codes.push(if is_ended { Reason::Success } else { Reason::NoSubscriptionExisted }.code());
+        }
+        let client = &mut self.clients[slot];
+        if let (None, Some(cache)) = (&client.subscriptions, &mut client.acl_cache) {
+            cache.drop_excess_filter_entries();
+        }
+        if !self.hold_answer(slot, HeldAnswer::Unsuback, packet.packet_id, &mut codes, now, fx) {
+            self.answer_unsubscribe(slot, conn, packet.packet_id, &codes, fx);
+        }
+    }
+
+    #[cold]
+    fn report_unsubscribing(&self, slot: u32, packet: &Unsubscribe<'_>, fx: &mut impl Effects) {
+        let key = |text| {
+            let rewritten = self.rewritten_filter(slot, text, fx).ok().flatten();
+            ParsedFilter::parse(rewritten.as_deref().unwrap_or(text), None).map(filter_for_event)
+        };
+        let keys: Vec<_> = packet.filters().filter_map(key).collect();
+        let filters: Vec<_> = keys.iter().map(String::as_str).collect();
+        let client = Profile(&self.clients[slot]);
+        fx.report_event(Event::Unsubscribing { client, filters: &filters, properties: packet.properties });
+    }
+
+    pub(crate) fn answer_unsubscribe(
+        &mut self,
+        slot: u32,
+        conn: ConnId,
+        packet_id: u16,
+        codes: &[u8],
+        fx: &mut impl Effects,
+    ) {
+        let State::Connected { session, .. } = &mut self.clients[slot].state else { return };
+        session.send_unsuback(packet_id, codes, fx.out(conn));
+        self.stats.packets_unsuback_sent += 1;
+        self.stats.packets_sent += 1;
+        self.clients[slot].count_control_packet();
+    }
+
+    /// Unsubscribes a client from a filter at an operator's request. Returns false if there is no such client or
+    /// subscription.
+    pub fn unsubscribe_for_client(&mut self, client: &str, text: &str, fx: &mut impl Effects) -> bool {
+        self.clients.find(client).is_some_and(|slot| self.unsubscribe(slot, text, Properties::NONE, fx))
+    }
+
+    /// Ends a subscription whose filter is written as the client wrote it. Returns false if there is none.
+    fn unsubscribe(&mut self, slot: u32, text: &str, properties: Properties<'_>, fx: &mut impl Effects) -> bool {
+        let Some(subscribed) = ParsedFilter::parse(text, None) else { return false };
+        let (group, filter) = self.clients[slot].group_and_mounted_filter(subscribed);
+        let Some(key) = self.subscriptions.key(group.as_deref(), &filter) else { return false };
+        self.session_changed(slot, Changed::ConfirmedState);
+        self.end_subscription(slot, key, properties, fx)
+    }
+
+    /// Ends a subscription. Returns false if the session has no subscription with this key.
+    pub(super) fn end_subscription(
+        &mut self,
+        slot: u32,
+        key: u64,
+        properties: Properties<'_>,
+        fx: &mut impl Effects,
+    ) -> bool {
+        self.session_changed(slot, Changed::Unsubscribing(key));
+        let client = &mut self.clients[slot];
+        if self.subscriptions.selection().has(EventKind::Unsubscribed)
+            && let Some(ended) = client.subscription(key)
+        {
+            fx.report_event(Event::Unsubscribed {
+                client: Profile(client),
+                filter: &self.subscriptions.filter_text(ended),
+                options: ended.options(),
+                properties,
+            });
+        }
+        let is_shared = client.subscription(key).is_some_and(|ended| ended.group().is_some());
+        let is_ended = self.subscriptions.end(slot, client, key, fx);
+        if is_shared {
+            self.give_back_to_left_groups(slot, fx);
+        }
+        is_ended
+    }
+
+    /// Ends the subscriptions that the changed ACL no longer allows, with their pending retained messages. One call checks a
+    /// part of the clients. Returns true if another call has to follow.
+    pub fn recheck_subscriptions(&mut self, now: Now, fx: &mut impl Effects) -> bool {
+        let Some(slots) = self.permissions.next_unchecked(self.clients.slot_end()) else { return false };
+        for slot in slots {
+            // A session whose client has not connected here yet is checked when it connects, as only then its login is
+            // known.
+            if self.clients.get(slot).is_some_and(|client| client.zone.enable_acl && client.serial > 0) {
+                self.will_rules_changed(slot, now);
+                self.recheck_client(slot, now, fx);
+            }
+        }
+        true
+    }
+
+    /// Ends the subscriptions of one client that the rules do not allow.
+    pub(super) fn recheck_client(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        let client = &self.clients[slot];
+        let filter = |filter| client.strip_mountpoint(self.subscriptions.index.filter(filter)).to_owned();
+        let each = |s: &Subscription| (s.key(), s.options().operation(), filter(s.filter));
+        let all: Vec<_> = client.subscriptions().iter().map(each).collect();
+        for (key, operation, filter) in all {
+            if !self.still_may_subscribe(slot, operation, &filter, now, fx) {
+                self.end_subscription(slot, key, Properties::NONE, fx);
+                self.session_changed(slot, Changed::Permission);
+            }
+        }
+    }
+}
