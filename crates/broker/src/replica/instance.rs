@@ -1,5 +1,8 @@
 //! The replica of the sessions on one node. It connects the node's shards with the Raft group of all nodes.
 
+mod mode;
+mod notify;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -11,12 +14,10 @@ use consensus::{
 use super::buffers::BufferConsumers;
 use super::copies::BackupCopyState;
 use super::id_filter::IdFilter;
-use super::notice::{AttachAnswer, Notice, Notices, ReplicaMode, ResyncedSession};
-use super::patience::LONG_MS;
-use super::request::{AttachmentToken, Extension, Request, RequestBatch, SessionProbe, withdraw_refused};
+use super::notice::{AttachAnswer, Notice, Notices, ReplicaMode};
+use super::request::{Extension, Request, RequestBatch, SessionProbe, withdraw_refused};
 use super::rezoning::ZoneLimitUpdater;
-use super::route_feed::{self, RouteFeed, RouteSourceState};
-use super::session::Presence;
+use super::route_feed::{self, RouteFeed};
 use super::sessions::Sessions;
 use super::shortage::ShortageState;
 use super::sweep::{self, QueueMetrics, QueueSurvey, Sweep};
@@ -27,11 +28,6 @@ use crate::routing::routes::Change;
 const START_MS: u64 = 3_000;
 /// Milliseconds that a SUBACK waits for a running node that does not confirm the route.
 const ROUTES_MS: u64 = 3_000;
-/// Milliseconds for which a node may lack a subscription that another one has, before it sends all messages to the Raft log.
-const BEHIND_MS: u64 = 500;
-/// Milliseconds after which a node that cannot follow the leader disconnects its clients, so that they use other nodes. Time
-/// spent waiting for its disk or for a snapshot does not count, up to [`LONG_MS`].
-const LEFT_OUT_MS: u64 = 3_000;
 /// Minimum milliseconds for which shards can still read a message from the journal after it has left its queue.
 const LOAN_MS: u64 = 30_000;
 /// Maximum number of nearly full queues that the metrics name.
@@ -304,13 +300,6 @@ impl Replica {
         self.group.is_ready_to_stop(now)
     }
 
-    /// True once clients may connect after a start or a join, and the cluster can rely on this node.
-    pub fn is_ready(&self, now: Now) -> bool {
-        let waits = self.is_starting(now) || (self.group.awaits_promotion() && now.at < self.starts_until);
-        // Seed nodes that do not answer must not delay the start.
-        self.feed.has_begun && (!waits || self.group.is_founding_blocked(now))
-    }
-
     /// Does all work that inputs have caused or that timers make due.
     pub fn turn(&mut self, now: Now) -> ReplicaOutput {
         // The shards must not get the Raft log entries after a snapshot without the entries before it.
@@ -427,61 +416,6 @@ impl Replica {
         self.group.machine_mut().notify_all_shards(notice);
     }
 
-    /// Sends the shards the messages that were read from disk, and the backlog summaries of their connections.
-    fn notify_reads_and_backlogs(&mut self) {
-        let (loaded, sessions) = (self.group.take_loaded(), self.group.machine_mut());
-        for (ticket, contents) in loaded {
-            self.copying.on_blobs_loaded(ticket, &contents);
-            self.consumers.on_blobs_loaded(ticket, &contents);
-            self.scrubbing.take_if(|own| *own == ticket);
-            if let Some((shard, number)) = self.fetches.remove(&ticket) {
-                sessions.notify_shard(shard, Notice::Fetched(number, contents));
-            }
-        }
-        while let Some(slot) = sessions.backlogs.pop_first() {
-            if let Some(session) = sessions.table.pages.get(slot)
-                && let Some(address) = session.local_conn_address(Some(self.node))
-            {
-                sessions.notify_shard(address.shard, Notice::Backlog(address, session.backlog_summary()));
-            }
-        }
-    }
-
-    /// Must run after [`Replica::notify_reads_and_backlogs`], as a shard has to know the backlogs at the end of its flush.
-    fn notify_switch_back(&mut self, now: Now) {
-        let is_unwanted =
-            self.group.is_unwanted(now) && self.mode == ReplicaMode::Ready && self.sessions().has_rules_3();
-        if std::mem::replace(&mut self.is_unwanted, is_unwanted) != is_unwanted {
-            self.notify_all_shards(|| Notice::Unwanted(is_unwanted));
-        }
-        let members = self.copying.members.iter().copied().chain([self.node]);
-        self.group.machine_mut().end_flushes(members);
-    }
-
-    /// Offers the work queues of shared groups to the shards, which take messages for members without replicated sessions.
-    fn offer_work_queues(&mut self, now: Now) {
-        let is_leader = self.group.leader(now) == Some(self.node);
-        let Sessions { work_queues, notices, .. } = self.group.machine_mut();
-        for (shard, notices) in notices.iter_mut().enumerate().filter(|_| self.mode == ReplicaMode::Ready) {
-            let is_in_charge = is_leader && shard == 0;
-            notices.extend(work_queues.keys().map(|key| Notice::Offer { key: key.clone(), is_in_charge }));
-        }
-    }
-
-    /// True while the cluster may have sessions that this replica is about to get.
-    fn is_incomplete(&self, now: Now) -> bool {
-        (self.is_starting(now) && !self.group.is_founding_blocked(now)) || self.group.is_salvaging()
-    }
-
-    fn publish_id_filters(&mut self, now: Now) {
-        let Sessions { table, wills, .. } = self.sessions();
-        let ids = Some([&table.known.filter, &wills.known.filter]).filter(|_| !self.is_incomplete(now));
-        if ids != self.ids.as_ref().map(|both| both.each_ref()) {
-            self.ids = ids.map(|both| both.map(IdFilter::clone));
-            self.group.machine_mut().notify_all_shards(|| Notice::Ids(self.ids.clone()));
-        }
-    }
-
     fn sweep(&mut self, now: Now) {
         if std::mem::replace(&mut self.sweep_at, now.at + sweep::STEP_MS) / LOAN_MS != self.sweep_at / LOAN_MS {
             self.group.machine_mut().loans.begin_period();
@@ -501,112 +435,6 @@ impl Replica {
         }
         if !requests.is_empty() {
             self.group.propose(ProposalOrigin::Replica, requests);
-        }
-    }
-
-    fn reset_connections(&mut self) {
-        self.notify_all_shards(|| Notice::Reset);
-        // The snapshot may have attached sessions to connections that were never told about it.
-        if self.sessions().has_clients(self.node) {
-            self.propose(&Request::Reset);
-        }
-    }
-
-    /// Lets the connections continue with the state from a snapshot.
-    fn resync_connections(&mut self) {
-        let sessions = self.group.machine_mut();
-        let mut all: Vec<Vec<ResyncedSession>> = sessions.notices.iter().map(|_| Vec::new()).collect();
-        for &(_, slot) in sessions.attached.range((self.node, 0)..=(self.node, u32::MAX)) {
-            let (session, queue) = (&sessions.table[slot], sessions.table[slot].queue());
-            if let Presence::Attached { address, attachment } = session.presence
-                && let Some(of_shard) = all.get_mut(usize::from(address.shard))
-            {
-                let items = queue.window.iter().copied().collect();
-                sessions.backlogs.insert(slot);
-                let (handle, expiry) = (AttachmentToken { slot, attachment }, session.rules.expiry);
-                of_shard.push(ResyncedSession { address, handle, expiry, items });
-            }
-        }
-        sessions.notices.iter_mut().zip(all).for_each(|(notices, held)| notices.push(Notice::Resync(held)));
-    }
-
-    /// Returns true once for each period in which the node has been unable to follow the leader for too long.
-    fn has_lagged_too_long(&mut self, now: Now) -> bool {
-        if !self.group.cannot_follow_leader(now) {
-            self.left_out = None;
-            return false;
-        }
-        let (since, until) = self.left_out.get_or_insert((now.at, now.at + LEFT_OUT_MS));
-        if *until < u64::MAX && self.group.is_catching_up(now) {
-            *until = (now.at + LEFT_OUT_MS).min(*since + LONG_MS);
-        }
-        let is_long = now.at >= *until;
-        if is_long {
-            *until = u64::MAX;
-        }
-        is_long
-    }
-
-    fn is_starting(&self, now: Now) -> bool {
-        self.mode != ReplicaMode::Off && !self.group.has_caught_up_since_start() && now.at < self.starts_until
-    }
-
-    fn update_mode(&mut self, now: Now) {
-        let (group, is_active) = (&self.group, self.group.is_active(now));
-        if !is_active || (group.is_applying() && now.at < self.starts_until) {
-            self.starts_until = now.at + START_MS;
-        }
-        // Sessions are in memory only if there certainly is no Raft log. A node that merely cannot reach the Raft log must
-        // refuse them.
-        let has_no_log = || {
-            let is_over = now.at >= self.starts_until && group.is_known_not_to_exist(now);
-            !group.exists(now) && (self.mode == ReplicaMode::Off || is_over)
-        };
-        let mode = if group.has_caught_up_since_start() && group.leader(now).is_some() {
-            ReplicaMode::Ready
-        } else if has_no_log() && !group.has_journal() {
-            ReplicaMode::Off
-        } else {
-            ReplicaMode::Waiting
-        };
-        if std::mem::replace(&mut self.mode, mode) != mode {
-            self.notify_all_shards(|| Notice::Mode(mode));
-        }
-        let has_rules_3 = self.sessions().has_rules_3();
-        let is_alone = self.sessions().counters.forked_until == u64::MAX;
-        if self.history.replace((has_rules_3, is_alone)) != Some((has_rules_3, is_alone)) {
-            self.notify_all_shards(|| Notice::History { has_rules_3, is_alone });
-        }
-        let outlook = self.group.commit_outlook(now);
-        if self.outlook.replace(outlook) != Some(outlook) {
-            self.notify_all_shards(|| Notice::Outlook(outlook));
-        }
-        if mode == ReplicaMode::Off {
-            self.group.withdraw_proposals();
-        }
-    }
-
-    /// The index of the last fully applied entry with a subscription. An entry that is partly applied may have further
-    /// subscriptions.
-    fn last_subscription_index(&self) -> u64 {
-        let last = self.sessions().counters.subscribed_in;
-        last - u64::from(self.group.partly_applied_index() == Some(last))
-    }
-
-    fn route_source_state(&mut self, now: Now) -> RouteSourceState {
-        let own = self.last_subscription_index();
-        let latest = self.group.marks_of_others().map(|marks| marks.applied).max().unwrap_or(0);
-        self.behind.take_if(|(entry, _)| *entry <= own || latest <= own);
-        if latest > own {
-            self.behind.get_or_insert((latest, now.at));
-        }
-        let is_behind =
-            self.behind.is_some_and(|(_, since)| self.mode != ReplicaMode::Ready || now.at >= since + BEHIND_MS);
-        let is_empty = self.mode != ReplicaMode::Off && (self.group.applied() == 0 || self.group.is_salvaging());
-        match self.is_starting(now) {
-            true if self.group.is_applying() => RouteSourceState::Busy,
-            is_starting if is_starting || is_behind || is_empty => RouteSourceState::Behind,
-            _ => RouteSourceState::Current,
         }
     }
 

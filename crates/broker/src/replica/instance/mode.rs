@@ -1,0 +1,109 @@
+//! The mode of a replica: whether it is starting, follows the leader, or lags, and so whether clients may rely on it.
+
+use consensus::Now;
+
+use crate::replica::instance::{Replica, START_MS};
+use crate::replica::notice::{Notice, ReplicaMode};
+use crate::replica::patience::LONG_MS;
+use crate::replica::route_feed::RouteSourceState;
+
+/// Milliseconds for which a node may lack a subscription that another one has, before it sends all messages to the Raft log.
+const BEHIND_MS: u64 = 500;
+
+/// Milliseconds after which a node that cannot follow the leader disconnects its clients, so that they use other nodes. Time
+/// spent waiting for its disk or for a snapshot does not count, up to [`LONG_MS`].
+const LEFT_OUT_MS: u64 = 3_000;
+
+impl Replica {
+    /// True once clients may connect after a start or a join, and the cluster can rely on this node.
+    pub fn is_ready(&self, now: Now) -> bool {
+        let waits = self.is_starting(now) || (self.group.awaits_promotion() && now.at < self.starts_until);
+        // Seed nodes that do not answer must not delay the start.
+        self.feed.has_begun && (!waits || self.group.is_founding_blocked(now))
+    }
+
+    pub(super) fn is_starting(&self, now: Now) -> bool {
+        self.mode != ReplicaMode::Off && !self.group.has_caught_up_since_start() && now.at < self.starts_until
+    }
+
+    /// True while the cluster may have sessions that this replica is about to get.
+    pub(super) fn is_incomplete(&self, now: Now) -> bool {
+        (self.is_starting(now) && !self.group.is_founding_blocked(now)) || self.group.is_salvaging()
+    }
+
+    pub(super) fn update_mode(&mut self, now: Now) {
+        let (group, is_active) = (&self.group, self.group.is_active(now));
+        if !is_active || (group.is_applying() && now.at < self.starts_until) {
+            self.starts_until = now.at + START_MS;
+        }
+        // Sessions are in memory only if there certainly is no Raft log. A node that merely cannot reach the Raft log must
+        // refuse them.
+        let has_no_log = || {
+            let is_over = now.at >= self.starts_until && group.is_known_not_to_exist(now);
+            !group.exists(now) && (self.mode == ReplicaMode::Off || is_over)
+        };
+        let mode = if group.has_caught_up_since_start() && group.leader(now).is_some() {
+            ReplicaMode::Ready
+        } else if has_no_log() && !group.has_journal() {
+            ReplicaMode::Off
+        } else {
+            ReplicaMode::Waiting
+        };
+        if std::mem::replace(&mut self.mode, mode) != mode {
+            self.group.machine_mut().notify_all_shards(|| Notice::Mode(mode));
+        }
+        let has_rules_3 = self.group.machine().has_rules_3();
+        let is_alone = self.group.machine().counters.forked_until == u64::MAX;
+        if self.history.replace((has_rules_3, is_alone)) != Some((has_rules_3, is_alone)) {
+            self.group.machine_mut().notify_all_shards(|| Notice::History { has_rules_3, is_alone });
+        }
+        let outlook = self.group.commit_outlook(now);
+        if self.outlook.replace(outlook) != Some(outlook) {
+            self.group.machine_mut().notify_all_shards(|| Notice::Outlook(outlook));
+        }
+        if mode == ReplicaMode::Off {
+            self.group.withdraw_proposals();
+        }
+    }
+
+    /// Returns true once for each period in which the node has been unable to follow the leader for too long.
+    pub(super) fn has_lagged_too_long(&mut self, now: Now) -> bool {
+        if !self.group.cannot_follow_leader(now) {
+            self.left_out = None;
+            return false;
+        }
+        let (since, until) = self.left_out.get_or_insert((now.at, now.at + LEFT_OUT_MS));
+        if *until < u64::MAX && self.group.is_catching_up(now) {
+            *until = (now.at + LEFT_OUT_MS).min(*since + LONG_MS);
+        }
+        let is_long = now.at >= *until;
+        if is_long {
+            *until = u64::MAX;
+        }
+        is_long
+    }
+
+    /// The index of the last fully applied entry with a subscription. An entry that is partly applied may have further
+    /// subscriptions.
+    pub(super) fn last_subscription_index(&self) -> u64 {
+        let last = self.group.machine().counters.subscribed_in;
+        last - u64::from(self.group.partly_applied_index() == Some(last))
+    }
+
+    pub(super) fn route_source_state(&mut self, now: Now) -> RouteSourceState {
+        let own = self.last_subscription_index();
+        let latest = self.group.marks_of_others().map(|marks| marks.applied).max().unwrap_or(0);
+        self.behind.take_if(|(entry, _)| *entry <= own || latest <= own);
+        if latest > own {
+            self.behind.get_or_insert((latest, now.at));
+        }
+        let is_behind =
+            self.behind.is_some_and(|(_, since)| self.mode != ReplicaMode::Ready || now.at >= since + BEHIND_MS);
+        let is_empty = self.mode != ReplicaMode::Off && (self.group.applied() == 0 || self.group.is_salvaging());
+        match self.is_starting(now) {
+            true if self.group.is_applying() => RouteSourceState::Busy,
+            is_starting if is_starting || is_behind || is_empty => RouteSourceState::Behind,
+            _ => RouteSourceState::Current,
+        }
+    }
+}
