@@ -1,30 +1,84 @@
 // @ts-check
-// Finds import cycles among the source files of each crate, and fails if one has more than FILES_MAX files.
-// A file imports the file that defines a name which it uses. `mod` lines, re-exports and tests are no imports.
+// Finds circles among the source files of each crate, and fails if one is too large. Tests do not count.
 //
-// Usage: node tools/cycles.mjs [SRC_DIRECTORY...]
+// - Imports: a file imports the file that defines a name which it uses. `mod` lines and re-exports are no imports.
+// - Calls: a file with an `impl` of a type calls `self.method()`, and another file defines that method for the same type.
+//
+// Usage: node tools/cycles.mjs [--show TYPE] [SRC_DIRECTORY...]
 import { readdirSync, readFileSync } from "node:fs";
 
+/** Maximum number of files that import each other. */
 const FILES_MAX = 7;
+/**
+ * The number of files in the largest circle of calls of a type; `*` stands for all other types. These limits may only fall, so
+ * the check also fails if a circle has become smaller than its limit.
+ * @type {Record<string, number>}
+ */
+const CALLING_FILES = {
+  "broker::Shard": 7,
+  "broker::Sessions": 13,
+  "cluster::Node": 15,
+  "consensus::Group": 12,
+  "node::Worker": 18,
+  "sim::World": 9,
+  "*": 6,
+};
 
 /**
  * @typedef {object} Module
  * @property {string} file
  * @property {string[][]} paths The paths that its code uses.
  * @property {Map<string, string[]>} names The path behind each name that a `use` declares.
+ * @property {string[]} types The structs and enums that it defines.
+ * @property {Impl[]} impls
  */
+/**
+ * @typedef {object} Impl
+ * @property {string} type The name of the type, as it is written.
+ * @property {string[]} methods The functions that the block defines.
+ * @property {string[]} calls The functions that the block calls on `self` or `Self`.
+ */
+/** @typedef {Map<string, Set<string>>} Graph The files that each file depends on. */
 /** @typedef {Map<string, Module>} Crate Modules by path, such as `crate::shard::worker`. */
 
-const crates = readdirSync("crates").map((name) => `crates/${name}/src`);
-for (const directory of process.argv.length > 2 ? process.argv.slice(2) : crates) {
-  const imports = importGraph(readCrate(directory));
+const args = process.argv.slice(2);
+const shown = args[0] === "--show" ? args.splice(0, 2)[1] : undefined;
+/** The size of the largest circle of calls, for each key of CALLING_FILES. @type {Map<string, number>} */
+const largest = new Map();
+for (const directory of args.length > 0 ? args : readdirSync("crates").map((name) => `crates/${name}/src`)) {
+  const crate = readCrate(directory);
+  const imports = importGraph(crate);
   for (const cycle of cycles(imports).filter((files) => files.length > FILES_MAX)) {
-    console.log(`${directory}: ${cycle.length} files import each other; the limit is ${FILES_MAX}`);
-    for (const file of cycle) {
-      console.log(`  ${file} -> ${cycle.filter((other) => imports.get(file)?.has(other)).join(" ")}`);
-    }
-    process.exitCode = 1;
+    fail(`${directory}: ${cycle.length} files import each other; the limit is ${FILES_MAX}`);
+    show(cycle, imports);
   }
+  for (const [type, calls] of callGraphs(crate)) {
+    const name = `${directory.split("/").at(-2)}::${type.split("::").at(-1)}`;
+    const key = name in CALLING_FILES ? name : "*";
+    for (const cycle of cycles(calls).filter((files) => files.length > 1)) {
+      largest.set(key, Math.max(largest.get(key) ?? 0, cycle.length));
+      const message = `${name}: ${cycle.length} files call each other; the limit is ${CALLING_FILES[key]}`;
+      if (cycle.length > CALLING_FILES[key]) fail(message);
+      else if (name.endsWith(`::${shown}`)) console.log(message);
+      else continue;
+      show(cycle, calls);
+    }
+  }
+}
+for (const [key, limit] of args.length > 0 ? [] : Object.entries(CALLING_FILES)) {
+  const size = largest.get(key) ?? 0;
+  if (size < limit) fail(`${key}: the largest circle of calls has ${size} files; lower its limit in tools/cycles.mjs`);
+}
+
+/** @param {string} message */
+function fail(message) {
+  console.log(message);
+  process.exitCode = 1;
+}
+
+/** @param {string[]} cycle @param {Graph} graph */
+function show(cycle, graph) {
+  for (const file of cycle) console.log(`  ${file} -> ${cycle.filter((other) => graph.get(file)?.has(other)).join(" ")}`);
 }
 
 /** @param {string} directory @returns {Crate} */
@@ -42,7 +96,7 @@ function readCrate(directory) {
 /** @param {string} file @param {string} text @returns {Module} */
 function parse(file, text) {
   /** @type {Module} */
-  const module = { file, paths: [], names: new Map() };
+  const module = { file, paths: [], names: new Map(), types: [], impls: [] };
   const source = text.replace(/^#\[cfg\(test\)\]\n.*mod \w+ \{[\s\S]*?^\}/gm, "").replace(/^\s*\/\/.*/gm, "");
   const declaration = /^\s*(pub\S* )?use ([^;]+);/gm;
   const code = source.replace(declaration, "");
@@ -57,6 +111,13 @@ function parse(file, text) {
     }
   }
   for (const [path] of code.matchAll(/(?<![\w:$])\w+(::\w+)+/g)) module.paths.push(path.split("::"));
+  module.types = [...code.matchAll(/\b(?:struct|enum) (\w+)/g)].map((match) => match[1]);
+  for (const [, type, body] of code.matchAll(/^impl\b(?:<.*?> | )(?:.* for )?([\w:]+)[^{]*\{\n([\s\S]*?)^\}/gm)) {
+    /** @param {RegExp} pattern @returns {string[]} */
+    const all = (pattern) => [...body.matchAll(pattern)].map((match) => match[1] ?? match[2]);
+    const calls = all(/\bself\s*\.(\w+)(?:\(|::<)|\bSelf::(\w+)/g);
+    module.impls.push({ type, methods: all(/^ {4}\S*(?: \S+)*? ?\bfn (\w+)/gm), calls });
+  }
   return module;
 }
 
@@ -86,7 +147,7 @@ function resolve(crate, from, [name, ...rest]) {
   return isAlias ? resolve(crate, from, [...imported, ...rest]) : from;
 }
 
-/** @param {Crate} crate @returns {Map<string, Set<string>>} */
+/** @param {Crate} crate @returns {Graph} */
 function importGraph(crate) {
   return new Map(
     [...crate].map(([from, { file, paths }]) => {
@@ -96,13 +157,41 @@ function importGraph(crate) {
   );
 }
 
-/** Returns the strongly connected components. @param {Map<string, Set<string>>} imports @returns {string[][]} */
-function cycles(imports) {
-  const files = [...imports.keys()];
+/** Returns the calls between files, for each type by its path. @param {Crate} crate @returns {Map<string, Graph>} */
+function callGraphs(crate) {
+  /** @type {Map<string, (Impl & { file: string })[]>} */
+  const types = new Map();
+  for (const [from, { file, impls }] of crate) {
+    for (const impl of impls) {
+      const path = impl.type.split("::");
+      const name = path[path.length - 1];
+      let home = resolve(crate, from, path);
+      // A module may have the type from `use super::*`.
+      while (home !== "crate" && !crate.get(home)?.types.includes(name)) home = home.replace(/::\w+$/, "");
+      const type = `${home}::${name}`;
+      types.set(type, [...(types.get(type) ?? []), { ...impl, file }]);
+    }
+  }
+  return new Map(
+    [...types].map(([type, impls]) => {
+      /** @type {Graph} */
+      const graph = new Map(impls.map(({ file }) => [file, new Set()]));
+      for (const { file, calls } of impls) {
+        const callees = impls.filter((other) => other.file !== file && other.methods.some((name) => calls.includes(name)));
+        for (const callee of callees) graph.get(file)?.add(callee.file);
+      }
+      return [type, graph];
+    }),
+  );
+}
+
+/** Returns the strongly connected components. @param {Graph} graph @returns {string[][]} */
+function cycles(graph) {
+  const files = [...graph.keys()];
   const reached = new Map(files.map((file) => [file, new Set([file])]));
   // The iteration of a set includes the items that are added meanwhile.
   for (const set of reached.values()) {
-    for (const file of set) for (const next of imports.get(file) ?? []) set.add(next);
+    for (const file of set) for (const next of graph.get(file) ?? []) set.add(next);
   }
   return files
     .map((file) => files.filter((other) => reached.get(file)?.has(other) && reached.get(other)?.has(file)))
