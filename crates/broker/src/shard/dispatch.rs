@@ -65,7 +65,22 @@ impl Recipients {
 
 impl Shard {
     /// Gives a message to all subscribers of its topic except the publisher `from`, which gets it after the acknowledgement.
+    #[inline(never)]
     pub(super) fn dispatch(
+        &mut self,
+        message: &MessageRef<'_>,
+        cache: &mut EncodeCache,
+        from: Option<u32>,
+        marks: DispatchMetadata,
+        routes: &mut RouteCache,
+        fx: &mut impl Effects,
+    ) -> Recipients {
+        self.dispatch_inline(message, cache, from, marks, routes, fx)
+    }
+
+    /// [`Shard::dispatch`] without the cost of a call, for the PUBLISH of a client.
+    #[inline(always)]
+    pub(super) fn dispatch_inline(
         &mut self,
         message: &MessageRef<'_>,
         cache: &mut EncodeCache,
@@ -98,6 +113,7 @@ impl Shard {
     }
 
     /// Gives a message to targets that were already looked up. There must be at least one target.
+    #[inline(always)]
     pub(super) fn dispatch_to(
         &mut self,
         message: &MessageRef<'_>,

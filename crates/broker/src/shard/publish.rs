@@ -209,7 +209,7 @@ impl Shard {
         let mark = self.sessions.publish_mark();
         let recipients = match &burst {
             Some(burst) => self.publish_burst(slot, burst, message, &mut cache, routes, fx),
-            None => self.dispatch(
+            None => self.dispatch_inline(
                 message,
                 &mut cache,
                 Some(slot),

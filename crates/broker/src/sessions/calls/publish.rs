@@ -169,8 +169,19 @@ impl Shard {
 
     /// Fingerprints a QoS 2 message. If it repeats an in-doubt message that the Raft log already has, answers it and returns
     /// true.
-    #[inline(never)]
+    #[inline(always)]
     pub(crate) fn answer_if_qos2_duplicate(
+        &mut self,
+        slot: u32,
+        published: &AcceptedPublish<'_>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> bool {
+        self.sessions.outbox.attachment(slot).is_some() && self.answer_if_in_raft_log(slot, published, now, fx)
+    }
+
+    #[inline(never)]
+    fn answer_if_in_raft_log(
         &mut self,
         slot: u32,
         published: &AcceptedPublish<'_>,
