@@ -10,9 +10,9 @@ use broker::routing::routes::{Change, Destination, Interest};
 use broker::sessions::handoff::holders::HolderChange;
 use broker::{
     AllowedPackets, ByteChain, ClientNames, Completion, ConnId, ConnInfo, ConnectionEffects, ConnectionEndCause,
-    DropReason, Event, Interception, InterestChange, NodeEffects, ObserverEffects, PacketInput, PeerEffects,
-    PostponedMessage, Pressure, Profile, Rewritable, Rewritten, RouteSyncScope, Settings, Shard, ShardConfig, Stamp,
-    StorageEffects, Ticket, Zone,
+    DropReason, Event, InterestChange, NodeEffects, ObserverEffects, PacketInput, PeerEffects, PostponedMessage,
+    Pressure, Profile, Rewritable, Rewritten, RouteSyncScope, Settings, Shard, ShardConfig, Stamp, StorageEffects,
+    Ticket, Zone,
 };
 use mqtt::packet::{Packet, SubscriptionOptions};
 use mqtt::session::OutputBuffer;
@@ -224,10 +224,6 @@ impl StorageEffects for MemoryEffects {
 
 impl ObserverEffects for MemoryEffects {
     fn report_event(&mut self, _: Event<'_>) {}
-
-    fn intercept(&mut self, _: Profile<'_>, _: &MessageRef<'_>) -> Interception {
-        Interception::Pass
-    }
 
     fn rewrite(&self, _: Rewritable<'_>, _: ClientNames<'_>) -> Rewritten {
         Ok(None)

@@ -10,7 +10,7 @@ use mqtt::{Epoch, Message, MessageRef, Now};
 
 use crate::clients::client::ConnId;
 use crate::drops::DropReason;
-use crate::observers::event::{ConnectionEndCause, Event, Interception, Profile};
+use crate::observers::event::{ConnectionEndCause, Event, Profile};
 use crate::observers::review::PostponedMessage;
 use crate::observers::rewriting::{ClientNames, Rewritable, Rewritten};
 use crate::retained::RetainedSearch;
@@ -222,9 +222,6 @@ pub trait ObserverEffects {
     /// `Connected`, `Disconnected`, `Denied` and `ExclusiveLost`.
     fn report_event(&mut self, event: Event<'_>);
 
-    /// Reports [`Event::Publishing`], and returns the answer of the observers.
-    fn intercept(&mut self, client: Profile<'_>, message: &MessageRef<'_>) -> Interception;
-
     /// Asks the observers for the replacement of a topic or filter. The call has no side effect, and may be repeated.
     fn rewrite(&self, original: Rewritable<'_>, by: ClientNames<'_>) -> Rewritten;
 
@@ -248,7 +245,7 @@ pub trait ObserverEffects {
     /// ends the delay.
     fn pass_ticket_to_observers(&mut self, ticket: Ticket);
 
-    /// Returns true if an observer checks the message asynchronously, after all interceptions. [`crate::Shard::resume_after_review`] is
+    /// Returns true if an observer checks the message asynchronously. [`crate::Shard::resume_after_review`] is
     /// then called with the result of `postpone`. Until then the connection passes only PINGREQ, even after
     /// [`ConnectionEffects::resume`].
     fn review(

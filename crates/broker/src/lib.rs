@@ -34,8 +34,8 @@ pub use effects::{
     Pressure, RouteSyncScope, StorageEffects, Ticket,
 };
 pub use observers::event::{
-    ConnectRequest, ConnectionEndCause, Event, EventKind, Interception, NextHop, Profile, SentPublishFields,
-    SessionChange, SubscribeDetails,
+    ConnectRequest, ConnectionEndCause, Event, EventKind, NextHop, Profile, SentPublishFields, SessionChange,
+    SubscribeDetails,
 };
 pub use observers::profile::OwnedProfile;
 pub use observers::review::{PostponedMessage, ReviewResult};

@@ -10,8 +10,8 @@ use broker::routing::routes::{Destination, GroupCount, Interest};
 use broker::sessions::handoff::holders::HolderChange;
 use broker::{
     AllowedPackets, ByteChain, ClientNames, Completion, ConnId, ConnectionEffects, ConnectionEndCause, DropReason,
-    Event, Interception, InterestChange, NodeEffects, ObserverEffects, PeerEffects, PostponedMessage, Pressure,
-    Profile, Rewritable, Rewritten, RouteSyncScope, Stamp, StorageEffects, Ticket, delayed,
+    Event, InterestChange, NodeEffects, ObserverEffects, PeerEffects, PostponedMessage, Pressure, Profile, Rewritable,
+    Rewritten, RouteSyncScope, Stamp, StorageEffects, Ticket, delayed,
 };
 use cluster::bus::lane::{FrameSink, KIND_MIN, Lane, Limits};
 use cluster::{Incarnation, NodeId, Now, Origin, Records};
@@ -354,10 +354,6 @@ impl StorageEffects for ShardEffects<'_> {
 impl ObserverEffects for ShardEffects<'_> {
     fn report_event(&mut self, event: Event<'_>) {
         self.io.rule.iter_mut().for_each(|rule| rule.observe(&event));
-    }
-
-    fn intercept(&mut self, _: Profile<'_>, _: &MessageRef<'_>) -> Interception {
-        Interception::Pass
     }
 
     fn rewrite(&self, _: Rewritable<'_>, _: ClientNames<'_>) -> Rewritten {

@@ -78,7 +78,7 @@ events! {
     Closed { client: ClientIdentity<'a>, counter: &'static str }
 
     // All events from here on are about messages.
-    /// The ACL has allowed the message of a client. An observer may still change or refuse it, see [`Interception`].
+    /// The ACL has allowed the message of a client. Its topic is rewritten, and a review may still change or refuse it.
     Publishing { client: Profile<'a>, message: &'a MessageRef<'a> }
     /// A message was accepted from a client, or from the node itself. A will has its client, unless that was lost with its node.
     /// `is_lowered`: it has QoS 0, but a gateway waits for its acknowledgement.
@@ -138,16 +138,6 @@ impl<'a> Event<'a> {
             Self::Dropped { client, message, .. } => (client.map(Profile::identity), message),
         }
     }
-}
-
-/// The answer to [`Event::Publishing`].
-#[derive(Debug)]
-pub enum Interception {
-    Pass,
-    /// This message is published instead, with the QoS and the publisher of the original.
-    Replace(Message),
-    /// The message is dropped. A client of MQTT 5.0 gets reason code 0x83.
-    Refuse,
 }
 
 /// The fields of a CONNECT, with the effective client id and user name, and without the password and the will.

@@ -1,4 +1,4 @@
-//! A *review* is an interception that takes time, because another process decides (ADR 0040).
+//! A *review* is a check of a message that takes time, because another process decides (ADR 0040).
 
 use mqtt::session::AckTicket;
 use mqtt::{Message, QoS};

@@ -16,7 +16,8 @@ use crate::clients::will::ConnectionEnd;
 use crate::delayed;
 use crate::drops::DropReason;
 use crate::effects::{Completion, Effects, Pressure, Ticket};
-use crate::observers::event::{Event, EventKind, Interception, Profile};
+use crate::observers::event::{Event, EventKind, Profile};
+use crate::observers::rewriting::{InvalidRewrite, Rewritten};
 use crate::routing::targets::RouteCache;
 use crate::sessions::PublishAnswer;
 
@@ -65,10 +66,10 @@ impl Shard {
             if topic.len() > usize::from(u16::MAX)
                 || (self.wants_event(EventKind::Publishing) && self.is_observed(topic, routes, fx))
             {
-                match self.intercept(slot, conn, published.ticket, &original, fx) {
-                    Interception::Pass => {}
-                    Interception::Refuse => break 'publish,
-                    Interception::Replace(other) => {
+                match self.rewrite_and_report(slot, conn, published.ticket, &original, fx) {
+                    Ok(None) => {}
+                    Err(InvalidRewrite) => break 'publish,
+                    Ok(Some(other)) => {
                         replacement = other;
                         replaced = replacement_view(&replacement, &original);
                         message = &replaced;
@@ -147,45 +148,34 @@ impl Shard {
         self.record_drop(Some(slot), &published.message(&topic, id.as_bytes(), fx.epoch()), reason, fx);
     }
 
-    /// True if an observer watches the topic. Reuses the route look-up, so an interceptor costs nothing for other topics.
+    /// True if an observer watches the topic. Reuses the route look-up, so an observer costs nothing for other topics.
     #[inline(never)]
     fn is_observed(&mut self, topic: &str, routes: &mut RouteCache, fx: &impl Effects) -> bool {
         self.look_up_targets(&mut routes.targets, topic, fx);
         routes.targets.is_observed
     }
 
-    /// Lets the observers change or refuse a message, and checks the resulting topic. Answers the client if it is refused.
+    /// Rewrites the topic of a message, and reports [`Event::Publishing`]. Refuses a message whose topic becomes invalid.
     #[cold]
     #[inline(never)]
-    fn intercept(
+    fn rewrite_and_report(
         &mut self,
         slot: u32,
         conn: ConnId,
         ack: AckTicket,
         message: &MessageRef<'_>,
         fx: &mut impl Effects,
-    ) -> Interception {
+    ) -> Rewritten<Message> {
         // The mountpoint may make the topic longer than any packet can hold.
-        let is_valid = |topic: &str| (1..=usize::from(u16::MAX)).contains(&topic.len());
+        let is_valid = (1..=usize::from(u16::MAX)).contains(&message.topic.len());
         let client = Profile(&self.clients[slot]);
-        let rewritten = self.rewritten_message(Some(client), message, fx).ok().filter(|_| is_valid(message.topic));
-        let outcome = rewritten.map(|new| match fx.intercept(client, &new.as_ref().map_or(*message, Message::view)) {
-            Interception::Pass => new.map_or(Interception::Pass, Interception::Replace),
-            other => other,
-        });
-        let (why, reason) = match outcome {
-            Some(Interception::Pass) => return Interception::Pass,
-            Some(Interception::Replace(other))
-                if is_valid(other.view().topic) && !other.view().topic.contains(['+', '#', '\0']) =>
-            {
-                return Interception::Replace(other);
-            }
-            Some(Interception::Refuse) => (DropReason::Intercepted, Reason::ImplementationSpecific),
-            _ => (DropReason::InvalidTopic, Reason::TopicNameInvalid),
+        let Some(new) = self.rewritten_message(Some(client), message, fx).ok().filter(|_| is_valid) else {
+            self.record_drop(Some(slot), message, DropReason::InvalidTopic, fx);
+            self.answer_publish(slot, conn, ack, Reason::TopicNameInvalid, None, fx);
+            return Err(InvalidRewrite);
         };
-        self.record_drop(Some(slot), message, why, fx);
-        self.answer_publish(slot, conn, ack, reason, None, fx);
-        Interception::Refuse
+        fx.report_event(Event::Publishing { client, message: &new.as_ref().map_or(*message, Message::view) });
+        Ok(new)
     }
 
     /// Retains a message, delivers it to its subscribers, and answers the client. Returns the number of input bytes after
@@ -447,7 +437,7 @@ impl Shard {
     }
 }
 
-/// Returns an interceptor's replacement message, with the QoS and the publisher of the original.
+/// Returns a rewritten message, with the QoS and the publisher of the original.
 #[cold]
 #[inline(never)]
 fn replacement_view<'a>(replacement: &'a Message, original: &MessageRef<'a>) -> MessageRef<'a> {

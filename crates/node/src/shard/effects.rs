@@ -463,10 +463,6 @@ impl ObserverEffects for ShardEffects {
         }
     }
 
-    fn intercept(&mut self, client: broker::Profile<'_>, message: &MessageRef<'_>) -> broker::Interception {
-        self.observers.intercept(client, message, self.epoch)
-    }
-
     fn rewrite(&self, original: broker::Rewritable<'_>, by: broker::ClientNames<'_>) -> broker::Rewritten {
         self.observers.list.iter().find_map(|(_, it)| it.rewrite(original, by).transpose()).transpose()
     }

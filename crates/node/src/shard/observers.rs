@@ -7,8 +7,7 @@ use std::sync::Arc;
 
 use broker::replica::{Buffer, Records};
 use broker::{
-    ClientIdentity, ClientNames, DropReason, Event, EventKind, Interception, Profile, Rewritable, Rewritten, Selection,
-    Selector,
+    ClientIdentity, ClientNames, DropReason, Event, EventKind, Profile, Rewritable, Rewritten, Selection, Selector,
 };
 use mqtt::packet::SubscriptionOptions;
 use mqtt::session::OutputBuffer;
@@ -28,7 +27,7 @@ pub trait Observer: Any + Send {
     /// Handles a selected event. `now` is the wall clock time of the shard's current loop iteration.
     fn on_event(&mut self, event: &Event<'_>, now: Epoch);
 
-    /// Rewrites a topic before any interception, also in messages of the node itself, or rewrites a client's filter. The
+    /// Rewrites a topic before any review, also in messages of the node itself, or rewrites a client's filter. The
     /// first observer with an answer decides. The observer must select [`Event::Publishing`] for topics, and
     /// [`Event::Subscribing`] for filters.
     fn rewrite(&self, _original: Rewritable<'_>, _by: ClientNames<'_>) -> Rewritten {
@@ -46,14 +45,7 @@ pub trait Observer: Any + Send {
         false
     }
 
-    /// Handles [`Event::Publishing`] in place of [`Observer::on_event`]. The message includes the changes of earlier
-    /// observers.
-    fn intercept(&mut self, client: Profile<'_>, message: &MessageRef<'_>, now: Epoch) -> Interception {
-        self.on_event(&Event::Publishing { client, message }, now);
-        Interception::Pass
-    }
-
-    /// Makes a message wait for a check by another process, after all interceptions (ADR 0040). Requires selecting
+    /// Makes a message wait for a check by another process (ADR 0040). Requires selecting
     /// [`Event::Publishing`]. The first observer that returns a review decides. Also called for wills and the messages of
     /// [`crate::Publisher::publish`].
     fn review(&mut self, _client: Option<Profile<'_>>, _message: &MessageRef<'_>, _now: Epoch) -> Option<Review> {
@@ -224,21 +216,6 @@ impl Observers {
         if std::mem::take(&mut self.has_events) {
             self.list.iter_mut().for_each(|(_, observer)| observer.end_turn());
         }
-    }
-
-    /// Passes a message through the observers that have selected it, until one refuses it.
-    #[inline(never)]
-    pub(super) fn intercept(&mut self, client: Profile<'_>, original: &MessageRef<'_>, now: Epoch) -> Interception {
-        let mut outcome = Interception::Pass;
-        for at in self.selection.observers(EventKind::Publishing, Some(client.identity()), Some(original)) {
-            let message = if let Interception::Replace(other) = &outcome { other.view() } else { *original };
-            match self.list[at].1.intercept(client, &message, now) {
-                Interception::Pass => {}
-                Interception::Refuse => return Interception::Refuse,
-                replaced => outcome = replaced,
-            }
-        }
-        outcome
     }
 
     pub(super) fn review(

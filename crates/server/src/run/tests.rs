@@ -3,7 +3,7 @@
 #[path = "../../../auth/tests/back_ends/process/ports.rs"]
 mod ports;
 
-use broker::{Event, EventKind, Interception, Profile, Selector, SelectorScope};
+use broker::{ClientNames, Event, EventKind, InvalidRewrite, Rewritable, Rewritten, Selector, SelectorScope};
 use mqtt::{Epoch, Message, MessageRef, Properties, QoS};
 use net::pipe::{ClientEnd, Closed};
 use node::{Admission, Observer};
@@ -100,29 +100,29 @@ fn sessions_without_a_socket_count_for_their_listener_and_end_with_a_drain() {
     });
 }
 
-/// Decides about the messages of the topic `i` by their payload.
+/// Rewrites or refuses the topics `r`, `x` and `w`.
 #[derive(Clone)]
 struct Filter;
 
 impl Observer for Filter {
     fn selector(&self) -> Selector {
-        Selector::new(&[EventKind::Publishing], SelectorScope::Topics(vec!["i".into()]))
+        Selector::new(&[EventKind::Publishing], SelectorScope::Topics(["i", "r", "x", "w"].map(String::from).into()))
     }
 
     fn on_event(&mut self, _: &Event<'_>, _: Epoch) {}
 
-    fn intercept(&mut self, _: Profile<'_>, original: &MessageRef<'_>, _: Epoch) -> Interception {
-        match original.payload {
-            b"r" => Interception::Replace(message("o", b"R")),
-            b"#" => Interception::Replace(message("#", b"")),
-            b"x" => Interception::Refuse,
-            _ => Interception::Pass,
+    fn rewrite(&self, original: Rewritable<'_>, _: ClientNames<'_>) -> Rewritten {
+        match original {
+            Rewritable::Topic("r") => Ok(Some("o".into())),
+            Rewritable::Topic("w") => Ok(Some("#".into())),
+            Rewritable::Topic("x") => Err(InvalidRewrite),
+            _ => Ok(None),
         }
     }
 }
 
 #[test]
-fn an_interceptor_decides_about_each_message_of_its_topics_also_in_a_burst() {
+fn an_observer_decides_about_each_message_of_its_topics_also_in_a_burst() {
     let packets = |all: &[&[u8; 2]]| {
         all.iter().flat_map(|[topic, payload]| [0x30, 4, 0, 1, *topic, *payload]).collect::<Vec<u8>>()
     };
@@ -131,11 +131,11 @@ fn an_interceptor_decides_about_each_message_of_its_topics_also_in_a_burst() {
         exchange(&subscriber, b"\x82\x06\0\x01\0\x01+\0", b"\x90\x03\0\x01\0").await;
         let filter = node.add_observer(Filter);
         filter.ask(|_| ()).await;
-        exchange(&publisher, &packets(&[b"ip", b"ix", b"ir", b"ix", b"i#", b"ux"]), b"").await;
-        exchange(&subscriber, b"", &packets(&[b"ip", b"oR", b"ux"])).await;
+        exchange(&publisher, &packets(&[b"ip", b"xa", b"xb", b"ra", b"rb", b"wa", b"ux"]), b"").await;
+        exchange(&subscriber, b"", &packets(&[b"ip", b"oa", b"ob", b"ux"])).await;
         drop(filter);
         node.query(|_| ()).await;
-        exchange(&publisher, &packets(&[b"ix"]), b"").await;
-        exchange(&subscriber, b"", &packets(&[b"ix"])).await;
+        exchange(&publisher, &packets(&[b"xa"]), b"").await;
+        exchange(&subscriber, b"", &packets(&[b"xa"])).await;
     });
 }

@@ -11,8 +11,8 @@ use broker::routing::routes::{Change, Destination, Interest};
 use broker::sessions::handoff::holders::HolderChange;
 use broker::{
     AllowedPackets, ByteChain, ClientNames, Completion, ConnId, ConnectionEffects, ConnectionEndCause, DropReason,
-    Event, Interception, InterestChange, NodeEffects, ObserverEffects, PeerEffects, PostponedMessage, Pressure,
-    Profile, Rewritable, Rewritten, RouteSyncScope, Stamp, StorageEffects, Ticket,
+    Event, InterestChange, NodeEffects, ObserverEffects, PeerEffects, PostponedMessage, Pressure, Profile, Rewritable,
+    Rewritten, RouteSyncScope, Stamp, StorageEffects, Ticket,
 };
 use mqtt::packet::SubscriptionOptions;
 use mqtt::session::OutputBuffer;
@@ -198,10 +198,6 @@ impl StorageEffects for Driver {
 
 impl ObserverEffects for Driver {
     fn report_event(&mut self, _: Event<'_>) {}
-
-    fn intercept(&mut self, _: Profile<'_>, _: &MessageRef<'_>) -> Interception {
-        Interception::Pass
-    }
 
     fn rewrite(&self, _: Rewritable<'_>, _: ClientNames<'_>) -> Rewritten {
         Ok(None)

@@ -20,7 +20,7 @@ use crate::replica::Records;
 use crate::retained::{Retained, RetainedSearch};
 use crate::routing::routes::{Destination, Interest};
 use crate::sessions::handoff::holders::HolderChange;
-use crate::{ByteChain, ClientNames, Interception, PostponedMessage, Profile, Rewritable, Rewritten};
+use crate::{ByteChain, ClientNames, PostponedMessage, Profile, Rewritable, Rewritten};
 
 pub struct Driver {
     pub interest: Interest,
@@ -290,10 +290,6 @@ impl ObserverEffects for Driver {
             let payload = message.map_or("-".into(), |message| String::from_utf8_lossy(message.payload));
             self.selected.push(format!("{what} {} {payload}", client.map_or("-", |client| client.client_id)));
         }
-    }
-
-    fn intercept(&mut self, _: Profile<'_>, _: &MessageRef<'_>) -> Interception {
-        Interception::Pass
     }
 
     fn rewrite(&self, _: Rewritable<'_>, _: ClientNames<'_>) -> Rewritten {
