@@ -70,8 +70,8 @@ impl LoadHistory {
             return;
         }
         let end = tick_at(monitor.end);
-        // Allow two ticks for replies that arrive out of order. A larger difference means that the peer's clock was set
-        // back.
+        // Removes samples that are later than the peer's newest sample, which exist only if its clock was set back. Two
+        // ticks (20 s) are tolerated, for replies that arrive out of order.
         self.timeline_or_insert(peer).truncate_after(end.saturating_add(2));
         let columns = SERIES.map(|name| monitor.series.get(name));
         let unexpired = end.saturating_sub(tick_at(now).saturating_sub(HOUR.span()));
@@ -100,7 +100,7 @@ impl LoadHistory {
     }
 
     /// Returns the number of known samples for each node. A peer with a higher number has samples that this node lacks.
-    pub fn tick_counts(&self, now: u64) -> BTreeMap<String, u32> {
+    pub fn sample_counts(&self, now: u64) -> BTreeMap<String, u32> {
         self.nodes.iter().map(|(node, timeline)| (node.clone(), timeline.sample_count(WEEK, tick_at(now)))).collect()
     }
 

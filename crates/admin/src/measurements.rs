@@ -27,8 +27,8 @@ pub struct Measurements {
     node: Arc<Node>,
     topic_counter: ObserverHandle<TopicCounter>,
     slow_ranking: ObserverHandle<SlowRanking>,
-    /// The topics and slow subscription settings of the observers. Locked during a change, so the shards get changes in
-    /// order.
+    /// The topics and slow subscription settings that the observers on the shards have. It is locked during a change, so
+    /// that the shards get changes in order.
     applied: Mutex<(BTreeSet<String>, Option<SlowSubscriptions>)>,
     last_step: Mutex<(Option<Instant>, BTreeMap<String, TopicMetrics>)>,
 }
@@ -57,7 +57,7 @@ impl Measurements {
     pub fn update_observers(&self) {
         let mut applied = self.applied.lock();
         let watched = self.node.records(WATCHED_TOPICS).all();
-        let topics = self.measures_topics().then(|| watched.keys().map(|topic| topic.to_string()).collect());
+        let topics = self.is_topic_metrics_enabled().then(|| watched.keys().map(|topic| topic.to_string()).collect());
         let wanted = (topics.unwrap_or_default(), self.slow_subscription_settings());
         if *applied != wanted {
             *applied = wanted.clone();
@@ -67,7 +67,7 @@ impl Measurements {
         }
     }
 
-    pub fn measures_topics(&self) -> bool {
+    pub fn is_topic_metrics_enabled(&self) -> bool {
         self.node.settings().modules.loaded.is_on("emqx_mod_topic_metrics")
     }
 
@@ -112,7 +112,7 @@ impl Measurements {
             let sums = all.entry(topic).or_default();
             sums.iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
         }
-        all.into_iter().map(|(topic, counts)| (topic, with_sums(counts))).collect()
+        all.into_iter().map(|(topic, counts)| (topic, with_totals(counts))).collect()
     }
 
     /// Returns the slow subscriptions of this node; `None` if their module is off.
@@ -188,7 +188,7 @@ impl TopicMetrics {
 }
 
 /// Appends the totals of received and of sent messages to the counts.
-fn with_sums(counts: TopicCounts) -> [u64; 9] {
+fn with_totals(counts: TopicCounts) -> [u64; 9] {
     let [in0, in1, in2, out0, out1, out2, dropped] = counts;
     [in0, in1, in2, out0, out1, out2, dropped, in0 + in1 + in2, out0 + out1 + out2]
 }
@@ -209,7 +209,7 @@ mod tests {
     fn a_rate_approaches_the_messages_per_second() {
         let mut metrics = TopicMetrics::default();
         for step in 1..=40 {
-            let counts = with_sums([step * 10, 0, 0, 0, 0, 0, 0]);
+            let counts = with_totals([step * 10, 0, 0, 0, 0, 0, 0]);
             metrics = TopicMetrics { rates: moving_average_rates(&metrics, &counts, 1.0), counts };
         }
         assert!((9.9..=10.0).contains(&metrics.rates[0]) && metrics.rates[7] == metrics.rates[0]);

@@ -130,8 +130,8 @@ impl Service {
         self.admin.rules.apply().await;
     }
 
-    /// Waits for rules that were created while this node was down. Without them it would acknowledge messages that no sink
-    /// gets.
+    /// Waits for rules that were created while this node was down. Without these rules the node would acknowledge messages
+    /// that never reach their sinks.
     pub async fn catch_up_with_rules(&self) {
         const LIMIT: std::time::Duration = std::time::Duration::from_secs(3);
         crate::api::rules::admit_clients_after_join(&self.admin).await;
@@ -144,7 +144,7 @@ impl Service {
 
     /// Applies the settings that were changed while this node was down. Clients must not connect before that.
     pub async fn catch_up_with_settings(&self) {
-        rollout::catch_up(&self.admin).await;
+        rollout::catch_up_with_settings(&self.admin).await;
     }
 
     /// Reloads the configuration files after each SIGHUP.
@@ -193,7 +193,7 @@ fn register_query_responder(admin: &Arc<Admin>) {
         let (NodeEvent::PeerQuery { request, body }, Some(admin)) = (event, weak.upgrade()) else { return };
         let query = body.to_vec();
         spawn_local(async move {
-            if let Some((responder, fields)) = topics::responder(&query)
+            if let Some((responder, fields)) = topics::find_responder(&query)
                 && let Some(body) = (responder.reply)(&admin, fields).await
             {
                 admin.node.answer_member(request, body);

@@ -48,7 +48,7 @@ pub struct OpenTraces {
     pub messages: Option<LastMessageTrace>,
 }
 
-/// The cluster-wide traces, as this node has applied them.
+/// The cluster-wide traces that this node has opened, and the names of their files.
 #[derive(Default)]
 pub struct AppliedTraces {
     /// The running traces, by name. The [`Trace`] is `None` if its file cannot be opened.

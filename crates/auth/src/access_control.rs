@@ -12,7 +12,7 @@ use parking_lot::RwLock;
 use crate::acl_file::{self, RuleFile};
 use crate::back_end::BackEnd;
 use crate::back_end::limiter::BackEndMetrics;
-use crate::back_end::shipped_acl::{DefaultAclTrial, UnansweredAcl};
+use crate::back_end::shipped_acl::{DefaultAclProbe, FailingDefaultAcl};
 use crate::back_end::thread::BackEndThread;
 use crate::hook::AccessHook;
 use crate::lists::{Kind, Lists};
@@ -78,7 +78,7 @@ impl AccessControl {
     /// # Errors
     /// The file cannot be read, or contains a line that is not a rule.
     pub fn prepare_rules(&self, settings: &Settings) -> Result<Sources, String> {
-        let rules = acl_file(settings).as_deref().map(read_and_warn).transpose()?.unwrap_or_default();
+        let rules = acl_file(settings).as_deref().map(read_rules_and_log_warnings).transpose()?.unwrap_or_default();
         let current = self.sources();
         Ok(current.with_settings(settings, Arc::new(rules), current.back_ends.clone()))
     }
@@ -95,7 +95,7 @@ impl AccessControl {
             match opened.iter().find(|new| new.name() == source.name) {
                 Some(new) => {
                     let trial =
-                        |line| DefaultAclTrial::new(new, line, &settings.node.data_dir, current.version.clone());
+                        |line| DefaultAclProbe::new(new, line, &settings.node.data_dir, current.version.clone());
                     all.push(self.back_end_thread()?.open(new.clone(), source.shipped_acl().and_then(trial)));
                 }
                 None => all.extend(current.back_ends.iter().find(|old| old.name() == source.name).cloned()),
@@ -147,8 +147,8 @@ impl AccessControl {
     }
 
     /// Returns the ACL queries or URLs that still have their default value and have never succeeded.
-    pub fn unanswered_acls(&self) -> Vec<UnansweredAcl> {
-        self.sources.load().back_ends.iter().filter_map(|open| open.unanswered()).collect()
+    pub fn failing_default_acls(&self) -> Vec<FailingDefaultAcl> {
+        self.sources.load().back_ends.iter().filter_map(|open| open.failing_default_acl()).collect()
     }
 
     /// Handles the first SCRAM message of a client, and returns the server's reply. Returns `None` if the message is
@@ -196,7 +196,7 @@ pub fn acl_file(settings: &Settings) -> Option<PathBuf> {
     settings.access.acl_file.clone().filter(|_| settings.modules.acl_internal)
 }
 
-fn read_and_warn(file: &Path) -> Result<RuleFile, String> {
+fn read_rules_and_log_warnings(file: &Path) -> Result<RuleFile, String> {
     let mut file = acl_file::read(file)?;
     for warning in std::mem::take(&mut file.warnings) {
         tracing::warn!("{warning}");

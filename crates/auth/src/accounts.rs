@@ -60,7 +60,7 @@ pub struct Account {
 impl Account {
     /// Returns the record key of an account.
     pub fn key(kind: AccountKind, name: &str) -> Vec<u8> {
-        format!("{ACCOUNT}\0{}\0{name}", kind.record_key_kind().word()).into_bytes()
+        format!("{ACCOUNT}\0{}\0{name}", kind.record_key_kind().as_str()).into_bytes()
     }
 
     /// True if the account may log in at `now` (seconds since 1970).

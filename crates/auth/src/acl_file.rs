@@ -35,7 +35,7 @@ pub fn read(path: &Path) -> Result<RuleFile, String> {
 
 fn parse_rules(text: &str) -> Result<RuleFile, Vec<String>> {
     let terms = erlang_term::parse_lines(text).map_err(|e| {
-        let foreign = foreign_file::explain(text.as_bytes(), ExpectedFormat::Terms);
+        let foreign = foreign_file::describe_actual_format(text.as_bytes(), ExpectedFormat::Terms);
         vec![foreign.unwrap_or_else(|| format!("line {}, column {}: {}", e.line, e.column, e.what))]
     })?;
     let (mut rules, mut sources) = (Vec::new(), Vec::new());
@@ -109,7 +109,7 @@ fn parse_conditional_operation(term: &Term) -> Result<(Operations, Conditions), 
 
 fn add_qos(conditions: &mut Conditions, value: &Term) -> Option<()> {
     let Term::Integer(qos) = value else { return None };
-    conditions.add(QoS::from_bits(u8::try_from(*qos).ok()?)?);
+    conditions.add_qos(QoS::from_bits(u8::try_from(*qos).ok()?)?);
     Some(())
 }
 
@@ -323,9 +323,9 @@ mod tests {
     #[test]
     fn rules_may_depend_on_qos_and_the_retain_flag() {
         let mut conditions = Conditions::default();
-        conditions.add(QoS::AtMostOnce);
+        conditions.add_qos(QoS::AtMostOnce);
         conditions.retain = Some(true);
-        conditions.add(QoS::ExactlyOnce);
+        conditions.add_qos(QoS::ExactlyOnce);
         for text in ["[{qos, [0, 2]}, {retain, true}]", "[{qos, 0}, {qos, 2}, {retain, true}]"] {
             let rule = read_rules(&format!("{{deny, all, {{publish, {text}}}, [\"#\"]}}."));
             assert_eq!((rule[0].operations, rule[0].conditions), (Operations::Publish, conditions), "{text}");

@@ -171,7 +171,7 @@ impl Sources {
                 self.allow_verified(grant, request)
             }
             Ok(Answer::Provisional(true)) => self.allow_verified(None, request),
-            Ok(Answer::Provisional(false)) => self.refuse(request, zone),
+            Ok(Answer::Provisional(false)) => self.refuse_bad_credentials(request, zone),
             Ok(Answer::Failed(why)) => {
                 let text = || format!("auth.on_error = deny refuses it, as a login method has failed: {why}.");
                 trail.record_step(DecisionSource::User, Some(Verdict::Deny), text);
@@ -193,7 +193,11 @@ impl Sources {
                 trail.record_step(DecisionSource::User, Some(Verdict::Deny), || "A login method refuses it.".into());
                 match reason {
                     Denial::BadUserNameOrPassword | Denial::NotAuthorized if self.asks_back_end(zone) => {
-                        if is_compared { Decision::Deny(Denial::NotAuthorized) } else { self.refuse(request, zone) }
+                        if is_compared {
+                            Decision::Deny(Denial::NotAuthorized)
+                        } else {
+                            self.refuse_bad_credentials(request, zone)
+                        }
                     }
                     reason => Decision::Deny(reason),
                 }
@@ -203,7 +207,7 @@ impl Sources {
                 let text = || "allow_anonymous is off: clients that have no password here stay out.".into();
                 trail.record_step(DecisionSource::Zone, Some(Verdict::Deny), text);
                 if self.asks_back_end(zone) {
-                    self.refuse(request, zone)
+                    self.refuse_bad_credentials(request, zone)
                 } else {
                     self.compare_with_dummy_hash(request)
                 }
@@ -217,7 +221,7 @@ impl Sources {
 
     /// Refuses an unknown name or a wrong password in a zone with back ends, with the reason code that most back ends use in
     /// EMQ X 4.4. If there are built-in users too, the refusal takes as long as a wrong built-in password.
-    fn refuse(&self, request: &LoginRequest<'_>, zone: &Zone) -> Decision {
+    fn refuse_bad_credentials(&self, request: &LoginRequest<'_>, zone: &Zone) -> Decision {
         let has_users = self.methods_for(zone).any(|method| !method.is_back_end()) && self.lists.read().has_users();
         if has_users && request.password.is_some() && zone.allow_anonymous != AnonymousPolicy::Allow {
             return self.compare_with_dummy_hash(request);
@@ -267,7 +271,8 @@ impl Sources {
         Ok(fallback)
     }
 
-    /// A failure outweighs a provisional answer: the failed method might have refused the client.
+    /// Returns the result to use if no later method knows the client. A failure takes precedence over a provisional answer,
+    /// because the failed method might have refused the client.
     fn next_fallback(&self, fallback: Answer, answer: Answer) -> Answer {
         match answer {
             Answer::Failed(_) if self.refuses_on_error => answer,

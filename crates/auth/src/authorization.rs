@@ -83,7 +83,7 @@ impl AccessControl {
                 let request =
                     HookRequest { client: client.clone(), permission, is_allowed: fallback == Verdict::Allow };
                 let ruling = ask_hook(hook.clone(), request, trail).await;
-                count(HOOK_SOURCE, ruling_outcome(&ruling));
+                count(HOOK_SOURCE, outcome_of_hook_answer(&ruling));
                 match ruling {
                     HookAnswer::Provisional(is_allowed) => fallback = verdict_of(is_allowed),
                     HookAnswer::Final(is_allowed) => return (verdict_of(is_allowed), false),
@@ -104,7 +104,7 @@ impl AccessControl {
                 Ok(verdict) => {
                     trail.record_step(DecisionSource::BackEnd(name), verdict, || match verdict {
                         Some(verdict) => describe_verdict(name, verdict),
-                        None => match back_end.unanswered() {
+                        None => match back_end.failing_default_acl() {
                             Some(it) => format!("{name} has never answered the shipped {}.", it.line.key),
                             None => format!("{name} has no rule for it."),
                         },
@@ -193,7 +193,7 @@ async fn ask_hook(hook: Arc<dyn AccessHook>, request: HookRequest, trail: &mut D
     ruling
 }
 
-fn ruling_outcome(ruling: &HookAnswer) -> Outcome<'_> {
+fn outcome_of_hook_answer(ruling: &HookAnswer) -> Outcome<'_> {
     match ruling {
         HookAnswer::Provisional(_) => Ok(None),
         HookAnswer::Final(is_allowed) => Ok(Some(verdict_of(*is_allowed))),

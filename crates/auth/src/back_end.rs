@@ -37,7 +37,7 @@ pub struct ClientProfile {
     pub subject: Option<String>,
     /// The mountpoint, with the client id and user name filled into its placeholders.
     pub mountpoint: Option<String>,
-    /// See [`Grant::is_verified`].
+    /// True if an authentication method has accepted the client. See [`Grant::is_verified`].
     pub is_verified: bool,
 }
 
@@ -130,7 +130,8 @@ pub trait BackEnd: Send + Sync {
     }
 }
 
-/// Returns the time limit for one connect and two queries: a login also queries for superusers, and a lost query is retried.
+/// Returns the time limit for a back-end request: one connect and two queries, because a login also runs the superuser
+/// query, and a lost query is retried.
 pub(crate) fn request_time_limit(limits: TimeLimits) -> Duration {
     limits.answer.saturating_mul(2).saturating_add(limits.connect)
 }

@@ -37,7 +37,7 @@ pub enum DecisionSource {
 
 impl DecisionSource {
     /// Returns the name of this source in the REST API.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             DecisionSource::Ban => "ban",
             DecisionSource::User => "user",

@@ -30,7 +30,7 @@ pub struct HookRequest {
     pub is_allowed: bool,
 }
 
-/// The permission that a client needs.
+/// The permission that a hook is asked about: to connect, publish or subscribe.
 pub enum Permission {
     Login { password: Vec<u8> },
     Topic(Operation, String),

@@ -27,7 +27,7 @@ pub use acl_file::read as read_rules;
 pub use authentication::{Decision, SlowAnswer, SlowCheck};
 pub use authorization::AclRequest;
 pub use back_end::limiter::BackEndMetrics;
-pub use back_end::shipped_acl::UnansweredAcl;
+pub use back_end::shipped_acl::FailingDefaultAcl;
 pub use back_end::{BackEnd, ClientProfile, LoginAnswer};
 pub use broker::access::{AclAnswer, Grant};
 pub use explain::{DecisionSource, DecisionStep};

@@ -31,7 +31,7 @@ pub enum Kind {
 
 impl Kind {
     /// Returns the name of this kind in commands and record keys.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Kind::ClientId => "clientid",
             Kind::Username => "username",
@@ -40,9 +40,9 @@ impl Kind {
         }
     }
 
-    /// Parses the name of a kind, as [`Kind::listener_prefix`] returns it.
+    /// Parses the name of a kind, as [`Kind::as_str`] returns it.
     pub fn parse(word: &str) -> Option<Kind> {
-        [Kind::ClientId, Kind::Username, Kind::PeerHost, Kind::All].into_iter().find(|k| k.word() == word)
+        [Kind::ClientId, Kind::Username, Kind::PeerHost, Kind::All].into_iter().find(|k| k.as_str() == word)
     }
 }
 
@@ -79,7 +79,7 @@ pub enum Action {
 
 impl Action {
     /// Returns the name of this action in record keys.
-    fn word(self) -> &'static str {
+    fn as_str(self) -> &'static str {
         match self {
             Action::Pub => "pub",
             Action::Sub => "sub",
@@ -222,7 +222,7 @@ impl Lists {
         topic: &str,
     ) -> Option<(Kind, &'a AclEntry)> {
         let fits = |(_, entry): &(Kind, &AclEntry)| {
-            Operations::from(entry.action).include(operation)
+            Operations::from(entry.action).applies_to(operation)
                 && entry.only.conditions().are_met_by(operation)
                 && match entry.topic.strip_prefix("eq ") {
                     Some(exact) => exact == topic,
@@ -250,7 +250,7 @@ impl Lists {
     pub fn expired_bans(&self, now: u64) -> Vec<Vec<u8>> {
         let has_ended = |ban: &Ban| ban.until.is_some_and(|until| until <= now);
         let ended = self.bans.all().into_iter().filter(|(_, _, ban)| has_ended(ban));
-        ended.map(|(kind, name, _)| key(BAN, kind, name)).collect()
+        ended.map(|(kind, name, _)| record_key(BAN, kind, name)).collect()
     }
 
     /// Returns the number of all entries.
@@ -285,12 +285,12 @@ impl Lists {
     }
 
     /// Returns the ACL entries of one client id or user name, or those for all clients, newest first.
-    pub fn acl_of_holder(&self, kind: Kind, name: &str) -> impl Iterator<Item = &AclEntry> + use<'_> {
+    pub fn acl_entries_of_name(&self, kind: Kind, name: &str) -> impl Iterator<Item = &AclEntry> + use<'_> {
         self.acl.get(kind, name).into_iter().flat_map(Acl::newest_first)
     }
 
     /// Returns all ACL entries, sorted by the kind and name that they belong to, and then newest first.
-    pub fn acl(&self) -> Vec<(Kind, &str, &AclEntry)> {
+    pub fn all_acl_entries(&self) -> Vec<(Kind, &str, &AclEntry)> {
         let all = self.acl.all().into_iter();
         all.flat_map(|(kind, name, acl)| acl.newest_first().map(move |entry| (kind, name, entry))).collect()
     }
@@ -352,8 +352,8 @@ const BAN: &str = "ban";
 const USER: &str = "user";
 const ACL_ENTRY: &str = "right";
 
-fn key(record: &str, kind: Kind, name: &str) -> Vec<u8> {
-    format!("{record}\0{}\0{name}", kind.word()).into_bytes()
+fn record_key(record: &str, kind: Kind, name: &str) -> Vec<u8> {
+    format!("{record}\0{}\0{name}", kind.as_str()).into_bytes()
 }
 
 impl Ban {
@@ -366,8 +366,8 @@ impl Ban {
     pub fn key(kind: Kind, who: &str) -> Vec<u8> {
         let address = (kind == Kind::PeerHost).then(|| who.parse::<IpAddr>().ok()).flatten();
         match address {
-            Some(ip) => key(BAN, kind, &ip.to_canonical().to_string()),
-            None => key(BAN, kind, who),
+            Some(ip) => record_key(BAN, kind, &ip.to_canonical().to_string()),
+            None => record_key(BAN, kind, who),
         }
     }
 }
@@ -375,7 +375,7 @@ impl Ban {
 impl User {
     /// Returns the record key of a user.
     pub fn key(kind: Kind, name: &str) -> Vec<u8> {
-        key(USER, kind, name)
+        record_key(USER, kind, name)
     }
 }
 
@@ -385,16 +385,16 @@ impl AclEntry {
     }
 
     /// Returns the record key of this ACL entry. Publish and subscribe have separate records, so each can change alone. A
-    /// restriction adds a word to the key, so a version without restrictions skips the record instead of applying it
-    /// unrestricted.
+    /// QoS or retain restriction is part of the key, so that an older release skips the record instead of applying it
+    /// without the restriction.
     pub fn key(&self, kind: Kind, name: &str) -> Vec<u8> {
-        [key(ACL_ENTRY, kind, name), self.key_suffix().into_bytes()].join(&0u8)
+        [record_key(ACL_ENTRY, kind, name), self.key_suffix().into_bytes()].join(&0u8)
     }
 
     /// Returns the part of the record key after the kind and name: topic, action and optional restriction.
     fn key_suffix(&self) -> String {
         let only = self.only.to_string();
-        [&self.topic, self.action.word(), &only][..if only.is_empty() { 2 } else { 3 }].join("\0")
+        [&self.topic, self.action.as_str(), &only][..if only.is_empty() { 2 } else { 3 }].join("\0")
     }
 
     fn time_and_topic(&self) -> (u64, &str) {
@@ -408,7 +408,7 @@ impl AclEntry {
     /// Returns whether `words` equal the part of this entry's record key after the kind and name.
     fn has_key(&self, words: &[&str]) -> bool {
         let [topic, action, only @ ..] = words else { return false };
-        self.topic == *topic && self.action.word() == *action && self.only.to_string() == only.join("\0")
+        self.topic == *topic && self.action.as_str() == *action && self.only.to_string() == only.join("\0")
     }
 }
 
@@ -526,7 +526,10 @@ mod tests {
         let expected: BTreeSet<_> = expected.iter().map(|(topic, time)| (*time, topic.as_str())).collect();
         assert!(expected.len() > 10_000);
         assert!(
-            lists.acl_of_holder(Kind::Username, "joe").map(AclEntry::time_and_topic).eq(expected.into_iter().rev())
+            lists
+                .acl_entries_of_name(Kind::Username, "joe")
+                .map(AclEntry::time_and_topic)
+                .eq(expected.into_iter().rev())
         );
     }
 

@@ -58,7 +58,7 @@ pub enum Denial {
     Banned,
     NotAuthorized,
     BadUserNameOrPassword,
-    /// A back end that may know the client is unreachable. The client may try again.
+    /// A back end that might know the client is unreachable. The client may try again.
     ServerUnavailable,
     ServerBusy,
 }
@@ -74,7 +74,8 @@ pub enum Answer {
     Deny(Denial),
     /// The method does not know this client. The next method is asked.
     Unknown,
-    /// The next method is tried. If no method knows the client, this value decides instead of `allow_anonymous`.
+    /// A provisional verdict; the next method is tried. If no method knows the client, this value replaces
+    /// `allow_anonymous`.
     Provisional(bool),
     /// The method failed for the given reason. The next method is tried.
     Failed(String),
@@ -103,7 +104,7 @@ pub enum CheckOutcome {
     Asked(CheckWork),
 }
 
-/// The slow part of an authentication check. It passes its answer to the callback.
+/// The slow part of an authentication check, as a closure that passes its answer to the given callback.
 pub type CheckWork = Box<dyn FnOnce(Callback) + Send>;
 
 /// Receives the answer of a slow check, on any thread.

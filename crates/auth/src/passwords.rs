@@ -25,7 +25,7 @@ pub enum LegacyHash {
 }
 
 impl LegacyHash {
-    fn word(self) -> &'static str {
+    fn as_str(self) -> &'static str {
         match self {
             LegacyHash::Plain => "plain",
             LegacyHash::Md5 => "md5",
@@ -44,7 +44,7 @@ impl LegacyHash {
     pub fn parse(word: &str) -> Option<LegacyHash> {
         [LegacyHash::Plain, LegacyHash::Md5, LegacyHash::Sha, LegacyHash::Sha256, LegacyHash::Sha512]
             .into_iter()
-            .find(|algorithm| algorithm.word() == word)
+            .find(|algorithm| algorithm.as_str() == word)
     }
 
     /// Returns whether `stored` has the format of a digest of this algorithm, with or without salt.
@@ -86,7 +86,7 @@ pub fn import_legacy_hash(algorithm: LegacyHash, stored: &[u8]) -> Option<String
         named if named.matches_digest_format(stored) => named,
         named => others.into_iter().find(|other| other.matches_digest_format(stored)).unwrap_or(named),
     };
-    (stored.len() > LEGACY_SALT_BYTES).then(|| format!("{LEGACY}:{}:{}", algorithm.word(), hex(stored)))
+    (stored.len() > LEGACY_SALT_BYTES).then(|| format!("{LEGACY}:{}:{}", algorithm.as_str(), hex(stored)))
 }
 
 /// Converts a dashboard user's password hash stored by EMQ X 4.4: four bytes of salt, then the 16 bytes of an MD5 digest.
@@ -155,7 +155,7 @@ impl UserHash {
 pub fn quick_hash(password: &str) -> String {
     let salt = platform::random::bytes::<LEGACY_SALT_BYTES>();
     let digest = LegacyHash::Sha256.digest(&[&salt, password.as_bytes()].concat());
-    format!("{LEGACY}:{}:{}", LegacyHash::Sha256.word(), hex(&[&salt[..], &digest].concat()))
+    format!("{LEGACY}:{}:{}", LegacyHash::Sha256.as_str(), hex(&[&salt[..], &digest].concat()))
 }
 
 /// Hashes a password. This takes some milliseconds and 19 MiB. Returns `None` if the password is too long.

@@ -72,7 +72,7 @@ impl Restriction {
 
     pub fn conditions(&self) -> Conditions {
         let mut conditions = Conditions::default();
-        self.qos.iter().filter_map(|level| QoS::from_bits(*level)).for_each(|qos| conditions.add(qos));
+        self.qos.iter().filter_map(|level| QoS::from_bits(*level)).for_each(|qos| conditions.add_qos(qos));
         conditions.retain = self.retain;
         conditions
     }

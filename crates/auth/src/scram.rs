@@ -106,8 +106,8 @@ impl ScramKeys {
         })
     }
 
-    /// Returns dummy keys that match no password. The salt comes from the cluster's `secret`, so it is stable like a real
-    /// user's.
+    /// Returns dummy keys for an unknown user, which match no password. The salt is derived from the cluster's `secret`, so
+    /// it is the same in every attempt, like the salt of a real user.
     pub(crate) fn dummy(username: &str, secret: &str) -> ScramKeys {
         let salt = Mechanism::Sha256.mac(secret.as_bytes(), format!("scram {username}").as_bytes());
         let none = || KeyPair { stored: String::new(), server: String::new() };

@@ -24,7 +24,8 @@ type UsageBySource = BTreeMap<&'static str, Arc<SourceUsage>>;
 /// An immutable snapshot of the login methods and the ACL sources.
 #[derive(Clone, Default)]
 pub struct Sources {
-    /// Incremented each time the sources are replaced. A login that began with an older generation starts again.
+    /// Incremented each time the sources are replaced. A login that began with older sources is checked again from the
+    /// start.
     pub(crate) generation: u32,
     pub(crate) lists: Arc<RwLock<Lists>>,
     /// A counter that changes whenever the ACL entries in `lists` change.
@@ -67,7 +68,7 @@ impl AclSource {
 }
 
 impl Sources {
-    /// Builds new sources from the settings. [`Sources::into_next_generation`] completes them.
+    /// Builds new sources from the settings, without the hook and unsorted: see [`Sources::into_next_generation`].
     pub(crate) fn with_settings(
         &self,
         settings: &Settings,
@@ -128,7 +129,7 @@ impl Sources {
     pub fn acl_status(&self) -> Vec<SourceStatus> {
         let status = |name| {
             let status = self.status(name, &self.acl_usage);
-            match self.back_end(name).and_then(OpenBackEnd::unanswered) {
+            match self.back_end(name).and_then(OpenBackEnd::failing_default_acl) {
                 Some(shipped) => SourceStatus { state: SourceState::Down, error: Some(shipped.error), ..status },
                 None => status,
             }
@@ -227,7 +228,7 @@ impl Access for Authorizer {
         self.0.authorize(who, operation, topic)
     }
 
-    fn uniform_verdict(&self, who: &AclSubject<'_>, operation: Operation) -> Option<Verdict> {
+    fn verdict_for_all_topics(&self, who: &AclSubject<'_>, operation: Operation) -> Option<Verdict> {
         if who.grant.is_some_and(|grant| grant.is_superuser) {
             return Some(Verdict::Allow);
         }
@@ -242,7 +243,7 @@ impl Access for Authorizer {
         if !self.0.sources_for(who).any(|source| source == AclSource::File) {
             return Some(who.no_match);
         }
-        self.0.rules.rules.uniform_verdict(who, operation)
+        self.0.rules.rules.verdict_for_all_topics(who, operation)
     }
 
     fn version(&self) -> u32 {

@@ -82,7 +82,7 @@ impl SourceUsage {
         };
         match check {
             CheckOutcome::Done(answer) => {
-                self.count(outcome_of(&answer));
+                self.count_outcome(outcome_of(&answer));
                 CheckOutcome::Done(answer)
             }
             CheckOutcome::Slow(work) => CheckOutcome::Slow(timed(work)),
@@ -98,10 +98,10 @@ impl SourceUsage {
             times.truncate(TIMES_MAX - 1);
             times.push_front(began.elapsed().as_micros() as f64 / 1_000.0);
         }
-        self.count(outcome);
+        self.count_outcome(outcome);
     }
 
-    fn count(&self, outcome: Outcome<'_>) {
+    fn count_outcome(&self, outcome: Outcome<'_>) {
         let counter = match outcome {
             Ok(Some(Verdict::Allow)) => &self.allowed,
             Ok(Some(Verdict::Deny)) => &self.denied,

@@ -17,17 +17,17 @@ const QUEUE_MAX: usize = 10_000;
 pub struct LoginCheckJob {
     /// Address of the client.
     pub address: IpAddr,
-    /// A token that the connection owns. Once the connection has ended, the check is skipped.
+    /// A weak reference to a value that the connection owns. Once the connection has ended, the check is skipped.
     pub is_wanted: Weak<()>,
     pub run: Box<dyn FnOnce() + Send>,
 }
 
 /// The worker threads for slow login checks. They start with the first check.
 #[derive(Default)]
-pub struct WorkerPool(Mutex<Option<Arc<Shared>>>);
+pub struct WorkerPool(Mutex<Option<Arc<SharedJobQueue>>>);
 
 #[derive(Default)]
-struct Shared {
+struct SharedJobQueue {
     queue: Mutex<FairQueue>,
     job_added: Condvar,
 }
@@ -93,8 +93,8 @@ impl WorkerPool {
     }
 }
 
-fn start_threads() -> Arc<Shared> {
-    let shared = Arc::new(Shared::default());
+fn start_threads() -> Arc<SharedJobQueue> {
+    let shared = Arc::new(SharedJobQueue::default());
     // Leave half of the cores to the shards.
     let threads = std::thread::available_parallelism().map_or(1, |n| n.get().div_ceil(2));
     for number in 0..threads {
@@ -108,7 +108,7 @@ fn start_threads() -> Arc<Shared> {
     shared
 }
 
-fn run_worker(shared: &Shared) {
+fn run_worker(shared: &SharedJobQueue) {
     background::lower_thread_priority();
     let mut queue = shared.queue.lock();
     loop {

@@ -127,6 +127,7 @@ impl NodeEffects for MemoryEffects {
 }
 
 impl ConnectionEffects for MemoryEffects {
+    #[inline(always)]
     fn out(&mut self, conn: ConnId) -> &mut OutputBuffer {
         let at = conn.0 as usize;
         if !self.is_touched[at] {
@@ -185,7 +186,7 @@ impl PeerEffects for MemoryEffects {
         Completion::Over
     }
 
-    fn claim(&mut self, _: &Arc<str>, _: Option<Stamp>) {}
+    fn claim_client_id(&mut self, _: &Arc<str>, _: Option<Stamp>) {}
 
     fn request_exclusive(&mut self, _: &Arc<str>, _: &[Arc<str>], _: Ticket) {}
 

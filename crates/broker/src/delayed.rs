@@ -10,7 +10,7 @@ const PREFIX: &str = "$delayed/";
 /// The longest delay in seconds. A greater number is a point in time in seconds since 1970, at most that far in the future.
 const SECONDS_MAX: u64 = 4_294_967;
 
-/// Identifies a message on its node: the time when it is due, in milliseconds since 1970, then the time of its stamp, which is unique.
+/// Identifies a delayed message on its node: its due time in milliseconds since 1970, followed by its unique timestamp.
 pub type Key = u128;
 
 /// The key of a new message.

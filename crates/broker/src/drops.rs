@@ -167,9 +167,9 @@ pub struct DropTally {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct ClientDropCount {
     client: String,
-    /// Messages dropped since this client took over the entry.
+    /// Number of dropped messages of this client since it entered the list of top clients.
     count: u64,
-    /// `count` plus the counts of the clients that had this entry before.
+    /// The weight for the space-saving algorithm: `count` plus the counts of the clients that this entry has replaced.
     weight: u64,
 }
 

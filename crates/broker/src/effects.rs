@@ -17,8 +17,8 @@ use crate::retained::RetainedSearch;
 use crate::routing::routes::{Destination, GroupCount, Interest};
 use crate::sessions::handoff::holders::HolderChange;
 
-/// Identifies something that a shard waits for: a request to its driver, or an entry of [`crate::Tickets`]. The driver
-/// returns it with the answer.
+/// Identifies an asynchronous operation that a shard waits for: a request to its driver, or a delayed acknowledgement in
+/// [`crate::Tickets`]. The driver passes the ticket back with the result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
@@ -47,14 +47,14 @@ pub enum Completion {
     Later,
 }
 
-/// The destinations that have to know this shard's routes.
+/// The shards and nodes that must have learned this shard's routes before a wait for route synchronization ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RouteSyncScope {
     /// The other shards of this node: their `Interest` includes all changes made so far.
     Node,
     /// Also the shards of all peers that can be reached. The driver limits the wait.
     Cluster,
-    /// Like `Cluster`, and all frames that those shards had sent by then have arrived.
+    /// Like `Cluster`, but also waits until all messages that the peers' shards had sent by then have arrived.
     Delivered,
 }
 
@@ -67,12 +67,12 @@ pub enum InterestChange<'a> {
     Remove(&'a Arc<str>),
     /// The shared filter `$share/<group>/<filter>` or `$queue/<filter>` has this many members here; 0: none.
     Members(&'a str, GroupCount),
-    /// Says whether persistent sessions subscribe to this filter, plain or shared, with QoS 1 or 2. If so, peers keep
-    /// acknowledged messages while this node is unreachable. For a plain filter it comes before [`InterestChange::Add`].
+    /// Says whether persistent sessions subscribe to this filter, plain or shared, with QoS 1 or 2. If so, peers buffer QoS
+    /// 1 and 2 messages while this node is unreachable. For a plain filter, this change precedes [`InterestChange::Add`].
     Persistent(&'a str, bool),
 }
 
-/// Packets that a client may send while an earlier answer is outstanding, as the shard keeps their answers in order.
+/// The kinds of packets that are still read from a client while the answer to an earlier packet is outstanding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AllowedPackets {
     /// SUBSCRIBE.
@@ -90,7 +90,7 @@ impl<T: NodeEffects + ConnectionEffects + PeerEffects + StorageEffects + Observe
 
 /// The clocks of the node, and its capacity for more work.
 pub trait NodeEffects {
-    /// The wall clock, for times that outlive the process. It is read once a turn.
+    /// Returns the wall clock time, for times that outlive the process. The clock is read once per event loop iteration.
     fn epoch(&self) -> Epoch;
 
     /// Returns a new hybrid logical timestamp, which is later than all earlier ones.
@@ -102,7 +102,7 @@ pub trait NodeEffects {
     /// Whether messages of clients are accepted: no sibling shard is too far behind.
     fn accepts_client_messages(&self) -> bool;
 
-    /// Whether the node takes a session or a will of this size that a peer offers.
+    /// True if this node accepts an offline session or a will of this size that another node wants to hand over.
     fn accepts_offer(&self, bytes: u64) -> bool;
 }
 
@@ -146,7 +146,7 @@ pub trait ConnectionEffects {
 
 /// Sibling shards and other nodes: frames, routes, claims and handoffs.
 pub trait PeerEffects {
-    /// The snapshot of the other destinations' interest. It does not change during a turn.
+    /// Returns the routing table of the other shards and nodes. The table does not change during an event loop iteration.
     fn interest(&self) -> &Interest;
 
     /// Sends a frame to another destination, in order with all other frames from this shard to that destination. The frame
@@ -172,7 +172,7 @@ pub trait PeerEffects {
     fn await_route_sync(&mut self, extent: RouteSyncScope, ticket: Ticket) -> Completion;
 
     /// Claims a client id for this node in the registries of the peers; `None` releases it.
-    fn claim(&mut self, client: &Arc<str>, stamp: Option<Stamp>);
+    fn claim_client_id(&mut self, client: &Arc<str>, stamp: Option<Stamp>);
 
     /// Asks for exclusive subscriptions of a client, see [`crate::routing::exclusive`]. [`crate::Shard::exclusive_answered`] is called
     /// with the ticket.
@@ -199,8 +199,8 @@ pub trait StorageEffects {
     /// The stamp of the last write or deletion of a retained topic.
     fn retained_stamp(&self, topic: &str) -> Option<Stamp>;
 
-    /// Reports that local subscribers now get a message that a peer has retained with that timestamp. The peer's write may
-    /// arrive later. Until then, new subscriptions must not get an older retained message.
+    /// Reports that local subscribers now get a message that a peer has retained with this timestamp. The peer's replicated
+    /// write may arrive later. Until then, new subscriptions must not get an older retained message.
     fn retained_by_peer(&mut self, message: &Message, stamp: Stamp);
 
     /// Searches retained messages, as [`crate::retained::Retained::matches`] does.
@@ -241,8 +241,8 @@ pub trait ObserverEffects {
     /// Calls `take` with the records for sinks that observers have made since the last call.
     fn drain_records(&mut self, take: impl FnMut(&mut crate::replica::Records));
 
-    /// Passes the ticket to the observers that delay the acknowledgement for their records. [`crate::Shard::release_hold`]
-    /// ends the delay.
+    /// Passes an acknowledgement ticket to the observers that delay the PUBACK until their sink records are delivered.
+    /// [`crate::Shard::release_hold`] ends the delay.
     fn pass_ticket_to_observers(&mut self, ticket: Ticket);
 
     /// Returns true if an observer checks the message asynchronously. [`crate::Shard::resume_after_review`] is

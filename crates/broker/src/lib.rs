@@ -42,13 +42,14 @@ pub use observers::review::{PostponedMessage, ReviewResult};
 pub use observers::rewriting::{ClientNames, InvalidRewrite, Rewritable, Rewritten};
 pub use observers::selection::{Selection, Selector, SelectorScope};
 pub use routing::frame::{
-    has_picks as frame_has_picks, is_redispatchable as frame_is_regrouped, message as frame_message,
-    message_offset as frame_message_offset,
+    decode_frame_message as frame_message, has_selected_members as frame_has_picks,
+    is_redispatchable as frame_is_regrouped, message_offset as frame_message_offset,
 };
 pub use routing::subscription::Options;
 
 pub use sessions::{
-    EvictionOptions, LogEntry, Occupancy, SessionMoveCounts, StoredSession, StoredSessions, handoff_client_id,
+    EvictionOptions, LogEntry, RemainingClientCounts, SessionMoveCounts, StoredSession, StoredSessions,
+    handoff_client_id,
 };
 pub use settings::Settings;
 pub use shard::{PacketInput, Shard, ShardConfig, assigned_client_id, check_filter};

@@ -65,5 +65,5 @@ pub use patience::{long_wait_ms, short_wait_ms};
 pub use records::{Buffer, PublishOrigin, RecordTrigger, Records};
 pub use request::RequestBatch;
 pub use sessions::Sessions;
-pub use standing::member_standings;
-pub use sweep::{QueueMetrics, QueueSurvey};
+pub use standing::member_states;
+pub use sweep::{QueueMetrics, TopQueues};

@@ -103,8 +103,8 @@ impl Retained {
     pub fn write(&mut self, message: &Message, now: Stamp) -> Result<Stamp, RetainRefusal> {
         let view = message.view();
         self.check_limits(&view)?;
-        let (position, known) = self.look_up(view.topic);
-        let stamp = now.after(known.unwrap_or_default());
+        let (position, known) = self.find_position_and_stamp(view.topic);
+        let stamp = now.advanced_past(known.unwrap_or_default());
         self.replace(position, view.topic, stamp, Some((message, &view)));
         Ok(stamp)
     }
@@ -119,7 +119,7 @@ impl Retained {
     /// known.
     pub fn put(&mut self, message: &Message, stamp: Stamp) -> bool {
         let view = message.view();
-        let (position, known) = self.look_up(view.topic);
+        let (position, known) = self.find_position_and_stamp(view.topic);
         if known >= Some(stamp) {
             return false;
         }
@@ -129,7 +129,7 @@ impl Retained {
 
     /// Deletes the message of a topic. Returns false if a later write of the topic is known.
     pub fn delete(&mut self, topic: &str, stamp: Stamp) -> bool {
-        let (position, known) = self.look_up(topic);
+        let (position, known) = self.find_position_and_stamp(topic);
         if known >= Some(stamp) {
             return false;
         }
@@ -150,10 +150,10 @@ impl Retained {
 
     /// The stamp of the last write or deletion of a topic.
     pub fn stamp(&self, topic: &str) -> Option<Stamp> {
-        self.look_up(topic).1
+        self.find_position_and_stamp(topic).1
     }
 
-    fn look_up(&self, topic: &str) -> (SearchResult, Option<Stamp>) {
+    fn find_position_and_stamp(&self, topic: &str) -> (SearchResult, Option<Stamp>) {
         let position = self.entries.find(topic.as_bytes());
         (position, self.entries.at(position).map(|e| e.stamp).or_else(|| self.removed.get(topic)))
     }
@@ -165,7 +165,7 @@ impl Retained {
             Some(topic) => Bound::Excluded(Cow::Owned(topic.to_string())),
             None => Bound::Included(Cow::Borrowed(first_candidate(search.filter))),
         };
-        // A look-up that finds nothing takes time too.
+        // Count the look-up against the search budget even if it finds nothing, because it takes time too.
         search.looks_left = search.looks_left.saturating_sub(1);
         let mut last = None;
         'seek: loop {
@@ -222,8 +222,8 @@ impl Retained {
         over.map(|(_, topic)| topic.to_string()).collect()
     }
 
-    /// The oldest tombstone if tombstones take too much memory. It has to be removed by [`Records::purge`] before the next
-    /// deletion.
+    /// Returns the oldest tombstone if tombstones take too much memory. The caller must remove it by [`Records::purge`]
+    /// before the next deletion.
     pub fn excess_tombstone(&self) -> Option<Arc<str>> {
         self.removed.oldest_if_over_limit()
     }
@@ -390,8 +390,8 @@ fn first_candidate(filter: &str) -> &str {
     filter[..wildcard].trim_end_matches('/')
 }
 
-/// Decides how a search continues after a topic. Topics are sorted by bytes, so those below a level `l` run from `l/` to
-/// before `l0`, as `0` follows `/`. `l` itself comes earlier, and siblings like `l!` lie between `l` and `l/`.
+/// Decides how a search continues after a topic. Topics are sorted by bytes, so the topics below a level `a` lie between
+/// `a/` and `a0`, as `0` follows `/`. `a` itself sorts earlier, and siblings like `a!` lie between `a` and `a/`.
 fn next_search_step(filter: &str, topic: &str) -> SearchStep {
     // The end of the last level that a `+` has matched.
     let mut last_plus: Option<usize> = None;

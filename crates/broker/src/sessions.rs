@@ -46,7 +46,7 @@ pub(crate) use calls::changes::{Changed, HeldAnswer};
 pub(crate) use calls::delivery::BurstDelivery;
 pub(crate) use calls::publish::{PublishAnswer, PublishMark};
 pub(crate) use durability::OpaqueDurability;
-pub use evict::{EvictionOptions, Occupancy};
+pub use evict::{EvictionOptions, RemainingClientCounts};
 pub use handoff::migration::handoff_client_id;
 pub use handoff::pushes::SessionMoveCounts;
 pub use local::session_log::{LogEntry, StoredSession, StoredSessions};

@@ -27,7 +27,7 @@ pub struct Settings {
     pub clears_unseen: bool,
     /// Cache of access decisions; `None`: off (`enable_acl_cache`, `acl_cache_max_size`, `acl_cache_ttl`).
     pub acl_cache: Option<AclCacheRules>,
-    /// The zones by name, for sessions that come without a connection.
+    /// The zones by name, for sessions that are restored from disk or arrive from another node without a connection.
     pub zones: Zones,
 }
 

@@ -129,7 +129,7 @@ pub(crate) struct Buffers {
     pub(crate) frame: Vec<u8>,
     pub(crate) topic: String,
     pub(crate) encode_cache: Option<Box<EncodeCache>>,
-    /// Targets that get the messages of a burst one by one.
+    /// The subscribers that must get the messages of a burst one by one, and not as a single block.
     pub(crate) single: Vec<Target>,
     pub(crate) retained: Vec<Message>,
 }
@@ -231,8 +231,8 @@ impl Shard {
             Packet::Publish(publish) => {
                 self.stats.packets_publish_received += 1;
                 if let Some(published) = session.receive_publish(&publish, now, fx.out(conn)) {
-                    // The session drops a QoS 2 message whose PUBREL does not come. Only the first such message needs a
-                    // timer, as it is due first.
+                    // The session forgets a QoS 2 message whose PUBREL does not arrive in time. Only the oldest such message
+                    // needs a timer, because it expires first.
                     let is_first = published.qos == QoS::ExactlyOnce && session.awaiting_rel_count() == 1;
                     if published.qos == QoS::ExactlyOnce {
                         self.session_changed(slot, Changed::ConfirmedState);

@@ -38,7 +38,7 @@ pub enum Cause {
 
 impl Cause {
     /// The name of the cause in messages and JSON.
-    pub fn word(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::NodeDown => "node_down",
             Self::BadCookie => "bad_cookie",
@@ -83,6 +83,6 @@ impl Cause {
 
 impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.word())
+        f.write_str(self.name())
     }
 }

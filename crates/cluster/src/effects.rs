@@ -81,8 +81,8 @@ pub trait Effects {
     fn own_entries(&mut self, table: TableId, after: Option<&[u8]>, visit: &mut VisitEntries<'_>);
     /// An entry of another node was created, changed, or (`None`) removed.
     fn table_changed(&mut self, node: NodeId, table: TableId, key: &[u8], value: Option<&[u8]>);
-    /// A snapshot of that node's table begins. Entries that do not arrive again before [`Self::table_complete`] are gone;
-    /// the consumer may drop them now or at that call.
+    /// Reports that a snapshot of a peer's table begins. Entries that do not arrive again before [`Self::table_complete`]
+    /// are gone; the consumer may drop them now or at that call.
     fn table_reset(&mut self, node: NodeId, table: TableId);
     /// The snapshot of the table is complete.
     fn table_complete(&mut self, node: NodeId, table: TableId);
@@ -91,9 +91,9 @@ pub trait Effects {
     fn node_down(&mut self, node: NodeId, how: DownReason);
     /// The process of a silent node has ended: its host refuses connections.
     fn node_ended(&mut self, node: NodeId);
-    /// That node had counted the local node as down, so messages sent to it by [`crate::Node::cast`] may be lost. Messages
-    /// that wait for an answer must be sent again.
-    fn casts_lost(&mut self, node: NodeId);
+    /// Reports that `node` had counted the local node as down, so messages sent to it by [`crate::Node::cast`] may be lost.
+    /// Messages that wait for an answer must be sent again.
+    fn one_way_messages_lost(&mut self, node: NodeId);
     /// Reports that a node is up, in that incarnation. Its tables become valid again, atomically.
     fn node_up(&mut self, node: NodeId, incarnation: Incarnation);
 
@@ -101,16 +101,16 @@ pub trait Effects {
     fn records(&mut self, map: MapId) -> Option<&mut dyn Records>;
 
     /// A one-way message from another node: in order per link, and at most once.
-    fn cast(&mut self, from: NodeId, kind: u16, body: &[u8]);
+    fn receive_one_way_message(&mut self, from: NodeId, kind: u16, body: &[u8]);
     /// A request from another node, to be answered with [`crate::Node::respond`], now or later.
-    fn request(&mut self, asked: IncomingRequest, kind: u16, body: &[u8]);
+    fn receive_request(&mut self, asked: IncomingRequest, kind: u16, body: &[u8]);
     /// The response to a request of this node, or the reason why there is none.
-    fn response(&mut self, request: RequestId, answer: Result<&[u8], Cause>);
+    fn receive_response(&mut self, request: RequestId, answer: Result<&[u8], Cause>);
 
     /// The outcome of a command.
-    fn reply(&mut self, command: CommandId, outcome: Outcome);
+    fn report_command_outcome(&mut self, command: CommandId, outcome: Outcome);
     /// An event for operators or for other layers.
-    fn event(&mut self, event: Event);
+    fn report_event(&mut self, event: Event);
 }
 
 /// An operator's command.
@@ -231,8 +231,8 @@ pub enum Event {
         /// The reason why the connection failed.
         cause: Cause,
     },
-    /// Nothing has arrived on the link to that node for a while. Layers with other connections to it may check whether
-    /// it is alive, and report it by [`crate::Node::heard`]. Repeated several times a second while it lasts.
+    /// Nothing has arrived on the link to this node for a while. Other layers may check on their own connections whether it
+    /// is alive, and call [`crate::Node::record_peer_activity`]. Repeated several times a second while the silence lasts.
     Quiet(NodeId),
     /// The identity of this node has changed: handshakes must use the new [`crate::Node::identity`].
     Identity,
@@ -243,7 +243,7 @@ pub enum Event {
         /// The table that is fetched again.
         table: TableId,
     },
-    /// A peer was authenticated by a cookie other than this node's first one: a change of the cookie is in progress.
+    /// A peer was authenticated by one of the additional cookies, which means that a cookie rotation is in progress.
     FurtherCookie(Box<Peer>),
     /// The wall clocks of that member and of this node differ by more than [`crate::replica::SKEW_MAX`]. Reported once
     /// while it lasts.
@@ -256,8 +256,8 @@ pub enum Event {
     /// An earlier incarnation of a member still runs beside the later one, and is refused: two processes use the same
     /// identity.
     DuplicateNode(NodeName),
-    /// That node accepts connections from this node, but closes each before it sends a frame. It does so if a later
-    /// incarnation of this node exists. Reported once while it lasts.
+    /// The named node accepts connections from this node, but closes each without sending a frame. This happens if a newer
+    /// process with this node's identity exists. Reported once while it lasts.
     RejectedBy(NodeName),
 }
 

@@ -50,22 +50,22 @@ pub struct ClusterId {
 
 /// The precedence of a cluster that meets another cluster. The nodes of the losing cluster join the winning cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Rank {
+pub struct ClusterRank {
     /// The properties of the cluster that can change while it runs.
     pub standing: RankFactors,
     /// The identity and creation time of the cluster. The older cluster has precedence.
     pub cluster: ClusterId,
 }
 
-/// The part of a [`Rank`] that changes while a cluster runs.
+/// The part of a [`ClusterRank`] that changes while a cluster runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct RankFactors {
-    /// The node is alone, and discovery must not join others to it: it has left its cluster, or waits for a join.
+    /// True if this node is alone and discovery must not join others to it: it has left its cluster, or waits for a join.
     pub stays_out: bool,
     /// The cluster has neither a second member nor data. It loses to any cluster that has either.
     pub is_blank: bool,
-    /// Correction of [`ClusterId::born_at`] in milliseconds: the cluster was created this much later by the clock of this
-    /// host.
+    /// Correction of the cluster's creation time ([`ClusterId::born_at`]) in milliseconds: by this host's clock, the cluster
+    /// was created this much later.
     pub birth_shift: i64,
 }
 
@@ -73,7 +73,7 @@ pub struct RankFactors {
 /// and so rank the clusters alike.
 const BIRTH_SHIFT_IGNORED: u64 = 5_000;
 
-impl Rank {
+impl ClusterRank {
     /// Whether this cluster has precedence over the other cluster.
     pub fn precedes(self, other: Self) -> bool {
         self.sort_key() < other.sort_key()
@@ -81,8 +81,8 @@ impl Rank {
 
     /// The key by which ranks are sorted.
     pub(crate) fn sort_key(self) -> (bool, i128, ClusterId) {
-        // Nodes without data have nothing to lose, and often start at the same moment, so they use the exact, uncorrected
-        // order.
+        // For a single node without data, ignore the correction of the creation time. Such nodes have nothing to lose, and
+        // often start at the same moment.
         let shift = if self.standing.is_blank { 0 } else { self.standing.birth_shift };
         (self.standing.is_blank, i128::from(self.cluster.born_at) + i128::from(shift), self.cluster)
     }
@@ -95,8 +95,8 @@ impl Rank {
 }
 
 impl ClusterId {
-    /// The [`RankFactors::birth_shift`] of this cluster, given its real age in milliseconds.
-    pub(crate) fn birth_shift(self, age: u64, now_unix: u64) -> i64 {
+    /// The correction of the cluster's creation time ([`RankFactors::birth_shift`]), from its real age in milliseconds.
+    pub(crate) fn creation_time_correction(self, age: u64, now_unix: u64) -> i64 {
         let shift = i128::from(now_unix) - i128::from(age) - i128::from(self.born_at);
         i64::try_from(shift).ok().filter(|shift| shift.unsigned_abs() > BIRTH_SHIFT_IGNORED).unwrap_or(0)
     }
@@ -114,5 +114,5 @@ impl ClusterId {
     }
 }
 
-/// Number of a process run of a node; it increases at each start.
+/// Identifies one process of a node. The number increases at each start.
 pub type Incarnation = u64;

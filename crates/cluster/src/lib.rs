@@ -30,7 +30,7 @@ pub use effects::{
     Command, CommandId, DialId, DownReason, Effects, Event, IncomingRequest, JoinPreview, LinkId, MapId, Outcome,
     Records, RequestId, TableId, VisitEntries, VisitRecords, WipeReason,
 };
-pub use id::{ClusterId, Incarnation, NodeId, Rank, RankFactors};
+pub use id::{ClusterId, ClusterRank, Incarnation, NodeId, RankFactors};
 pub use name::{NAME_BYTES_MAX, NameError, NodeName, PORT_BASE, port_of};
 pub use node::{
     DiscoveryMode, Identity, LinkState, MemberLink, Node, ReplacedMember, Setup, StartError, Status, TableDigest,

@@ -68,7 +68,7 @@ impl NodeName {
     }
 
     /// The part before the `@`.
-    pub fn short(&self) -> &str {
+    pub fn short_name(&self) -> &str {
         self.0.split_once('@').map_or(&self.0, |(name, _)| name)
     }
 

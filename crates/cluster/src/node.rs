@@ -56,10 +56,10 @@ const TICK: u64 = 200;
 const HEARTBEAT: u64 = 400;
 /// Interval at which peers compare digests, in milliseconds.
 const DIGEST_INTERVAL: u64 = 1_000;
-/// Bulk transfers leave this many bytes of a lane free for urgent frames.
+/// Bytes of a control lane's buffer that bulk transfers must leave free for urgent frames.
 const BULK_RESERVE: usize = 5 * 1024 * 1024;
-/// Map writes leave this many bytes of a lane free. A peer that cannot keep up with them must still receive route
-/// changes.
+/// Bytes of a control lane's buffer that writes of replicated maps must leave free. A peer that cannot keep up with these
+/// writes must still receive route changes.
 const MAP_WRITE_RESERVE: usize = 6 * 1024 * 1024;
 /// Maximum number of bulk frames sent to one peer per turn.
 const BULK_FRAMES_MAX: usize = 8;
@@ -287,7 +287,7 @@ impl Node {
 
     /// The member with that name.
     pub fn member_named(&self, name: &NodeName) -> Option<&Member> {
-        self.local.members.named(name)
+        self.local.members.find_by_name(name)
     }
 
     /// The member with that identity.
@@ -314,7 +314,7 @@ impl Node {
     }
 
     /// Whether automatic discovery may join this node to a cluster.
-    pub fn discovery(&self) -> DiscoveryMode {
+    pub fn discovery_mode(&self) -> DiscoveryMode {
         self.local.discovery
     }
 
@@ -351,8 +351,8 @@ impl Node {
     }
 
     /// Bytes queued for that node on its control lane.
-    pub fn backlog(&self, id: NodeId) -> usize {
-        self.peers.get(&id).map_or(0, |peer| peer.lane.backlog())
+    pub fn queued_bytes_for(&self, id: NodeId) -> usize {
+        self.peers.get(&id).map_or(0, |peer| peer.lane.unacknowledged_bytes())
     }
 
     /// Reports the stamp of a record that the consumer already holds. To be called at start, before any other input.
@@ -367,8 +367,8 @@ impl Node {
         self.flush_due |= !self.links.is_empty();
     }
 
-    /// The sequence number of the last change of this node's own tables; see [`Self::held_sequence`].
-    pub fn own_sequence(&self) -> u64 {
+    /// The sequence number of the last change of this node's own tables.
+    pub fn own_table_sequence(&self) -> u64 {
         self.owner.sequence()
     }
 
@@ -377,8 +377,8 @@ impl Node {
         self.owner.shrink(self.peers.values().map(|peer| &peer.feed));
     }
 
-    /// The sequence number up to which this node holds the tables of that node; `None` while its copy is incomplete.
-    pub fn held_sequence(&self, id: NodeId) -> Option<u64> {
+    /// The sequence number up to which this node has a copy of the tables of node `id`; `None` while the copy is incomplete.
+    pub fn copied_table_sequence(&self, id: NodeId) -> Option<u64> {
         self.peers.get(&id)?.copy.sequence()
     }
 
@@ -387,7 +387,7 @@ impl Node {
     pub fn write_map_record(&mut self, map: MapId, key: &[u8], value: Option<&[u8]>, now: Now, fx: &mut dyn Effects) {
         self.now = now;
         let Some(records) = fx.records(map) else { return };
-        let stamp = self.clock.tick(self.local.id, records.stamp(key), now);
+        let stamp = self.clock.next_stamp(self.local.id, records.stamp(key), now);
         merge(records, key, stamp, value, Origin::Local, now.unix);
         let mut body = std::mem::take(&mut self.scratch);
         body.clear();
@@ -422,8 +422,8 @@ impl Node {
         self.flush_due = true;
     }
 
-    /// Runs an operator's command; the outcome is reported by [`Effects::reply`].
-    pub fn command(&mut self, id: CommandId, command: Command, now: Now, fx: &mut dyn Effects) {
+    /// Runs an operator's command; the outcome is reported by [`Effects::report_command_outcome`].
+    pub fn run_command(&mut self, id: CommandId, command: Command, now: Now, fx: &mut dyn Effects) {
         self.now = now;
         match command {
             Command::Join(name) => self.join(id, name, JoinMode::Join, fx),
@@ -432,13 +432,13 @@ impl Node {
             Command::ForceLeave(name) => self.force_leave(id, &name, fx),
             Command::Heal => {
                 self.heal_partition();
-                fx.reply(id, Outcome::Done);
+                fx.report_command_outcome(id, Outcome::Done);
             }
             Command::DiscoveryOn | Command::DiscoveryOff => {
                 let is_on = command == Command::DiscoveryOn;
                 self.local.discovery = if is_on { DiscoveryMode::On } else { DiscoveryMode::Off };
                 self.persist_due = true;
-                fx.reply(id, Outcome::Done);
+                fx.report_command_outcome(id, Outcome::Done);
             }
         }
         self.finish_input(fx);

@@ -9,8 +9,8 @@ use crate::secrets::is_secret;
 use crate::table::{Kind, split_words};
 use crate::{lines, suggest, value};
 
-/// Cluster-wide values by key. An empty value unsets the key in the files; for `OBJECT.*`, all keys with that
-/// [`object_prefix`].
+/// Cluster-wide setting values by key. An empty value unsets the key, even if a file sets it. An empty value for `OBJECT.*`
+/// unsets all keys with that [`object_prefix`].
 pub type ClusterValues = BTreeMap<String, String>;
 
 /// Name of the file in the data directory.
@@ -63,7 +63,7 @@ pub fn is_per_node(key: &str) -> bool {
 }
 
 /// Returns the file path in a setting's value, if the node would open that file.
-pub fn path_in<'a>(key: &str, value: &'a str) -> Option<&'a str> {
+pub fn file_path_in_value<'a>(key: &str, value: &'a str) -> Option<&'a str> {
     let (_, row) = find_declaration(key).filter(|_| !value.is_empty())?;
     let is_path = match row.kind {
         Kind::File => true,
@@ -74,7 +74,7 @@ pub fn path_in<'a>(key: &str, value: &'a str) -> Option<&'a str> {
 }
 
 /// Returns a value that a user entered in the form that the files use. `on`/`true` and `off`/`false` are interchangeable.
-pub fn normalized<'a>(key: &str, typed: &'a str) -> &'a str {
+pub fn normalize_boolean_word<'a>(key: &str, typed: &'a str) -> &'a str {
     const SYNONYMS: [(&str, &str); 4] = [("on", "true"), ("off", "false"), ("true", "on"), ("false", "off")];
     let typed = typed.trim();
     let fits = |text| find_declaration(key).is_some_and(|(_, row)| value::check(row.kind, text).is_ok());
@@ -122,5 +122,5 @@ pub fn is_key(text: &str) -> bool {
 /// Returns the message for a key that does not exist.
 pub fn unknown_key_message(key: &str) -> String {
     let plain = key_for_variable(key).unwrap_or_else(|| key.to_lowercase());
-    format!("there is no setting {key}{}", suggest::hint(&plain, str::to_owned))
+    format!("there is no setting {key}{}", suggest::unknown_key_hint(&plain, str::to_owned))
 }

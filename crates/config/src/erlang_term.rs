@@ -71,7 +71,7 @@ pub fn parse_lines(text: &str) -> Result<Vec<(usize, Term)>, TermError> {
         }
         line += parser.letters[counted..parser.at].iter().filter(|letter| **letter == '\n').count();
         counted = parser.at;
-        terms.push((line, parser.term(0)?));
+        terms.push((line, parser.parse_term(0)?));
         parser.expect('.')?;
     }
 }
@@ -129,27 +129,27 @@ impl Parser {
         }
     }
 
-    fn term(&mut self, depth: usize) -> Result<Term, TermError> {
+    fn parse_term(&mut self, depth: usize) -> Result<Term, TermError> {
         if depth > DEPTH_MAX {
             return self.error("terms are nested too deeply");
         }
         self.skip_blanks();
         match self.peek() {
-            Some('{') => self.sequence('{', '}', depth).map(Term::Tuple),
-            Some('[') => self.sequence('[', ']', depth).map(Term::List),
-            Some('#') => self.map(depth),
-            Some('<') => self.binary(),
+            Some('{') => self.parse_sequence('{', '}', depth).map(Term::Tuple),
+            Some('[') => self.parse_sequence('[', ']', depth).map(Term::List),
+            Some('#') => self.parse_map(depth),
+            Some('<') => self.parse_binary(),
             Some('"') => self.parse_adjacent_strings(),
-            Some('\'') => self.quoted('\'').map(Term::Atom),
-            Some('$') => self.character(),
-            Some('+' | '-' | '0'..='9') => self.number(),
-            Some(letter) if letter.is_lowercase() => Ok(Term::Atom(self.word())),
+            Some('\'') => self.parse_quoted('\'').map(Term::Atom),
+            Some('$') => self.parse_char_literal(),
+            Some('+' | '-' | '0'..='9') => self.parse_number(),
+            Some(letter) if letter.is_lowercase() => Ok(Term::Atom(self.parse_word())),
             Some(letter) => self.error(format!("{letter:?} begins no term")),
             None => self.error("a term is missing at the end"),
         }
     }
 
-    fn sequence(&mut self, open: char, close: char, depth: usize) -> Result<Vec<Term>, TermError> {
+    fn parse_sequence(&mut self, open: char, close: char, depth: usize) -> Result<Vec<Term>, TermError> {
         self.expect(open)?;
         let mut parts = Vec::new();
         self.skip_blanks();
@@ -158,7 +158,7 @@ impl Parser {
             return Ok(parts);
         }
         loop {
-            parts.push(self.term(depth + 1)?);
+            parts.push(self.parse_term(depth + 1)?);
             self.skip_blanks();
             match self.peek() {
                 Some(',') => self.at += 1,
@@ -170,7 +170,7 @@ impl Parser {
         }
     }
 
-    fn map(&mut self, depth: usize) -> Result<Term, TermError> {
+    fn parse_map(&mut self, depth: usize) -> Result<Term, TermError> {
         self.expect('#')?;
         self.expect('{')?;
         let mut pairs = Vec::new();
@@ -180,10 +180,10 @@ impl Parser {
             return Ok(Term::Map(pairs));
         }
         loop {
-            let key = self.term(depth + 1)?;
+            let key = self.parse_term(depth + 1)?;
             self.expect('=')?;
             self.expect('>')?;
-            pairs.push((key, self.term(depth + 1)?));
+            pairs.push((key, self.parse_term(depth + 1)?));
             self.skip_blanks();
             match self.peek() {
                 Some(',') => self.at += 1,
@@ -195,14 +195,14 @@ impl Parser {
         }
     }
 
-    fn binary(&mut self) -> Result<Term, TermError> {
+    fn parse_binary(&mut self) -> Result<Term, TermError> {
         self.expect('<')?;
         self.expect('<')?;
         let mut bytes = Vec::new();
         self.skip_blanks();
         while self.peek() != Some('>') {
             if self.peek() == Some('"') {
-                let text = self.quoted('"')?;
+                let text = self.parse_quoted('"')?;
                 if self.rest_starts_with("/utf8") {
                     self.at += "/utf8".len();
                     bytes.extend(text.bytes());
@@ -218,7 +218,7 @@ impl Parser {
                     }
                 }
             } else {
-                match self.number()? {
+                match self.parse_number()? {
                     Term::Integer(byte) if (0..256).contains(&byte) => bytes.push(byte as u8),
                     _ => return self.error("a binary holds bytes from 0 to 255"),
                 }
@@ -242,16 +242,16 @@ impl Parser {
 
     /// Parses a string. Adjacent strings are joined.
     fn parse_adjacent_strings(&mut self) -> Result<Term, TermError> {
-        let mut text = self.quoted('"')?;
+        let mut text = self.parse_quoted('"')?;
         self.skip_blanks();
         while self.peek() == Some('"') {
-            text.push_str(&self.quoted('"')?);
+            text.push_str(&self.parse_quoted('"')?);
             self.skip_blanks();
         }
         Ok(Term::Text(text))
     }
 
-    fn quoted(&mut self, quote: char) -> Result<String, TermError> {
+    fn parse_quoted(&mut self, quote: char) -> Result<String, TermError> {
         self.at += 1;
         let mut text = String::new();
         loop {
@@ -315,7 +315,7 @@ impl Parser {
         }
     }
 
-    fn character(&mut self) -> Result<Term, TermError> {
+    fn parse_char_literal(&mut self) -> Result<Term, TermError> {
         self.at += 1;
         let letter = match self.next() {
             Some('\\') => self.parse_escape()?,
@@ -325,7 +325,7 @@ impl Parser {
         Ok(Term::Integer(i64::from(u32::from(letter))))
     }
 
-    fn word(&mut self) -> String {
+    fn parse_word(&mut self) -> String {
         let mut word = String::new();
         while let Some(letter) = self.peek().filter(|c| c.is_alphanumeric() || *c == '_' || *c == '@') {
             word.push(letter);
@@ -334,7 +334,7 @@ impl Parser {
         word
     }
 
-    fn number(&mut self) -> Result<Term, TermError> {
+    fn parse_number(&mut self) -> Result<Term, TermError> {
         let start = self.at;
         if matches!(self.peek(), Some('+' | '-')) {
             self.at += 1;

@@ -64,7 +64,7 @@ pub fn binary_format(bytes: &[u8]) -> Option<&'static str> {
 
 /// Describes the real format of a file that failed to parse. Returns `None` if it may be a faulty file of the expected
 /// format.
-pub fn explain(bytes: &[u8], expected: ExpectedFormat) -> Option<String> {
+pub fn describe_actual_format(bytes: &[u8], expected: ExpectedFormat) -> Option<String> {
     let start = String::from_utf8_lossy(&bytes[..bytes.len().min(EXAMINED_BYTES_MAX)]);
     let name = binary_format(bytes).or_else(|| text_format(start.trim_start_matches('\u{feff}'), expected))?;
     Some(format!("it is {name}, and not {}", expected.name()))
@@ -188,7 +188,7 @@ mod tests {
             (b"allow_anonymous = off\nplugins.vmq_acl = on\n", "VerneMQ"),
         ] {
             for expected in ALL {
-                let said = explain(bytes, expected).unwrap_or_default();
+                let said = describe_actual_format(bytes, expected).unwrap_or_default();
                 assert!(said.contains(name) && said.ends_with(expected.name()), "{name}: {said}");
             }
         }
@@ -205,9 +205,9 @@ mod tests {
             ("-----BEGIN CERTIFICATE-----\n", ExpectedFormat::Pem),
             ("", ExpectedFormat::Settings),
         ] {
-            assert_eq!(explain(text.as_bytes(), expected), None, "{text}");
+            assert_eq!(describe_actual_format(text.as_bytes(), expected), None, "{text}");
         }
         assert_eq!(binary_format(b"BZh is my password"), None);
-        assert!(explain(b"{allow, all}.\n", ExpectedFormat::Export).unwrap().contains("Erlang terms"));
+        assert!(describe_actual_format(b"{allow, all}.\n", ExpectedFormat::Export).unwrap().contains("Erlang terms"));
     }
 }

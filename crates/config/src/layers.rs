@@ -9,7 +9,8 @@ use crate::overrides::overrides;
 use crate::problem::Origin;
 use crate::values::Values;
 
-/// The setting sources as last read. They are kept so that a change of one source does not load unfinished edits of another.
+/// The sources of settings (files, cluster values, variables) as they were last read. They are kept so that a change of one
+/// source does not also apply unfinished edits of another.
 #[derive(Debug, Clone, Default)]
 pub struct Layers {
     /// The values from the files, before `$(key)` and `file://` are replaced.
@@ -40,7 +41,7 @@ impl Layers {
         values
     }
 
-    /// Returns the cluster's value of a key. It is empty if the cluster has removed the key or its object.
+    /// Returns the cluster-wide value of a key. The value is empty if the key, or its whole listener or zone, was removed.
     pub(crate) fn cluster_value(&self, key: &str) -> Option<&str> {
         let of_object = || self.cluster.get(&format!("{}.*", object_prefix(key)?));
         self.cluster.get(key).or_else(of_object).map(String::as_str)

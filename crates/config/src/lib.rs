@@ -42,7 +42,7 @@ pub use exposure::{Exposure, SHIPPED_COOKIE};
 pub use groups::when_change_applies;
 pub use layers::Layers;
 pub use listing::{EditedSetting, ListedSetting};
-pub use load::{Section, load, locate_node, reload};
+pub use load::{ReloadSection, load, locate_node, reload};
 pub use problem::{Origin, Problem, Problems};
 pub use settings::Settings;
 pub use settings::access::{Access, AclCacheRules, BuiltInUser};
@@ -55,7 +55,7 @@ pub use settings::back_ends::redis::{RedisBackEnd, RedisCommands, RedisServers};
 pub use settings::back_ends::server::{BackEndTls, ServerAddress};
 pub use settings::back_ends::sql::SqlBackEnd;
 pub use settings::back_ends::table::{BACK_ENDS, BackEndSettings};
-pub use settings::back_ends::{BackEndSource, BackEnds, ShippedLine};
+pub use settings::back_ends::{BackEndSource, BackEnds, UnchangedDefaultSetting};
 pub use settings::bridge::Bridge;
 pub use settings::broker::{Broker, SessionOwner, SharedStrategy};
 pub use settings::cluster::{
@@ -75,14 +75,16 @@ pub use settings::retainer::Retainer;
 pub use settings::rewriting::{Rewriting, ServerSubscription};
 pub use settings::rule_engine::RuleEngine;
 pub use settings::sources::HOOK_SOURCE;
-pub use settings::tls::{CertPart, ListenerTls, Psk, RevocationLists, RevocationPace, Stapling, are_shipped_ciphers};
+pub use settings::tls::{
+    CertPart, ListenerTls, OcspStaplingSettings, Psk, RevocationLists, RevocationPace, are_shipped_ciphers,
+};
 pub use settings::web_hook::{PayloadEncoding, WebHook};
 pub use settings::zone::{
     AnonymousPolicy, DefaultPriority, DenyAction, FixedSettingReasons, OverflowPolicy, QueueLimit, SessionDurability,
     Verdict, Zone, Zones,
 };
 pub use suggest::nearest_word;
-pub use switches::{Switch, SwitchFile, Switches};
+pub use switches::{EnabledList, EnabledListFile, EnabledState};
 pub use table::{Applies, Effect};
 pub use value::{ListenAddress, Rate, Secret};
 pub use values::Values;

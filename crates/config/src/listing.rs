@@ -51,7 +51,8 @@ impl Values {
     pub fn is_changed(&self, key: &str) -> bool {
         let Some((_, row)) = find_declaration(key) else { return false };
         let shipped = Values::shipped().text(key);
-        // An unset zone key inherits from `mqtt.…`, so setting it to the default value may be a change too.
+        // A zone key that is not set inherits its value from `mqtt.…`, so setting it counts as a change even with the
+        // default value.
         let is_added = shipped.is_none() && row.key.contains('$');
         is_added || (!self.is_as_shipped(key) && self.value_or_default(key, row) != shipped.or(row.default))
     }

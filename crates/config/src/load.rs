@@ -34,7 +34,7 @@ pub fn load(root: &Path, environment: &Environment) -> Result<Settings, Problems
         let text = loader.read_file(&file.display().to_string(), None);
         layers.cluster = cluster_values::parse(&text.unwrap_or_default());
     }
-    loader.merge(&layers, &Values::default(), Section::All);
+    loader.merge(&layers, &Values::default(), ReloadSection::All);
     loader.finish(&layers, None).map_err(|mut problems| {
         let advice = recovery_advice(&layers, &file).map(|text| Problem {
             origin: None,
@@ -66,7 +66,7 @@ fn recovery_advice(layers: &Layers, file: &Path) -> Option<String> {
 
 /// The part of the configuration files that a reload reads again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Section {
+pub enum ReloadSection {
     None,
     All,
     /// The file of the plugin with this name.
@@ -75,13 +75,13 @@ pub enum Section {
     Prefix(&'static str),
 }
 
-impl Section {
-    pub fn has(self, key: &str) -> bool {
+impl ReloadSection {
+    pub fn contains_key(self, key: &str) -> bool {
         match self {
-            Section::None => false,
-            Section::All => true,
-            Section::Plugin(plugin) => find_declaration(key).is_some_and(|(group, _)| group == plugin),
-            Section::Prefix(prefix) => key.starts_with(prefix),
+            ReloadSection::None => false,
+            ReloadSection::All => true,
+            ReloadSection::Plugin(plugin) => find_declaration(key).is_some_and(|(group, _)| group == plugin),
+            ReloadSection::Prefix(prefix) => key.starts_with(prefix),
         }
     }
 }
@@ -95,21 +95,23 @@ impl Section {
 pub fn reload(
     running: &Settings,
     modules: &Modules,
-    section: Section,
+    section: ReloadSection,
     cluster: ClusterValues,
 ) -> Result<Settings, Problems> {
     let mut loader = Loader::new(&running.root, Values::default());
     let known = &running.layers.files;
     match section {
-        Section::None => {}
-        Section::All => loader.load_all_files(known)?,
-        Section::Plugin(plugin) => loader.load_plugin_file(plugin, &plugin_file_path(&running.values, plugin), known),
-        Section::Prefix(_) => loader.load_main_file(),
+        ReloadSection::None => {}
+        ReloadSection::All => loader.load_all_files(known)?,
+        ReloadSection::Plugin(plugin) => {
+            loader.load_plugin_file(plugin, &plugin_file_path(&running.values, plugin), known)
+        }
+        ReloadSection::Prefix(_) => loader.load_main_file(),
     }
-    if section != Section::All {
+    if section != ReloadSection::All {
         loader.files.clone_from(&running.files);
     }
-    loader.values.replace_keys_from(known, |key| !section.has(key));
+    loader.values.replace_keys_from(known, |key| !section.contains_key(key));
     let certificate_dir = running.layers.certificate_dir.clone();
     let mut layers = Layers { cluster, certificate_dir, ..loader.take_layers(&running.layers.environment) };
     loader.merge(&layers, running.next_values(), section);
@@ -146,7 +148,7 @@ pub fn locate_node(root: &Path, environment: &Environment) -> (String, PathBuf) 
 
 fn node_name_and_data_dir(root: &Path, layers: &Layers) -> (String, PathBuf) {
     let mut loader = Loader::new(root, layers.merged());
-    loader.substitute();
+    loader.substitute_references();
     let value = |key: &str| {
         let default = find_declaration(key).and_then(|(_, row)| row.default).unwrap_or_default();
         loader.values.entry(key).map_or(default, |(value, _)| value).to_owned()
@@ -173,19 +175,20 @@ impl<'a> Loader<'a> {
     }
 
     /// Merges the layers into `self.values`. Outside `section`, secret files that `before` has read are not read again.
-    fn merge(&mut self, layers: &Layers, before: &Values, section: Section) {
+    fn merge(&mut self, layers: &Layers, before: &Values, section: ReloadSection) {
         for (key, value) in &layers.cluster {
             if let Err(why) = cluster_values::check(key, value) {
                 self.add_problem(Phase::Datatypes, Some(Origin::Cluster), Some(key), why);
             }
         }
         self.values = layers.merged();
-        self.substitute();
+        self.substitute_references();
         let mut unread = BTreeSet::new();
         for (key, (value, _)) in &mut self.values.entries {
             let Some(path) = value.strip_prefix(SECRET_FILE).filter(|_| is_secret(key)) else { continue };
             let file = self.root.join(path);
-            match before.text(key).filter(|_| before.secret_files.get(key) == Some(&file) && !section.has(key)) {
+            match before.text(key).filter(|_| before.secret_files.get(key) == Some(&file) && !section.contains_key(key))
+            {
                 Some(secret) => secret.clone_into(value),
                 None => _ = unread.insert(key.clone()),
             }
@@ -206,10 +209,10 @@ impl<'a> Loader<'a> {
         }
         let mut settings = Settings::read(&reader, environment, running);
         if let Some(dir) = &layers.certificate_dir {
-            settings.take_certificates_from(dir);
+            settings.redirect_certificate_dir(dir);
         }
         reader.finish().map_err(|mut problems| {
-            // The problems of a running node go to its log and to users of the API.
+            // Hide secrets in the messages, because the problems of a running node go to its log file and to API users.
             for Problem { key, text, .. } in problems.0.iter_mut().filter(|_| running.is_some()) {
                 let key = key.as_deref().unwrap_or_default();
                 *text = hide_secrets_in_message(text, key, self.values.text(key).unwrap_or_default());
@@ -276,8 +279,8 @@ impl<'a> Loader<'a> {
         Ok(())
     }
 
-    /// Loads a plugin's file. It may be missing unless `known` has values from it: a back end without them would check
-    /// nobody.
+    /// Loads a plugin's configuration file. A missing file is an error only if `known` has values from it: an authentication
+    /// back end that lost its settings would let every client in.
     fn load_plugin_file(&mut self, plugin: &str, shown: &str, known: &Values) {
         let path = self.root.join(shown);
         let is_from_it = |origin: &Origin| matches!(origin, Origin::Line { file, .. } if file == shown);
@@ -305,7 +308,9 @@ impl<'a> Loader<'a> {
     fn report_if_foreign(&mut self, shown: &str, text: &str, lines: &lines::ParsedLines) -> bool {
         let has_faults =
             !lines.problems.is_empty() || lines.settings.iter().any(|(key, ..)| find_declaration(key).is_none());
-        let found = has_faults.then(|| foreign_file::explain(text.as_bytes(), ExpectedFormat::Settings)).flatten();
+        let found = has_faults
+            .then(|| foreign_file::describe_actual_format(text.as_bytes(), ExpectedFormat::Settings))
+            .flatten();
         found
             .map(|why| self.add_problem(Phase::Foreign, None, None, format!("{shown} cannot be read: {why}")))
             .is_some()
@@ -362,7 +367,7 @@ impl<'a> Loader<'a> {
     }
 
     /// Replaces each `$(key)` with the value of that key, which may itself contain references.
-    fn substitute(&mut self) {
+    fn substitute_references(&mut self) {
         let keys: Vec<String> = self.values.entries.keys().cloned().collect();
         for key in keys {
             let mut path = vec![key.clone()];

@@ -133,7 +133,7 @@ impl<'a> Setting<'a> {
     }
 
     /// Returns this setting if it is set, otherwise `older`, which is the same setting under its former name.
-    pub fn or<'s>(&'s self, older: &'s Self) -> &'s Self {
+    pub fn or_legacy<'s>(&'s self, older: &'s Self) -> &'s Self {
         if self.written.is_some() { self } else { older }
     }
 
@@ -188,7 +188,7 @@ pub(crate) fn flag(setting: &Setting) -> bool {
 }
 
 /// Returns a converter that maps the words of a `OneOf` setting to `values`, in the same order.
-pub(crate) fn choice<T: Copy, const N: usize>(values: [T; N]) -> impl Fn(&Setting) -> T {
+pub(crate) fn choice_converter<T: Copy, const N: usize>(values: [T; N]) -> impl Fn(&Setting) -> T {
     move |setting| {
         let Kind::OneOf(words) = setting.row.kind else { unreachable!("{} has a list of words", setting.key) };
         let position = |setting: &Setting| words.iter().position(|word| setting.has_value(word));
@@ -240,7 +240,7 @@ pub(crate) fn number<T: TryFrom<i64> + Default>(setting: &Setting) -> T {
     setting.parse(value::number).unwrap_or_default()
 }
 
-pub(crate) fn positive(setting: &Setting) -> usize {
+pub(crate) fn positive_number(setting: &Setting) -> usize {
     let number = number(setting);
     setting.require(number > 0, "must be at least 1");
     number

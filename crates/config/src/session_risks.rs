@@ -6,7 +6,8 @@ use crate::settings::Settings;
 use crate::settings::zone::{OverflowPolicy, SessionDurability, Zone};
 
 impl Settings {
-    /// Returns a warning with a remedy for each message loss risk in the listeners' zones. An explicit `memory` gets none.
+    /// Returns a warning with a remedy for each risk of message loss in the zones of the listeners. Explicitly setting
+    /// `session_durability = memory` does not count as a risk.
     pub fn session_risks(&self) -> Vec<String> {
         let zones: BTreeMap<&str, &Zone> =
             self.listeners.iter().map(|listener| (listener.zone.name.as_str(), &*listener.zone)).collect();
@@ -31,14 +32,14 @@ impl Settings {
             }
             let needs_advice = if is_replicated { !refuses } else { !is_chosen(name) };
             if needs_advice && !is_set(&format!("zone.{name}.max_mqueue_bytes")) {
-                lines.extend(zone.max_mqueue_len.map(|limit| queue_risk(name, limit)));
+                lines.extend(zone.max_mqueue_len.map(|limit| queue_risk_warning(name, limit)));
             }
         }
         lines
     }
 }
 
-fn queue_risk(zone: &str, limit: usize) -> String {
+fn queue_risk_warning(zone: &str, limit: usize) -> String {
     let risk = format!("drops its oldest messages beyond {limit}, also acknowledged ones");
     if zone.is_empty() {
         return format!("a queue of a listener without a zone {risk}. To change that, give the listener a zone");

@@ -186,7 +186,7 @@ impl Settings {
     }
 
     /// Replaces the directory `etc/certs` by `dir` in the paths of the listeners' certificates.
-    pub fn take_certificates_from(&mut self, dir: &Path) {
+    pub fn redirect_certificate_dir(&mut self, dir: &Path) {
         self.layers.certificate_dir = Some(dir.to_owned());
         let usual = self.certificate_dirs();
         for tls in tls_settings_mut(&mut self.listeners, &mut self.gateways) {

@@ -36,9 +36,9 @@ pub const FILES: &[(&str, &str)] = shipped! {
     "etc/ssl_dist.conf"
 };
 
-/// True if the node in this directory uses the built-in configuration: the directory has neither `etc` nor `bin`. An installation
-/// has both, and must not start with other settings when its files are missing.
-pub fn is_used_in(root: &Path) -> bool {
+/// Returns true if a node in this directory uses the built-in configuration, because the directory has neither `etc` nor
+/// `bin`. A real installation has both, and must not fall back to the built-in settings when its files are missing.
+pub fn uses_built_in_config(root: &Path) -> bool {
     !root.join("etc").exists() && !root.join("bin").exists()
 }
 
@@ -46,7 +46,7 @@ pub fn is_used_in(root: &Path) -> bool {
 pub(crate) fn fallback_text(file: &Path) -> Option<&'static str> {
     let (path, text) = FILES.iter().find(|(path, _)| file.ends_with(path))?;
     let root = file.ancestors().nth(Path::new(path).components().count())?;
-    is_used_in(root).then_some(text)
+    uses_built_in_config(root).then_some(text)
 }
 
 #[cfg(test)]

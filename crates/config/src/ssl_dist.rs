@@ -40,7 +40,7 @@ pub struct DistTlsOptions {
 pub fn read(path: &Path, root: &Path) -> Result<DistTls, String> {
     let shown = path.display();
     let text = text_file::read(path, Some('%')).map_err(|error| format!("{shown} cannot be read: {error}"))?;
-    let foreign = || foreign_file::explain(text.as_bytes(), ExpectedFormat::Terms);
+    let foreign = || foreign_file::describe_actual_format(text.as_bytes(), ExpectedFormat::Terms);
     parse(&text, root).map_err(|why| format!("{shown}: {}", foreign().unwrap_or(why)))
 }
 

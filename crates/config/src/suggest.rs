@@ -13,7 +13,7 @@ pub(crate) fn nearest_keys(key: &str, group: &str) -> Vec<String> {
 }
 
 /// Returns the hint to append to the error about an unknown key. The hint starts with a full stop, or is empty.
-pub(crate) fn hint(key: &str, name: impl Fn(&str) -> String) -> String {
+pub(crate) fn unknown_key_hint(key: &str, name: impl Fn(&str) -> String) -> String {
     let in_4 = emqx5::emqx4_key_for(key);
     if let Some(advice) = in_4.as_deref().and_then(emqx5::different_values_advice) {
         return format!(". {advice}");
@@ -22,8 +22,8 @@ pub(crate) fn hint(key: &str, name: impl Fn(&str) -> String) -> String {
     near.map(|near| format!(". Did you mean {}?", name(&near))).unwrap_or_default()
 }
 
-/// Returns the key that a user has meant, if that is certain: both have the same letters between other separators, or only one key
-/// differs by a typing error in one word. A wrong suggestion is worse than none, as users follow it.
+/// Returns the key that the user meant, if that is certain: it differs only in its separators, or it is the only key that
+/// differs by a typo in one word. A wrong suggestion is worse than none, because users follow it.
 fn unambiguous_correction(key: &str) -> Option<String> {
     key_with_dots_restored(key).or_else(|| {
         let candidates: BTreeSet<String> = all_rows().map(|row| fill_placeholders(row, key)).collect();
@@ -68,7 +68,8 @@ fn key_with_dots_restored(key: &str) -> Option<String> {
         let tail = rest.find('.').map_or("", |at| &rest[at..]);
         let flat_key = flat(key);
         let name = flat_key.strip_prefix(&flat(head))?.strip_suffix(&flat(tail))?;
-        // The name must be one word, or each unknown setting of a listener would look like the name of a new listener.
+        // Require a listener or zone name of one word. Otherwise each unknown listener setting would look like a new
+        // listener's name.
         let is_one_word = !name.contains('_') || split_words(key).any(|word| word == name);
         let fits = is_one_word && !name.is_empty() && !tail.contains('$');
         fits.then(|| (head.len() + tail.len(), format!("{head}{name}{tail}")))
@@ -80,7 +81,7 @@ fn key_with_dots_restored(key: &str) -> Option<String> {
 fn three_nearest_keys<'a>(key: &str, rows: impl Iterator<Item = &'a Row>) -> Vec<(usize, String)> {
     let mut found: Vec<(usize, String)> = Vec::new();
     for candidate in rows.map(|row| fill_placeholders(row, key)) {
-        // With this limit most comparisons stop early.
+        // Pass the third-best distance so far as a limit, so that most comparisons stop early.
         let limit = found.get(2).map_or(usize::MAX, |(third, _)| *third);
         let distance = edit_distance(key, &candidate, limit);
         if distance < limit && found.iter().all(|(_, known)| *known != candidate) {

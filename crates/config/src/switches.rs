@@ -9,12 +9,13 @@ use std::path::PathBuf;
 use crate::erlang_term::{self, Term, quote_atom};
 use crate::foreign_file::{self, ExpectedFormat};
 
-/// Modules and plugins that are on even if listed as `false`, until a command unloads them. Unused, they have no effect.
+/// Modules and plugins that are enabled even if listed as `false`, until a command unloads them. They have no effect until
+/// an operator uses them.
 const ON_BY_DEFAULT: &[&str] = &["emqx_auth_mnesia", "emqx_psk_file", "emqx_mod_topic_metrics", "emqx_mod_trace"];
 
 /// The file that lists which modules or plugins are enabled.
 #[derive(Debug, Clone)]
-pub struct SwitchFile {
+pub struct EnabledListFile {
     /// The setting that names the file.
     pub(crate) key: String,
     pub path: PathBuf,
@@ -25,21 +26,21 @@ pub struct SwitchFile {
     pub forced: BTreeSet<String>,
 }
 
-impl SwitchFile {
+impl EnabledListFile {
     /// Reads the file.
     ///
     /// # Errors
     /// A sentence with the name of the file.
-    pub fn read(&self) -> Result<Switches, String> {
+    pub fn read(&self) -> Result<EnabledList, String> {
         match crate::text_file::read(&self.path, Some('%')) {
-            Ok(text) => Switches::parse(&text).map_err(|why| {
+            Ok(text) => EnabledList::parse(&text).map_err(|why| {
                 format!(
                     "{}: {}",
                     self.shown,
-                    foreign_file::explain(text.as_bytes(), ExpectedFormat::Terms).unwrap_or(why)
+                    foreign_file::describe_actual_format(text.as_bytes(), ExpectedFormat::Terms).unwrap_or(why)
                 )
             }),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Switches::from_entries(self.shipped)),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(EnabledList::from_entries(self.shipped)),
             Err(error) => Err(format!("{} cannot be read: {error}", self.shown)),
         }
     }
@@ -47,18 +48,18 @@ impl SwitchFile {
     /// Returns the text of the file after a change; `None` if the file needs no change.
     ///
     /// # Errors
-    /// As for [`SwitchFile::read`].
-    pub fn text_after_change(&self, name: &str, switch: Switch) -> Result<Option<String>, String> {
+    /// As for [`EnabledListFile::read`].
+    pub fn text_after_change(&self, name: &str, switch: EnabledState) -> Result<Option<String>, String> {
         let mut all = self.read()?;
-        let is_listed_so = if switch == Switch::On { all.is_listed_on(name) } else { !all.is_on(name) };
+        let is_listed_so = if switch == EnabledState::On { all.is_listed_on(name) } else { !all.is_on(name) };
         if is_listed_so {
             return Ok(None);
         }
-        // Names forced by the environment variable stay before the new name, as the list order is the order of
+        // List the names that the environment variable enables before the new name, because the list order is the order of
         // authentication.
         for forced in &self.forced {
             if all.find(forced).is_none() {
-                all.set(forced, Switch::Off);
+                all.set(forced, EnabledState::Off);
             }
         }
         all.set_and_move_to_end(name, switch);
@@ -68,9 +69,9 @@ impl SwitchFile {
 
 /// The state of a module or plugin in its list file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Switch {
+pub enum EnabledState {
     On,
-    /// `false`, which has no effect on the names that are on by default.
+    /// Listed as `false`. This does not disable the modules and plugins in `ON_BY_DEFAULT`.
     Off,
     /// Switched off by an unload command.
     Unloaded,
@@ -78,21 +79,22 @@ pub enum Switch {
 
 /// The modules or plugins of a list file with their states, in file order. Each name occurs once.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Switches(Vec<(String, Switch)>);
+pub struct EnabledList(Vec<(String, EnabledState)>);
 
-impl Switches {
-    pub(crate) fn from_entries(entries: &[(&str, bool)]) -> Switches {
-        let entry = |&(name, on): &(&str, bool)| (name.to_owned(), if on { Switch::On } else { Switch::Off });
-        Switches(entries.iter().map(entry).collect())
+impl EnabledList {
+    pub(crate) fn from_entries(entries: &[(&str, bool)]) -> EnabledList {
+        let entry =
+            |&(name, on): &(&str, bool)| (name.to_owned(), if on { EnabledState::On } else { EnabledState::Off });
+        EnabledList(entries.iter().map(entry).collect())
     }
 
-    fn parse(text: &str) -> Result<Switches, String> {
-        let mut all = Switches::default();
+    fn parse(text: &str) -> Result<EnabledList, String> {
+        let mut all = EnabledList::default();
         for (name, on) in erlang_term::parse(text).map_err(|why| why.to_string())?.iter().filter_map(parse_entry) {
             let switch = match on {
-                true => Switch::On,
-                false if text.contains(&format_entry(&name, Switch::Unloaded)) => Switch::Unloaded,
-                false => Switch::Off,
+                true => EnabledState::On,
+                false if text.contains(&format_entry(&name, EnabledState::Unloaded)) => EnabledState::Unloaded,
+                false => EnabledState::Off,
             };
             all.set(&name, switch);
         }
@@ -102,51 +104,51 @@ impl Switches {
     /// True if the module or plugin is on, by its entry or by default.
     pub fn is_on(&self, name: &str) -> bool {
         match self.find(name) {
-            Some(Switch::On) => true,
-            Some(Switch::Unloaded) => false,
-            Some(Switch::Off) | None => ON_BY_DEFAULT.contains(&name),
+            Some(EnabledState::On) => true,
+            Some(EnabledState::Unloaded) => false,
+            Some(EnabledState::Off) | None => ON_BY_DEFAULT.contains(&name),
         }
     }
 
     /// True if the name is listed with `true`. In EMQ X 4.4 only such names are on.
     pub fn is_listed_on(&self, name: &str) -> bool {
-        self.find(name) == Some(Switch::On)
+        self.find(name) == Some(EnabledState::On)
     }
 
     /// The names that are listed with `true`, in list order.
     pub fn enabled_names(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().filter(|(_, switch)| *switch == Switch::On).map(|(name, _)| name.as_str())
+        self.0.iter().filter(|(_, switch)| *switch == EnabledState::On).map(|(name, _)| name.as_str())
     }
 
     /// Loads or unloads a module or plugin, and moves its entry to the end of the list, as in EMQ X 4.4.
-    pub fn set_and_move_to_end(&mut self, name: &str, switch: Switch) {
+    pub fn set_and_move_to_end(&mut self, name: &str, switch: EnabledState) {
         self.0.retain(|(known, _)| known != name);
         self.0.push((name.to_owned(), switch));
     }
 
     /// Sets the state of a name without moving its entry. A new name is appended.
-    pub(crate) fn set(&mut self, name: &str, switch: Switch) {
+    pub(crate) fn set(&mut self, name: &str, switch: EnabledState) {
         match self.0.iter_mut().find(|(known, _)| known == name) {
             Some(entry) => entry.1 = switch,
             None => self.0.push((name.to_owned(), switch)),
         }
     }
 
-    fn find(&self, name: &str) -> Option<Switch> {
+    fn find(&self, name: &str) -> Option<EnabledState> {
         self.0.iter().find(|(known, _)| known == name).map(|(_, switch)| *switch)
     }
 }
 
-impl fmt::Display for Switches {
+impl fmt::Display for EnabledList {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|(name, switch)| writeln!(f, "{}", format_entry(name, *switch)))
     }
 }
 
 /// Formats one entry. An unloaded name is marked by an Erlang comment, so that EMQ X 4.4 can still read the file.
-fn format_entry(name: &str, switch: Switch) -> String {
-    let mark = if switch == Switch::Unloaded && ON_BY_DEFAULT.contains(&name) { " % unloaded" } else { "" };
-    format!("{{{}, {}}}.{mark}", quote_atom(name), switch == Switch::On)
+fn format_entry(name: &str, switch: EnabledState) -> String {
+    let mark = if switch == EnabledState::Unloaded && ON_BY_DEFAULT.contains(&name) { " % unloaded" } else { "" };
+    format!("{{{}, {}}}.{mark}", quote_atom(name), switch == EnabledState::On)
 }
 
 /// Reads `{name, true}`, or the name alone, the form of older versions.
@@ -168,15 +170,15 @@ mod tests {
     #[test]
     fn a_changed_list_keeps_its_order() {
         let dir = tempfile::tempdir().expect("a directory");
-        let file = SwitchFile {
+        let file = EnabledListFile {
             key: "plugins.loaded_file".into(),
             path: dir.path().join("loaded_plugins"),
             shown: "loaded_plugins".into(),
             shipped: &[("z", true), ("a", true)],
             forced: BTreeSet::from(["forced".to_owned()]),
         };
-        assert_eq!(file.text_after_change("z", Switch::On), Ok(None));
-        let text = file.text_after_change("My-plugin", Switch::On).expect("a list").expect("a change");
+        assert_eq!(file.text_after_change("z", EnabledState::On), Ok(None));
+        let text = file.text_after_change("My-plugin", EnabledState::On).expect("a list").expect("a change");
         assert_eq!(text, "{z, true}.\n{a, true}.\n{forced, false}.\n{'My-plugin', true}.\n");
         std::fs::write(&file.path, text).expect("a file");
         assert!(file.read().expect("a list").enabled_names().eq(["z", "a", "My-plugin"]));
@@ -187,9 +189,9 @@ mod tests {
     #[test]
     fn only_a_command_switches_the_built_in_users_off() {
         let name = "emqx_auth_mnesia";
-        let mut all = Switches::parse("{emqx_auth_mnesia, false}.").expect("a list");
+        let mut all = EnabledList::parse("{emqx_auth_mnesia, false}.").expect("a list");
         assert!(all.is_on(name) && !all.is_listed_on(name));
-        all.set_and_move_to_end(name, Switch::Unloaded);
-        assert!(!Switches::parse(&all.to_string()).expect("a list").is_on(name));
+        all.set_and_move_to_end(name, EnabledState::Unloaded);
+        assert!(!EnabledList::parse(&all.to_string()).expect("a list").is_on(name));
     }
 }

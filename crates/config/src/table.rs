@@ -16,9 +16,11 @@
 /// }
 /// ```
 ///
-/// The brackets hold a second row if a setting has another kind, default or description for some listeners or back ends.
+/// The brackets hold a second declaration if a setting has another type, default or description for some listeners or back
+/// ends.
 ///
-/// `@ AtOnce` behind the parentheses is the [`Applies`] of the rows that name none. Without any mark a row needs a restart.
+/// `@ AtOnce` after the parentheses sets [`Applies`] for all settings that do not set it themselves. Otherwise a change
+/// needs a restart.
 macro_rules! settings {
     ($(
         $(#[$attribute:meta])*

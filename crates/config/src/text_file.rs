@@ -8,9 +8,8 @@ use crate::{foreign_file, shipped};
 
 const NOT_TEXT: &str = "it is binary data, and not text";
 
-/// Reads a text file and normalises line ends to `
-/// `. Lines that begin with `comment` may have any encoding. If the node uses the built-in configuration, the text of a
-/// missing file comes from there.
+/// Reads a text file and normalises line ends to LF. Lines that begin with `comment` may have any encoding. If the node uses
+/// the built-in configuration, the text of a missing file comes from there.
 ///
 /// # Errors
 /// Errors of the file system. `InvalidData`: the file is not text. The message names the line and the remedy.

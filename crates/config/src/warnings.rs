@@ -38,7 +38,7 @@ pub(crate) fn warnings(values: &Values, environment: &Environment) -> Vec<String
 fn unknown_variable_warning(name: &str) -> Option<String> {
     let key = key_for_variable(name)
         .filter(|key| find_declaration(key).is_none() && secret_key_for_file_key(key).is_none())?;
-    let hint = suggest::hint(&key, |near| format!("{}, which sets {near}", variable_name_for_key(near)));
+    let hint = suggest::unknown_key_hint(&key, |near| format!("{}, which sets {near}", variable_name_for_key(near)));
     Some(format!("environment {name}: it has no effect, as there is no setting {key}{hint}"))
 }
 

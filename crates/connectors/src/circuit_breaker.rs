@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use crate::fault::Fault;
 
-/// Consecutive errors that open the breaker, and the minimum and maximum pause. One probe request ends or renews a pause.
+/// Number of consecutive errors that open the circuit breaker. The next constants bound the pause until a probe request.
 const ERRORS_MAX: u32 = 5;
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -44,7 +44,7 @@ impl CircuitBreaker {
     }
 
     /// Records the outcome of a request. Any answer closes the breaker, even a refusal.
-    pub fn record(&mut self, error: Option<&Fault>) {
+    pub fn record_outcome(&mut self, error: Option<&Fault>) {
         error.map_or("", Fault::reason).clone_into(&mut self.last_error);
         self.errors = if matches!(error, Some(Fault::NoAnswer(_))) { self.errors + 1 } else { 0 };
         let length = self.pause.map_or(PAUSE_MIN, |(_, length)| (length * 2).min(PAUSE_MAX));

@@ -45,7 +45,7 @@ impl<Connections> Failover<Connections> {
         if let [(address, only)] = self.servers.as_slice() {
             return request(only).await.map_err(|why| format!("{address}: {why}"));
         }
-        let (current, first) = self.current_and_first();
+        let (current, first) = self.current_and_preferred_index();
         let attempt = |number: usize| {
             let index = (first + number) % self.servers.len();
             let (address, connections) = &self.servers[index];
@@ -66,7 +66,7 @@ impl<Connections> Failover<Connections> {
     }
 
     /// Returns the index of the server in use, and the index of the server that the next request tries first.
-    fn current_and_first(&self) -> (usize, usize) {
+    fn current_and_preferred_index(&self) -> (usize, usize) {
         let (current, since) = &mut *self.current.lock();
         if since.elapsed() < FAILBACK_AFTER {
             return (*current, *current);

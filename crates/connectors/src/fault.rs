@@ -5,7 +5,7 @@
 pub enum Fault {
     /// No server answers, or each reports an internal problem. Several such faults in a row open the circuit breaker.
     NoAnswer(String),
-    /// The server refuses this query with any parameters, for example as a table is missing. Its other queries may work.
+    /// The server refuses this query with any parameters, for example because a table is missing. Other queries may work.
     BadQuery(String),
     /// Only this one answer is invalid; the same query may work with other parameters.
     BadAnswer(String),

@@ -50,7 +50,7 @@ impl Client {
     /// # Errors
     /// A certificate file that cannot be used, or a name that no certificate can have.
     pub fn new(url: &Uri, tls: &BackEndTls, limits: TimeLimits, size: usize) -> Result<Client, String> {
-        let pool = Pool::new(url, || OutboundTls::lenient(tls))?;
+        let pool = Pool::new(url, || OutboundTls::with_openssl_checks(tls))?;
         let permits = Semaphore::new(size.min(Semaphore::MAX_PERMITS));
         Ok(Client { pool, first_address: AtomicUsize::new(0), limits, permits, needs_every_body: false, pause: None })
     }

@@ -43,7 +43,7 @@ impl SearchClient {
             .0
             .request_hedged(|server| server.send_request(|handle| search(handle, base, filter, attributes)))
             .await;
-        let (mut entries, end) = found.map_err(no_answer)?;
+        let (mut entries, end) = found.map_err(no_answer_fault)?;
         let refusal = || format!("the directory refuses the search: {}", format_result(&end));
         match end.rc {
             NO_SUCH_OBJECT => Ok(SearchOutcome::Nothing),
@@ -132,7 +132,7 @@ impl BindClient {
     pub async fn verify_password(&self, dn: &str, password: &[u8]) -> Result<bool, Fault> {
         let Ok(password) = str::from_utf8(password) else { return Ok(false) };
         let _turn = self.free.acquire().await;
-        let answer = self.servers.request_hedged(|pool| pool.bind(dn, password)).await.map_err(no_answer)?;
+        let answer = self.servers.request_hedged(|pool| pool.bind(dn, password)).await.map_err(no_answer_fault)?;
         match answer.rc {
             SUCCESS => Ok(true),
             code if OF_ACCOUNT.contains(&code) => Ok(false),
@@ -147,7 +147,7 @@ impl BindPool {
         loop {
             let idle = self.idle.lock().pop();
             let is_new = idle.is_none();
-            // If this future is dropped, nobody reads the answer, and the connection closes.
+            // Take the connection out of the pool, so that it closes if this future is dropped before the answer is read.
             let mut connection = match idle {
                 Some(connection) => connection,
                 None => limits.with_connect_timeout(self.directory.open()).await?,
@@ -182,6 +182,6 @@ fn describe_error(error: &LdapError) -> String {
     }
 }
 
-fn no_answer(why: String) -> Fault {
+fn no_answer_fault(why: String) -> Fault {
     Fault::NoAnswer(format!("the directory does not answer: {why}"))
 }

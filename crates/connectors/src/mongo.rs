@@ -81,7 +81,8 @@ impl Client {
                 hosts.extend(driver.topology.lock().iter().flat_map(|known| known.servers().into_keys().cloned()));
                 ClientOptions::builder().hosts(Vec::from_iter(hosts)).build()
             }
-            // The driver takes `authSource` from the TXT record only if the address has a user name.
+            // Use a placeholder user name, because the driver takes `authSource` from the TXT record only if the URI has a
+            // user name.
             MongoServers::SrvRecord(name) => ClientOptions::parse(format!("mongodb+srv://placeholder@{name}")).await?,
         };
         if settings.replica_set.is_some() {
@@ -137,7 +138,7 @@ impl Client {
         documents: &[&RawDocument],
         concern: WriteConcern,
     ) -> Result<(), InsertError> {
-        let command = insert::command(collection, documents, concern, self.settings.answer_limit);
+        let command = insert::insert_command(collection, documents, concern, self.settings.answer_limit);
         match self.run_command(command).await {
             Ok(answer) => insert::parse_answer(&answer, documents.len()),
             Err(Fault::NoAnswer(why)) if why.ends_with(TIME_OUT) && Box::pin(self.is_primary_reachable()).await => {

@@ -74,12 +74,12 @@ impl Client {
         self.update_desired_state(|wanted| wanted.subscriptions = all);
     }
 
-    /// Sets the filters that an earlier client may have left in the session. The client unsubscribes those it does not want.
+    /// Sets the filters that an earlier client may have subscribed in the same session. Unwanted ones are unsubscribed.
     pub fn set_former_filters(&self, filters: BTreeSet<String>) {
         self.update_desired_state(|wanted| wanted.former = filters);
     }
 
-    /// Decides whether a source unsubscribes an unknown filter when a message arrives through it.
+    /// Sets whether the client unsubscribes a filter that it does not know when a message arrives through that filter.
     pub fn set_removes_unknown_filters(&self, removes: bool) {
         if self.wanted.borrow().as_ref().is_some_and(|wanted| wanted.removes_strays != removes) {
             self.update_desired_state(|wanted| wanted.removes_strays = removes);
@@ -131,7 +131,8 @@ impl Client {
     }
 
     /// Returns when the consumer has received all messages that the broker now holds for this client, or when the client
-    /// ends. This needs a connection, and a ping during which no QoS 1 or 2 message arrives. A second call ends the first.
+    /// ends. The client detects this by a ping during which no QoS 1 or 2 message arrives. A second call makes the first
+    /// call return.
     pub async fn wait_drained(&self) {
         let (reply, done) = oneshot::channel();
         if self.drains.send(reply).await.is_ok() {

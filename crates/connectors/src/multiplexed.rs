@@ -60,10 +60,10 @@ pub(crate) trait OpenConnections: Send + Sync {
 pub(crate) struct Multiplexed<Opener: OpenConnections> {
     opener: Opener,
     limits: TimeLimits,
-    state: Mutex<State<Opener::Handle>>,
+    state: Mutex<SharedConnectionState<Opener::Handle>>,
 }
 
-struct State<Handle> {
+struct SharedConnectionState<Handle> {
     connection: Option<Arc<Connection<Handle>>>,
     /// The time and reason of the last failed connect. All requests that were waiting for it fail with this reason.
     failed: Option<(Instant, String)>,
@@ -71,7 +71,7 @@ struct State<Handle> {
 
 impl<Opener: OpenConnections> Multiplexed<Opener> {
     pub fn new(limits: TimeLimits, opener: Opener) -> Multiplexed<Opener> {
-        Multiplexed { opener, limits, state: Mutex::new(State { connection: None, failed: None }) }
+        Multiplexed { opener, limits, state: Mutex::new(SharedConnectionState { connection: None, failed: None }) }
     }
 
     /// Sends a request. If it fails on a connection that was already open, it is retried once on a new connection.

@@ -49,7 +49,8 @@ impl Database for Mysql {
 
     const IS_READ_ONLY: &str = "SELECT @@read_only";
 
-    /// The first transaction of a group waits for the semi-synchronous replica, and the others wait for that commit.
+    /// Counts the commits that are stalled by semi-synchronous replication. In a group commit, the first transaction waits
+    /// for the replica, and the others wait for that transaction.
     const WAITING_COMMITS: &str = "SELECT count(*) FROM information_schema.processlist \
         WHERE (state LIKE '%semi-sync%' OR state LIKE '%commit%') AND time >= floor(?)";
 
@@ -121,7 +122,7 @@ impl OpenConnection {
         query: &str,
         parameters: &[Option<&str>],
     ) -> Result<Table, ExchangeError> {
-        let answer = self.run(query, parameters).await;
+        let answer = self.run_query(query, parameters).await;
         if !matches!(&answer, Err(ExchangeError::Server(code, _)) if UNKNOWN_CHARACTERS.contains(code)) {
             return answer;
         }
@@ -131,10 +132,10 @@ impl OpenConnection {
             return answer;
         }
         let storable: Vec<_> = parameters.iter().map(|name| name.filter(|name| name.is_ascii())).collect();
-        self.run(query, &storable).await
+        self.run_query(query, &storable).await
     }
 
-    async fn run(&mut self, query: &str, parameters: &[Option<&str>]) -> Result<Table, ExchangeError> {
+    async fn run_query(&mut self, query: &str, parameters: &[Option<&str>]) -> Result<Table, ExchangeError> {
         let known = self.statements.iter().find(|(text, _)| text == query);
         let statement = match known {
             Some((_, statement)) => *statement,
@@ -149,14 +150,16 @@ impl OpenConnection {
         self.send(&command).await?;
         // A stored procedure returns one result for each of its queries, and a final result without rows.
         let (mut table, mut size) = (Table::default(), AnswerSize::default());
-        while has_more_results(&self.read_result_set(&mut table, &mut size).await?).ok_or_else(malformed)? {}
+        while has_more_results(&self.read_result_set(&mut table, &mut size).await?)
+            .ok_or_else(malformed_packet_error)?
+        {}
         Ok(table)
     }
 
     /// Adds the next result to the table, and returns the packet that ends it.
     async fn read_result_set(&mut self, table: &mut Table, size: &mut AnswerSize) -> Result<Vec<u8>, ExchangeError> {
         let answer = self.read_response_packet().await?;
-        let count = column_count(&answer).ok_or_else(malformed)?;
+        let count = column_count(&answer).ok_or_else(malformed_packet_error)?;
         if count == 0 {
             return Ok(answer);
         }
@@ -181,7 +184,7 @@ impl OpenConnection {
     async fn prepare(&mut self, query: &str, parameters: usize) -> Result<u32, ExchangeError> {
         self.send(&[&[Command::COM_STMT_PREPARE as u8], query.as_bytes()].concat()).await?;
         let answer = self.read_response_packet().await?;
-        let prepared: StmtPacket = ParseBuf(&answer).parse(()).map_err(|_| malformed())?;
+        let prepared: StmtPacket = ParseBuf(&answer).parse(()).map_err(|_| malformed_packet_error())?;
         self.read_columns(prepared.num_params().into()).await?;
         self.read_columns(prepared.num_columns().into()).await?;
         if usize::from(prepared.num_params()) != parameters {
@@ -196,10 +199,10 @@ impl OpenConnection {
         for _ in 0..count {
             let packet = self.read_response_packet().await?;
             size.add_bytes(COLUMN_BYTES + packet.len()).map_err(ExchangeError::Useless)?;
-            columns.push(ParseBuf(&packet).parse(()).map_err(|_| malformed())?);
+            columns.push(ParseBuf(&packet).parse(()).map_err(|_| malformed_packet_error())?);
         }
         if count > 0 && !is_eof_packet(&self.read_response_packet().await?) {
-            return Err(malformed());
+            return Err(malformed_packet_error());
         }
         Ok(columns)
     }
@@ -220,7 +223,7 @@ impl OpenConnection {
     }
 }
 
-fn malformed() -> ExchangeError {
+fn malformed_packet_error() -> ExchangeError {
     ExchangeError::Broken("the server sends something else than the protocol of MySQL".into())
 }
 

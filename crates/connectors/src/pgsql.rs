@@ -70,18 +70,18 @@ impl Connection for OpenConnection {
     /// A parameter that its column cannot hold, such as text for a number, is replaced by NULL. It matches no row, but rows
     /// that match the other parameters still count.
     async fn look_up(&mut self, query: &str, parameters: &[Option<&str>]) -> Result<Table, QueryError> {
-        let mut answer = self.run(query, parameters).await;
+        let mut answer = self.run_query(query, parameters).await;
         if is_bad_value(&answer) {
             // The error does not name the bad parameters. So add the parameters one by one, and keep those that cause no
             // error.
             let mut usable = vec![None; parameters.len()];
-            answer = self.run(query, &usable).await;
+            answer = self.run_query(query, &usable).await;
             for (at, name) in parameters.iter().enumerate() {
                 if !self.is_idle {
                     break;
                 }
                 usable[at] = *name;
-                match self.run(query, &usable).await {
+                match self.run_query(query, &usable).await {
                     refused if is_bad_value(&refused) => usable[at] = None,
                     other => answer = other,
                 }
@@ -110,7 +110,7 @@ impl Connection for OpenConnection {
 }
 
 impl OpenConnection {
-    async fn run(&mut self, query: &str, parameters: &[Option<&str>]) -> Result<Table, ExchangeError> {
+    async fn run_query(&mut self, query: &str, parameters: &[Option<&str>]) -> Result<Table, ExchangeError> {
         self.is_idle = false;
         encode(query, parameters, &mut self.wire.output)?;
         let answer = self.read_table().await;

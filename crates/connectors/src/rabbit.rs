@@ -114,7 +114,7 @@ impl Client {
 
     /// Tests the server on a separate connection. On the shared connection a request would wait behind a message that hangs.
     pub async fn probe(&self) -> Result<(), String> {
-        self.servers[0].limits.with_answer_timeout(self.open_any()).await.flatten().map(drop)
+        self.servers[0].limits.with_answer_timeout(self.connect_to_any_server()).await.flatten().map(drop)
     }
 
     /// Publishes the messages in their order, and returns a confirm for each.
@@ -140,13 +140,13 @@ impl Client {
         let silence = || format!("RabbitMQ gave no answer within {limit:?}");
         let connection =
             timeout_at(end, self.connection()).await.unwrap_or_else(|_| Err(silence())).map_err(Error::Connection)?;
-        // Keep a blocked connection: it is notified when the alarm ends, and a new connection would add another copy of the
-        // batch.
+        // Keep a connection that RabbitMQ has blocked for a resource alarm. It continues when the alarm ends, and a new
+        // connection would publish the batch a second time.
         if connection.amqp.status().blocked() {
             return Err(Error::Connection(BLOCKED.into()));
         }
         match timeout_at(end, request(connection.clone())).await {
-            Ok(answer) => answer.map_err(|why| classify(&why)),
+            Ok(answer) => answer.map_err(|why| classify_error(&why)),
             Err(_) if connection.amqp.status().blocked() => Err(Error::Connection(BLOCKED.into())),
             Err(_) => {
                 connection.has_timed_out.store(true, Ordering::Relaxed);
@@ -161,10 +161,10 @@ impl Client {
         if let Some(open) = &*current {
             return Ok(open.clone());
         }
-        Ok(current.insert(Arc::new(self.open_any().await?)).clone())
+        Ok(current.insert(Arc::new(self.connect_to_any_server().await?)).clone())
     }
 
-    async fn open_any(&self) -> Result<Connection, String> {
+    async fn connect_to_any_server(&self) -> Result<Connection, String> {
         let mut errors = Vec::new();
         let opened =
             run_hedged_attempts(self.servers.len(), HEDGE_DELAY, |index| self.open(&self.servers[index]), &mut errors)
@@ -247,7 +247,8 @@ impl Connection {
         for &Message { id, routing_key, payload } in messages {
             let properties = properties.clone().with_message_id(id.into());
             let write = channel.basic_publish(exchange.name.into(), routing_key.into(), options, payload, properties);
-            // The first poll queues the frames. Waiting here would cost a system call and two wake-ups for each message.
+            // Poll once, which queues the frames, but do not await the write: that would cost a system call and two wake-ups
+            // per message.
             let mut write = Box::pin(maybe_done(write));
             write.as_mut().now_or_never();
             writes.push(write);
@@ -271,7 +272,7 @@ impl Connection {
     }
 }
 
-fn classify(error: &lapin::Error) -> Error {
+fn classify_error(error: &lapin::Error) -> Error {
     let cause = format!("RabbitMQ: {}", describe_error(error));
     match reply_code(error) {
         Some(PRECONDITION_FAILED) if cause.contains("PRECONDITION_FAILED - message size") => Error::TooLarge(cause),

@@ -54,7 +54,7 @@ impl Server {
         tls: Option<&BackEndTls>,
         limits: TimeLimits,
     ) -> Result<Vec<Server>, String> {
-        let tls = tls.map(OutboundTls::lenient).transpose()?;
+        let tls = tls.map(OutboundTls::with_openssl_checks).transpose()?;
         Ok(addresses.iter().map(|address| Server { address: address.clone(), tls: tls.clone(), limits }).collect())
     }
 

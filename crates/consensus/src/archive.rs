@@ -13,16 +13,16 @@ pub(crate) struct Archive {
     /// The index before the first archived entry, and the index of the last archived entry.
     pub base: u64,
     pub last: u64,
-    /// Entries up to this index must not be sent, because a replica may not support their version of the state machine
-    /// rules.
+    /// Raft log entries up to this index must not be sent to other replicas, which may not support the state machine version
+    /// of these entries.
     pub withheld: u64,
     /// The first index of each term, and the term.
     terms: VecDeque<(u64, u64)>,
     spans: VecDeque<EntrySpan>,
 }
 
-/// A range of Raft log entries that are read from disk together. Their records may also hold other entries, and replaced
-/// ones.
+/// A range of Raft log entries that are read from disk together. Their journal records may also contain entries outside the
+/// range, and entries that Raft has overwritten.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct EntrySpan {
     pub entries: Range<u64>,
@@ -34,7 +34,7 @@ impl Archive {
         Archive { base: index, last: index, terms: [(index, term)].into(), ..Archive::default() }
     }
 
-    /// Adds the next entry. A span takes no further record once it has `span_bytes`.
+    /// Adds the next entry to the index. A new range of entries (span) begins once the last range has `span_bytes`.
     pub fn push(&mut self, entry: &Entry, at: EntryLocation, span_bytes: u64) {
         self.last = entry.index;
         if self.term(entry.index) != entry.term {

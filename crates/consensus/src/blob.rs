@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-/// Number of journal bytes that one bit of a [`Chunk`] covers, and that a whole chunk covers.
+/// Number of journal bytes that one bit of a [`Chunk`]'s bitmap covers. The next constant is the size of a whole chunk.
 const GRAIN: u64 = 32;
 const WORDS: usize = 32;
 const CHUNK: u64 = GRAIN * 64 * WORDS as u64;
@@ -56,8 +56,8 @@ pub struct PendingPiece {
     pub finish: Box<dyn FnOnce(BlobContents) -> Vec<u8> + Send>,
 }
 
-/// The journal ranges that a state image still needs. The set takes about four bytes for each kilobyte, however many queues
-/// share a blob.
+/// The journal ranges with the blobs that a checkpoint or snapshot still needs. The set takes about four bytes for each
+/// kilobyte, however many queues share a blob.
 #[derive(Default)]
 pub struct LiveBlobSet {
     chunks: BTreeMap<u64, Chunk>,

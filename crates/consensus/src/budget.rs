@@ -3,8 +3,8 @@
 /// Capacity of the token bucket in bytes.
 const BURST_BYTES: i64 = 8 << 20;
 
-/// A token bucket for the bytes that a leader sends from its disk. Log growth adds tokens too, so a replica always catches
-/// up.
+/// A token bucket for the bytes that a leader sends from its disk. Each byte appended to the Raft log adds a token too, so
+/// that a lagging replica always catches up.
 #[derive(Default)]
 pub(crate) struct SendBudget {
     bytes: i64,

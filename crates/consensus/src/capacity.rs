@@ -13,13 +13,13 @@ pub struct Capacity {
     pub is_writable: bool,
     /// Disk space that stays free in addition to a checkpoint, for the Raft log entries that shrink the state.
     pub disk_reserve: u64,
-    /// Set while memory is short: the [`crate::StateSize::backlog`] above which the state machine counts as the cause.
+    /// Set while memory is short. If [`crate::StateSize::backlog`] exceeds this value, the state machine is the cause.
     pub backlog_max: Option<u64>,
-    /// Bytes by which the state may grow before the node has to refuse clients. Memory counts as short before that point.
+    /// Bytes by which the state may grow before the node has to refuse clients. A shortage is reported before that.
     pub memory_free: u64,
     /// The part of `memory_free` that proposals with a large fan-out must leave to other proposals.
     pub memory_reserve: u64,
-    /// True while a replaced state is in memory for its import. A new snapshot has to wait until that state is freed.
+    /// True while the state of a replaced Raft history is in memory for import. A new snapshot waits until it is freed.
     pub holds_old_state: bool,
 }
 
@@ -45,7 +45,7 @@ impl Default for Capacity {
     }
 }
 
-/// The reason why the largest parts of the state must not grow, with the node that lacks the capacity.
+/// The resource, disk or memory, that is short on some node, with that node. The largest queues must then not grow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shortage {
     Disk(NodeKey),

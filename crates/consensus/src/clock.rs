@@ -7,7 +7,7 @@ use crate::Now;
 pub(crate) struct LogClock {
     time: u64,
     set_at: u64,
-    /// Raft log entries up to this index are older than the last setting of the clock.
+    /// Raft log entries up to this index were written before this clock was last set.
     pub index: u64,
 }
 

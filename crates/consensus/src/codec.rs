@@ -63,7 +63,7 @@ pub fn take<'a, T: Deserialize<'a>>(bytes: &mut &'a [u8]) -> Option<T> {
     Some(value)
 }
 
-/// Reads a field that was added at the end of a frame. A decoder without it ignores its bytes.
+/// Deserializes a field that a later version added at the end of a frame, or its default if the field is missing.
 pub fn or_default<'a, D: Deserializer<'a>, T: Deserialize<'a> + Default>(from: D) -> Result<T, D::Error> {
     Ok(T::deserialize(from).unwrap_or_default())
 }

@@ -21,7 +21,7 @@ pub enum Effect {
     /// Writes a checkpoint step, and calls [`crate::Group::checkpoint_written`] with this ticket when it is done or has
     /// failed.
     Checkpoint(u64, CheckpointStep),
-    /// Keeps a copy of the journal until its contents from this fork on have been imported.
+    /// Keeps a copy of the journal until its entries after this fork point have been imported into the new Raft history.
     SetAside(Fork),
     /// Removes the checkpoint and all records.
     Clear,
@@ -54,14 +54,14 @@ pub enum CheckpointStep {
 pub enum Event {
     /// This node has created the Raft log of its cluster.
     Founded,
-    /// These voters are permanently gone, and the others were no quorum. This node has the longest log, and continues with
-    /// it.
+    /// These voters are permanently gone, and the remaining voters are no quorum. This node has the longest Raft log, and
+    /// continues the cluster with that log.
     Recovered { gone: Vec<NodeKey> },
     /// The journal lacks records. The replica has no vote until it has caught up.
     Damaged,
     /// The journal is a copy, or is older than other nodes have seen it. The replica has no vote until it has caught up.
     OldCopy,
-    /// The leader lacks entries that this node has applied. The node has set its state aside.
+    /// The leader lacks entries that this node has applied. The node has saved its state for an import, and starts empty.
     Diverged,
     /// The peer in a two-node cluster has been silent for [`crate::Setup::alone_after`], and this node continues alone.
     Alone { without: NodeKey },
@@ -73,7 +73,7 @@ pub enum Event {
     BlobsDamaged(usize),
     /// This number of blobs is damaged on all nodes.
     BlobsLost(usize),
-    /// A snapshot of the leader has replaced the state of this node. `is_sequel`: it is a later state of the same history.
+    /// A snapshot of the leader has replaced this node's state. `is_sequel` is true if it continues the same Raft history.
     Installed { bytes: u64, is_sequel: bool },
     /// This node has become the leader.
     Elected { term: u64 },

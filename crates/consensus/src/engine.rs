@@ -180,19 +180,19 @@ impl RaftEngine {
         }
     }
 
-    /// True if a log with an entry of this term at this index cannot have all entries that are applied here.
-    pub fn contradicts(&self, term: u64, index: u64) -> bool {
+    /// True if a Raft log that has an entry of `term` at `index` conflicts with the entries that this replica has applied.
+    pub fn conflicts_with_applied(&self, term: u64, index: u64) -> bool {
         let (applied_term, applied) = self.last_applied();
         index <= applied && term > applied_term
     }
 
-    /// True if the log of the leader that has sent this message cannot have all entries that are applied here.
+    /// True if this message shows that its leader's Raft log lacks entries that this replica has applied.
     pub fn is_contradicted_by(&self, message: &Message) -> bool {
         message.msg_type == MessageType::MsgAppend
             && message.index <= self.applied
             && message.term >= self.term()
-            && (self.contradicts(message.log_term, message.index)
-                || message.entries.iter().any(|entry| self.contradicts(entry.term, entry.index)))
+            && (self.conflicts_with_applied(message.log_term, message.index)
+                || message.entries.iter().any(|entry| self.conflicts_with_applied(entry.term, entry.index)))
     }
 
     /// True if a message has entries while too many already wait to be applied. The leader will send the entries again.
@@ -212,9 +212,9 @@ impl RaftEngine {
         true
     }
 
-    /// Commits up to an entry that another replica has applied. A membership change must not wait for a leader, which the
-    /// former voters may be unable to elect. Vote requests carry the commit index too, but a replica that gave up its id
-    /// sends none.
+    /// Advances the commit index to an entry that another replica has applied. A membership change must not wait for a
+    /// leader, because the former voters may be unable to elect one. Vote requests carry the commit index too, but a replica
+    /// that has given up its id sends no vote requests.
     pub fn learn_commit(&mut self, (term, index): (u64, u64)) {
         let is_change = |entry: &Entry| entry.index <= index && entry.entry_type != EntryType::EntryNormal;
         if self.leader().is_none()
@@ -289,7 +289,7 @@ impl RaftEngine {
             self.raw.on_persist_ready(round);
             self.send(messages, out);
         }
-        // A snapshot is applied before it is on disk.
+        // The applied index may be ahead of the persisted index, because a snapshot is applied before it is on disk.
         if self.applied <= self.raw.raft.raft_log.persisted {
             self.raw.advance_apply_to(self.applied);
         }
@@ -315,8 +315,8 @@ impl RaftEngine {
         // Send heartbeat responses at once: they confirm no entry, and a wait for a slow sync would cost the leader its
         // quorum.
         self.send(later.extract_if(.., |m| m.msg_type == MessageType::MsgHeartbeatResponse).collect(), out);
-        // A leader sends entries while it writes them, but not before its term is on disk: a single voter could reuse that
-        // term.
+        // A leader sends entries while it still writes them, but only once its term is on disk: after a crash, a single
+        // voter could otherwise reuse that term.
         if journal.is_synced(self.vote_sync) {
             self.send(ready.take_messages(), out);
         } else {
@@ -333,8 +333,8 @@ impl RaftEngine {
         self.applied > self.log().state.commit
     }
 
-    /// Raises the commit index to the applied index, and returns the state to write. It needs no sync, and serves a start
-    /// without a quorum.
+    /// Raises the commit index to the applied index, and returns the hard state to write. The write needs no sync; it lets a
+    /// node that starts without a quorum apply these entries.
     pub fn record_commit_index(&mut self) -> StoredHardState {
         self.raw.mut_store().state.commit = self.applied.max(self.log().state.commit);
         StoredHardState::new(self.id(), &self.log().state)
@@ -352,8 +352,8 @@ impl RaftEngine {
         self.log_mut().unload(applied, kept);
     }
 
-    /// Sends entries that were read from disk to the replicas that wait for them. Returns the spans to read next.
-    pub fn send_archived(&mut self, follows: impl Fn(NodeKey) -> bool) -> Vec<EntrySpan> {
+    /// Sends entries that were read from disk to lagging replicas. Returns the entry ranges to read next.
+    pub fn send_archived_entries(&mut self, follows: impl Fn(NodeKey) -> bool) -> Vec<EntrySpan> {
         let next_of = |raw: &RawNode<Log>, id: ReplicaId| raw.raft.prs().get(id.0).map_or(0, |own| own.next_idx);
         let is_behind = |id: &ReplicaId| self.log().is_unloaded(next_of(&self.raw, *id)) && follows(id.node());
         let mut wanted = Vec::new();
@@ -373,8 +373,8 @@ impl RaftEngine {
         wanted.into_iter().filter_map(|next| log.archive.span_of(next).cloned()).collect()
     }
 
-    /// Takes the records of a span that was read from disk. If a record is damaged, the replicas that need it get a
-    /// snapshot.
+    /// Accepts the journal records of an entry range that was read from disk. If a record is damaged, the replicas that need
+    /// it get a snapshot instead.
     pub fn restore_span(&mut self, span: &EntrySpan, records: &[Bytes]) {
         let (archive, mut entries) = (&self.log().archive, Vec::new());
         let mut next = span.entries.start.max(archive.base + 1);
@@ -392,7 +392,7 @@ impl RaftEngine {
 
     /// The lowest match index of all replicas, on a leader. If a confirmation was lost, replication resumes after that
     /// index.
-    pub fn matched_by_all(&self) -> u64 {
+    pub fn lowest_match_index(&self) -> u64 {
         let all = self.raw.raft.prs().iter().filter(|_| self.is_leader());
         all.map(|(_, progress)| progress.matched).min().unwrap_or(u64::MAX)
     }

@@ -21,7 +21,7 @@ pub(crate) struct EntryApplier<'a, M> {
     pub own: Option<LocalProcess>,
 }
 
-/// The running process of this node.
+/// Identifies the current process of this node, in order to recognize its own proposals in Raft log entries.
 #[derive(Clone, Copy)]
 pub(crate) struct LocalProcess {
     pub node: NodeKey,
@@ -32,11 +32,11 @@ pub(crate) struct LocalProcess {
     pub term: u64,
 }
 
-/// The remaining work of a partly applied entry. The ledger has already counted the whole entry.
+/// The remaining work of a partly applied Raft log entry. The proposal ledger already counts all proposals of the entry.
 pub(crate) struct ApplyProgress {
     position: EntryInfo,
     steps: VecDeque<ApplyStep>,
-    /// The number of the last proposal of this process so far.
+    /// The sequence number of this process's last proposal that has been applied so far.
     pub confirmed: Option<u64>,
 }
 
@@ -76,7 +76,7 @@ impl<M: Machine> EntryApplier<'_, M> {
             new_blobs: journal.next_blob_address(),
         };
         let mut settled = proposals.peek().filter(|first| first.number == 0).map_or(&[][..], |first| first.bytes.0);
-        if position.rules < machine.rules() {
+        if position.rules < machine.applied_version() {
             log.archive.withheld = entry.index;
         }
         machine.begin(position);
@@ -123,7 +123,7 @@ impl<M: Machine> EntryApplier<'_, M> {
     }
 }
 
-/// Makes a ledger accept the proposals of an entry although earlier proposals are lost.
+/// Makes the ledger of applied proposals accept the proposals of an entry, although earlier proposals were lost.
 pub(crate) fn skip_proposal_gaps(entry: &Entry, ledger: &mut ProposalLedger) {
     let proposals: Vec<_> = parse(entry).into_iter().flat_map(|(_, proposals)| proposals).collect();
     proposals.iter().rev().for_each(|proposal| ledger.expect_next(proposal));

@@ -71,7 +71,7 @@ impl Format1Converter {
         }
     }
 
-    /// True if a journal of format 2 may have entries that neither this journal nor another node has.
+    /// True if `other`, a journal in the new format 2, may have entries that neither this old journal nor another node has.
     pub fn differs_from<M: Machine>(&self, other: &Recovery<M>) -> bool {
         other.stored.as_ref().is_some_and(|other| {
             other.log.replicas.voters == [other.replica]

@@ -78,12 +78,12 @@ pub(crate) struct Status {
     pub is_stopping: bool,
     /// True if the disk of the node does not complete journal writes.
     pub is_stuck: bool,
-    pub marks: EffectMarks,
+    pub marks: MarkedEntryProgress,
     /// Term and index of the node's last log entry.
     pub last: (u64, u64),
     /// Term and index of the node's last applied entry.
     pub applied: (u64, u64),
-    /// See [`crate::Setup::rules`].
+    /// The latest state machine version that the node supports, see [`crate::Setup::rules`].
     pub rules: u8,
     /// True if the node is short of disk space, see [`crate::Shortage`].
     pub lacks_disk: bool,
@@ -105,14 +105,14 @@ pub(crate) struct Status {
     pub has_too_many_blobs: bool,
     #[serde(deserialize_with = "codec::or_default")]
     pub usage: Usage,
-    /// Set if no client has used this history: the log that it continues, and the last entry that was committed there.
+    /// Set if no client has used this node's Raft history: the history that it continues, with its commit index.
     #[serde(deserialize_with = "codec::or_default")]
     pub parent: Option<(GroupId, u64)>,
     /// True if the disk of the node is stuck with errors, and not only slow.
     #[serde(deserialize_with = "codec::or_default")]
     pub is_failing: bool,
-    /// All proposals that the node made before this time are applied. In milliseconds since 1970; 0 until its first proposal
-    /// is applied.
+    /// All proposals that the node made before this time are applied. The time is in milliseconds since 1970, and is 0 until
+    /// the node's first proposal is applied.
     #[serde(deserialize_with = "codec::or_default")]
     pub settled: Option<u64>,
 }
@@ -120,8 +120,8 @@ pub(crate) struct Status {
 /// The part of a status that says what the sender knows about the receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ReceiverInfo {
-    /// The receiver's replica id as the sender last heard it, and the highest entry of the sender's group that it had
-    /// applied.
+    /// The receiver's replica id as the sender last heard it. `applied` is the highest entry that the sender knows the
+    /// receiver to have applied.
     pub replica: ReplicaId,
     pub applied: u64,
     pub consent: StopConsent,
@@ -137,9 +137,9 @@ pub(crate) enum StopConsent {
     Granted,
 }
 
-/// Two log indices by which the user of a group finds out when a marked entry has taken effect on all nodes.
+/// Two Raft log indices from which the caller learns when a marked entry, such as a subscription, is in effect on all nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EffectMarks {
+pub struct MarkedEntryProgress {
     /// The index of the last marked entry that the node has applied.
     pub applied: u64,
     /// The index of the last marked entry that has taken effect on the node.

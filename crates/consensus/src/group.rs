@@ -25,7 +25,7 @@ use crate::clock::LogClock;
 use crate::codec::{self, Raw};
 use crate::engine::{RaftEngine, TICK_MS};
 use crate::entry::ApplyProgress;
-use crate::frame::{EffectMarks, Frame, RaftMessage, ReceiverInfo, Status};
+use crate::frame::{Frame, MarkedEntryProgress, RaftMessage, ReceiverInfo, Status};
 use crate::id::{GroupId, Rack, ReplicaId, SeededRng};
 use crate::journal::Journal;
 use crate::ledger::{Proposal, ProposalLedger};
@@ -41,7 +41,7 @@ use loads::BlobLoads;
 pub use outlook::CommitOutlook;
 use reads::JournalReads;
 pub use report::{GroupReport, Role};
-pub use slow_disk::SlowDisk;
+pub use slow_disk::SlowDiskSyncTimes;
 
 /// Milliseconds between two status frames while nothing changes.
 const STATUS_MS: u64 = 200;
@@ -51,7 +51,7 @@ const ROUNDS_MAX: usize = 4;
 #[derive(Clone, Copy, Debug)]
 pub struct Setup {
     pub node: NodeKey,
-    /// The run number of the process, which grows with each start of the node.
+    /// A number that identifies this process. It increases with each start of the node.
     pub run: u64,
     /// The random seed, which has to differ for each node and each start.
     pub seed: u64,
@@ -59,8 +59,8 @@ pub struct Setup {
     pub is_wanted: bool,
     /// The target number of voters, which applies while this node is the leader.
     pub voters: usize,
-    /// The availability zone. The leader chooses voters of different racks; a node without a rack counts as a rack of its
-    /// own.
+    /// The availability zone (rack) of this node. The leader chooses voters from different zones; a node without one counts
+    /// as its own zone.
     pub rack: Option<Rack>,
     /// Bytes of entries after which a checkpoint of a small state is written. The other limits of the log follow from it.
     pub log_bytes: u64,
@@ -70,7 +70,7 @@ pub struct Setup {
     pub move_rate: Option<u64>,
     /// Milliseconds after which a node of a two-node cluster continues without its silent peer. See `group/alone.rs`.
     pub alone_after: Option<u64>,
-    /// The latest version of the state machine's rules that this node supports, counted from 0. Each entry names the latest
+    /// The latest state machine version that this node supports, counted from 0. Each Raft log entry names the latest
     /// version that all replicas support.
     pub rules: u8,
     /// The uptime of the host at the time 0 of [`Now::at`].
@@ -81,7 +81,7 @@ pub struct Setup {
 #[derive(Clone, Copy)]
 struct AloneCountdown {
     since: u64,
-    /// The deadline, which is never postponed: a new process of the other node has to send a status to end the countdown.
+    /// The deadline, which is never postponed. If the other node restarts, only a new status ends the countdown.
     until: u64,
 }
 
@@ -105,30 +105,30 @@ pub struct Group<M: Machine, T> {
     proposals: Proposals<T>,
     peers: Peers,
     heard: ReportedProgress,
-    /// The value of `heard` that was last written to the journal.
+    /// The progress of the other replicas (`heard`), as it was last written to the journal.
     noted: ReportedProgress,
     leadership: Option<Leadership<M::Image>>,
     /// The last term in which this process has led.
     own_term: u64,
     incoming: Option<IncomingSnapshot<M::Loader>>,
-    /// The time since which this node is the survivor that has to found the next generation of the Raft log.
+    /// The time since which this node, the survivor with the longest log, is due to restart the Raft log without quorum.
     heir_since: Option<u64>,
     countdown: Option<AloneCountdown>,
-    /// The replica id before a start with a torn last write. A power cut causes that even for a voter that has missed
-    /// nothing.
+    /// The previous replica id, if the node started with a torn last write. A power cut can tear a write even on a voter
+    /// that has lost no confirmed entry.
     torn_id: Option<ReplicaId>,
-    /// The journal was intact at the start, and no other replica existed.
+    /// True if the journal was intact at the start, and the group had no other replica.
     was_only_copy: bool,
-    /// The term of a leader whose log contradicts this one, and since when.
+    /// The term of a leader whose Raft log conflicts with the locally applied entries, and the time of the first conflict.
     contradicted: Option<(u64, u64)>,
-    /// True if this node may create a new Raft log, see [`Group::set_may_found`].
+    /// True if this node may create a new Raft log, see [`Group::set_may_bootstrap`].
     may_found: bool,
     capacity: Capacity,
     /// The bytes of a snapshot for which the disk has no space.
     unfit_snapshot: Option<u64>,
     /// True if disk space was short at the last tick.
     lacked_disk: bool,
-    marks: EffectMarks,
+    marks: MarkedEntryProgress,
     is_stopping: bool,
     /// The last status that was sent, and when.
     told: Option<(Status, u64)>,
@@ -171,7 +171,7 @@ impl<M: Machine, T> Group<M, T> {
             capacity: Capacity::default(),
             unfit_snapshot: None,
             lacked_disk: false,
-            marks: EffectMarks::default(),
+            marks: MarkedEntryProgress::default(),
             is_stopping: false,
             told: None,
             tick_at: 0,
@@ -239,10 +239,10 @@ impl<M: Machine, T> Group<M, T> {
         T: ProposalTag,
     {
         let is_for_client = tag.is_for_client() && !bytes.is_empty();
-        self.proposals.push(Some(tag), self.applied(), bytes, is_for_client);
+        self.proposals.push(Some(tag), self.applied_index(), bytes, is_for_client);
     }
 
-    /// The proposals that are not applied yet. If the caller changes one, all replicas apply the same version, old or new.
+    /// Returns the proposals that are not applied yet. If the caller edits one, all replicas apply the same version.
     pub fn unconfirmed_proposals(&mut self) -> impl DoubleEndedIterator<Item = (&T, &mut Bytes)> {
         let waiting = self.proposals.waiting.iter_mut();
         waiting.filter_map(|waiting| Some((waiting.tag.as_ref()?, &mut waiting.bytes)))
@@ -257,15 +257,15 @@ impl<M: Machine, T> Group<M, T> {
 
     /// Takes the tags of the proposals that are on a quorum of disks and applied here.
     pub fn take_confirmed(&mut self) -> Vec<T> {
-        if self.is_founding() { Vec::new() } else { std::mem::take(&mut self.proposals.confirmed) }
+        if self.is_bootstrapping() { Vec::new() } else { std::mem::take(&mut self.proposals.confirmed) }
     }
 
     pub fn take_effects(&mut self) -> Vec<Effect> {
         std::mem::take(&mut self.out)
     }
 
-    /// Sets the two progress indices of this node, and sends them to the other nodes if they have changed.
-    pub fn set_marks(&mut self, marks: EffectMarks, now: Now) {
+    /// Sets this node's progress with marked entries, and sends it to the other nodes if it has changed.
+    pub fn set_marked_entry_progress(&mut self, marks: MarkedEntryProgress, now: Now) {
         if marks != self.marks {
             self.marks = marks;
             self.broadcast_status(now);
@@ -294,7 +294,7 @@ impl<M: Machine, T> Group<M, T> {
                 // The status of release 0.3 has no `settled` time.
                 let settled = status.settled.unwrap_or(now.unix);
                 if settled > 0 && status.group == self.id() {
-                    self.peers.set_settled_time(from, settled);
+                    self.peers.set_proposals_applied_until(from, settled);
                 }
                 if self.peers.record_status(from, status, now.at)
                     && self.peers.member_state(from) == MemberState::Running
@@ -303,7 +303,8 @@ impl<M: Machine, T> Group<M, T> {
                 }
                 let is_downgraded = self.heard.progress_of(from).is_some_and(|heard| heard.rules > status.rules);
                 if let Some(engine) = self.engine.as_mut().filter(|_| is_downgraded) {
-                    // The node gets a snapshot in place of entries whose rules it does not know.
+                    // Drop the archived entries, so that the node gets a snapshot instead of entries whose state machine
+                    // version it does not know.
                     engine.trim_archive(u64::MAX, 0);
                 }
                 self.heard.record_status(&status);
@@ -356,10 +357,10 @@ impl<M: Machine, T> Group<M, T> {
         if is_tick {
             self.tick_at = now.at + TICK_MS;
             self.lacked_disk = self.lacks_disk();
-            self.found_generation_if_due(now);
+            self.create_generation_if_due(now);
             self.tick(now);
         }
-        self.send_archived(now);
+        self.send_archived_entries(now);
         self.machine.set_budget(self.setup.slice);
         for _ in 0..ROUNDS_MAX {
             let has_worked = self.run_raft_round(now);
@@ -395,7 +396,7 @@ impl<M: Machine, T> Group<M, T> {
         if !is_superseded {
             engine.tick(&mut self.dice);
         }
-        // Write no changed notes while the disk is stuck, so that they do not pile up in memory.
+        // Do not write the peers' progress to the journal while the disk is stuck, or the writes pile up in memory.
         if engine.has_unwritten_commit() || (notes.heard != self.noted && !self.journal.is_stuck(now.at)) {
             self.journal.append_notes(engine.record_commit_index(), &notes, &mut self.out);
             self.noted = notes.heard;
@@ -413,7 +414,8 @@ impl<M: Machine, T> Group<M, T> {
 
     fn send_proposals(&mut self, now: Now) {
         let Some(leader) = self.leader(now) else { return };
-        // Only a sent proposal marks this history as used. Waiting proposals go to the next history if this one is replaced.
+        // Mark this Raft history as used by clients only when a proposal is sent. Unsent proposals can move to a history
+        // that replaces it.
         if self.lineage.usage < Usage::Served && self.proposals.has_client_proposals() {
             self.mark_history_used();
         }
@@ -434,7 +436,7 @@ impl<M: Machine, T> Group<M, T> {
             is_wanted: self.setup.is_wanted,
             has_leader: self.leader(now).is_some(),
             is_stopping: self.is_stopping,
-            is_stuck: self.is_stuck(now),
+            is_stuck: self.is_disk_stuck(now),
             marks: self.marks,
             last: self.engine.as_ref().map_or((0, 0), RaftEngine::last_entry_id),
             applied: self.engine.as_ref().map_or((0, 0), RaftEngine::last_applied),
@@ -445,11 +447,11 @@ impl<M: Machine, T> Group<M, T> {
             sync_ms: self.journal.sync_times(now.at).map(|(_, longest)| longest),
             rack: self.setup.rack,
             memory_free: Some(self.capacity.memory_above_reserve()),
-            has_reserve: self.has_reserve(),
+            has_reserve: self.has_reserve_capacity(),
             has_too_many_blobs: self.has_too_many_blobs(),
             usage: self.lineage.usage,
-            parent: self.lineage.parent_of_unserved(),
-            is_failing: self.is_stuck(now) && !self.capacity.is_writable,
+            parent: self.lineage.parent_if_unused(),
+            is_failing: self.is_disk_stuck(now) && !self.capacity.is_writable,
             settled: Some(self.proposals.settled_time(now.unix)),
         };
         let is_known = |(told, at): (Status, u64)| {
@@ -478,7 +480,7 @@ impl<M: Machine, T> Group<M, T> {
         if node == self.setup.node { self.setup.rack } else { self.peers.last_status(node)?.rack }
     }
 
-    fn is_stuck(&self, now: Now) -> bool {
+    fn is_disk_stuck(&self, now: Now) -> bool {
         self.journal.is_stuck(now.at) || self.checkpoints.is_overdue(now)
     }
 

@@ -30,8 +30,8 @@ impl NodeKey {
     }
 }
 
-/// Identifies a node with one journal. A node that may have lost records takes a new id, as Raft relies on a replica's
-/// promises.
+/// Identifies a node together with its current journal. A node that may have lost records takes a new id, because Raft
+/// relies on a replica to remember its votes and entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct ReplicaId(pub u64);
 

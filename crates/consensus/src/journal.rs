@@ -20,8 +20,8 @@ use crate::{Effect, codec};
 pub(crate) const FORMAT: u8 = 2;
 /// Size of the header before the bytes of a record. The driver stores the length and the checksum there.
 pub const RECORD_HEADER_BYTES: u64 = 20;
-/// The first byte of a record gives its type: a [`RaftRecord`] with optional [`JournalNotes`], blobs that are in no entry,
-/// or the mark of [`Usage::Served`], which earlier versions skip.
+/// Record types, stored in the first byte of a record: a [`RaftRecord`] with optional [`JournalNotes`], blobs outside any
+/// entry, or the [`Usage::Served`] marker, which earlier versions skip.
 const TURN: u8 = 0;
 const BLOBS: u8 = 1;
 pub(crate) const USED: u8 = 2;
@@ -29,7 +29,7 @@ pub(crate) const USED: u8 = 2;
 pub(crate) const STUCK_MS: u64 = 2_000;
 /// Milliseconds after the last sync for which the measured sync durations stay valid.
 const TIMES_FRESH_MS: u64 = 60_000;
-/// Entries with fewer bytes are quicker to copy than to share.
+/// Minimum size of an entry that is written by reference. Smaller entries are faster to copy.
 const SHARED_BYTES_MIN: usize = 512;
 
 /// One Raft write to the journal: the hard state, and new entries.
@@ -171,7 +171,7 @@ impl Journal {
         self.push(vec![record.into()], out);
     }
 
-    pub fn append_used_mark(&mut self, out: &mut Vec<Effect>) {
+    pub fn append_history_used_marker(&mut self, out: &mut Vec<Effect>) {
         self.push(vec![Bytes::from_static(&[USED])], out);
     }
 

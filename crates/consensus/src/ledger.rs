@@ -29,19 +29,19 @@ pub(crate) struct LogTime {
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Proposal<B> {
     pub node: NodeKey,
-    /// The run number of the proposing process, which grows with each start of the node.
+    /// Identifies the proposing process. The number increases with each start of the node.
     pub run: u64,
-    /// The sequence number of the proposal, which counts from 1 in each run.
+    /// The sequence number of the proposal, which starts at 1 in each process.
     pub number: u64,
     pub seen: u64,
     pub bytes: B,
 }
 
 impl<'a> Proposal<Raw<'a>> {
-    /// A pseudo-proposal that opens an entry and names its [`crate::EntryInfo::rules`]. It has the number 0, so earlier
-    /// versions skip it. `settled` has the encoded times of [`crate::Machine::apply_node_loss`] for the lost and the
-    /// forgotten nodes.
-    pub fn rules_marker(rules: u8, settled: &'a [u8]) -> Self {
+    /// A pseudo-proposal that begins an entry and names its state machine version ([`crate::EntryInfo::rules`]). It has the
+    /// number 0, so earlier releases skip it. `settled` has the encoded times that [`crate::Machine::apply_node_loss`] gets
+    /// for the lost and the removed nodes.
+    pub fn version_marker(rules: u8, settled: &'a [u8]) -> Self {
         Proposal { node: NodeKey::NONE, run: 0, number: 0, seen: rules.into(), bytes: Raw(settled) }
     }
 
@@ -90,7 +90,7 @@ impl ProposalLedger {
         self.origins.extend(number.checked_sub(1).map(|number| (node, LastProposal { run, number, is_lost: false })));
     }
 
-    /// False if an earlier ledger has a later proposal of some node.
+    /// True if this ledger is at least as far as `earlier` for every node that both know.
     pub fn includes(&self, earlier: &ProposalLedger) -> bool {
         let includes = |(node, old): (&NodeKey, &LastProposal)| {
             self.origins.get(node).is_none_or(|new| (new.run, new.number) >= (old.run, old.number))
@@ -98,7 +98,7 @@ impl ProposalLedger {
         earlier.origins.iter().all(includes)
     }
 
-    /// The number of proposals of one run that were admitted.
+    /// The number of proposals that were accepted from one process (`run`) of a node.
     pub fn admitted_count(&self, node: NodeKey, run: u64) -> u64 {
         self.origins.get(&node).filter(|origin| origin.run == run).map_or(0, |origin| origin.number)
     }

@@ -19,33 +19,33 @@ pub struct Fork {
     pub address: u64,
 }
 
-/// A log up to the entry with this term and index.
+/// A prefix of a Raft log: the id of its history, and the term and index of its last entry.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct LogPrefix(pub GroupId, pub (u64, u64));
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Lineage {
-    /// The logs that this log continues, oldest first. Format 1 does not record them.
+    /// The earlier Raft log generations that this log continues, oldest first. Storage format 1 does not record them.
     pub ancestors: Vec<LogPrefix>,
     pub founding: Option<GenerationStart>,
-    /// A checkpoint stores this field at the end of its header instead, where earlier versions ignore it.
+    /// Not serialized here: a checkpoint stores this field at the end of its header, where earlier versions ignore it.
     #[serde(skip)]
     pub usage: Usage,
 }
 
-/// The extent to which clients have used a history since its node went on alone. Of two histories the more used one wins
-/// (ADR 0063).
+/// The extent to which clients have used a Raft history since its node began to run alone. When two histories merge, the
+/// more used history wins (ADR 0063).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Usage {
     Unused,
     /// Clients have stayed connected to their sessions, but have made no request.
     Connected,
-    /// Clients have made requests. Also applies to each history that did not begin alone, or that another node has shared.
+    /// Clients have made requests. Also used if the history did not begin on a lone node, or another node has joined it.
     #[default]
     Served,
 }
 
-/// The point at which this replica has founded its generation of the Raft log.
+/// The point at which this replica has created its generation of the Raft log.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct GenerationStart {
     /// The entries that were committed when the generation was founded.
@@ -71,13 +71,13 @@ impl Lineage {
 
     /// The parent log and its last committed index, if no client has used this history. See
     /// [`crate::frame::Status::parent`].
-    pub fn parent_of_unserved(&self) -> Option<(GroupId, u64)> {
+    pub fn parent_if_unused(&self) -> Option<(GroupId, u64)> {
         let LogPrefix(group, (_, index)) = self.founding.filter(|_| self.usage < Usage::Served)?.committed;
         Some((group, index))
     }
 
-    /// True if the local history `own` began without the peer, and the peer has begun `other` in the same way.
-    pub fn is_rival(&self, own: GroupId, other: GroupId) -> bool {
+    /// True if both nodes of a two-node cluster have continued alone: this node in history `own`, its peer in `other`.
+    pub fn is_split_brain_with(&self, own: GroupId, other: GroupId) -> bool {
         self.founding.is_some_and(|founding| founding.without.is_some())
             && other != own
             && self.ancestors.iter().all(|LogPrefix(ancestor, _)| *ancestor != other)
@@ -92,19 +92,19 @@ impl Lineage {
         lowest_group_id(of)
     }
 
-    /// The log of which `group` is a copy with a gap.
+    /// If the history `group` was created by skipping damaged entries, returns the id of the original history.
     fn log_before_gap(&self, group: GroupId) -> Option<GroupId> {
         self.ancestors.first().filter(|_| group == lowest_group_id(group)).map(|LogPrefix(of, _)| *of)
     }
 
-    /// The point from which local entries have to be imported into the history `group`. `None` if it has all that is
-    /// `applied` here.
+    /// Returns the point from which local entries must be imported into the Raft history `group`. `None` if that history
+    /// already has all entries that are `applied` here.
     pub fn find_fork(&self, applied: LogPrefix, group: GroupId, ancestors: &[LogPrefix]) -> Option<Fork> {
         let includes = |prefix: LogPrefix| prefix.is_in(ancestors);
         if let Some(whole) = self.log_before_gap(applied.0) {
             return (group != whole && !includes(LogPrefix(whole, applied.1))).then(Fork::default);
         }
-        // With format 1 only the longest log founds a generation.
+        // In releases with storage format 1, only the node with the longest log creates a new generation.
         let is_of_format_1 = ancestors.is_empty() && group.generation > applied.0.generation;
         let shared = self.founding.filter(|founding| includes(founding.committed));
         let fork = shared.map(|founding| Fork { index: founding.committed.1.1, address: founding.address });

@@ -58,7 +58,7 @@ pub(crate) struct Log {
     entries: VecDeque<(Entry, EntryLocation)>,
     unloaded: u64,
     bytes: u64,
-    /// Spans of the archive that were read for other replicas.
+    /// Ranges of archived entries that were read back from disk for lagging replicas.
     pub restored: Vec<Vec<Entry>>,
     /// The membership as of the last applied entry.
     pub replicas: Replicas,

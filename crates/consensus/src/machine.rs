@@ -12,15 +12,15 @@ pub struct EntryInfo {
     pub time: u64,
     /// Milliseconds since 1970 by the clock of the leader.
     pub unix: u64,
-    /// The local node, unless the entry is older than this process. The value may affect output, but never the replicated
-    /// state.
+    /// The key of the local node, or `None` if the entry is older than this process. The value may affect output, but never
+    /// the replicated state.
     pub own: Option<NodeKey>,
     /// True if this process has written the entry as the leader. The value may affect output, but never the replicated
     /// state.
     pub is_author: bool,
-    /// The version of the rules by which all replicas apply this entry, see [`crate::Setup::rules`].
+    /// The state machine version with which all replicas apply this entry, see [`crate::Setup::rules`].
     pub rules: u8,
-    /// The address that the bytes of [`Machine::take_blobs`] get.
+    /// The journal address at which the bytes of [`Machine::take_blobs`] will be written.
     pub new_blobs: u64,
 }
 
@@ -30,7 +30,7 @@ pub struct StateSize {
     pub image: u64,
     /// Bytes of blobs. A shared blob may be counted many times.
     pub blobs: u64,
-    /// Bytes of memory that become free by themselves if nothing is added.
+    /// Bytes of memory for queued data, which become free as consumers catch up if nothing is added.
     pub backlog: u64,
     /// Bytes of memory that the whole state uses.
     pub memory: u64,
@@ -43,7 +43,7 @@ pub struct WorkSinceCheckpoint {
     pub freed: u64,
     /// The work that a restart would have to repeat, as an equivalent number of log bytes.
     pub effort: u64,
-    /// True if the previous release would not replay some of this work in the same way.
+    /// True if the previous release would replay some of the entries since the last checkpoint differently.
     pub has_new_rules: bool,
 }
 
@@ -61,7 +61,7 @@ impl std::ops::Add for WorkSinceCheckpoint {
 
 /// A snapshot of the state at one moment. The state machine keeps running while the image is read.
 pub trait Image {
-    /// The next piece of about 256 KiB. Its blobs are added to `live`.
+    /// Returns the next piece of the snapshot, about 256 KiB. The blobs that it refers to are added to `live`.
     fn next_piece(&mut self, live: &mut LiveBlobSet) -> Option<Vec<u8>>;
 }
 
@@ -72,13 +72,13 @@ pub trait Machine {
     /// A state that is being put together from the pieces of an image.
     type Loader;
 
-    /// Begins an entry, whose rules version may differ from that of the previous entry.
+    /// Begins to apply a Raft log entry, whose state machine version may differ from that of the previous entry.
     fn begin(&mut self, position: EntryInfo);
     /// Applies a proposal. `seen` is the last entry that its node had applied when it made the proposal. Returns false if
     /// the work budget ends first. The same call is then repeated, and no image is taken in between.
     fn apply(&mut self, from: NodeKey, seen: u64, proposal: JournaledBytes<'_>, position: EntryInfo) -> bool;
-    /// Reports that the process of a node has ended, or that the leader does not hear it. The log has all that the node has
-    /// proposed before `settled`, in milliseconds since 1970. Returns false if the work budget ends first.
+    /// Reports that a node's process has ended, or that the leader does not hear the node. The Raft log has all proposals
+    /// that the node made before `settled` (milliseconds since 1970). Returns false if the work budget ends first.
     fn apply_node_loss(&mut self, node: NodeKey, settled: Option<u64>, position: EntryInfo) -> bool;
     /// Limits the work of the next calls, see [`crate::Setup::slice`]. There is no limit at first. A limit never changes the
     /// resulting state.
@@ -90,21 +90,21 @@ pub trait Machine {
     fn take_blobs(&mut self) -> Vec<u8>;
     /// The log time of the next timer. The state machine needs a new entry at that time.
     fn due_at(&self) -> Option<u64>;
-    /// The rules version of the last entry.
-    fn rules(&self) -> u8;
-    /// Reports that this node continues alone. Its peer may do the same, and then gets the opposite value of `is_first`.
+    /// The state machine version of the last applied entry.
+    fn applied_version(&self) -> u8;
+    /// Reports that this node continues without its only peer. A peer that does the same gets the opposite `is_first`.
     fn begin_fork(&mut self, is_first: bool);
-    /// Reports that entries before the next entry are lost. Needs the rules of format 2.
-    fn skip_entries(&mut self);
-    /// Proposals that bring the urgent part of this state into a history that replaces it. The driver imports the rest.
+    /// Reports that the Raft log entries before the next entry are lost. Needs state machine version 2.
+    fn on_entries_lost(&mut self);
+    /// Returns proposals that carry the urgent part of this state into a new Raft history. The driver imports the rest.
     fn salvage(&self, fork: Fork) -> Vec<Vec<u8>>;
-    /// The proposals of [`Machine::salvage`] that record the output since the fork. Only they remain of a history that no
-    /// client has used.
-    fn salvage_output(&self, fork: Fork) -> Vec<Vec<u8>>;
-    /// True if clients of this node hold a part of the state.
+    /// Returns only those proposals of [`Machine::salvage`] that record the output since `fork`, such as published wills.
+    /// Nothing else is kept of a Raft history that no client has used.
+    fn salvage_emitted_output(&self, fork: Fork) -> Vec<Vec<u8>>;
+    /// True if the state has clients that are connected to `node`.
     fn has_clients(&self, node: NodeKey) -> bool;
 
-    fn take_work(&mut self) -> WorkSinceCheckpoint;
+    fn take_work_since_checkpoint(&mut self) -> WorkSinceCheckpoint;
     /// The approximate size of the state. Called in each turn.
     fn size(&self) -> StateSize;
     /// Finds blobs of the state by their checksums. `hint` names a part of the state that has them.
@@ -116,7 +116,7 @@ pub trait Machine {
     /// Returns a loader with an empty state.
     fn loader(&self) -> Self::Loader;
     /// Adds the next piece of an image. Returns false if it is malformed.
-    fn load(loader: &mut Self::Loader, piece: &[u8], moves: &AddressMap) -> bool;
+    fn load_image_piece(loader: &mut Self::Loader, piece: &[u8], moves: &AddressMap) -> bool;
     /// Like `load`, for a checkpoint in a journal of format 1. Its pieces contain the blobs.
     fn load_format_1(loader: &mut Self::Loader, piece: JournaledBytes<'_>) -> bool;
     /// Replaces the state with the one that `loader` has built.

@@ -21,7 +21,7 @@ pub(crate) struct ClockReadings {
 }
 
 impl ClockReadings {
-    /// The earliest time that the log can have at a later start. The wall clock alone is not trusted: it may be hours ahead.
+    /// A lower bound for the Raft log's clock after a restart. The wall clock alone is not trusted: it may be hours ahead.
     pub fn earliest_log_time(self, unix: u64, uptime: Uptime) -> u64 {
         self.time.saturating_add(uptime.since(self.uptime).min(unix.saturating_sub(self.unix)))
     }
@@ -37,7 +37,7 @@ pub(crate) struct ReplicaProgress {
     pub replica: ReplicaId,
     /// The highest entry that the replica has ever applied, and so must have had on its disk.
     pub applied: u64,
-    /// The latest rules version that the replica supports, see [`crate::Setup::rules`].
+    /// The latest state machine version that the replica supports, see [`crate::Setup::rules`].
     pub rules: u8,
 }
 

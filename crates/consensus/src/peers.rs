@@ -39,7 +39,8 @@ struct Peer {
     status: Option<Status>,
     /// The time at which the last status arrived. Without a status, the time since which the node is known.
     heard_at: u64,
-    /// The peer's last [`Status::settled`] that referred to the same Raft history as the local node has.
+    /// The time before which all of the peer's proposals are applied, as last reported for the local Raft history
+    /// ([`Status::settled`]).
     settled: Option<u64>,
 }
 
@@ -47,7 +48,7 @@ impl Peers {
     pub fn set(&mut self, nodes: impl Iterator<Item = (NodeKey, MemberState)>, now: u64) {
         let peer = |(node, standing)| {
             let (status, heard_at) = self.get(node).map_or((None, now), |old| (old.status, old.heard_at));
-            Peer { node, standing, status, heard_at, settled: self.settled_time(node) }
+            Peer { node, standing, status, heard_at, settled: self.proposals_applied_until(node) }
         };
         self.0 = nodes.collect::<BTreeMap<_, _>>().into_iter().map(peer).collect();
     }
@@ -65,11 +66,11 @@ impl Peers {
         is_new
     }
 
-    pub fn set_settled_time(&mut self, node: NodeKey, unix: u64) {
+    pub fn set_proposals_applied_until(&mut self, node: NodeKey, unix: u64) {
         self.0.iter_mut().filter(|peer| peer.node == node).for_each(|peer| peer.settled = Some(unix));
     }
 
-    pub fn settled_time(&self, node: NodeKey) -> Option<u64> {
+    pub fn proposals_applied_until(&self, node: NodeKey) -> Option<u64> {
         self.get(node)?.settled
     }
 
@@ -136,7 +137,7 @@ impl Peers {
         self.get(node).map_or(u64::MAX, |peer| now.saturating_sub(peer.heard_at))
     }
 
-    /// True if a replica of another node never returns.
+    /// True if a replica of another node is permanently gone.
     pub fn is_gone(&self, replica: ReplicaId, now: u64) -> bool {
         let node = replica.node();
         self.member_state(node) == MemberState::Gone || self.status(node, now).is_some_and(|s| s.replica != replica)

@@ -39,7 +39,7 @@ pub(crate) struct ReplicaSurvey {
     pub learners: Vec<(Health, ReplicaId)>,
     /// A member that has no replica in the group.
     pub joiner: Option<ReplicaId>,
-    /// True if other nodes that stop together with a voter have had enough time to announce their stops.
+    /// True if a voter's stop was announced long enough ago that other nodes stopping with it have announced theirs too.
     pub are_stops_known: bool,
     /// The voter with the fastest disk, if that of the leader is much slower than those of a quorum.
     pub faster: Option<ReplicaId>,
@@ -54,7 +54,7 @@ impl ReplicaSurvey {
         2 * self.count_voters(&[Health::Fit, Health::Behind]) > self.voters.len() + 1
     }
 
-    pub fn stop_costs_quorum(&self) -> bool {
+    pub fn would_stop_break_quorum(&self) -> bool {
         self.count_voters(&[Health::Stopping]) > 0 && !self.keeps_quorum()
     }
 
@@ -71,7 +71,7 @@ impl ReplicaSurvey {
         others.map(|(_, other)| rack_of(*other)).chain([self.leader_rack]).filter(|it| *it == Some(own)).count()
     }
 
-    /// True if the voters would be spread better over the racks with this learner in place of one of them.
+    /// True if the voters would be spread better over the availability zones with this learner in place of one voter.
     fn improves_rack_spread(&self, learner: ReplicaId, wanted: usize) -> bool {
         let is_calm = self.count_voters(&[Health::Fit]) == wanted && self.voters.len() + 1 == wanted;
         is_calm && self.voters.iter().any(|(_, id)| self.voters_in_same_rack(*id) > self.voters_in_same_rack(learner))
@@ -95,7 +95,7 @@ impl ReplicaSurvey {
         let promoted = promoted.filter(|id| reliable < wanted || self.improves_rack_spread(*id, wanted));
         // Demote absent voters before a stopping voter, as each change needs a quorum. Demote no more than necessary: a
         // voter that returns helps at once if another voter has failed meanwhile.
-        let has_too_many = self.voters.len() >= wanted || (self.are_stops_known && self.stop_costs_quorum());
+        let has_too_many = self.voters.len() >= wanted || (self.are_stops_known && self.would_stop_break_quorum());
         let demoted = self.voters.iter().max_by_key(|(health, id)| (*health, self.voters_in_same_rack(*id), *id));
         let demoted = demoted.filter(|_| self.leader == Health::Fit && has_too_many);
         let change = (gone.map(Change::Remove))

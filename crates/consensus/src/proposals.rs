@@ -11,13 +11,13 @@ const RESEND_MS: u64 = 500;
 
 /// Implemented by the tag with which the user of a group identifies a proposal.
 pub trait ProposalTag {
-    /// False for maintenance that each Raft history does by itself. A history with only such proposals is not worth an
-    /// import.
+    /// True if the proposal comes from a client; false for maintenance that each Raft history does by itself. A history with
+    /// only maintenance proposals need not be imported.
     fn is_for_client(&self) -> bool;
 }
 
 pub(crate) struct PendingProposal<T> {
-    /// The caller's tag. `None` for the group's own proposals, such as the empty proposal with which a run begins.
+    /// The caller's tag. `None` for the group's own proposals, such as the empty proposal that each process sends first.
     pub tag: Option<T>,
     pub seen: u64,
     pub bytes: Bytes,
@@ -35,12 +35,12 @@ pub(crate) struct Proposals<T> {
     sent: usize,
     sent_bytes: usize,
     resend_at: u64,
-    /// The proposals of [`crate::Machine::salvage`] until this node has joined the next history, and then the number of the
-    /// last one.
+    /// Proposals that [`crate::Machine::salvage`] has saved, until this node has joined the next Raft history. Afterwards
+    /// `last_salvaged` is the sequence number of the last of them.
     pub salvaged: Vec<Vec<u8>>,
     last_salvaged: u64,
-    /// State of [`Proposals::settled_time`]: the current time, the next time, and the count of applied proposals at which
-    /// the next takes over.
+    /// State of [`Proposals::settled_time`]: its current result, its next result, and the number of applied proposals at
+    /// which the next result becomes valid.
     settled: (u64, u64, u64),
 }
 
@@ -69,7 +69,7 @@ impl<T> Proposals<T> {
         self.waiting.iter().any(|waiting| waiting.is_for_client)
     }
 
-    /// Queues the salvaged proposals at the front, because the waiting proposals were made for the state that they restore.
+    /// Queues the proposals saved from a replaced Raft history first, as the waiting proposals rely on their state.
     pub fn push_salvaged(&mut self) {
         if !self.salvaged.is_empty() {
             (self.sent, self.last_salvaged) = (0, self.applied + self.salvaged.len() as u64);
@@ -79,7 +79,7 @@ impl<T> Proposals<T> {
         }
     }
 
-    pub fn is_salvaging(&self) -> bool {
+    pub fn has_unapplied_salvage(&self) -> bool {
         !self.salvaged.is_empty() || self.applied < self.last_salvaged
     }
 
@@ -114,7 +114,7 @@ impl<T> Proposals<T> {
         self.applied = applied;
     }
 
-    /// A time before which no waiting proposal was made.
+    /// Returns a time such that all proposals made before it are applied.
     pub fn settled_time(&mut self, now: u64) -> u64 {
         let (_, next, count) = self.settled;
         if self.waiting.is_empty() || self.applied >= count {
@@ -124,8 +124,8 @@ impl<T> Proposals<T> {
         self.settled.0
     }
 
-    /// True once the first proposal of this run is applied.
-    pub fn has_begun(&self) -> bool {
+    /// True once the first proposal of this process is applied.
+    pub fn is_first_proposal_applied(&self) -> bool {
         self.applied > 0
     }
 }

@@ -61,10 +61,10 @@ impl<M: Machine> Recovery<M> {
         let CheckpointHeader { address, head, lineage, notes, archive, turn, locations, usage } =
             codec::take(&mut first.strip_prefix(&[FORMAT])?)?;
         let mut loader = self.machine.loader();
-        pieces.all(|piece| M::load(&mut loader, &piece, &AddressMap::default())).then_some(())?;
+        pieces.all(|piece| M::load_image_piece(&mut loader, &piece, &AddressMap::default())).then_some(())?;
         self.machine.install(loader);
         // Restore the time of the last entry: the image does not contain it, and there may be no further entry.
-        let (LogTime { time, unix }, rules) = (head.ledger.time, self.machine.rules());
+        let (LogTime { time, unix }, rules) = (head.ledger.time, self.machine.applied_version());
         self.machine.begin(EntryInfo { index: head.index, time, unix, rules, ..EntryInfo::default() });
         self.is_damaged = self.journal.end < address;
         (self.journal.end, self.journal.is_used, self.notes) = (self.journal.end.max(address), true, notes);
@@ -122,21 +122,21 @@ impl<M: Machine> Recovery<M> {
         self.apply(commit);
     }
 
-    /// Continues after damaged entries if this is the only voter, which may have no other replica to ask. The entries must
-    /// have been committed: a power cut leaves gaps too, and nothing after such a gap was confirmed.
+    /// Continues the replay after damaged entries if this is the only voter, which may have no other replica to ask. The
+    /// skipped entries must have been committed: a power cut also leaves gaps, but nothing after such a gap was confirmed.
     fn try_skip_gap(&mut self, turn: &RaftRecord<'_>) -> bool {
         let Some(stored) = self.stored.as_ref().filter(|stored| stored.is_only_voter) else { return false };
         let (last, Some(first)) = (stored.log.last(), turn.entries.first()) else { return false };
         let is_behind_gap = first.index > last + 1 && turn.state.commit > last;
         if is_behind_gap {
-            // The last entry before the gap may raise the rules version, so apply it first.
+            // Apply the last entry before the damaged part first, because it may raise the state machine version.
             self.apply(last);
         }
-        if self.machine.rules() < FORMAT_2_RULES {
+        if self.machine.applied_version() < FORMAT_2_RULES {
             return false;
         }
         if is_behind_gap {
-            self.machine.skip_entries();
+            self.machine.on_entries_lost();
             if let Some(RecoveredReplica { log, group, lineage, .. }) = &mut self.stored {
                 *group = lineage.record_gap(*group);
                 *log = Log::empty_after(first.index - 1, first.term, log.replicas.clone());
@@ -184,7 +184,7 @@ impl<M: Machine> Recovery<M> {
         std::mem::take(&mut self.out)
     }
 
-    /// The state of a journal that was set aside, with all entries that may have been committed.
+    /// Returns the state of a journal that is kept for an import, after applying all entries that may have been committed.
     pub fn final_state(&mut self) -> &M {
         self.apply(u64::MAX);
         &self.machine

@@ -102,7 +102,7 @@ impl K8s {
         format!("Kubernetes at {server} for the {objects} of {namespace}/{service}")
     }
 
-    pub fn remark(&self) -> String {
+    pub fn diagnostic_text(&self) -> String {
         self.why_empty.as_ref().unwrap_or(&self.remark).clone()
     }
 
@@ -116,8 +116,8 @@ impl K8s {
         self.remark.clear();
         let (kind, (endpoints, version)) = match self.server.list(ObjectKind::Slices).await {
             Ok(slices) if slices.0.values().any(|nodes| !nodes.is_empty()) => (ObjectKind::Slices, slices),
-            // No slice has an address. Either this is the first pod, and the watch will report the slices. Or the service
-            // has only Endpoints, which the account may not be allowed to read.
+            // No EndpointSlice has an address, so try Endpoints. Either this is the first pod, and the watch will report the
+            // slices later. Or the service has only Endpoints, which the service account may not be allowed to read.
             Ok(slices) => match self.server.list(ObjectKind::Endpoints).await {
                 Ok(endpoints) if endpoints.0.values().any(|nodes| !nodes.is_empty()) => {
                     (ObjectKind::Endpoints, endpoints)
@@ -207,7 +207,8 @@ impl ApiServer {
             ObjectKind::Slices => json_array(&document["items"]),
             ObjectKind::Endpoints => std::slice::from_ref(&document),
         };
-        let endpoints = objects.iter().map(|object| (name_of(object), self.naming.endpoints(kind, object))).collect();
+        let endpoints =
+            objects.iter().map(|object| (object_name(object), self.naming.endpoints(kind, object))).collect();
         Ok((endpoints, version))
     }
 
@@ -255,9 +256,9 @@ impl ApiServer {
                     let object = &event["object"];
                     match event["type"].as_str() {
                         Some("ADDED" | "MODIFIED") => {
-                            endpoints.insert(name_of(object), self.naming.endpoints(kind, object));
+                            endpoints.insert(object_name(object), self.naming.endpoints(kind, object));
                         }
-                        Some("DELETED") => drop(endpoints.remove(&name_of(object))),
+                        Some("DELETED") => drop(endpoints.remove(&object_name(object))),
                         Some("BOOKMARK") => {}
                         _ => return object["message"].as_str().unwrap_or("an error").to_owned(),
                     }
@@ -325,13 +326,13 @@ impl ServiceNaming {
             ObjectKind::Slices => {
                 for endpoint in json_array(&object["endpoints"]) {
                     let addresses = json_array(&endpoint["addresses"]).iter().filter_map(Value::as_str);
-                    found.extend(addresses.filter_map(|address| self.endpoint(address, endpoint)));
+                    found.extend(addresses.filter_map(|address| self.parse_endpoint(address, endpoint)));
                 }
             }
             ObjectKind::Endpoints => {
                 for subset in json_array(&object["subsets"]) {
                     for one in json_array(&subset["addresses"]).iter().chain(json_array(&subset["notReadyAddresses"])) {
-                        found.extend(self.endpoint(one["ip"].as_str().unwrap_or_default(), one));
+                        found.extend(self.parse_endpoint(one["ip"].as_str().unwrap_or_default(), one));
                     }
                 }
             }
@@ -339,7 +340,7 @@ impl ServiceNaming {
         found
     }
 
-    fn endpoint(&self, address: &str, of: &Value) -> Option<Endpoint> {
+    fn parse_endpoint(&self, address: &str, of: &Value) -> Option<Endpoint> {
         let hostname = of["hostname"].as_str();
         let node = self.node_name(address, hostname)?;
         let target = &of["targetRef"];
@@ -368,7 +369,7 @@ impl ServiceNaming {
     }
 }
 
-fn name_of(object: &Value) -> String {
+fn object_name(object: &Value) -> String {
     object["metadata"]["name"].as_str().unwrap_or_default().to_owned()
 }
 

@@ -29,7 +29,7 @@ use dns::Dns;
 use etcd::Etcd;
 use k8s::K8s;
 use mcast::Mcast;
-use round::{AloneReason, CandidateOutcome, Reply, RoundResult};
+use round::{AloneReason, CandidateOutcome, CandidateReply, RoundResult};
 use seeds::StaticSeeds;
 
 pub use answer::{DiscoveryAnswer, DiscoveryCandidate};
@@ -63,7 +63,8 @@ impl DiscoveryHandle {
         self.start_round.notify_one();
     }
 
-    /// Whether this node may found a cluster: in the last round another candidate was a member, or all answered or refused.
+    /// Returns whether this node may create a new cluster: in the last discovery round another candidate was a member of its
+    /// cluster, or every candidate answered or refused the connection.
     pub fn may_found_cluster(&self) -> bool {
         self.may_found.load(Ordering::Relaxed)
     }
@@ -170,12 +171,12 @@ impl Strategy {
     }
 
     /// Returns an extra diagnostic for operators, such as nodes with a different cookie. Empty if there is none.
-    fn remark(&mut self) -> String {
+    fn diagnostic_text(&mut self) -> String {
         match self {
             Strategy::Static(_) | Strategy::Dns(_) => String::new(),
-            Strategy::Mcast(mcast) => mcast.remark(),
-            Strategy::Etcd(etcd) => etcd.remark(),
-            Strategy::K8s(k8s) => k8s.remark(),
+            Strategy::Mcast(mcast) => mcast.diagnostic_text(),
+            Strategy::Etcd(etcd) => etcd.diagnostic_text(),
+            Strategy::K8s(k8s) => k8s.diagnostic_text(),
         }
     }
 
@@ -287,15 +288,21 @@ impl<N: Node> Discoverer<N> {
         };
         // An empty DNS answer counts as complete: the DNS name may get its first record only when a node is ready.
         let has_all_names = error.is_none() || matches!(&self.strategy, Strategy::Dns(dns) if dns.is_without_records);
-        let replies = self.identify_all(names, &here).await;
+        let replies = self.query_candidate_clusters(names, &here).await;
         let found: Vec<Candidate> = replies.iter().filter_map(round::candidate_from_reply).collect();
         self.dial_members(&found, &here);
         let decision = match here.missed_by {
             Some(cluster) => decide_replacement(cluster, &found),
             None => decide_join(here.rank, here.stays_out, &found),
         };
-        let mut round =
-            RoundResult::new(&here, replies, &decision, self.strategy.describe_query(), error, self.strategy.remark());
+        let mut round = RoundResult::new(
+            &here,
+            replies,
+            &decision,
+            self.strategy.describe_query(),
+            error,
+            self.strategy.diagnostic_text(),
+        );
         if let Decision::Join(target) = decision {
             self.log_round(&round);
             tracing::info!(node = %target, "its cluster is older: this node joins it");
@@ -303,13 +310,14 @@ impl<N: Node> Discoverer<N> {
             round.set_join_outcome(&target, outcome);
         }
         self.strategy.finish_round().await;
-        round.set_remark(self.strategy.remark());
+        round.set_remark(self.strategy.diagnostic_text());
         self.log_round(&round);
         self.warn_if_alone(&round);
         self.handle.may_found.store(has_all_names && round.may_found_cluster(), Ordering::Relaxed);
         let (is_incomplete, join_failed) = (round.is_incomplete(), round.join_failed());
         *self.handle.last.lock() = Some((round.into_answer(), Instant::now()));
-        // The listeners wait for the first join for up to `cluster.join_wait`, and then close the `first_round` channel.
+        // Retry a failed join sooner while the listeners still wait for it. They close the `first_round` channel after
+        // `cluster.join_wait`.
         if join_failed && self.first_round.as_ref().is_some_and(|listeners| !listeners.is_closed()) {
             return FIRST_JOIN_PAUSE;
         }
@@ -325,7 +333,11 @@ impl<N: Node> Discoverer<N> {
     }
 
     /// Asks all candidates for their clusters at the same time. Returns the replies in the order of the names.
-    async fn identify_all(&self, mut names: Vec<String>, here: &NodeState) -> Vec<(String, Reply)> {
+    async fn query_candidate_clusters(
+        &self,
+        mut names: Vec<String>,
+        here: &NodeState,
+    ) -> Vec<(String, CandidateReply)> {
         names.truncate(CANDIDATES_MAX);
         let mut requests = JoinSet::new();
         for (number, text) in names.iter().enumerate() {
@@ -333,16 +345,16 @@ impl<N: Node> Discoverer<N> {
             let is_running = NodeName::parse(&text).is_ok_and(|name| here.running.contains(&name));
             requests.spawn_local(async move {
                 let reply = match NodeName::parse(&text) {
-                    Err(_) => Reply::NoName,
-                    Ok(name) if name == own => Reply::Myself,
+                    Err(_) => CandidateReply::NoName,
+                    Ok(name) if name == own => CandidateReply::Myself,
                     // This node is already connected to the candidate, so it knows the candidate's cluster.
-                    Ok(_) if is_running => Reply::Member,
-                    Ok(name) => identify(&*node, name).await,
+                    Ok(_) if is_running => CandidateReply::Member,
+                    Ok(name) => query_candidate_cluster(&*node, name).await,
                 };
                 (number, reply)
             });
         }
-        let mut replies: Vec<(usize, Reply)> = requests.join_all().await;
+        let mut replies: Vec<(usize, CandidateReply)> = requests.join_all().await;
         replies.sort_by_key(|(number, _)| *number);
         names.into_iter().zip(replies.into_iter().map(|(_, reply)| reply)).collect()
     }
@@ -396,12 +408,12 @@ impl<N: Node> Discoverer<N> {
     }
 }
 
-async fn identify(node: &impl Node, name: NodeName) -> Reply {
-    match tokio::time::timeout(IDENTIFY_LIMIT, node.identify(name)).await {
-        Ok(Ok(rank)) => Reply::Cluster(rank),
-        Ok(Err(Cause::Myself)) => Reply::Myself,
-        Ok(Err(cause)) => Reply::Silent(cause),
-        Err(_) => Reply::Silent(Cause::TimedOut),
+async fn query_candidate_cluster(node: &impl Node, name: NodeName) -> CandidateReply {
+    match tokio::time::timeout(IDENTIFY_LIMIT, node.query_cluster_rank(name)).await {
+        Ok(Ok(rank)) => CandidateReply::Cluster(rank),
+        Ok(Err(Cause::Myself)) => CandidateReply::Myself,
+        Ok(Err(cause)) => CandidateReply::Silent(cause),
+        Err(_) => CandidateReply::Silent(Cause::TimedOut),
     }
 }
 

@@ -105,8 +105,10 @@ impl Mcast {
     }
 
     /// Describes the nodes of other clusters that were heard in the multicast group.
-    pub fn remark(&mut self) -> String {
-        self.group.as_ref().map_or_else(String::new, |group| group.received.lock().remark(Instant::now()))
+    pub fn diagnostic_text(&mut self) -> String {
+        self.group
+            .as_ref()
+            .map_or_else(String::new, |group| group.received.lock().describe_foreign_nodes(Instant::now()))
     }
 
     /// Leaves the group, so that this node answers no PINGs.
@@ -284,7 +286,7 @@ impl HeardNodes {
     }
 
     /// Describes the nodes of other clusters.
-    fn remark(&mut self, now: Instant) -> String {
+    fn describe_foreign_nodes(&mut self, now: Instant) -> String {
         self.foreign.retain(|_, last| now.duration_since(*last) < FOREIGN_LIMIT);
         let with = |wanted: RejectReason| {
             let addresses = self.foreign.keys().filter(|(_, why)| *why == wanted);
@@ -340,7 +342,9 @@ mod tests {
         assert!(!received.add_foreign(from, RejectReason::Cookie, now));
         assert!(received.add_foreign(from, RejectReason::Cluster, now));
         assert!(!received.add_foreign(from, RejectReason::Cookie, now), "another one on the same host");
-        assert!(received.remark(now).ends_with("nodes with another cluster.name were heard from 10.0.0.1"));
-        assert_eq!(received.remark(now + FOREIGN_LIMIT), "");
+        assert!(
+            received.describe_foreign_nodes(now).ends_with("nodes with another cluster.name were heard from 10.0.0.1")
+        );
+        assert_eq!(received.describe_foreign_nodes(now + FOREIGN_LIMIT), "");
     }
 }

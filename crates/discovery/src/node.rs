@@ -2,12 +2,12 @@
 
 use std::future::Future;
 
-use cluster::{Cause, ClusterId, NodeName, Outcome, Rank};
+use cluster::{Cause, ClusterId, ClusterRank, NodeName, Outcome};
 
 /// The state of the node when a round begins.
 pub struct NodeState {
-    pub rank: Rank,
-    /// The cluster that lacks a member with this node's name, if any. The node then joins only that cluster.
+    pub rank: ClusterRank,
+    /// The cluster that lists an absent member with this node's name, if any. This node then joins only that cluster.
     pub missed_by: Option<ClusterId>,
     /// True if discovery is off: by a command, or because the node has left its cluster.
     pub stays_out: bool,
@@ -21,11 +21,11 @@ pub trait Node: 'static {
     /// Returns the state of this node, or `None` if the node is stopping.
     fn state(&self) -> impl Future<Output = Option<NodeState>>;
 
-    /// Asks the node of that name for its cluster.
+    /// Asks the node with this name for the rank (precedence) of its cluster.
     ///
     /// # Errors
     /// The reason why no node of that name answered.
-    fn identify(&self, name: NodeName) -> impl Future<Output = Result<Rank, Cause>>;
+    fn query_cluster_rank(&self, name: NodeName) -> impl Future<Output = Result<ClusterRank, Cause>>;
 
     /// Connects to a member of this cluster that has changed its name.
     fn dial(&self, name: NodeName);

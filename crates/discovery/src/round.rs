@@ -3,19 +3,19 @@
 use std::fmt;
 
 use cluster::discovery::{Candidate, Decision};
-use cluster::{Cause, NodeName, Rank};
+use cluster::{Cause, ClusterRank, NodeName};
 
 use crate::{DiscoveryAnswer, DiscoveryCandidate, NodeState};
 
 /// Answer of a candidate that was asked for its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reply {
+pub(super) enum CandidateReply {
     /// The candidate is this node.
     Myself,
     /// The candidate is a running member of this cluster, so it was not asked.
     Member,
-    /// The candidate has reported its cluster, which has this rank.
-    Cluster(Rank),
+    /// The candidate has reported its cluster. The rank decides which of two clusters joins the other.
+    Cluster(ClusterRank),
     /// The candidate did not answer, for this reason.
     Silent(Cause),
     /// The text is not a valid node name.
@@ -31,7 +31,8 @@ pub(super) enum CandidateOutcome {
     Younger,
     /// The candidate is alone, and has left its cluster or waits for a join.
     StaysOut,
-    /// The candidate is in another cluster than the one that lacks a member with this node's name.
+    /// The candidate is not in the cluster that lists an absent member with this node's name, which is the only cluster to
+    /// join.
     OtherCluster,
     /// The candidate's cluster is the oldest, and this node is joining it through the candidate.
     Joining,
@@ -44,18 +45,20 @@ pub(super) enum CandidateOutcome {
 }
 
 impl CandidateOutcome {
-    fn from_reply(reply: Reply, name: &str, here: &NodeState, decision: &Decision) -> CandidateOutcome {
+    fn from_reply(reply: CandidateReply, name: &str, here: &NodeState, decision: &Decision) -> CandidateOutcome {
         match reply {
-            Reply::Myself => CandidateOutcome::Myself,
-            Reply::Member => CandidateOutcome::Member,
-            Reply::Silent(cause) => CandidateOutcome::Silent(cause),
-            Reply::NoName => CandidateOutcome::NoName,
-            Reply::Cluster(rank) if rank.cluster == here.rank.cluster => CandidateOutcome::Member,
-            Reply::Cluster(rank) if here.missed_by.is_some_and(|cluster| cluster != rank.cluster) => {
+            CandidateReply::Myself => CandidateOutcome::Myself,
+            CandidateReply::Member => CandidateOutcome::Member,
+            CandidateReply::Silent(cause) => CandidateOutcome::Silent(cause),
+            CandidateReply::NoName => CandidateOutcome::NoName,
+            CandidateReply::Cluster(rank) if rank.cluster == here.rank.cluster => CandidateOutcome::Member,
+            CandidateReply::Cluster(rank) if here.missed_by.is_some_and(|cluster| cluster != rank.cluster) => {
                 CandidateOutcome::OtherCluster
             }
-            Reply::Cluster(rank) if rank.standing.stays_out && here.missed_by.is_none() => CandidateOutcome::StaysOut,
-            Reply::Cluster(_) => match decision {
+            CandidateReply::Cluster(rank) if rank.standing.stays_out && here.missed_by.is_none() => {
+                CandidateOutcome::StaysOut
+            }
+            CandidateReply::Cluster(_) => match decision {
                 Decision::Join(target) if target.as_str() == name => CandidateOutcome::Joining,
                 Decision::Join(_) => CandidateOutcome::NotChosen,
                 Decision::Wait | Decision::Stay => CandidateOutcome::Younger,
@@ -81,8 +84,8 @@ impl fmt::Display for CandidateOutcome {
                 f.write_str("not joined: another node was asked, whose cluster is as old or older")
             }
             CandidateOutcome::Joined => f.write_str("joined"),
-            CandidateOutcome::JoinFailed(cause) => write!(f, "not joined: {}", cause.word()),
-            CandidateOutcome::Silent(cause) => write!(f, "not joined: no answer ({})", cause.word()),
+            CandidateOutcome::JoinFailed(cause) => write!(f, "not joined: {}", cause.name()),
+            CandidateOutcome::Silent(cause) => write!(f, "not joined: no answer ({})", cause.name()),
             CandidateOutcome::NoName => f.write_str("not joined: this is no name of a node"),
         }
     }
@@ -112,15 +115,15 @@ pub(super) struct RoundResult {
 }
 
 /// Converts a reply to a join candidate, if the node has reported its cluster.
-pub(super) fn candidate_from_reply((name, reply): &(String, Reply)) -> Option<Candidate> {
-    let Reply::Cluster(rank) = *reply else { return None };
+pub(super) fn candidate_from_reply((name, reply): &(String, CandidateReply)) -> Option<Candidate> {
+    let CandidateReply::Cluster(rank) = *reply else { return None };
     NodeName::parse(name).ok().map(|name| Candidate { name, rank })
 }
 
 impl RoundResult {
     pub fn new(
         here: &NodeState,
-        replies: Vec<(String, Reply)>,
+        replies: Vec<(String, CandidateReply)>,
         decision: &Decision,
         query: String,
         error: Option<String>,
@@ -157,9 +160,9 @@ impl RoundResult {
         self.outcomes.iter().any(|(_, outcome)| matches!(outcome, CandidateOutcome::JoinFailed(_)))
     }
 
-    /// Returns whether the node may assume that its cluster is the only one. A silent candidate may belong to an older
-    /// cluster, but seed lists often name hosts that do not exist yet. So a silent candidate counts only while no other is a
-    /// member.
+    /// Returns whether this node may assume that no other cluster exists. A candidate that does not answer may belong to an
+    /// older cluster. But seed lists often name hosts that do not exist yet, so such a candidate is ignored once another
+    /// candidate is a member of this cluster.
     pub fn may_found_cluster(&self) -> bool {
         let has_company = self.outcomes.iter().any(|(_, outcome)| *outcome == CandidateOutcome::Member);
         self.outcomes.iter().all(|(_, outcome)| match outcome {
@@ -252,11 +255,14 @@ mod tests {
         NodeName::parse(text).expect("a name")
     }
 
-    fn cluster(born_at: u64) -> Rank {
-        Rank { standing: cluster::RankFactors::default(), cluster: cluster::ClusterId { born_at, id: NodeId([1; 16]) } }
+    fn cluster(born_at: u64) -> ClusterRank {
+        ClusterRank {
+            standing: cluster::RankFactors::default(),
+            cluster: cluster::ClusterId { born_at, id: NodeId([1; 16]) },
+        }
     }
 
-    fn round(replies: &[(&str, Reply)], with: &[&str]) -> (RoundResult, Decision) {
+    fn round(replies: &[(&str, CandidateReply)], with: &[&str]) -> (RoundResult, Decision) {
         let running = std::iter::once(&"a@h").chain(with).map(|n| name(n)).collect();
         let here = NodeState { rank: cluster(5), missed_by: None, stays_out: false, running, stopped: Vec::new() };
         let replies: Vec<_> = replies.iter().map(|(name, reply)| ((*name).to_owned(), *reply)).collect();
@@ -267,21 +273,21 @@ mod tests {
 
     #[test]
     fn a_silent_seed_holds_back_a_node_until_another_seed_is_with_it() {
-        let silent = ("c@h", Reply::Silent(Cause::TimedOut));
+        let silent = ("c@h", CandidateReply::Silent(Cause::TimedOut));
         assert!(!round(&[silent], &[]).0.may_found_cluster());
-        assert!(round(&[("c@h", Reply::Silent(Cause::NodeDown))], &[]).0.may_found_cluster());
-        assert!(round(&[("b@h", Reply::Member), silent], &["b@h"]).0.may_found_cluster());
+        assert!(round(&[("c@h", CandidateReply::Silent(Cause::NodeDown))], &[]).0.may_found_cluster());
+        assert!(round(&[("b@h", CandidateReply::Member), silent], &["b@h"]).0.may_found_cluster());
     }
 
     #[test]
     fn the_answer_lists_each_candidate_with_its_outcome() {
         let (mut round, decision) = round(
             &[
-                ("a@h", Reply::Myself),
-                ("b@h", Reply::Cluster(cluster(3))),
-                ("c@h", Reply::Cluster(cluster(4))),
-                ("d@h", Reply::Silent(Cause::NodeDown)),
-                ("e", Reply::NoName),
+                ("a@h", CandidateReply::Myself),
+                ("b@h", CandidateReply::Cluster(cluster(3))),
+                ("c@h", CandidateReply::Cluster(cluster(4))),
+                ("d@h", CandidateReply::Silent(Cause::NodeDown)),
+                ("e", CandidateReply::NoName),
             ],
             &[],
         );
@@ -301,21 +307,28 @@ mod tests {
 
     #[test]
     fn a_round_is_incomplete_until_all_candidates_are_members() {
-        let (settled, _) =
-            round(&[("a@h", Reply::Myself), ("b@h", Reply::Member), ("c@h", Reply::Cluster(cluster(5)))], &["b@h"]);
+        let (settled, _) = round(
+            &[
+                ("a@h", CandidateReply::Myself),
+                ("b@h", CandidateReply::Member),
+                ("c@h", CandidateReply::Cluster(cluster(5))),
+            ],
+            &["b@h"],
+        );
         assert!(!settled.is_incomplete() && settled.alone_reason().is_none());
-        let (missing, _) = round(&[("b@h", Reply::Member), ("c@h", Reply::Silent(Cause::TimedOut))], &["b@h"]);
+        let (missing, _) =
+            round(&[("b@h", CandidateReply::Member), ("c@h", CandidateReply::Silent(Cause::TimedOut))], &["b@h"]);
         assert!(missing.is_incomplete() && missing.alone_reason().is_none());
-        let (younger, decision) = round(&[("c@h", Reply::Cluster(cluster(9)))], &["b@h"]);
+        let (younger, decision) = round(&[("c@h", CandidateReply::Cluster(cluster(9)))], &["b@h"]);
         assert!(younger.is_incomplete() && decision == Decision::Wait);
     }
 
     #[test]
     fn the_reason_for_being_alone_is_explained() {
-        let (none, _) = round(&[("a@h", Reply::Myself)], &[]);
+        let (none, _) = round(&[("a@h", CandidateReply::Myself)], &[]);
         assert_eq!(none.alone_reason(), Some(AloneReason::NoCandidates));
         assert_eq!(none.explain(AloneReason::NoCandidates), "the list names no other node");
-        let (silent, _) = round(&[("b@h", Reply::Silent(Cause::BadCookie))], &[]);
+        let (silent, _) = round(&[("b@h", CandidateReply::Silent(Cause::BadCookie))], &[]);
         assert_eq!(silent.alone_reason(), Some(AloneReason::NoAnswer));
         assert!(silent.explain(AloneReason::NoAnswer).contains("b@h (not joined: no answer (bad_cookie))"));
         let here = NodeState {

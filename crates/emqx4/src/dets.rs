@@ -15,7 +15,7 @@ const COOKIE: u32 = 0x00AB_CDEF;
 const VERSION: u32 = 9;
 const CLOSED: u32 = 1;
 const ACTIVE: u32 = 0x1234_5678;
-/// File offset of the pointers to the parts. The next constants are the number of pointers at each level.
+/// File offset of the top-level pointer table (the parts). The next constants are the number of pointers at each level.
 const PARTS_AT: u64 = 312;
 const PARTS: usize = 256;
 const SEGMENTS: usize = 512;
@@ -39,7 +39,7 @@ pub(crate) fn read(path: &Path, mut visit: impl FnMut(Term)) -> io::Result<bool>
     if head[1] != COOKIE || head[4] != VERSION {
         return Err(damaged());
     }
-    // Each byte of the file may be claimed only once. This detects a file whose pointers form a cycle.
+    // Read at most as many bytes as the file has. This detects a damaged file whose pointers form a cycle.
     let mut unread = file.metadata()?.len();
     let mut claim = |bytes: u64| {
         unread = unread.checked_sub(bytes).ok_or_else(damaged)?;
@@ -59,7 +59,7 @@ pub(crate) fn read(path: &Path, mut visit: impl FnMut(Term)) -> io::Result<bool>
                 // The slot's size includes the 8 bytes of its size and status fields.
                 let mut objects = vec![0; size.checked_sub(8).ok_or_else(damaged)? as usize];
                 file.read_exact_at(&mut objects, at + 8)?;
-                each_object(&objects, &mut visit).ok_or_else(damaged)?;
+                visit_slot_objects(&objects, &mut visit).ok_or_else(damaged)?;
             }
         }
     }
@@ -67,7 +67,7 @@ pub(crate) fn read(path: &Path, mut visit: impl FnMut(Term)) -> io::Result<bool>
 }
 
 /// Calls `visit` for each object in a slot. Each object's size includes the four bytes of the size field.
-fn each_object(mut bytes: &[u8], visit: &mut impl FnMut(Term)) -> Option<()> {
+fn visit_slot_objects(mut bytes: &[u8], visit: &mut impl FnMut(Term)) -> Option<()> {
     while let Some((size, rest)) = bytes.split_first_chunk::<4>() {
         let (object, after) = rest.split_at_checked((u32::from_be_bytes(*size) as usize).checked_sub(4)?)?;
         visit(external_term::decode(object)?);

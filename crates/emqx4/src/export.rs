@@ -8,7 +8,7 @@ use mqtt::codec::property::on;
 use mqtt::{Epoch, Message, MessageRef, Properties, QoS, topic};
 use serde_json::Value;
 
-use crate::{Data, OldAccount, User, lenient};
+use crate::{ImportedData, OldAccount, User, lenient};
 
 /// The top-level JSON key for FlockMQ's own data, which EMQ X ignores.
 pub(crate) const OWN: &str = "flockmq";
@@ -51,13 +51,13 @@ enum FieldError {
 
 type EntryResult<T> = Result<T, FieldError>;
 
-impl Data {
+impl ImportedData {
     /// Reads the text of an export.
     ///
     /// # Errors
     /// The text is not an export, or comes from an unsupported version.
-    pub fn from_export(text: &str) -> Result<Data, ExportError> {
-        Data::from_json(&Data::json_of_export(text)?)
+    pub fn from_export(text: &str) -> Result<ImportedData, ExportError> {
+        ImportedData::from_json(&ImportedData::json_of_export(text)?)
     }
 
     /// Returns the JSON of an export. The text may also be the saved answer of `GET /data/file/NAME`, which has the export in a field.
@@ -66,7 +66,7 @@ impl Data {
     /// The text is not JSON, or is a file of another product.
     pub fn json_of_export(text: &str) -> Result<Value, ExportError> {
         let parse = |text: &str| {
-            let foreign = || foreign_file::explain(text.as_bytes(), ExpectedFormat::Export);
+            let foreign = || foreign_file::describe_actual_format(text.as_bytes(), ExpectedFormat::Export);
             match serde_json::from_str::<Value>(text.trim_start_matches('\u{feff}')) {
                 Ok(json) if json["version"].is_null() && json["file"].is_null() => foreign().map_or(Ok(json), Err),
                 Ok(json) => Ok(json),
@@ -85,7 +85,7 @@ impl Data {
     ///
     /// # Errors
     /// The JSON is not an export, or comes from an unsupported version.
-    pub fn from_json(export: &Value) -> Result<Data, ExportError> {
+    pub fn from_json(export: &Value) -> Result<ImportedData, ExportError> {
         let minor = check_version(export.get("version"))?;
         let own = &export[OWN];
         check_lists(export, &LISTS)?;
@@ -103,7 +103,7 @@ impl Data {
         }
         let settings = serde_json::from_value::<Option<_>>(own["settings"].clone())
             .map_err(|_| ExportError::Field("settings must be an object whose values are texts".to_owned()))?;
-        let mut data = Data { settings: settings.unwrap_or_default(), ..Data::default() };
+        let mut data = ImportedData { settings: settings.unwrap_or_default(), ..ImportedData::default() };
         // Every export has a date. A list that an operator has written says nothing about a fleet.
         data.is_of_old_installation = export["date"].is_string() && own["new_installation"] != true;
         data.rule_rows.rules.extend(rows("rules").cloned());
@@ -121,7 +121,7 @@ impl Data {
             }
         }
         for row in rows("acl_mnesia").chain(own["restricted_rights"].as_array().into_iter().flatten()) {
-            match acl_entry(row, kind_of_all) {
+            match parse_acl_entry(row, kind_of_all) {
                 Ok((holder, entry)) => data.add_acl_entry(&holder, entry),
                 Err(fault) => data.record_entry_error(fault, &format!("right {}", name_of(row, "topic")))?,
             }
@@ -139,10 +139,10 @@ impl Data {
                 "id",
                 parse_application as fn(&Value) -> EntryResult<(String, OldAccount)>,
             ),
-            ("users", AccountKind::User, "username", dashboard_user),
+            ("users", AccountKind::User, "username", parse_dashboard_user),
         ] {
             for row in rows(list) {
-                match read(row).and_then(|account| with_role(account, &own["roles"][list])) {
+                match read(row).and_then(|account| apply_exported_role(account, &own["roles"][list])) {
                     Ok((name, old)) => drop(data.accounts.insert((kind, name), old)),
                     Err(fault) => data.record_entry_error(fault, &format!("account {}", name_of(row, key)))?,
                 }
@@ -175,8 +175,8 @@ impl Data {
     }
 }
 
-/// Whether a module is an enabled `mqtt_subscriber` of EMQX Enterprise. It is imported as a resource, which cannot be
-/// disabled.
+/// Returns whether a module is an enabled `mqtt_subscriber` of EMQX Enterprise. Only an enabled module is imported, because
+/// it becomes a resource, and resources cannot be disabled.
 fn is_enabled_mqtt_subscriber(module: &&Value) -> bool {
     module["type"] == "mqtt_subscriber" && module["enabled"] != false
 }
@@ -203,7 +203,7 @@ fn check_version(version: Option<&Value>) -> Result<u32, ExportError> {
     }
 }
 
-fn field<'a>(row: &'a Value, name: &str) -> Option<&'a str> {
+fn string_field<'a>(row: &'a Value, name: &str) -> Option<&'a str> {
     row.get(name).and_then(Value::as_str)
 }
 
@@ -224,11 +224,11 @@ fn lenient_text(value: &Value) -> Option<String> {
 
 /// Reads a name field. A JSON number is rejected, because it may have lost its leading zeros.
 fn name_field(row: &Value, key: &'static str) -> EntryResult<String> {
-    field(row, key).filter(|name| is_valid_name(name)).map(str::to_owned).ok_or(FieldError::Skip(key))
+    string_field(row, key).filter(|name| is_valid_name(name)).map(str::to_owned).ok_or(FieldError::Skip(key))
 }
 
 fn base64_field(row: &Value, key: &'static str) -> EntryResult<Vec<u8>> {
-    field(row, key).and_then(lenient::base64).ok_or(FieldError::Skip(key))
+    string_field(row, key).and_then(lenient::base64).ok_or(FieldError::Skip(key))
 }
 
 fn time_field(row: &Value, key: &'static str) -> EntryResult<Option<u64>> {
@@ -236,7 +236,7 @@ fn time_field(row: &Value, key: &'static str) -> EntryResult<Option<u64>> {
 }
 
 fn parse_kind_and_name(row: &Value, key: &'static str, kind_of_all: Option<Kind>) -> EntryResult<(Kind, String)> {
-    match field(row, "type").map_or(kind_of_all, Kind::parse) {
+    match string_field(row, "type").map_or(kind_of_all, Kind::parse) {
         Some(kind @ (Kind::ClientId | Kind::Username)) => Ok((kind, name_field(row, key)?)),
         _ => Err(FieldError::Skip("type")),
     }
@@ -254,21 +254,21 @@ fn parse_user(row: &Value, kind_of_all: Option<Kind>) -> EntryResult<((Kind, Str
     Ok((holder, user.ok_or(FieldError::Skip("password"))?))
 }
 
-fn acl_entry(row: &Value, kind_of_all: Option<Kind>) -> EntryResult<((Kind, String), AclEntry)> {
-    let allow = match (field(row, "access"), row.get("allow")) {
+fn parse_acl_entry(row: &Value, kind_of_all: Option<Kind>) -> EntryResult<((Kind, String), AclEntry)> {
+    let allow = match (string_field(row, "access"), row.get("allow")) {
         (Some("deny"), _) | (_, Some(Value::Bool(false))) => false,
         (Some("allow"), _) | (_, Some(Value::Bool(true))) => true,
         (None, Some(_)) => return Err(FieldError::Skip("allow")),
         _ => return Err(FieldError::Skip("access")),
     };
-    let action = match field(row, "action") {
+    let action = match string_field(row, "action") {
         Some("pub") => Action::Pub,
         Some("sub") => Action::Sub,
         Some("pubsub") => Action::PubSub,
         _ => return Err(FieldError::Skip("action")),
     };
     let key = ["type_value", "login"].into_iter().find(|key| !row[*key].is_null());
-    let holder = match (field(row, "type"), key) {
+    let holder = match (string_field(row, "type"), key) {
         (Some("all"), None) => (Kind::All, String::new()),
         (_, key) => parse_kind_and_name(row, key.unwrap_or("type_value"), kind_of_all)?,
     };
@@ -312,14 +312,14 @@ fn parse_application(row: &Value) -> EntryResult<(String, OldAccount)> {
         enabled,
         expires_at: lenient::application_expiry(&row["expired"]).ok_or(FieldError::Fail("expired"))?,
     };
-    let secret = field(row, "secret").filter(|secret| !secret.is_empty());
+    let secret = string_field(row, "secret").filter(|secret| !secret.is_empty());
     Ok((
         name_field(row, "id")?,
         secret.and_then(|secret| OldAccount::new(secret, account)).ok_or(FieldError::Skip("secret"))?,
     ))
 }
 
-fn dashboard_user(row: &Value) -> EntryResult<(String, OldAccount)> {
+fn parse_dashboard_user(row: &Value) -> EntryResult<(String, OldAccount)> {
     // EMQX Enterprise has a role and a description in the tags.
     let tags = &row["tags"];
     let description = lenient_text(tags.get("desc").unwrap_or(tags)).unwrap_or_default();
@@ -331,7 +331,7 @@ fn dashboard_user(row: &Value) -> EntryResult<(String, OldAccount)> {
     Ok((name, old))
 }
 
-fn with_role((name, mut old): (String, OldAccount), roles: &Value) -> EntryResult<(String, OldAccount)> {
+fn apply_exported_role((name, mut old): (String, OldAccount), roles: &Value) -> EntryResult<(String, OldAccount)> {
     if let Some(role) = roles.get(&name) {
         old.account.role = role.as_str().and_then(Role::parse).ok_or(FieldError::Fail("roles"))?;
     }
@@ -349,7 +349,9 @@ fn parse_retained_message(row: &Value) -> EntryResult<Message> {
         return Err(FieldError::Skip("publisher"));
     }
     let message = MessageRef {
-        topic: field(row, "topic").filter(|name| topic::valid_name(name, None)).ok_or(FieldError::Skip("topic"))?,
+        topic: string_field(row, "topic")
+            .filter(|name| topic::valid_name(name, None))
+            .ok_or(FieldError::Skip("topic"))?,
         payload: &payload,
         properties: Properties::check(&properties, on::PUBLISH).map_err(|_| FieldError::Skip("properties"))?,
         qos: lenient::qos(&row["qos"]).and_then(QoS::from_bits).ok_or(FieldError::Skip("qos"))?,

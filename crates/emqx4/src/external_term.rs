@@ -14,7 +14,7 @@ const PARTS_MAX: usize = 4 << 20;
 pub(crate) fn decode(bytes: &[u8]) -> Option<Term> {
     let (&VERSION, rest) = bytes.split_first()? else { return None };
     let mut reader = Reader { rest, parts: 0 };
-    let term = reader.term(0)?;
+    let term = reader.read_term(0)?;
     reader.rest.is_empty().then_some(term)
 }
 
@@ -41,7 +41,7 @@ impl<'a> Reader<'a> {
         self.take(length)
     }
 
-    fn term(&mut self, depth: usize) -> Option<Term> {
+    fn read_term(&mut self, depth: usize) -> Option<Term> {
         self.parts += 1;
         if depth > DEPTH_MAX || self.parts > PARTS_MAX {
             return None;
@@ -52,18 +52,18 @@ impl<'a> Reader<'a> {
             110 => self.read_big_integer(1)?,
             111 => self.read_big_integer(4)?,
             70 => Term::Float(f64::from_be_bytes(self.take(8)?.try_into().ok()?)),
-            99 => Term::Float(text(self.take(31)?).trim_end_matches('\0').parse().ok()?),
+            99 => Term::Float(decode_utf8_lossy(self.take(31)?).trim_end_matches('\0').parse().ok()?),
             100 => Term::Atom(latin1(self.read_length_prefixed(2)?)),
             115 => Term::Atom(latin1(self.read_length_prefixed(1)?)),
-            118 => Term::Atom(text(self.read_length_prefixed(2)?)),
-            119 => Term::Atom(text(self.read_length_prefixed(1)?)),
+            118 => Term::Atom(decode_utf8_lossy(self.read_length_prefixed(2)?)),
+            119 => Term::Atom(decode_utf8_lossy(self.read_length_prefixed(1)?)),
             109 => Term::Binary(self.read_length_prefixed(4)?.to_vec()),
             107 => Term::Text(latin1(self.read_length_prefixed(2)?)),
             106 => Term::List(Vec::new()),
             108 => {
                 let count = self.read_uint(4)?;
-                let mut parts = self.terms(count, depth)?;
-                match self.term(depth + 1)? {
+                let mut parts = self.read_terms(count, depth)?;
+                match self.read_term(depth + 1)? {
                     Term::List(end) if end.is_empty() => {}
                     end => parts.push(end),
                 }
@@ -71,17 +71,17 @@ impl<'a> Reader<'a> {
             }
             104 => {
                 let count = self.read_uint(1)?;
-                Term::Tuple(self.terms(count, depth)?)
+                Term::Tuple(self.read_terms(count, depth)?)
             }
             105 => {
                 let count = self.read_uint(4)?;
-                Term::Tuple(self.terms(count, depth)?)
+                Term::Tuple(self.read_terms(count, depth)?)
             }
             116 => {
                 let count = self.read_uint(4)?;
                 let mut pairs = Vec::new();
                 for _ in 0..count {
-                    pairs.push((self.term(depth + 1)?, self.term(depth + 1)?));
+                    pairs.push((self.read_term(depth + 1)?, self.read_term(depth + 1)?));
                 }
                 Term::Map(pairs)
             }
@@ -105,16 +105,16 @@ impl<'a> Reader<'a> {
                 Term::Atom("#Fun".to_owned())
             }
             113 => {
-                self.terms(3, depth)?;
+                self.read_terms(3, depth)?;
                 Term::Atom("#Fun".to_owned())
             }
             _ => return None,
         })
     }
 
-    fn terms(&mut self, count: usize, depth: usize) -> Option<Vec<Term>> {
+    fn read_terms(&mut self, count: usize, depth: usize) -> Option<Vec<Term>> {
         // The count may be corrupt, so do not preallocate memory for it.
-        (0..count).map(|_| self.term(depth + 1)).collect()
+        (0..count).map(|_| self.read_term(depth + 1)).collect()
     }
 
     /// Reads an Erlang big integer, whose bytes are little endian.
@@ -132,13 +132,13 @@ impl<'a> Reader<'a> {
 
     /// Skips a pid, port or reference (a node name, then `bytes` bytes), and returns the placeholder atom `name`.
     fn skip_opaque_term(&mut self, name: &str, bytes: usize, depth: usize) -> Option<Term> {
-        self.term(depth + 1)?;
+        self.read_term(depth + 1)?;
         self.take(bytes)?;
         Some(Term::Atom(name.to_owned()))
     }
 }
 
-fn text(bytes: &[u8]) -> String {
+fn decode_utf8_lossy(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 

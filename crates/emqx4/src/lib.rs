@@ -29,7 +29,7 @@ pub use write::ExportWriter;
 
 /// The data that was read from an EMQ X node's database or from an export file.
 #[derive(Debug, Default)]
-pub struct Data {
+pub struct ImportedData {
     /// Users by kind and name.
     pub users: BTreeMap<(Kind, String), User>,
     pub acl: BTreeMap<AclKey, AclEntry>,
@@ -39,7 +39,7 @@ pub struct Data {
     pub accounts: BTreeMap<(AccountKind, String), OldAccount>,
     /// Retained messages sorted by topic, without the `$SYS` messages of the old node.
     pub retained: Vec<Message>,
-    pub delayed: Vec<Delayed>,
+    pub delayed: Vec<DelayedMessage>,
     /// The settings that are set for the whole cluster.
     pub settings: config::ClusterValues,
     /// True for the export of a cluster that began with EMQ X, or with a release before 0.4.
@@ -126,14 +126,14 @@ impl OldAccount {
 
 /// A delayed message.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Delayed {
+pub struct DelayedMessage {
     pub due: Epoch,
     /// An id that is unique among the delayed messages with the same due time.
     pub id: u64,
     pub message: Message,
 }
 
-impl Data {
+impl ImportedData {
     /// Returns the number of records.
     pub fn count(&self) -> usize {
         self.rule_records.len() + self.bans.len() + self.accounts.len() + self.users.len() + self.acl.len()
@@ -168,7 +168,7 @@ impl Data {
     }
 
     /// Adds the users, ACL entries, bans and other items of `more` that `self` does not have yet.
-    pub fn add_missing_from(&mut self, mut more: Data) {
+    pub fn add_missing_from(&mut self, mut more: ImportedData) {
         // `append` overwrites equal keys, so append the existing entries last to keep them.
         more.users.append(&mut self.users);
         more.acl.append(&mut self.acl);

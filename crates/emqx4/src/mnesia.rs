@@ -191,7 +191,7 @@ impl<T: PartialEq, F: Fn(&Term) -> T> Rows<T, F> {
     /// Writes a record, whose second element is the key.
     fn write(&mut self, record: &Term) {
         let Term::Tuple(parts) = record else { return };
-        // The first entry of a file describes the file.
+        // Skip entries that are not table records, such as the header entry at the start of each file.
         let [Term::Atom(name), key, ..] = parts.as_slice() else { return };
         if name == "log_header" {
             return;

@@ -120,7 +120,7 @@ fn term_to_json(term: &Term) -> Option<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Data;
+    use crate::ImportedData;
 
     #[test]
     fn a_web_hook_of_4_2_gives_its_method_and_headers_to_its_actions() {
@@ -130,7 +130,7 @@ mod tests {
             "resources": [{"id": "w", "type": "web_hook", "config": config}],
             "rules": [{"actions": [{"args": {"$resource": "w", "payload_tmpl": "${x}"}}]}, 7],
         });
-        let rows = Data::from_json(&export).unwrap().rule_rows;
+        let rows = ImportedData::from_json(&export).unwrap().rule_rows;
         assert_eq!(rows.resources[0]["config"], json!({"url": "http://h", "request_timeout": "9s"}));
         let args =
             json!({"$resource": "w", "method": "PUT", "headers": {"content-type": "application/json"}, "body": "${x}"});

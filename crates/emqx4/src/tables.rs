@@ -6,7 +6,7 @@ use mqtt::codec::property::on;
 use mqtt::{Epoch, Message, MessageRef, Properties, Property, QoS, topic};
 
 use crate::mnesia::{Database, TableKind};
-use crate::{Data, Delayed, OldAccount, User, rule_rows};
+use crate::{DelayedMessage, ImportedData, OldAccount, User, rule_rows};
 
 /// Tables that FlockMQ cannot import, each with a description of its records.
 const OTHERS: &[(&str, &str)] = &[
@@ -35,13 +35,13 @@ type DecodedRow<T> = Result<T, String>;
 
 impl Database {
     /// Reads all tables, and records which files are damaged or unreadable.
-    pub fn read_all(&mut self) -> Data {
-        let mut data = Data::default();
+    pub fn read_all(&mut self) -> ImportedData {
+        let mut data = ImportedData::default();
         let users = self.read("emqx_user", TableKind::Unique, |record| decode_row(record, parse_user));
         data.users = data.keep_valid_rows("user", users).collect();
         // Early 4.3 releases have one record per ACL entry in `emqx_acl`. Later releases migrate them to `emqx_acl2` at run
         // time.
-        let old = self.read("emqx_acl", TableKind::Shared, |record| decode_row(record, old_acl_entry));
+        let old = self.read("emqx_acl", TableKind::Shared, |record| decode_row(record, parse_old_acl_record));
         for (holder, entry) in data.keep_valid_rows("right", old).flatten().collect::<Vec<_>>() {
             data.add_acl_entry(&holder, entry);
         }
@@ -52,7 +52,7 @@ impl Database {
         let bans = self.read("emqx_banned", TableKind::Unique, |record| decode_row(record, parse_ban));
         data.bans = data.keep_valid_rows("ban", bans).collect();
         let applications = self.read("mqtt_app", TableKind::Unique, |record| decode_row(record, parse_application));
-        let users = self.read("mqtt_admin", TableKind::Unique, |record| decode_row(record, dashboard_user));
+        let users = self.read("mqtt_admin", TableKind::Unique, |record| decode_row(record, parse_dashboard_user));
         let applications = data.keep_valid_rows("application", applications);
         data.accounts = applications.chain(data.keep_valid_rows("dashboard user", users)).collect();
         let retained =
@@ -81,7 +81,7 @@ impl Database {
     }
 }
 
-impl Data {
+impl ImportedData {
     /// Returns the valid rows, and adds the keys of the other rows to `invalid`.
     fn keep_valid_rows<T>(&mut self, kind: &str, rows: Vec<DecodedRow<T>>) -> impl Iterator<Item = T> + use<T> {
         let (valid, invalid): (Vec<_>, Vec<_>) = rows.into_iter().partition(Result::is_ok);
@@ -98,14 +98,14 @@ fn decode_row<T>(record: &Term, read: fn(&[Term]) -> Option<T>) -> DecodedRow<T>
 /// Returns the key of a record as text.
 fn record_key(record: &Term) -> String {
     let key = tuple_elements(record).and_then(|parts| parts.get(1));
-    key.map_or_else(String::new, |key| text(key).unwrap_or_else(|| key.to_string()))
+    key.map_or_else(String::new, |key| term_as_text(key).unwrap_or_else(|| key.to_string()))
 }
 
 fn tuple_elements(term: &Term) -> Option<&[Term]> {
     if let Term::Tuple(parts) = term { Some(parts) } else { None }
 }
 
-fn text(term: &Term) -> Option<String> {
+fn term_as_text(term: &Term) -> Option<String> {
     match term {
         Term::Binary(bytes) => String::from_utf8(bytes.clone()).ok(),
         Term::Text(text) | Term::Atom(text) => Some(text.clone()),
@@ -113,11 +113,11 @@ fn text(term: &Term) -> Option<String> {
     }
 }
 
-fn time(term: &Term) -> Option<u64> {
+fn term_as_time(term: &Term) -> Option<u64> {
     match term {
         Term::Integer(time) => u64::try_from(*time).ok(),
         // The REST API of 4.4 stores a time with whatever JSON type it receives, so accept strings and floats too.
-        other => crate::lenient::time(&text(other).unwrap_or_else(|| other.to_string()).into()),
+        other => crate::lenient::time(&term_as_text(other).unwrap_or_else(|| other.to_string()).into()),
     }
 }
 
@@ -128,26 +128,26 @@ fn parse_kind_and_name(term: &Term) -> Option<(Kind, String)> {
     }
     let [Term::Atom(kind), name] = tuple_elements(term)? else { return None };
     let kind = Kind::parse(kind).filter(|kind| matches!(kind, Kind::ClientId | Kind::Username))?;
-    text(name).filter(|name| is_valid_name(name)).map(|name| (kind, name))
+    term_as_text(name).filter(|name| is_valid_name(name)).map(|name| (kind, name))
 }
 
 fn parse_user(record: &[Term]) -> Option<((Kind, String), User)> {
     let [login, Term::Binary(secret), created_at] = record else { return None };
     let login = parse_kind_and_name(login).filter(|(kind, _)| *kind != Kind::All)?;
-    Some((login, User::new(secret.clone(), time(created_at)?)?))
+    Some((login, User::new(secret.clone(), term_as_time(created_at)?)?))
 }
 
 type KindAndName = (Kind, String);
 
 /// Parses `{emqx_acl, {Who, Topic}, Action, Access, CreatedAt}`. Returns `Some(None)` for the record that marks the start of
 /// the migration to `emqx_acl2`, which is not an ACL entry.
-fn old_acl_entry(record: &[Term]) -> Option<Option<(KindAndName, AclEntry)>> {
+fn parse_old_acl_record(record: &[Term]) -> Option<Option<(KindAndName, AclEntry)>> {
     let [key, action, access, created_at] = record else { return None };
     if matches!(key, Term::Atom(_)) {
         return Some(None);
     }
     let [who, topic] = tuple_elements(key)? else { return None };
-    Some(Some((parse_kind_and_name(who)?, acl_entry(access, action, topic, created_at)?)))
+    Some(Some((parse_kind_and_name(who)?, acl_entry_from_terms(access, action, topic, created_at)?)))
 }
 
 /// Parses `{emqx_acl2, Who, [{Access, Action, Topic, CreatedAt}]}`.
@@ -155,25 +155,25 @@ fn parse_acl2_record(record: &[Term]) -> Option<(KindAndName, Vec<AclEntry>)> {
     let [who, Term::List(rules)] = record else { return None };
     let rules = rules.iter().map(|rule| {
         let [access, action, topic, created_at] = tuple_elements(rule)? else { return None };
-        acl_entry(access, action, topic, created_at)
+        acl_entry_from_terms(access, action, topic, created_at)
     });
     Some((parse_kind_and_name(who)?, rules.collect::<Option<_>>()?))
 }
 
-fn acl_entry(access: &Term, action: &Term, topic: &Term, created_at: &Term) -> Option<AclEntry> {
-    let allow = match text(access)?.as_str() {
+fn acl_entry_from_terms(access: &Term, action: &Term, topic: &Term, created_at: &Term) -> Option<AclEntry> {
+    let allow = match term_as_text(access)?.as_str() {
         "allow" => true,
         "deny" => false,
         _ => return None,
     };
-    let action = match text(action)?.as_str() {
+    let action = match term_as_text(action)?.as_str() {
         "pub" => Action::Pub,
         "sub" => Action::Sub,
         "pubsub" => Action::PubSub,
         _ => return None,
     };
-    let topic = text(topic).filter(|topic| is_valid_name(topic))?;
-    Some(AclEntry { topic, action, allow, only: auth::Restriction::default(), created_at: time(created_at)? })
+    let topic = term_as_text(topic).filter(|topic| is_valid_name(topic))?;
+    Some(AclEntry { topic, action, allow, only: auth::Restriction::default(), created_at: term_as_time(created_at)? })
 }
 
 /// Parses `{banned, {Kind, Who}, By, Reason, At, Until}`, in which an IP address is a tuple of numbers.
@@ -186,10 +186,10 @@ fn parse_ban(record: &[Term]) -> Option<((Kind, String), Ban)> {
     })?;
     let until = match until {
         Term::Atom(_) => None,
-        until => Some(time(until)?),
+        until => Some(term_as_time(until)?),
     };
-    let words = |term| text(term).unwrap_or_default();
-    Some((who, Ban { by: words(by), reason: words(reason), at: time(at)?, until }))
+    let words = |term| term_as_text(term).unwrap_or_default();
+    Some((who, Ban { by: words(by), reason: words(reason), at: term_as_time(at)?, until }))
 }
 
 /// Parses an API application: `{mqtt_app, Id, Secret, Name, Description, IsEnabled, ExpiresAt}`.
@@ -198,25 +198,25 @@ fn parse_application(record: &[Term]) -> Option<((AccountKind, String), OldAccou
     let account = Account {
         hash: String::new(),
         role: Role::Administrator,
-        name: text(name).unwrap_or_default(),
-        description: text(description).unwrap_or_default(),
+        name: term_as_text(name).unwrap_or_default(),
+        description: term_as_text(description).unwrap_or_default(),
         enabled: *status == Term::Atom("true".to_owned()),
-        expires_at: time(expired),
+        expires_at: term_as_time(expired),
     };
-    let id = text(id).filter(|id| is_valid_name(id))?;
-    Some(((AccountKind::Application, id), OldAccount::new(&text(secret)?, account)?))
+    let id = term_as_text(id).filter(|id| is_valid_name(id))?;
+    Some(((AccountKind::Application, id), OldAccount::new(&term_as_text(secret)?, account)?))
 }
 
 /// Parses a dashboard user: `{mqtt_admin, Name, Password, Tags}`.
-fn dashboard_user(record: &[Term]) -> Option<((AccountKind, String), OldAccount)> {
+fn parse_dashboard_user(record: &[Term]) -> Option<((AccountKind, String), OldAccount)> {
     let [name, Term::Binary(password), tags] = record else { return None };
-    let name = text(name).filter(|name| is_valid_name(name))?;
-    let account = OldAccount::from_dashboard_user(password, &text(tags).unwrap_or_default())?;
+    let name = term_as_text(name).filter(|name| is_valid_name(name))?;
+    let account = OldAccount::from_dashboard_user(password, &term_as_text(tags).unwrap_or_default())?;
     Some(((AccountKind::User, name), account))
 }
 
 fn ip_address(numbers: &[Term]) -> Option<String> {
-    let numbers = numbers.iter().map(|number| time(number).and_then(|number| u16::try_from(number).ok()));
+    let numbers = numbers.iter().map(|number| term_as_time(number).and_then(|number| u16::try_from(number).ok()));
     let numbers = numbers.collect::<Option<Vec<u16>>>()?;
     match numbers.as_slice() {
         &[a, b, c, d] => {
@@ -231,38 +231,42 @@ fn ip_address(numbers: &[Term]) -> Option<String> {
 /// `retainer.expiry_interval`.
 fn parse_retained_message(record: &[Term]) -> Option<Message> {
     let [_, message, _] = record else { return None };
-    application_message(message)
+    parse_message_record(message)
 }
 
 /// Parses `{delayed_message, {Seconds, Id}, Message}`.
-fn parse_delayed_message(record: &[Term]) -> Option<Delayed> {
+fn parse_delayed_message(record: &[Term]) -> Option<DelayedMessage> {
     let [key, message] = record else { return None };
     let [due, Term::Binary(id)] = tuple_elements(key)? else { return None };
     // The id starts with a time in microseconds, and ends with a sequence number within that microsecond.
     let (time_of_id, end) = (id.first_chunk::<8>()?, id.last_chunk::<2>()?);
     let id = u64::from_be_bytes(*time_of_id) << 12 ^ u64::from(u16::from_be_bytes(*end));
-    Some(Delayed { due: Epoch(time(due)?.checked_mul(1_000)?), id, message: application_message(message)? })
+    Some(DelayedMessage {
+        due: Epoch(term_as_time(due)?.checked_mul(1_000)?),
+        id,
+        message: parse_message_record(message)?,
+    })
 }
 
 /// Parses `{message, Id, QoS, From, Flags, Headers, Topic, Payload, Timestamp}`.
-fn application_message(term: &Term) -> Option<Message> {
+fn parse_message_record(term: &Term) -> Option<Message> {
     let [_, _, Term::Integer(qos), from, flags, headers, name, Term::Binary(payload), created, ..] =
         tuple_elements(term)?
     else {
         return None;
     };
-    let name = text(name).filter(|name| topic::valid_name(name, None))?;
-    let (publisher, given) = (text(from)?, map_value(headers, "properties"));
+    let name = term_as_text(name).filter(|name| topic::valid_name(name, None))?;
+    let (publisher, given) = (term_as_text(from)?, map_value(headers, "properties"));
     let mut properties = Vec::new();
     map_pairs(given).iter().for_each(|(key, value)| write_property(key, value, &mut properties));
-    let expiry = given.and_then(|given| time(map_value(given, "Message-Expiry-Interval")?));
+    let expiry = given.and_then(|given| term_as_time(map_value(given, "Message-Expiry-Interval")?));
     let message = MessageRef {
         topic: &name,
         payload,
         properties: Properties::check(&properties, on::PUBLISH).ok()?,
         qos: u8::try_from(*qos).ok().and_then(QoS::from_bits)?,
         retain: map_value(flags, "retain") == Some(&Term::Atom("true".to_owned())),
-        created: Epoch(time(created)?),
+        created: Epoch(term_as_time(created)?),
         expiry: expiry.map(|seconds| u32::try_from(seconds).unwrap_or(u32::MAX)),
         publisher: publisher.as_bytes(),
     };
@@ -272,7 +276,7 @@ fn application_message(term: &Term) -> Option<Message> {
 /// Encodes an MQTT property if it is forwarded to subscribers. Other properties are no longer needed and are skipped.
 fn write_property(key: &Term, value: &Term, out: &mut Vec<u8>) {
     let Term::Atom(key) = key else { return };
-    let words = text(value).unwrap_or_default();
+    let words = term_as_text(value).unwrap_or_default();
     match (key.as_str(), value) {
         ("Payload-Format-Indicator", Term::Integer(format)) => Property::PayloadFormat(*format as u8).write(out),
         ("Content-Type", _) => Property::ContentType(&words).write(out),
@@ -281,7 +285,7 @@ fn write_property(key: &Term, value: &Term, out: &mut Vec<u8>) {
         ("User-Property", Term::List(users)) => {
             for user in users {
                 let [name, value] = tuple_elements(user).unwrap_or_default() else { continue };
-                let (name, value) = (text(name).unwrap_or_default(), text(value).unwrap_or_default());
+                let (name, value) = (term_as_text(name).unwrap_or_default(), term_as_text(value).unwrap_or_default());
                 Property::User((&name, &value)).write(out);
             }
         }

@@ -186,7 +186,7 @@ fn a_database_is_read_with_its_last_transactions() {
         .iter()
         .map(|((kind, name, topic, action, _), entry)| {
             assert_eq!((&entry.topic, entry.action), (topic, *action));
-            format!("{} {name} {topic} {action:?} {} {}", kind.word(), entry.allow, entry.created_at)
+            format!("{} {name} {topic} {action:?} {} {}", kind.as_str(), entry.allow, entry.created_at)
         })
         .collect();
     assert_eq!(
@@ -299,7 +299,7 @@ fn exports_of_all_releases_are_read() {
         "auth_mnesia": [{"login": "joe", "type": "clientid", "password": "c2FsdDE=", "created_at": 5}],
         "acl_mnesia": [{"type": "all", "topic": "t", "action": "pubsub", "access": "deny", "created_at": 6},
                        {"type": "username", "type_value": "joe", "topic": "t", "action": "pub", "access": "allow", "created_at": 7}]}"#;
-    let data = Data::from_export(new).unwrap();
+    let data = ImportedData::from_export(new).unwrap();
     assert_eq!(names(&data.users), [(Kind::ClientId, "joe")]);
     assert_eq!(names(&data.bans), [(Kind::PeerHost, "10.0.0.1")]);
     assert_eq!(data.acl.len(), 3);
@@ -312,15 +312,15 @@ fn exports_of_all_releases_are_read() {
     let old = r#"{"version": "4.2", "auth.mnesia.as": "username", "auth_clientid": [{"clientid": "c", "password": "c2FsdDE="}],
         "auth_mnesia": [{"login": "joe", "password": "c2FsdDE=", "is_superuser": false}],
         "acl_mnesia": [{"login": "joe", "topic": "t", "action": "sub", "allow": true}]}"#;
-    let data = Data::from_export(old).unwrap();
+    let data = ImportedData::from_export(old).unwrap();
     assert_eq!(names(&data.users), [(Kind::ClientId, "c"), (Kind::Username, "joe")]);
     assert!(data.acl[&(Kind::Username, "joe".to_owned(), "t".to_owned(), Action::Sub, Default::default())].allow);
-    let without_kind = Data::from_export(&old.replace("auth.mnesia.as", "x")).unwrap_err().to_string();
+    let without_kind = ImportedData::from_export(&old.replace("auth.mnesia.as", "x")).unwrap_err().to_string();
     assert!(without_kind.ends_with(r#"add "auth.mnesia.as": "username" to the file, or "clientid""#));
-    assert!(Data::from_export("{}").unwrap_err().to_string().contains("no version"));
-    assert!(Data::from_export("[").unwrap_err().to_string().contains("not JSON"));
+    assert!(ImportedData::from_export("{}").unwrap_err().to_string().contains("no version"));
+    assert!(ImportedData::from_export("[").unwrap_err().to_string().contains("not JSON"));
     for (version, is_read) in [("4.0", true), ("4.5", true), ("4.0.13", true), ("4.6", false), ("5.0.1", false)] {
-        let read = Data::from_export(&format!(r#"{{"version": "{version}"}}"#)).map(drop);
+        let read = ImportedData::from_export(&format!(r#"{{"version": "{version}"}}"#)).map(drop);
         assert_eq!(read, if is_read { Ok(()) } else { Err(ExportError::Version(version.to_owned())) });
     }
 }
@@ -384,7 +384,7 @@ fn an_export_comes_back_as_it_was() {
     assert!(text.contains(r#""who":{"peerhost":[49,48,46,48,46,48,46,49]}"#), "as in 4.4: {text}");
     assert!(text.find("\"old\"") < text.find("\"new\""), "4.4 takes the last one for the newest: {text}");
 
-    let data = Data::from_export(&text).unwrap();
+    let data = ImportedData::from_export(&text).unwrap();
     let same = import_legacy_hash(LegacyHash::Sha256, &data.users[&(Kind::Username, "joe".to_owned())].secret);
     assert_eq!(same, Some(joe.hash));
     assert_eq!(data.acl.values().map(|entry| entry.created_at).collect::<Vec<_>>(), [7, 8]);

@@ -39,7 +39,7 @@ impl<W: Write> ExportWriter<W> {
         mut messages: impl FnMut() -> Vec<Message>,
     ) -> io::Result<W> {
         // In 4.4 the order of ACL entries decides which of them is the newest.
-        let mut acl = lists.acl();
+        let mut acl = lists.all_acl_entries();
         acl.sort_by_key(|(_, _, entry)| entry.created_at);
         // Keep restricted entries apart: 4.4 would ignore the QoS or retain restriction and apply the entry to everything.
         let (acl, restricted): (Vec<_>, Vec<_>) =
@@ -52,15 +52,15 @@ impl<W: Write> ExportWriter<W> {
         self.write_rows("resources", rule_rows.resources.into_iter())?;
         self.write_rows("blacklist", lists.bans(0).into_iter().map(ban_row))?;
         self.write_rows("apps", applications().map(application_row))?;
-        self.write_rows("users", users().map(dashboard_user))?;
+        self.write_rows("users", users().map(dashboard_user_row))?;
         self.write_rows(
             "auth_mnesia",
             lists.users().into_iter().map(|(kind, name, user)| {
                 let password = BASE64_STANDARD.encode(passwords::export_hash(&user.hash));
-                json!({"login": name, "type": kind.word(), "password": password, "created_at": user.created_at})
+                json!({"login": name, "type": kind.as_str(), "password": password, "created_at": user.created_at})
             }),
         )?;
-        self.write_rows("acl_mnesia", acl.into_iter().map(acl_entry))?;
+        self.write_rows("acl_mnesia", acl.into_iter().map(acl_entry_row))?;
         let roles = |accounts: &mut dyn Iterator<Item = (&str, &Account)>| {
             accounts.map(|(name, account)| (name.to_owned(), json!(account.role))).collect::<Value>()
         };
@@ -69,7 +69,7 @@ impl<W: Write> ExportWriter<W> {
         let all = std::iter::from_fn(|| Some(messages()).filter(|next| !next.is_empty())).flatten();
         self.write_rows("retained", all.map(|message| retained_message_row(&message)))?;
         if !restricted.is_empty() {
-            self.write_rows("restricted_rights", restricted.into_iter().map(acl_entry))?;
+            self.write_rows("restricted_rights", restricted.into_iter().map(acl_entry_row))?;
         }
         if !settings.is_empty() {
             writeln!(self.out, "\"settings\":{},", json!(settings))?;
@@ -95,7 +95,7 @@ impl<W: Write> ExportWriter<W> {
 fn ban_row((kind, who, ban): (Kind, &str, &Ban)) -> Value {
     let name = if kind == Kind::PeerHost { json!(who.as_bytes()) } else { json!(who) };
     let until = ban.until.map_or_else(|| json!("infinity"), |until| json!(until));
-    json!({"who": {kind.word(): name}, "by": ban.by, "reason": ban.reason, "at": ban.at, "until": until})
+    json!({"who": {kind.as_str(): name}, "by": ban.by, "reason": ban.reason, "at": ban.at, "until": until})
 }
 
 fn application_row((id, account): (&str, &Account)) -> Value {
@@ -109,14 +109,14 @@ fn application_row((id, account): (&str, &Account)) -> Value {
     })
 }
 
-fn dashboard_user((name, account): (&str, &Account)) -> Value {
+fn dashboard_user_row((name, account): (&str, &Account)) -> Value {
     let password = BASE64_STANDARD.encode(passwords::export_dashboard_hash(&account.hash));
     json!({"username": name, "password": password, "tags": account.description})
 }
 
-fn acl_entry((kind, name, entry): (Kind, &str, &AclEntry)) -> Value {
+fn acl_entry_row((kind, name, entry): (Kind, &str, &AclEntry)) -> Value {
     let access = if entry.allow { "allow" } else { "deny" };
-    let mut row = json!({"type": kind.word()});
+    let mut row = json!({"type": kind.as_str()});
     if kind != Kind::All {
         row["type_value"] = json!(name);
     }

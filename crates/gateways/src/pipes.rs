@@ -16,7 +16,7 @@ use mqtt::gateway::Control;
 use mqtt::packet::AckKind;
 use mqtt::session::packet_bytes_max;
 use mqtt::{Now, Packet, Property, QoS, Reason, Version};
-use net::pipe::{BufferReserve, PolledEnd};
+use net::pipe::{BufferReserve, NonBlockingClientEnd};
 use net::tls::identity::Credential;
 use node::listener::Listener;
 use node::listeners::GatewayListener;
@@ -27,14 +27,14 @@ use protocols::session::{EndReason, Event, Login, Request, SessionId, Sessions};
 use coalescing::{SessionActivity, WakeupCoalescer};
 use logins::PendingLogins;
 
-/// Back-pressure on a session begins when its shard has this many unread bytes. The next limit applies while memory is
-/// short.
+/// Back-pressure on a session begins when its pipe holds this many bytes that the shard has not read.
+/// `UNREAD_BYTES_UNDER_PRESSURE` applies instead while memory is short.
 const UNREAD_BYTES: usize = 256 << 10;
 const UNREAD_BYTES_UNDER_PRESSURE: usize = 4 << 10;
-/// Acknowledgements ignore back-pressure, so a session ends if its unread bytes exceed this plus one packet of the largest
-/// size.
+/// A session ends if the unread bytes in its pipe exceed this limit plus one packet of the largest size. The limit is needed
+/// because acknowledgements ignore back-pressure.
 const UNREAD_BYTES_MAX: usize = 8 << 20;
-/// Maximum number of bytes from the shards that one turn of the gateway's loop handles.
+/// Maximum number of bytes from the shards that one iteration of the gateway's event loop handles.
 const TURN_BYTES: usize = 512 << 10;
 
 /// All sessions of a gateway, each as an in-memory pipe to its shard.
@@ -47,7 +47,7 @@ pub struct Pipes {
     logins: PendingLogins,
     /// For each session, the start of a packet whose remaining bytes have not arrived.
     partial: HashMap<SessionId, Vec<u8>>,
-    /// The ids of sessions that have bytes to read. `ready` has those taken from the inbox, in reverse order.
+    /// Sends the ids of sessions with bytes to read to `inbox`. `ready` has the ids taken from there, in reverse order.
     news: Sender<u32>,
     inbox: Inbox<u32>,
     ready: Vec<u32>,
@@ -59,7 +59,7 @@ pub struct Pipes {
 }
 
 struct Pipe {
-    end: PolledEnd,
+    end: NonBlockingClientEnd,
     /// The number of QoS 1 requests that may still be sent before the broker's Receive Maximum is reached.
     send_quota: i32,
     activity: SessionActivity,
@@ -123,8 +123,8 @@ impl Pipes {
         Ok(())
     }
 
-    /// Gives a session a reserve buffer like that of a socket. Without it, the shard sees a slow reader whenever this thread
-    /// is late.
+    /// Gives a session's pipe an extra buffer, like the kernel buffer of a socket. Without it, the shard would treat the
+    /// session as a slow reader whenever the gateway thread is delayed.
     pub fn enable_reserve_buffer(&self, session: SessionId) {
         self.pipes[session.0 as usize].end.use_reserve(self.reserve.clone());
     }
@@ -149,8 +149,8 @@ impl Pipes {
         }
     }
 
-    /// Returns the output of the next session that has some in this turn. The caller must deliver all its events before the
-    /// next call.
+    /// Returns the output of the next session that has any in this loop iteration. The caller must deliver all its events
+    /// before the next call.
     pub fn next_session_output(&mut self) -> Option<SessionOutput> {
         loop {
             let session = SessionId(self.ready.pop_if(|_| self.turn_bytes < TURN_BYTES)?);
@@ -177,7 +177,7 @@ impl Pipes {
         self.pipes.iter().map(|(number, _)| SessionId(number as u32)).collect()
     }
 
-    pub(crate) fn begin_turn(&mut self) {
+    pub(crate) fn begin_iteration(&mut self) {
         if self.ready.is_empty() {
             self.inbox.take(&mut self.ready);
             self.ready.reverse();
@@ -187,12 +187,12 @@ impl Pipes {
         self.zone = self.listener.current_rules().zone.clone();
     }
 
-    /// Returns the minimum time from the start of this turn to the start of the next, if wake-ups are being coalesced.
-    pub(crate) fn end_turn(&mut self, now: Now) -> Option<Duration> {
+    /// Returns the minimum time between the starts of this loop iteration and the next, if wake-ups are coalesced.
+    pub(crate) fn end_iteration(&mut self, now: Now) -> Option<Duration> {
         self.packet.clear();
         self.packet.shrink_to(UNREAD_BYTES);
         let may_pause = self.ready.is_empty() && self.node.coalesces_wakeups();
-        self.coalescing.end_turn(now).filter(|_| may_pause)
+        self.coalescing.end_iteration(now).filter(|_| may_pause)
     }
 
     /// Returns true if no session has bytes to read. Bytes that arrive later wake the thread.
@@ -237,7 +237,7 @@ impl Sessions for Pipes {
             _ => 0,
         };
         if let Request::Dropped { topic, .. } = &mut request {
-            // The topic comes from another client, and must not make this client exceed its `max_packet_size`.
+            // Truncates the topic: it comes from another client, and must not make this session exceed `max_packet_size`.
             *topic = &topic[..topic.floor_char_boundary(packet_bytes_max(&self.zone) / 2)];
         }
         self.packet.clear();

@@ -80,7 +80,7 @@ impl ClusterRegistrationStore {
         let total = self.node.registrations().memory_bytes() + self.unwritten_bytes + bytes;
         let fits = match old_bytes {
             Some(old) => bytes <= old || total <= self.bytes_max + old,
-            // The last eighth of the store is for records that grow.
+            // New records may fill only 7/8 of the store. The last eighth is reserved for existing records that grow.
             None => total + WRITE_BYTES <= self.bytes_max - self.bytes_max / 8,
         };
         let is_full = !fits || self.node.disk_bytes_waiting() > DISK_BACKLOG_MAX;
@@ -177,7 +177,7 @@ impl Store for ClusterRegistrationStore {
         self.node.registrations().is_new_installation()
     }
 
-    fn report_mismatch(&mut self, endpoint: &str, identity: &str) {
+    fn report_identity_mismatch(&mut self, endpoint: &str, identity: &str) {
         let identity = format!("{:.255}", identity.escape_debug().to_string());
         let message = format!(
             "The LwM2M device {endpoint} has registered with the DTLS identity {identity}. Set lwm2m.check_identity to on or off"
@@ -187,7 +187,7 @@ impl Store for ClusterRegistrationStore {
 }
 
 impl Drop for ClusterRegistrationStore {
-    /// The next run of the gateway may have other settings, and raises the alarms again.
+    /// Clears the alarms. A restarted gateway may have other settings, and raises them again if needed.
     fn drop(&mut self) {
         for alarm in [FULL_ALARM, MISMATCH_ALARM] {
             self.node.alarms().deactivate(alarm);

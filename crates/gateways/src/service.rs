@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 
 use crate::registrations::restorer::{RegistrationRestorer, set_serving};
 use crate::thread::GatewayHandle;
-use crate::topic_ids::{ClusterTopicStore, member_changes};
+use crate::topic_ids::{ClusterTopicStore, watch_member_changes};
 use crate::{object_files, registrations, tcp, udp};
 
 /// Maximum time that the start of the LwM2M gateway waits for stored devices to be restored. The rest follows in the
@@ -33,7 +33,7 @@ pub struct Gateways {
 impl Gateways {
     /// Nothing runs before the listeners are open and [`Gateways::apply`] is called.
     pub fn new(node: Arc<Node>) -> Arc<Gateways> {
-        Arc::new(Gateways { member_changes: member_changes(&node), node, running: Mutex::default() })
+        Arc::new(Gateways { member_changes: watch_member_changes(&node), node, running: Mutex::default() })
     }
 
     /// Starts, restarts and stops gateways until they match the settings and the open ports. Unchanged gateways keep their

@@ -33,7 +33,7 @@ use unverified::UnverifiedClients;
 const ACCEPTS_PER_TURN: usize = 64;
 /// Milliseconds until the next attempt if no connection can be accepted.
 const ACCEPT_PAUSE_MS: u64 = 20;
-/// Maximum number of bytes for one read. `TURN_BYTES` limits all reads in one turn of the loop.
+/// Maximum number of bytes for one read. `TURN_BYTES` limits all reads in one iteration of the event loop.
 const READ_BYTES: usize = 32 << 10;
 const TURN_BYTES: usize = 256 << 10;
 /// The limit on unauthenticated connections is the listener's `max_connections`, clamped to this range.
@@ -105,7 +105,7 @@ struct ListeningPort {
     listener: Arc<GatewayListener>,
     socket: ListenSocket,
     token: Token,
-    /// The time of the next accept, while connections may be waiting for which no further event will come.
+    /// The time of the next `accept` call, if connections may be waiting in the backlog without a new socket event.
     accept_at: Option<Now>,
 }
 
@@ -117,7 +117,7 @@ struct NextWarningTimes {
     memory: Now,
 }
 
-fn may_warn(earliest: &mut Now, now: Now) -> bool {
+fn try_take_warning_slot(earliest: &mut Now, now: Now) -> bool {
     let is_due = now >= *earliest;
     if is_due {
         *earliest = now.plus(WARNING_MS);
@@ -141,7 +141,7 @@ impl TcpDriver {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.ports[port].accept_at = None,
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
                 Err(error) => {
-                    if may_warn(&mut self.warnings.accept, now) {
+                    if try_take_warning_slot(&mut self.warnings.accept, now) {
                         tracing::warn!(listener = %self.ports[port].listener.current_rules().id, %error, "cannot accept clients, trying again");
                     }
                     // The process has probably run out of file descriptors, so free one.
@@ -193,7 +193,7 @@ impl TcpDriver {
         self.pipes.close(SessionId(key as u32), EndReason::Lost);
     }
 
-    fn enqueue(&mut self, key: usize) {
+    fn mark_client_ready(&mut self, key: usize) {
         if !std::mem::replace(&mut self.clients[key].is_queued, true) {
             self.ready.push_back(key);
         }
@@ -231,7 +231,7 @@ impl TcpDriver {
         }
         if let Some(clientid) = machine.client_id_if_auto_acked()
             && !client.is_reported
-            && may_warn(&mut self.warnings.acknowledgements, now)
+            && try_take_warning_slot(&mut self.warnings.acknowledgements, now)
         {
             client.is_reported = true;
             tracing::warn!(clientid, %peer, "a STOMP client leaves too many messages without an ACK; the oldest count as delivered");
@@ -239,19 +239,19 @@ impl TcpDriver {
         self.bytes -= std::mem::replace(&mut client.counted_bytes, machine.bytes());
         self.bytes += client.counted_bytes;
         match client.wake_at() {
-            Some(at) if at <= now => self.enqueue(key),
-            Some(at) => self.timers.wake_by(key as u32, at),
+            Some(at) if at <= now => self.mark_client_ready(key),
+            Some(at) => self.timers.schedule_at_latest(key as u32, at),
             None => {}
         }
-        self.limit_memory(now);
+        self.enforce_memory_limit(now);
     }
 
-    fn limit_memory(&mut self, now: Now) {
+    fn enforce_memory_limit(&mut self, now: Now) {
         let rank = |client: &Client| (client.is_unverified && client.counted_bytes > 0, client.counted_bytes);
         while self.bytes > BYTES_MAX
             && let Some((key, client)) = self.clients.iter().max_by_key(|(_, client)| rank(client))
         {
-            if may_warn(&mut self.warnings.memory, now) {
+            if try_take_warning_slot(&mut self.warnings.memory, now) {
                 let (peer, bytes) = (client.origin.peer, client.counted_bytes);
                 tracing::warn!(%peer, bytes, "the STOMP gateway holds too much memory, and closes its largest connections");
             }
@@ -278,7 +278,7 @@ impl TcpDriver {
                         self.node.count_gateway_handshake();
                     }
                     client.return_stream(stream);
-                    self.enqueue(key);
+                    self.mark_client_ready(key);
                 }
             }
         }
@@ -300,7 +300,7 @@ impl Driver for TcpDriver {
         for event in events {
             if let Some(client) = self.clients.get_mut(event.token().0) {
                 client.update_readiness(event);
-                self.enqueue(event.token().0);
+                self.mark_client_ready(event.token().0);
             } else if let Some(port) = self.ports.iter_mut().find(|port| port.token == event.token()) {
                 port.accept_at.get_or_insert(now);
             }
@@ -312,7 +312,7 @@ impl Driver for TcpDriver {
             self.advance_client(key, now);
         }
         while let Some(key) = self.timers.pop(now) {
-            self.enqueue(key as usize);
+            self.mark_client_ready(key as usize);
         }
         let (mut waiting, mut bytes) = (self.ready.len(), 0);
         while waiting > 0

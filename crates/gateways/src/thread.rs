@@ -1,4 +1,4 @@
-//! The thread of a gateway. Its loop waits for events, runs one turn of the driver, and then wakes the shards once.
+//! The thread of a gateway. Its loop waits for events, runs one iteration of the driver, and then wakes the shards once.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -30,7 +30,7 @@ pub trait Driver: Send + 'static {
     /// waiting.
     fn run_turn(&mut self, events: &Events, registry: &Registry, now: Now) -> bool;
 
-    /// The time of the next turn if nothing happens.
+    /// The time at which the driver must run again if no event arrives.
     fn wake_at(&self) -> Option<Now>;
 
     /// Ends all sessions, and tells their clients.
@@ -107,7 +107,7 @@ fn run<D: Driver>(mut driver: D, mut poll: Poll, inbox: &Inbox<Command<D::Machin
         inbox.take(&mut commands);
         is_stopping = commands.iter().any(|command| matches!(command, Command::Stop));
         let turn = AssertUnwindSafe(|| {
-            driver.pipes().begin_turn();
+            driver.pipes().begin_iteration();
             has_more = driver.run_turn(&events, poll.registry(), now);
             for command in commands.drain(..) {
                 match command {
@@ -129,7 +129,7 @@ fn run<D: Driver>(mut driver: D, mut poll: Poll, inbox: &Inbox<Command<D::Machin
             release_free_memory();
             release_at = now.plus(RELEASE_EVERY.as_millis() as u64);
         }
-        match driver.pipes().end_turn(now) {
+        match driver.pipes().end_iteration(now) {
             // Yield, so that a shard on the same processor can empty the pipes.
             _ if has_more => std::thread::yield_now(),
             Some(interval) => std::thread::sleep(interval.saturating_sub(began.elapsed())),

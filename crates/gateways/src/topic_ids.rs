@@ -24,7 +24,7 @@ const STOPPED_MEMBER_WAIT: Duration = Duration::from_secs(24 * 3_600);
 const SWEEP_STEP: usize = 512;
 
 /// Returns a signal for changes of the cluster's members. The watcher behind it stays registered until the node stops.
-pub fn member_changes(node: &Node) -> watch::Receiver<()> {
+pub fn watch_member_changes(node: &Node) -> watch::Receiver<()> {
     let (changed, changes) = watch::channel(());
     node.watch_events(move |event| {
         if let NodeEvent::MembersChanged = event {
@@ -133,8 +133,9 @@ async fn next_orphans(node: &Node, last: &mut Arc<str>) -> Option<Vec<Arc<str>>>
     let mut ids = node.records(TOPIC_IDS).ids_after(last, SWEEP_STEP);
     *last = ids.last()?.clone();
     let asked = ids.clone();
-    let answers =
-        node.query(move |view| asked.into_iter().filter(|id| view.knows_session(id)).collect::<Vec<_>>()).await;
+    let answers = node
+        .query_all_shards(move |view| asked.into_iter().filter(|id| view.knows_session(id)).collect::<Vec<_>>())
+        .await;
     let alive: HashSet<&Arc<str>> = answers.iter().flatten().collect();
     ids.retain(|id| !alive.contains(id));
     (answers.len() == node.shard_count()).then_some(ids)

@@ -29,7 +29,7 @@ use effects::UdpEffects;
 use routes::{LocalEndpoints, PORTS_MAX};
 use secure::DtlsListener;
 
-/// Maximum number of datagram batches that one turn of the loop reads from a socket.
+/// Maximum number of datagram batches that one iteration of the event loop reads from a socket.
 const BATCHES_PER_TURN: usize = 8;
 /// Milliseconds between two warnings about datagrams that were not sent.
 const WARNING_MS: u64 = 60_000;
@@ -139,7 +139,7 @@ impl<M: Machine + Send + 'static> Driver for UdpDriver<M> {
             news.deliver(&mut self.fx, |fx, event| {
                 match event {
                     Event::Connected { .. } => fx.dtls_listeners().for_each(|secure| secure.mark_in_use(session)),
-                    Event::Ended(_) => fx.detach(session, EvictionClass::Known),
+                    Event::Ended(_) => fx.detach_from_association(session, EvictionClass::Known),
                     _ => {}
                 }
                 self.machine.handle(session, event, now, fx);
@@ -184,7 +184,7 @@ struct ListeningPort {
     address: SocketAddr,
     /// The DTLS state, if the listener uses DTLS.
     secure: Option<DtlsListener>,
-    /// True while datagrams may be waiting for which no further event will come.
+    /// True while the socket may still hold datagrams. Polling is edge-triggered, so no new event would announce them.
     is_readable: bool,
     outbox: Outbox,
     /// The time of the next attempt to send, while the socket's send buffer is full.

@@ -130,8 +130,8 @@ impl Bridges {
 
     /// Queues the last messages of clients and their wills, and ends the subscriptions.
     pub(crate) async fn stop_forwarding(&self) {
-        // A shard answers the second barrier only after its loop iteration has ended and its frames to other shards are
-        // sent.
+        // Sends two barriers. A shard answers the second only after it has ended its loop iteration, and so has sent its
+        // pending messages to the other shards.
         for _ in 0..2 {
             self.services.node.wait_for_shards().await;
         }

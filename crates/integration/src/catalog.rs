@@ -86,7 +86,7 @@ fn unknown_type_error(what: &str, name: &str, known: impl Iterator<Item = &'stat
 }
 
 /// All parameters of an action, in the order of its form. A field of the action overrides a buffer field of the same name.
-pub fn fields_of(action: &ActionType) -> impl Iterator<Item = &'static Field> + use<> {
+pub fn all_action_fields(action: &ActionType) -> impl Iterator<Item = &'static Field> + use<> {
     let (before, behind) = if action.resource_types.is_empty() { Default::default() } else { (RESOURCE, BUFFER) };
     let own = action.fields;
     before.iter().chain(own).chain(behind.iter().filter(move |field| own.iter().all(|own| own.name != field.name)))

@@ -34,7 +34,7 @@ pub struct ActionType {
     pub title: Label,
     pub description: Label,
     pub resource_types: &'static [&'static str],
-    /// The action's own fields, without `$resource` and the buffer fields. See [`crate::catalog::fields_of`].
+    /// The action's own fields, without `$resource` and the buffer fields. See [`crate::catalog::all_action_fields`].
     pub fields: &'static [Field],
     pub behaviour: Behaviour,
 }
@@ -59,8 +59,8 @@ pub trait Encoder: Send + Sync {
     /// A value cannot be written safely. The action then counts as failed.
     fn encode(&self, result: &Value<'_>, origin: &ResultOrigin<'_>, out: &mut Vec<u8>) -> Result<(), String>;
 
-    /// Returns the sink for the action's records. A wrapper may add parts of the latest version of the action to queued
-    /// records.
+    /// Returns the sink for the action's records. An implementation may wrap the resource's sink, to add data from the
+    /// current version of the action to records that were queued earlier.
     fn sink(&self, resource: Arc<dyn Sink>) -> Arc<dyn Sink> {
         resource
     }

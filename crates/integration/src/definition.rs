@@ -86,9 +86,9 @@ impl Rule {
 }
 
 impl Action {
-    /// The parameters with their defaults, and without the headers, whose secrets a request may have masked.
+    /// The parameters with defaults, for comparing actions. Headers are left out, as a request may mask their secrets.
     fn comparable_params(&self) -> Option<Params> {
-        let mut all = self.params.complete(catalog::fields_of(catalog::action_type(&self.name).ok()?)).ok()?;
+        let mut all = self.params.complete(catalog::all_action_fields(catalog::action_type(&self.name).ok()?)).ok()?;
         all.0.remove("headers");
         Some(all)
     }

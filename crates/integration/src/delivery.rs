@@ -42,7 +42,7 @@ use alarms::{Alarms, SetAlarm};
 use driver::{CLOSE_MS, Driver};
 pub use futures_util::future::BoxFuture;
 use gate::Peers;
-pub use gate::{FirstStamps, OrderingGate, StampTiming};
+pub use gate::{OldestStamps, OrderingGate, StampTiming};
 pub use metrics::{Delays, QueueMetrics};
 use options::QueueSetup;
 pub use options::{OnFailure, QueueOptions, Storage};
@@ -62,12 +62,12 @@ const SYNC_LIMIT: Duration = Duration::from_secs(5);
 pub struct Delivery(Arc<Inner>);
 
 struct Inner {
-    /// The parent of the directories of [`Storage::Disk`].
+    /// The directory that contains one subdirectory for each queue with [`Storage::Disk`].
     buffers: PathBuf,
     set_alarm: SetAlarm,
     log: Option<SinkBuffersHandle>,
     thread: OnceLock<SinksThread>,
-    /// See [`Delivery::pause`].
+    /// Whether sending is paused. See [`Delivery::pause`].
     is_paused: Arc<AtomicBool>,
     /// The queues whose driver tasks are still running.
     queues: Arc<Mutex<Vec<Arc<SharedQueue>>>>,
@@ -93,7 +93,7 @@ impl Delivery {
 
     fn from_parts(buffers: PathBuf, set_alarm: SetAlarm, node: Option<&Arc<Node>>) -> Delivery {
         let (thread, is_paused, queues, gates) = Default::default();
-        let (log, peers) = node.map(|node| (node.buffers(), Arc::new(Peers::new(node)))).unzip();
+        let (log, peers) = node.map(|node| (node.sink_buffers(), Arc::new(Peers::new(node)))).unzip();
         Delivery(Arc::new(Inner { buffers, set_alarm, log, thread, is_paused, queues, peers, gates }))
     }
 
@@ -110,9 +110,9 @@ impl Delivery {
     }
 
     /// Answers the query of a peer: the timestamp of the oldest unfinished record of each order key for this resource.
-    pub async fn first_stamps(&self, resource: &str, keys: &BTreeSet<u64>) -> FirstStamps {
+    pub async fn oldest_pending_stamps(&self, resource: &str, keys: &BTreeSet<u64>) -> OldestStamps {
         let gate = self.0.gates.lock().get(resource).and_then(Weak::upgrade);
-        OptionFuture::from(gate.as_ref().map(|gate| gate.first_stamps(keys))).await.unwrap_or_default()
+        OptionFuture::from(gate.as_ref().map(|gate| gate.oldest_pending_stamps(keys))).await.unwrap_or_default()
     }
 
     /// Stops sending records until [`Delivery::resume`], because a starting node may have outdated addresses and passwords.
@@ -206,7 +206,7 @@ impl Delivery {
             .collect()
     }
 
-    /// The titles of the open queues that have an [`AlarmSubject`], by queue name.
+    /// The readable titles of the open queues that belong to a rule (see [`AlarmSubject`]), by queue name.
     pub fn titles(&self) -> BTreeMap<String, String> {
         let title = |queue: &Arc<SharedQueue>| Some((queue.name.clone(), queue.setup().options.subject.clone()?.title));
         let queues = self.0.queues.lock().clone();

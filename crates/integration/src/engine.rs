@@ -61,17 +61,17 @@ pub struct Engine {
     publisher: node::Publisher,
     memories: KeyValueStores,
     pub(crate) sources: Sources,
-    /// The registration of the rule runner on the shards. It is locked during a change, and `None` while no rule is enabled.
+    /// The registration of the rule runner as an observer. Locked during a change; `None` while no rule is enabled.
     observation: tokio::sync::Mutex<Option<ObserverHandle<RuleRunner>>>,
     running: Mutex<RunningState>,
     has_changed: Notify,
     /// Whether the data of the node was wiped since the last list of rules was applied.
     was_wiped: Arc<AtomicBool>,
-    /// The task that deletes the buffers of the former cluster's rules. It returns the number of dropped records.
+    /// The task that deletes the rule buffers from the cluster that this node has left. It returns the records dropped.
     leftovers: Mutex<Option<JoinHandle<u64>>>,
 }
 
-/// The reason why rules are missing from a new list of rules.
+/// The reason why running rules are removed when a new list of rules is applied.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum RemovalReason {
     ByOperator,
@@ -174,9 +174,9 @@ impl Engine {
         self.running.lock().resources.iter().map(|(id, resource)| (id.clone(), resource.health.last_status())).collect()
     }
 
-    /// Answers a peer that polls a source. Includes the wanted topic filters if `known` differs from their current digest.
+    /// Returns the state of a source for a polling peer, with the wanted filters if their digest is not `known`.
     pub fn source_report(&self, id: &str, known: Option<u64>) -> SourceReport {
-        self.sources.channel(id).map(|channel| channel.report(known)).unwrap_or_default()
+        self.sources.channel(id).map(|channel| channel.report_for_peer(known)).unwrap_or_default()
     }
 
     /// Tests the connection of a resource without storing the resource.
@@ -258,7 +258,7 @@ impl Engine {
                 *observation = Some(self.node.add_observer(runner));
             }
         }
-        self.node.query(|_| ()).await;
+        self.node.query_all_shards(|_| ()).await;
         // Deletes the queues of the old rules. A queue that a new version of its action has taken over ignores the deletion.
         let queues =
             retired.iter().flat_map(|rule| rule.all_actions().flat_map(|action| &action.queue).chain(&rule.failed_sql));
@@ -309,7 +309,7 @@ impl Engine {
                 && !new.all_actions().filter_map(|action| action.resource()).any(|id| changed.contains(id));
             let same = if is_same { before.remove(&id) } else { None };
             if let Some(old) = before.get(&id) {
-                old.resolve_errors_of_changed(&new, changed);
+                old.resolve_errors_after_change(&new, changed);
             }
             let rule = same.unwrap_or_else(|| Arc::new(builder.build_rule(new, before.get(&id).map(|old| &**old))));
             running.rules.insert(id, rule);
@@ -344,14 +344,14 @@ impl Engine {
                 .for_each(|counters| counters.update_rate(seconds));
             if last_attempt.elapsed() >= CHECK_INTERVAL {
                 last_attempt = Instant::now();
-                for id in self.repaired_resources() {
+                for id in self.resources_ready_to_reopen() {
                     self.reopen_resource(&id).await;
                 }
             }
         }
     }
 
-    fn repaired_resources(&self) -> Vec<String> {
+    fn resources_ready_to_reopen(&self) -> Vec<String> {
         let is_repaired =
             |it: &&RunningResource| !it.is_open && resource::open(&it.definition, &self.environment()).is_ok();
         self.running.lock().resources.values().filter(is_repaired).map(|it| it.definition.id.clone()).collect()

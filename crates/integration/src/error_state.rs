@@ -5,7 +5,7 @@ use pipeline::OutcomeTimes;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Minimum time for which an error stays active. Otherwise the successes of other devices would hide a failing device.
+/// Minimum time for which an error counts as active. Otherwise one device's success would hide another's failure.
 const RECENT_MS: u64 = 5_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -26,8 +26,8 @@ impl ErrorState {
         ErrorState { last_error_at, mended_at, has_error }
     }
 
-    /// Merges the state of another part of the same action. A later success in either part resolves an error of the other
-    /// part.
+    /// Merges the error state of another component of the same action, such as its queue. A later success in either
+    /// component resolves the error of the other.
     pub(crate) fn merge(&mut self, other: ErrorState, now: Epoch) {
         let lasts = |own: &ErrorState, other: &ErrorState| {
             own.has_error && (other.mended_at <= own.last_error_at || is_recent(own.last_error_at, now))

@@ -23,7 +23,7 @@ pub fn event_kinds(event: EventType) -> &'static [EventKind] {
         EventType::MessageAcked => &[Acknowledged],
         EventType::MessageDropped => &[Dropped],
         EventType::DeliveryDropped => &[Dropped, DroppedOnDisk],
-        // The node reads `sockname` from the socket only while `Connecting` is selected.
+        // `Connecting` is needed too: the node reads the local address (`sockname`) only while that event is observed.
         EventType::ClientConnected => &[Connecting, Connected],
         EventType::ClientDisconnected => &[Connecting, Disconnected],
         EventType::ClientConnack => &[Connecting, Connack],

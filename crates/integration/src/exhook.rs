@@ -146,7 +146,7 @@ impl ExHook {
             let is_active = plugin.state.lock().members.get(&name).is_some_and(|it| it.hooks.is_some());
             if let Some(server) = plugin.server(&name).filter(|_| !is_active) {
                 let member = plugin.open_server(server).await;
-                plugin.update_and_install(|state| plugin.add_server(state, member)).await;
+                plugin.update_state_and_shards(|state| plugin.add_server(state, member)).await;
             }
         })
         .await;
@@ -155,7 +155,7 @@ impl ExHook {
     /// Takes a server out of use until it is enabled, or the plugin is loaded again.
     pub async fn disable(self: &Arc<Self>, name: String) {
         self.run_change(|plugin| async move {
-            if let Some(member) = plugin.update_and_install(|state| plugin.remove_server(state, &name)).await {
+            if let Some(member) = plugin.update_state_and_shards(|state| plugin.remove_server(state, &name)).await {
                 plugin.unload(&member).await;
             }
         })
@@ -207,12 +207,12 @@ impl ExHook {
     async fn replace_servers(self: &Arc<Self>, setup: Option<ExHookSetup>) {
         let servers = setup.as_ref().map(|setup| setup.servers.clone()).unwrap_or_default();
         let earlier: Vec<EnabledServer> = self.state.lock().members.values().cloned().collect();
-        // A server that stays is unloaded first, so that the last call that it gets is `OnProviderLoaded`.
+        // A server in both lists is unloaded before the reload, so that the last call it gets is `OnProviderLoaded`.
         let (staying, leaving): (Vec<_>, Vec<_>) =
             earlier.iter().partition(|old| servers.iter().any(|new| new.url == old.server.url));
         join_all(staying.into_iter().map(|member| self.unload(member))).await;
         let opened = join_all(servers.into_iter().map(|server| self.open_server(server))).await;
-        self.update_and_install(|state| {
+        self.update_state_and_shards(|state| {
             state.setup = setup;
             earlier.iter().for_each(|member| drop(self.remove_server(state, &member.server.name)));
             opened.into_iter().for_each(|member| self.add_server(state, member));
@@ -223,7 +223,7 @@ impl ExHook {
 
     /// Tries once to load the hooks of a server. A server that is down during a reload keeps its previous hooks.
     async fn open_server(&self, server: Arc<Server>) -> EnabledServer {
-        let hooks = server.load(&self.requests.provider_loaded(self.node.uptime().await)).await.or_else(|| {
+        let hooks = server.load(&self.requests.encode_provider_loaded(self.node.uptime().await)).await.or_else(|| {
             self.state.lock().members.get(&server.name).filter(|old| old.server.url == server.url)?.hooks.clone()
         });
         let options = QueueOptions {
@@ -245,7 +245,7 @@ impl ExHook {
         };
         if member.hooks.is_some() {
             let _ = timeout(UNLOAD_LIMIT, sent).await;
-            let _ = timeout(UNLOAD_LIMIT, member.server.unload(&self.requests.provider_unloaded())).await;
+            let _ = timeout(UNLOAD_LIMIT, member.server.unload(&self.requests.encode_provider_unloaded())).await;
         }
     }
 
@@ -267,7 +267,7 @@ impl ExHook {
     }
 
     /// Changes the state, and returns when all shards use the resulting list of servers.
-    async fn update_and_install<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+    async fn update_state_and_shards<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let result = {
             let state = &mut *self.state.lock();
             let result = change(state);
@@ -305,13 +305,15 @@ impl ExHook {
             while hooks.is_none() {
                 sleep(wait).await;
                 wait = (wait + wait / 4).min(wait_max).max(RECONNECT_MIN);
-                hooks = server.load(&self.requests.provider_loaded(self.node.uptime().await)).await;
+                hooks = server.load(&self.requests.encode_provider_loaded(self.node.uptime().await)).await;
             }
             let _turn = self.changing.lock().await;
-            // Installs only if the hooks have changed, because a new snapshot clears the ACL caches of all clients.
+            // Updates the shards only if the hooks have changed, because that clears the ACL caches of all clients.
             if self.state.lock().members.get(&server.name).is_some_and(|member| member.hooks != hooks) {
-                self.update_and_install(|state| state.members.get_mut(&server.name).map(|member| member.hooks = hooks))
-                    .await;
+                self.update_state_and_shards(|state| {
+                    state.members.get_mut(&server.name).map(|member| member.hooks = hooks)
+                })
+                .await;
             }
         }
     }

@@ -95,7 +95,7 @@ impl Field {
             FieldKind::Flag => (text.and_then(parse_flag).map(Value::from), "true or false".into()),
             FieldKind::Duration => {
                 // Adds the unit, so that a node of release 0.3 and EMQ X 4.4 read the same duration.
-                let with_unit = text.and_then(bare_seconds).map(|seconds| format!("{seconds}s").into());
+                let with_unit = text.and_then(parse_unitless_seconds).map(|seconds| format!("{seconds}s").into());
                 let checked = with_unit.or_else(|| same(text.and_then(parse_duration).is_some()));
                 (checked, "a time such as 5s, up to a year".into())
             }
@@ -233,12 +233,12 @@ fn parse_flag(text: &str) -> Option<bool> {
     }
 }
 
-fn bare_seconds(text: &str) -> Option<f64> {
+fn parse_unitless_seconds(text: &str) -> Option<f64> {
     text.trim().parse().ok().filter(|seconds| (0.001..100.0).contains(seconds))
 }
 
 fn parse_duration(text: &str) -> Option<Duration> {
-    if let Some(seconds) = bare_seconds(text) {
+    if let Some(seconds) = parse_unitless_seconds(text) {
         return Some(Duration::from_secs_f64(seconds));
     }
     // The parser for configuration files refuses zero with a unit, but exports of EMQX Enterprise contain such values.

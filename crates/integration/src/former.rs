@@ -11,7 +11,7 @@ use crate::form::{Field, Params};
 use crate::sinks::{http, influx, sql};
 use crate::{catalog, mqtt_sources};
 
-/// The legacy parameters that are supported. Each row has a prefix of the type names, and the parameters of those types.
+/// The supported legacy parameters. Each row has a prefix of action or resource type names, and their parameters.
 const WORKING: &[(&str, &[&str])] = &[
     ("web_hook", &["method", "headers", "content_type", "path", "body", "payload_tmpl"]),
     ("data_to_webserver", &["payload_tmpl", "content_type"]),
@@ -26,10 +26,10 @@ const WORKING: &[(&str, &[&str])] = &[
     ("data_to_", &["insert_mode", "sync_timeout", "cache_mode"]),
 ];
 
-/// Tells whether the node already behaves as the value of an ignored parameter asks.
+/// Returns true if ignoring a parameter with this value is harmless, because the node behaves that way anyway.
 type IsSatisfiedFn = fn(&Value) -> bool;
 
-/// Legacy parameters without effect, each after a prefix of the type names. A parameter name ending in `_` is also a prefix.
+/// Ignored legacy parameters: a type name prefix, a parameter name (a prefix if it ends in `_`), and a harmlessness test.
 const IGNORED: &[(&str, &str, IsSatisfiedFn)] = &[
     ("", "auto_reconnect", |value| *value != false && *value != "false"),
     ("backend_influxdb", "tls_version", |value| *value == "tlsv1.2" || *value == "tlsv1.3"),
@@ -78,7 +78,7 @@ fn is_blank(value: &Value) -> bool {
     }
 }
 
-/// Returns the parameters of an action with its legacy parameters applied, and a warning for each one that is skipped.
+/// Returns an action's parameters with the legacy parameters applied, and a warning for each skipped parameter.
 pub(crate) fn apply_legacy_params(kind: &ActionType, own: &Params, resource: &Params) -> (Params, Vec<String>) {
     let (mut params, warnings) = match kind.name {
         name if name == http::DATA_TO_WEBSERVER.name => http::former::merge_legacy_params(own, resource),

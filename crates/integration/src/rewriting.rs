@@ -54,6 +54,6 @@ impl<O: ModuleObserver> Module<O> {
 
 /// True if inserting a client id or user name at this offset of a filter could match topics of other clients or of the
 /// broker.
-fn widens_filter(name: &str, offset: usize) -> bool {
+fn could_widen_filter(name: &str, offset: usize) -> bool {
     name.contains(['+', '#', '/', '\0']) || (offset == 0 && name.starts_with('$'))
 }

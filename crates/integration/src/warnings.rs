@@ -23,11 +23,11 @@ pub use names::unknown_name_warning;
 const WARNINGS_MAX: usize = 30;
 
 /// Returns the warnings about the actions of a rule. `resources` are those that the actions use.
-pub fn for_actions(statement: &Statement, actions: &[Action], resources: &[Resource]) -> Vec<String> {
+pub fn warnings_for_actions(statement: &Statement, actions: &[Action], resources: &[Resource]) -> Vec<String> {
     let mut all = Vec::new();
-    let mut stack = number_actions("", actions);
+    let mut stack = numbered_actions("", actions);
     while let Some((number, action)) = stack.pop() {
-        stack.extend(number_actions(&format!("{number}."), &action.fallbacks));
+        stack.extend(numbered_actions(&format!("{number}."), &action.fallbacks));
         let Ok(kind) = catalog::action_type(&action.name) else { continue };
         let resource = resources.iter().find(|resource| Some(&*resource.id) == action.resource());
         let config = resource.map(|resource| resource.config.clone()).unwrap_or_default();
@@ -38,12 +38,12 @@ pub fn for_actions(statement: &Statement, actions: &[Action], resources: &[Resou
 }
 
 /// Returns the actions with their position numbers, in reverse order for use as a stack.
-fn number_actions<'a>(prefix: &str, actions: &'a [Action]) -> Vec<(String, &'a Action)> {
+fn numbered_actions<'a>(prefix: &str, actions: &'a [Action]) -> Vec<(String, &'a Action)> {
     actions.iter().enumerate().rev().map(|(at, action)| (format!("{prefix}{}", at + 1), action)).collect()
 }
 
 fn action_warnings(kind: &ActionType, own: &Params, resource: &Params, selection: &Selection) -> Vec<String> {
-    let fields: Vec<_> = catalog::fields_of(kind).copied().collect();
+    let fields: Vec<_> = catalog::all_action_fields(kind).copied().collect();
     let resource_types = kind.resource_types.iter().filter_map(|name| catalog::resource_type(name).ok());
     let of_resource: Vec<_> = resource_types.flat_map(|row| row.fields).map(|field| field.name).collect();
     let mut found = parameter_warnings(kind.name, &fields, own, ("resource", &of_resource));
@@ -69,7 +69,8 @@ fn action_warnings(kind: &ActionType, own: &Params, resource: &Params, selection
 pub fn for_resource(resource: &Resource) -> Vec<String> {
     let Ok(kind) = catalog::resource_type(&resource.type_name) else { return Vec::new() };
     let actions = ACTION_TYPES.iter().filter(|action| action.resource_types.contains(&kind.name));
-    let of_action: Vec<_> = actions.flat_map(|action| catalog::fields_of(action)).map(|field| field.name).collect();
+    let of_action: Vec<_> =
+        actions.flat_map(|action| catalog::all_action_fields(action)).map(|field| field.name).collect();
     let mut found = parameter_warnings(kind.name, kind.fields, &resource.config, ("action", &of_action));
     if kind.name == http::WEB_HOOK.name {
         found.extend(http::former::merge_legacy_params(&Params::default(), &resource.config).1);
@@ -100,7 +101,7 @@ pub fn for_resource_change<'a>(
 
 /// Returns the names of the parameters of an action or a resource that have no effect.
 pub fn ineffective_param_names<'a>(type_name: &'a str, params: &'a Params) -> impl Iterator<Item = &'a str> {
-    let of_action = catalog::action_type(type_name).into_iter().flat_map(catalog::fields_of);
+    let of_action = catalog::action_type(type_name).into_iter().flat_map(catalog::all_action_fields);
     let of_resource = catalog::resource_type(type_name).into_iter().flat_map(|row| row.fields);
     let fields: Vec<_> = of_action.chain(of_resource).map(|field| field.name).collect();
     let idle = non_empty_params(params).filter(move |(name, value)| {
@@ -109,7 +110,7 @@ pub fn ineffective_param_names<'a>(type_name: &'a str, params: &'a Params) -> im
     idle.map(|(name, _)| name)
 }
 
-/// Warns about parameters. `partner` is the resource of an action, or the reverse, with the names of its parameters.
+/// Warns about parameters. `partner` has the parameter names of the action's resource, or of the resource's action.
 fn parameter_warnings(type_name: &str, fields: &[Field], params: &Params, partner: (&str, &[&str])) -> Vec<String> {
     let known: Vec<_> =
         fields.iter().map(|field| field.name).chain(former::supported_legacy_names(type_name)).collect();

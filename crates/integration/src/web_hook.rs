@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 
 use crate::delivery::{Delivery, Queue, QueueOptions, Storage};
-use crate::sinks::http::RequestCompletingSink;
+use crate::sinks::http::ConstantHeadersSink;
 use body::BodyBuilder;
 use hooks::{HOOKS, Hooks};
 use observer::{Counts, WebHookObserver};
@@ -41,7 +41,7 @@ struct State {
 /// The validated settings of the web hook plugin.
 pub struct WebHookSetup {
     bodies: Arc<BodyBuilder>,
-    sink: Arc<RequestCompletingSink>,
+    sink: Arc<ConstantHeadersSink>,
     options: QueueOptions,
 }
 
@@ -85,7 +85,7 @@ impl WebHook {
     /// events.
     pub async fn apply(&self, setup: Option<WebHookSetup>) {
         self.update_error_alarm(self.apply_setup(setup));
-        self.node.query(|_| ()).await;
+        self.node.query_all_shards(|_| ()).await;
     }
 
     fn apply_setup(&self, setup: Option<WebHookSetup>) -> Result<(), String> {

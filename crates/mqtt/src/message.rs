@@ -235,7 +235,7 @@ fn parse(bytes: &[u8]) -> Option<MessageRef<'_>> {
         Some(Some(u32::from_be_bytes(*number)))
     };
     let (expiry, properties) = (extra(HAS_EXPIRY)?, extra(HAS_PROPERTIES)?);
-    // Each message has exactly one encoding, so an empty list must not be present.
+    // Reject a property list of length 0: each message must have exactly one encoding, which omits an empty list.
     if properties == Some(0) {
         return None;
     }
@@ -246,7 +246,7 @@ fn parse(bytes: &[u8]) -> Option<MessageRef<'_>> {
     Some(MessageRef {
         topic: utf8(topic)?,
         publisher,
-        properties: Properties::trusted(properties),
+        properties: Properties::from_trusted_bytes(properties),
         payload,
         qos: QoS::from_bits(flags & 3)?,
         retain: flags & 4 != 0,
@@ -358,7 +358,7 @@ mod tests {
         MessageRef {
             topic: "a/b",
             payload: b"payload",
-            properties: Properties::trusted(&[1, 1, 38, 0, 1, b'k', 0, 1, b'v']),
+            properties: Properties::from_trusted_bytes(&[1, 1, 38, 0, 1, b'k', 0, 1, b'v']),
             qos: QoS::AtLeastOnce,
             retain: true,
             created: Epoch(1_700_000_000_123),
@@ -379,7 +379,7 @@ mod tests {
     #[test]
     fn absent_fields_take_no_bytes() {
         for (expiry, properties, head) in [(None, 0, 11), (Some(60), 0, 15), (None, 9, 15), (Some(0), 9, 19)] {
-            let properties = Properties::trusted(&sample().properties.raw()[..properties]);
+            let properties = Properties::from_trusted_bytes(&sample().properties.raw()[..properties]);
             let message = MessageRef { expiry, properties, ..sample() };
             let parts = "a/b".len() + "client".len() + properties.raw().len() + "payload".len();
             assert_eq!(message.encoded_bytes(), head + parts);

@@ -21,15 +21,15 @@ use std::time::{Duration, Instant};
 use openssl::ssl::SslContext;
 
 use crate::tls::identity::Credential;
-use crate::udp::Path;
+use crate::udp::UdpPath;
 use associations::Associations;
 pub use associations::EvictionClass;
 use handshakes::Handshakes;
 use output::Output;
-pub use output::{AssociationId, Device, Event};
+pub use output::{AssociationId, AssociationInfo, Event};
 use record::{ClientHello, Record};
 
-/// Milliseconds between two timer checks: while handshakes are in progress, and while none is.
+/// Interval in milliseconds between two timeout checks: first while handshakes are in progress, then while there are none.
 const SWEEP_MS: (u64, u64) = (100, 1000);
 
 /// All handshakes and associations of one listener. Times are milliseconds of a monotonic clock.
@@ -43,7 +43,7 @@ pub struct Server {
 
 impl Server {
     /// Handles a datagram. Handshake records are only queued; [`Server::advance_handshakes`] processes them.
-    pub fn receive(&mut self, from: &Path, datagram: &[u8], now: u64) {
+    pub fn receive(&mut self, from: &UdpPath, datagram: &[u8], now: u64) {
         for record in record::parse_records(datagram) {
             match ClientHello::from_record(&record) {
                 Some(hello) => self.handle_client_hello(from, &record, &hello, now),
@@ -54,7 +54,7 @@ impl Server {
         }
     }
 
-    fn handle_client_hello(&mut self, from: &Path, record: &Record<'_>, hello: &ClientHello<'_>, now: u64) {
+    fn handle_client_hello(&mut self, from: &UdpPath, record: &Record<'_>, hello: &ClientHello<'_>, now: u64) {
         if !cookie::is_valid(from.remote, hello, now) {
             self.output.datagrams.push_back((*from, cookie::hello_verify_request(from.remote, hello, now)));
         } else if !self.associations.is_duplicate_hello(from, hello) {
@@ -68,11 +68,12 @@ impl Server {
         self.handshakes.has_backlog()
     }
 
-    /// Advances queued handshakes (at least one) until the time budget is used up. New handshakes fail without `context`.
+    /// Advances queued handshakes (at least one) until the time budget is used up. If `context` is `None`, new handshakes
+    /// fail.
     pub fn advance_handshakes(&mut self, context: Option<&SslContext>, budget: Duration, now: u64) {
         let began = Instant::now();
         while self.has_backlog() {
-            if let Some(finished) = self.handshakes.advance(context, &mut self.output) {
+            if let Some(finished) = self.handshakes.process_next_handshake(context, &mut self.output) {
                 let path = finished.path;
                 self.associations.insert(path, finished.random, finished.engine, now, &mut self.output);
                 self.receive(&path, &finished.unread, now);
@@ -117,15 +118,16 @@ impl Server {
     }
 
     /// Retransmits lost handshake flights, and ends timed-out handshakes and idle associations.
-    pub fn expire(&mut self, handshake_timeout: Duration, now: u64) {
+    pub fn handle_timeouts(&mut self, handshake_timeout: Duration, now: u64) {
         self.swept_at = now;
         self.handshakes.expire(handshake_timeout, now, &mut self.output);
         self.associations.expire(now, &mut self.output);
     }
 
-    /// Frees memory: ends most handshakes, and up to `count` associations without a session, unauthenticated clients first.
+    /// Frees memory: ends most handshakes, and up to `count` associations without an MQTT session, unauthenticated ones
+    /// first.
     pub fn free_memory(&mut self, count: usize) {
-        self.handshakes.abort_excess(&mut self.output);
+        self.handshakes.abort_handshakes_over_limit(&mut self.output);
         self.associations.evict_oldest(count, &mut self.output);
     }
 
@@ -144,7 +146,7 @@ impl Server {
     }
 
     /// Takes the next datagram for the socket.
-    pub fn next_datagram(&mut self) -> Option<(Path, Vec<u8>)> {
+    pub fn next_datagram(&mut self) -> Option<(UdpPath, Vec<u8>)> {
         self.output.datagrams.pop_front()
     }
 }

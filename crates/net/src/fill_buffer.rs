@@ -13,7 +13,7 @@ pub struct FillBuffer {
     /// The storage. No other reference to this `Arc` exists.
     bytes: Arc<[MaybeUninit<u8>]>,
     filled: usize,
-    /// End of the zeroed bytes. All bytes before this offset or before `filled` are initialised.
+    /// Offset up to which the buffer has been zeroed. All bytes before this offset or before `filled` are initialised.
     cleared: usize,
 }
 

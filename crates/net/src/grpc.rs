@@ -25,7 +25,7 @@ type Sender = http2::SendRequest<Full<Bytes>>;
 
 /// Reason why a call failed.
 #[derive(Debug)]
-pub enum Failure {
+pub enum CallError {
     /// The server cannot be reached, or does not speak gRPC.
     Unreached(String),
     TimedOut,
@@ -33,13 +33,13 @@ pub enum Failure {
     Refused(u32, String),
 }
 
-impl std::fmt::Display for Failure {
+impl std::fmt::Display for CallError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Failure::Unreached(why) => f.write_str(why),
-            Failure::TimedOut => f.write_str("no answer in time"),
+            CallError::Unreached(why) => f.write_str(why),
+            CallError::TimedOut => f.write_str("no answer in time"),
             // The text is left out, as it may quote a secret of the request.
-            Failure::Refused(code, _) => write!(f, "gRPC status {code}"),
+            CallError::Refused(code, _) => write!(f, "gRPC status {code}"),
         }
     }
 }
@@ -90,7 +90,7 @@ impl Endpoint {
         })
     }
 
-    /// Opens an HTTP/2 connection. `in_use` becomes dangling when the channel discards the connection.
+    /// Opens an HTTP/2 connection. `in_use` can no longer be upgraded once the [`Channel`] has discarded this connection.
     async fn connect(&self, in_use: Weak<()>) -> Result<Sender, String> {
         let tcp = dial::connect(&self.host, self.port, 0).await?;
         if let Some(options) = self.socket {
@@ -133,7 +133,7 @@ impl Channel {
         metadata: &[(&str, &str)],
         message: &[u8],
         limit: Duration,
-    ) -> Result<Bytes, Failure> {
+    ) -> Result<Bytes, CallError> {
         let head = Request::post(format!("{}/{method}", self.endpoint.origin));
         let head = head.header(CONTENT_TYPE, "application/grpc").header(TE, "trailers");
         let head = metadata.iter().fold(head, |head, (name, value)| head.header(*name, *value));
@@ -145,7 +145,7 @@ impl Channel {
             let (sender, is_new) = self.connect_if_closed().await?;
             match send(sender, request.clone(), bytes_max).await {
                 // Retry once: servers and proxies close connections at a maximum age, even while a request is in flight.
-                Err(Failure::Unreached(_)) if !is_new => {
+                Err(CallError::Unreached(_)) if !is_new => {
                     self.discard_connection();
                     send(self.connect_if_closed().await?.0, request, bytes_max).await
                 }
@@ -155,18 +155,18 @@ impl Channel {
         timeout(limit, Box::pin(exchange)).await.unwrap_or_else(|_| {
             // The host may have vanished without closing the connection.
             self.discard_connection();
-            Err(Failure::TimedOut)
+            Err(CallError::TimedOut)
         })
     }
 
     /// Returns the shared connection, opening it if necessary, and whether it was just opened.
-    async fn connect_if_closed(&self) -> Result<(Sender, bool), Failure> {
+    async fn connect_if_closed(&self) -> Result<(Sender, bool), CallError> {
         let mut shared = self.sender.lock().await;
         if let Some((open, _)) = shared.as_ref().filter(|(sender, _)| !sender.is_closed()) {
             return Ok((open.clone(), false));
         }
         let in_use = Arc::new(());
-        let new = Box::pin(self.endpoint.connect(Arc::downgrade(&in_use))).await.map_err(Failure::Unreached)?;
+        let new = Box::pin(self.endpoint.connect(Arc::downgrade(&in_use))).await.map_err(CallError::Unreached)?;
         Ok((shared.insert((new, in_use)).0.clone(), true))
     }
 
@@ -178,15 +178,15 @@ impl Channel {
     }
 }
 
-async fn send(mut sender: Sender, request: Request<Full<Bytes>>, bytes_max: usize) -> Result<Bytes, Failure> {
+async fn send(mut sender: Sender, request: Request<Full<Bytes>>, bytes_max: usize) -> Result<Bytes, CallError> {
     let answer = sender.send_request(request).await.map_err(|why| unreachable_failure(&why))?;
     // A refusal without a body has its status in the headers.
     let (early, http_status) = (parse_grpc_status(answer.headers()), answer.status());
     let body = Limited::new(answer.into_body(), bytes_max).collect().await.map_err(|why| unreachable_failure(&*why))?;
     match early.or_else(|| body.trailers().and_then(parse_grpc_status)) {
-        Some((0, _)) => strip_message_prefix(&body.to_bytes()).map_err(|why| Failure::Unreached(why.into())),
-        Some((code, words)) => Err(Failure::Refused(code, words)),
-        None => Err(Failure::Unreached(format!("it speaks no gRPC: {http_status}"))),
+        Some((0, _)) => strip_message_prefix(&body.to_bytes()).map_err(|why| CallError::Unreached(why.into())),
+        Some((code, words)) => Err(CallError::Refused(code, words)),
+        None => Err(CallError::Unreached(format!("it speaks no gRPC: {http_status}"))),
     }
 }
 
@@ -215,8 +215,8 @@ fn apply_socket_options(tcp: &TcpStream, options: SocketOptions) -> std::io::Res
     tcp.set_nodelay(options.nodelay)
 }
 
-fn unreachable_failure(why: &dyn std::error::Error) -> Failure {
-    Failure::Unreached(root_cause_text(why))
+fn unreachable_failure(why: &dyn std::error::Error) -> CallError {
+    CallError::Unreached(root_cause_text(why))
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ const UNIX_MODE: u32 = 0o660;
 /// Maximum length of a Unix socket's path. It leaves space for the suffix of the temporary name.
 const UNIX_PATH_BYTES_MAX: usize = 103;
 
-/// Seconds after which a connection that has sent nothing is accepted anyway: the minimum that the kernel offers.
+/// Seconds after which `TCP_DEFER_ACCEPT` lets a silent connection be accepted anyway. This is the kernel's minimum.
 const DEFER_SECONDS: libc::c_int = 1;
 
 /// A socket that clients connect to.
@@ -171,11 +171,11 @@ pub fn bind(address: SocketAddr, backlog: u32, shards: usize) -> io::Result<Vec<
     let address = probe.local_addr()?.as_socket().unwrap_or(address);
     probe.listen(1)?;
     drop(probe);
-    bind_additional(address, backlog, shards)
+    bind_with_reuse_port(address, backlog, shards)
 }
 
 /// Binds one socket for each shard to an address that sockets of this node may have already.
-pub fn bind_additional(address: SocketAddr, backlog: u32, shards: usize) -> io::Result<Vec<ListenSocket>> {
+pub fn bind_with_reuse_port(address: SocketAddr, backlog: u32, shards: usize) -> io::Result<Vec<ListenSocket>> {
     (0..shards)
         .map(|_| {
             let socket = bind_tcp_socket(address, true)?;
@@ -186,8 +186,9 @@ pub fn bind_additional(address: SocketAddr, backlog: u32, shards: usize) -> io::
         .collect()
 }
 
-/// Checks that [`bind_additional`] will succeed. The test socket does not listen, so it takes no clients from other sockets.
-pub fn check_additional(address: SocketAddr) -> io::Result<()> {
+/// Checks that [`bind_with_reuse_port`] will succeed. The test socket does not listen, so it takes no clients from other
+/// sockets.
+pub fn check_reuse_port_bind(address: SocketAddr) -> io::Result<()> {
     bind_tcp_socket(address, true).map(drop)
 }
 

@@ -12,7 +12,8 @@ use tokio::sync::Notify;
 /// Maximum number of buffered bytes in each direction: to the server (input), and to the client (output).
 const INPUT_BYTES_MAX: usize = 16 << 10;
 const OUTPUT_BYTES_MAX: usize = 64 << 10;
-/// Maximum number of full output buffers from a [`BufferReserve`]: for one pipe (4 MB, like a socket), and for all pipes.
+/// Maximum number of full output buffers that one pipe may take from a [`BufferReserve`] (4 MB, like a socket), and that all
+/// pipes may take together.
 const BACKLOG_BUFFERS_MAX: usize = 64;
 const RESERVE_BUFFERS: usize = 1024;
 
@@ -27,13 +28,14 @@ struct Backlog {
 }
 
 /// The client's end of a pipe, used by an async task. Dropping it closes the stream.
-pub struct ClientEnd(Arc<Mutex<State>>, Arc<Notify>);
+pub struct ClientEnd(Arc<Mutex<PipeState>>, Arc<Notify>);
 
-/// The pipe end of a client that never waits, and limits its own sending. Sent bytes stay readable after it is dropped.
-pub struct PolledEnd(Arc<Mutex<State>>);
+/// The non-blocking client end of a pipe, whose owner must limit its own sending. The server can still read the sent bytes
+/// after this end is dropped.
+pub struct NonBlockingClientEnd(Arc<Mutex<PipeState>>);
 
 /// The server thread's end of a pipe. It behaves like a non-blocking socket. Dropping it closes the stream.
-pub struct ServerEnd(Arc<Mutex<State>>);
+pub struct ServerEnd(Arc<Mutex<PipeState>>);
 
 /// The server has closed the stream.
 #[derive(Debug, PartialEq, Eq)]
@@ -41,7 +43,7 @@ pub struct Closed;
 
 pub fn pipe() -> (ClientEnd, ServerEnd) {
     let changed = Arc::new(Notify::new());
-    let state = Arc::new(Mutex::new(State { client: ClientWaker::Task(changed.clone()), ..State::default() }));
+    let state = Arc::new(Mutex::new(PipeState { client: ClientWaker::Task(changed.clone()), ..PipeState::default() }));
     (ClientEnd(state.clone(), changed), ServerEnd(state))
 }
 
@@ -49,15 +51,15 @@ pub fn pipe() -> (ClientEnd, ServerEnd) {
 #[derive(Clone, Default)]
 enum ClientWaker {
     Task(Arc<Notify>),
-    /// The inbox of a [`PolledEnd`], and its key.
+    /// The inbox of a [`NonBlockingClientEnd`], and its key.
     Polled(Sender<u32>, u32),
-    /// The [`PolledEnd`] was dropped, and output is discarded.
+    /// The [`NonBlockingClientEnd`] was dropped, and output is discarded.
     #[default]
     Gone,
 }
 
 #[derive(Default)]
-struct State {
+struct PipeState {
     input: VecDeque<u8>,
     output: Vec<u8>,
     backlog: Option<Box<Backlog>>,
@@ -69,11 +71,11 @@ struct State {
     /// `on_ready` was called, and the server has not reacted yet.
     is_signalled: bool,
     client: ClientWaker,
-    /// True if the [`PolledEnd`] must be notified when the server has read all input.
+    /// True if the [`NonBlockingClientEnd`] must be notified when the server has read all input.
     awaits_capacity: bool,
 }
 
-fn wake_client(state: MutexGuard<'_, State>) {
+fn wake_client(state: MutexGuard<'_, PipeState>) {
     let client = state.client.clone();
     // The client may run at once, and needs the lock.
     drop(state);
@@ -84,7 +86,7 @@ fn wake_client(state: MutexGuard<'_, State>) {
     }
 }
 
-impl State {
+impl PipeState {
     fn take_output(&mut self) -> Vec<u8> {
         if self.output.len() == OUTPUT_BYTES_MAX {
             self.wake_server();
@@ -95,7 +97,8 @@ impl State {
         }
     }
 
-    /// Returns whether the output has room, after moving a full buffer to the backlog. The caller must then write a byte.
+    /// Returns whether the output buffer has space; a full buffer is first moved to the backlog. After `true` the caller
+    /// must write at least one byte.
     fn make_output_room(&mut self) -> bool {
         if self.output.len() == OUTPUT_BYTES_MAX
             && let Some(Backlog { reserve, buffers }) = self.backlog.as_deref_mut()
@@ -154,14 +157,14 @@ impl ClientEnd {
         self.0.lock().end_input();
     }
 
-    /// Converts this end into a [`PolledEnd`], which is woken by sending `key` to `inbox`.
-    pub fn into_polled(self, inbox: Sender<u32>, key: u32) -> PolledEnd {
+    /// Converts this end into a [`NonBlockingClientEnd`], which is woken by sending `key` to `inbox`.
+    pub fn into_polled(self, inbox: Sender<u32>, key: u32) -> NonBlockingClientEnd {
         let mut state = self.0.lock();
         state.client = ClientWaker::Polled(inbox, key);
         if state.has_output_ended || !state.output.is_empty() {
             wake_client(state);
         }
-        PolledEnd(self.0.clone())
+        NonBlockingClientEnd(self.0.clone())
     }
 
     /// Waits until the server has closed the stream, even if unread output remains.
@@ -169,9 +172,9 @@ impl ClientEnd {
         self.wait_until(|state| state.is_closed.then_some(())).await;
     }
 
-    async fn wait_until<T>(&self, mut attempt: impl FnMut(&mut State) -> Option<T>) -> T {
+    async fn wait_until<T>(&self, mut attempt: impl FnMut(&mut PipeState) -> Option<T>) -> T {
         loop {
-            // This future gets every `notify_waiters` from its creation on.
+            // Create the future before the check, so that it receives every later `notify_waiters` and no wake-up is lost.
             let changed = self.1.notified();
             if let Some(outcome) = attempt(&mut self.0.lock()) {
                 return outcome;
@@ -191,7 +194,7 @@ impl Drop for ClientEnd {
     }
 }
 
-impl PolledEnd {
+impl NonBlockingClientEnd {
     /// Appends bytes to the server's input, unless the input has ended. Returns the number of bytes that are still unread.
     pub fn send(&self, bytes: &[u8]) -> usize {
         let mut state = self.0.lock();
@@ -209,7 +212,7 @@ impl PolledEnd {
         !state.awaits_capacity
     }
 
-    /// Lets the server write ahead into `reserve`, so a burst need not wait for the thread of this end.
+    /// Lets the server buffer extra output in `reserve`, so that a burst need not wait for the client's thread.
     pub fn use_reserve(&self, reserve: Arc<BufferReserve>) {
         self.0.lock().backlog.get_or_insert_with(|| Box::new(Backlog { reserve, buffers: VecDeque::new() }));
     }
@@ -236,7 +239,7 @@ impl PolledEnd {
     }
 }
 
-impl Drop for PolledEnd {
+impl Drop for NonBlockingClientEnd {
     fn drop(&mut self) {
         let mut state = self.0.lock();
         (state.client, state.output, state.backlog) = (ClientWaker::Gone, Vec::new(), None);
@@ -245,8 +248,8 @@ impl Drop for PolledEnd {
 }
 
 impl ServerEnd {
-    /// Calls `on_ready` now, and whenever a read or write may make progress. After each call, [`Self::rearm`] enables the
-    /// next.
+    /// Calls `on_ready` now, and whenever a read or write may make progress. After each call, [`Self::rearm_ready_callback`]
+    /// must enable the next call.
     pub fn set_ready_callback(&self, on_ready: impl Fn() + Send + 'static) {
         let mut state = self.0.lock();
         state.on_ready = Some(Box::new(on_ready));
@@ -255,7 +258,7 @@ impl ServerEnd {
     }
 
     /// Enables the next call of the ready callback. Returns true if the client has ended the input.
-    pub fn rearm(&self) -> bool {
+    pub fn rearm_ready_callback(&self) -> bool {
         let mut state = self.0.lock();
         state.is_signalled = false;
         state.has_input_ended
@@ -349,7 +352,7 @@ mod tests {
         assert_eq!(server.read(&mut buffer).map_err(|e| e.kind()), Err(io::ErrorKind::WouldBlock));
         assert_eq!(poll(sending), Poll::Ready(Ok(())));
         client.finish();
-        assert!(server.rearm());
+        assert!(server.rearm_ready_callback());
         server.finish();
         assert_eq!(poll(pin!(client.receive())), Poll::Ready(Err(Closed)));
         assert_eq!([server.read(&mut buffer).ok(), server.read(&mut buffer).ok()], [Some(3), Some(0)]);
@@ -359,7 +362,7 @@ mod tests {
     fn a_blocked_server_is_signalled_once_and_its_output_outlives_it() {
         let ((client, server), (ready, signals)) = (pipe(), mpsc::channel());
         server.set_ready_callback(move || ready.send(()).expect("the test listens"));
-        assert_eq!((signals.try_iter().count(), server.rearm()), (1, false));
+        assert_eq!((signals.try_iter().count(), server.rearm_ready_callback()), (1, false));
         let write = |bytes: &[u8]| server.write(&[IoSlice::new(bytes)]).map_err(|e| e.kind());
         assert_eq!(write(&[1; OUTPUT_BYTES_MAX + 1]), Ok(OUTPUT_BYTES_MAX));
         assert_eq!(write(b"end"), Err(io::ErrorKind::WouldBlock));

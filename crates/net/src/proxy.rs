@@ -31,9 +31,9 @@ pub struct ProxyInfo {
 
 /// A partly read PROXY header of at most [`HEADER_BYTES_MAX`] bytes.
 #[derive(Debug, Default)]
-pub struct Header(Vec<u8>);
+pub struct PartialProxyHeader(Vec<u8>);
 
-impl Header {
+impl PartialProxyHeader {
     /// Reads more of the header. Fails with `WouldBlock` if it is incomplete, with `InvalidData` if it is invalid, and with
     /// `UnexpectedEof` if the connection has ended.
     pub fn read(&mut self, socket: &mut Socket) -> io::Result<ProxyInfo> {
@@ -292,7 +292,7 @@ mod tests {
         let (mut near, far) = std::os::unix::net::UnixStream::pair().expect("a pair");
         far.set_nonblocking(true).expect("options");
         let mut socket = Socket::from(mio::net::UnixStream::from_std(far));
-        let mut header = Header::default();
+        let mut header = PartialProxyHeader::default();
         let mut outcome: io::Result<ProxyInfo> = Err(io::ErrorKind::WouldBlock.into());
         for piece in pieces {
             near.write_all(piece).expect("room");

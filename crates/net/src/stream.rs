@@ -39,7 +39,7 @@ pub struct TransportLayers {
 /// A stream that waits for its PROXY header.
 pub struct AwaitingProxy {
     socket: Option<Socket>,
-    header: proxy::Header,
+    header: proxy::PartialProxyHeader,
     layers: TransportLayers,
 }
 
@@ -58,7 +58,7 @@ impl Stream {
 
     /// Creates a stream that begins with a PROXY header.
     pub fn behind_proxy(socket: Socket, layers: TransportLayers) -> Stream {
-        let header = proxy::Header::default();
+        let header = proxy::PartialProxyHeader::default();
         Stream::AwaitingProxy(Box::new(AwaitingProxy { socket: Some(socket), header, layers }))
     }
 

@@ -29,7 +29,7 @@ type ControlMessageBuffer = [u64; 10];
 
 /// The remote and local address of a datagram. IPv4 addresses are never mapped to IPv6.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Path {
+pub struct UdpPath {
     pub remote: SocketAddr,
     /// The local IP address; with `None` the kernel chooses it.
     pub local: Option<IpAddr>,
@@ -63,7 +63,7 @@ fn check_syscall_result(result: i32) -> io::Result<usize> {
 /// The datagrams of one read.
 pub struct ReceiveBatch {
     slots: Vec<u8>,
-    received: Vec<(Path, usize)>,
+    received: Vec<(UdpPath, usize)>,
 }
 
 impl Default for ReceiveBatch {
@@ -96,12 +96,12 @@ impl ReceiveBatch {
         for header in &headers[..count] {
             // SAFETY: the kernel has filled this header, and its buffers still exist.
             let (remote, local) = unsafe { (remote_address(&header.msg_hdr), local_address(&header.msg_hdr)) };
-            self.received.push((Path { remote, local }, header.msg_len as usize));
+            self.received.push((UdpPath { remote, local }, header.msg_len as usize));
         }
         Ok(count)
     }
 
-    pub fn datagrams(&self) -> impl Iterator<Item = (&Path, &[u8])> {
+    pub fn datagrams(&self) -> impl Iterator<Item = (&UdpPath, &[u8])> {
         let slots = self.slots.chunks_exact(SLOT_BYTES);
         self.received.iter().zip(slots).map(|((path, length), slot)| (path, &slot[..*length]))
     }
@@ -159,7 +159,7 @@ pub struct Outbox {
 
 impl Outbox {
     /// Queues a datagram. The datagram is dropped if the outbox is full.
-    pub fn push(&mut self, socket: &UdpSocket, path: &Path, datagram: &[u8]) {
+    pub fn push(&mut self, socket: &UdpSocket, path: &UdpPath, datagram: &[u8]) {
         let before = self.size();
         if before > UNSENT_BYTES_MAX {
             self.lost += 1;
@@ -195,7 +195,7 @@ impl Outbox {
                 Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {
                     break;
                 }
-                // The error is about the first datagram, whose address may have no route.
+                // The error concerns only the first datagram of the batch, for example because its address has no route.
                 Err(error) => {
                     tracing::debug!(%error, "a datagram cannot be sent");
                     self.lost += 1;
@@ -280,7 +280,8 @@ fn broadcast_networks() -> io::Result<Vec<(Ipv4Addr, Ipv4Addr)>> {
             is_ipv4.then(|| ipv4(name.cast::<libc::sockaddr_in>().read_unaligned().sin_addr))
         };
         for interface in std::iter::successors(first.as_ref(), |interface| interface.ifa_next.as_ref()) {
-            // An address that was added without `brd` names no broadcast address, but its network has one.
+            // Compute the broadcast address from the netmask, because an address that was added without `brd` does not name
+            // it.
             let network = address(interface.ifa_addr).zip(address(interface.ifa_netmask));
             let network =
                 network.filter(|(_, mask)| interface.ifa_flags & wanted == wanted && mask.to_bits().count_zeros() > 1);
@@ -303,7 +304,7 @@ mod tests {
     fn a_burst_above_the_limit_of_the_outbox_reaches_the_socket() {
         // A blocking socket takes every datagram.
         let (socket, mut outbox) = (UdpSocket::bind("127.0.0.1:0").unwrap(), Outbox::default());
-        let path = Path { remote: socket.local_addr().unwrap(), local: None };
+        let path = UdpPath { remote: socket.local_addr().unwrap(), local: None };
         (0..2 * UNSENT_BYTES_MAX / 8192).for_each(|_| outbox.push(&socket, &path, &[0; 8192]));
         assert_eq!(outbox.take_lost(), 0);
     }
@@ -325,11 +326,11 @@ mod tests {
             }
             let (mut batch, mut outbox, mut count, began) =
                 (ReceiveBatch::default(), Outbox::default(), 0, Instant::now());
-            outbox.push(&server, &Path { remote: "127.0.0.1:0".parse().unwrap(), local: None }, b"refused");
+            outbox.push(&server, &UdpPath { remote: "127.0.0.1:0".parse().unwrap(), local: None }, b"refused");
             while count < sent.len() && began.elapsed() < PATIENCE {
                 count += batch.receive(&server).unwrap_or(0);
                 for (path, datagram) in batch.datagrams() {
-                    assert_eq!(*path, Path { remote: device.local_addr().unwrap(), local: to.parse().ok() });
+                    assert_eq!(*path, UdpPath { remote: device.local_addr().unwrap(), local: to.parse().ok() });
                     outbox.push(&server, path, datagram);
                 }
             }

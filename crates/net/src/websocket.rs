@@ -76,12 +76,12 @@ pub struct ForwardedAddress {
 /// MQTT over WebSocket, as in §6 of MQTT 5.0.
 pub struct WebStream {
     wire: Wire,
-    state: State,
+    state: WebStreamState,
     /// The address that a proxy has named in the upgrade request, until it is taken.
     forwarded: Option<ForwardedAddress>,
 }
 
-enum State {
+enum WebStreamState {
     /// The upgrade request is incomplete.
     Upgrading {
         rules: Arc<WebSocketRules>,
@@ -95,11 +95,11 @@ enum State {
 impl WebStream {
     /// Creates a stream that awaits the upgrade request on `wire`.
     pub fn new(wire: Wire, rules: Arc<WebSocketRules>) -> WebStream {
-        WebStream { wire, state: State::Upgrading { rules, head: Vec::new() }, forwarded: None }
+        WebStream { wire, state: WebStreamState::Upgrading { rules, head: Vec::new() }, forwarded: None }
     }
 
     pub fn mark_authenticated(&mut self) {
-        if let State::Open(framed) = &mut self.state {
+        if let WebStreamState::Open(framed) = &mut self.state {
             framed.is_logged_in = true;
         }
     }
@@ -111,13 +111,13 @@ impl WebStream {
 
     /// See [`crate::stream::Stream::may_have_buffered_input`].
     pub fn may_have_buffered_input(&self) -> bool {
-        let State::Open(framed) = &self.state else { return true };
+        let WebStreamState::Open(framed) = &self.state else { return true };
         framed.may_have_buffered_input()
     }
 
     /// See [`crate::stream::Stream::has_unsent`].
     pub fn has_unsent(&self) -> bool {
-        self.wire.has_unsent() || matches!(&self.state, State::Open(framed) if framed.writer.has_unsent())
+        self.wire.has_unsent() || matches!(&self.state, WebStreamState::Open(framed) if framed.writer.has_unsent())
     }
 
     pub fn wire(&mut self) -> &mut Wire {
@@ -128,9 +128,9 @@ impl WebStream {
     /// caller must then close the connection in a way that lets the response arrive.
     pub fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let (rules, head) = match &mut self.state {
-            State::Open(framed) => return framed.read(&mut self.wire, buffer),
-            State::Refused => return self.wire.read_bounded(buffer, EMPTY_RECORDS_MAX),
-            State::Upgrading { rules, head } => (rules, head),
+            WebStreamState::Open(framed) => return framed.read(&mut self.wire, buffer),
+            WebStreamState::Refused => return self.wire.read_bounded(buffer, EMPTY_RECORDS_MAX),
+            WebStreamState::Upgrading { rules, head } => (rules, head),
         };
         let (seen, capacity) = (head.len(), buffer.len().min(REQUEST_READ_BYTES));
         match self.wire.read_bounded(&mut buffer[..capacity], EMPTY_RECORDS_MAX)? {
@@ -146,12 +146,12 @@ impl WebStream {
             UpgradeOutcome::Incomplete => Err(io::ErrorKind::Interrupted.into()),
             UpgradeOutcome::Upgrade { request, response, forwarded, compression } => {
                 self.forwarded = (forwarded != ForwardedAddress::default()).then_some(forwarded);
-                self.state = State::Open(OpenWebSocket::new(head.split_off(request), rules, compression));
+                self.state = WebStreamState::Open(OpenWebSocket::new(head.split_off(request), rules, compression));
                 self.respond(&response)?;
                 self.read(buffer)
             }
             UpgradeOutcome::Refusal { status, response } => {
-                self.state = State::Refused;
+                self.state = WebStreamState::Refused;
                 self.respond(&response)?;
                 let why = format!("a plain HTTP request, answered with {status}");
                 Err(io::Error::new(io::ErrorKind::ConnectionRefused, why))
@@ -166,17 +166,17 @@ impl WebStream {
 
     /// Writes the pieces as one binary message, up to its maximum length.
     pub fn write(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
-        let State::Open(framed) = &mut self.state else { return Err(io::ErrorKind::WouldBlock.into()) };
+        let WebStreamState::Open(framed) = &mut self.state else { return Err(io::ErrorKind::WouldBlock.into()) };
         framed.write(&mut self.wire, pieces)
     }
 
     pub fn flush_unsent(&mut self) -> io::Result<bool> {
-        let State::Open(framed) = &mut self.state else { return self.wire.flush_unsent() };
+        let WebStreamState::Open(framed) = &mut self.state else { return self.wire.flush_unsent() };
         framed.writer.flush_unsent(&mut self.wire)
     }
 
     pub fn finish(&mut self) {
-        if let State::Open(framed) = &mut self.state {
+        if let WebStreamState::Open(framed) = &mut self.state {
             framed.finish(&mut self.wire);
         }
     }

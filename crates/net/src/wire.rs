@@ -163,7 +163,7 @@ pub fn retry_on_interrupt(mut io: impl FnMut() -> io::Result<usize>) -> io::Resu
 
 /// Writes until the socket refuses more, and returns the number of bytes.
 #[inline]
-pub(crate) fn write_some(socket: &mut impl Write, bytes: &[u8]) -> io::Result<usize> {
+pub(crate) fn write_until_blocked(socket: &mut impl Write, bytes: &[u8]) -> io::Result<usize> {
     let mut sent = 0;
     while sent < bytes.len() {
         match retry_on_interrupt(|| socket.write(&bytes[sent..])) {

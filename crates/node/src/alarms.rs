@@ -7,14 +7,14 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 
 use platform::Clock;
-use platform::disk::{Change, Disk, Write};
+use platform::disk::{Change, Disk, RecordWrite};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use store::{Space, Store, StoreError};
 
 use crate::alarms::problems::{ActiveProblems, problem_kind_of};
 
-/// Maximum number of active alarms that are not classified as problems. The limit exists because each client can cause one.
+/// Maximum number of active alarms, not counting those that affect clients or data. Each client can cause an alarm.
 const ACTIVE_MAX: usize = 1000;
 
 /// One alarm, with the fields that EMQ X 4.4 publishes.
@@ -92,7 +92,7 @@ impl Alarms {
     }
 
     /// Sets the function that is called when an alarm is activated or deactivated.
-    pub fn on_change(&mut self, publish: Box<dyn Fn(Alarm)>) {
+    pub fn set_change_callback(&mut self, publish: Box<dyn Fn(Alarm)>) {
         self.publish = Some(publish);
     }
 
@@ -161,7 +161,7 @@ impl Alarms {
     }
 
     /// Returns a handle through which other threads can read the active alarms that are classified as problems.
-    pub fn problems(&self) -> ActiveProblems {
+    pub fn active_problems(&self) -> ActiveProblems {
         self.problems.clone()
     }
 
@@ -224,7 +224,7 @@ impl Alarms {
             is_kept
         });
         while self.past.len() > size_limit
-            && let Some(alarm) = self.oldest_of_most_frequent().and_then(|at| self.past.remove(at))
+            && let Some(alarm) = self.index_to_evict().and_then(|at| self.past.remove(at))
         {
             self.records.remove(&alarm);
         }
@@ -232,7 +232,7 @@ impl Alarms {
 
     /// Returns the index of the oldest past alarm of the most frequent kind, so that a flapping alarm cannot evict rare
     /// ones.
-    fn oldest_of_most_frequent(&self) -> Option<usize> {
+    fn index_to_evict(&self) -> Option<usize> {
         let mut counts = BTreeMap::<&str, (usize, Reverse<usize>)>::new();
         for (at, alarm) in self.past.iter().enumerate() {
             let family = alarm.name.split('/').next().unwrap_or_default();
@@ -268,7 +268,7 @@ impl AlarmStorage {
     }
 
     fn write(&self, change: Change) {
-        self.disk.write(Write { space: self.space.clone(), change, done: None });
+        self.disk.write(RecordWrite { space: self.space.clone(), change, done: None });
     }
 }
 
@@ -304,7 +304,9 @@ mod tests {
         let reports = Rc::new(RefCell::new(Vec::new()));
         let sink = reports.clone();
         with_alarms(dir.path(), config::Alarms::default(), |alarms| {
-            alarms.on_change(Box::new(move |alarm| sink.borrow_mut().push((alarm.topic_suffix(), alarm.to_json()))));
+            alarms.set_change_callback(Box::new(move |alarm| {
+                sink.borrow_mut().push((alarm.topic_suffix(), alarm.to_json()))
+            }));
             alarms.deactivate("partition");
             for node in ["a@h", "b@h"] {
                 let message = format!("Partition occurs at node {node}");
@@ -329,7 +331,7 @@ mod tests {
             alarms.deactivate("node_down/a@h");
             of_clients.iter().for_each(|name| alarms.activate(name, json!({}), String::new()));
             alarms.activate("sessions_no_quorum", json!({}), String::new());
-            assert_eq!(alarms.problems().kinds()[0].alarm, "sessions_no_quorum");
+            assert_eq!(alarms.active_problems().kinds()[0].alarm, "sessions_no_quorum");
             assert!(of_clients.iter().all(|name| alarms.deactivate(name)));
             assert_eq!(names(alarms.history()), ["conn_congestion/999", "conn_congestion/998", "node_down/a@h"]);
         });

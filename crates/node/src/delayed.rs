@@ -20,7 +20,7 @@ use store::{Space, Store, StoreError};
 use tokio::sync::{Notify, oneshot};
 
 use platform::Clock;
-use platform::disk::{Callback, Change, Disk, Write};
+use platform::disk::{Callback, Change, Disk, RecordWrite};
 
 /// Maximum number of messages in a batch. The shard does other work between two batches.
 const BATCH_MAX: usize = 256;
@@ -109,7 +109,7 @@ impl DelayedStore {
         let mut value = Vec::with_capacity(message.encoded_bytes());
         message.encode(&mut value);
         let delayed = Arc::clone(self);
-        // Sync first: a merge of Raft histories may discard the copy, and this node must then send it again from its store.
+        // Sync to disk first: a merge of Raft histories may discard the message's backup copy, which must then be resent.
         let needs_sync = self.has_copies && message.qos > QoS::AtMostOnce;
         let (on_synced, on_written) = if needs_sync { (Some(then), None) } else { (None, Some(then)) };
         let done = Box::new(move || {
@@ -188,7 +188,7 @@ impl DelayedStore {
     }
 
     fn write_change(&self, change: Change, then: Option<Callback>) {
-        self.disk.write(Write { space: self.space.clone(), change, done: then });
+        self.disk.write(RecordWrite { space: self.space.clone(), change, done: then });
     }
 
     /// Waits until the first message may be due.
@@ -242,7 +242,7 @@ impl DelayedStore {
         Ok(Key::MAX)
     }
 
-    /// Removes the records of a batch, and waits until the removal is on disk. An earlier scan would read them again.
+    /// Removes the records of a batch, and waits until the removal is on disk. Until then a scan would read them again.
     async fn remove(&self, keys: &[Key]) {
         let (done, removed) = oneshot::channel();
         let mut then: Option<Callback> = Some(Box::new(move || {

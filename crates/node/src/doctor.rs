@@ -23,7 +23,7 @@ use report::Report;
 
 pub use report::{Finding, Verdict};
 
-/// Limit for the whole examination. The nodes are examined at the same time.
+/// Time limit for the whole `cluster doctor` run. All nodes are examined concurrently.
 const EXAMINATION_TIMEOUT: Duration = Duration::from_millis(9_500);
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -45,13 +45,13 @@ pub enum PortMode {
     Epmd(u16),
 }
 
-/// The properties of this node that the examination compares.
+/// The properties of this node that `cluster doctor` compares with those of other nodes.
 #[derive(Debug, Clone)]
 pub struct LocalNode {
     /// The node name, in the form `Name@Host`.
     pub name: String,
     pub mode: PortMode,
-    /// Returns the port of a node in ekka mode.
+    /// Returns the port that is derived from a node's name, as used without epmd (ekka mode).
     pub ekka_port: fn(&str) -> u16,
     /// True if links use IPv6 (`cluster.proto_dist = inet6_tcp`).
     pub ipv6: bool,
@@ -132,7 +132,7 @@ pub async fn diagnose_connections<P: Probe>(own: LocalNode, probe: Arc<P>, targe
     findings
 }
 
-/// The checks from the handshake on, in order.
+/// The names of the checks that `cluster doctor` makes from the handshake on, in order.
 const STEPS: [&str; 8] = ["node", "tls", "certificate", "version", "cookie", "name", "clock", "way back"];
 
 async fn examine_own_name(own: &LocalNode) -> Vec<Finding> {
@@ -272,7 +272,7 @@ fn port_advice(mode: PortMode, other_port: Option<u16>, refused: bool) -> String
     }
 }
 
-/// Looks for the node in the port mode that this node does not use.
+/// Returns the node's port under the other port lookup: by epmd if this node derives ports from names, and the reverse.
 async fn port_in_other_mode(own: &LocalNode, target: &str, addresses: &[IpAddr]) -> Option<u16> {
     let ip = *addresses.first()?;
     match own.mode {

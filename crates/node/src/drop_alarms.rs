@@ -27,16 +27,16 @@ const NAMED_MAX: usize = 3;
 pub struct NodeDrops {
     /// Drops that were reported from outside the shards and are not collected yet.
     pending: Mutex<Drops>,
-    records: Mutex<BTreeMap<DropReason, DropRecord>>,
+    records: Mutex<BTreeMap<DropReason, DropReasonStats>>,
 }
 
 /// Statistics of the messages dropped for one reason since the start of the node.
 #[derive(Clone, Default)]
-pub struct DropRecord {
+pub struct DropReasonStats {
     pub total: u64,
     /// Time of the last drop in milliseconds since 1970.
     pub last_at: Option<u64>,
-    /// Counts of the drops that belong to the active alarm, or else to the last alarm.
+    /// Counts of the drops during the active alarm, or during the last alarm if none is active.
     pub last_episode: DropTally,
 }
 
@@ -51,7 +51,7 @@ impl NodeDrops {
         self.records.lock().iter().map(|(reason, record)| (*reason, record.total)).collect()
     }
 
-    pub fn stats_for(&self, reason: DropReason) -> DropRecord {
+    pub fn stats_for(&self, reason: DropReason) -> DropReasonStats {
         self.records.lock().get(&reason).cloned().unwrap_or_default()
     }
 }
@@ -97,7 +97,7 @@ impl DropEpisodes {
         for (reason, tally) in drops.iter() {
             let all = self.add(reason, tally, now);
             let (total, last_at) = (node.stats_for(reason).total + tally.total(), Some(Clock::epoch().0));
-            node.records.lock().insert(reason, DropRecord { total, last_at, last_episode: all.clone() });
+            node.records.lock().insert(reason, DropReasonStats { total, last_at, last_episode: all.clone() });
             let (list, name) = if reason.is_counted_by_node() { ("nodes", "node") } else { ("clients", "clientid") };
             let worst: Vec<_> =
                 all.top_clients().iter().map(|(id, count)| json!({ name: id, "count": count })).collect();

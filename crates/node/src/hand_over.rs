@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use broker::{Occupancy, SessionMoveCounts};
+use broker::{RemainingClientCounts, SessionMoveCounts};
 use platform::log::NOTICE;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -16,7 +16,7 @@ use crate::shard::message::{ClientCommand, ShardCommand};
 const CLIENTS_A_SECOND: f64 = 2_000.0;
 /// Number of sessions that are offered to peers in one round. The recipients are chosen again for each round.
 const SESSIONS_A_PUSH: usize = 16_000;
-/// The handoff is abandoned after this time, and at least `ROUNDS_MIN` rounds, without progress.
+/// The handoff is abandoned when it has made no progress for this long and for at least `ROUNDS_MIN` rounds.
 const PATIENCE: Duration = Duration::from_secs(5);
 const ROUNDS_MIN: u32 = 3;
 /// Time allowed at the end for the handoffs that are still in progress.
@@ -37,10 +37,10 @@ pub fn begin_stop(node: &Node) -> bool {
 
 /// Closes the listeners and hands off clients and sessions, as far as possible within `limit`. `show` receives the progress.
 /// Returns a message for the operator if sessions are lost although other nodes keep running.
-pub async fn run(node: &Node, limit: Duration, show: &dyn Fn(Occupancy)) -> Option<String> {
+pub async fn run(node: &Node, limit: Duration, show: &dyn Fn(RemainingClientCounts)) -> Option<String> {
     let began = Instant::now();
     refuse_clients(node).await;
-    if node.occupancy().await == Occupancy::default() {
+    if node.occupancy().await == RemainingClientCounts::default() {
         return None;
     }
     let mut hand_over =
@@ -58,7 +58,7 @@ pub async fn run(node: &Node, limit: Duration, show: &dyn Fn(Occupancy)) -> Opti
 
 struct ShutdownHandoff<'a> {
     node: &'a Node,
-    show: &'a dyn Fn(Occupancy),
+    show: &'a dyn Fn(RemainingClientCounts),
     /// The latest handoff status of each peer that is not stopping.
     peers: Vec<PeerHandoffStatus>,
     clients: usize,
@@ -86,20 +86,21 @@ impl ShutdownHandoff<'_> {
 
     async fn evict_all_clients(&mut self, time: Duration) {
         let began = Instant::now();
-        let rate = CLIENTS_A_SECOND.max(self.report_occupancy().await.connections as f64 / time.as_secs_f64());
-        while self.report_occupancy().await.connections > 0 {
+        let rate =
+            CLIENTS_A_SECOND.max(self.measure_and_show_occupancy().await.connections as f64 / time.as_secs_f64());
+        while self.measure_and_show_occupancy().await.connections > 0 {
             sleep(PAUSE).await;
             let due = (rate * began.elapsed().as_secs_f64()) as usize;
             self.evict_clients(due.saturating_sub(self.clients)).await;
         }
     }
 
-    /// Moves all sessions to peers. Also waits if no peer accepts them: that may change, and reconnecting clients fetch
-    /// their own sessions.
+    /// Moves all sessions to peers. Keeps waiting even if no peer accepts sessions: a peer may accept later, and a client
+    /// that reconnects elsewhere fetches its own session.
     async fn move_all_sessions(&mut self) {
         let (mut least, mut progress_at, mut rounds) = (u64::MAX, Instant::now(), 0);
         loop {
-            let Occupancy { connections, sessions, wills } = self.report_occupancy().await;
+            let RemainingClientCounts { connections, sessions, wills } = self.measure_and_show_occupancy().await;
             let left = connections + sessions + wills;
             if left < least {
                 (least, progress_at, rounds) = (left, Instant::now(), 0);
@@ -126,14 +127,14 @@ impl ShutdownHandoff<'_> {
         self.clients += self.node.evict_clients(count, self.node.settings().node.stop_will_delay).await;
     }
 
-    async fn report_occupancy(&self) -> Occupancy {
+    async fn measure_and_show_occupancy(&self) -> RemainingClientCounts {
         let occupancy = self.node.occupancy().await;
         (self.show)(occupancy);
         occupancy
     }
 }
 
-/// Closes the listeners. A closed port makes a load balancer try another node; a refusing CONNACK would reach the client.
+/// Closes the listeners, so that a load balancer tries another node. A CONNACK with an error would instead reach the client.
 async fn refuse_clients(node: &Node) {
     let server_reference = node.shared.service.read().server_reference();
     node.shared.service.write().availability = Availability::Refusing { server_reference };
@@ -145,9 +146,9 @@ async fn staying_peers(node: &Node) -> Vec<PeerHandoffStatus> {
     node.handoff_statuses().await.into_iter().filter(|peer| peer.handoff_status != HandoffStatus::Stopping).collect()
 }
 
-/// Waits until no session is in transit, and the peers have the last messages about those that have left.
+/// Waits until no session is being transferred, and the peers have received the last handoff messages.
 async fn finish_handoffs(node: &Node) {
-    while node.query(|view| view.shard.has_handoffs()).await.contains(&true) {
+    while node.query_all_shards(|view| view.shard.has_handoffs()).await.contains(&true) {
         sleep(PAUSE).await;
     }
     node.ask_all(ShardCommand::Barrier).await;
@@ -169,7 +170,7 @@ fn handoff_failure_reason(peers: &[PeerHandoffStatus]) -> Option<&'static str> {
 
 /// Logs the sessions that remain on this node. Returns a message for the operator if the handoff has lost sessions.
 async fn report_remaining_sessions(node: &Node, cause: Option<&str>) -> Option<String> {
-    let stored: u64 = node.query(|view| view.shard.gauges().sessions_stored).await.iter().sum();
+    let stored: u64 = node.query_all_shards(|view| view.shard.gauges().sessions_stored).await.iter().sum();
     if stored > 0 && cause.is_some() {
         tracing::warn!(
             sessions = stored,
@@ -177,7 +178,7 @@ async fn report_remaining_sessions(node: &Node, cause: Option<&str>) -> Option<S
             "sessions stay on the disk of this node, and get no messages until it starts again"
         );
     }
-    let sessions: usize = node.query(|view| view.shard.sessions_in_memory()).await.iter().sum();
+    let sessions: usize = node.query_all_shards(|view| view.shard.sessions_in_memory()).await.iter().sum();
     match cause {
         _ if sessions == 0 => {}
         None => {

@@ -78,7 +78,7 @@ impl Node {
             listeners,
             shared,
             drops: Arc::default(),
-            problems: control.alarms().problems(),
+            problems: control.alarms().active_problems(),
             feature_records: control.feature_records(),
             dialer: control.dialer(),
             turns: AtomicUsize::new(0),
@@ -149,7 +149,7 @@ impl Node {
         self.shared.is_sys_wanted.load(Ordering::Relaxed)
     }
 
-    pub fn buffers(&self) -> SinkBuffersHandle {
+    pub fn sink_buffers(&self) -> SinkBuffersHandle {
         SinkBuffersHandle { shard: self.shards[0].clone() }
     }
 
@@ -173,7 +173,7 @@ impl Node {
     }
 
     /// Runs a query on all shards at once. Shards that are stopping do not answer.
-    pub async fn query<T: Send + 'static>(
+    pub async fn query_all_shards<T: Send + 'static>(
         &self,
         query: impl FnOnce(ShardView<'_>) -> T + Clone + Send + 'static,
     ) -> Vec<T> {

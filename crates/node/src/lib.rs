@@ -29,9 +29,9 @@ pub mod shard;
 pub mod status;
 
 pub use availability::{Availability, LifecyclePhase};
-pub use broker::{Occupancy, SessionMoveCounts};
+pub use broker::{RemainingClientCounts, SessionMoveCounts};
 pub use control::message::{ClusterMetrics, RouteOwner};
-pub use drop_alarms::{DropRecord, NodeDrops};
+pub use drop_alarms::{DropReasonStats, NodeDrops};
 pub use events::NodeEvent;
 pub use handle::observe::{ObserverHandle, Subscriber};
 pub use handle::{
@@ -41,9 +41,9 @@ pub use reconfigure::PreparedSettings;
 pub use records::{RecordKind, RecordMap, RecordSnapshot, RecordStore, RecordWrite};
 pub use shard::history::{PastEvent, PastEventKind};
 pub use shard::lanes::LaneMetrics;
-pub use shard::message::{Admission, ClientLimitOverride, CongestedClient, ShardMetrics};
-pub use shard::observers::{AckHold, BackpressureOf, Observer};
+pub use shard::message::{ClientLimitOverride, CongestedClient, FullQueuePolicy, ShardMetrics};
+pub use shard::observers::{AckHold, BackpressureLookup, Observer};
 pub use shard::rate_limit::RateLimits;
-pub use shard::reviews::Review;
+pub use shard::reviews::MessageReviewStarter;
 pub use shard::traffic::Traffic;
 pub use shard::view::ShardView;

@@ -57,9 +57,9 @@ pub struct Listener {
     /// Maximum time for which a client may not read its output; `None`: no limit.
     pub send_timeout: Option<Duration>,
     pub zone: Arc<Zone>,
-    /// The parts of a client's certificate that name the client.
+    /// Selects the certificate fields that are used as client id and user name.
     pub identity: CertNameMapping,
-    /// Ban for clients that reconnect too often.
+    /// The policy for banning clients that reconnect too often.
     pub flapping: Option<FlappingPolicy>,
     /// Limits on the sending rate of clients.
     pub rate_limits: RateLimits,
@@ -99,9 +99,9 @@ impl Listener {
         }
     }
 
-    /// Maximum length of a CONNECT. A longer packet is refused before it is buffered. With this limit a connection needs
-    /// little more than 64 KiB in total before authentication. QUIC gets a lower limit, because its other state is the
-    /// largest.
+    /// Returns the maximum length of a CONNECT; a longer packet is refused before it is buffered. So a connection needs
+    /// little more than 64 KiB in total before authentication. The limit is lower for QUIC, whose connections need the most
+    /// memory for other state.
     pub fn connect_bytes_max(&self) -> usize {
         match self.protocol {
             Protocol::Quic => 16 << 10,

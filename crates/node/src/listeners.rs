@@ -84,7 +84,7 @@ impl Listeners {
         }
         for entry in &all {
             let Some(fault) = entry.fault_message() else { continue };
-            let until = if entry.is_port_taken() {
+            let until = if entry.is_port_in_use() {
                 "It opens when the port is free"
             } else {
                 "It opens when the files are valid"
@@ -131,7 +131,7 @@ impl Listeners {
         open.filter_map(|entry| entry.gateway.clone()).filter(|port| port.kind == kind).collect()
     }
 
-    /// Binds the ports of gateways that had to wait for the end of an older listener.
+    /// Binds the gateway ports that could not be bound earlier, because an old listener was still using them.
     pub fn bind_gateways(&self, AlarmHandle(control): &AlarmHandle) {
         for entry in self.entries().filter(|entry| entry.is_running()) {
             if let Some(Err(why)) = entry.gateway.as_ref().map(|port| port.bind()) {

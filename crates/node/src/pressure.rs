@@ -23,11 +23,12 @@ const STEPS: [(Pressure, u64); 4] =
 /// A pressure level ends when memory use falls this far below its threshold, in percent of the limit.
 const HYSTERESIS: u64 = 3;
 /// Memory use, in percent of the limit, at which the largest replicated queues stop growing. `REPLICATED_QUEUES` is the
-/// share that these queues may then hold. Eviction cannot free them, so they are limited before any client is refused.
+/// share of the limit that these queues may then use. Evicting clients does not shrink the queues, so they are limited
+/// before any client is refused.
 const REPLICATED: u64 = 70;
 const REPLICATED_QUEUES: u64 = 10;
-/// Mapped files count up to this percentage of the limit. No measure frees them, so they must not cause lasting pressure
-/// (ADR 0058).
+/// Memory-mapped files count as used memory only up to this percentage of the limit. The node cannot free them, so they must
+/// not cause permanent memory pressure (ADR 0058).
 const FILES_MAX: u64 = 50;
 /// The default memory limit, in percent of the memory of the host or the control group.
 const SHARE: u64 = 80;
@@ -42,8 +43,8 @@ const EVICT_PAUSE: Duration = Duration::from_millis(100);
 /// Interval at which all threads return freed memory to the system while memory is short. Memory that another thread has freed
 /// returns to the allocator of its owner only when the owner collects it.
 const RELEASE_PAUSE: Duration = Duration::from_millis(500);
-/// Time without evictions after a piece of a large session has arrived from a peer. Until its pieces are freed, the session
-/// takes twice its size, so its client would be evicted just before it empties the queue.
+/// Evictions pause for this time after a part of a large session has arrived from a peer. The session takes twice its size
+/// until the parts are freed, which would get its client evicted just before it empties its queue.
 const ARRIVAL_PAUSE: Duration = Duration::from_secs(3);
 /// Maximum number of clients that one memory check evicts.
 const EVICTED_AT_ONCE: usize = 16;
@@ -91,8 +92,8 @@ pub struct MemoryGauge {
 }
 
 impl MemoryGauge {
-    /// Creates a gauge with the limit of the settings. If the process is in a control group with a limit, the charge of the group
-    /// counts: the kernel kills by it, and it includes some kilobytes for each socket.
+    /// Creates a gauge with the configured limit. If the process is in a cgroup with a limit, the cgroup's memory usage is
+    /// measured: the kernel's OOM killer uses that value, and it includes some kilobytes for each socket.
     pub fn new(limit: MemoryLimit) -> MemoryGauge {
         MemoryGauge::with_control_groups(&CgroupChain::of_this_process(), host::total_memory(), limit)
     }
@@ -159,10 +160,10 @@ impl MemoryGauge {
 
     /// Returns the bytes used at the last check.
     pub fn used(&self) -> u64 {
-        self.used_and_limit().map_or_else(|| host::memory().0, |(used, _)| used)
+        self.used_and_limit().map_or_else(|| host::resident_and_virtual_bytes().0, |(used, _)| used)
     }
 
-    /// Returns the bytes that the queues of replicated sessions may have; `None` while memory is not short for them.
+    /// Returns the size limit in bytes for the queues of replicated sessions; `None` while there is enough memory.
     pub fn replicated_queues_max(&self) -> Option<usize> {
         Some(self.replicated_queues_max.load(Ordering::Relaxed) as usize).filter(|bytes| *bytes > 0)
     }
@@ -208,8 +209,8 @@ impl MemoryGauge {
         self.meters.load().iter().any(|meter| meter.used() >= meter.limit / 2)
     }
 
-    /// Returns the time until the next check. It assumes growth of one byte per nanosecond, so that no pressure level is
-    /// skipped.
+    /// Returns the time until the next memory check. It assumes that memory use grows by 1 GB/s, so that no pressure level
+    /// is skipped.
     fn next_check_delay(&self) -> Duration {
         let meters = self.meters.load();
         let capacity =

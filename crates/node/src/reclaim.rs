@@ -29,7 +29,7 @@ struct UsageSample {
 }
 
 impl UsageSample {
-    async fn next() -> UsageSample {
+    async fn take_after_interval() -> UsageSample {
         sleep(SAMPLE_EVERY).await;
         UsageSample { bytes: host::resident_memory().data, cpu: host::process_cpu_time() }
     }
@@ -46,22 +46,23 @@ impl UsageSample {
     }
 }
 
-/// Tells the threads to free spare memory after each load peak, and also periodically: leaving clients may not change the
-/// size.
+/// Tells the threads to free spare memory after each load peak. Also does so periodically, because clients that disconnect
+/// may leave the resident size unchanged.
 pub async fn run(gauge: Arc<MemoryGauge>, control: ControlHandle) {
     let shrink = |pools| {
         control.sender.send(ControlMessage::Shrink(pools));
         Instant::now()
     };
     let mut shrunk_at = shrink(BufferPoolPolicy::Free);
-    let mut rest = UsageSample::next().await;
+    let mut rest = UsageSample::take_after_interval().await;
     let mut sample = rest;
     loop {
-        let last = std::mem::replace(&mut sample, UsageSample::next().await);
+        let last = std::mem::replace(&mut sample, UsageSample::take_after_interval().await);
         if sample.is_end_of_load_peak(last, rest) {
             shrunk_at = shrink(BufferPoolPolicy::Free);
-            rest = UsageSample::next().await;
-            // Keep the code pages near the limit: paging them out and in again would make the pressure level oscillate.
+            rest = UsageSample::take_after_interval().await;
+            // Near the memory limit, do not page out program code: paging it out and in would make the pressure level
+            // oscillate.
             if !gauge.is_near_limit() {
                 host::release_code_pages();
             }

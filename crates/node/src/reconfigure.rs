@@ -13,7 +13,8 @@ use crate::handle::Node;
 use crate::listeners::change::ListenerChange;
 use crate::settings::broker_settings;
 
-/// New settings with their sockets and files, not applied yet. Dropping this is a dry run. It blocks other listener changes.
+/// Validated new settings with their sockets and files, not applied yet. Dropping the value changes nothing (a dry run).
+/// Other listener changes wait while it exists.
 pub struct PreparedSettings {
     node: Arc<Node>,
     before: Arc<Settings>,

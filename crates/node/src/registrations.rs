@@ -9,14 +9,14 @@ use broker::retained::Tombstones;
 use cluster::replica::{BucketDigests, Origin, Stamp};
 use cluster::{Records, VisitRecords};
 use parking_lot::RwLock;
-use platform::disk::{Change, Disk, Write};
+use platform::disk::{Change, Disk, RecordWrite};
 use store::{Durability, Space, Store, StoreError};
 
 const FORMAT: u8 = 1;
 /// Memory overhead of one record in the maps, in bytes. It is counted in addition to the key and the value.
 const RECORD_BYTES: usize = 128;
-/// Key of the marker record of a cluster that was first installed with release 0.4 or later. Its stamp is equal on all
-/// nodes.
+/// Key of the marker record which says that the cluster was first installed with release 0.4 or later. The record has the
+/// same timestamp on all nodes.
 pub(crate) const NEW_INSTALLATION: &str = "!new";
 const NEW_INSTALLATION_STAMP: Stamp = Stamp { time: 1, node: 0 };
 
@@ -141,7 +141,7 @@ pub struct RegistrationStore {
     shared: Arc<RwLock<Registrations>>,
     removed: Tombstones,
     buckets: BucketDigests,
-    /// The node was part of a new installation before its last wipe.
+    /// True if the store had the [`NEW_INSTALLATION`] marker before it was last wiped.
     was_new_installation: bool,
     disk: Disk,
     space: Space,
@@ -156,7 +156,7 @@ impl RegistrationStore {
             buckets: BucketDigests::default(),
             was_new_installation: false,
             disk,
-            space: space(store)?,
+            space: open_key_space(store)?,
         };
         for record in store.scan(&this.space)? {
             let (key, value) = record?;
@@ -168,25 +168,25 @@ impl RegistrationStore {
         Ok(this)
     }
 
-    /// Marks a store that has just been created, before it is opened.
+    /// Writes the [`NEW_INSTALLATION`] marker into a newly created store, before the store is opened.
     pub fn mark_as_new(store: &Store) -> Result<(), StoreError> {
         let (space, value) =
-            (space(store)?, encode_for_disk(NEW_INSTALLATION_STAMP, Some(&RegistrationRecord::MARK.encode())));
+            (open_key_space(store)?, encode_for_disk(NEW_INSTALLATION_STAMP, Some(&RegistrationRecord::MARK.encode())));
         store.write(Durability::System, |batch| batch.put(&space, NEW_INSTALLATION.as_bytes(), &value))
     }
 
-    pub fn shared(&self) -> Arc<RwLock<Registrations>> {
+    pub fn shared_registrations(&self) -> Arc<RwLock<Registrations>> {
         self.shared.clone()
     }
 
-    pub(crate) fn set_awaited(&self, is_awaited: bool) {
+    pub(crate) fn set_awaiting_cluster_data(&self, is_awaited: bool) {
         if self.shared.read().is_awaited != is_awaited {
             self.shared.write().is_awaited = is_awaited;
         }
     }
 
-    /// Deletes all records, on disk too. A joining node then gets the new-installation marker from its cluster, if that has
-    /// one.
+    /// Deletes all records, on disk too. A joining node then receives the [`NEW_INSTALLATION`] marker from its new cluster,
+    /// if the cluster has the marker.
     pub(crate) fn wipe(&mut self) {
         let old =
             std::mem::replace(&mut *self.shared.write(), Registrations { is_awaited: true, ..Default::default() });
@@ -219,8 +219,8 @@ impl RegistrationStore {
     }
 
     /// Removes a record, using the lowest timestamp above the record's own, so that a later write by another node wins.
-    pub(crate) fn remove_low_priority(&mut self, key: &[u8], node: u64) -> Stamp {
-        let stamp = Stamp { time: 0, node }.after(self.stamp(key).unwrap_or_default());
+    pub(crate) fn remove_with_minimal_stamp(&mut self, key: &[u8], node: u64) -> Stamp {
+        let stamp = Stamp { time: 0, node }.advanced_past(self.stamp(key).unwrap_or_default());
         self.apply(key, stamp, None, Origin::Local);
         stamp
     }
@@ -242,7 +242,7 @@ impl RegistrationStore {
     }
 
     fn write(&self, change: Change) {
-        self.disk.write(Write { space: self.space.clone(), change, done: None });
+        self.disk.write(RecordWrite { space: self.space.clone(), change, done: None });
     }
 }
 
@@ -284,7 +284,7 @@ impl Records for RegistrationStore {
     }
 }
 
-fn space(store: &Store) -> Result<Space, StoreError> {
+fn open_key_space(store: &Store) -> Result<Space, StoreError> {
     store.space("registrations")
 }
 
@@ -315,7 +315,7 @@ mod tests {
         thread.stop();
         let thread = platform::disk::start(store.clone()).unwrap();
         let mut second = RegistrationStore::open(&store, thread.disk(), |_| {}).unwrap();
-        let shared = second.shared();
+        let shared = second.shared_registrations();
         assert_eq!(first.buckets().digest(), second.buckets().digest());
         assert_eq!(
             [7, 8].map(|address| keys(shared.read().with_address_hash(address)).concat()),
@@ -323,7 +323,7 @@ mod tests {
         );
         assert_eq!(second.scan_expired(None, 10), (vec![b"00000000a".to_vec()], None));
         for key in ["00000000a", "00000001b"] {
-            assert!(second.remove_low_priority(key.as_bytes(), 1).time <= 4);
+            assert!(second.remove_with_minimal_stamp(key.as_bytes(), 1).time <= 4);
         }
         assert!(shared.read().memory_bytes() == 0 && shared.read().by_address.is_empty());
         assert_eq!(second.buckets().digest(), BucketDigests::default().digest());
@@ -337,14 +337,14 @@ mod tests {
         let thread = platform::disk::start(store.clone()).unwrap();
         RegistrationStore::mark_as_new(&store).unwrap();
         let mut records = RegistrationStore::open(&store, thread.disk(), |_| {}).unwrap();
-        let shared = records.shared();
+        let shared = records.shared_registrations();
         for (is_alone, expected) in [(true, true), (false, false), (true, false)] {
             records.wipe();
             assert_eq!(shared.read().is_new_installation(), None);
             if is_alone {
                 records.restore_installation_marker();
             }
-            records.set_awaited(false);
+            records.set_awaiting_cluster_data(false);
             assert_eq!(shared.read().is_new_installation(), Some(expected));
         }
         thread.stop();

@@ -31,11 +31,11 @@ use crate::shard::message::{Reply, ShardHandle, ShardMessage};
 
 /// Bytes of Raft log entries after which a checkpoint is written. See [`Setup::log_bytes`].
 const LOG_BYTES: u64 = 32 << 20;
-/// Queues share message memory, so their counted size may be this multiple of the free memory. A checkpoint needs about a
-/// tenth of that size.
+/// The summed size of all queues may be this multiple of the free memory, because queues share their messages. A checkpoint
+/// needs about a tenth of the summed size.
 const BACKLOG_PER_FREE: u64 = 6;
-/// Memory reserve in percent of the limit ([`Capacity::memory_reserve`]): half the range from a shortage to refusing all
-/// messages.
+/// Memory reserve in percent of the limit ([`Capacity::memory_reserve`]). It is half the distance between the start of a
+/// memory shortage and the level at which all messages are refused.
 const RESERVE_PERCENT: u64 = 5;
 
 /// True if some zone replicates its sessions.
@@ -60,8 +60,7 @@ pub(crate) async fn ask_replica<T>(
     answer.await.ok()
 }
 
-/// Owns the session replica and its journal. Until the node knows its identity, it holds the data to create the replica
-/// from.
+/// Owns the session replica and its journal. The replica is created from the recovered journal once the node id is known.
 pub struct ReplicaHost {
     pub journal: Journal,
     pub running: Option<(Replica, ClusterView)>,
@@ -79,8 +78,8 @@ pub struct ReplicaHost {
     /// Callers that wait until their import proposals are applied.
     pub importers: VecDeque<Reply<Option<()>>>,
     pub import: Option<message::ImportCounts>,
-    /// Tells whether an existing cluster may be unreachable. `None` without automatic discovery, if this node serves without
-    /// a Raft log, or if an operator has confirmed that no cluster exists.
+    /// Handle to ask node discovery whether an unreachable cluster may exist. `None` if automatic discovery is off, if this
+    /// node already serves without a Raft log, or if an operator has confirmed that no cluster exists.
     discovery: Option<Arc<DiscoveryHandle>>,
     copy_queries: PendingQueries<DelayedCopyAnswer>,
     buffer_queries: PendingQueries<BufferAnswer>,
@@ -151,7 +150,7 @@ impl ReplicaHost {
         }
     }
 
-    pub fn query_copies(&mut self, query: DelayedCopyQuery, reply: Reply<DelayedCopyAnswer>, now: Now) {
+    pub fn query_delayed_copies(&mut self, query: DelayedCopyQuery, reply: Reply<DelayedCopyAnswer>, now: Now) {
         if let Some((replica, _)) = &mut self.running {
             replica.query_copies(self.copy_queries.add(reply), query, now);
             self.wake_at = Some(0);
@@ -231,8 +230,8 @@ impl ReplicaHost {
         replica.set_may_found(self.discovery.as_ref().is_none_or(|handle| handle.may_found_cluster()));
     }
 
-    /// Enables session replication at run time. Discovery is not awaited, because a node that has served is already in its
-    /// cluster.
+    /// Enables session replication at run time. Does not wait for node discovery, because a running node has already joined
+    /// its cluster.
     pub fn enable_replication(&mut self) {
         (self.is_wanted, self.discovery) = (true, None);
         if let Some(replica) = self.replica_mut() {
@@ -240,7 +239,7 @@ impl ReplicaHost {
         }
     }
 
-    /// Lets the node create a Raft log although its seeds do not answer. See [`ReplicaMessage::Found`].
+    /// Lets the node create a Raft log although its seed nodes do not answer. See [`ReplicaMessage::Found`].
     pub fn force_new_raft_log(&mut self, now: Now) -> bool {
         let metrics = self.replica_mut().and_then(|replica| replica.metrics(now));
         self.discovery.take_if(|_| metrics.is_some_and(|metrics| metrics.group.is_held_back)).is_some()

@@ -12,7 +12,7 @@ use config::Retainer;
 use mqtt::{Epoch, Message};
 use parking_lot::RwLock;
 use platform::Clock;
-use platform::disk::{Change, Disk, RetainedChange, RetainedInMemory, RetainedLog, Write};
+use platform::disk::{Change, Disk, RecordWrite, RetainedChange, RetainedInMemory, RetainedLog};
 use store::{ChangeLog, Space, Store, StoreError};
 
 /// The name of the key space in the record store, and of the directory of the change log.
@@ -75,7 +75,7 @@ impl RetainedStore {
         Some(stamp)
     }
 
-    /// Replaces the settings.
+    /// Replaces the settings for retained messages.
     pub fn set_rules(&mut self, rules: Retainer) {
         self.retained.set_rules(rules);
     }
@@ -92,7 +92,7 @@ impl RetainedStore {
     pub fn write(&mut self, message: &Message) -> Result<Stamp, RetainRefusal> {
         self.purge_tombstones();
         let stamp = self.retained.write(message, self.clock.stamp())?;
-        self.write_to_disk(stamp, change_of(message));
+        self.write_to_disk(stamp, to_retained_change(message));
         Ok(stamp)
     }
 
@@ -101,7 +101,7 @@ impl RetainedStore {
         self.clock.observe(stamp, Clock::epoch());
         self.purge_tombstones();
         let is_written = self.retained.write_at(message, stamp)?;
-        Ok(is_written.then_some(stamp).inspect(|stamp| self.write_to_disk(*stamp, change_of(message))))
+        Ok(is_written.then_some(stamp).inspect(|stamp| self.write_to_disk(*stamp, to_retained_change(message))))
     }
 
     /// Returns the stamp of the last write or deletion of a topic.
@@ -109,19 +109,19 @@ impl RetainedStore {
         self.retained.stamp(topic)
     }
 
-    /// Applies a retained write from another node that arrived together with the message forwarded to local subscribers.
+    /// Stores a retained message that another node has written and has forwarded to this node's subscribers.
     pub fn apply_forwarded(&mut self, message: &Message, stamp: Stamp) {
         self.clock.observe(stamp, Clock::epoch());
         self.purge_tombstones();
         if self.retained.put(message, stamp) {
-            self.write_to_disk(stamp, change_of(message));
+            self.write_to_disk(stamp, to_retained_change(message));
         }
     }
 
     /// Deletes the message of a topic. Returns the stamp of the deletion; `None` if there is no message.
     pub fn delete(&mut self, topic: &str) -> Option<Stamp> {
         self.retained.find(topic)?;
-        let stamp = self.clock.stamp().after(self.retained.stamp(topic)?);
+        let stamp = self.clock.stamp().advanced_past(self.retained.stamp(topic)?);
         self.purge_tombstones();
         self.retained.delete(topic, stamp);
         self.write_to_disk(stamp, RetainedChange::Tombstone(topic.into()));
@@ -133,7 +133,7 @@ impl RetainedStore {
     pub fn expire(&mut self, epoch: Epoch, limit: usize) -> Vec<(String, Stamp)> {
         let node = self.clock.stamp().node;
         let expired = self.retained.expired_topics(epoch.0, limit).into_iter().map(|topic| {
-            let stamp = Stamp { time: 0, node }.after(self.retained.stamp(&topic).unwrap_or_default());
+            let stamp = Stamp { time: 0, node }.advanced_past(self.retained.stamp(&topic).unwrap_or_default());
             (topic, stamp)
         });
         let expired: Vec<(String, Stamp)> = expired.collect();
@@ -210,11 +210,11 @@ impl RetainedStore {
     /// again.
     fn remove_record(&self, key: &[u8]) {
         let change = Change::Remove { key: key.into() };
-        self.disk.write(Write { space: self.space.clone(), change, done: None });
+        self.disk.write(RecordWrite { space: self.space.clone(), change, done: None });
     }
 }
 
-fn change_of(message: &Message) -> RetainedChange {
+fn to_retained_change(message: &Message) -> RetainedChange {
     match message.payload() {
         [] => RetainedChange::Tombstone(message.view().topic.into()),
         _ => RetainedChange::Message(message.clone()),

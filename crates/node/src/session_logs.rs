@@ -1,7 +1,7 @@
 //! Sessions on disk (`mqtt.session_durability = local`): the session log of each shard, and the restore at the next start.
 //!
-//! Each run of the node begins new logs, because the number of shards may change. The logs of the last run stay valid until
-//! a completion marker says that all their sessions are in the new logs. So a crash during startup loses no session.
+//! Each start of the node creates new logs, because the number of shards may change. The previous logs stay valid until a
+//! completion marker says that all their sessions are in the new logs. So a crash during startup loses no session.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,16 +9,16 @@ use std::time::Duration;
 
 use broker::{LogEntry, StoredSession, StoredSessions};
 use parking_lot::Mutex;
-use platform::disk::{Callback, Change, Disk, Write};
+use platform::disk::{Callback, Change, Disk, RecordWrite};
 use store::{Space, Store, StoreError};
 use tokio::sync::oneshot;
 
-/// Special shard number for the completion marker, which says that this run's logs have all sessions of earlier runs.
+/// Special shard number of the completion marker, which says that the new logs contain all sessions of the older logs.
 const COMPLETE: u16 = u16::MAX;
 /// Interval at which the startup checks whether the disk is stuck and cannot store the sessions.
 const STUCK_CHECK_EVERY: Duration = Duration::from_millis(50);
 
-/// The key of a session log record: the run of the node, the shard, and the number of the entry.
+/// The key of a session log record: the number of the node's start, the shard, and the number of the entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct SessionLogKey {
     run: u64,
@@ -42,19 +42,19 @@ impl SessionLogKey {
     }
 }
 
-/// The session logs of all shards for the current run of the node.
+/// The session logs that all shards have written since the node started.
 pub struct SessionLogs {
     space: Space,
     disk: Disk,
     run: u64,
-    /// For each shard the first entry that was not removed.
+    /// For each shard, the number of the oldest log entry that was not removed.
     first: Vec<AtomicU64>,
-    /// Keys of the records of earlier runs.
+    /// Keys of the records that were written before the node's last restart.
     old: Mutex<Vec<Box<[u8]>>>,
 }
 
 impl SessionLogs {
-    /// Opens the logs. Also returns the sessions of the last run.
+    /// Opens the session logs. Also returns the sessions that were stored before the restart.
     ///
     /// # Errors
     /// Fails if the store cannot be read.
@@ -84,9 +84,9 @@ impl SessionLogs {
         let of_last = logs.into_iter().filter(|((run, _), _)| *run == complete);
         let mut sessions: Vec<StoredSession> = of_last.flat_map(|(_, log)| log.into_sessions()).collect();
         if shards > 1 {
-            // Forget unreleased QoS 2 packet ids: the publisher's log may have an id whose message is not in a subscriber's
-            // log yet.
-            sessions.iter_mut().for_each(StoredSession::forget_unreleased);
+            // Forget QoS 2 packet ids that await PUBREL: the publisher's session log may have the id of a message that had
+            // not reached a subscriber's session log yet.
+            sessions.iter_mut().for_each(StoredSession::forget_awaiting_pubrel_ids);
         }
         let first = (0..shards).map(|_| AtomicU64::new(0)).collect();
         Ok((SessionLogs { space, disk, run: last + 1, first, old: Mutex::new(old) }, sessions))
@@ -108,12 +108,12 @@ impl SessionLogs {
         self.disk.sync(done);
     }
 
-    /// Returns whether there are logs of earlier runs.
-    pub fn has_logs_of_earlier_runs(&self) -> bool {
+    /// Returns whether session logs from before the last restart still exist.
+    pub fn has_logs_from_before_restart(&self) -> bool {
         !self.old.lock().is_empty()
     }
 
-    /// Marks that this run's logs have all sessions of earlier runs. Removes the old logs once the new logs are on disk.
+    /// Records that the new logs contain all restored sessions. Removes the old logs once the new logs are on disk.
     ///
     /// A full disk does not block the startup: the marker is then queued after the restored sessions and before all new
     /// changes of clients. The old logs stay until the next start.
@@ -134,6 +134,6 @@ impl SessionLogs {
     }
 
     fn write_change(&self, change: Change) {
-        self.disk.write(Write { space: self.space.clone(), change, done: None });
+        self.disk.write(RecordWrite { space: self.space.clone(), change, done: None });
     }
 }

@@ -19,7 +19,7 @@ use siphasher::sip128::{Hasher128, SipHasher13};
 
 /// Maximum number of messages that a trace keeps. The oldest are removed first.
 pub const MESSAGES_MAX: usize = 1_000;
-/// Maximum number of steps that a trace keeps for all messages together.
+/// Maximum number of steps (events such as "queued" or "delivered") that a trace keeps for all its messages.
 const STEPS_MAX: usize = 20_000;
 /// Maximum number of steps that a shard reports for one message.
 const STEPS_OF_MESSAGE_MAX: u32 = 100;
@@ -29,7 +29,7 @@ const WAITING_MAX: usize = 10_000;
 const PAYLOAD_BYTES_MAX: usize = 1_024;
 /// Maximum length in bytes of a topic or client id in a trace. Longer texts are truncated.
 const TEXT_BYTES_MAX: usize = 512;
-/// Text of the step in which another node has sent the message. The name of that node follows.
+/// The text of the trace step for a message that arrives from another node. The name of that node is appended.
 pub(crate) const CAME_FROM: &str = "it came from ";
 
 /// The traced messages that a node has seen, with their steps.
@@ -86,7 +86,7 @@ struct StepReport {
 }
 
 impl MessageTrace {
-    fn collect(&self, reports: &Receiver<StepReport>) {
+    fn collect_step_reports(&self, reports: &Receiver<StepReport>) {
         while let Ok(first) = reports.recv() {
             let mut collected = self.collected.lock();
             collected.add(first);
@@ -115,7 +115,7 @@ impl CollectedMessages {
                 self.messages.insert(self.next, ReportedMessage { id, facts, steps: Vec::new() });
                 self.next
             }
-            // The message is so old that it has been removed.
+            // The step belongs to a message that the trace has already removed because of its age.
             (None, None) => return,
         };
         if let Some(message) = self.messages.get_mut(&order) {
@@ -199,7 +199,9 @@ impl MessageTracer {
         let (reports, waiting) = sync_channel(WAITING_MAX);
         let trace = Arc::new(MessageTrace::default());
         let collecting = trace.clone();
-        std::thread::Builder::new().name("message-trace".to_owned()).spawn(move || collecting.collect(&waiting))?;
+        std::thread::Builder::new()
+            .name("message-trace".to_owned())
+            .spawn(move || collecting.collect_step_reports(&waiting))?;
         Ok((MessageTracer { scope, until, rule, reports, lost: trace.lost.clone(), current: (0, 0) }, trace))
     }
 
@@ -211,7 +213,7 @@ impl MessageTracer {
         let verdict = |word, client: Profile<'_>| {
             let operation = Operation::Publish { qos: message.qos, retain: message.retain };
             let rule = |who| format!("{word}: {}", (self.rule)(&who, operation, message.topic));
-            new_step(word, publisher, client.subject().map_or("its zone has no access control".to_owned(), rule))
+            new_step(word, publisher, client.acl_subject().map_or("its zone has no access control".to_owned(), rule))
         };
         let mut steps = match *event {
             Event::Published { client: Some(client), .. } => vec![received(), verdict("allowed", client)],

@@ -48,14 +48,14 @@ impl Metrics {
 
     /// All metrics in the order of the reference page.
     pub async fn all(&self) -> Vec<Metric> {
-        let mut all = self.collect().await.metrics(&mut self.peaks.lock());
+        let mut all = self.take_snapshot().await.metrics(&mut self.peaks.lock());
         all.extend(self.sources.lock().iter().flat_map(|source| source()).filter(|metric| !metric.values.is_empty()));
         all
     }
 
     /// Takes a snapshot, and updates the highest values of the gauges with it.
-    pub async fn sample(&self) -> Snapshot {
-        let snapshot = self.collect().await;
+    pub async fn snapshot_and_update_peaks(&self) -> Snapshot {
+        let snapshot = self.take_snapshot().await;
         snapshot.metrics(&mut self.peaks.lock());
         snapshot
     }
@@ -80,7 +80,7 @@ impl Metrics {
     }
 
     /// Takes a snapshot. It waits for answers from the node's threads, but takes no lock that they need for messages.
-    async fn collect(&self) -> Snapshot {
+    async fn take_snapshot(&self) -> Snapshot {
         let node = &self.node;
         let NodeMetrics { shards, cluster, memory, inbox_bytes, disk_syncs, is_disk_stuck } = node.metrics().await;
         let ShardMetrics { stats, traffic, gauges, lanes, latency, replica } = shards;
@@ -99,7 +99,7 @@ impl Metrics {
             delayed: node.delayed_count(),
             processor_percent: host::processor_percent(&mut self.processor_time.lock()),
             runnable: host::runnable_threads(),
-            host_memory: host::memory_in_use(),
+            host_memory: host::total_and_used_memory(),
             disk_bytes_waiting: node.disk_bytes_waiting() as u64,
             is_disk_failing: is_disk_stuck,
             back_ends: node.access_control().back_end_metrics(),

@@ -72,7 +72,7 @@ async fn export_with_settings(
         }
         if settings.traces && !for_traces.is_paused() {
             let messages = traced().await;
-            let (spans, steps) = new_spans(&messages, &sent, now_us() as f64 / 1_000.0);
+            let (spans, steps) = spans_for_unsent_steps(&messages, &sent, now_us() as f64 / 1_000.0);
             if spans.is_empty() {
                 continue;
             }
@@ -154,9 +154,9 @@ fn metrics_to_otlp(metrics: &[Metric], start: &str, now: &str) -> Vec<Value> {
     metrics.iter().map(one).collect()
 }
 
-/// Returns spans for the steps that were not sent yet, and for each of their messages the total number of steps sent with
-/// them.
-fn new_spans(
+/// Returns spans for the trace steps that were not exported yet. Also returns, for each of their messages, the number of
+/// steps that are exported once these spans are sent.
+fn spans_for_unsent_steps(
     messages: &[TracedMessage],
     sent: &HashMap<String, usize>,
     now: f64,
@@ -253,7 +253,7 @@ mod tests {
             step(5.002, "delivered", Some("c"), "it was sent to c with QoS 1"),
             step(7.5, "acknowledged", Some("c"), "c has received it (PUBACK)"),
         ]);
-        let (spans, sent) = new_spans(std::slice::from_ref(&here), &HashMap::new(), 2_000.0);
+        let (spans, sent) = spans_for_unsent_steps(std::slice::from_ref(&here), &HashMap::new(), 2_000.0);
         assert_eq!((spans.len(), sent[0].1), (2, 3));
         assert_eq!((&spans[0]["spanId"], &spans[0]["parentSpanId"]), (&json!("0123456789abcdef"), &json!("")));
         assert_eq!(spans[1]["parentSpanId"], "0123456789abcdef");
@@ -261,14 +261,17 @@ mod tests {
             (&spans[1]["startTimeUnixNano"], &spans[1]["endTimeUnixNano"]),
             (&json!("5002000"), &json!("7500000"))
         );
-        assert!(new_spans(&[here], &sent.into_iter().collect(), 2_000.0).0.is_empty(), "they are sent once");
+        assert!(
+            spans_for_unsent_steps(&[here], &sent.into_iter().collect(), 2_000.0).0.is_empty(),
+            "they are sent once"
+        );
         let there = message(vec![
             step(6.0, "received", None, "it came from a"),
             step(6.1, "dropped", Some("d"), "d does not get it: why"),
         ]);
-        let (spans, _) = new_spans(std::slice::from_ref(&there), &HashMap::new(), 2_000.0);
+        let (spans, _) = spans_for_unsent_steps(std::slice::from_ref(&there), &HashMap::new(), 2_000.0);
         assert_eq!(spans[0]["parentSpanId"], "0123456789abcdef");
         assert_eq!((&spans[1]["parentSpanId"], &spans[1]["status"]["code"]), (&spans[0]["spanId"], &json!(2)));
-        assert!(new_spans(&[there], &HashMap::new(), 500.0).0.is_empty(), "more steps may come");
+        assert!(spans_for_unsent_steps(&[there], &HashMap::new(), 500.0).0.is_empty(), "more steps may come");
     }
 }

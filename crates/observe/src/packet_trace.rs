@@ -14,7 +14,7 @@ use broker::{ClientIdentity, Event, EventKind, Gateway, Selector, SelectorScope}
 use mqtt::packet::Packet;
 use mqtt::{Epoch, Version};
 use node::Observer;
-use platform::log::{Level, now, one_line};
+use platform::log::{Level, escape_control_chars, now_as_rfc3339};
 
 use file::TraceFileQueue;
 
@@ -123,12 +123,12 @@ impl Trace {
     /// Writes a line such as `2026-11-25T03:31:52.123Z [debug] ID@127.0.0.1:50412 [MQTT] RECV PINGREQ(Q0, R0, D0)`
     fn write(&self, level: Level, who: &ClientIdentity<'_>, text: &str) {
         if level >= self.level {
-            let mut line = one_line(&format!("{}@{} {text}", who.client_id, who.peer));
+            let mut line = escape_control_chars(&format!("{}@{} {text}", who.client_id, who.peer));
             if line.len() > LINE_BYTES_MAX {
                 line.truncate(line.floor_char_boundary(LINE_BYTES_MAX));
                 line.push_str("...");
             }
-            self.lines.write(format!("{} [{}] {line}\n", now(), level.as_str()));
+            self.lines.write(format!("{} [{}] {line}\n", now_as_rfc3339(), level.as_str()));
         }
     }
 }

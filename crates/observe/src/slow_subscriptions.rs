@@ -17,7 +17,7 @@ pub struct SlowSubscriber {
     pub timespan: u64,
     /// The time of the last late message, in milliseconds since 1970.
     pub at: u64,
-    /// True for the one topic of each client that has priority in the ranking.
+    /// True for each client's slowest topic, which ranks above all further topics of any client.
     is_first: bool,
 }
 
@@ -89,7 +89,7 @@ impl SlowRanking {
             self.slow.retain(|_, slow| slow.at >= oldest);
         }
         let is_first = match self.slow.values_mut().find(|slow| slow.is_first && *slow.client == *client) {
-            // The slower of the two topics gets the client's priority in the ranking.
+            // If the new topic is slower, it becomes the client's top-ranked topic.
             Some(first) if first.timespan < timespan => std::mem::take(&mut first.is_first),
             first => first.is_none(),
         };

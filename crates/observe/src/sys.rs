@@ -15,8 +15,8 @@ use platform::product::{PRODUCT, VERSION};
 use tokio::sync::Notify;
 
 use crate::metrics::Metrics;
-use lost_clients::publish_lost_clients;
-use presence::publish_presence;
+use lost_clients::start_lost_client_events;
+use presence::start_presence_events;
 
 /// Minimum interval between publications, even if the settings have a shorter interval.
 const PERIOD_MIN: Duration = Duration::from_millis(100);
@@ -29,8 +29,8 @@ pub fn start(node: &Arc<Node>, metrics: Arc<Metrics>) -> impl Future<Output = ()
             topics.send(&format!("alarms/{}", alarm.topic_suffix()), &alarm.to_json().to_string());
         }
     });
-    publish_presence(node);
-    publish_lost_clients(node);
+    start_presence_events(node);
+    start_lost_client_events(node);
     let (node, members_changed) =
         (node.clone(), node.notify_on_events(|event| matches!(event, NodeEvent::MembersChanged)));
     node.clone().run_with_settings(

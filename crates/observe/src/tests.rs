@@ -7,7 +7,7 @@ use node::Observer;
 /// Gives an event to an observer as a shard does. Returns whether the observer has selected it.
 pub fn report(observer: &mut impl Observer, event: Event<'_>) -> bool {
     let (client, message) = event.client_and_message();
-    let selected = Selection::new([&observer.selector()]).observers(event.kind(), client, message);
+    let selected = Selection::new([&observer.selector()]).matching_observers(event.kind(), client, message);
     selected.iter().for_each(|_| observer.on_event(&event, platform::Clock::epoch()));
     !selected.is_empty()
 }

@@ -11,21 +11,23 @@ use crate::health::{DeliveryCounters, ReceiverHealth};
 use crate::record::order_key;
 use crate::stall::FailureStreak;
 
-/// Time after which a record that keeps failing is judged bad. An attempt that would end later is not made.
+/// Time after which a record that keeps failing counts as bad (a poison message). No attempt is made that would end later.
 pub(crate) const PATIENCE_MS: u64 = 20_000;
 /// An attempt that takes at least this long to fail has probably timed out.
 pub(crate) const SLOW_MS: u64 = 1_000;
 const CONFIRMED_MIN: u32 = 2;
-/// Time for which a key is remembered as a source of bad records, counted from its last bad record.
+/// Time for which an ordering key (such as a client id) stays suspect after its last bad record.
 const KNOWN_MS: u64 = 60_000;
 const KNOWN_KEYS_MAX: usize = 4_096;
-/// For a key with recent bad records: the confirmed failures that make a record bad, and the interval between its retries.
+/// Number of confirmed failures that make a record bad if its key had bad records recently. The next constant is the
+/// interval between its retries.
 const QUICK_CONFIRMED: u32 = 3;
 const QUICK_MS: u64 = 25;
-/// After this many bad records of a key, one failure is enough if the receiver has worked within `MOMENT_MS`.
+/// Once a key has had this many bad records, one failure marks its next record as bad, provided that the receiver has worked
+/// within `MOMENT_MS`.
 const HABIT_FROM: u32 = 3;
 const MOMENT_MS: u64 = 2_000;
-/// Minimum interval between two health probes, unless a quick retry waits for a probe.
+/// Minimum interval between two health probes, unless the early retry of a suspect key's record waits for a probe.
 const PROBE_INTERVAL_MS: u64 = 250;
 
 /// Detects bad records, and remembers the keys that have had bad records recently.
@@ -38,7 +40,7 @@ pub(crate) struct BadRecordDetector {
 #[derive(Default)]
 struct SuspectKey {
     until: Now,
-    /// Number of this key's records that kept failing (`bad`), and that made the receiver reject a batch (`rejected`).
+    /// Number of this key's records that kept failing (`bad`), and that made the receiver reject a whole batch (`rejected`).
     bad: u32,
     rejected: u32,
     /// The hash of the last error text, and the receiver's delivery counters at that time.
@@ -91,18 +93,18 @@ pub(crate) struct FailedAttempt<'a> {
     pub is_spared: bool,
     /// Number of records of the same key that are queued behind this record.
     pub waiting: usize,
-    /// True if the buffer or read window has room, so no further key waits outside it.
+    /// True if the buffer or read window has free space, so the pipeline already sees the records of all keys.
     pub has_room: bool,
     pub sent: Now,
     pub now: Now,
     pub patience_ms: u64,
 }
 
-pub(crate) enum Verdict {
+pub(crate) enum BadRecordVerdict {
     Bad,
     /// Undecided: the record is retried after the usual back-off.
     Open,
-    /// Undecided, but before the retry the records behind this record are tried, to test the receiver.
+    /// Undecided: before the retry, the later records of the same key are sent, to test whether the receiver works.
     Scan,
     /// The record's key has had bad records recently, so the record is retried early, at this time.
     RepeatAt(Now),
@@ -115,7 +117,7 @@ impl BadRecordDetector {
         suspicion: &mut Option<Box<RecordEvidence>>,
         failure: &FailedAttempt<'_>,
         health: &mut ReceiverHealth,
-    ) -> Verdict {
+    ) -> BadRecordVerdict {
         let &FailedAttempt { number, key, is_blocked, sent, now, patience_ms, .. } = failure;
         let (cause, doubt) = (order_key(failure.cause.as_bytes()), health.suspect_since());
         let (bad_before, was_proven) = self
@@ -153,12 +155,13 @@ impl BadRecordDetector {
             stall.add_failing_key(key, bad_before as usize + 1 + failure.waiting);
         }
         let sign_min = if stall.looks_like_outage() { HealthEvidence::Writes } else { HealthEvidence::Answers };
-        // A lock or a standby may stop blocking while later records are tried, and then a good record would be judged bad.
+        // Do not try later records if a lock or a standby blocks the receiver: if the block ended meanwhile, a good record
+        // would be judged bad.
         let may_scan = failure.waiting > 0 && !(is_blocked && stall.is_slow);
         let is_scan_due = may_scan && now >= stall.scan_at;
 
-        // If the receiver itself is suspect, each record waits as long as all before it, so fewer and fewer records are
-        // given up.
+        // If the receiver itself may be faulty, wait as long as it had been suspect when this record first failed. The wait
+        // then grows, so fewer and fewer records are rejected.
         let patience_ms = doubt.map_or(0, |doubt| evidence.since.since(doubt)).max(patience_ms);
         let age_ms = now.since(evidence.since) + now.since(sent);
         let is_confirmed = sign >= sign_min
@@ -175,9 +178,9 @@ impl BadRecordDetector {
             *suspicion = Some(evidence);
             let scans = is_scan_due && age_ms >= patience_ms && has_answered && sign < HealthEvidence::Writes;
             return match is_quick {
-                true => Verdict::RepeatAt(now.plus(QUICK_MS)),
-                false if scans => Verdict::Scan,
-                false => Verdict::Open,
+                true => BadRecordVerdict::RepeatAt(now.plus(QUICK_MS)),
+                false if scans => BadRecordVerdict::Scan,
+                false => BadRecordVerdict::Open,
             };
         }
         health.record_bad_record(evidence.since, bad_before == 0);
@@ -185,7 +188,7 @@ impl BadRecordDetector {
             (known.bad, known.cause, known.history) = (bad_before.saturating_add(1), cause, health.history);
             known.is_proven = evidence.is_proven;
         }
-        Verdict::Bad
+        BadRecordVerdict::Bad
     }
 
     /// Records proof of a bad record: the receiver has refused a record of this key, and has accepted a later record.

@@ -6,7 +6,7 @@
 //!     ↑─ report of finished records and dead letters ─┘
 //! ```
 //!
-//! Its driver carries out the [`ConsumerEffect`]s in their order, and calls [`Consumer::advance`] after each input and at
+//! The caller executes the [`ConsumerEffect`]s in order, and calls [`Consumer::run_due_work`] after each input and at
 //! [`Consumer::wake_at`].
 
 use std::borrow::Cow;
@@ -32,7 +32,8 @@ const IDLE_MS: u64 = 100;
 const TICK_MS: u64 = 1_000;
 /// Time for which finished records are collected into one report across lanes, to save Raft log entries.
 const REPORT_MS: u64 = 20;
-/// Time of failed attempts after which a node checks whether it can reach the sink at all, and the interval of the checks.
+/// Time for which all attempts must have failed before the node checks whether it can reach the sink. `CHECK_MS` is the
+/// interval of these checks.
 const FAILING_MS: u64 = 10_000;
 const CHECK_MS: u64 = 3_000;
 /// Time that a closing consumer waits for the sink's last answers, and then again for the Raft log.
@@ -45,7 +46,8 @@ pub struct ConsumerOptions {
     pub batch_size: usize,
     pub batch_ms: u64,
     pub ttl_ms: Option<u64>,
-    /// Memory for the records read from the Raft log, and the minimum free part of it for which a read is started.
+    /// Bytes of memory for records read from the Raft log (the read window). A read starts only if `read_bytes_min` are
+    /// free.
     pub window_bytes: u64,
     pub read_bytes_min: u64,
     /// Delay before the next read, during which new records accumulate.
@@ -57,13 +59,14 @@ pub struct ConsumerOptions {
     pub is_replicated: bool,
 }
 
-/// The work for the driver of a [`Consumer`].
+/// An action that the caller of a [`Consumer`] must execute.
 pub enum ConsumerEffect {
-    /// Query the replica, then call [`Consumer::handle_answer`] with this id. A lost query is [`BufferAnswer::Unavailable`].
+    /// Query the replica, then call [`Consumer::handle_answer`] with this id. For a lost query pass
+    /// [`BufferAnswer::Unavailable`].
     Query(u64, BufferQuery),
-    /// Send the batch to the sink once, then call [`Consumer::complete`].
+    /// Send the batch to the sink once, then call [`Consumer::complete_attempt`].
     Send(Batch),
-    /// Cancel the running attempts immediately. [`Consumer::complete`] must still be called for each.
+    /// Cancel the running attempts immediately. [`Consumer::complete_attempt`] must still be called for each.
     CancelAttempts,
     /// Check whether this node reaches the sink, then call [`Consumer::handle_sink_check`]. This replaces an earlier check.
     CheckSink,
@@ -81,7 +84,7 @@ pub struct Consumer {
     buffer: Arc<Buffer>,
     options: ConsumerOptions,
     phase: Phase,
-    /// The buffer has been replicated at some time, so records may still come.
+    /// True if the buffer has been in the Raft log at some time, so records may still arrive.
     expects_records: bool,
     status: BufferStatus,
     cursor: Option<BufferCursor>,
@@ -89,7 +92,7 @@ pub struct Consumer {
     /// The query id and the requested bytes of the poll that has no answer yet.
     poll: Option<(u64, u64)>,
     poll_at: Now,
-    /// The Raft log marks of the records in the pipeline, keyed by their position in the buffer.
+    /// The Raft log ids of the records in the pipeline, keyed by their position in the buffer.
     marks: BTreeMap<u64, BufferRecordId>,
     attempts: usize,
     /// Maximum number of finished records not yet confirmed by the Raft log. After a failover they would all be sent again.
@@ -124,7 +127,8 @@ struct PendingReport {
     due: Option<Now>,
 }
 
-/// A rewind: the consumer waits for its cancelled attempts and drops its records, which some node reads again from the head.
+/// The state of a rewind: the consumer waits for its cancelled attempts and drops its records. The node with the lease then
+/// reads them again from the start of the buffer.
 struct Rewind {
     /// The last error before the rewind. It is restored afterwards, as cancelled attempts are not errors of the sink.
     last_error: (Option<String>, OutcomeTimes),
@@ -140,7 +144,7 @@ struct SinkCheck {
 }
 
 impl Consumer {
-    /// [`Consumer::configure`] has to be called before the first [`Consumer::advance`].
+    /// [`Consumer::configure`] has to be called before the first [`Consumer::run_due_work`].
     pub fn new(buffer: Arc<Buffer>, pipeline: Pipeline) -> Consumer {
         Consumer {
             pipeline,
@@ -181,14 +185,14 @@ impl Consumer {
     }
 
     /// Does all work that is due. `limits` are the sink's current limits.
-    pub fn advance(&mut self, limits: SinkLimits, time: Time, out: &mut Vec<ConsumerEffect>) {
+    pub fn run_due_work(&mut self, limits: SinkLimits, time: Time, out: &mut Vec<ConsumerEffect>) {
         match self.phase {
             _ if self.rewind.is_some() => {}
             Phase::Running if self.status.is_absent && !self.expects_records => {
                 self.send_query(BufferQuery::Close(self.buffer.clone()), out);
                 self.phase = Phase::Dormant;
             }
-            Phase::Running => self.advance_running(limits, time, out),
+            Phase::Running => self.poll_send_and_report(limits, time, out),
             Phase::Finishing(_) if self.attempts == 0 => self.release_lease(time, out),
             Phase::Finishing(until) if time.now >= until => self.begin_rewind(None, time, out),
             Phase::Releasing(_, until) if time.now >= until => self.phase = Phase::Closed,
@@ -214,7 +218,7 @@ impl Consumer {
             let reading = if let BufferAnswer::Read(reading) = answer { reading } else { BufferReadResult::default() };
             self.status = reading.status;
             if reading.is_sequel {
-                self.take_records(reading, time, out);
+                self.push_records_to_pipeline(reading, time, out);
             } else {
                 self.begin_rewind(Some(reading), time, out);
             }
@@ -231,10 +235,16 @@ impl Consumer {
         }
     }
 
-    /// Ends an attempt, see [`Pipeline::complete`].
-    pub fn complete(&mut self, batch: Batch, outcomes: Vec<Outcome>, time: Time, out: &mut Vec<ConsumerEffect>) {
+    /// Handles the outcomes of an attempt to send a batch, see [`Pipeline::complete_attempt`].
+    pub fn complete_attempt(
+        &mut self,
+        batch: Batch,
+        outcomes: Vec<Outcome>,
+        time: Time,
+        out: &mut Vec<ConsumerEffect>,
+    ) {
         self.attempts -= 1;
-        self.drive_pipeline(time, out, |pipeline, effects| pipeline.complete(batch, outcomes, time, effects));
+        self.drive_pipeline(time, out, |pipeline, effects| pipeline.complete_attempt(batch, outcomes, time, effects));
         self.end_rewind(time, out);
     }
 
@@ -262,26 +272,26 @@ impl Consumer {
     }
 
     /// The number of records that were dropped before they reached the pipeline, and the cause of the last drop.
-    pub fn drops(&self) -> (u64, &'static str) {
+    pub fn drop_count_and_cause(&self) -> (u64, &'static str) {
         self.drops
     }
 
     /// The time since which all attempts have failed; `None` if no records are waiting.
     pub fn failing_since(&self) -> Option<Now> {
-        self.pipeline.failing_since().filter(|_| self.pipeline.queued() > 0)
+        self.pipeline.failing_since().filter(|_| self.pipeline.queued_count() > 0)
     }
 
-    fn advance_running(&mut self, limits: SinkLimits, time: Time, out: &mut Vec<ConsumerEffect>) {
+    fn poll_send_and_report(&mut self, limits: SinkLimits, time: Time, out: &mut Vec<ConsumerEffect>) {
         self.unconfirmed_max = limits.lanes.max(1) * limits.batch_max.min(self.options.batch_size).max(1);
         self.report_if_due(time.now, out);
         if self.may_send() {
             self.pipeline.set_limits(limits);
-            self.drive_pipeline(time, out, |pipeline, effects| pipeline.advance(time, effects));
-            // Records may have expired.
+            self.drive_pipeline(time, out, |pipeline, effects| pipeline.run_due_work(time, effects));
+            // Report again, because the pipeline may just have dropped expired records.
             self.report_if_due(time.now, out);
         }
         if time.now >= self.tick_at {
-            self.tick(time.now, out);
+            self.run_periodic_checks(time.now, out);
         }
         self.begin_poll(time.now, out);
         self.enforce_dead_letter_limit(out);
@@ -308,7 +318,7 @@ impl Consumer {
         self.attempts += effects.batches.len();
         out.extend(effects.batches.into_iter().map(ConsumerEffect::Send));
         for (record, cause) in effects.failed {
-            self.finished.letters.push((record.created, format::encode_letter(&record, time.epoch, &cause)));
+            self.finished.letters.push((record.created, format::encode_dead_letter(&record, time.epoch, &cause)));
             out.push(ConsumerEffect::Failed(record, cause));
         }
         self.finished.marks.extend(effects.finished.iter().filter_map(|at| self.marks.remove(at)));
@@ -342,7 +352,7 @@ impl Consumer {
         }
     }
 
-    fn take_records(&mut self, reading: BufferReadResult, time: Time, out: &mut Vec<ConsumerEffect>) {
+    fn push_records_to_pipeline(&mut self, reading: BufferReadResult, time: Time, out: &mut Vec<ConsumerEffect>) {
         let has_read = !reading.records.is_empty();
         self.cursor = reading.cursor;
         for (mark, stored) in reading.records {
@@ -400,7 +410,7 @@ impl Consumer {
         self.pipeline.take_waiting();
         self.marks.clear();
         if let Some(reading) = next {
-            self.take_records(reading, time, out);
+            self.push_records_to_pipeline(reading, time, out);
         }
     }
 
@@ -420,9 +430,9 @@ impl Consumer {
         }
     }
 
-    /// Requests an alarm update, and a sink check if the lease owner is failing, so that the lease can move to a better
-    /// node.
-    fn tick(&mut self, now: Now, out: &mut Vec<ConsumerEffect>) {
+    /// Requests an alarm update. If the node with the lease keeps failing, also requests a check of this node's access to
+    /// the sink, so that the lease can move to a node that reaches it.
+    fn run_periodic_checks(&mut self, now: Now, out: &mut Vec<ConsumerEffect>) {
         self.tick_at = now.plus(TICK_MS);
         self.count_drops(self.buffer.take_dropped(), "the buffer or the Raft log is full");
         out.push(ConsumerEffect::UpdateAlarms);

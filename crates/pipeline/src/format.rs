@@ -21,7 +21,7 @@ pub fn encode_header(key: u64, data: &[u8], fallback: &[u8]) -> [u8; 17] {
     head
 }
 
-pub(crate) fn encode_letter(Record { key, data, fallback, .. }: &Record, time: Epoch, error: &str) -> Vec<u8> {
+pub(crate) fn encode_dead_letter(Record { key, data, fallback, .. }: &Record, time: Epoch, error: &str) -> Vec<u8> {
     let error: String = error.chars().take(ERROR_MAX).collect();
     [&encode_header(*key, data, fallback)[..], data, fallback, &time.0.to_be_bytes(), error.as_bytes()].concat()
 }
@@ -33,7 +33,7 @@ pub fn decode(created: Epoch, now: Epoch, bytes: &[u8]) -> Option<Record> {
 }
 
 /// Decodes a dead letter; `None` if the bytes are not a dead letter.
-pub fn decode_letter(id: u64, created: Epoch, bytes: &[u8]) -> Option<DeadLetter> {
+pub fn decode_dead_letter(id: u64, created: Epoch, bytes: &[u8]) -> Option<DeadLetter> {
     let (record, rest) = decode_with_rest(created, bytes)?;
     let (time, error) = rest.split_first_chunk()?;
     Some(DeadLetter {
@@ -65,13 +65,13 @@ mod tests {
     fn the_bytes_of_format_1_stay_the_same() {
         let bytes = b"\x01\0\0\0\0\0\0\0\x07\0\0\0\x03\0\0\0\x01rowf\0\0\0\0\0\0\0\x09why";
         let record = Record { fallback: b"f"[..].into(), ..Record::new(7, Epoch(5), b"row") };
-        assert_eq!(encode_letter(&record, Epoch(9), "why"), bytes);
+        assert_eq!(encode_dead_letter(&record, Epoch(9), "why"), bytes);
         assert!(
             (0..bytes.len())
                 .all(|end| decode(Epoch(5), Epoch(5), &bytes[..end]) == (end >= 21).then(|| record.clone()))
         );
         assert_eq!(
-            decode_letter(1, Epoch(5), bytes),
+            decode_dead_letter(1, Epoch(5), bytes),
             Some(DeadLetter { id: 1, time: Epoch(9), error: "why".into(), record })
         );
     }

@@ -14,11 +14,12 @@ use probes::Probes;
 const VOUCHED_MS: u64 = 1_000;
 /// A receiver is unreliable if more than one record in this many fails on its own and is delivered later.
 const RELIABLE_FROM: u64 = 100;
-/// Numbers of bad records and of their keys, without any delivery, after which the receiver is suspect despite passed
-/// probes.
+/// The receiver is considered faulty, even if its health probes pass, after this many bad records from `DOUBT_KEYS` keys
+/// without any delivery.
 const DOUBT_RECORDS: u32 = 500;
 const DOUBT_KEYS: u32 = 10;
-/// Time within which each key's first bad record is given up. After it, a suspect receiver is throttled as in an outage.
+/// Time in which the first bad record of every failing key is expected to be rejected. If failures go on for longer,
+/// attempts are throttled as in an outage.
 const FIRST_WAVE_MS: u64 = 30_000;
 
 #[derive(Default)]
@@ -39,7 +40,7 @@ pub(crate) struct DeliveryCounters {
     /// Number of records delivered without being suspect (`delivered`), and after having failed on their own (`recovered`).
     delivered: u64,
     recovered: u64,
-    /// Number of outages that have ended with the delivery of a suspect record.
+    /// Number of outages that ended when a record that had failed on its own was delivered.
     outages: u64,
 }
 
@@ -61,7 +62,8 @@ impl ReceiverHealth {
         self.failing_since = None;
     }
 
-    /// Records a delivery by the attempt that began at `sent`. A delivery proves more than a probe, so it may replace one.
+    /// Records a delivery by the attempt that began at `sent`. This proves that the receiver works, so a probe may be
+    /// skipped.
     pub fn record_delivery(&mut self, sent: Now) {
         self.record_answer();
         self.history.delivered += 1;
@@ -86,7 +88,8 @@ impl ReceiverHealth {
         self.suspect_since().is_none_or(|since| now.since(since) < FIRST_WAVE_MS) && !self.has_long_failure_streak(now)
     }
 
-    /// True if the receiver has only answered its probes for a long time, and the failures look like an outage.
+    /// Returns true if the failures have long looked like an outage, while the receiver answered probes without a test
+    /// write.
     fn has_long_failure_streak(&self, now: Now) -> bool {
         let is_long = |stall: &FailureStreak| stall.looks_like_outage() && now.since(stall.since) >= FIRST_WAVE_MS;
         !self.probes.has_written && self.stall.as_ref().is_some_and(is_long)
@@ -99,7 +102,7 @@ impl ReceiverHealth {
         drought.records = drought.records.saturating_add(1);
     }
 
-    pub fn given_up_since_delivery(&self) -> usize {
+    pub fn bad_records_since_delivery(&self) -> usize {
         self.drought.as_ref().map_or(0, |drought| drought.records as usize)
     }
 

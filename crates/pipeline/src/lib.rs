@@ -1,7 +1,8 @@
 //! The state machine that buffers, batches and retries the records for a sink (ADR 0038, 0039, 0066, 0074).
 //!
-//! Its driver pushes records, calls [`Pipeline::advance`], sends the batches of the [`Effects`], and returns each batch with its outcomes.
-//! A [`Consumer`] is such a driver for the records of a buffer in the Raft log, and is a pure machine too.
+//! The caller pushes records, calls [`Pipeline::run_due_work`], sends the batches of the [`Effects`], and returns each batch
+//! with its outcomes.
+//! A [`Consumer`] does this for the records of a buffer in the Raft log, and is a pure state machine too.
 
 #![forbid(unsafe_code)]
 

@@ -36,8 +36,8 @@ pub struct Pipeline {
     streams: Streams,
     /// The batches in flight, keyed by [`Batch::slot`].
     flights: BTreeMap<usize, InflightBatch>,
-    /// The number of the held-back record whose copy is in flight as a test of the receiver. No other batch is in flight
-    /// then.
+    /// The sequence number of a record that is held back for ordering, while a copy of it is sent to test the receiver. No
+    /// other batch is in flight then.
     trial: Option<u64>,
     /// Count and memory in bytes of the records that wait or are in flight.
     count: u64,
@@ -61,12 +61,12 @@ struct InflightBatch {
     is_retry: bool,
 }
 
-/// Records for one attempt. The driver returns them unchanged to [`Pipeline::complete`].
+/// Records for one attempt. The caller returns them unchanged to [`Pipeline::complete_attempt`].
 #[derive(Debug)]
 pub struct Batch {
     pub lane: usize,
-    /// Unique among the batches in flight. It equals the lane, except for a failing key that is sent separately from its
-    /// lane.
+    /// An id that is unique among the batches in flight. It is the lane number, except for a failing key that is sent
+    /// separately.
     pub slot: usize,
     pub records: Vec<Record>,
 }
@@ -81,7 +81,7 @@ impl Batch {
     }
 }
 
-/// The work for the driver.
+/// The actions that the caller of a [`Pipeline`] must execute.
 #[derive(Debug, Default)]
 pub struct Effects {
     pub batches: Vec<Batch>,
@@ -117,7 +117,7 @@ impl Pipeline {
     pub fn configure(&mut self, options: Options, time: Time, out: &mut Effects) {
         self.options = options;
         self.health.breaker.restart_back_off();
-        self.streams.make_due(time.now);
+        self.streams.make_all_due_now(time.now);
         self.dead.trim(self.dead_letter_bytes_max());
         self.make_room(out);
     }
@@ -159,7 +159,7 @@ impl Pipeline {
     }
 
     /// Drops expired records, and starts the batches that are due. Call it after other inputs, and at [`Pipeline::wake_at`].
-    pub fn advance(&mut self, time: Time, out: &mut Effects) {
+    pub fn run_due_work(&mut self, time: Time, out: &mut Effects) {
         if let Some(ttl_ms) = self.options.ttl_ms {
             self.drop_while(|_, (_, oldest)| time.age(oldest) >= ttl_ms, EXPIRED, out);
         }
@@ -176,11 +176,11 @@ impl Pipeline {
             self.make_room(out);
         }
         while let Some((_, stream)) = self.next_batch(time.now).filter(|(due, _)| *due <= time.now) {
-            if !self.park_records(stream, time, out) {
+            if !self.isolate_failing_keys(stream, time, out) {
                 out.batches.push(self.start_batch(stream, time));
             }
         }
-        out.batches.extend(self.start_trial(time.now));
+        out.batches.extend(self.start_test_send(time.now));
         if self.probe_at().is_some_and(|at| at <= time.now) {
             self.health.probes.begin(time.now);
             out.batches.push(Batch { lane: 0, slot: usize::MAX, records: Vec::new() });
@@ -195,7 +195,7 @@ impl Pipeline {
         let traffic = PipelineActivity {
             answers: self.stats.delivered + self.stats.rejected,
             is_down: self.health.breaker.is_down(),
-            age_max: self.held_ms_max(),
+            age_max: self.ordering_wait_ms_max(),
         };
         let released = self.turns.release(traffic, time);
         if let Some((number, record)) = released.delivered {
@@ -207,16 +207,16 @@ impl Pipeline {
         }
     }
 
-    fn held_ms_max(&self) -> Option<u64> {
+    fn ordering_wait_ms_max(&self) -> Option<u64> {
         self.options.ttl_ms.map(|ttl_ms| ttl_ms - (ttl_ms / 2).min(TIME_TO_SEND_MS))
     }
 
-    fn start_trial(&mut self, now: Now) -> Option<Batch> {
+    fn start_test_send(&mut self, now: Now) -> Option<Batch> {
         // During an outage the retries of other records already test the receiver.
         if !self.flights.is_empty() || (self.health.breaker.is_down() && self.count > self.turns.held_count()) {
             return None;
         }
-        let (number, record) = self.turns.take_trial(now)?;
+        let (number, record) = self.turns.take_test_copy(now)?;
         let lane = if self.limits.order == KeyOrdering::ByLane { self.limits.lane_of(&record) } else { 0 };
         let (stream, oldest) = (self.limits.stream_of(&record), record.created);
         self.flights.insert(lane, InflightBatch { stream, numbers: Vec::new(), sent: now, oldest, is_retry: false });
@@ -224,11 +224,11 @@ impl Pipeline {
         Some(Batch { lane, slot: lane, records: vec![record] })
     }
 
-    /// The time for the next `advance`. Waits for a stuck buffer are not covered: drivers advance each second if they have
-    /// records.
+    /// Returns the time for the next `run_due_work`. It ignores the timeouts of waits for other buffers, because callers
+    /// also run the pipeline every second while it has records.
     pub fn wake_at(&self, time: Time) -> Option<Now> {
         let expiry = self.options.ttl_ms.and_then(|ttl_ms| Some(time.time_at_age(&self.oldest_waiting()?.1, ttl_ms)));
-        let overdue = self.held_ms_max().and_then(|ms| Some(time.time_at_age(&self.turns.oldest()?.1, ms)));
+        let overdue = self.ordering_wait_ms_max().and_then(|ms| Some(time.time_at_age(&self.turns.oldest()?.1, ms)));
         [expiry, overdue, self.probe_at(), self.next_batch(time.now).map(|(due, _)| due)].into_iter().flatten().min()
     }
 
@@ -251,7 +251,8 @@ impl Pipeline {
             if streams.fresh.len() >= self.batch_size() {
                 fresh = fresh.map(|(due, stream)| (due.min(now), stream));
             }
-            // Records that make the receiver hang must leave lanes to the others.
+            // Retries may use only half of the lanes, so that records which make the receiver hang cannot block all other
+            // records.
             let retries = || self.flights.values().filter(|flight| flight.is_retry).count();
             retry = retry.filter(|_| retries() < lanes.div_ceil(2));
         }
@@ -264,12 +265,12 @@ impl Pipeline {
 
     /// Moves the records of failing and suspect keys out of a lane's next batch into their own streams. True if any were
     /// moved.
-    fn park_records(&mut self, lane: StreamId, time: Time, out: &mut Effects) -> bool {
+    fn isolate_failing_keys(&mut self, lane: StreamId, time: Time, out: &mut Effects) -> bool {
         let is_lane = self.limits.order == KeyOrdering::ByLane && matches!(lane, StreamId::Main(_));
-        if !is_lane || (self.blame.is_empty() && !self.streams.has_parked_keys()) {
+        if !is_lane || (self.blame.is_empty() && !self.streams.has_isolated_keys()) {
             return false;
         }
-        let records = self.streams.take_parked(lane, self.batch_size(), |key| self.blame.is_suspect_key(key));
+        let records = self.streams.take_isolated_records(lane, self.batch_size(), |key| self.blame.is_suspect_key(key));
         let has_moved = !records.is_empty();
         for (number, record) in records {
             self.enqueue_in(StreamId::Parked(record.key), number, record, time);
@@ -327,8 +328,8 @@ impl Pipeline {
         Batch { lane, slot, records }
     }
 
-    /// Marks the oldest record to be rejected at the next advance, or after its running attempt fails. False if there is
-    /// none.
+    /// Marks the oldest record to be rejected at the next `run_due_work`, or when its running attempt fails. Returns false
+    /// if the pipeline is empty.
     pub fn skip_oldest(&mut self) -> bool {
         let in_flight = self.flights.values().flat_map(|flight| flight.numbers.iter().copied());
         let oldest = in_flight.chain(self.oldest_waiting().map(|(number, _)| *number)).min();
@@ -427,7 +428,7 @@ impl Pipeline {
     }
 
     /// Number of records that wait or are in flight.
-    pub fn queued(&self) -> u64 {
+    pub fn queued_count(&self) -> u64 {
         self.count
     }
 
@@ -441,8 +442,8 @@ impl Pipeline {
         self.queued_bytes() + self.dead.bytes
     }
 
-    /// Free bytes in the read window. Records stuck behind a failure of their key do not count, up to three windows in
-    /// total.
+    /// Returns the free bytes of the read window (the memory for records from a stored backlog). Records that wait behind a
+    /// failure of their key do not count, until all records take three times the window size.
     pub fn free_window_bytes(&self) -> u64 {
         let bytes = self.options.capacity.bytes();
         bytes.saturating_add(self.streams.stuck_bytes).min(bytes.saturating_mul(3)).saturating_sub(self.bytes())

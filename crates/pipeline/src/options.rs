@@ -18,7 +18,7 @@ pub struct Options {
 /// Bytes of memory for records that wait, records in flight and dead letters.
 #[derive(Clone, Copy, Debug)]
 pub enum Capacity {
-    /// The machine has the whole backlog, and drops its oldest records beyond the limit.
+    /// The pipeline holds the whole backlog, and drops its oldest records when it exceeds this many bytes.
     Buffer(u64),
     /// The backlog is stored elsewhere. The driver pushes only while there is room, and the pipeline never drops records for
     /// room.
@@ -35,7 +35,8 @@ impl Capacity {
 /// The limits on the batches that a sink accepts. They may change at any time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SinkLimits {
-    /// Number of parallel lanes, each with at most one batch in flight. Isolated failing keys may add half as many batches.
+    /// Number of parallel send queues (lanes), each with at most one batch in flight. Failing keys that are sent separately
+    /// may add half as many batches again.
     pub lanes: usize,
     /// Maximum number of records in a batch.
     pub batch_max: usize,

@@ -34,7 +34,7 @@ impl DeadLetterLimit {
 /// Tracks the dead letters beyond the limit. Each node has all dead letters, and so finds the same keys to refuse.
 #[derive(Default)]
 pub(crate) struct DeadLetterOverflow {
-    /// The oldest dead letter and the limit, while keys are refused.
+    /// While keys are refused: the oldest dead letter and the size limit from which the refused keys were computed.
     basis: Option<(BufferRecordId, u64)>,
     /// The position of the first dead letter beyond the limit that was not read yet.
     unread: Option<u64>,

@@ -46,8 +46,8 @@ pub enum Outcome {
     /// The record may be at fault. It is retried, and rejected after 20 s in which the receiver has passed its health probes
     /// or has accepted other records.
     Failed(String),
-    /// The fault usually concerns all records, and no probe shows it: a missing table or privilege, or a lock. The record is repeated,
-    /// and rejected only after 20 s in which the receiver has taken other records.
+    /// An error that usually affects all records and that no health probe detects: a missing table or privilege, or a lock.
+    /// The record is retried, and rejected only after 20 s in which the receiver has accepted other records.
     Blocked(String),
     /// The receiver will never take this record.
     Rejected(String),

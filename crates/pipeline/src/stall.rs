@@ -5,15 +5,16 @@ use std::collections::BTreeSet;
 
 use mqtt::Now;
 
-/// Minimum number of consecutive failed or waiting records of one key that counts as a run, which may indicate an outage.
+/// An outage is considered only if at least this many consecutive records of one key have failed or wait behind a failure.
 const RUN_FROM: usize = 4;
-/// With fewer failing keys than this, their own bad records may have filled the read window, hiding good records of other
-/// keys.
+/// If the read window is full, an outage is assumed only with this many failing keys. The bad records of fewer keys could
+/// fill the window and hide the good records of other keys.
 const MANY_KEYS: usize = 10;
-/// Minimum and maximum pause after a scan without a delivery. The pause doubles after each such scan.
+/// Minimum and maximum pause after a look-ahead scan that has delivered no record. The pause doubles after each such scan.
 const PAUSE_MS_MIN: u64 = 1_000;
 const PAUSE_MS_MAX: u64 = 60_000;
-/// Scans take at most 1/`SCAN_SHARE` of the time, because good records are given up if the receiver recovers during a scan.
+/// Look-ahead scans take at most 1/`SCAN_SHARE` of the time, because good records are rejected if the receiver recovers
+/// during a scan.
 const SCAN_SHARE: u64 = 100;
 const SCAN_MS: u64 = 250;
 
@@ -50,8 +51,8 @@ impl FailureStreak {
         self.has_run |= records >= RUN_FROM;
     }
 
-    /// True if the failures suggest an outage: several devices seldom send only bad records, and those seldom cause
-    /// timeouts.
+    /// Returns true if the failures suggest an outage rather than bad records: several keys fail continuously, or the
+    /// failures are timeouts.
     pub fn looks_like_outage(&self) -> bool {
         let keys = self.keys.len();
         self.has_run && (keys > 1 || self.is_slow) && (self.has_room || keys >= MANY_KEYS)

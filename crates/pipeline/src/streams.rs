@@ -14,8 +14,8 @@ pub(crate) const STREAM_BYTES: u64 = 2 * (size_of::<Stream>() as u64 + 72);
 pub(crate) enum StreamId {
     /// The stream of a lane or of a key, depending on the sink's [`crate::KeyOrdering`].
     Main(u64),
-    /// A failing key moved out of its lane, so other keys continue. This stream has its oldest records; the lane may have
-    /// more.
+    /// The separate stream of a failing key, which was moved out of its lane so that other keys continue. It holds the key's
+    /// oldest records; later ones may still be in the lane.
     Parked(u64),
 }
 
@@ -111,12 +111,12 @@ impl Streams {
         }
     }
 
-    pub fn has_parked_keys(&self) -> bool {
+    pub fn has_isolated_keys(&self) -> bool {
         !self.parked_keys.is_empty()
     }
 
     /// Removes from a lane's next batch the records of keys that have their own stream, or for which `must_park` is true.
-    pub fn take_parked(
+    pub fn take_isolated_records(
         &mut self,
         lane: StreamId,
         batch_size: usize,
@@ -150,7 +150,7 @@ impl Streams {
     }
 
     /// Makes all streams due now: ends all waits for a batch to fill, and all back-offs.
-    pub fn make_due(&mut self, now: Now) {
+    pub fn make_all_due_now(&mut self, now: Now) {
         for (due, id) in self.fresh.clone() {
             self.edit(id, |stream| stream.phase = Phase::Fresh(due.min(now)));
         }

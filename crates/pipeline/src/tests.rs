@@ -41,12 +41,12 @@ impl Rig {
         let (end, mut sent) = (self.now + ms, Vec::new());
         while let Some(at) = self.machine.wake_at(self.time()).filter(|at| at.0 <= end) {
             self.now = self.now.max(at.0);
-            self.machine.advance(self.time(), &mut self.out);
+            self.machine.run_due_work(self.time(), &mut self.out);
             for batch in std::mem::take(&mut self.out.batches) {
                 let text: String = batch.records.iter().map(|record| str::from_utf8(&record.data).unwrap()).collect();
                 let outcomes = vec![answer(&text); batch.records.len().max(1)];
                 sent.extend((!batch.is_probe()).then_some(text));
-                self.machine.complete(batch, outcomes, self.time(), &mut self.out);
+                self.machine.complete_attempt(batch, outcomes, self.time(), &mut self.out);
             }
         }
         self.now = end;
@@ -106,17 +106,17 @@ fn a_blocked_record_is_rejected_only_while_others_succeed() {
     rig.push(1, "!");
     rig.push(1, "!");
     rig.run(600_000, answer);
-    assert_eq!(rig.machine.queued(), 2);
+    assert_eq!(rig.machine.queued_count(), 2);
     for _ in 0..15 {
         rig.push(2, "other");
         assert!(rig.run(1_000, answer).concat().contains("other"));
     }
-    assert_eq!((rig.machine.queued(), rig.machine.dead_letters().len()), (0, 2));
+    assert_eq!((rig.machine.queued_count(), rig.machine.dead_letters().len()), (0, 2));
     rig.run(100_000, answer);
     rig.push(1, "!");
     rig.push(1, "behind");
     rig.run(30_000, answer);
-    assert_eq!((rig.machine.queued(), rig.machine.dead_letters().len()), (0, 3));
+    assert_eq!((rig.machine.queued_count(), rig.machine.dead_letters().len()), (0, 3));
 }
 
 #[test]
@@ -138,8 +138,8 @@ fn a_full_buffer_drops_its_oldest_records_but_none_for_one_that_can_never_fit() 
     let mut rig = Rig::new(KeyOrdering::ByKey, Options { capacity: Capacity::Buffer(10_000), ..OPTIONS });
     (0..100).for_each(|n| rig.push(n % 3, "x"));
     rig.push(1, &"x".repeat(10_000));
-    assert!(rig.machine.queued() > 30);
-    assert_eq!(rig.out.finished, Vec::from_iter((1..=100 - rig.machine.queued()).chain([101])));
+    assert!(rig.machine.queued_count() > 30);
+    assert_eq!(rig.out.finished, Vec::from_iter((1..=100 - rig.machine.queued_count()).chain([101])));
 }
 
 #[test]
@@ -181,7 +181,7 @@ impl Rig {
     fn tick(&mut self, seconds: u64, outcome: &Outcome) -> Vec<String> {
         let mut sent = Vec::new();
         for _ in 0..seconds {
-            self.machine.advance(self.time(), &mut self.out);
+            self.machine.run_due_work(self.time(), &mut self.out);
             sent.extend(self.run_with_started(1_000, outcome));
         }
         sent
@@ -192,7 +192,7 @@ impl Rig {
         let mut sent = Vec::new();
         for batch in std::mem::take(&mut self.out.batches) {
             sent.push(String::from_utf8(batch.records[0].data.to_vec()).unwrap());
-            self.machine.complete(batch, vec![outcome.clone()], self.time(), &mut self.out);
+            self.machine.complete_attempt(batch, vec![outcome.clone()], self.time(), &mut self.out);
         }
         sent.extend(self.run(ms, |_| outcome.clone()));
         sent
@@ -274,7 +274,7 @@ fn a_buffer_that_works_off_a_backlog_has_a_minute() {
         rig.machine.turns.allow_release_until(key, 2);
         rig.tick(1, &Outcome::Delivered);
     }
-    assert_eq!((rig.machine.queued(), rig.machine.turns.ignores_horizons), (0, false));
+    assert_eq!((rig.machine.queued_count(), rig.machine.turns.ignores_horizons), (0, false));
 }
 
 #[test]
@@ -298,9 +298,9 @@ fn reconnect(rounds: u64, events: u64) -> (Vec<u64>, u64) {
         }
         let limits = [1, 0].map(|other| rigs[other].machine.turns.first_unfinished_stamp(1).unwrap_or(u64::MAX));
         for (rig, limit) in rigs.iter_mut().zip(limits) {
-            backlog = backlog.max(rig.machine.queued());
+            backlog = backlog.max(rig.machine.queued_count());
             rig.machine.turns.allow_release_until(1, limit);
-            rig.machine.advance(rig.time(), &mut rig.out);
+            rig.machine.run_due_work(rig.time(), &mut rig.out);
             arrived.extend(rig.run_with_started(100, &Outcome::Delivered).iter().map(|it| it.parse::<u64>().unwrap()));
         }
     }

@@ -7,18 +7,22 @@ use mqtt::Now;
 
 use crate::record::{Outcome, Record, Time};
 
-/// A wait of this length indicates a fault. An earlier answer of the receiver does not count, as it may precede an outage.
+/// A record that waits this long for another buffer indicates a fault. Earlier answers of the receiver are ignored, because
+/// an outage may have begun after them.
 const LATE_MS: u64 = 5_000;
-/// Time that a held record still waits for other buffers once the receiver is known to work: twice their longest back-off.
+/// Time that a record still waits for other buffers without progress once the receiver is known to work. It is twice their
+/// longest back-off.
 const TURN_MS: u64 = 10_000;
 /// Maximum wait for other buffers while they work off a backlog, and the maximum pause between two test sends.
 const TURN_MS_MAX: u64 = 60_000;
 /// Time without an answer after which a copy of a held record is sent to test the receiver.
 const TRIAL_MS: u64 = 20_000;
-/// A key is too fast to be ordered if `BACKLOG_TURNS` releases in a row each leave more than this many of its records held.
+/// Ordering is relaxed for a key if more than this many of its records stay held back after `BACKLOG_TURNS` consecutive
+/// releases.
 const BACKLOG_MAX: usize = 100;
 const BACKLOG_TURNS: u32 = 4;
-/// Number of a too fast key's newest records that stay held, so that the receiver ends with the right state.
+/// When ordering is relaxed for a key, this many of its newest records stay held back, so that the receiver ends with the
+/// latest state.
 const BACKLOG_KEPT: usize = 10;
 /// Memory of a record in the indexes, whose nodes may be half empty.
 const PLACE_BYTES: u64 = 160;
@@ -35,8 +39,8 @@ pub struct CrossBufferOrder {
     pub stamp_of: Option<StampReader>,
     /// True if some record waits for another buffer that has not read all its records yet.
     pub is_beyond_horizon: bool,
-    /// True if a buffer with unread records is stuck, so only its known keys count. The driver clears this when all have
-    /// been read.
+    /// True if another buffer with unread records is stuck, so records wait only for the keys already read from it. The
+    /// caller clears this flag when all records have been read.
     pub ignores_horizons: bool,
     /// All records that have a timestamp and no final outcome yet.
     unfinished: BTreeSet<OrderPosition>,
@@ -45,7 +49,7 @@ pub struct CrossBufferOrder {
     by_age: BTreeMap<u64, OrderPosition>,
     /// For each key, the highest timestamp up to which its records may be released.
     granted: BTreeMap<u64, u64>,
-    /// For each key, the number of consecutive releases that have left a long backlog.
+    /// For each key, the number of consecutive releases after which more than `BACKLOG_MAX` of its records stayed held back.
     lagging: BTreeMap<u64, u32>,
     horizon: u64,
     wait: Option<OldestRecordWait>,
@@ -65,7 +69,7 @@ struct OldestRecordWait {
     working: Option<HealthyPeriod>,
 }
 
-/// The period since an answer has shown that the receiver works.
+/// The time span since the receiver was last confirmed to work, during which a record waits for other buffers.
 struct HealthyPeriod {
     since: Now,
     /// The time of the last sign that the other buffers make progress, or else the start of this period.
@@ -88,7 +92,7 @@ pub(crate) struct PipelineActivity {
 #[derive(Default)]
 pub(crate) struct ReleasedRecords {
     pub to_send: Vec<(u64, Record)>,
-    /// A record whose test copy was already delivered, and which now stops waiting. It is not sent again.
+    /// A record that stops waiting, but is not sent again, because its copy was already delivered as a test.
     pub delivered: Option<(u64, Record)>,
 }
 
@@ -111,18 +115,19 @@ impl CrossBufferOrder {
         self.unfinished.range(position_range(key)).next().map(|place| place.1)
     }
 
-    /// The timestamp of the newest record that the pipeline has received. A later record is older only if it is backdated.
+    /// Returns the timestamp of the newest record that the pipeline has received. Later records are newer, unless they are
+    /// backdated.
     pub fn newest_stamp(&self) -> u64 {
         self.horizon
     }
 
-    /// Allows the next advance to release a key's records up to `stamp`. Returns whether this affects any further record.
+    /// Lets the next `run_due_work` release a key's records up to `stamp`. Returns whether this affects any further record.
     pub fn allow_release_until(&mut self, key: u64, stamp: u64) -> bool {
         self.held.range(position_range(key)).next().is_some_and(|(place, _)| place.1 <= stamp)
             && self.granted.insert(key, stamp) != Some(stamp)
     }
 
-    /// Makes the next advance release all held records.
+    /// Makes the next `run_due_work` release all records that are held back.
     pub fn stop_waiting(&mut self) {
         self.overdue = Some(u64::MAX);
     }
@@ -218,8 +223,8 @@ impl CrossBufferOrder {
         released
     }
 
-    /// Releases the older records of a key that is too fast to be ordered. They would fill the read windows and block other
-    /// keys.
+    /// Releases the older records of a key whose records arrive faster than they can be ordered. They would fill the read
+    /// windows and block other keys.
     fn shed_backlog(&mut self, key: u64, released: &mut Vec<(u64, Record)>) {
         let turns = self.lagging.remove(&key).unwrap_or(0) + 1;
         if self.held.range(position_range(key)).nth(BACKLOG_MAX).is_none() {
@@ -236,9 +241,9 @@ impl CrossBufferOrder {
         }
     }
 
-    /// Releases a key's records up to `stamp`. A stream sends in number order, but the Raft log may number the records of
-    /// two nodes against their timestamps. Then the record with the lower number stays held until the other record is
-    /// finished.
+    /// Releases a key's records up to `stamp`. Streams send in sequence number order, but records from two nodes may be
+    /// numbered out of timestamp order. A record with a lower number and a later timestamp stays held back until the earlier
+    /// record is finished.
     fn release_key(&mut self, key: u64, stamp: u64, released: &mut Vec<(u64, Record)>) {
         let mut from = (key, 0, 0);
         let mut highest = 0;
@@ -253,7 +258,8 @@ impl CrossBufferOrder {
         }
     }
 
-    /// Ends the wait for a stuck buffer while the receiver works. Only an answer to this pipeline rules out an outage.
+    /// Stops waiting for another buffer that makes no progress although the receiver works. Only an answer to this pipeline
+    /// counts as proof that the receiver works.
     fn check_for_stuck_buffer(&mut self, traffic: PipelineActivity, has_progress: bool, now: Now) {
         let Some(&(oldest, _)) = self.oldest() else { return self.wait = None };
         self.wait.take_if(|wait| wait.oldest != oldest);
@@ -284,14 +290,14 @@ impl CrossBufferOrder {
 
     /// Returns a copy of the oldest held record if it is time to test the receiver. The record stays held, to be sent in
     /// order.
-    pub(crate) fn take_trial(&mut self, now: Now) -> Option<(u64, Record)> {
+    pub(crate) fn take_test_copy(&mut self, now: Now) -> Option<(u64, Record)> {
         let wait = self.wait.as_mut().filter(|wait| wait.working.is_none() && now >= wait.trial_at)?;
         wait.trial_at = now.plus(now.since(wait.since).min(TURN_MS_MAX));
         self.oldest().cloned()
     }
 
     /// Records the outcome of a test send, and returns whether the receiver has answered.
-    pub(crate) fn end_trial(&mut self, number: u64, outcome: &Outcome, now: Now) -> bool {
+    pub(crate) fn record_test_outcome(&mut self, number: u64, outcome: &Outcome, now: Now) -> bool {
         let is_delivered = *outcome == Outcome::Delivered;
         let is_answer = is_delivered || matches!(outcome, Outcome::Rejected(_) | Outcome::BatchRejected(_));
         // If earlier records of its key are unfinished in this pipeline, the record must be sent again after them.

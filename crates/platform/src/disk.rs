@@ -35,7 +35,7 @@ const LAST_CHECKPOINT_MAX: Duration = Duration::from_secs(60);
 pub type Callback = Box<dyn FnOnce() + Send>;
 
 /// A change of one record.
-pub struct Write {
+pub struct RecordWrite {
     pub space: Space,
     pub change: Change,
     /// Called when the change is committed.
@@ -66,7 +66,7 @@ impl Change {
 }
 
 enum DiskJob {
-    Write(Write),
+    Write(RecordWrite),
     Written(Callback),
     Sync(Callback),
     Attach(Box<RetainedLog>),
@@ -106,8 +106,8 @@ impl DiskThread {
         self.stop_by(Instant::now() + LAST_CHECKPOINT_MAX);
     }
 
-    /// Like [`DiskThread::stop`], with a deadline for the last retained-message checkpoint. The next start repeats an
-    /// incomplete one.
+    /// Like [`DiskThread::stop`], with a deadline for the final checkpoint of retained messages. An incomplete checkpoint is
+    /// repeated at the next start.
     pub fn stop_by(self, deadline: Instant) {
         self.disk.status.is_stopping.store(true, Ordering::Relaxed);
         self.disk.jobs.send(DiskJob::Stop(deadline));
@@ -117,7 +117,7 @@ impl DiskThread {
 
 impl Disk {
     /// Queues a change. Changes from one thread are committed in their order.
-    pub fn write(&self, write: Write) {
+    pub fn write(&self, write: RecordWrite) {
         let bytes = write.change.bytes();
         self.jobs.send_sized(DiskJob::Write(write), bytes);
     }
@@ -186,7 +186,7 @@ impl Disk {
 /// Changes to commit together.
 #[derive(Default)]
 struct Batch {
-    writes: Vec<Write>,
+    writes: Vec<RecordWrite>,
     /// Called when the changes are committed.
     on_written: Vec<Callback>,
     /// Called when the changes are synced.
@@ -222,19 +222,19 @@ impl Batch {
             log.take_queued_changes(&status.retained);
         }
         if self.writes.len() > COMMIT_MAX {
-            self.compact();
+            self.drop_superseded_writes();
         }
     }
 
-    /// See [`compact`].
-    fn compact(&mut self) -> usize {
-        compact(&mut self.writes)
+    /// Keeps only the last change of each record: see [`drop_superseded_writes`].
+    fn drop_superseded_writes(&mut self) -> usize {
+        drop_superseded_writes(&mut self.writes)
     }
 }
 
 /// Keeps only the last change of each record, and returns the remaining bytes. Otherwise changes of the same record would pile
 /// up while the disk fails or is too slow.
-fn compact(writes: &mut Vec<Write>) -> usize {
+fn drop_superseded_writes(writes: &mut Vec<RecordWrite>) -> usize {
     keep_last_per_key(writes, |write| (write.space.clone(), write.change.key()));
     writes.iter().map(|write| write.change.bytes()).sum()
 }
@@ -246,7 +246,7 @@ fn compact(writes: &mut Vec<Write>) -> usize {
 #[derive(Default)]
 struct UnsyncedWrites {
     /// Changes in the order of their commits.
-    writes: Vec<Write>,
+    writes: Vec<RecordWrite>,
     bytes: usize,
     /// An I/O error has occurred since `writes` were committed, so they must be committed again.
     may_be_lost: bool,
@@ -257,8 +257,8 @@ struct UnsyncedWrites {
 }
 
 impl UnsyncedWrites {
-    fn add(&mut self, writes: Vec<Write>) {
-        self.bytes += writes.iter().map(|write| write.change.bytes() + size_of::<Write>()).sum::<usize>();
+    fn add(&mut self, writes: Vec<RecordWrite>) {
+        self.bytes += writes.iter().map(|write| write.change.bytes() + size_of::<RecordWrite>()).sum::<usize>();
         self.writes.extend(writes);
     }
 
@@ -292,7 +292,7 @@ impl UnsyncedWrites {
             Err(error) => {
                 self.may_be_lost = true;
                 self.failures += 1;
-                self.bytes = compact(&mut self.writes);
+                self.bytes = drop_superseded_writes(&mut self.writes);
                 *status.sync_error.lock() = Some(error.to_string());
             }
         }
@@ -306,23 +306,25 @@ impl UnsyncedWrites {
             return Ok(());
         }
         // Drop outdated changes, so that none of them overwrites a later one.
-        compact(&mut self.writes);
+        drop_superseded_writes(&mut self.writes);
         self.writes.chunks(COMMIT_MAX).try_for_each(|some| try_commit(store, some))?;
         self.may_be_lost = false;
         Ok(())
     }
 
-    /// Returns whether a checkpoint has records to copy now. It pauses while syncs fail, or unsynced records would pile up.
-    fn is_copying(&self) -> bool {
-        self.failures == 0 && self.log.as_ref().is_some_and(RetainedLog::is_copying)
+    /// Returns whether a checkpoint has records to copy now. Copying pauses while syncs fail, so that unsynced records do
+    /// not pile up.
+    fn is_checkpoint_copying(&self) -> bool {
+        self.failures == 0 && self.log.as_ref().is_some_and(RetainedLog::is_checkpoint_copying)
     }
 
     /// Commits the next records of a checkpoint.
     fn copy_checkpoint_records(&mut self, store: &Store) {
         let Some(mut log) = self.log.take() else { return };
         log.copy_next_records(|space, records| {
-            let put = |(key, value)| Write { space: space.clone(), change: Change::Put { key, value }, done: None };
-            let writes: Vec<Write> = records.into_iter().map(put).collect();
+            let put =
+                |(key, value)| RecordWrite { space: space.clone(), change: Change::Put { key, value }, done: None };
+            let writes: Vec<RecordWrite> = records.into_iter().map(put).collect();
             try_commit(store, &writes).inspect_err(|_| self.may_be_lost = true)?;
             self.add(writes);
             Ok(())
@@ -333,9 +335,9 @@ impl UnsyncedWrites {
     /// Moves all retained messages to the record store, so that the next start reads no log. The log is already synced.
     fn run_final_checkpoint(&mut self, store: &Store, status: &DiskThreadState, deadline: Instant) {
         self.log.iter_mut().for_each(RetainedLog::begin_checkpoint);
-        while self.is_copying() {
+        while self.is_checkpoint_copying() {
             self.copy_checkpoint_records(store);
-            let is_due = !self.is_copying() || self.sync_interval().is_zero();
+            let is_due = !self.is_checkpoint_copying() || self.sync_interval().is_zero();
             if (is_due && self.sync(store, status).is_err()) || Instant::now() >= deadline {
                 break;
             }
@@ -350,7 +352,7 @@ fn run(store: &Store, inbox: &Inbox<DiskJob>, status: &DiskThreadState) {
     let mut store_has_caches = false;
     let mut on_synced: Vec<Callback> = Vec::new();
     loop {
-        if !unsynced.is_copying() {
+        if !unsynced.is_checkpoint_copying() {
             status.wait(SYNC_EVERY);
         }
         let mut batch = Batch::default();
@@ -386,9 +388,9 @@ fn run(store: &Store, inbox: &Inbox<DiskJob>, status: &DiskThreadState) {
             }
             return;
         }
-        // Removals of records bypass the log. A checkpoint begins, copies and ends in separate loop iterations, so that the
-        // removals queued before each of these steps are committed before the next step.
-        if unsynced.is_copying() {
+        // Removals of records bypass the retained log. So a checkpoint begins, copies and ends in separate loop iterations:
+        // the removals queued before one step are then committed before the next step.
+        if unsynced.is_checkpoint_copying() {
             unsynced.copy_checkpoint_records(store);
             store_has_caches = true;
         } else if let Some(log) = unsynced.log.as_mut().filter(|log| log.is_checkpoint_due()) {
@@ -432,7 +434,7 @@ fn commit(
         status.sleep(RETRY_AFTER);
         batch.take_queued_jobs(inbox, &mut Vec::new(), &mut unsynced.log, status);
         let retained = unsynced.log.as_mut().map_or(0, RetainedLog::compact);
-        status.bytes_stuck.store(batch.compact() + retained, Ordering::Relaxed);
+        status.bytes_stuck.store(batch.drop_superseded_writes() + retained, Ordering::Relaxed);
     }
     status.bytes_stuck.store(0, Ordering::Relaxed);
     if status.is_stuck.swap(false, Ordering::Relaxed) {
@@ -442,9 +444,9 @@ fn commit(
     true
 }
 
-fn try_commit(store: &Store, writes: &[Write]) -> Result<(), StoreError> {
+fn try_commit(store: &Store, writes: &[RecordWrite]) -> Result<(), StoreError> {
     store.write(Durability::System, |batch| {
-        for Write { space, change, .. } in writes {
+        for RecordWrite { space, change, .. } in writes {
             match change {
                 Change::Put { key, value } => batch.put(space, key, value),
                 Change::Remove { key } => batch.delete(space, key),
@@ -509,15 +511,15 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let store = Store::open(dir.path()).expect("opens");
         let (one, other) = (store.space("one").expect("a space"), store.space("other").expect("a space"));
-        let put = |space: &Space, key: u8, value: u8| Write {
+        let put = |space: &Space, key: u8, value: u8| RecordWrite {
             space: space.clone(),
             change: Change::Put { key: [key].into(), value: [value].into() },
             done: None,
         };
-        let removed = Write { space: one.clone(), change: Change::Remove { key: [1].into() }, done: None };
+        let removed = RecordWrite { space: one.clone(), change: Change::Remove { key: [1].into() }, done: None };
         let writes = vec![put(&one, 1, 1), put(&other, 1, 2), put(&one, 2, 3), removed, put(&one, 2, 4)];
         let mut batch = Batch { writes, ..Batch::default() };
-        assert_eq!(batch.compact(), 2 + 1 + 2);
+        assert_eq!(batch.drop_superseded_writes(), 2 + 1 + 2);
         try_commit(&store, &batch.writes).expect("writes");
         let stored = |space| store.scan(space).expect("scans").map(|r| r.expect("a record").1).collect::<Vec<_>>();
         assert_eq!((stored(&one), stored(&other)), (vec![[4].into()], vec![[2].into()]));
@@ -532,7 +534,7 @@ mod tests {
         for n in 0..3 * COMMIT_MAX as u32 {
             let change = Change::Put { key: [(n % 7) as u8].into(), value: n.to_be_bytes().into() };
             let done: Option<Callback> = (n % 2 == 0).then(|| Box::new(|| {}) as Callback);
-            jobs.send(DiskJob::Write(Write { space: space.clone(), change, done }));
+            jobs.send(DiskJob::Write(RecordWrite { space: space.clone(), change, done }));
         }
         let mut batch = Batch::default();
         batch.take_queued_jobs(&inbox, &mut Vec::new(), &mut None, &DiskThreadState::default());
@@ -548,7 +550,7 @@ mod tests {
         let disk = thread.disk();
         for key in 0..100u8 {
             let change = Change::Put { key: [key].into(), value: [key].into() };
-            disk.write(Write { space: space.clone(), change, done: None });
+            disk.write(RecordWrite { space: space.clone(), change, done: None });
         }
         let (sender, receiver) = std::sync::mpsc::channel();
         let (reader, of) = (store.clone(), space.clone());
@@ -565,7 +567,7 @@ mod tests {
         let thread = start(store.clone()).expect("starts");
         let (sender, receiver) = std::sync::mpsc::channel();
         let reader = (store.clone(), space.clone());
-        thread.disk().write(Write {
+        thread.disk().write(RecordWrite {
             space,
             change: Change::Put { key: (*b"k").into(), value: (*b"v").into() },
             done: Some(Box::new(move || {

@@ -76,7 +76,8 @@ impl<T, C> DoubleBuffer<T, C> {
         true
     }
 
-    /// Brings the hidden copy up to date unless a reader still uses it, so that it frees what the last changes have removed.
+    /// Applies the last changes to the hidden copy too, unless a reader still uses it. This frees the data that they
+    /// removed.
     pub fn shrink(&mut self) {
         if let Some(hidden) = Arc::get_mut(&mut self.hidden) {
             std::mem::take(&mut self.behind).iter().for_each(|change| (self.apply)(hidden, change));

@@ -13,7 +13,7 @@ pub fn load_averages() -> [String; 3] {
 }
 
 /// Resident and virtual bytes of this process.
-pub fn memory() -> (u64, u64) {
+pub fn resident_and_virtual_bytes() -> (u64, u64) {
     let [virtual_size, resident, _] = statm_sizes();
     (resident, virtual_size)
 }
@@ -50,7 +50,8 @@ pub fn release_code_pages() {
 fn madvise_code_pages(advice: i32) {
     let Ok(program) = std::fs::read_link("/proc/self/exe") else { return };
     let maps = std::fs::read_to_string("/proc/self/maps").unwrap_or_default();
-    // The first segment holds the constants. The loader has written to the other read-only segments, so they must stay.
+    // Release only the code and the first read-only segment (the constants). The loader has modified the other read-only
+    // segments.
     let is_unwritten = |line: &&str| line.contains(" r-xp ") || line.contains(" r--p 00000000 ");
     let code = maps.lines().filter(is_unwritten).filter(|line| line.ends_with(&*program.to_string_lossy()));
     for line in code {
@@ -65,11 +66,11 @@ fn madvise_code_pages(advice: i32) {
 
 /// Memory of the host in bytes.
 pub fn total_memory() -> u64 {
-    memory_in_use().0
+    total_and_used_memory().0
 }
 
 /// Returns the host's total and used memory in bytes. Memory that the kernel can free at once does not count as used.
-pub fn memory_in_use() -> (u64, u64) {
+pub fn total_and_used_memory() -> (u64, u64) {
     let text = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let line = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
     let bytes =
@@ -134,7 +135,7 @@ pub fn disk_space(dir: &std::path::Path) -> io::Result<(u64, u64)> {
 }
 
 /// Number of open file descriptors, and the limit.
-pub fn descriptors() -> (u64, u64) {
+pub fn open_descriptors_and_limit() -> (u64, u64) {
     let open = std::fs::read_dir("/proc/self/fd").map_or(0, |entries| entries.count() as u64);
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
     (open, limit.unwrap_or(u64::MAX))
@@ -156,9 +157,8 @@ pub fn reserve_descriptors(limit: u64) {
     drop(rustix::io::fcntl_dupfd_cloexec(std::io::stderr(), highest));
 }
 
-/// Returns a client's new file descriptor, or an error if it is a reserved one. Without free descriptors the node could not write
-/// records, reconnect to peers or serve operators. The kernel assigns the lowest free number, so a high number means that few are
-/// left.
+/// Returns a client's new file descriptor, or an error if its number is in the range that the node reserves for disk writes,
+/// peer links and the API. The kernel assigns the lowest free number, so a high number means that few descriptors are left.
 pub fn check_client_descriptor<T: AsRawFd>(new: T) -> io::Result<T> {
     static FIRST_RESERVED: AtomicU64 = AtomicU64::new(0);
     let number = u64::from(new.as_raw_fd().unsigned_abs());
@@ -206,8 +206,8 @@ mod tests {
     #[test]
     fn the_memory_of_the_host_and_of_this_process_is_known() {
         assert!(total_memory() > 64 << 20);
-        assert!(memory().0 > 1 << 20);
-        let (total, used) = memory_in_use();
+        assert!(resident_and_virtual_bytes().0 > 1 << 20);
+        let (total, used) = total_and_used_memory();
         assert!(total == total_memory() && (1 << 20..total).contains(&used));
         assert!(runnable_threads() >= 1);
         let (available, total) = disk_space(std::path::Path::new("/")).expect("a disk");

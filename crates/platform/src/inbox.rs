@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
-/// Maximum capacity in bytes of a list that is reused. A list that grew larger during a load peak is freed.
+/// Maximum capacity in bytes of a message list that the inbox reuses. A list that grew larger during a load peak is freed.
 const LIST_BYTES_KEPT: usize = 64 << 10;
 
 /// Wakes the thread that owns an inbox.
@@ -133,7 +133,8 @@ impl<T> Inbox<T> {
     /// Returns true if the inbox is empty. Items that are sent after this call wake the owner.
     pub fn may_sleep(&self) -> bool {
         self.0.is_awake.store(false, Ordering::Release);
-        // A sender that adds an item after this check takes the lock after it, and so sees the flag that was just cleared.
+        // No wake-up is lost: a sender that adds an item after this check takes the lock later, and so sees that `is_awake`
+        // is false.
         self.0.items.lock().is_empty()
     }
 }

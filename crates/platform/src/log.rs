@@ -29,7 +29,7 @@ pub use config::Level;
 use config::{Log, LogTo};
 use file::LogFile;
 use line::Fields;
-pub use line::{now, one_line, rfc3339};
+pub use line::{escape_control_chars, now_as_rfc3339, rfc3339};
 
 /// The `tracing` target for warnings that report milestones instead of faults, such as a start or the return of a member.
 /// Their lines have the level `notice`, and appear whenever warnings do.
@@ -74,7 +74,7 @@ static REPEATED: AtomicU64 = AtomicU64::new(0);
 
 /// Selects one of the two log levels: the primary level, or the level of the handlers (file and console).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Threshold {
+pub enum LogLevelScope {
     /// The primary log level: less severe events are ignored.
     Primary,
     /// The level of the file and console handlers: less severe events are not written.
@@ -88,25 +88,25 @@ fn dropped_by_reason() -> [u64; 2] {
 
 /// Sets both the primary and the handler log level. Takes effect immediately.
 pub fn set_level(level: Level) {
-    set_threshold(Threshold::Primary, level);
-    set_threshold(Threshold::Handlers, level);
+    set_threshold(LogLevelScope::Primary, level);
+    set_threshold(LogLevelScope::Handlers, level);
 }
 
 /// Sets the primary or the handler log level. Takes effect immediately.
-pub fn set_threshold(which: Threshold, level: Level) {
+pub fn set_threshold(which: LogLevelScope, level: Level) {
     LEVELS[which as usize].store(level as u8, Ordering::Relaxed);
     tracing::callsite::rebuild_interest_cache();
 }
 
 /// Returns the primary or the handler log level.
-pub fn threshold(which: Threshold) -> Level {
+pub fn threshold(which: LogLevelScope) -> Level {
     let number = LEVELS[which as usize].load(Ordering::Relaxed);
     Level::ALL.into_iter().find(|level| *level as u8 == number).unwrap_or(Level::Warning)
 }
 
 /// Returns the lowest level that is logged.
 fn level() -> Level {
-    threshold(Threshold::Primary).max(threshold(Threshold::Handlers))
+    threshold(LogLevelScope::Primary).max(threshold(LogLevelScope::Handlers))
 }
 
 /// Returns the number of lines dropped because the queue was full.
@@ -156,12 +156,12 @@ struct Format {
 static FORMAT: RwLock<Format> = RwLock::new(Format { json: false, chars_limit: None });
 
 /// New log destinations, which the writer thread adopts before its next line. They bypass the queue, which may be full.
-static NEXT_SINKS: Mutex<Option<Sinks>> = Mutex::new(None);
+static NEXT_SINKS: Mutex<Option<LogDestinations>> = Mutex::new(None);
 
 /// Opened log destinations and a line format, prepared from new settings but not in use yet.
 #[derive(Debug)]
 pub struct PreparedLog {
-    sinks: Sinks,
+    sinks: LogDestinations,
     format: Format,
 }
 
@@ -170,7 +170,7 @@ impl PreparedLog {
     /// A file or directory cannot be created or opened; the error has its path.
     pub fn open(settings: &Log) -> io::Result<PreparedLog> {
         let format = Format { json: settings.json, chars_limit: settings.chars_limit };
-        Ok(PreparedLog { sinks: Sinks::open(settings)?, format })
+        Ok(PreparedLog { sinks: LogDestinations::open(settings)?, format })
     }
 
     /// Switches the running log to these destinations and this format. No line is lost.
@@ -210,13 +210,13 @@ pub fn log_panics() {
 
 /// The destinations of the lines.
 #[derive(Debug)]
-struct Sinks {
+struct LogDestinations {
     console: bool,
     file: Option<LogFile>,
     by_level: Vec<(Level, LogFile)>,
 }
 
-impl Sinks {
+impl LogDestinations {
     fn open(settings: &Log) -> io::Result<Self> {
         let open = |name: &str| LogFile::open(&settings.dir.join(name), settings.rotation);
         let file = if settings.to == LogTo::Console { None } else { Some(open(&settings.file)?) };
@@ -243,13 +243,13 @@ impl Sinks {
     }
 
     /// Writes how many lines were dropped since the last call, and why.
-    fn write_dropped(&mut self, reported: &mut [u64; 2]) {
+    fn report_dropped_lines(&mut self, reported: &mut [u64; 2]) {
         let now = dropped_by_reason();
         let why = ["the log was too slow", "they said the same as many others of the same second"];
         for ((now, reported), why) in now.into_iter().zip(*reported).zip(why) {
             if now > reported {
                 let lines = now - reported;
-                let text = format!("{} [warning] log: {lines} lines were dropped: {why}\n", line::now());
+                let text = format!("{} [warning] log: {lines} lines were dropped: {why}\n", line::now_as_rfc3339());
                 self.write(Level::Warning, &text);
             }
         }
@@ -266,7 +266,7 @@ impl Sinks {
     }
 }
 
-fn write_lines(lines: &Receiver<WriterCommand>, mut sinks: Sinks) {
+fn write_lines(lines: &Receiver<WriterCommand>, mut sinks: LogDestinations) {
     /// The buffers are flushed after a pause of this length.
     const IDLE: Duration = Duration::from_millis(20);
     /// Under constant load, buffers are flushed after this time. Otherwise a file that gets few lines would stay empty.
@@ -295,12 +295,12 @@ fn write_lines(lines: &Receiver<WriterCommand>, mut sinks: Sinks) {
                 while let Ok(WriterCommand::Line(level, line)) = lines.try_recv() {
                     sinks.write(level, &line);
                 }
-                sinks.write_dropped(&mut reported);
+                sinks.report_dropped_lines(&mut reported);
                 sinks.flush();
                 return;
             }
         }
-        sinks.write_dropped(&mut reported);
+        sinks.report_dropped_lines(&mut reported);
         sinks.flush();
         dirty_since = None;
     }

@@ -1,6 +1,6 @@
-//! Limits UDP amplification: the bytes sent to addresses that have not proved that they receive them.
+//! Limits UDP amplification attacks: it limits the bytes sent to unverified, possibly spoofed, addresses.
 //!
-//! The limit is for the network of the possible victim, since an anonymous login can have any number of client ids.
+//! The limit applies per network, and not per client, because an anonymous client can use any number of client ids.
 
 use std::hash::BuildHasher;
 use std::net::IpAddr;
@@ -19,7 +19,7 @@ pub const DEVICE_GUESSES_MAX: u8 = 16;
 /// The charge for a wrong answer. Guessing a message id then takes a day on average.
 const GUESS_BYTES: usize = 4 << 10;
 
-/// Token buckets by a hash of the network. Each is stored as the time when it is full again.
+/// Token buckets, indexed by a hash of the IP network. Each is stored as the time at which it will be full again.
 pub struct AmplificationLimiter {
     seed: Seed,
     full_at: Vec<Now>,
@@ -33,7 +33,7 @@ impl AmplificationLimiter {
 
     /// Takes `bytes` from the token bucket of the address's network. Returns false if the bucket has too few.
     pub fn try_spend(&mut self, to: IpAddr, bytes: usize, now: Now) -> bool {
-        let bucket = self.bucket(to);
+        let bucket = self.bucket_for_address(to);
         let full_at = now.max(*bucket).plus(bytes as u64);
         let is_allowed = full_at.since(now) <= BURST_BYTES;
         if is_allowed {
@@ -44,7 +44,7 @@ impl AmplificationLimiter {
 
     /// Puts bytes back into the token bucket after the receiver has acknowledged them.
     pub fn refund(&mut self, to: IpAddr, bytes: usize) {
-        let bucket = self.bucket(to);
+        let bucket = self.bucket_for_address(to);
         bucket.0 = bucket.0.saturating_sub(bytes as u64);
     }
 
@@ -59,7 +59,7 @@ impl AmplificationLimiter {
         is_accepted
     }
 
-    fn bucket(&mut self, ip: IpAddr) -> &mut Now {
+    fn bucket_for_address(&mut self, ip: IpAddr) -> &mut Now {
         let network = match ip.to_canonical() {
             IpAddr::V4(ip) => u128::from(ip.to_bits() >> 8),
             IpAddr::V6(ip) => ip.to_bits() >> 80,

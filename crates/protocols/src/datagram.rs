@@ -60,13 +60,13 @@ pub trait Machine {
     /// Handles one whole datagram.
     fn receive(&mut self, from: &Peer, datagram: &[u8], now: Now, fx: &mut dyn Effects);
 
-    /// Notes that a peer has completed a DTLS handshake.
+    /// Handles the completion of a DTLS handshake with a peer.
     fn handle_handshake(&mut self, _peer: &Peer, _now: Now, _fx: &mut dyn Effects) {}
 
     /// Handles an event from the broker.
     fn handle(&mut self, session: SessionId, event: Event<'_>, now: Now, fx: &mut dyn Effects);
 
-    /// Handles timers that are due. It may leave some for the next call.
+    /// Handles the timers that are due. Some of them may be left for the next call.
     fn expire(&mut self, now: Now, fx: &mut dyn Effects);
 
     /// The time for the next call of [`Machine::expire`].
@@ -99,9 +99,9 @@ pub trait Effects: Sessions {
     /// Returns the address to which a peer sends.
     fn local_address(&self, peer: &Peer) -> SocketAddr;
 
-    /// Returns the [`Peer::via`] that best matches a local address stored by another run or node; `None` if no listener
-    /// suits the peer.
-    fn closest_listener(&mut self, peer: &Peer, local: SocketAddr) -> Option<u8>;
+    /// Returns the listener number ([`Peer::via`]) that best matches a local address which was stored before a restart or by
+    /// another node. Returns `None` if no listener suits the peer.
+    fn best_matching_listener(&mut self, peer: &Peer, local: SocketAddr) -> Option<u8>;
 
     /// Moves a session to another peer. This also sends [`crate::session::Request::Moved`].
     fn move_session(&mut self, session: SessionId, peer: &Peer);

@@ -11,7 +11,7 @@ use mqtt::{QoS, Reason};
 use crate::datagram::{DATAGRAM_BYTES_MAX, DtlsCredential, Effects, Peer};
 use crate::session::{Access, EndReason, Login, LossReason, Request, SessionId, Sessions};
 
-/// Records effects. The test plays the broker, and removes a session from `open` before it reports its end.
+/// Records the effects of a gateway. The test acts as the broker, and removes a session from `open` before ending it.
 #[derive(Default)]
 pub struct Recorder {
     /// The zone settings that limit the clients.
@@ -172,7 +172,7 @@ impl Effects for Recorder {
         ([0, 0, 0, 0], 5683).into()
     }
 
-    fn closest_listener(&mut self, _: &Peer, _: SocketAddr) -> Option<u8> {
+    fn best_matching_listener(&mut self, _: &Peer, _: SocketAddr) -> Option<u8> {
         Some(0)
     }
 

@@ -27,7 +27,7 @@ pub struct Random {
 }
 
 impl Random {
-    /// The same seed gives the same sequence.
+    /// Creates a generator. The same seed gives the same sequence.
     pub fn new(seed: Seed) -> Random {
         Random { seed, count: 0 }
     }

@@ -32,8 +32,8 @@ pub trait Sessions {
 pub struct Login<'a> {
     /// The client id. If it is empty, the node assigns one.
     pub client_id: &'a str,
-    /// If `client_id` is empty: the id used for login, bans, the ACL and messages. Sessions with the same id do not take
-    /// each other over.
+    /// If `client_id` is empty: the id to use for authentication, bans, the ACL and messages. Unlike a client id, it may be
+    /// shared by several sessions without a takeover.
     pub acts_as: Option<&'a str>,
     /// The user name, for authentication and the ACL.
     pub username: Option<&'a str>,
@@ -41,7 +41,7 @@ pub struct Login<'a> {
     pub password: Option<&'a [u8]>,
     /// The settings of the gateway admit this client, so no back end is asked. Bans and the ACL still apply.
     pub is_authenticated: bool,
-    /// Resumes an earlier session, and keeps this one for the zone's `session_expiry_interval` after its end.
+    /// Whether to resume an earlier session, and to keep the session for the zone's `session_expiry_interval`.
     pub is_persistent: bool,
     /// The keep-alive in seconds, only shown in lists and events: the gateway itself supervises the client.
     pub keep_alive: u16,
@@ -96,7 +96,7 @@ pub enum Event<'a> {
     /// The client has logged in. Its `mountpoint` may come from the zone or from a back end, and the broker prefixes all
     /// topics with it. A gateway must keep state that clients share separate for each mount point.
     Connected { session_present: bool, assigned_id: Option<&'a str>, mountpoint: &'a str },
-    /// A message for the client. The broker does not repeat it on this connection, and does not limit those with QoS 0.
+    /// A message for the client. The broker does not retransmit it on this connection, and QoS 0 has no flow control.
     Message(Publish<'a>),
     /// PUBACK, PUBREC, PUBREL or PUBCOMP.
     Ack { kind: AckKind, packet_id: u16, reason: Reason },

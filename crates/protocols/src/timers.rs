@@ -15,7 +15,7 @@ pub struct Timers {
 
 impl Timers {
     /// Makes a timer fire at this time at the latest.
-    pub fn wake_by(&mut self, key: u32, at: Now) {
+    pub fn schedule_at_latest(&mut self, key: u32, at: Now) {
         if self.due.len() <= key as usize {
             self.due.resize(key as usize + 1, UNSET);
         }
@@ -54,7 +54,7 @@ mod tests {
     fn a_timer_fires_once_at_its_earliest_time() {
         let mut timers = Timers::default();
         for (key, at) in [(3, 50), (3, 20), (3, 90), (1, 30), (2, 10)] {
-            timers.wake_by(key, Now(at));
+            timers.schedule_at_latest(key, Now(at));
         }
         timers.cancel(2);
         assert_eq!((timers.wake_at(), timers.pop(Now(19))), (Some(Now(20)), None));

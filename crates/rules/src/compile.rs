@@ -92,7 +92,7 @@ impl Compiler<'_, '_> {
                 Path { name: node.constant().and_then(Value::as_str).unwrap_or(&made_up), segments: Vec::new() };
             let target = alias.as_ref().or(node.path()).unwrap_or(&unnamed);
             if alias.is_some() && target.name == PAYLOAD && !target.segments.is_empty() {
-                // Writing into a payload that is not JSON fails, even if nothing reads the change.
+                // Read the path even if nothing uses the result, because writing into a payload that is not JSON must fail.
                 let check = self.read_path(target, &mut input);
                 self.store_in_slot(check);
             }
@@ -110,8 +110,8 @@ impl Compiler<'_, '_> {
     /// Compiles the output object. Slots from `first_own_slot` on are used by only one result, so their values can be moved.
     fn compile_output(&mut self, result: Scope, first_own_slot: usize) -> OutputPlan {
         let Scope { has_columns, columns: mut bindings, aliases } = result;
-        // EMQ X 4.4 emits a partly written column twice. JSON parsers keep the second, the whole column, so only that is
-        // kept.
+        // EMQ X 4.4 outputs a partly overwritten column twice. JSON parsers keep the second, complete value, so output only
+        // that.
         bindings
             .extend(aliases.into_iter().filter(|(name, it)| !(has_columns && it.is_partial && self.is_column(name))));
         let mut members = Vec::<OutputMember>::new();
@@ -143,7 +143,7 @@ impl Compiler<'_, '_> {
     }
 
     fn write_path(&mut self, path: &Path, value: ValueSource, scope: &mut Scope) {
-        let route = self.compile_route(&path.segments, scope, Compiler::read_name);
+        let route = self.compile_path_segments(&path.segments, scope, Compiler::read_name);
         let base = scope.original_source(path.name);
         let is_column = scope.has_columns && self.is_column(path.name) && !scope.aliases.contains_key(path.name);
         let bindings = if is_column { &mut scope.columns } else { &mut scope.aliases };
@@ -161,19 +161,19 @@ impl Compiler<'_, '_> {
         if path.name != PAYLOAD || path.segments.is_empty() {
             return self.read_name(path, scope);
         }
-        let route = self.compile_route(&path.segments, scope, Compiler::read_payload_index);
+        let route = self.compile_path_segments(&path.segments, scope, Compiler::read_payload_index);
         self.read_payload(route, scope)
     }
 
     fn read_name(&mut self, path: &Path, scope: &mut Scope) -> Expr {
-        let route = self.compile_route(&path.segments, scope, Compiler::read_name);
+        let route = self.compile_path_segments(&path.segments, scope, Compiler::read_name);
         let source = self.resolve(path.name, &route, scope);
         if route.steps.is_empty() { Expr::Source(source) } else { Expr::Read(source, route) }
     }
 
     /// The `i` of `payload.a[i]` means `payload.i`.
     fn read_payload_index(&mut self, path: &Path, scope: &mut Scope) -> Expr {
-        let mut route = self.compile_route(&path.segments, scope, Compiler::read_payload_index);
+        let mut route = self.compile_path_segments(&path.segments, scope, Compiler::read_payload_index);
         route.steps.insert(0, PathSegment::Key(path.name.as_bytes().to_vec().into()));
         route.variables.iter_mut().for_each(|(position, _)| *position += 1);
         self.read_payload(route, scope)
@@ -188,7 +188,7 @@ impl Compiler<'_, '_> {
         Expr::ReadPayload { decoded: self.decoded.get_or_insert(source.clone()).clone(), source, route }
     }
 
-    fn compile_route(
+    fn compile_path_segments(
         &mut self,
         segments: &[Segment],
         scope: &mut Scope,

@@ -46,9 +46,10 @@ macro_rules! events {
                 [$($sql),*][self as usize]
             }
 
-            /// Tells in constant time whether a real event has a column.
+            /// Returns in constant time whether events of this type have a column. Example events for tests may have more
+            /// columns.
             #[inline]
-            pub fn has(self, column: Column) -> bool {
+            pub fn has_column(self, column: Column) -> bool {
                 const SHARED: u64 = 1 << Column::Event as u32 | 1 << Column::Timestamp as u32 | 1 << Column::Node as u32;
                 const BITS: &[u64] = &[$(SHARED $(| 1 << Column::$column as u32)*),*];
                 BITS[self as usize] & (1 << column as u32) != 0

@@ -63,7 +63,7 @@ impl EventType {
         };
         let offered =
             [ClientId, Username, FromClientId, FromUsername, Topic, Qos, Payload, Reason, ReasonCode, Action, Result];
-        let columns = offered.into_iter().filter(|column| self.has(*column));
+        let columns = offered.into_iter().filter(|column| self.has_column(*column));
         let columns = columns.chain((self == EventType::ClientConnected).then_some(PeerName));
         Value::object(columns.map(|column| match (self, column) {
             (_, PeerName) => (column.name(), "127.0.0.1:52918".into()),
@@ -74,7 +74,7 @@ impl EventType {
 }
 
 fn example_value(event: EventType, column: Column) -> Value<'static> {
-    let is_delivery = event.has(Column::FromClientId);
+    let is_delivery = event.has_column(Column::FromClientId);
     let expiry = ("Session-Expiry-Interval", Value::Int(7200));
     match column {
         Column::Event if event == EventType::ClientConnack => EventType::ClientConnected.name().into(),

@@ -1,12 +1,12 @@
-//! The errors of a rule's run, and the limits that abort a run.
+//! The errors of evaluating a rule, and the limits that abort an evaluation.
 
 use std::fmt;
 
 /// Maximum nesting of arrays and objects. It bounds every recursion over a value.
 pub(crate) const DEPTH_MAX: usize = 128;
-/// Maximum number of steps in one run: operators, visited elements, and moves of a regular expression.
+/// Maximum number of steps in one evaluation of a rule: operators, visited elements, and moves of a regular expression.
 pub(crate) const STEPS_MAX: usize = 10_000_000;
-/// Maximum total size in bytes of all values that one run reads or creates.
+/// Maximum total size in bytes of all values that one evaluation of a rule reads or creates.
 pub(crate) const BYTES_MAX: usize = 64 << 20;
 /// The step and byte limits grow by this number for each byte of the payload, so that a rule can forward any message.
 pub(crate) const PAYLOAD_FACTOR: usize = 8;
@@ -41,7 +41,8 @@ impl fmt::Display for Fault {
 
 impl std::error::Error for Fault {}
 
-/// The steps and bytes that a run has left. Freed memory is not given back, so the bytes also bound the time for copying.
+/// The steps and bytes that one evaluation of a rule may still use. Freed memory is not credited, so the bytes also limit
+/// copying time.
 pub(crate) struct Budget {
     steps: usize,
     bytes: usize,

@@ -1,4 +1,4 @@
-//! The environment of a rule: time, randomness and the stored values that outlive a run.
+//! The environment of a rule: time, randomness, and the stored values that outlive one evaluation.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub trait Host {
     /// The name of the node. It appears in the example event with which a user tests a rule.
     fn node_name(&self) -> &str;
     /// Calls `access` once with the key-value store of the scope. The host may hold a lock during the call.
-    fn with_memory(&mut self, scope: MemoryScope, access: &mut dyn FnMut(&mut Memory));
+    fn with_memory(&mut self, scope: MemoryScope, access: &mut dyn FnMut(&mut KeyValueStore));
 }
 
 /// The scope of a key-value store of rules: one connection or the whole node.
@@ -31,7 +31,7 @@ pub enum MemoryScope {
 
 /// A key-value store with a size limit. A write beyond the limit is a fault, so no value is evicted silently.
 #[derive(Debug)]
-pub struct Memory {
+pub struct KeyValueStore {
     /// The stored entries, with keys and values in the format of `Value::encode`.
     entries: BTreeMap<Box<[u8]>, Box<[u8]>>,
     bytes: usize,
@@ -41,10 +41,10 @@ pub struct Memory {
 /// The memory overhead of one entry in bytes, in addition to its key and value.
 const ENTRY_BYTES: usize = 64;
 
-impl Memory {
+impl KeyValueStore {
     /// Creates an empty store without allocating.
-    pub const fn new(bytes_max: usize) -> Memory {
-        Memory { entries: BTreeMap::new(), bytes: 0, bytes_max }
+    pub const fn new(bytes_max: usize) -> KeyValueStore {
+        KeyValueStore { entries: BTreeMap::new(), bytes: 0, bytes_max }
     }
 
     /// Tells whether no value is stored, so that the host can drop the store.

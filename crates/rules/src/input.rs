@@ -44,7 +44,7 @@ impl<'a> Input<'a> {
         }
         let event = self.columns.event();
         let mut members = Vec::with_capacity(event.columns().len() + more);
-        let sorted = Column::ALL.into_iter().filter(|column| event.has(*column));
+        let sorted = Column::ALL.into_iter().filter(|column| event.has_column(*column));
         members.extend(sorted.map(|column| (column.name().as_bytes().into(), self.columns.column(column))));
         members.into()
     }

@@ -76,20 +76,20 @@ impl<'t, 'n> Json<'t, 'n> {
     #[inline]
     pub(crate) fn to_value(self, budget: &Budget) -> Result<Value<'t>, Fault> {
         budget.check_bytes(self.nodes.len() * VALUE_BYTES)?;
-        self.convert()
+        self.build_value()
     }
 
-    fn convert(self) -> Result<Value<'t>, Fault> {
+    fn build_value(self) -> Result<Value<'t>, Fault> {
         Ok(match &self.text[self.nodes[0].value_range()] {
             [b'"', inside @ .., _] if inside.contains(&b'\\') => unescape(inside).into(),
             [b'"', inside @ .., _] => inside.into(),
             [b't', ..] => Value::Bool(true),
             [b'f', ..] => Value::Bool(false),
             [b'n', ..] => Value::Null,
-            [b'[', ..] => Value::Array(self.children().map(Json::convert).collect::<Result<_, _>>()?),
-            [b'{', ..] => {
-                Value::Object(self.children().map(|it| Ok((it.key(), it.convert()?))).collect::<Result<_, Fault>>()?)
-            }
+            [b'[', ..] => Value::Array(self.children().map(Json::build_value).collect::<Result<_, _>>()?),
+            [b'{', ..] => Value::Object(
+                self.children().map(|it| Ok((it.key(), it.build_value()?))).collect::<Result<_, Fault>>()?,
+            ),
             digits => return number::parse_literal(digits),
         })
     }

@@ -32,7 +32,7 @@ mod warnings;
 pub use event::{Column, Columns, EventType};
 pub use fault::Fault;
 pub use functions::signatures;
-pub use host::{Host, Memory, MemoryScope};
+pub use host::{Host, KeyValueStore, MemoryScope};
 pub use input::Input;
 pub use selection::Selection;
 pub use statement::Statement;

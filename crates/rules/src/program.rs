@@ -1,4 +1,4 @@
-//! A compiled statement. All names are resolved: a value comes from a column or from a slot of the run's stack.
+//! A compiled statement. All names are resolved: each value is read from an event column or from a stack slot.
 
 use std::sync::Arc;
 
@@ -42,7 +42,7 @@ pub(crate) struct OutputPlan {
 pub(crate) struct OutputMember {
     pub name: String,
     pub source: ValueSource,
-    /// Whether the value can be moved out of its slot.
+    /// Whether this is the last use of the value, so that it can be moved out of its stack slot instead of cloned.
     pub is_last_use: bool,
 }
 
@@ -51,7 +51,7 @@ pub(crate) enum ValueSource {
     Missing,
     Column(Column),
     Slot(usize),
-    /// `metadata`, or a column name that can exist only in the example event with which a user tests a rule.
+    /// The column `metadata`, or an unknown column name, which only the example event of a rule test can supply.
     Other(Box<str>),
 }
 
@@ -60,8 +60,8 @@ pub(crate) enum Expr {
     Constant(Value<'static>),
     Source(ValueSource),
     Read(ValueSource, DynamicPath),
-    /// Reads `payload.x`, and fails if the payload is a text that is not JSON. EMQ X 4.4 decodes only one payload text in a
-    /// run, even if an alias replaces the payload later. `decoded` is the source of that text.
+    /// Reads `payload.x`, and fails if the payload is a text that is not JSON. As in EMQ X 4.4, each execution decodes only
+    /// one payload text, even if an alias replaces the payload later. `decoded` is the source of that text.
     ReadPayload {
         source: ValueSource,
         decoded: ValueSource,
@@ -92,7 +92,7 @@ pub(crate) enum Expr {
         branches: Vec<(Expr, Expr)>,
         otherwise: Box<Expr>,
     },
-    /// A construct that EMQ X 4.4 accepts but cannot run.
+    /// SQL that EMQ X 4.4 accepts but cannot execute. Evaluating it raises this fault.
     Fail(Fault),
 }
 

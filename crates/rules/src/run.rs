@@ -1,6 +1,6 @@
 //! Runs a program on one event.
 //!
-//! Each expression costs one budget step. Each value that is read or created is charged too, and its depth is checked.
+//! Execution has a budget. Each expression costs one step; each value that is read or created is charged and depth-checked.
 
 use std::borrow::Cow;
 use std::mem::take;
@@ -20,7 +20,7 @@ use crate::pattern::Pattern;
 use crate::program::{Condition, DynamicPath, Expr, Filter, OutputPlan, Program, ValueSource};
 use crate::value::{VALUE_BYTES, Value};
 
-/// The cost of one result in budget steps. It covers the actions, which run on the same thread.
+/// The budget steps charged for each result of a rule. They pay for its actions, which run on the same thread.
 pub(crate) const RESULT_STEPS: usize = 100;
 const METADATA: &str = "metadata";
 const PAYLOAD: ValueSource = ValueSource::Column(Column::Payload);
@@ -99,7 +99,7 @@ impl<'r> Evaluator<'r, '_, '_> {
             self.budget.spend_bytes(2 * VALUE_BYTES + member.name.len())?;
             let value = match member.source {
                 ValueSource::Slot(slot) if member.is_last_use => take(&mut self.slots[slot]),
-                _ => self.copy_and_charge(&member.source)?,
+                _ => self.read_and_charge_budget(&member.source)?,
             };
             members.push((member.name.as_bytes().into(), value));
         }
@@ -162,8 +162,10 @@ impl<'r> Evaluator<'r, '_, '_> {
             } if route.variables.is_empty() => self.input.read_payload(&route.steps, &mut self.budget),
             Expr::ReadPayload { source, decoded, route } => self.read_payload(source, decoded, route),
             Expr::Update { base, changes } => self.eval_update(base, changes),
-            Expr::Slice(array, first, last) => self.eval_expr(array).and_then(|array| slice(&array, *first, *last)),
-            Expr::Range(first, last) => range(*first, *last, &self.budget),
+            Expr::Slice(array, first, last) => {
+                self.eval_expr(array).and_then(|array| slice_array(&array, *first, *last))
+            }
+            Expr::Range(first, last) => integer_range(*first, *last, &self.budget),
             Expr::Array(items) => {
                 items.iter().map(|item| self.eval_expr(item)).collect::<Result<_, _>>().map(Value::Array)
             }
@@ -193,7 +195,7 @@ impl<'r> Evaluator<'r, '_, '_> {
         }
     }
 
-    fn copy_and_charge(&mut self, source: &ValueSource) -> EvalResult<'r> {
+    fn read_and_charge_budget(&mut self, source: &ValueSource) -> EvalResult<'r> {
         let value = self.read_source(source);
         value.charge(&mut self.budget).map(|()| value)
     }
@@ -223,7 +225,7 @@ impl<'r> Evaluator<'r, '_, '_> {
         match source {
             ValueSource::Slot(slot) => path::get(&self.slots[*slot], &steps, &mut self.budget),
             _ if *source == PAYLOAD && self.input.has_json() => self.input.read_payload(&steps, &mut self.budget),
-            _ => path::get(&self.copy_and_charge(source)?, &steps, &mut self.budget),
+            _ => path::get(&self.read_and_charge_budget(source)?, &steps, &mut self.budget),
         }
     }
 
@@ -241,7 +243,7 @@ impl<'r> Evaluator<'r, '_, '_> {
         if *source == PAYLOAD {
             return self.input.read_payload(&steps, &mut self.budget);
         }
-        let text = self.copy_and_charge(source)?;
+        let text = self.read_and_charge_budget(source)?;
         let whole = json::parse(text.as_bytes().unwrap_or_default(), &mut self.budget)
             .map_err(|fault| fault.prefixed_with("payload"))?;
         path::get(&whole, &steps, &mut self.budget).map(Value::into_owned)
@@ -251,7 +253,7 @@ impl<'r> Evaluator<'r, '_, '_> {
     fn eval_update(&mut self, base: &'r Expr, changes: &'r [(Arc<DynamicPath>, ValueSource)]) -> EvalResult<'r> {
         let mut value = self.eval_expr(base)?;
         for (route, source) in changes {
-            let part = self.copy_and_charge(source)?;
+            let part = self.read_and_charge_budget(source)?;
             match self.resolve_path(route)? {
                 Cow::Borrowed(steps) => {
                     path::put(&mut value, steps.iter().map(PathSegment::as_borrowed), part, &mut self.budget)?
@@ -307,14 +309,14 @@ fn require_boolean(truth: Option<bool>) -> Result<bool, Fault> {
     truth.ok_or_else(|| Fault::new("a condition is neither true nor false"))
 }
 
-fn range(first: i64, last: i64, budget: &Budget) -> EvalResult<'static> {
+fn integer_range(first: i64, last: i64, budget: &Budget) -> EvalResult<'static> {
     let length = usize::try_from(last.saturating_sub(first).saturating_add(1))
         .map_err(|_| Fault::new("a range runs backwards"))?;
     budget.check_bytes(length.saturating_mul(VALUE_BYTES))?;
     Ok(Value::array((first..=last).map(Value::Int)))
 }
 
-fn slice<'r>(array: &Value<'r>, first: i64, last: i64) -> EvalResult<'r> {
+fn slice_array<'r>(array: &Value<'r>, first: i64, last: i64) -> EvalResult<'r> {
     let Value::Array(items) = array else { return Err(array.type_error("an array before a range")) };
     if first == 0 || last == 0 {
         return Err(Fault::new("arrays count from 1"));

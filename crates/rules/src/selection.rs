@@ -34,7 +34,7 @@ impl Selection {
     }
 
     /// Tells whether the placeholder `name` can have a value, because it is inside a selected path or is a parent of one.
-    pub fn covers(&self, name: &str) -> bool {
+    pub fn can_have_value(&self, name: &str) -> bool {
         self.paths().any(|path| path.split('.').zip(name.split('.')).all(|(a, b)| a == b))
     }
 }

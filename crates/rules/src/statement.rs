@@ -31,7 +31,7 @@ impl Statement {
     pub fn compile(sql: &str) -> Result<Statement, SyntaxError> {
         let query = syntax::parse(sql)?;
         let topics: Vec<String> = query.topics.iter().map(|(_, topic)| (*topic).to_owned()).collect();
-        let columns = columns_of(&topics);
+        let columns = columns_of_topics(&topics);
         let mut warnings = Warnings::from_query(sql, &query, &columns);
         let program = compile(&query, &columns, &mut warnings);
         let selection = Selection::from_query(&query, &columns);
@@ -97,10 +97,10 @@ impl Statement {
 }
 
 /// Returns the columns that at least one of the selected events has.
-fn columns_of(topics: &[String]) -> Vec<Column> {
+fn columns_of_topics(topics: &[String]) -> Vec<Column> {
     let selects =
         |topic: &str, event: EventType| EventType::from_topic(topic) == event || filter_matches(topic, event.topic());
     let events: Vec<_> =
         EventType::ALL.into_iter().filter(|event| topics.iter().any(|topic| selects(topic, *event))).collect();
-    Column::ALL.into_iter().filter(|column| events.iter().any(|event| event.has(*column))).collect()
+    Column::ALL.into_iter().filter(|column| events.iter().any(|event| event.has_column(*column))).collect()
 }

@@ -70,7 +70,7 @@ enum Encoding {
     InJsonString,
     JsonKey,
     JsonValue,
-    /// A part of a number, as in `${seconds}000`.
+    /// The placeholder is a part of a JSON number, as in `${seconds}000`.
     InJsonNumber,
 }
 
@@ -112,8 +112,8 @@ impl Template {
         })
     }
 
-    /// Returns the first placeholder of a body that is inside quotes but is not escaped. A device could inject a closing
-    /// quote.
+    /// Returns the first placeholder of a body template that is inside quotes but whose value is not escaped. Through such a
+    /// placeholder, a device could inject a closing quote.
     pub fn unescaped_in_quotes(text: &str) -> Option<&str> {
         let template = Template::new(text, Escape::Body).ok()?;
         template.placeholders.first().filter(|it| it.encoding == Encoding::Plain)?;
@@ -176,7 +176,7 @@ impl Template {
                 // Line breaks in strings are already escaped, so any that remain are white space in a JSON value.
                 out[at..].iter_mut().filter(|byte| matches!(byte, b'\n' | b'\r')).for_each(|byte| *byte = b' ');
             }
-            // The longest value does not count for the size limit, so that a payload of any size can be forwarded.
+            // The longest inserted value is exempt from the size limit, so that a payload of any size can be forwarded.
             longest = longest.max(out.len() - at);
             if out.len() - start - longest > BYTES_MAX {
                 return Err(Fault::new(format!("the template gives more than {BYTES_MAX} bytes")));
@@ -206,10 +206,10 @@ impl Template {
         })
     }
 
-    /// Checks the whole rendered text, because parts that are each harmless can be harmful in combination.
+    /// Validates the whole rendered text, because inserted values that are safe alone can be unsafe in combination.
     fn check_rendered(&self, text: &[u8]) -> Result<(), &'static str> {
         match self.escape {
-            Escape::Body if self.has_number_parts() && !split_json_values(text).all(json::is_valid) => {
+            Escape::Body if self.has_placeholder_in_number() && !split_json_values(text).all(json::is_valid) => {
                 Err("a value does not fit into a number of the JSON template")
             }
             Escape::UrlPath if has_dot_segment(text) => Err("the path has a segment \".\" or \"..\""),
@@ -232,7 +232,7 @@ impl Template {
         }
     }
 
-    fn has_number_parts(&self) -> bool {
+    fn has_placeholder_in_number(&self) -> bool {
         self.placeholders.iter().any(|it| it.encoding == Encoding::InJsonNumber)
     }
 
@@ -279,7 +279,7 @@ impl Encoding {
     fn write(self, value: &Value, out: &mut Vec<u8>) {
         match (self, value) {
             (Encoding::Plain, _) | (Encoding::JsonValue, Value::Float(_)) => value.write_text(out),
-            (Encoding::Percent(kept), _) => write_percent(&value.to_text(), kept, out),
+            (Encoding::Percent(kept), _) => write_percent_encoded(&value.to_text(), kept, out),
             (Encoding::InJsonString, _) => write_escaped(&value.to_text(), out),
             (Encoding::JsonKey, Value::Text(text)) if text.starts_with(b"\"") && json::is_valid(text) => {
                 out.extend_from_slice(text)
@@ -288,7 +288,7 @@ impl Encoding {
             (Encoding::JsonValue, Value::Text(text)) if json::is_valid(text) => out.extend_from_slice(text),
             (Encoding::JsonValue, _) => value.write_json(out),
             // Other punctuation is percent-encoded. That makes the JSON invalid, so `check_rendered` refuses the text.
-            (Encoding::InJsonNumber, _) => write_percent(&value.to_text(), b"+-.", out),
+            (Encoding::InJsonNumber, _) => write_percent_encoded(&value.to_text(), b"+-.", out),
         }
     }
 }
@@ -328,7 +328,7 @@ fn split_placeholder(text: &str) -> Option<(&str, &str, &str)> {
     }
 }
 
-fn write_percent(text: &[u8], kept: &[u8], out: &mut Vec<u8>) {
+fn write_percent_encoded(text: &[u8], kept: &[u8], out: &mut Vec<u8>) {
     for byte in text {
         if byte.is_ascii_alphanumeric() || kept.contains(byte) {
             out.push(*byte);
@@ -341,7 +341,7 @@ fn write_percent(text: &[u8], kept: &[u8], out: &mut Vec<u8>) {
 /// Percent-encodes only the characters that are not allowed in an HTTP request line.
 fn encode_url_constant(text: &str) -> String {
     let mut out = Vec::new();
-    write_percent(text.as_bytes(), b"-._~:@/?!$&'()*+,;=%[]", &mut out);
+    write_percent_encoded(text.as_bytes(), b"-._~:@/?!$&'()*+,;=%[]", &mut out);
     out.into_iter().map(char::from).collect()
 }
 

@@ -9,7 +9,7 @@ mod templates;
 
 use host::TestHost;
 
-use crate::{Column, Columns, EventType, Host, Input, Memory, MemoryScope, Statement, Value};
+use crate::{Column, Columns, EventType, Host, Input, KeyValueStore, MemoryScope, Statement, Value};
 
 const PAYLOAD: &str = r#"{"rpm": 900, "volt": 3.25, "name": "pump", "code": "12", "on": true, "none": null, "at": 2,
     "list": [4, 5, 6], "gps": {"lat": 48, "lon": 11}, "inner": "{\"x\": [7]}", "cells": [{"v": 1}, {"v": 2}, {}]}"#;

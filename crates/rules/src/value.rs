@@ -117,8 +117,8 @@ impl<'a> Value<'a> {
         Fault::new(format!("expected {expected}, found {}", self.type_name()))
     }
 
-    /// Charges the contents of the value to the budget, and checks its depth. Borrowed bytes count, as an action copies
-    /// them.
+    /// Charges the size of the value to the rule's execution budget, and checks its nesting depth. Borrowed bytes count too,
+    /// because an action will copy them.
     #[inline]
     pub(crate) fn charge(&self, budget: &mut Budget) -> Result<(), Fault> {
         match self {
@@ -131,7 +131,7 @@ impl<'a> Value<'a> {
         match self {
             Value::Text(text) => budget.spend_bytes(text.len()),
             Value::Bits(bytes, _) => budget.spend_bytes(bytes.len()),
-            // A large integer is charged in steps, because multiplying and printing it cost more than its memory.
+            // A big integer costs CPU steps of the budget, because multiplying and printing it cost more than its memory.
             Value::BigInt(it) => budget.spend_steps(it.bits() as usize / 2),
             Value::Array(_) | Value::Object(_) if depth == 0 => Err(Fault::too_deep()),
             Value::Array(items) => {

@@ -13,7 +13,9 @@ mod patterns;
 
 use harness::{Random, fuzz};
 use host::TestHost;
-use rules::{Column, Columns, Escape, EventType, Fault, Host, Input, Memory, MemoryScope, Statement, Template, Value};
+use rules::{
+    Column, Columns, Escape, EventType, Fault, Host, Input, KeyValueStore, MemoryScope, Statement, Template, Value,
+};
 
 /// Number of random inputs in an ordinary test run.
 const RUNS: u64 = 5000;

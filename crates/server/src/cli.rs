@@ -43,7 +43,7 @@ struct Installation {
 impl Installation {
     fn from_current_process() -> io::Result<Self> {
         let program = std::env::current_exe()?;
-        let root = home::for_program(&program);
+        let root = home::node_dir_for_program(&program);
         let environment = Environment::from_process();
         let (node_name, data_dir) = config::locate_node(&root, &environment);
         Ok(Self { root, environment, node_name, data_dir })
@@ -107,11 +107,11 @@ fn print_help_if_requested(command: &str, rest: &[String]) -> Option<ExitCode> {
 
 fn fail_unknown_command(command: &str) -> ExitCode {
     print(texts::usage().trim_end());
-    fail(&texts::unknown_command(command))
+    fail(&texts::unknown_command_message(command))
 }
 
 fn run_command(install: &Installation, node: RunNodeFn, command: &str, rest: &[String]) -> ExitCode {
-    // These commands report all faults of the configuration. The others need only the name of the node.
+    // These commands report all errors of the configuration. The other commands need only the name of the node.
     let reads_all = ["start", "restart", "reboot", "console", "foreground", "check_conf", "import-4.4", serve::SERVE];
     if !reads_all.contains(&command)
         && let Err(why) = config::validate_node_name(&install.node_name)
@@ -124,7 +124,7 @@ fn run_command(install: &Installation, node: RunNodeFn, command: &str, rest: &[S
             user::become_previous_user(&install.data_dir);
             serve::run_in_foreground(install, node)
         }
-        // The user is not changed here, because the container or the service manager has chosen it.
+        // The process keeps its operating system user, because the container or the service manager has chosen that user.
         "foreground" => serve::run_in_foreground(install, node),
         serve::SERVE => serve::run_in_background(install, node),
         "stop" => stop(install),
@@ -193,7 +193,7 @@ fn check_conf(install: &Installation) -> ExitCode {
     user::become_previous_user(&install.data_dir);
     match load_and_check_settings(install) {
         Ok((settings, found)) => {
-            let mut lines = vec![texts::conf_is_ok(&settings)];
+            let mut lines = vec![texts::conf_ok_message(&settings)];
             if let count @ 1.. = settings.layers.cluster.len() {
                 let file = settings.node.data_dir.join(config::cluster_values::FILE);
                 lines.push(format!("Values of the cluster win over the files: {count} in {}", file.display()));
@@ -204,7 +204,7 @@ fn check_conf(install: &Installation) -> ExitCode {
             lines.extend(warnings.iter().map(|line| format!("WARNING: {line}")));
             lines.extend(texts::settings_without_effect(&settings, |key| settings.is_relevant(key)));
             print(&lines.join("\n"));
-            // The node would start, but without some of the listeners or keys.
+            // The check also fails if the node would start, but without some of its listeners or pre-shared keys.
             let missing = [texts::closed_listeners_message(&found.closed), found.skipped_keys.join("\n")].join("\n");
             if missing.trim().is_empty() { ExitCode::SUCCESS } else { fail(missing.trim()) }
         }

@@ -182,7 +182,7 @@ impl RunningNode {
             tracing::info!(time = ?first_wait, "the node is new: clients wait in case a cluster knows its name");
             tokio::time::sleep(first_wait).await;
         }
-        // A join disconnects all clients, so clients wait until discovery has had its chance to join.
+        // Joining a cluster disconnects all clients, so none are accepted until the first round of discovery has ended.
         if let Some(first_round) = first_round {
             let limit = settings.cluster.join_wait;
             if tokio::time::timeout(limit, first_round).await.is_err() {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Time limit for the steps after clients and sessions are handed over, and for a stop that cannot even begin.
+/// Time limit for the last steps of a stop, after the handover of clients. It also applies if the stop never begins.
 pub const LAST_STEPS: Duration = Duration::from_secs(9);
 const CHECK_EVERY: Duration = Duration::from_millis(50);
 
@@ -52,7 +52,7 @@ pub fn spawn_watchdog() -> io::Result<()> {
 /// drops unhandled signals to the first process of a container.
 pub fn wait_for_signal() -> impl Future<Output = ()> {
     let signals = [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::hangup()].map(signal);
-    let hangup_counts = ends_with_terminal();
+    let hangup_counts = stops_on_sighup();
     async move {
         let [Ok(mut term), Ok(mut int), Ok(mut hangup)] = signals else {
             tracing::error!("signals cannot be waited for; only kill -9 ends this node");
@@ -70,11 +70,11 @@ pub fn wait_for_signal() -> impl Future<Output = ()> {
 
 /// Returns the stream of SIGHUP signals, if SIGHUP means a reload of the files and not a stop.
 pub fn reload_signal() -> Option<Signal> {
-    signal(SignalKind::hangup()).ok().filter(|_| !ends_with_terminal())
+    signal(SignalKind::hangup()).ok().filter(|_| !stops_on_sighup())
 }
 
-/// Returns whether SIGHUP stops the node, as it does in a terminal. A container's terminal lasts as long as its first
-/// process.
-fn ends_with_terminal() -> bool {
+/// Returns whether SIGHUP stops the node, as it does when run in a terminal. That excludes the first process of a container,
+/// whose terminal never closes before the process ends.
+fn stops_on_sighup() -> bool {
     io::stdin().is_terminal() && std::process::id() != 1
 }

@@ -45,7 +45,7 @@ impl ProgressWriter {
         }
     }
 
-    pub fn show(&self, text: String) {
+    pub fn set_text(&self, text: String) {
         *self.unwritten.lock() = Some(text);
     }
 

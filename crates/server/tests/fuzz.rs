@@ -12,7 +12,7 @@ mod ports;
 
 use std::path::Path;
 
-use cluster::bus::handshake::{ConnectionPurpose, Handshake, HandshakeIdentity, Progress};
+use cluster::bus::handshake::{ConnectionPurpose, Handshake, HandshakeIdentity, HandshakeProgress};
 use cluster::{ClusterId, NodeId, NodeName, Now};
 use config::{Environment, load};
 use harness::{Random, fuzz};
@@ -82,7 +82,7 @@ fn handshakes() {
     let mut side = accept();
     side.receive(&sent, &mut back);
     peer.receive(&back, &mut out);
-    assert!(matches!(side.receive(&out, &mut back), Progress::Done { .. }), "the peer is let in");
+    assert!(matches!(side.receive(&out, &mut back), HandshakeProgress::Done { .. }), "the peer is let in");
     sent.extend(out);
     fuzz("handshakes", 20_000, |random| {
         let (mut side, mut out, piece) = (accept(), Vec::new(), 1 + random.below(999));

@@ -155,7 +155,7 @@ impl Client {
             payload: will.payload,
             qos: QoS::AtLeastOnce,
             retain: will.retain,
-            properties: Properties::trusted(&will_list),
+            properties: Properties::from_trusted_bytes(&will_list),
         });
         let connect = Connect {
             version: self.version,
@@ -165,7 +165,7 @@ impl Client {
             username: None,
             password: None,
             will,
-            properties: Properties::trusted(&list),
+            properties: Properties::from_trusted_bytes(&list),
             bridge: false,
         };
         let mut out = Vec::new();

@@ -402,7 +402,7 @@ impl Effects for Control {
         self.tell_shards(|| ShardMessage::PeerMasked(destination, AbsenceReason::Ended));
     }
 
-    fn casts_lost(&mut self, node: NodeId) {
+    fn one_way_messages_lost(&mut self, node: NodeId) {
         let destination = Destination::peer(self.slot(node));
         self.tell_shards(|| ShardMessage::PeerInterrupted(destination));
     }
@@ -420,7 +420,7 @@ impl Effects for Control {
         (map == RETAINED).then_some(&mut self.store)
     }
 
-    fn cast(&mut self, from: NodeId, kind: u16, body: &[u8]) {
+    fn receive_one_way_message(&mut self, from: NodeId, kind: u16, body: &[u8]) {
         let from = Destination::peer(self.slot(from));
         if kind == MOVES {
             self.holders.apply_peer_moves(body);
@@ -432,21 +432,21 @@ impl Effects for Control {
         }
     }
 
-    fn request(&mut self, asked: cluster::IncomingRequest, kind: u16, _: &[u8]) {
+    fn receive_request(&mut self, asked: cluster::IncomingRequest, kind: u16, _: &[u8]) {
         assert_eq!(kind, SYNC, "there is no other kind of request");
         self.effects.push(NodeEffect::Respond(asked));
     }
 
-    fn response(&mut self, request: RequestId, answer: Result<&[u8], Cause>) {
+    fn receive_response(&mut self, request: RequestId, answer: Result<&[u8], Cause>) {
         let sequence = answer.ok().and_then(|body| body.try_into().ok()).map(u64::from_be_bytes);
         self.effects.push(NodeEffect::Answered(request, sequence));
     }
 
-    fn reply(&mut self, command: CommandId, outcome: Outcome) {
+    fn report_command_outcome(&mut self, command: CommandId, outcome: Outcome) {
         self.effects.push(NodeEffect::Reply(command, outcome));
     }
 
-    fn event(&mut self, event: Event) {
+    fn report_event(&mut self, event: Event) {
         match &event {
             Event::Up { id, name, .. } => {
                 let destination = Destination::peer(self.slot(*id));

@@ -54,7 +54,7 @@ pub fn run(seed: u64, chaos: u64) -> Counts {
     // A bad record has to end without other traffic.
     let deadline = run.now + RECOVERY;
     run.publish_at = deadline;
-    while run.oracle.first_open().is_some() || run.machine.queued() > 0 {
+    while run.oracle.first_open().is_some() || run.machine.queued_count() > 0 {
         assert!(
             run.now < deadline,
             "record {:?} never ends, with {:?} and {:?}",
@@ -116,7 +116,7 @@ impl Run {
         if answer_at == Some(self.now)
             && let Some((_, (batch, outcomes))) = self.attempts.pop_first()
         {
-            self.machine.complete(batch, outcomes, time, &mut self.effects);
+            self.machine.complete_attempt(batch, outcomes, time, &mut self.effects);
         } else if self.fault_at == Some(self.now) {
             self.fault();
         } else if self.publish_at == self.now {
@@ -129,7 +129,7 @@ impl Run {
                 self.machine.push(number, record, time, &mut self.effects);
             }
         }
-        self.machine.advance(time, &mut self.effects);
+        self.machine.run_due_work(time, &mut self.effects);
         self.run_effects();
         self.oracle.check_step(&self.machine, self.options.capacity, self.now);
     }

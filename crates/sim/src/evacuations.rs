@@ -31,9 +31,9 @@ fn step(world: &mut World) {
     let recipients = peers.into_iter().map(|peer| Destination::peer(process.control.slot(peer))).collect();
     let moves = process.shard_input(shard, now, |shard, now, fx| {
         shard.evict_clients(evictions, &EvictionOptions::default(), now, fx);
-        let moves = shard.continue_push(2, now, fx);
+        let moves = shard.continue_session_push(2, now, fx);
         if moves.is_none() {
-            shard.begin_push(usize::MAX, recipients);
+            shard.begin_session_push(usize::MAX, recipients);
         }
         moves.unwrap_or_default()
     });

@@ -226,11 +226,11 @@ impl Process {
         let workers = &self.workers;
         let is_done = |(shard, slot, frames): &LanePosition| {
             let lane = workers[*shard].io.lanes_out.get(slot);
-            lane.is_none_or(|lane| lane.stream.is_none() || lane.lane.finished_frames() >= *frames)
+            lane.is_none_or(|lane| lane.stream.is_none() || lane.lane.acked_or_dropped_frames() >= *frames)
         };
         let syncs = &mut self.control.sync_requests;
         for (asked, _) in syncs.extract_if(.., |(_, positions)| positions.iter().all(is_done)) {
-            self.node.respond(asked, Ok(&self.node.own_sequence().to_be_bytes()));
+            self.node.respond(asked, Ok(&self.node.own_table_sequence().to_be_bytes()));
         }
     }
 
@@ -238,7 +238,7 @@ impl Process {
     /// answered. Otherwise the round has timed out.
     pub fn finished_rounds(&self, now: Now) -> Vec<(RoundId, bool)> {
         let runs = |peer: &NodeId| self.node.is_running(*peer);
-        let has_arrived = |peer, sequence| self.node.held_sequence(peer).is_some_and(|to| to >= sequence);
+        let has_arrived = |peer, sequence| self.node.copied_table_sequence(peer).is_some_and(|to| to >= sequence);
         let is_complete = |round: &Round| {
             round.unanswered == 0
                 && !round.silent.iter().any(runs)

@@ -13,7 +13,7 @@ use broker::{
     Event, InterestChange, NodeEffects, ObserverEffects, PeerEffects, PostponedMessage, Pressure, Profile, Rewritable,
     Rewritten, RouteSyncScope, Stamp, StorageEffects, Ticket, delayed,
 };
-use cluster::bus::lane::{FrameSink, KIND_MIN, Lane, Limits};
+use cluster::bus::lane::{FrameSink, KIND_MIN, Lane, LaneLimits};
 use cluster::{Incarnation, NodeId, Now, Origin, Records};
 use mqtt::packet::SubscriptionOptions;
 use mqtt::session::OutputBuffer;
@@ -27,7 +27,7 @@ pub const FORWARD: u8 = KIND_MIN;
 /// Frame kind of the replicas.
 pub const REPLICA: u8 = KIND_MIN + 2;
 /// Limits of a data lane.
-pub const LANE_LIMITS: Limits = Limits { buffer_bytes_max: 4 << 20, frame_bytes_max: 16 << 20 };
+pub const LANE_LIMITS: LaneLimits = LaneLimits { buffer_bytes_max: 4 << 20, frame_bytes_max: 16 << 20 };
 
 /// Bytes between shards, which the trace shows in short form.
 pub struct TracedBytes(pub Vec<u8>);
@@ -189,7 +189,7 @@ impl NodeEffects for ShardEffects<'_> {
     }
 
     fn next_stamp(&mut self) -> Stamp {
-        self.control.clock.tick(self.node.identity().id, None, self.now)
+        self.control.clock.next_stamp(self.node.identity().id, None, self.now)
     }
 
     fn pressure(&self) -> Pressure {
@@ -283,7 +283,7 @@ impl PeerEffects for ShardEffects<'_> {
         Completion::Later
     }
 
-    fn claim(&mut self, client: &Arc<str>, stamp: Option<Stamp>) {
+    fn claim_client_id(&mut self, client: &Arc<str>, stamp: Option<Stamp>) {
         self.io.to_control.push(ControlMessage::Claim { client: client.to_string(), stamp });
     }
 

@@ -96,7 +96,7 @@ impl SinkTask {
             },
             SinkInput::Outcomes(number, outcomes) => {
                 if let Some(batch) = self.attempts.remove(&number) {
-                    self.consumer.complete(batch, outcomes, time, &mut effects);
+                    self.consumer.complete_attempt(batch, outcomes, time, &mut effects);
                 }
             }
             SinkInput::Checked(reaches_sink) => self.consumer.handle_sink_check(reaches_sink),
@@ -123,7 +123,7 @@ impl SinkTask {
             if take(&mut self.needs_options) {
                 self.consumer.configure(self.options, time, &mut effects);
             }
-            self.consumer.advance(LIMITS, time, &mut effects);
+            self.consumer.run_due_work(LIMITS, time, &mut effects);
             if effects.is_empty() && self.consumer.is_closed() && !self.is_stopping {
                 (self.consumer, self.needs_options) = (new_consumer(&self.buffer, self.seed), true);
                 self.queries.clear();
@@ -143,7 +143,7 @@ impl SinkTask {
                     ConsumerEffect::CancelAttempts => {
                         for batch in take(&mut self.attempts).into_values() {
                             let outcomes = vec![Outcome::Retry("cancelled".into()); batch.records.len()];
-                            self.consumer.complete(batch, outcomes, time, &mut effects);
+                            self.consumer.complete_attempt(batch, outcomes, time, &mut effects);
                         }
                     }
                     ConsumerEffect::CheckSink => out.push(SinkOutput::Check),
@@ -172,6 +172,6 @@ fn new_consumer(buffer: &Arc<Buffer>, seed: u64) -> Consumer {
 fn letters_of(answer: BufferAnswer) -> Vec<Row> {
     let BufferAnswer::Read(reading) = answer else { return Vec::new() };
     let stored = reading.records.into_iter().filter_map(|(_, stored)| stored);
-    let letters = stored.map(|(created, bytes)| pipeline::format::decode_letter(0, created, &bytes));
+    let letters = stored.map(|(created, bytes)| pipeline::format::decode_dead_letter(0, created, &bytes));
     letters.map(|letter| Row::decode(&letter.expect("a dead letter has its format").record.data)).collect()
 }

@@ -15,7 +15,7 @@ use crate::segments::record::{self, HEADER_BYTES};
 use crate::{Damage, Space, Store, StoreError, create_private_folder, repair};
 
 const FORMAT: u32 = 1;
-/// Target size of a log record: it ends with the change that reaches this size. Damage loses whole records.
+/// Target size of a log record: a record is closed once its changes reach this size. File damage loses whole records.
 const RECORD_BYTES: usize = 32 << 10;
 
 /// The files of a change log: any number of sealed files, and the active file that receives appends.
@@ -118,7 +118,7 @@ impl ChangeLog {
         Ok(())
     }
 
-    /// Makes all changes survive a power cut. After an error, those since the last success must be appended again.
+    /// Syncs all changes to disk. After an error, the changes since the last successful sync must be appended again.
     pub fn sync(&mut self) -> Result<(), StoreError> {
         (self.changes, self.record) = (Vec::new(), Vec::new());
         self.file.sync_data().map_err(|error| self.store_error(error))?;

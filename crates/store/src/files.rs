@@ -60,7 +60,7 @@ pub fn is_damage(error: &io::Error) -> bool {
         || matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData)
 }
 
-/// The checksum that the engine stores for a file.
+/// Computes a file's checksum in the way that the storage engine does.
 pub fn checksum(path: &Path) -> io::Result<u128> {
     let (mut file, mut hash) = (File::open(path)?, Xxh3::new());
     let mut piece = vec![0; 1 << 16];

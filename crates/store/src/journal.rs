@@ -25,12 +25,12 @@ const TRAILER: [u8; 4] = *b"FJL\x03";
 const VALUE: u8 = 0;
 /// Minimum size of a batch in bytes.
 const BATCH_BYTES_MIN: u64 = 35;
-/// Maximum number of sequence numbers that the engine uses for flushes between two batches.
+/// Maximum gap between the sequence numbers of two consecutive batches. The storage engine uses such numbers for flushes.
 const SEQUENCE_SLACK: u64 = 1_000;
 
 /// One change of a batch.
 pub struct Change {
-    /// The number of its space.
+    /// The number of the keyspace that the change belongs to.
     pub space: u64,
     pub key: Vec<u8>,
     /// `None` if the key is removed.
@@ -210,7 +210,7 @@ fn parse(input: &mut impl Read) -> io::Result<Option<(Batch, u64, bool)>> {
                 bytes += 21 + u64::from(key_len) + value_len;
                 changes.push(Change { space, key, value: (kind == VALUE).then_some(value) });
             }
-            // This store never clears a space. The entry is skipped.
+            // Skip an entry that clears a keyspace, because this store never writes such entries.
             CLEAR => {
                 hash.update(&read_array::<8>(input)?);
                 bytes += 9;

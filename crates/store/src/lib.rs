@@ -47,16 +47,16 @@ const CHECK_PAUSE: Duration = Duration::from_secs(60);
 /// again, so that a disk that was full for a while does not require a restart. Damaged files are repaired before the
 /// engine opens them.
 #[derive(Clone)]
-pub struct Store(Arc<Shared>);
+pub struct Store(Arc<StoreInner>);
 
-struct Shared {
+struct StoreInner {
     path: PathBuf,
-    state: Mutex<State>,
+    state: Mutex<EngineState>,
     /// Reports of repaired damage that [`Store::take_damage`] has not returned yet.
     damage: Mutex<Vec<Damage>>,
 }
 
-struct State {
+struct EngineState {
     /// The open storage engine; `None` after an error has closed it.
     engine: Option<Arc<Engine>>,
     /// The files to check before the engine opens them again.
@@ -138,8 +138,8 @@ impl Store {
     }
 
     fn new(path: &Path, scope: CheckScope) -> Result<Store, StoreError> {
-        let state = Mutex::new(State { engine: None, scope, checked_at: None });
-        let store = Store(Arc::new(Shared { path: path.to_owned(), state, damage: Mutex::default() }));
+        let state = Mutex::new(EngineState { engine: None, scope, checked_at: None });
+        let store = Store(Arc::new(StoreInner { path: path.to_owned(), state, damage: Mutex::default() }));
         store.engine()?;
         Ok(store)
     }
@@ -149,7 +149,7 @@ impl Store {
         std::mem::take(&mut self.0.damage.lock())
     }
 
-    /// The space with that name; it is created if necessary.
+    /// Returns the keyspace with this name, and creates it if necessary.
     pub fn space(&self, name: &str) -> Result<Space, StoreError> {
         let space = Space(name.into());
         self.with_engine(|engine| engine.keyspace(&space).map(drop))?;
@@ -201,8 +201,8 @@ impl Store {
         self.with_engine(|engine| engine.database.persist(PersistMode::SyncData))
     }
 
-    /// Flushes buffered records to table files and frees their memory, if there are enough of them. To be called when
-    /// nothing has been written for a moment. Returns `false` if it must be called again after another moment.
+    /// Flushes buffered records to table files and frees their memory, if enough are buffered. Call it when the store is
+    /// idle. Returns `false` if the work is unfinished, so that the caller must call again at the next idle time.
     pub fn flush_when_idle(&self) -> Result<bool, StoreError> {
         self.with_engine(Engine::flush_when_idle)
     }
@@ -253,7 +253,7 @@ impl Engine {
     fn open(path: &Path) -> fjall::Result<Engine> {
         let builder = Database::builder(path).cache_size(CACHE_BYTES).max_journaling_size(JOURNAL_BYTES);
         let database = builder.worker_threads(1).open()?;
-        // The engine has read the journal back into its buffers.
+        // Opening has replayed the journal into the engine's write buffers, so they are not empty.
         let buffered = AtomicU64::new(database.write_buffer_size());
         let (spaces, has_flushed_buffers) = (Mutex::default(), AtomicBool::new(false));
         Ok(Engine { path: path.to_owned(), database, spaces, buffered, has_flushed_buffers })

@@ -1,5 +1,5 @@
-//! A second copy of the names of the spaces. The engine names the folder of each space by a number and keeps the names
-//! in one small file. Without it all spaces would be lost.
+//! A backup of the keyspace names. The storage engine names each keyspace's folder by a number, and keeps the names in one
+//! small file. If that file were damaged, all keyspaces would be lost without this backup.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};

@@ -52,7 +52,7 @@ pub fn rebuild(old: &Path, new: &Path) -> Result<Vec<u64>, StoreError> {
     Ok(unnamed)
 }
 
-/// The folder of a space.
+/// Returns the folder of a keyspace.
 pub fn space_folder(store: &Path, number: u64) -> PathBuf {
     store.join("keyspaces").join(number.to_string())
 }
@@ -82,7 +82,7 @@ pub fn journal_files(store: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files.into_iter().map(|(_, path)| path).collect())
 }
 
-/// The last change of each record of a space by key: its sequence number, and the value (`None` if removed).
+/// The last change of each record of a keyspace, by key: its sequence number, and the value (`None` if removed).
 type Changes = BTreeMap<Vec<u8>, (u64, Option<Vec<u8>>)>;
 
 /// The last change of each record in the journals, by space and in the order of the keys.
@@ -136,11 +136,11 @@ impl MergedRecords {
         }
         let count = sources.len();
         let mut merged = MergedRecords { sources, heads: BinaryHeap::new(), last_key: None };
-        (0..count).try_for_each(|source| merged.advance(source))?;
+        (0..count).try_for_each(|source| merged.load_next_from_source(source))?;
         Ok(merged)
     }
 
-    fn advance(&mut self, source: usize) -> io::Result<()> {
+    fn load_next_from_source(&mut self, source: usize) -> io::Result<()> {
         if let Some(version) = self.sources[source].next().transpose()? {
             self.heads.push(Reverse((version, source)));
         }
@@ -153,7 +153,7 @@ impl Iterator for MergedRecords {
 
     fn next(&mut self) -> Option<Self::Item> {
         while let Some(Reverse((version, source))) = self.heads.pop() {
-            if let Err(error) = self.advance(source) {
+            if let Err(error) = self.load_next_from_source(source) {
                 return Some(Err(error));
             }
             if self.last_key.as_ref() == Some(&version.key) {

@@ -15,7 +15,7 @@ use crate::{StoreError, files, journal, names, tree};
 /// The file by which the engine recognises its own store, and its content.
 const MARKER: &str = "version";
 const FORMAT: &[u8] = b"FJL\x03";
-/// Later formats of the engine. This release leaves such stores unchanged.
+/// Storage engine format versions that are newer than this release. Stores with these formats are never repaired.
 const LATER_FORMATS: std::ops::RangeInclusive<u8> = 4..=6;
 
 /// The files to check before the engine opens a store.
@@ -23,7 +23,7 @@ const LATER_FORMATS: std::ops::RangeInclusive<u8> = 4..=6;
 pub enum CheckScope {
     /// All files.
     All,
-    /// Check only the journal. It ends with a write that failed in this process, which the caller already knows.
+    /// Check only the journal, after a failed write of this process. The caller already knows about that write.
     OwnJournal,
 }
 
@@ -111,7 +111,8 @@ fn replacement_path(store: &Path) -> PathBuf {
     store.with_extension("new")
 }
 
-/// Completes an interrupted replacement. Once the old store is moved away, the new one is complete and takes its place.
+/// Completes an interrupted replacement of a damaged store. If the old store was already moved away, the rebuilt store is
+/// complete and takes its place.
 pub fn finish_replacement(store: &Path) -> io::Result<()> {
     let new = replacement_path(store);
     if !store.exists() && new.exists() {
@@ -121,7 +122,7 @@ pub fn finish_replacement(store: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether the store has a later format. The engine refuses it with an error of its own.
+/// Returns whether the store has a newer format than this release knows. The engine itself then refuses to open it.
 fn is_of_later_format(store: &Path) -> bool {
     let marker = fs::read(store.join(MARKER)).unwrap_or_default();
     marker.split_last().is_some_and(|(format, magic)| magic == b"FJL" && LATER_FORMATS.contains(format))
@@ -198,7 +199,7 @@ fn damaged_spaces(store: &Path) -> io::Result<Vec<(u64, Vec<PathBuf>)>> {
     for number in [NAMES].into_iter().chain(spaces.iter().copied()) {
         let folder = space_folder(store, number);
         let mut files = tree::check_files(&folder)?;
-        // Without the names the engine would treat all spaces as deleted.
+        // The keyspace that stores the keyspace names must not be empty: the engine would treat all keyspaces as deleted.
         if number == NAMES && files.tables.is_empty() && files.damaged.is_empty() {
             let has_tables = |number: &u64| {
                 tree::check_files(&self::space_folder(store, *number)).is_ok_and(|files| !files.tables.is_empty())

@@ -36,7 +36,7 @@ use unsynced::UnsyncedRecords;
 
 const SEGMENT_BYTES: u64 = 8 << 20;
 const PAGE_BYTES: usize = 4 << 10;
-/// Number of zero bytes that are preallocated after a small write, which is one of less than an eighth of this size.
+/// Number of zero bytes that are preallocated in the file after a write that is smaller than an eighth of this size.
 const AHEAD_BYTES: usize = 256 << 10;
 
 pub struct Segments {
@@ -68,8 +68,8 @@ impl Segments {
     pub fn open(catalog: Arc<Catalog>, salt: u64) -> io::Result<Segments> {
         let (last, mut end, mut is_torn) = (catalog.files.lock().values().next_back().copied(), 0, false);
         if let Some(last) = last {
-            // The previous process may have ended before its sync. If this sync and then the power fail, the next start
-            // finds the gap.
+            // Sync the last file, because the previous process may have ended before its sync. A failure is ignored: if
+            // records are then lost in a power cut, the next start detects the gap.
             let _ = File::open(catalog.path(last))?.sync_data();
             let first = if last.salt.is_some() { last.start } else { last.end };
             (end, is_torn) = catalog.scan(first..last.end, |_, _| ())?;
@@ -88,7 +88,8 @@ impl Segments {
         })
     }
 
-    /// Adds a non-empty record, given in pieces, to the next write. Only a process's first record may leave an address gap.
+    /// Adds a non-empty record, given in pieces, to the next write. Addresses must be contiguous, except for the first
+    /// record after a start.
     pub fn append(&mut self, address: u64, record: &[Bytes]) {
         let before = self.unsynced.bytes();
         self.unsynced.push(self.salt, address, record);
@@ -131,8 +132,9 @@ impl Segments {
         }
         let end = offset + self.unsynced.bytes() as u64;
         if end > open.entry.bytes && self.unsynced.bytes() - self.written < AHEAD_BYTES / 8 {
-            // Ignore errors: a disk without space for the zeros may still have space for records. Write page by page: one
-            // large write would create one large page-cache page, all of which is dirty after each small record.
+            // Preallocate with zeros, and ignore errors: a disk without space for the zeros may still have space for
+            // records. Write page by page, because one large write would create a huge page in the page cache, which each
+            // small record would make dirty as a whole.
             let mut pages = (end..end + AHEAD_BYTES as u64).step_by(PAGE_BYTES);
             let _ = pages.try_for_each(|at| open.file.write_all_at(&[0; PAGE_BYTES], at));
             open.entry.bytes = end + AHEAD_BYTES as u64;

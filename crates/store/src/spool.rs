@@ -36,9 +36,10 @@ pub struct Spool {
     salt: u64,
     /// The number of the next new record.
     end: u64,
-    /// This process has read all records below this number.
+    /// All records below this number have been read since the last restart.
     cursor: u64,
-    /// This or an earlier process has read all records below this number, and has finished all except `unfinished`.
+    /// The records below this number were read before or since the last restart. All of them are finished, except
+    /// `unfinished`.
     read_to: u64,
     unfinished: BTreeSet<u64>,
     is_synced: bool,

@@ -99,21 +99,21 @@ fn listed_tables(manifest: &Path) -> io::Result<Option<Vec<(u64, u128)>>> {
 }
 
 fn parse_tables(mut bytes: &[u8]) -> Option<Vec<(u64, u128)>> {
-    fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
+    fn take_array<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
         let (taken, rest) = bytes.split_first_chunk()?;
         *bytes = rest;
         Some(*taken)
     }
     let mut tables = Vec::new();
-    let [levels] = take(&mut bytes)?;
+    let [levels] = take_array(&mut bytes)?;
     for _ in 0..levels {
-        let [runs] = take(&mut bytes)?;
+        let [runs] = take_array(&mut bytes)?;
         for _ in 0..runs {
-            for _ in 0..u32::from_le_bytes(take(&mut bytes)?) {
-                let number = u64::from_le_bytes(take(&mut bytes)?);
-                let [_kind_of_checksum] = take(&mut bytes)?;
-                let checksum = u128::from_le_bytes(take(&mut bytes)?);
-                let _sequence: [u8; 8] = take(&mut bytes)?;
+            for _ in 0..u32::from_le_bytes(take_array(&mut bytes)?) {
+                let number = u64::from_le_bytes(take_array(&mut bytes)?);
+                let [_kind_of_checksum] = take_array(&mut bytes)?;
+                let checksum = u128::from_le_bytes(take_array(&mut bytes)?);
+                let _sequence: [u8; 8] = take_array(&mut bytes)?;
                 tables.push((number, checksum));
             }
         }
@@ -142,7 +142,7 @@ impl TableReader {
             Ok(block) => {
                 self.at = self.input.stream_position()?;
                 if block.header.block_type == BlockType::Data {
-                    self.take_records(block);
+                    self.load_records_of_block(block);
                 }
                 Ok(true)
             }
@@ -151,7 +151,7 @@ impl TableReader {
         }
     }
 
-    fn take_records(&mut self, block: Block) {
+    fn load_records_of_block(&mut self, block: Block) {
         let bytes = block.data.clone();
         let records: VecDeque<RecordVersion> = DataBlock::new(block)
             .iter()

@@ -55,7 +55,7 @@ impl Accounts {
 
     /// Replaces a password hash of EMQ X 4.4 with a stronger hash of the same password. An account of the configuration
     /// keeps its hash.
-    pub async fn renew_hash(&self, kind: AccountKind, name: &str, hash: &str, password: &str) {
+    pub async fn upgrade_password_hash(&self, kind: AccountKind, name: &str, hash: &str, password: &str) {
         let stored =
             || self.node.access_control().lists().account(kind, name).cloned().filter(|known| known.hash == hash);
         if stored().is_none() {
@@ -94,9 +94,9 @@ impl Accounts {
         let Some(file) = &settings.management.bootstrap_apps_file else { return };
         // Reject a password file of Mosquitto: it has the same form, and its hashes would become secrets of administrators.
         let read = text_file::read(file, None).map_err(|error| error.to_string());
-        let text = match read
-            .and_then(|text| foreign_file::explain(text.as_bytes(), ExpectedFormat::Accounts).map_or(Ok(text), Err))
-        {
+        let text = match read.and_then(|text| {
+            foreign_file::describe_actual_format(text.as_bytes(), ExpectedFormat::Accounts).map_or(Ok(text), Err)
+        }) {
             Ok(text) => text,
             Err(error) => {
                 tracing::error!(file = %file.display(), %error, "management.bootstrap_apps_file cannot be read");

@@ -26,7 +26,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 };
 
 query_table! {
-    "EndAbsent" EndAbsent(filter: ClientFilter, dry_run: bool) -> Ended = |admin| end_absent_on_this_node(&admin.node, filter, dry_run).await;
+    "EndAbsent" EndAbsent(filter: ClientFilter, dry_run: bool) -> Ended = |admin| delete_local_offline_sessions(&admin.node, filter, dry_run).await;
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -62,10 +62,10 @@ async fn end(admin: &Admin, request: Request) -> Result<Answer> {
     let dry_run = request.body::<EndBody>()?.dry_run != Some(false);
     let query = EndAbsent(ClientFilter::from_request(&request)?.unwrap_or_default(), dry_run);
     let mut all = Ended { dry_run, ..Ended::default() };
-    for (_, outcome) in query::try_all(admin, request.scope(), NODE_LIMIT, query).await? {
+    for (_, outcome) in query::query_scope_outcomes(admin, request.scope(), NODE_LIMIT, query).await? {
         outcome.into_iter().for_each(|ended| all.add(ended));
     }
-    all.unfinished.extend(silent::recorded_nodes());
+    all.unfinished.extend(silent::missing_nodes());
     Answer::data(&all)
 }
 
@@ -88,10 +88,10 @@ fn check_selection(request: &Request) -> Result<()> {
     }
 }
 
-async fn end_absent_on_this_node(node: &Node, filter: ClientFilter, dry_run: bool) -> Ended {
+async fn delete_local_offline_sessions(node: &Node, filter: ClientFilter, dry_run: bool) -> Ended {
     let (filter, mut all) = (Arc::new(filter), Ended::default());
     for shard in 0..node.shard_count() {
-        if end_absent_in_shard(node, shard, &filter, dry_run, &mut all).await.is_none() {
+        if delete_offline_in_shard(node, shard, &filter, dry_run, &mut all).await.is_none() {
             all.unfinished.push(node.name().to_owned());
             break;
         }
@@ -105,7 +105,7 @@ async fn end_absent_on_this_node(node: &Node, filter: ClientFilter, dry_run: boo
 
 /// Deletes a shard's matching offline sessions in batches. Returns `None` if the node stops, or a batch times out in the
 /// Raft log.
-async fn end_absent_in_shard(
+async fn delete_offline_in_shard(
     node: &Node,
     shard: usize,
     filter: &Arc<ClientFilter>,

@@ -8,13 +8,13 @@ use serde_json::{Value, json};
 
 use crate::access::accounts::validate_account_name;
 use crate::rest::refusal::run_blocking;
-use crate::rest::schema::OrNothing;
+use crate::rest::schema::ObjectOrEmpty;
 use crate::rest::{Answer, Done, Endpoint, Refusal, Request, Result, endpoint_table};
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/apps" applications, "Lists the applications that may use the HTTP API." -> Vec<Application>;
-    GET "/api/v4/apps/{appid}" application, "Returns one application." -> OrNothing<Application>;
+    GET "/api/v4/apps/{appid}" application, "Returns one application." -> ObjectOrEmpty<Application>;
     POST "/api/v4/apps" add_application, "Adds an application and returns its secret. Fields: app_id, name, secret, desc, status, expired, role (viewer, operator, administrator)." (ApplicationJson) -> NewSecret;
     PUT "/api/v4/apps/{appid}" update_application, "Changes an application. Fields: name, desc, status, expired, role, secret." (ApplicationJson) -> Done;
     DELETE "/api/v4/apps/{appid}" delete_application, "Removes an application." -> Done;
@@ -224,7 +224,7 @@ async fn change_password(admin: &Admin, request: Request) -> Result<Answer> {
     let Some(before) = admin.accounts.find(AccountKind::User, &name) else {
         return Err(Refusal::emqx4_message("Username Not Found"));
     };
-    // The owner of the node, who uses the Unix socket, need not know the old password.
+    // Only requests on HTTP ports need the old password. The owner of the node, who uses the Unix socket, does not.
     if request.needs_emqx4_format() {
         let (hash, old) = (before.hash.clone(), json.old_pwd.unwrap_or_default());
         if !run_blocking(move || passwords::verify(&hash, old.as_bytes())).await? {

@@ -18,7 +18,7 @@ use crate::rest::{
 };
 use crate::state::Admin;
 
-/// Default `_limit` if a request for one kind of ACL rules has only `_page`, as in 4.4. Without both, all rules are listed.
+/// The default of `_limit` if a request for ACL rules has only `_page`, as in 4.4. Without both, all rules are listed.
 const CLASSIC_LIMIT: usize = 50;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
@@ -121,7 +121,7 @@ impl GrantedRule {
         for name in ["topic", "action", "access"] {
             fields.entry(name).or_insert("undefined".into());
         }
-        if is_for_all(item) {
+        if is_for_all_clients(item) {
             fields.insert("all".to_owned(), "$all".into());
         }
         let result = match outcome {
@@ -133,7 +133,7 @@ impl GrantedRule {
         GrantedRule { fields, result }
     }
 
-    /// Converts the result for a single rule into the error answer of EMQ X 4.4, which is an Erlang map.
+    /// Converts the result for a single ACL rule into the error answer of EMQ X 4.4, whose text is an Erlang map.
     fn into_refusal(mut self) -> Refusal {
         self.fields.insert("result".to_owned(), self.result.into());
         self.fields.sort_keys();
@@ -148,19 +148,19 @@ impl GrantedRule {
     }
 }
 
-/// True if the rule has no name field. A `null` name does not mean all clients: it comes from an unset script variable.
-fn is_for_all(item: &Value) -> bool {
+/// True if the ACL rule is for all clients: it has no name field. A `null` name is likely an unset script variable.
+fn is_for_all_clients(item: &Value) -> bool {
     item.get("clientid").is_none() && item.get("username").is_none()
 }
 
 /// Returns the first invalid field of an ACL rule: its name in EMQ X 4.4, and an error message.
 fn invalid_field(item: &Value) -> Option<(&'static str, &'static str)> {
     let text = |name: &str| item[name].as_str().unwrap_or_default();
-    let has_holder = is_for_all(item) || is_valid_name(text("clientid")) || is_valid_name(text("username"));
+    let has_holder = is_for_all_clients(item) || is_valid_name(text("clientid")) || is_valid_name(text("username"));
     // A misspelt `username` or `clientid` field must not make the rule apply to all clients.
     let is_misspelt =
         |name: &String| ["user", "client", "login", "who"].iter().any(|it| name.to_lowercase().contains(it));
-    let means_one = is_for_all(item) && item.as_object().is_some_and(|fields| fields.keys().any(is_misspelt));
+    let means_one = is_for_all_clients(item) && item.as_object().is_some_and(|fields| fields.keys().any(is_misspelt));
     let checks = [
         (!means_one, "login", "the field for the name is username or clientid"),
         (has_holder, "login", "a name of 1 to 65535 bytes without NUL is needed"),
@@ -192,17 +192,17 @@ async fn rules(admin: &Admin, request: Request) -> Result<Answer> {
     let matches = |(of, who, _): &(Kind, &str, &AclEntry)| {
         kind.is_none_or(|kind| kind == *of) && name.as_deref().is_none_or(|name| name == *who)
     };
-    let all: Vec<_> = lists.acl().into_iter().filter(matches).collect();
+    let all: Vec<_> = lists.all_acl_entries().into_iter().filter(matches).collect();
     if !is_paged {
         page.limit = page.limit.max(all.len());
     }
     let all = all.into_iter().map(|(kind, name, rule)| to_listed_rule(AclRule::new(kind, name, rule)));
     let is_filtered = FILTERS.iter().any(|filter| request.query(filter).is_some());
-    let mut listing = if is_filtered { Page { page: 1, limit: usize::MAX } } else { page }.cut_from(all);
+    let mut listing = if is_filtered { Page { page: 1, limit: usize::MAX } } else { page }.select_from(all);
     drop(lists);
     if is_filtered {
         listing.items.retain(|rule| matches_filters(&json!(rule), &request));
-        listing = page.cut_from(listing.items.into_iter());
+        listing = page.select_from(listing.items.into_iter());
     }
     Answer::list(&listing, page)
 }
@@ -263,7 +263,7 @@ async fn add_one_rule(node: &Node, item: &Value) -> Result<()> {
     let allow = rule.access == "allow";
     let (kind, name) = rule.subject();
     // The newest rule decides. So the added rule must be newer than the others, even if another node's clock is ahead.
-    let newest = node.access_control().lists().acl_of_holder(kind, name).next().map_or(0, |rule| rule.created_at);
+    let newest = node.access_control().lists().acl_entries_of_name(kind, name).next().map_or(0, |rule| rule.created_at);
     let created_at = Clock::epoch().0.max(newest.saturating_add(1));
     let records = rule.action.single_actions().iter().map(|action| {
         let (topic, only) = (rule.topic.clone(), rule.only.clone());
@@ -278,7 +278,8 @@ async fn revoke(admin: &Admin, request: Request) -> Result<Answer> {
     let (node, name, topic) = (&admin.node, request.path_part("name"), request.path_part("topic"));
     let key = |rule: &AclEntry| (rule.key(kind, &name), None);
     let matches = |rule: &&AclEntry| rule.topic == topic;
-    let records: Vec<_> = node.access_control().lists().acl_of_holder(kind, &name).filter(matches).map(key).collect();
+    let records: Vec<_> =
+        node.access_control().lists().acl_entries_of_name(kind, &name).filter(matches).map(key).collect();
     if records.is_empty() {
         return Err(Refusal::new(Code::BadParameter, "not_found", "there is no such right"));
     }

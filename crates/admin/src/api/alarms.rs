@@ -81,11 +81,11 @@ async fn list(admin: &Admin, which: AlarmFilter, request: Request) -> Result<Ans
     if request.scope() != Scope::Cluster {
         return Answer::data(&query::ask_one(admin, request.scope(), ListAlarms(which)).await?);
     }
-    let all = query::try_all(admin, Scope::Cluster, query::TIMEOUT, ListAlarms(which)).await?;
+    let all = query::query_scope_outcomes(admin, Scope::Cluster, query::TIMEOUT, ListAlarms(which)).await?;
     let rows = all.into_iter().map(|(node, reply)| {
         // On the HTTP ports the error is always `nodedown`, as in EMQ X 4.4.
         let error =
-            reply.as_ref().err().map(|cause| if request.needs_emqx4_format() { "nodedown" } else { cause.word() });
+            reply.as_ref().err().map(|cause| if request.needs_emqx4_format() { "nodedown" } else { cause.name() });
         NodeAlarms { node, alarms: reply.unwrap_or_default(), error: error.map(str::to_owned) }
     });
     Answer::data(&rows.collect::<Vec<_>>())

@@ -17,7 +17,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 };
 
 query_table! {
-    "Changes" ListChanges -> Vec<Change> = |admin| local_changes(admin);
+    "Changes" ListChanges -> Vec<Change> = |admin| local_audit_entries(admin);
 }
 
 /// The account and the address that a request comes from.
@@ -27,13 +27,19 @@ pub(crate) struct Author {
 }
 
 /// True if the request changes something. Publish requests are not audited, because programs send many of them.
-pub(crate) fn is_change(method: &Method, path: &str) -> bool {
+pub(crate) fn is_audited_change(method: &Method, path: &str) -> bool {
     let changes = [Method::POST, Method::PUT, Method::DELETE, Method::PATCH].contains(method);
     changes && !path.starts_with("/api/v4/mqtt/publish")
 }
 
 /// Writes a request and its result to the audit log. Returns the answer unchanged.
-pub(crate) async fn record(admin: &Admin, author: Author, method: &Method, path: &str, answer: Response) -> Response {
+pub(crate) async fn write_audit_entry(
+    admin: &Admin,
+    author: Author,
+    method: &Method,
+    path: &str,
+    answer: Response,
+) -> Response {
     #[derive(Deserialize)]
     struct AnswerCode {
         code: Value,
@@ -63,11 +69,11 @@ async fn changes(admin: &Admin, request: Request) -> Result<Answer> {
     let page = request.page()?;
     let mut all: Vec<_> = query::ask_cluster(admin, ListChanges).await?.into_iter().flatten().collect();
     all.sort_by_key(|change| std::cmp::Reverse(change.at));
-    Answer::list(&page.cut_from(all.into_iter()), page)
+    Answer::list(&page.select_from(all.into_iter()), page)
 }
 
 /// Returns the latest audit entries of this node, the newest first.
-fn local_changes(admin: &Admin) -> Vec<Change> {
+fn local_audit_entries(admin: &Admin) -> Vec<Change> {
     let mut bytes = 0;
     let fits = |change: &Change| {
         bytes += json!(change).to_string().len() + 1;

@@ -5,13 +5,13 @@ use config::{AnonymousPolicy, HOOK_SOURCE, Verdict, Zone};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::rest::schema::OfCluster;
+use crate::rest::schema::ClusterWideAnswer;
 use crate::rest::{Answer, Endpoint, Request, Result, endpoint_table, query, query_table};
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/back_ends" back_ends, "Lists the sources of authentication and ACL of all running nodes in their order, with state, answers and latency." -> OfCluster<NodeBackEnds>;
-    GET "/api/v4/nodes/{node}/back_ends" back_ends, "Returns the same for one node." -> OfCluster<NodeBackEnds>;
+    GET "/api/v4/back_ends" back_ends, "Lists the sources of authentication and ACL of all running nodes in their order, with state, answers and latency." -> ClusterWideAnswer<NodeBackEnds>;
+    GET "/api/v4/nodes/{node}/back_ends" back_ends, "Returns the same for one node." -> ClusterWideAnswer<NodeBackEnds>;
 };
 
 query_table! {
@@ -41,7 +41,7 @@ struct ZoneSources {
 
 async fn back_ends(admin: &Admin, request: Request) -> Result<Answer> {
     let all = query::ask_scope(admin, request.scope(), ReadBackEnds).await?;
-    Answer::of_cluster(&all.into_iter().map(|(_, reply)| reply).collect::<Vec<_>>())
+    Answer::from_all_nodes(&all.into_iter().map(|(_, reply)| reply).collect::<Vec<_>>())
 }
 
 fn local_back_ends(admin: &Admin) -> NodeBackEnds {

@@ -50,14 +50,14 @@ async fn bans(admin: &Admin, request: Request) -> Result<Answer> {
     let page = request.page()?;
     let lists = admin.node.access_control().lists();
     let banned = |(kind, who, ban): (Kind, &str, &Ban)| Banned {
-        kind: kind.word().into(),
+        kind: kind.as_str().into(),
         who: who.into(),
         by: Some(ban.by.clone()),
         reason: Some(ban.reason.clone()),
         at: Some(ban.at),
         until: ban.until,
     };
-    let listing = page.cut_from(lists.bans(now_secs()).into_iter().map(banned));
+    let listing = page.select_from(lists.bans(now_secs()).into_iter().map(banned));
     drop(lists);
     Answer::list(&listing, page)
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use integration::bridge::{BridgeChange, BridgeStatus, BridgeSubscription, ChangeError};
-use integration::sinks::mqtt::echoes::EchoClaim;
+use integration::sinks::mqtt::echoes::EchoQuery;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -30,7 +30,7 @@ query_table! {
     "ChangeBridge" ChangeBridge(name: String, change: BridgeChange) -> std::result::Result<bool, ChangeError> =
         |admin| admin.integration.bridges.apply_change(&name, change).await;
     /// The bridges of other nodes send this query.
-    "BridgeEchoes" ClaimEchoes(claim: EchoClaim) -> Option<Vec<bool>> = |_| claim.answer();
+    "BridgeEchoes" ClaimEchoes(claim: EchoQuery) -> Option<Vec<bool>> = |_| claim.answer();
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -72,8 +72,13 @@ async fn delete(admin: &Admin, of_topic: fn(String) -> BridgeChange, request: Re
 
 async fn change(admin: &Admin, change: BridgeChange, request: Request) -> Result<Answer> {
     let name = request.path_part("name");
-    let mut outcomes =
-        query::try_all(admin, request.single_node_scope(), CHANGE_LIMIT, ChangeBridge(name.clone(), change)).await?;
+    let mut outcomes = query::query_scope_outcomes(
+        admin,
+        request.single_node_scope(),
+        CHANGE_LIMIT,
+        ChangeBridge(name.clone(), change),
+    )
+    .await?;
     let (node, outcome) = outcomes.pop().ok_or_else(Refusal::stopping)?;
     match outcome.map_err(|_| Refusal::node_down(&node))? {
         Ok(is_new) => Answer::ok_if(

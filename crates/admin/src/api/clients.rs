@@ -212,7 +212,7 @@ async fn collect_sorted_page(
                 ranks.sort_by(|a, b| if order.is_descending { b.cmp(a) } else { a.cmp(b) });
                 ranks.truncate(depth);
             }
-            Err(_) if is_cluster => silent::record_nodes([node.clone()]),
+            Err(_) if is_cluster => silent::record_missing_nodes([node.clone()]),
             Err(refusal) => return Err(refusal),
         }
     }
@@ -222,7 +222,7 @@ async fn collect_sorted_page(
         let ids: Vec<_> = wanted.iter().filter(|(owner, _)| *owner == node).map(|(_, id)| id.clone()).collect();
         match clients_by_id(admin, node, &ids).await {
             Ok(clients) => found.extend(clients.into_iter().map(|one| ((node, one.clientid.clone()), one))),
-            Err(_) if is_cluster => silent::record_nodes([node.clone()]),
+            Err(_) if is_cluster => silent::record_missing_nodes([node.clone()]),
             Err(refusal) => return Err(refusal),
         }
     }

@@ -246,7 +246,7 @@ struct SwitchBody {
 
 async fn switch_discovery(admin: &Admin, request: Request) -> Result<Answer> {
     let SwitchBody { enabled } = request.body()?;
-    // Read the last discovery result first: the round that this request starts has no result yet.
+    // Reads the last discovery result before switching, because a round that this request starts has no result yet.
     let answer = admin.discovery.last_answer();
     let command = if enabled { Command::DiscoveryOn } else { Command::DiscoveryOff };
     if let Outcome::Failed(cause) = admin.node.change_membership(command).await {
@@ -298,7 +298,7 @@ async fn wait_for_membership_change(node: &Node, former: ClusterId) -> ClusterCh
 /// Turns a failed membership change into an API error. `other` is the node that `cause` is about; `None` is this node.
 fn membership_refusal(cause: Cause, other: Option<&str>) -> Refusal {
     let node = other.unwrap_or("this node");
-    let (mut code, mut error) = (Code::Unknown, cause.word());
+    let (mut code, mut error) = (Code::Unknown, cause.name());
     let message = match cause {
         Cause::BadCookie => format!("{node} has another cookie (node.cookie)"),
         Cause::AlreadyInCluster => format!("{node} is already in the cluster"),
@@ -314,7 +314,7 @@ fn membership_refusal(cause: Cause, other: Option<&str>) -> Refusal {
         Cause::NodeNotInCluster => format!("{node} is not in a cluster with others"),
         Cause::NoCapacity => return node_failure(other),
         Cause::NodeDown | Cause::NotAPeer | Cause::TimedOut | Cause::Myself | Cause::Closed | Cause::NotSupported => {
-            (code, error) = (Code::RpcFailed, Cause::NodeDown.word());
+            (code, error) = (Code::RpcFailed, Cause::NodeDown.name());
             format!("{node} cannot be reached, or does not run")
         }
     };

@@ -161,17 +161,17 @@ async fn write_traces(admin: &Admin, changes: Vec<(String, Option<ClusterTrace>)
     query::ask_cluster(admin, Apply).await.map(drop)
 }
 
-fn refusal(word: &str, message: impl Into<String>) -> Refusal {
+fn trace_refusal(word: &str, message: impl Into<String>) -> Refusal {
     Refusal::new(Code::Word, word, message)
 }
 
 fn incorrect_params(message: impl Into<String>) -> Refusal {
-    refusal("INCORRECT_PARAMS", message)
+    trace_refusal("INCORRECT_PARAMS", message)
 }
 
 fn find_trace(admin: &Admin, name: &str) -> Result<ClusterTrace> {
     let trace = cluster_traces(admin).remove(name);
-    trace.ok_or_else(|| refusal("NOT_FOUND", format!("{name} NOT FOUND")))
+    trace.ok_or_else(|| trace_refusal("NOT_FOUND", format!("{name} NOT FOUND")))
 }
 
 async fn list(admin: &Admin, _: Request) -> Result<Answer> {
@@ -197,13 +197,13 @@ async fn start(admin: &Admin, request: Request) -> Result<Answer> {
     let (name, trace) = parse_new_trace(&request.body()?, now_secs())?;
     let known = cluster_traces(admin);
     if known.contains_key(&name) {
-        return Err(refusal("ALREADY_EXISTED", format!("{name}Already Exists")));
+        return Err(trace_refusal("ALREADY_EXISTED", format!("{name}Already Exists")));
     }
     let is_same = |other: &ClusterTrace| {
         (&other.kind, &other.subject, other.start_at) == (&trace.kind, &trace.subject, trace.start_at)
     };
     if let Some((other, _)) = known.iter().find(|(_, other)| is_same(other)) {
-        return Err(refusal("DUPLICATE_CONDITION", format!("{other}Duplication Condition")));
+        return Err(trace_refusal("DUPLICATE_CONDITION", format!("{other}Duplication Condition")));
     }
     if known.len() >= TRACES_MAX {
         return Err(incorrect_params(format!("there are {TRACES_MAX} traces: delete those that are not needed")));
@@ -305,8 +305,8 @@ async fn log(admin: &Admin, request: Request) -> Result<Answer> {
     let scope = request.scope_of_node(request.query("node"));
     let wanted = usize::try_from(bytes).unwrap_or(PART_BYTES_MAX).clamp(1, PART_BYTES_MAX);
     let part = query::ask_one(admin, scope, ReadPart(name.clone(), position, wanted)).await;
-    let part = part.map_err(|refused| refusal("NOT_FOUND", refused.message))?;
-    let part = part.ok_or_else(|| refusal("NOT_FOUND", format!("{name} has no file on this node")))?;
+    let part = part.map_err(|refused| trace_refusal("NOT_FOUND", refused.message))?;
+    let part = part.ok_or_else(|| trace_refusal("NOT_FOUND", format!("{name} has no file on this node")))?;
     Answer::data(&LogPart { meta: LogPosition { position: part.next, bytes }, items: part.text })
 }
 
@@ -334,11 +334,11 @@ async fn download(admin: &Arc<Admin>, request: Request) -> Result<Answer> {
         }
         Ok(())
     });
-    let body = body.ok_or_else(|| refusal("BUSY", "other downloads are under way: try again later"))?;
+    let body = body.ok_or_else(|| trace_refusal("BUSY", "other downloads are under way: try again later"))?;
     Ok(Answer::Archive(archive_name, body))
 }
 
-/// Starts and stops traces on time, and applies changes made on other nodes. Also ends the message trace when it expires.
+/// Starts and stops packet traces on time, and applies changes from other nodes. Also ends an expired message trace.
 pub(crate) async fn run_trace_schedule(admin: Arc<Admin>) {
     loop {
         update_trace_files(&admin).await;
@@ -420,7 +420,7 @@ fn delete_stale_trace_files(dir: &Path, known: &BTreeSet<String>) {
 }
 
 /// Reads up to `bytes` bytes of a trace file. An incomplete UTF-8 character at the end is left for the next read.
-fn read_part(path: &Path, position: u64, bytes: usize) -> io::Result<TracePart> {
+fn read_trace_chunk(path: &Path, position: u64, bytes: usize) -> io::Result<TracePart> {
     let mut file = File::open(path)?;
     let position = position.min(file.metadata()?.len());
     file.seek(SeekFrom::Start(position))?;
@@ -438,7 +438,7 @@ fn read_part(path: &Path, position: u64, bytes: usize) -> io::Result<TracePart> 
 /// A part of the file of a trace; `None` if this node has no such file.
 async fn read_local_trace_part(admin: &Admin, name: &str, position: u64, bytes: usize) -> Option<TracePart> {
     let path = trace_dir(admin).join(file_name(name, cluster_traces(admin).get(name)?));
-    run_blocking(move || read_part(&path, position, bytes)).await.ok()?.ok()
+    run_blocking(move || read_trace_chunk(&path, position, bytes)).await.ok()?.ok()
 }
 
 fn trace_dir(admin: &Admin) -> PathBuf {
@@ -455,7 +455,7 @@ mod tests {
         let path = dir.path().join("trace.log");
         fs::write(&path, "aéz").expect("a file");
         let part = |position, bytes| {
-            let part = read_part(&path, position, bytes).expect("it can be read");
+            let part = read_trace_chunk(&path, position, bytes).expect("it can be read");
             (part.text, part.next)
         };
         assert_eq!(part(0, 2), ("a".into(), 1));

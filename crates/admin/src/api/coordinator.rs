@@ -18,7 +18,7 @@ use crate::state::Admin;
 
 /// Name of the alarm that reports the failure of the last rebalance that this node has coordinated.
 pub const FAILED: &str = "rebalance_failed";
-/// Error codes that match those of EMQX. All other errors are sentences.
+/// The error codes that EMQX has too. All other errors of a rebalance are full sentences.
 pub const ALREADY_STARTED: &str = "already_started";
 pub const NOT_STARTED: &str = "not_started";
 pub const NOTHING_TO_BALANCE: &str = "nothing_to_balance";
@@ -42,7 +42,7 @@ pub(super) struct NodeLoadReport {
 
 async fn local_report(admin: &Admin) -> NodeLoadReport {
     NodeLoadReport {
-        load: admin.donor.load().await,
+        load: admin.donor.measure_load().await,
         is_open: unavailable_reason(&admin.node).is_none(),
         as_donor: admin.donor.progress(),
         as_coordinator: admin.rebalance.borrow().as_ref().map(|(_, it)| it.donor_instructions(Instant::now()).progress),
@@ -86,7 +86,7 @@ pub(super) async fn start(admin: &Admin, options: RebalanceOptions) -> Result<()
     let rebalance =
         Rebalance::new(options, admin.node.name().to_owned(), loads, Instant::now()).ok_or(NOTHING_TO_BALANCE)?;
 
-    // If the request is cancelled after this point, the donors recover by themselves when their leases expire.
+    // If the request is cancelled from here on, the donor nodes leave the rebalance by themselves when their leases expire.
     let (id, donors) = (u64::from_ne_bytes(platform::random::bytes()), rebalance.donors().to_vec());
     let replies = query_nodes(admin, &donors, Enlist(id, rebalance.donor_instructions(Instant::now()))).await;
     let install = |slot: &mut Option<_>| slot.is_none() && slot.replace((id, rebalance)).is_none();
@@ -139,7 +139,7 @@ async fn run_round(admin: &Admin) {
     admin.rebalance.send_modify(|slot| {
         if let Some((_, rebalance)) = slot.as_mut().filter(|(present, _)| *present == id) {
             outcome = match loads {
-                Ok(loads) => rebalance.advance(loads, Instant::now()).map(|end| end.map_err(String::from)),
+                Ok(loads) => rebalance.update_with_loads(loads, Instant::now()).map(|end| end.map_err(String::from)),
                 Err(cause) => Some(Err(cause)),
             };
         }
@@ -164,11 +164,11 @@ async fn handle_rebalance_round(admin: &Admin, id: u64, order: DonorInstructions
     } else {
         admin.node.phase() == node::LifecyclePhase::Running && admin.donor.renew_rebalance(id, order)
     };
-    can_go_on.then_some(admin.donor.load().await)
+    can_go_on.then_some(admin.donor.measure_load().await)
 }
 
 /// Queries the nodes, and returns the reply of each; `None` for a node that has not answered.
 async fn query_nodes<Q: Query>(admin: &Admin, nodes: &[String], query: Q) -> Vec<Option<Q::Reply>> {
-    let outcomes = query::try_each(admin, nodes.to_vec(), query::TIMEOUT, query).await;
+    let outcomes = query::query_nodes_outcomes(admin, nodes.to_vec(), query::TIMEOUT, query).await;
     outcomes.into_iter().map(|(_, outcome)| outcome?.ok()).collect()
 }

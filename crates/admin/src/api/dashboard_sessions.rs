@@ -10,7 +10,7 @@ use crate::state::Admin;
 
 /// Time limit for exchanging a session with the other nodes.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Limits the concurrent cluster-wide lookups of unknown session keys, because anybody can send such a key.
+/// Limits the concurrent cluster-wide lookups of unknown session keys, because unauthenticated clients can cause them.
 static SEARCHES: Semaphore = Semaphore::const_new(4);
 
 query_table! {
@@ -19,9 +19,9 @@ query_table! {
 }
 
 /// Sends this node's copy of a session to the running nodes, and merges the copies that they return.
-async fn exchange_session(admin: &Admin, id: Digest) {
-    let copy = admin.dashboard_sessions.lock().copy(&id, Instant::now());
-    let answers = query::try_all(admin, Scope::Cluster, EXCHANGE_TIMEOUT, Exchange(id, copy)).await;
+async fn sync_session_with_peers(admin: &Admin, id: Digest) {
+    let copy = admin.dashboard_sessions.lock().copy_for_peers(&id, Instant::now());
+    let answers = query::query_scope_outcomes(admin, Scope::Cluster, EXCHANGE_TIMEOUT, Exchange(id, copy)).await;
     for copy in answers.into_iter().flatten().filter_map(|(_, answer)| answer.ok()?) {
         admin.dashboard_sessions.lock().merge(id, copy, Instant::now());
     }
@@ -31,7 +31,7 @@ async fn exchange_session(admin: &Admin, id: Digest) {
 pub async fn start(admin: &Admin, key: &str, name: &str) {
     let (id, Some(proof)) = (digest(&[key]), admin.accounts.session_digest(key, name)) else { return };
     admin.dashboard_sessions.lock().start(id, SessionOwner { name: name.to_owned(), proof }, Instant::now());
-    exchange_session(admin, id).await;
+    sync_session_with_peers(admin, id).await;
 }
 
 /// Returns the user name of a valid session. The call resets the idle timeout of the session.
@@ -40,23 +40,23 @@ pub async fn session_user(admin: &Admin, key: &str) -> Option<String> {
     let find = || admin.dashboard_sessions.lock().find(&id, Instant::now());
     if find().is_none() {
         let _permit = SEARCHES.acquire().await;
-        // Another request of the page may have found the session meanwhile.
+        // Checks again, because another request from the same browser may have fetched the session meanwhile.
         if find().is_none() {
-            exchange_session(admin, id).await;
+            sync_session_with_peers(admin, id).await;
         }
-    } else if admin.dashboard_sessions.lock().take_due_exchange(&id, Instant::now()) {
-        exchange_session(admin, id).await;
+    } else if admin.dashboard_sessions.lock().take_due_sync(&id, Instant::now()) {
+        sync_session_with_peers(admin, id).await;
     }
     let SessionOwner { name, proof } = find()?;
     (admin.accounts.session_digest(key, &name) == Some(proof)).then_some(name)
 }
 
 pub async fn end(admin: &Admin, key: &str) {
-    // Only valid sessions are ended: a tombstone for each unknown key would let anybody push real sessions out of the table.
+    // Only valid sessions are ended. With a tombstone for each unknown key, an attacker could evict real sessions.
     if session_user(admin, key).await.is_some() {
         let id = digest(&[key]);
         admin.dashboard_sessions.lock().end(&id);
-        exchange_session(admin, id).await;
+        sync_session_with_peers(admin, id).await;
     }
 }
 
@@ -66,5 +66,5 @@ fn merge(admin: &Admin, id: Digest, copy: Option<SessionCopy>) -> Option<Session
     if let Some(copy) = copy {
         sessions.merge(id, copy, now);
     }
-    sessions.copy(&id, now)
+    sessions.copy_for_peers(&id, now)
 }

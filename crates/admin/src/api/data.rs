@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 
 use super::rules::ApplyRules;
 use super::settings::changes::{self, Requester};
-use crate::rest::schema::Unwrapped;
+use crate::rest::schema::WithoutEnvelope;
 use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table};
 use crate::state::Admin;
 use crate::transfer::exports::Export;
@@ -26,7 +26,7 @@ const READ_BYTES_MAX: u64 = 64 << 20;
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     POST "/api/v4/data/export" export, "Writes users, ACL rules, bans, accounts, rules, resources and the settings of the cluster to a file in data/backup. With ?retained=true also the retained messages." -> ExportFile where ["retained"];
     GET "/api/v4/data/export" files, "Lists the files of exports of all running nodes, the oldest first." -> Vec<ExportFile>;
-    GET "/api/v4/data/file/{file}" read, "Returns the text of a file of this node." -> Unwrapped<FileText>;
+    GET "/api/v4/data/file/{file}" read, "Returns the text of a file of this node." -> WithoutEnvelope<FileText>;
     POST "/api/v4/data/file" upload, "Stores a file on this node. Fields: file (its text), filename." (UploadBody) -> Stored;
     DELETE "/api/v4/data/file/{file}" delete, "Deletes a file of this node." -> Done;
     POST "/api/v4/data/import" import, "Imports a file. Fields: filename, node. Without them the body is the export. The answer names what was skipped." (Map<String, Value>) -> Imported;
@@ -37,7 +37,7 @@ query_table! {
     "ExportFiles" ListFiles -> Vec<(u64, ExportFile)> = |admin| local_files(admin).await;
     /// Imports a file of the node, with keys that replace those of the file.
     "ImportFile" ImportFile(filename: String, env: Map<String, Value>) -> std::result::Result<Imported, Failure> =
-        |admin| import_here(admin, ImportSource::File { filename, path: None, env }, Requester::default()).await;
+        |admin| import_on_this_node(admin, ImportSource::File { filename, path: None, env }, Requester::default()).await;
 }
 
 /// `POST /data/export`.
@@ -107,7 +107,11 @@ async fn read(admin: &Admin, request: Request) -> Result<Answer> {
 async fn upload(admin: &Admin, request: Request) -> Result<Answer> {
     let UploadBody { file, filename } = request.body()?;
     let Some(file) = file else { return Err(Refusal::emqx4_message("missing_required_params")) };
-    admin.transfer.spawn(move |transfer| transfer.store(filename.as_deref(), &file)).await.map_err(refusal)?;
+    admin
+        .transfer
+        .spawn(move |transfer| transfer.save_uploaded_export(filename.as_deref(), &file))
+        .await
+        .map_err(refusal)?;
     Answer::data(&Stored { node: admin.node.name().to_owned() })
 }
 
@@ -120,7 +124,7 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
 
 async fn import(admin: &Admin, request: Request) -> Result<Answer> {
     let mut body: Map<String, Value> =
-        match (request.body(), foreign_file::explain(request.bytes(), ExpectedFormat::Export)) {
+        match (request.body(), foreign_file::describe_actual_format(request.bytes(), ExpectedFormat::Export)) {
             (Err(_), Some(why)) => {
                 return Ok(Answer::Text(StatusCode::BAD_REQUEST, format!("Bad Request: {why}")));
             }
@@ -151,13 +155,13 @@ async fn import(admin: &Admin, request: Request) -> Result<Answer> {
             let silent = Refusal::new(Code::Unnumbered, "no_existent_node", format!("{node} does not answer"));
             reply.and_then(|reply| reply.ok()).ok_or(silent)?
         }
-        (_, source) => import_here(admin, source, Requester::from_request(&request)).await,
+        (_, source) => import_on_this_node(admin, source, Requester::from_request(&request)).await,
     };
     Answer::data(&imported.map_err(refusal)?)
 }
 
 /// Runs an import on this node. Returns when all running nodes use the imported rules and settings.
-async fn import_here(
+async fn import_on_this_node(
     admin: &Admin,
     source: ImportSource,
     requester: Requester,

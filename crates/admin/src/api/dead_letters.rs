@@ -46,7 +46,7 @@ query_table! {
     "DeleteBufferDeadLetters" DeleteOfBuffer(name: String) -> ChangedCount = |admin| change_each_queue(queues_by_name(admin, &name).await, Queue::delete_dead_letters).await;
     "HeadAge" HeadAge(name: String, is_rule: bool) -> Option<u64> = |admin| queue_with_oldest_record(admin, &name, is_rule).await.map(|(age_ms, _)| age_ms);
     "SkipHead" SkipHead(name: String, is_rule: bool) -> bool =
-        |admin| queue_with_oldest_record(admin, &name, is_rule).await.is_some_and(|(_, queue)| queue.skip_head());
+        |admin| queue_with_oldest_record(admin, &name, is_rule).await.is_some_and(|(_, queue)| queue.reject_oldest_record());
     "WebHookDeadLetters" ListOfWebHook(part: ListRange) -> ListSlice<RefusedRecord> = |admin| local_dead_letters(admin, queues_by_name(admin, WEB_HOOK).await, part, usize::MAX).await;
     /// Only release 0.3 sends this query and the following ones.
     "ResendWebHookDeadLetters" ResendOfWebHook -> ChangedCount = |admin| change_each_queue(queues_by_name(admin, WEB_HOOK).await, Queue::resend_dead_letters).await;
@@ -110,7 +110,7 @@ impl DeadLetterOwner {
         })
     }
 
-    fn answer(self, replies: Vec<(String, ChangedCount)>) -> Result<Answer> {
+    fn answer_with_count(self, replies: Vec<(String, ChangedCount)>) -> Result<Answer> {
         let count = replies.into_iter().map(|(_, count)| count).sum::<ChangedCount>().map_err(Refusal::no_quorum)?;
         match self {
             DeadLetterOwner::Buffer | DeadLetterOwner::Rule => Answer::data(&DeadLetterCount { count }),
@@ -137,7 +137,7 @@ async fn list(admin: &Admin, holder: DeadLetterOwner, request: Request) -> Resul
 
 async fn resend(admin: &Admin, holder: DeadLetterOwner, request: Request) -> Result<Answer> {
     let (nodes, name) = holder.resolve_request(admin, &request).await?;
-    holder.answer(match holder {
+    holder.answer_with_count(match holder {
         DeadLetterOwner::Rule => query::ask_scope(admin, nodes, Resend(name)).await?,
         _ => query::ask_scope(admin, nodes, ResendOfBuffer(name)).await?,
     })
@@ -145,13 +145,13 @@ async fn resend(admin: &Admin, holder: DeadLetterOwner, request: Request) -> Res
 
 async fn delete(admin: &Admin, holder: DeadLetterOwner, request: Request) -> Result<Answer> {
     let (nodes, name) = holder.resolve_request(admin, &request).await?;
-    holder.answer(match holder {
+    holder.answer_with_count(match holder {
         DeadLetterOwner::Rule => query::ask_scope(admin, nodes, Delete(name)).await?,
         _ => query::ask_scope(admin, nodes, DeleteOfBuffer(name)).await?,
     })
 }
 
-/// Turns only the oldest waiting record into a dead letter. The first records of other nodes and actions may be valid.
+/// Turns the oldest waiting record of all nodes and actions into a dead letter. Only one, as the others may be valid.
 async fn skip(admin: &Admin, holder: DeadLetterOwner, request: Request) -> Result<Answer> {
     let ((nodes, name), is_rule) =
         (holder.resolve_request(admin, &request).await?, matches!(holder, DeadLetterOwner::Rule));
@@ -166,7 +166,10 @@ async fn skip(admin: &Admin, holder: DeadLetterOwner, request: Request) -> Resul
 /// Among the queues of a rule or buffer, returns the queue whose first record is the oldest, and the age of that record.
 async fn queue_with_oldest_record(admin: &Admin, name: &str, is_rule: bool) -> Option<(u64, Queue)> {
     let queues = if is_rule { queues_of_rule(admin, name) } else { queues_by_name(admin, name).await };
-    queues.into_iter().filter_map(|(_, queue)| Some((queue.head_age_ms()?, queue))).max_by_key(|(age_ms, _)| *age_ms)
+    queues
+        .into_iter()
+        .filter_map(|(_, queue)| Some((queue.oldest_record_age_ms()?, queue)))
+        .max_by_key(|(age_ms, _)| *age_ms)
 }
 
 fn queues_of_rule(admin: &Admin, rule: &str) -> Queues {
@@ -206,8 +209,8 @@ async fn local_dead_letters(
 ) -> ListSlice<RefusedRecord> {
     let (mut page, mut count) = (Vec::new(), 0);
     for (action, queue) in &queues {
-        // If an earlier queue has returned only some of its dead letters, take none here: the next query continues in that
-        // queue.
+        // If an earlier queue has returned only some of its dead letters, none are taken from this queue, because the next
+        // query continues in the earlier queue.
         let (skip, limit) =
             (part.skip + page.len()).checked_sub(count).map_or((0, 0), |skip| (skip, part.limit - page.len()));
         let (letters, all) = match queue.dead_letters(skip, limit).await {

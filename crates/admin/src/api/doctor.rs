@@ -20,18 +20,18 @@ pub(super) async fn examine(admin: &Admin, target: Option<String>) -> Vec<Findin
         }
     };
     let mut findings = admin.node.diagnose_connections(targets.clone()).await;
-    findings.extend(missing_lanes(admin, &targets).await);
-    findings.extend(duplicate_nodes(admin, targets).await);
+    findings.extend(missing_lane_findings(admin, &targets).await);
+    findings.extend(duplicate_node_findings(admin, targets).await);
     findings.extend(discovery_finding(admin).await);
     findings.extend(rack_finding(admin).await);
-    let (problems, warnings) = tokio::join!(problem_findings(admin), access_warnings(admin));
+    let (problems, warnings) = tokio::join!(problem_findings(admin), open_access_findings(admin));
     findings.extend(problems.into_iter().chain(warnings));
     findings
 }
 
-/// Returns a finding for each setting that admits unauthenticated clients. Includes this node's even if the alarm was
-/// cleared.
-async fn access_warnings(admin: &Admin) -> Vec<Finding> {
+/// Returns a finding for each setting that admits unauthenticated clients. The settings of this node are reported even if an
+/// operator has cleared their alarm.
+async fn open_access_findings(admin: &Admin) -> Vec<Finding> {
     let exposures = admin.node.settings().exposures();
     let own = exposures.into_iter().map(|it| (admin.node.name().to_owned(), exposures::alarm_name(&it), it.text));
     let mut all: BTreeSet<_> = own.collect();
@@ -64,7 +64,7 @@ async fn problem_findings(admin: &Admin) -> Vec<Finding> {
 }
 
 /// Returns a finding for each of `nodes` that runs as two processes.
-async fn duplicate_nodes(admin: &Admin, nodes: Vec<String>) -> Vec<Finding> {
+async fn duplicate_node_findings(admin: &Admin, nodes: Vec<String>) -> Vec<Finding> {
     let duplicates = admin.node.duplicate_members(nodes).await;
     let finding = |node| Finding {
         node,
@@ -77,7 +77,7 @@ async fn duplicate_nodes(admin: &Admin, nodes: Vec<String>) -> Vec<Finding> {
 }
 
 /// Returns a finding for each of `nodes` to which this node has no data connection (lane).
-async fn missing_lanes(admin: &Admin, nodes: &[String]) -> Vec<Finding> {
+async fn missing_lane_findings(admin: &Admin, nodes: &[String]) -> Vec<Finding> {
     let unreached = admin.node.members_without_lane().await;
     let finding = |node| Finding {
         node,

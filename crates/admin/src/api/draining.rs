@@ -13,23 +13,23 @@ use super::nodes::unavailable_reason;
 use crate::draining::options::{EvacuationOptions, OptionFields, Options, RebalanceOptions};
 use crate::draining::progress::Progress;
 use crate::rest::query::{self, Query};
-use crate::rest::schema::{Text, Unwrapped};
+use crate::rest::schema::{Text, WithoutEnvelope};
 use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, endpoint_table, query_table, silent};
 use crate::state::Admin;
 
-/// Time limit for a start or stop request to another node, which itself queries other nodes up to five times.
+/// Time limit for a start or stop request to another node. It is long, as that node makes up to five queries itself.
 const CHANGE_LIMIT: Duration = query::TIMEOUT.saturating_mul(6);
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/load_rebalance/availability_check" availability, "Tells a load balancer without a login whether the node takes clients: 200, or 503 if it is evacuated, is a donor, starts or stops." -> Text;
-    GET "/api/v4/load_rebalance/status" status, "Returns the progress of this node if it is evacuated or is a donor." -> Unwrapped<Status>;
-    GET "/api/v4/load_rebalance/{node}/status" status, "Returns the progress of a node if it is evacuated or is a donor." -> Unwrapped<Status>;
-    GET "/api/v4/load_rebalance/global_status" global_status, "Lists the evacuations and rebalances of the cluster." -> Unwrapped<GlobalStatus>;
+    GET "/api/v4/load_rebalance/status" status, "Returns the progress of this node if it is evacuated or is a donor." -> WithoutEnvelope<Status>;
+    GET "/api/v4/load_rebalance/{node}/status" status, "Returns the progress of a node if it is evacuated or is a donor." -> WithoutEnvelope<Status>;
+    GET "/api/v4/load_rebalance/global_status" global_status, "Lists the evacuations and rebalances of the cluster." -> WithoutEnvelope<GlobalStatus>;
     POST "/api/v4/load_rebalance/{node}/evacuation/start" start(StartEvacuation), "Moves all clients and sessions of a node to others. Fields: wait_health_check, conn_evict_rate, wait_takeover, sess_evict_rate, redirect_to, migrate_to." (EvacuationOptions) -> Vec<Value>;
     POST "/api/v4/load_rebalance/{node}/evacuation/stop" change(StopEvacuation), "Ends the evacuation of a node, which then takes clients again." -> Vec<Value>;
     POST "/api/v4/load_rebalance/{node}/start" start(StartRebalance), "Starts a rebalance that this node coordinates. Fields: wait_health_check, conn_evict_rate, wait_takeover, sess_evict_rate, nodes, abs_conn_threshold, rel_conn_threshold, abs_sess_threshold, rel_sess_threshold." (RebalanceOptions) -> Vec<Value>;
     POST "/api/v4/load_rebalance/{node}/stop" change(StopRebalance), "Ends the rebalance of which the node is the coordinator or a donor." -> Vec<Value>;
-    GET "/api/v4/node_eviction/status" eviction_status, "Returns whether this node gives clients away, and how many it has." -> Unwrapped<EvictionStatus>;
+    GET "/api/v4/node_eviction/status" eviction_status, "Returns whether this node gives clients away, and how many it has." -> WithoutEnvelope<EvictionStatus>;
 };
 
 /// The result of starting or stopping an evacuation or a rebalance. The error is the message for the API answer.
@@ -90,7 +90,7 @@ async fn availability(admin: &Admin, _: Request) -> Result<Answer> {
 
 async fn status(admin: &Admin, request: Request) -> Result<Answer> {
     let report = ask_node(admin, &request, query::TIMEOUT, ReadReport).await?;
-    unwrapped_json(match report.as_donor {
+    answer_without_envelope(match report.as_donor {
         Some(progress) => Status::Enabled { process: progress.process_name().into(), progress: progress.into() },
         None => Status::Disabled,
     })
@@ -103,13 +103,15 @@ async fn global_status(admin: &Admin, _: Request) -> Result<Answer> {
         all.evacuations.extend(report.as_donor.filter(|it| it.rebalance.is_none()).map(with_node));
         all.rebalances.extend(report.as_coordinator.map(with_node));
     }
-    unwrapped_json(GlobalStatus { silent: silent::recorded_nodes(), ..all })
+    answer_without_envelope(GlobalStatus { silent: silent::missing_nodes(), ..all })
 }
 
 async fn eviction_status(admin: &Admin, _: Request) -> Result<Answer> {
-    let load = admin.donor.load().await;
+    let load = admin.donor.measure_load().await;
     let stats = EvictionStats { connections: load.connections, sessions: load.sessions() };
-    unwrapped_json(admin.donor.progress().map_or(EvictionStatus::Disabled, |_| EvictionStatus::Enabled { stats }))
+    answer_without_envelope(
+        admin.donor.progress().map_or(EvictionStatus::Disabled, |_| EvictionStatus::Enabled { stats }),
+    )
 }
 
 async fn start<Q: Query<Reply = StartStopResult>>(
@@ -132,7 +134,11 @@ async fn change(admin: &Admin, query: impl Query<Reply = StartStopResult>, reque
 
 /// Queries the node that the request path names.
 async fn ask_node<Q: Query>(admin: &Admin, request: &Request, limit: Duration, query: Q) -> Result<Q::Reply> {
-    match query::try_all(admin, request.single_node_scope(), limit, query).await.map_err(bad_request)?.pop() {
+    match query::query_scope_outcomes(admin, request.single_node_scope(), limit, query)
+        .await
+        .map_err(bad_request)?
+        .pop()
+    {
         Some((_, Ok(reply))) => Ok(reply),
         _ => Err(bad_request(Refusal::node_down(&request.path_part("node")))),
     }
@@ -143,13 +149,13 @@ fn bad_request(refusal: Refusal) -> Refusal {
     Refusal { code: Code::BadRequest, ..refusal }
 }
 
-fn unwrapped_json(document: impl Serialize) -> Result<Answer> {
+fn answer_without_envelope(document: impl Serialize) -> Result<Answer> {
     Ok(Answer::Json(json!(document).to_string().into_bytes()))
 }
 
 async fn start_evacuation(admin: &Admin, fields: &OptionFields) -> StartStopResult {
     let options = EvacuationOptions::parse(fields)?;
-    check_idle(admin)?;
+    check_can_start_draining(admin)?;
     if options.migrate_to.iter().any(|name| name == admin.node.name()) {
         return Err(format!("invalid migrate_to: {} is the node to evacuate", admin.node.name()));
     }
@@ -168,21 +174,21 @@ async fn stop_evacuation(admin: &Admin) -> StartStopResult {
 
 async fn start_rebalance(admin: &Admin, fields: &OptionFields) -> StartStopResult {
     let options = RebalanceOptions::parse(fields)?;
-    check_idle(admin)?;
+    check_can_start_draining(admin)?;
     coordinator::start(admin, options).await
 }
 
 async fn stop_rebalance(admin: &Admin) -> StartStopResult {
     if !coordinator::stop(admin).await {
-        let (id, coordinator) = admin.donor.rebalance().ok_or(NOT_STARTED)?;
-        // The donor does not depend on the coordinator's answer: once the donor has left, the next round ends the rebalance.
+        let (id, coordinator) = admin.donor.current_rebalance().ok_or(NOT_STARTED)?;
+        // The coordinator's answer is ignored: once this node has left the rebalance, the coordinator's next round ends it.
         query::send(&admin.node, &coordinator, query::TIMEOUT, &StopCoordinator).await;
         admin.donor.leave_rebalance(id);
     }
     Ok(())
 }
 
-fn check_idle(admin: &Admin) -> StartStopResult {
+fn check_can_start_draining(admin: &Admin) -> StartStopResult {
     match admin.node.phase() {
         _ if admin.donor.progress().is_some() || admin.rebalance.borrow().is_some() => Err(ALREADY_STARTED.into()),
         LifecyclePhase::Starting => Err("the node has not finished its start".into()),

@@ -4,13 +4,13 @@ use broker::DropReason;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::rest::schema::OfCluster;
+use crate::rest::schema::ClusterWideAnswer;
 use crate::rest::{Answer, Endpoint, Request, Result, endpoint_table, query, query_table};
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/drops" drops, "Counts the dropped and refused messages of all running nodes by reason, with the clients that had most." -> OfCluster<DropsOfNode>;
-    GET "/api/v4/nodes/{node}/drops" drops, "Returns the same for one node." -> OfCluster<DropsOfNode>;
+    GET "/api/v4/drops" drops, "Counts the dropped and refused messages of all running nodes by reason, with the clients that had most." -> ClusterWideAnswer<DropsOfNode>;
+    GET "/api/v4/nodes/{node}/drops" drops, "Returns the same for one node." -> ClusterWideAnswer<DropsOfNode>;
 };
 
 query_table! {
@@ -49,11 +49,11 @@ struct DropShare {
 
 async fn drops(admin: &Admin, request: Request) -> Result<Answer> {
     let all = query::ask_scope(admin, request.scope(), ReadDrops).await?.into_iter();
-    Answer::of_cluster(&all.map(|(node, drops)| DropsOfNode { node, drops }).collect::<Vec<_>>())
+    Answer::from_all_nodes(&all.map(|(node, drops)| DropsOfNode { node, drops }).collect::<Vec<_>>())
 }
 
 async fn local_drops(admin: &Admin) -> Vec<DropCount> {
-    let stats = admin.metrics.sample().await.stats;
+    let stats = admin.metrics.snapshot_and_update_peaks().await.stats;
     let count = |reason: DropReason| {
         let record = admin.node.drops().stats_for(reason);
         let worst = record.last_episode.top_clients().into_iter();

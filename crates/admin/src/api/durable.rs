@@ -5,12 +5,12 @@ use node::status::StoredSessions;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::rest::schema::OfCluster;
+use crate::rest::schema::ClusterWideAnswer;
 use crate::rest::{Answer, Endpoint, Request, Result, Scope, endpoint_table, query, query_table, silent};
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/durable_sessions" durable_sessions, "Shows how many sessions each running node has on disk, the state of its replica, and whether clients wait for the disk." -> OfCluster<NodeDurable>;
+    GET "/api/v4/durable_sessions" durable_sessions, "Shows how many sessions each running node has on disk, the state of its replica, and whether clients wait for the disk." -> ClusterWideAnswer<NodeDurable>;
     POST "/api/v4/durable_sessions/adopt" adopt, "Has all nodes replicate all their persistent sessions until they restart, whatever their settings say. Repeat it to see the progress." -> Adoption;
     POST "/api/v4/durable_sessions/found" found, "Lets a new node begin the replicated sessions of a new cluster although some of its seeds are silent." -> Founding;
 };
@@ -49,17 +49,17 @@ pub struct NodeDurable {
 
 async fn durable_sessions(admin: &Admin, _: Request) -> Result<Answer> {
     let all = query::ask_scope(admin, Scope::Cluster, CountStored).await?.into_iter();
-    Answer::of_cluster(&all.map(|(node, sessions)| NodeDurable { node, sessions }).collect::<Vec<_>>())
+    Answer::from_all_nodes(&all.map(|(node, sessions)| NodeDurable { node, sessions }).collect::<Vec<_>>())
 }
 
 async fn adopt(admin: &Admin, _: Request) -> Result<Answer> {
     let all = query::ask_cluster(admin, Adopt).await?;
     // Also report stopped members as missing: a member may have stopped after its reply.
-    silent::record_nodes(admin.node.cluster_status().await.stopped_nodes);
+    silent::record_missing_nodes(admin.node.cluster_status().await.stopped_nodes);
     Answer::data(&Adoption {
         left: all.iter().map(|(left, _)| *left as u64).sum(),
         has_quorum: all.iter().all(|(_, has_quorum)| *has_quorum),
-        silent: silent::recorded_nodes(),
+        silent: silent::missing_nodes(),
     })
 }
 

@@ -26,7 +26,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 };
 
 query_table! {
-    "Explain" Explain(attempt: ClientAttempt) -> Explanation = |admin| explain_here(&admin.node, &attempt).await;
+    "Explain" Explain(attempt: ClientAttempt) -> Explanation = |admin| explain_on_this_node(&admin.node, &attempt).await;
 }
 
 /// A connect, publish or subscribe attempt of a client, whose outcome is to be explained.
@@ -123,7 +123,7 @@ async fn explain(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 /// Explains the decision of this node, whose `acl.conf` may differ from those of others.
-async fn explain_here(node: &Node, attempt: &ClientAttempt) -> Explanation {
+async fn explain_on_this_node(node: &Node, attempt: &ClientAttempt) -> Explanation {
     let zone = find_zone(node, attempt.zone.as_deref());
     let steps = match attempt.action {
         AttemptedAction::Connect => explain_connect(node, attempt, &zone),
@@ -134,7 +134,7 @@ async fn explain_here(node: &Node, attempt: &ClientAttempt) -> Explanation {
     let refusal = steps.iter().position(|step| step.verdict == Some(Verdict::Deny));
     let decisive = refusal.or_else(|| steps.iter().rposition(|step| step.verdict.is_some()));
     let json = |step: &DecisionStep| StepJson {
-        source: step.source.word().to_owned(),
+        source: step.source.as_str().to_owned(),
         result: match step.verdict {
             Some(Verdict::Allow) => "allow",
             Some(Verdict::Deny) => "deny",

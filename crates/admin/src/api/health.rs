@@ -54,8 +54,8 @@ async fn ready(admin: &Admin, request: Request) -> Result<Answer> {
     match rows.first().map(|row| row.impact) {
         None => Ok(Answer::Text(StatusCode::OK, "ready\n".into())),
         Some(Impact::Unavailable) if request.query("ignore") != Some("cluster") => unready(&text),
-        // Report "not ready" only if another member is better. If all are full, the consumer that could empty them must get
-        // in.
+        // Reports "not ready" only if another member is healthier. If all nodes are full, subscribers must still be able to
+        // connect, because only they can empty the queues.
         Some(Impact::RefusesClients | Impact::RefusesMessages) if is_other_member_healthier(admin).await => {
             unready(&text)
         }
@@ -89,7 +89,7 @@ pub(super) async fn problems(admin: &Admin) -> Vec<Problem> {
 
 /// The active alarms of each running member; `None` if it has not answered in time.
 pub(super) async fn active_alarms(admin: &Admin, limit: Duration) -> Vec<(String, Option<Vec<AlarmJson>>)> {
-    let answers = query::try_all(admin, Scope::Cluster, limit, ListAlarms(AlarmFilter::Active)).await;
+    let answers = query::query_scope_outcomes(admin, Scope::Cluster, limit, ListAlarms(AlarmFilter::Active)).await;
     answers.unwrap_or_default().into_iter().map(|(node, alarms)| (node, alarms.ok())).collect()
 }
 
@@ -105,7 +105,7 @@ async fn is_other_member_healthier(admin: &Admin) -> bool {
 
 /// Returns whether another member would serve clients better than this node. Members that answer too late are ignored.
 async fn compare_with_members(admin: &Admin) -> Option<bool> {
-    let admissions = query::try_all(admin, Scope::Cluster, COMPARISON_LIMIT, ReadBroker);
+    let admissions = query::query_scope_outcomes(admin, Scope::Cluster, COMPARISON_LIMIT, ReadBroker);
     let (admissions, alarms) = tokio::join!(admissions, active_alarms(admin, COMPARISON_LIMIT));
     let open = admissions.ok()?.into_iter().filter(|(node, admission)| {
         *node != admin.node.name()
@@ -113,12 +113,13 @@ async fn compare_with_members(admin: &Admin) -> Option<bool> {
     });
     let alarms_of = |node: &str| alarms.iter().find(|(name, _)| name == node)?.1.as_deref();
     let own = alarms_of(admin.node.name())?;
-    let is_better = |other| worst_unshared_impact(own, other) > worst_unshared_impact(other, own).max(Impact::Loss);
+    let is_better =
+        |other| worst_impact_of_own_alarms(own, other) > worst_impact_of_own_alarms(other, own).max(Impact::Loss);
     Some(open.filter_map(|(node, _)| alarms_of(&node)).any(is_better))
 }
 
-/// Returns the worst impact of the `alarms` that `other` lacks. A listener stopped on all nodes must not hide a full disk.
-fn worst_unshared_impact(alarms: &[AlarmJson], other: &[AlarmJson]) -> Impact {
+/// Returns the worst impact among the `alarms` that `other` does not have. Shared alarms make neither node better.
+fn worst_impact_of_own_alarms(alarms: &[AlarmJson], other: &[AlarmJson]) -> Impact {
     let own = alarms.iter().filter(|alarm| other.iter().all(|it| it.name != alarm.name));
     own.filter_map(|alarm| problem_kind_of(&alarm.name)).map(|row| row.impact).max().unwrap_or(Impact::AtRisk)
 }

@@ -8,12 +8,12 @@ use node::{PastEvent, PastEventKind};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::rest::schema::OfCluster;
+use crate::rest::schema::ClusterWideAnswer;
 use crate::rest::{Answer, Endpoint, Request, Result, endpoint_table, query, query_table};
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/clients/{clientid}/history" history, "Lists the latest connects, disconnects and refusals of a client id on all nodes, the latest first." -> OfCluster<ClientEventJson>;
+    GET "/api/v4/clients/{clientid}/history" history, "Lists the latest connects, disconnects and refusals of a client id on all nodes, the latest first." -> ClusterWideAnswer<ClientEventJson>;
 };
 
 query_table! {
@@ -38,7 +38,7 @@ async fn history(admin: &Admin, request: Request) -> Result<Answer> {
     // Reverse before the stable sort, so that events of the same millisecond are also listed latest first.
     events.reverse();
     events.sort_by_key(|event| std::cmp::Reverse(event.at));
-    Answer::of_cluster(&events)
+    Answer::from_all_nodes(&events)
 }
 
 async fn local_history(node: &Node, client: &str) -> Vec<ClientEventJson> {

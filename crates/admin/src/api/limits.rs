@@ -87,18 +87,18 @@ async fn set_keepalive(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn change_limits(admin: &Admin, request: Request, limits: ClientLimits) -> Result<Answer> {
-    parse(&limits).map_err(Refusal::bad_parameter)?;
+    parse_client_limits(&limits).map_err(Refusal::bad_parameter)?;
     let id = request.path_part("clientid");
     let is_changed = query::change_client(admin, Scope::Cluster, LimitClient(id.clone(), limits)).await?;
     Answer::ok_if(is_changed, Refusal::no_client(&id))
 }
 
 async fn change_local_limits(node: &Node, id: &str, limits: &ClientLimits) -> bool {
-    let Ok(limits) = parse(limits) else { return false };
+    let Ok(limits) = parse_client_limits(limits) else { return false };
     node.limit_client(id, limits).await
 }
 
-fn parse(limits: &ClientLimits) -> std::result::Result<ClientLimitOverride, String> {
+fn parse_client_limits(limits: &ClientLimits) -> std::result::Result<ClientLimitOverride, String> {
     let rate = |text: &Option<String>| -> std::result::Result<Option<Rate>, String> {
         text.as_deref().map(config::value::rate).transpose()
     };

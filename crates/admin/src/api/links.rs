@@ -7,7 +7,7 @@ use node::status::{ClusterEvent, Link, LinkWord};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::rest::schema::OfCluster;
+use crate::rest::schema::ClusterWideAnswer;
 use crate::rest::{Answer, Endpoint, Request, Result, Scope, endpoint_table, query, query_table};
 use crate::state::Admin;
 
@@ -15,7 +15,7 @@ use crate::state::Admin;
 const ECHO_LIMIT: Duration = Duration::from_secs(1);
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/cluster/links" links, "Lists the connections of each running node to the other members, with their delays and the messages that wait." -> OfCluster<NodeLinks>;
+    GET "/api/v4/cluster/links" links, "Lists the connections of each running node to the other members, with their delays and the messages that wait." -> ClusterWideAnswer<NodeLinks>;
     GET "/api/v4/cluster/events" events, "Lists the last 100 events of the cluster that this node has seen, the latest first." -> Vec<ClusterEvent>;
 };
 
@@ -33,7 +33,7 @@ pub struct NodeLinks {
 
 async fn links(admin: &Admin, _: Request) -> Result<Answer> {
     let all = query::ask_scope(admin, Scope::Cluster, ListLinks).await?.into_iter();
-    Answer::of_cluster(&all.map(|(node, links)| NodeLinks { node, links }).collect::<Vec<_>>())
+    Answer::from_all_nodes(&all.map(|(node, links)| NodeLinks { node, links }).collect::<Vec<_>>())
 }
 
 async fn events(admin: &Admin, _: Request) -> Result<Answer> {
@@ -43,7 +43,7 @@ async fn events(admin: &Admin, _: Request) -> Result<Answer> {
 async fn local_links(node: &Node) -> Vec<Link> {
     let mut links = node.links().await;
     // All nodes are asked at the same time.
-    let round_trips: Vec<_> = links.iter().map(|link| start_echo(node, link)).collect();
+    let round_trips: Vec<_> = links.iter().map(|link| spawn_round_trip_probe(node, link)).collect();
     for (link, round_trip) in links.iter_mut().zip(round_trips) {
         if let Some(measuring) = round_trip {
             link.round_trip_ms = measuring.await.ok().flatten();
@@ -53,7 +53,7 @@ async fn local_links(node: &Node) -> Vec<Link> {
 }
 
 /// Spawns a task that measures the round-trip time to a connected node, in milliseconds.
-fn start_echo(node: &Node, link: &Link) -> Option<tokio::task::JoinHandle<Option<f64>>> {
+fn spawn_round_trip_probe(node: &Node, link: &Link) -> Option<tokio::task::JoinHandle<Option<f64>>> {
     let began = Instant::now();
     let answer = (link.state == LinkWord::Connected).then(|| query::send(node, &link.node, ECHO_LIMIT, &Echo))?;
     Some(tokio::spawn(async move {

@@ -45,7 +45,7 @@ pub enum ListenerChange {
 
 impl ListenerChange {
     /// Returns the verb for this change in REST paths and on the command line.
-    pub fn word(self) -> &'static str {
+    pub fn verb(self) -> &'static str {
         match self {
             ListenerChange::Start => "start",
             ListenerChange::Stop => "stop",
@@ -88,11 +88,11 @@ async fn listeners(admin: &Admin, request: Request) -> Result<Answer> {
     let mut all = query::ask_scope(admin, scope.clone(), ListListeners).await?;
     if request.needs_emqx4_format() {
         let all = all.into_iter().map(|(node, list)| (node, list.iter().map(emqx4_listener_json).collect::<Value>()));
-        return Answer::by_node(&scope, all.collect(), |(node, list)| json!({"node": node, "listeners": list}));
+        return Answer::per_node(&scope, all.collect(), |(node, list)| json!({"node": node, "listeners": list}));
     }
     // The Unix socket leaves out the HTTP listeners, because `emqx_ctl listeners` shows only the ports for clients.
     all.iter_mut().for_each(|(_, list)| list.retain(|one| !one.protocol.starts_with("http")));
-    Answer::by_node(&scope, all, |(node, listeners)| NodeListeners { node, listeners })
+    Answer::per_node(&scope, all, |(node, listeners)| NodeListeners { node, listeners })
 }
 
 /// Formats a listener as 4.4 does: the protocol of WebSocket includes the port, and an empty `shutdown_count` is a list.
@@ -163,11 +163,13 @@ async fn change_listener_on_node(
     change: ListenerChange,
 ) -> Result<ListenerJson> {
     let changed = query::ask_one(admin, Scope::Node(node.clone()), ChangeListener(id.to_owned(), change)).await?;
-    changed.map_err(|error| Refusal { node: Some(node), ..refusal(id, change, error) })
+    changed.map_err(|error| Refusal { node: Some(node), ..listener_refusal(id, change, error) })
 }
 
 async fn reload_certificates(admin: &Admin, request: Request) -> Result<Answer> {
-    for (node, answer) in query::try_all(admin, request.scope(), query::TIMEOUT, ReloadCertificates).await? {
+    for (node, answer) in
+        query::query_scope_outcomes(admin, request.scope(), query::TIMEOUT, ReloadCertificates).await?
+    {
         let faults = answer.map_err(|_| Refusal::node_down(&node))?;
         if !faults.is_empty() {
             let message =
@@ -178,8 +180,8 @@ async fn reload_certificates(admin: &Admin, request: Request) -> Result<Answer> 
     Answer::ok()
 }
 
-fn refusal(identifier: &str, change: ListenerChange, error: ListenerControlError) -> Refusal {
-    let verb = change.word();
+fn listener_refusal(identifier: &str, change: ListenerChange, error: ListenerControlError) -> Refusal {
+    let verb = change.verb();
     match error {
         ListenerControlError::Unknown => Refusal::not_found(format!("No such listener {identifier}")),
         ListenerControlError::Already => {

@@ -1,7 +1,7 @@
 //! Log levels and log destinations.
 
 use config::LogTo;
-use platform::log::{self, Level, Threshold};
+use platform::log::{self, Level, LogLevelScope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -49,7 +49,7 @@ struct HandlerBody {
     status: Option<String>,
 }
 
-fn valid_level(level: String) -> Result<Level> {
+fn parse_level(level: String) -> Result<Level> {
     if LEVELS.contains(&level.as_str())
         && let Ok(level) = level.parse()
     {
@@ -64,19 +64,19 @@ async fn state(admin: &Admin, _: Request) -> Result<Answer> {
 }
 
 async fn set_level(admin: &Admin, request: Request) -> Result<Answer> {
-    log::set_level(valid_level(request.body::<LevelBody>()?.level)?);
+    log::set_level(parse_level(request.body::<LevelBody>()?.level)?);
     Answer::data(&log_state(admin))
 }
 
 async fn set_primary_level(admin: &Admin, request: Request) -> Result<Answer> {
-    log::set_threshold(Threshold::Primary, valid_level(request.body::<LevelBody>()?.level)?);
+    log::set_threshold(LogLevelScope::Primary, parse_level(request.body::<LevelBody>()?.level)?);
     Answer::data(&log_state(admin))
 }
 
 async fn change_handler(admin: &Admin, request: Request) -> Result<Answer> {
     let body: HandlerBody = request.body()?;
     let level = match (body.level, body.status.as_deref()) {
-        (Some(level), None) => Some(valid_level(level)?),
+        (Some(level), None) => Some(parse_level(level)?),
         (None, Some("started" | "stopped")) => None,
         (None, None) => {
             return Err(Refusal::new(Code::MissingParameter, "missing_parameter", "missing field `level`"));
@@ -92,7 +92,7 @@ async fn change_handler(admin: &Admin, request: Request) -> Result<Answer> {
         return Err(Refusal::new(Code::Unknown, "not_supported", message));
     }
     if let Some(level) = level {
-        log::set_threshold(Threshold::Handlers, level);
+        log::set_threshold(LogLevelScope::Handlers, level);
     }
     Answer::data(&log_state(admin))
 }
@@ -101,7 +101,7 @@ fn log_state(admin: &Admin) -> LogState {
     let level = |which| log::threshold(which).as_str().to_owned();
     let handler = |id: &str, destination: String| LogHandler {
         id: id.into(),
-        level: level(Threshold::Handlers),
+        level: level(LogLevelScope::Handlers),
         destination,
         status: "started".into(),
     };
@@ -112,5 +112,5 @@ fn log_state(admin: &Admin) -> LogState {
     if settings.log.to != LogTo::File {
         handlers.push(handler("console", "console".into()));
     }
-    LogState { primary_level: level(Threshold::Primary), handlers }
+    LogState { primary_level: level(LogLevelScope::Primary), handlers }
 }

@@ -28,7 +28,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 query_table! {
     "Lwm2mChannels" ListChannels(first: usize) -> Option<DeviceBatch> = |admin| query_gateway(admin, move |gateway| collect_device_batch(gateway, first)).await;
     /// The reply has at most one item.
-    "Lwm2mAnswer" FindAnswer(endpoint: String, msg_type: String, path: String) -> Option<Vec<Lwm2mAnswer>> = |admin| local_answer(admin, endpoint, msg_type, path).await;
+    "Lwm2mAnswer" FindAnswer(endpoint: String, msg_type: String, path: String) -> Option<Vec<Lwm2mAnswer>> = |admin| local_device_answer(admin, endpoint, msg_type, path).await;
 }
 
 /// A registered device.
@@ -91,8 +91,9 @@ struct UplinkData {
 async fn channels(admin: &Admin, request: Request) -> Result<Answer> {
     let (mut channels, mut next) = (Vec::new(), Some(0));
     while let Some(first) = next {
-        let part =
-            query::ask_one(admin, request.single_node_scope(), ListChannels(first)).await?.ok_or_else(not_loaded)?;
+        let part = query::ask_one(admin, request.single_node_scope(), ListChannels(first))
+            .await?
+            .ok_or_else(not_loaded_refusal)?;
         channels.extend(part.channels);
         next = part.next.filter(|next| *next > first);
     }
@@ -102,11 +103,11 @@ async fn channels(admin: &Admin, request: Request) -> Result<Answer> {
 async fn last_answer(admin: &Admin, request: Request) -> Result<Answer> {
     let [msg_type, path] = ["msgType", "path"].map(|name| request.query(name).unwrap_or_default().to_owned());
     let find = FindAnswer(request.path_part("ep"), msg_type, path);
-    let found = query::ask_one(admin, request.single_node_scope(), find).await?.ok_or_else(not_loaded)?;
+    let found = query::ask_one(admin, request.single_node_scope(), find).await?.ok_or_else(not_loaded_refusal)?;
     found.first().map_or_else(|| Answer::data(&found), Answer::data)
 }
 
-fn not_loaded() -> Refusal {
+fn not_loaded_refusal() -> Refusal {
     Refusal::new(Code::Unknown, "plugin_not_loaded", "the plugin emqx_lwm2m is not loaded")
 }
 
@@ -146,7 +147,12 @@ fn object_name<'a>(path: &str, objects: &'a Objects) -> Option<&'a str> {
     objects.name(*Path::parse(path)?.ids().first()?)
 }
 
-async fn local_answer(admin: &Admin, endpoint: String, msg_type: String, path: String) -> Option<Vec<Lwm2mAnswer>> {
+async fn local_device_answer(
+    admin: &Admin,
+    endpoint: String,
+    msg_type: String,
+    path: String,
+) -> Option<Vec<Lwm2mAnswer>> {
     let find = move |gateway: &mut Gateway| {
         let uplink = gateway.last_answer(&endpoint, &msg_type, &path)?;
         let UplinkData { code, code_msg, mut content } = serde_json::from_slice::<Uplink>(&uplink).ok()?.data;

@@ -66,7 +66,7 @@ async fn add_topic(admin: &Admin, request: Request) -> Result<Answer> {
         return Err(Refusal::new(Code::Unknown, "missing_required_params", "the topic is missing"));
     };
     let topic = check_topic_name(topic)?;
-    if !admin.measurements.measures_topics() {
+    if !admin.measurements.is_topic_metrics_enabled() {
         return Err(Refusal::new(Code::Unknown, "module_not_loaded", "emqx_mod_topic_metrics is unloaded"));
     }
     let known = admin.node.records(WATCHED_TOPICS).all();
@@ -104,13 +104,13 @@ fn check_topic_name(topic: String) -> Result<String> {
     Err(Refusal::new(Code::Unknown, "invalid_topic_name", "a topic without wildcards is needed"))
 }
 
-fn not_loaded() -> Refusal {
+fn not_loaded_refusal() -> Refusal {
     let message = "no node looks for slow subscriptions: emqx_ctl modules load emqx_mod_slow_subs";
     Refusal::new(Code::Unknown, "module_not_loaded", message)
 }
 
 async fn slow(admin: &Admin, _: Request) -> Result<Answer> {
-    Answer::data(&merge_slowest(query::ask_cluster(admin, ListSlow).await?).ok_or_else(not_loaded)?)
+    Answer::data(&merge_slowest(query::ask_cluster(admin, ListSlow).await?).ok_or_else(not_loaded_refusal)?)
 }
 
 /// Merges the slow subscriptions of the nodes, the slowest first. `None` if the module is off on all nodes.
@@ -123,7 +123,7 @@ fn merge_slowest(lists: Vec<Option<Vec<SlowSubscription>>>) -> Option<Vec<SlowSu
 }
 
 async fn forget_slow(admin: &Admin, _: Request) -> Result<Answer> {
-    Answer::ok_if(query::ask_cluster(admin, ForgetSlow).await?.contains(&true), not_loaded())
+    Answer::ok_if(query::ask_cluster(admin, ForgetSlow).await?.contains(&true), not_loaded_refusal())
 }
 
 async fn change_topics(admin: &Admin, records: Vec<(Vec<u8>, Option<Value>)>) -> Result<Answer> {

@@ -20,7 +20,7 @@ use crate::traces::{LastMessageTrace, Wanted};
 const SECONDS_MAX: u64 = 600;
 /// Estimated JSON size of a trace step without its text, in bytes.
 const STEP_BYTES: usize = 200;
-/// Minimum time that a message is assumed to need from one node to another, in milliseconds.
+/// The minimum latency between two nodes, in milliseconds, that the correction of clock skew assumes.
 const TRAVEL_MS: f64 = 0.001;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
@@ -62,7 +62,7 @@ async fn messages(admin: &Admin, _: Request) -> Result<Answer> {
             clock_skew_ms.insert(node.clone(), skew);
         }
     }
-    // This node's reply comes first, so that its data wins over that of nodes that have started the trace later.
+    // Sorts this node's reply first, so that its trace settings win over those of nodes that started the trace later.
     answers.sort_by_key(|(node, _)| *node != admin.node.name());
     let mut all = TracedMessages { clock_skew_ms, ..TracedMessages::default() };
     let mut messages: BTreeMap<String, TracedMessage> = BTreeMap::new();
@@ -82,7 +82,7 @@ async fn messages(admin: &Admin, _: Request) -> Result<Answer> {
     all.messages = messages.into_values().collect();
     all.messages.sort_by_key(|message| message.at);
     all.messages.drain(..all.messages.len().saturating_sub(MESSAGES_MAX));
-    refine_skew(&mut all.clock_skew_ms, admin.node.name(), &all.messages);
+    correct_clock_skews(&mut all.clock_skew_ms, admin.node.name(), &all.messages);
     for message in &mut all.messages {
         // The sort is stable, so the steps of one node keep their order.
         message.steps.sort_by(|a, b| {
@@ -217,7 +217,7 @@ fn clock_ms() -> f64 {
 
 /// Corrects the measured clock skews, which are only accurate to a fraction of a round trip, so that no message reaches a
 /// node before another node has sent it there. The clock of the node `own` is the reference.
-fn refine_skew(skew: &mut BTreeMap<String, f64>, own: &str, messages: &[TracedMessage]) {
+fn correct_clock_skews(skew: &mut BTreeMap<String, f64>, own: &str, messages: &[TracedMessage]) {
     for TracedMessage { steps, .. } in messages {
         let Some(sent) = steps.iter().find(|step| step.step == "forwarded") else { continue };
         for step in steps.iter().filter(|step| step.node != sent.node) {
@@ -261,10 +261,10 @@ mod tests {
         let there = message(vec![step(10.25, "a", "forwarded"), step(1_010.0, "b", "received")]);
         let back = message(vec![step(1_020.0, "b", "forwarded"), step(20.5, "a", "received")]);
         let mut skew = [("a".to_owned(), 0.0), ("b".to_owned(), 1_000.0)].into();
-        refine_skew(&mut skew, "a", &[there, back]);
+        correct_clock_skews(&mut skew, "a", &[there, back]);
         assert!((skew["b"] - 999.75).abs() < 0.01, "{skew:?}");
         let late = message(vec![step(1_030.0, "b", "forwarded"), step(30.0, "a", "received")]);
-        refine_skew(&mut skew, "a", &[late]);
+        correct_clock_skews(&mut skew, "a", &[late]);
         assert!((skew["b"] - 1_000.0).abs() < 0.01, "{skew:?}");
     }
 }

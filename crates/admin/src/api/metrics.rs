@@ -8,13 +8,13 @@ use axum::http::StatusCode;
 use observe::metrics::{Kind, Metric, Values, prometheus_text};
 use serde_json::{Map, Value, json};
 
-use crate::rest::schema::{OrText, Text};
+use crate::rest::schema::{JsonOrText, Text};
 use crate::rest::{Answer, Endpoint, Request, Result, endpoint_table};
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/metrics" text, "Returns all metrics of this node as text for Prometheus." -> Text;
-    GET "/api/v4/emqx_prometheus" by_type, "Returns the metrics of this node: `type=prometheus` as that text, `type=json` (default) as JSON." -> OrText<BTreeMap<String, BTreeMap<String, f64>>> where ["type"];
+    GET "/api/v4/emqx_prometheus" by_type, "Returns the metrics of this node: `type=prometheus` as that text, `type=json` (default) as JSON." -> JsonOrText<BTreeMap<String, BTreeMap<String, f64>>> where ["type"];
     GET "/api/v4/metrics/descriptions" descriptions, "Returns the meaning of each metric, by its name." -> BTreeMap<String, String>;
 };
 

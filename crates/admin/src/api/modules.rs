@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use config::Switch;
+use config::EnabledState;
 use node::Node;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::plugins::enabled_states;
 use crate::plugins::handle::ModuleList::{self, Modules, Plugins};
 use crate::plugins::handle::{ModuleChange, ModuleChangeResult};
-use crate::plugins::switches;
 use crate::plugins::table::{Plugin, ROWS};
 use crate::rest::refusal::run_blocking;
 use crate::rest::schema::OptionalData;
@@ -51,7 +51,7 @@ pub struct Module {
     pub kind: Option<String>,
 }
 
-/// Returns the nodes of a request. If it names no node: all nodes on the HTTP ports, this node on the Unix socket.
+/// Returns the nodes that a request is for. The default is all nodes on HTTP ports, and this node on the Unix socket.
 fn scope(request: &Request) -> Scope {
     match request.scope() {
         Scope::Cluster if !request.needs_emqx4_format() => Scope::ThisNode,
@@ -61,7 +61,7 @@ fn scope(request: &Request) -> Scope {
 
 async fn list(admin: &Admin, list: ModuleList, request: Request) -> Result<Answer> {
     let all = query::ask_scope(admin, scope(&request), ListModules(list)).await?;
-    Answer::by_node(&scope(&request), all, |(node, all)| match list {
+    Answer::per_node(&scope(&request), all, |(node, all)| match list {
         Modules => NodeModules { node, modules: Some(all), plugins: None },
         Plugins => NodeModules { node, modules: None, plugins: Some(all) },
     })
@@ -72,7 +72,7 @@ pub(super) fn local_modules(node: &Node, list: ModuleList) -> Vec<Module> {
     let json = |row: &Plugin| Module {
         name: row.name.to_owned(),
         description: row.description.to_owned(),
-        active: switches(list, &settings).is_on(row.name),
+        active: enabled_states(list, &settings).is_on(row.name),
         kind: row.kind.map(str::to_owned),
     };
     ROWS.iter().filter(|row| row.list() == list).map(json).collect()
@@ -101,10 +101,10 @@ async fn change(admin: &Admin, list: ModuleList, request: Request) -> Result<Ans
         return Err(Refusal::not_found(format!("{word} is none of load, unload, reload")));
     };
     let query = ChangeModule(list, request.path_part("name"), change);
-    combine_change_results(query::try_all(admin, scope(&request), CHANGE_LIMIT, query).await?, &request)?;
+    combine_change_results(query::query_scope_outcomes(admin, scope(&request), CHANGE_LIMIT, query).await?, &request)?;
     let warnings = match change {
         ModuleChange::Unload => Vec::new(),
-        // Ignore an error: the change is already made, even if its node has stopped since then.
+        // An error is ignored, because the change has already been made, even if the node has stopped since then.
         _ => warnings(admin, &request).await.unwrap_or_default(),
     };
     // Scripts written for release 0.2 read the field `result` in the answer to a reload.
@@ -124,7 +124,7 @@ async fn warnings(admin: &Admin, request: &Request) -> Result<Vec<String>> {
     if name != auth::FILE_MODULE && !config::Exposure::can_be_caused_by(&name) {
         return Ok(Vec::new());
     }
-    let all = query::try_all(admin, scope(request), WARNINGS_LIMIT, PluginWarnings(name)).await?;
+    let all = query::query_scope_outcomes(admin, scope(request), WARNINGS_LIMIT, PluginWarnings(name)).await?;
     let lines: BTreeSet<String> = all.into_iter().flat_map(|(_, lines)| lines.unwrap_or_default()).collect();
     Ok(Vec::from_iter(lines))
 }
@@ -138,7 +138,7 @@ async fn local_warnings(node: &Node, name: String) -> Vec<String> {
         }
         let section = ROWS.iter().find(|row| row.name == name)?.section;
         let mut modules = running.modules.clone();
-        modules.plugins.set_and_move_to_end(&name, Switch::On);
+        modules.plugins.set_and_move_to_end(&name, EnabledState::On);
         let loaded = config::reload(&running, &modules, section, running.layers.cluster.clone()).ok()?;
         Some(loaded.exposures().into_iter().filter(|it| it.name == name).map(|it| it.text).collect())
     };
@@ -149,11 +149,11 @@ async fn local_warnings(node: &Node, name: String) -> Vec<String> {
 fn combine_change_results(results: Vec<(String, query::Outcome<ChangeModule>)>, request: &Request) -> Result<()> {
     let (mut is_changed, mut refusal) = (false, None);
     for (name, changed) in results {
-        // A node that does not answer may still accept an old secret, so a missing answer is a failure.
+        // A missing answer counts as a failure, because that node may still use old settings, such as a secret.
         let silent = |_| ModuleChangeResult::refused("nodedown", format!("{name} has not confirmed the change"));
         match changed.unwrap_or_else(silent) {
             ModuleChangeResult::Now => is_changed = true,
-            // A node that was in the wanted state must not hide the failure of another one.
+            // An `already_started` or `not_started` error must not replace the real failure of another node.
             ModuleChangeResult::Refused { error, .. } if refusal.is_some() && error.ends_with("_started") => {}
             ModuleChangeResult::Refused { error, message } => {
                 // On the HTTP ports an answer has only the `error` text, and a single word does not tell what to fix.
@@ -164,7 +164,7 @@ fn combine_change_results(results: Vec<(String, query::Outcome<ChangeModule>)>, 
         }
     }
     match refusal {
-        // Some nodes were in the wanted state before, and now all are.
+        // `already_started` or `not_started` is no error if other nodes have changed: all are now in the wanted state.
         Some(Refusal { error, .. }) if is_changed && error.ends_with("_started") => Ok(()),
         Some(refusal) => Err(refusal),
         None => Ok(()),

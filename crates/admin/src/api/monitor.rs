@@ -14,7 +14,7 @@ use tokio::task::spawn_blocking;
 use crate::load_history::file::HistoryFile;
 use crate::load_history::sampler::Sampler;
 use crate::load_history::{NODES_MAX, NodeMonitor, SPAN_MS_MAX, TICK_MS, Timeline};
-use crate::rest::schema::OfCluster;
+use crate::rest::schema::ClusterWideAnswer;
 use crate::rest::{Answer, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table, silent};
 use crate::state::Admin;
 
@@ -22,16 +22,16 @@ use crate::state::Admin;
 const COMPARE_EVERY: Duration = Duration::from_secs(300);
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/monitor" monitor, "Returns the load of all running nodes in the last hour, in steps of 10 s. `since` (milliseconds since 1970) leaves out older steps." -> OfCluster<NodeMonitor> where ["since"];
-    GET "/api/v4/nodes/{node}/monitor" monitor, "Returns the same for one node." -> OfCluster<NodeMonitor> where ["since"];
-    GET "/api/v4/monitor/history" history, "Returns the load of all nodes or of one `node`, also if it is down or removed. `span` is the time in seconds: an hour by default, at most 7 days." -> OfCluster<NodeMonitor> where ["since", "span", "node"];
+    GET "/api/v4/monitor" monitor, "Returns the load of all running nodes in the last hour, in steps of 10 s. `since` (milliseconds since 1970) leaves out older steps." -> ClusterWideAnswer<NodeMonitor> where ["since"];
+    GET "/api/v4/nodes/{node}/monitor" monitor, "Returns the same for one node." -> ClusterWideAnswer<NodeMonitor> where ["since"];
+    GET "/api/v4/monitor/history" history, "Returns the load of all nodes or of one `node`, also if it is down or removed. `span` is the time in seconds: an hour by default, at most 7 days." -> ClusterWideAnswer<NodeMonitor> where ["since", "span", "node"];
     GET "/api/v4/monitor/latest" latest, "Returns the last known step of each node that was a member in the last 7 days." -> Vec<NodeMonitor>;
 };
 
 query_table! {
     /// The steps that ended after a time.
     "Monitor" ReadSteps(since: u64) -> NodeMonitor = |admin| admin.load.lock().own_samples_since(since, now_ms());
-    "LoadTicks1" CountTicks -> BTreeMap<String, u32> = |admin| admin.load.lock().tick_counts(now_ms());
+    "LoadTicks1" CountTicks -> BTreeMap<String, u32> = |admin| admin.load.lock().sample_counts(now_ms());
     "LoadTimeline1" ReadTimeline(node: String) -> Timeline = |admin| admin.load.lock().timeline(&node);
 }
 
@@ -41,7 +41,7 @@ fn now_ms() -> u64 {
 
 async fn monitor(admin: &Admin, request: Request) -> Result<Answer> {
     let all = query::ask_scope(admin, request.scope(), ReadSteps(request.query_number("since")?.unwrap_or(0))).await?;
-    Answer::of_cluster(&all.into_iter().map(|(_, monitor)| monitor).collect::<Vec<_>>())
+    Answer::from_all_nodes(&all.into_iter().map(|(_, monitor)| monitor).collect::<Vec<_>>())
 }
 
 async fn history(admin: &Admin, request: Request) -> Result<Answer> {
@@ -55,7 +55,7 @@ async fn history(admin: &Admin, request: Request) -> Result<Answer> {
     copy_new_peer_samples(admin).await;
     let now = now_ms();
     let all = admin.load.lock().read(node, since.max(now.saturating_sub(span_ms)), now);
-    Answer::of_cluster(&all)
+    Answer::from_all_nodes(&all)
 }
 
 async fn latest(admin: &Admin, _: Request) -> Result<Answer> {
@@ -71,7 +71,7 @@ pub async fn run_load_history(admin: Arc<Admin>) {
     let Ok(file) = spawn_blocking(load).await else { return };
     let copy = async {
         loop {
-            // One second after a tick, the peers have taken their samples.
+            // Waits until one second after the 10 s sampling time, when the peers have taken their samples.
             sleep_past_next_tick(1_000).await;
             copy_new_peer_samples(&admin).await;
             has_changed.notify_one();
@@ -87,7 +87,7 @@ pub async fn run_load_history(admin: Arc<Admin>) {
     tokio::join!(
         record_samples(&admin, &has_changed),
         copy,
-        fill_gaps(&admin),
+        fetch_missing_samples(&admin),
         forget,
         save_on_change(&admin, file, &has_changed)
     );
@@ -104,7 +104,7 @@ async fn record_samples(admin: &Admin, has_changed: &Notify) {
     let mut sampler = Sampler::new(Instant::now());
     loop {
         sleep_past_next_tick(0).await;
-        let snapshot = admin.metrics.sample().await;
+        let snapshot = admin.metrics.snapshot_and_update_peaks().await;
         let values = sampler.sample(&snapshot, host::process_cpu_time(), Instant::now());
         admin.load.lock().add_own_sample(values, now_ms());
         has_changed.notify_one();
@@ -140,17 +140,17 @@ async fn copy_new_peer_samples(admin: &Admin) {
     for (reply, peer) in pending {
         match reply.await {
             Some(Ok(monitor)) => admin.load.lock().add_peer_samples(&peer, &monitor, now_ms()),
-            _ => silent::record_nodes([peer]),
+            _ => silent::record_missing_nodes([peer]),
         }
     }
 }
 
 /// Fetches the load samples from before this node joined, and from times when it was down or partitioned.
-async fn fill_gaps(admin: &Admin) {
+async fn fetch_missing_samples(admin: &Admin) {
     let mut compared = BTreeMap::<String, Instant>::new();
     let members_changed = admin.node.notify_on_events(|event| matches!(event, NodeEvent::MembersChanged));
     loop {
-        // Two seconds after a tick the new samples are copied, so a difference from a peer is a real gap.
+        // Two seconds after the sampling time, new samples have been copied, so a difference from a peer is a real gap.
         sleep_past_next_tick(2_000).await;
         if pin!(members_changed.notified()).enable() {
             compared.clear();
@@ -173,7 +173,7 @@ async fn fill_gaps(admin: &Admin) {
 
 /// Fetches and merges each timeline for which a peer has more samples than this node. `None` if the peer stops answering.
 async fn fetch_longer_timelines(admin: &Admin, peer: &str, counts: BTreeMap<String, u32>) -> Option<()> {
-    let own = admin.load.lock().tick_counts(now_ms());
+    let own = admin.load.lock().sample_counts(now_ms());
     for (node, count) in counts.into_iter().take(NODES_MAX) {
         if count > own.get(&node).copied().unwrap_or(0) && NodeName::parse(&node).is_ok() {
             let copy = query::send(&admin.node, peer, query::TIMEOUT, &ReadTimeline(node.clone())).await?.ok()?;

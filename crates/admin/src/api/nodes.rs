@@ -121,7 +121,7 @@ pub struct Vm {
 
 async fn status(admin: &Admin, _: Request) -> Result<Answer> {
     let name = admin.node.name();
-    // A node whose control thread hangs must not pass the check.
+    // Queries the control thread, so that the health check fails if that thread hangs.
     Ok(if local_broker(admin).await.node_status == "Running" {
         Answer::Text(StatusCode::OK, format!("Node {name} is started\nemqx is running"))
     } else {
@@ -142,11 +142,11 @@ pub(super) struct BrokerReply {
 async fn brokers(admin: &Admin, request: Request) -> Result<Answer> {
     let all = query::ask_scope(admin, request.scope(), ReadBroker).await?;
     let all = all.into_iter().map(|(node, reply)| (node, reply.broker)).collect();
-    Answer::by_node(&request.scope(), all, |(_, broker)| broker)
+    Answer::per_node(&request.scope(), all, |(_, broker)| broker)
 }
 
 async fn nodes(admin: &Admin, request: Request) -> Result<Answer> {
-    let replies = match query::try_all(admin, request.scope(), query::TIMEOUT, ReadInfo).await {
+    let replies = match query::query_scope_outcomes(admin, request.scope(), query::TIMEOUT, ReadInfo).await {
         // As in EMQ X 4.4, a node that is down is reported in the data, and the request succeeds.
         Err(Refusal { error, node: Some(node), .. }) if request.needs_emqx4_format() => {
             return Answer::data(&NodeInfo::Silent { node, error });
@@ -155,7 +155,7 @@ async fn nodes(admin: &Admin, request: Request) -> Result<Answer> {
     };
     let mut running = replies.into_iter().map(|(node, reply)| match reply {
         Ok(running) => NodeInfo::Running(Box::new(running)),
-        Err(cause) => NodeInfo::Silent { node, error: cause.word().into() },
+        Err(cause) => NodeInfo::Silent { node, error: cause.name().into() },
     });
     if request.scope() != Scope::Cluster {
         return Answer::data(&running.next());
@@ -172,12 +172,12 @@ fn without_nodedown_code(refusal: Refusal) -> Refusal {
 
 async fn stats(admin: &Admin, request: Request) -> Result<Answer> {
     let all = query::ask_scope(admin, request.scope(), ReadStats).await.map_err(without_nodedown_code)?;
-    Answer::by_node(&request.scope(), all, |(node, stats)| NodeStats { node, stats })
+    Answer::per_node(&request.scope(), all, |(node, stats)| NodeStats { node, stats })
 }
 
 async fn metrics(admin: &Admin, request: Request) -> Result<Answer> {
     let all = query::ask_scope(admin, request.scope(), ReadCounters).await.map_err(without_nodedown_code)?;
-    Answer::by_node(&request.scope(), all, |(node, metrics)| NodeMetrics { node, metrics })
+    Answer::per_node(&request.scope(), all, |(node, metrics)| NodeMetrics { node, metrics })
 }
 
 async fn vm(admin: &Admin, _: Request) -> Result<Answer> {
@@ -185,8 +185,8 @@ async fn vm(admin: &Admin, _: Request) -> Result<Answer> {
         entries.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect()
     };
     let load = host::load_averages();
-    let (used, virtual_size) = host::memory();
-    let (open, max) = host::descriptors();
+    let (used, virtual_size) = host::resident_and_virtual_bytes();
+    let (open, max) = host::open_descriptors_and_limit();
     let threads = admin.node.shard_count() as u64 + 2;
     Answer::data(&Vm {
         load: map(&[("load1", json!(load[0])), ("load5", json!(load[1])), ("load15", json!(load[2]))]),
@@ -213,8 +213,8 @@ async fn local_info(admin: &Admin) -> RunningNode {
     let stats = admin.metrics.stats().await;
     let count = |name: &str| stats.get(name).copied().unwrap_or(0);
     let load = host::load_averages();
-    let (used, _) = host::memory();
-    let (open, max) = host::descriptors();
+    let (used, _) = host::resident_and_virtual_bytes();
+    let (open, max) = host::open_descriptors_and_limit();
     RunningNode {
         name: admin.node.name().to_owned(),
         node: admin.node.name().to_owned(),

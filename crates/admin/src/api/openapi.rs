@@ -8,14 +8,14 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::topics::{EndpointGroup, TOPICS, endpoints};
-use crate::http::paths::{OPEN, has_path};
-use crate::rest::schema::{Unwrapped, envelope_schema};
+use crate::http::paths::{OPEN, is_path_available};
+use crate::rest::schema::{WithoutEnvelope, envelope_schema};
 use crate::rest::{Answer, Endpoint, Request, Result, endpoint_table};
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4" index, "Lists all paths." -> Vec<IndexRow>;
-    GET "/api/v4/openapi.json" document, "Returns the OpenAPI document of these paths." -> Unwrapped<Map<String, Value>>;
+    GET "/api/v4/openapi.json" document, "Returns the OpenAPI document of these paths." -> WithoutEnvelope<Map<String, Value>>;
 };
 
 /// `GET /`, with the names of 4.4.
@@ -94,8 +94,9 @@ fn build_document(port: Option<auth::AccountKind>) -> Value {
     let mut bodies = in_place.for_deserialize().into_generator();
     let mut paths = json!({});
     for EndpointGroup(tag, rows, _) in TOPICS {
-        for row in rows.iter().filter(|row| port.is_none_or(|kind| has_path(kind, row.path))) {
-            paths[row.path][row.method.as_str().to_ascii_lowercase()] = operation(tag, row, &mut answers, &mut bodies);
+        for row in rows.iter().filter(|row| port.is_none_or(|kind| is_path_available(kind, row.path))) {
+            paths[row.path][row.method.as_str().to_ascii_lowercase()] =
+                operation_json(tag, row, &mut answers, &mut bodies);
         }
     }
     let mut schemas = answers.take_definitions(true);
@@ -133,7 +134,7 @@ fn build_document(port: Option<auth::AccountKind>) -> Value {
 }
 
 /// Returns the OpenAPI operation object of one endpoint.
-fn operation(tag: &str, row: &Endpoint, answers: &mut SchemaGenerator, bodies: &mut SchemaGenerator) -> Value {
+fn operation_json(tag: &str, row: &Endpoint, answers: &mut SchemaGenerator, bodies: &mut SchemaGenerator) -> Value {
     let parts = row.path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
     let mut parameters: Vec<Value> =
         parts.map(|name| json!({"name": name, "in": "path", "required": true, "schema": {"type": "string"}})).collect();

@@ -4,7 +4,7 @@ use broker::DropReason;
 use emqx4::lenient;
 use mqtt::codec::property::on;
 use mqtt::{Message, MessageRef, Properties, Property, QoS, topic};
-use node::{Admission, Busy};
+use node::{Busy, FullQueuePolicy};
 use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -86,7 +86,7 @@ fn bad_params() -> Refusal {
 
 impl PublishJson {
     /// Returns a message for each valid topic. As in 4.4, invalid topics are skipped.
-    fn messages(self) -> Result<Vec<Message>> {
+    fn into_messages(self) -> Result<Vec<Message>> {
         let Value::String(topics) = self.topic.or(self.topics).unwrap_or("".into()) else {
             return Err(bad_params());
         };
@@ -110,7 +110,7 @@ impl PublishJson {
         let message = |topic| MessageRef {
             topic,
             payload: &payload,
-            properties: Properties::trusted(&properties),
+            properties: Properties::from_trusted_bytes(&properties),
             qos,
             retain: self.retain == Value::Bool(true),
             created: Clock::epoch(),
@@ -191,7 +191,7 @@ pub fn properties_json(properties: Properties<'_>) -> Map<String, Value> {
 async fn publish(admin: &Admin, request: Request) -> Result<Answer> {
     let body: PublishJson = request.body()?;
     let (wants_ids, is_list) = (body.wants_ids.is_some(), body.topics.is_some());
-    let messages = body.messages()?;
+    let messages = body.into_messages()?;
     let ids = std::iter::repeat_with(message_id).take(messages.len());
     publish_all(admin, messages).await?;
     if !wants_ids {
@@ -221,7 +221,7 @@ async fn publish_batch(admin: &Admin, request: Request) -> Result<Answer> {
     for body in request.body::<Vec<Value>>()? {
         let topic = body.get("topic").or(body.get("topics")).cloned().unwrap_or("".into());
         let parsed = serde_json::from_value::<PublishJson>(body).map_err(|_| bad_params());
-        match parsed.and_then(PublishJson::messages) {
+        match parsed.and_then(PublishJson::into_messages) {
             Ok(valid) => {
                 messages.extend(valid);
                 results.push(PublishResult { topic, code: 0, message: None });
@@ -248,7 +248,7 @@ async fn publish_all(admin: &Admin, messages: Vec<Message>) -> Result<()> {
         node.drops().add(publisher.as_deref().unwrap_or_default(), reason, count);
         Refusal::new(Code::Unknown, word, text)
     };
-    let published = admin.publisher.publish(messages, Admission::New).await;
+    let published = admin.publisher.publish(messages, FullQueuePolicy::New).await;
     let text = "the node is busy and has published nothing; try again";
     let receipt = published.map_err(|Busy| refused(DropReason::Busy, "busy", text))?;
     let text = "no quorum of disks has confirmed the messages, or the disk of this node fails; they may still arrive";
@@ -261,7 +261,7 @@ mod tests {
 
     #[test]
     fn messages_have_the_fields_and_defaults_of_4_4() {
-        let parse = |body| PublishJson::deserialize(body).expect("an object").messages();
+        let parse = |body| PublishJson::deserialize(body).expect("an object").into_messages();
         let last = |body: Value| {
             let message = parse(body).expect("a valid body").pop().expect("a message");
             let MessageRef { topic, payload, qos, retain, expiry, publisher, .. } = message.view();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use integration::definition::Resource;
-use integration::delivery::FirstStamps;
+use integration::delivery::OldestStamps;
 use integration::engine::{ResourceStatus, check_resource, check_resource_change};
 use integration::form::Params;
 use integration::source::SourceReport;
@@ -42,7 +42,7 @@ query_table! {
     "ResourceStatuses" Statuses -> BTreeMap<String, ResourceStatus> = |admin| last_statuses(admin).await;
     "CheckResource" Check(id: String) -> Option<ResourceStatus> = |admin| admin.integration.engine.resource_status(&id).await;
     "SourceReport" PollSource(id: String, known: Option<u64>) -> SourceReport = |admin| admin.integration.engine.source_report(&id, known);
-    "FirstStamps" AskGate(id: String, keys: BTreeSet<u64>) -> FirstStamps = |admin| admin.integration.delivery.first_stamps(&id, &keys).await;
+    "FirstStamps" AskGate(id: String, keys: BTreeSet<u64>) -> OldestStamps = |admin| admin.integration.delivery.oldest_pending_stamps(&id, &keys).await;
     "ReconnectResource" Reconnect(id: String) -> Option<ResourceStatus> = |admin| {
         let engine = admin.integration.engine.clone();
         // The task goes on if the request is cancelled.
@@ -82,7 +82,7 @@ enum ResourceHealth {
 impl ResourceView {
     fn new(resource: Resource, status: Option<ResourceHealth>) -> ResourceView {
         let warnings = warnings::for_resource(&resource);
-        let Resource { id, type_name, config, description, .. } = secrets::hide_in_resource(resource);
+        let Resource { id, type_name, config, description, .. } = secrets::mask_resource_secrets(resource);
         ResourceView { id, r#type: type_name, config, description, status, warnings }
     }
 }
@@ -137,7 +137,7 @@ async fn update(admin: &Admin, request: Request) -> Result<Answer> {
     if resource.type_name != *name {
         return Err(Refusal::bad_arguments("the type of a resource cannot change"));
     }
-    // A disabled rule is checked when it is enabled.
+    // Only enabled rules are checked here. A disabled rule is checked when it is enabled.
     let environment = admin.integration.engine.environment();
     for rule in tables.rules.by_id.values().filter(|rule| rule.enabled) {
         check_resource_change(rule, earlier, &resource, &environment).map_err(Refusal::bad_arguments)?;
@@ -170,9 +170,9 @@ fn build_checked_resource(
 ) -> Result<(Resource, Vec<String>)> {
     let stored = tables.resources.by_id.get(&resource.id);
     let mut resource = fields.apply_to_resource(resource).map_err(Refusal::bad_arguments)?;
-    secrets::restore_in_resource(&mut resource, stored).map_err(Refusal::bad_arguments)?;
+    secrets::restore_resource_secrets(&mut resource, stored).map_err(Refusal::bad_arguments)?;
     let outcome = check_resource(&mut resource, &admin.integration.engine.environment());
-    let warnings = [fields.unknown_in_resource(), warnings::for_resource(&resource)].concat();
+    let warnings = [fields.unknown_resource_warnings(), warnings::for_resource(&resource)].concat();
     outcome.map_err(|why| Refusal::bad_arguments(why).with_warnings(&warnings))?;
     Ok((resource, warnings))
 }
@@ -240,7 +240,9 @@ async fn status(admin: &Admin, request: Request) -> Result<Answer> {
 
 async fn reconnect(admin: &Admin, request: Request) -> Result<Answer> {
     let id = request.path_part("id");
-    for (node, outcome) in query::try_all(admin, Scope::Cluster, RECONNECT_TIMEOUT, Reconnect(id.clone())).await? {
+    for (node, outcome) in
+        query::query_scope_outcomes(admin, Scope::Cluster, RECONNECT_TIMEOUT, Reconnect(id.clone())).await?
+    {
         let cause = match outcome {
             Ok(status) => status.ok_or_else(|| unknown_id_refusal("Resource", &id))?.last_error,
             Err(cause) => Some(cause.to_string()),

@@ -70,7 +70,7 @@ async fn topics(admin: &Admin, request: Request) -> Result<Answer> {
     }
     // Fetch one extra topic, to learn whether there is another page.
     let found = matching_topics(node, filter, page.skip().saturating_add(page.limit + 1)).await;
-    Answer::filtered_list(&page.cut_from(found.into_iter()), page)
+    Answer::filtered_list(&page.select_from(found.into_iter()), page)
 }
 
 async fn message(admin: &Admin, request: Request) -> Result<Answer> {

@@ -124,7 +124,7 @@ fn action_form(row: &ActionType) -> ActionForm {
         types: row.resource_types,
         title: to_translations(row.title),
         description: to_translations(row.description),
-        params: catalog::fields_of(row).zip(positions).map(field_form).collect(),
+        params: catalog::all_action_fields(row).zip(positions).map(field_form).collect(),
     }
 }
 

@@ -24,7 +24,7 @@ use crate::rule_engine::import::inherit_action_ids;
 use crate::rule_engine::secrets;
 use crate::rule_engine::store::Tables;
 use crate::state::Admin;
-use trial::OrTested;
+use trial::AnswerOrTestResult;
 use view::RuleView;
 
 /// Maximum number of rules in one query for counters, so that the reply stays small.
@@ -32,7 +32,7 @@ const RULES_IN_QUERY: usize = 100;
 const SAMPLE_WAIT: Duration = Duration::from_secs(5);
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    POST "/api/v4/rules" create, "Creates a rule. Fields: rawsql, actions, id, enabled, on_action_failed, description. With test=true it only runs rawsql on the columns in ctx, and shows what the actions would send." (RuleBody) -> OrTested<RuleView> where ["test"];
+    POST "/api/v4/rules" create, "Creates a rule. Fields: rawsql, actions, id, enabled, on_action_failed, description. With test=true it only runs rawsql on the columns in ctx, and shows what the actions would send." (RuleBody) -> AnswerOrTestResult<RuleView> where ["test"];
     GET "/api/v4/rules" list, "Lists the rules with their counters, the newest first." -> Listing<RuleView>
         where ["enabled", "for", "_like_id", "_like_for", "_like_description", "_match_for", "enable_paging"];
     GET "/api/v4/rules/{id}" show, "Returns a rule with its counters." -> RuleView;
@@ -90,7 +90,7 @@ async fn create(admin: &Admin, request: Request) -> Result<Answer> {
     let rule = fields.apply_to_rule(Rule { id, enabled: true, created_at, ..Rule::default() });
     let rule = check_and_save_rule(admin, &tables, rule.map_err(Refusal::bad_arguments)?).await?;
     drop(tables);
-    answer_with_rule(admin, rule, fields.unknown_in_rule()).await
+    answer_with_rule(admin, rule, fields.unknown_rule_field_warnings()).await
 }
 
 /// Returns the warnings about a rule that is being tested. Its actions may be incomplete or missing.
@@ -98,7 +98,7 @@ async fn draft_warnings(admin: &Admin, fields: &Fields<'_>) -> Result<Vec<String
     let rule = fields.apply_to_rule(Rule::default()).unwrap_or_default();
     let resources = admin.rules.lock().await?.resources.used_by(&rule);
     let statement = Statement::compile(&required_sql(fields)?).map_err(trial::syntax_error)?;
-    Ok([view::warnings_of(&statement, &rule.actions, &resources), fields.unknown_in_rule()].concat())
+    Ok([view::rule_warnings(&statement, &rule.actions, &resources), fields.unknown_rule_field_warnings()].concat())
 }
 
 async fn update(admin: &Admin, request: Request) -> Result<Answer> {
@@ -115,8 +115,8 @@ async fn update(admin: &Admin, request: Request) -> Result<Answer> {
         tracing::warn!(rule = id, why, "a rule with at_least_once is switched off");
     }
     drop(tables);
-    let answer = answer_with_rule(admin, rule, fields.unknown_in_rule()).await?;
-    delete_former_buffers(admin, &id).await?;
+    let answer = answer_with_rule(admin, rule, fields.unknown_rule_field_warnings()).await?;
+    delete_removed_action_buffers(admin, &id).await?;
     Ok(answer)
 }
 
@@ -127,7 +127,7 @@ pub(crate) async fn wait_for_same_rules(admin: &Admin) {
     }
 }
 
-/// Lets a node that has joined a cluster admit clients, once it runs the rules, the web hook and the bridges of that cluster.
+/// After a join, accepts clients again once this node runs the rules, the web hook and the bridges of its new cluster.
 pub(crate) async fn admit_clients_after_join(admin: &Admin) {
     if let Some(arrived_at) = admin.node.awaited_rules().await {
         super::settings::rollout::apply_received_changes(admin).await;
@@ -146,7 +146,7 @@ pub(crate) async fn admit_clients_after_joins(admin: Arc<Admin>) {
 }
 
 /// Deletes a rule's buffers in the Raft log whose actions were removed. All running nodes have stopped writing to them.
-async fn delete_former_buffers(admin: &Admin, id: &str) -> Result<()> {
+async fn delete_removed_action_buffers(admin: &Admin, id: &str) -> Result<()> {
     let tables = admin.rules.lock().await?;
     let kept =
         tables.rules.by_id.get(id).into_iter().flat_map(Rule::all_actions).map(|action| action.id.clone()).collect();
@@ -158,8 +158,8 @@ async fn check_and_save_rule(admin: &Admin, tables: &Tables, mut rule: Rule) -> 
     let earlier = tables.rules.by_id.get(&rule.id);
     let named: Vec<_> = rule.all_actions().map(|action| action.id.clone()).collect();
     // Compare with the masked rule: the request may repeat parameters from an answer, in which secrets are masked.
-    inherit_action_ids(&mut rule, earlier.cloned().map(secrets::hide_in_rule).as_ref());
-    // An inherited action id is only a guess. A guess must not decide which action's acknowledged records are deleted.
+    inherit_action_ids(&mut rule, earlier.cloned().map(secrets::mask_rule_secrets).as_ref());
+    // Action ids that the request omits are guessed. So refuse the change if a guess would decide which records are deleted.
     let removed =
         earlier.into_iter().flat_map(Rule::all_actions).filter(|old| rule.all_actions().all(|new| new.id != old.id));
     for old in removed.filter(|old| old.params.is_at_least_once()) {
@@ -170,8 +170,8 @@ async fn check_and_save_rule(admin: &Admin, tables: &Tables, mut rule: Rule) -> 
             )));
         }
     }
-    secrets::restore_in_rule(&mut rule, earlier).map_err(Refusal::bad_arguments)?;
-    // A rule that has lost its resource can still be disabled.
+    secrets::restore_rule_secrets(&mut rule, earlier).map_err(Refusal::bad_arguments)?;
+    // Skips the check for an unchanged, disabled rule, so that a rule whose resource is gone can still be disabled.
     if rule.enabled || earlier.is_none_or(|old| (&old.rawsql, &old.actions) != (&rule.rawsql, &rule.actions)) {
         let resources = tables.resources.used_by(&rule);
         engine::check_rule(&mut rule, &resources, &admin.integration.engine.environment()).map_err(
@@ -179,7 +179,7 @@ async fn check_and_save_rule(admin: &Admin, tables: &Tables, mut rule: Rule) -> 
                 InvalidRule::Syntax(error) => trial::syntax_error(error),
                 other => {
                     let statement = Statement::compile(&rule.rawsql);
-                    let warnings = statement.map(|it| view::warnings_of(&it, &rule.actions, &resources));
+                    let warnings = statement.map(|it| view::rule_warnings(&it, &rule.actions, &resources));
                     Refusal::bad_arguments(other).with_warnings(&warnings.unwrap_or_default())
                 }
             },
@@ -192,7 +192,7 @@ async fn check_and_save_rule(admin: &Admin, tables: &Tables, mut rule: Rule) -> 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     admin.rules.remove(&admin.rules.lock().await?.rules, &request.path_part("id")).await?;
     query::ask_cluster(admin, ApplyRules).await?;
-    delete_former_buffers(admin, &request.path_part("id")).await?;
+    delete_removed_action_buffers(admin, &request.path_part("id")).await?;
     Answer::ok()
 }
 
@@ -217,7 +217,7 @@ async fn list(admin: &Admin, request: Request) -> Result<Answer> {
     if filter("enable_paging") == Some("false") {
         return Answer::data(&rule_views_with_counters(admin, all).await?);
     }
-    let Listing { items, count } = page.cut_from(all.into_iter());
+    let Listing { items, count } = page.select_from(all.into_iter());
     let listing = Listing { items: rule_views_with_counters(admin, items).await?, count };
     if request.needs_emqx4_format() && !filters.is_empty() {
         Answer::filtered_list(&listing, page)

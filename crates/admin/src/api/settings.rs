@@ -36,7 +36,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 query_table! {
     "Settings" ListSettings -> Vec<SettingJson> = |admin| local_settings(&admin.node.settings());
     "ComparedSettings" ListCompared(prefix: String) -> ComparableSettings = |admin| comparison::local_comparable_settings(&admin.node.settings(), &prefix);
-    "PendingSettings" ListPending -> Option<PendingSettings> = |admin| local_pending(admin.node.settings()).await;
+    "PendingSettings" ListPending -> Option<PendingSettings> = |admin| local_pending_settings(admin.node.settings()).await;
 }
 
 /// A setting.
@@ -107,7 +107,7 @@ fn local_settings(settings: &Settings) -> Vec<SettingJson> {
     settings.list_settings(None).into_iter().map(|one| setting_json(one, settings)).collect()
 }
 
-async fn local_pending(settings: Arc<Settings>) -> Option<PendingSettings> {
+async fn local_pending_settings(settings: Arc<Settings>) -> Option<PendingSettings> {
     run_blocking(move || compare_with_files(&settings.values, &settings.root)).await.ok()
 }
 

@@ -51,7 +51,11 @@ async fn shared(admin: &Admin, request: Request) -> Result<Answer> {
     let (node, page) = (&admin.node, request.page()?);
     let mut keys = node.shared_groups().await;
     keys.extend(
-        node.query(|view| view.replica.map(|replica| replica.shared_groups())).await.into_iter().flatten().flatten(),
+        node.query_all_shards(|view| view.replica.map(|replica| replica.shared_groups()))
+            .await
+            .into_iter()
+            .flatten()
+            .flatten(),
     );
     let split = |key: &Arc<str>| {
         broker::routing::routes::split_shared_filter(key)
@@ -59,7 +63,7 @@ async fn shared(admin: &Admin, request: Request) -> Result<Answer> {
     };
     // The set removes duplicates, because several nodes may have members of the same group.
     let all: BTreeSet<(String, String, String)> = keys.iter().filter_map(split).collect();
-    let Listing { items, count } = page.cut_from(all.into_iter());
+    let Listing { items, count } = page.select_from(all.into_iter());
     let wanted: Vec<String> = items.iter().map(|(_, _, key)| key.clone()).collect();
     let mut groups: Vec<SharedGroup> = items
         .into_iter()
@@ -93,8 +97,9 @@ async fn local_members(node: &Node, groups: Vec<String>) -> Vec<Vec<Member>> {
         let limit = MEMBERS_MAX.min(left);
         let mut of_keys = vec![Vec::new(); keys.len()];
         let groups = keys.clone();
-        let asked =
-            node.query(move |view| groups.iter().map(|group| view.group_members(group, limit)).collect::<Vec<_>>());
+        let asked = node.query_all_shards(move |view| {
+            groups.iter().map(|group| view.group_members(group, limit)).collect::<Vec<_>>()
+        });
         for of_shard in asked.await {
             of_keys.iter_mut().zip(of_shard).for_each(|(all, members)| all.extend(members));
         }

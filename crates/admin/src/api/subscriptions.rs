@@ -199,7 +199,7 @@ async fn routes(admin: &Admin, request: Request) -> Result<Answer> {
         _ => node.name().to_owned(),
     });
     // The routes of members that are down are hidden, so the answer reports these members as missing.
-    silent::record_nodes(node.cluster_status().await.stopped_nodes);
+    silent::record_missing_nodes(node.cluster_status().await.stopped_nodes);
     let all = node.routes().await;
     let replicated = node.replicated_routes().await;
     let own_name = node.name().to_owned();
@@ -218,7 +218,7 @@ async fn routes(admin: &Admin, request: Request) -> Result<Answer> {
             .collect();
         routes.sort_unstable();
         routes.dedup();
-        page.cut_from(routes.into_iter().map(|(topic, node, _)| Route { topic: topic.into(), node: node.into() }))
+        page.select_from(routes.into_iter().map(|(topic, node, _)| Route { topic: topic.into(), node: node.into() }))
     });
     Answer::list(&listing.await.map_err(|_| Refusal::node_down(node.name()))?, page)
 }
@@ -255,7 +255,7 @@ async fn matching_subscriptions(node: &Node, query: &SubscriptionFilter, part: L
 
 /// Returns the subscriptions of these clients, sorted by client id and filter.
 async fn subscriptions_of(node: &Node, ids: Arc<[Arc<str>]>) -> Vec<Subscription> {
-    let infos = node.query({
+    let infos = node.query_all_shards({
         let ids = Arc::clone(&ids);
         move |view| view.subscriptions(&ids)
     });

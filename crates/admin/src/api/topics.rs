@@ -78,7 +78,7 @@ fn responders() -> impl Iterator<Item = &'static Responder> {
 }
 
 /// Returns the responder for a query of another node, with the fields of the query.
-pub fn responder(query: &[u8]) -> Option<(&'static Responder, Value)> {
+pub fn find_responder(query: &[u8]) -> Option<(&'static Responder, Value)> {
     let (name, fields) = query::decode(query)?;
     Some((responders().find(|responder| responder.name == name)?, fields))
 }
@@ -158,7 +158,7 @@ mod tests {
             r#"{"Modules":"Plugins"}"#,
             r#"{"ChangeModule":["Modules","m","Load"]}"#,
         ] {
-            let (responder, fields) = responder(json.as_bytes()).expect(json);
+            let (responder, fields) = find_responder(json.as_bytes()).expect(json);
             assert_eq!(String::from_utf8_lossy(&(responder.round_trip)(fields)), json);
         }
     }

@@ -11,18 +11,18 @@ use serde_json::{Map, Value, json};
 
 use crate::access::records;
 use crate::access::users::{self, Secret};
-use crate::rest::schema::{OneOrMore, OptionalData, OrNothing};
+use crate::rest::schema::{ObjectOrEmpty, OneOrMore, OptionalData};
 use crate::rest::{Answer, Code, Done, Endpoint, Listing, Page, Refusal, Request, Result, endpoint_table, request};
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/auth_clientid" list(Kind::ClientId), "Lists the client ids that have a password. Filters: clientid, _like_clientid." -> Listing<UserJson> where ["clientid", "_like_clientid"];
-    GET "/api/v4/auth_clientid/{name}" one(Kind::ClientId), "Returns one client id that has a password." -> OrNothing<UserJson>;
+    GET "/api/v4/auth_clientid/{name}" one(Kind::ClientId), "Returns one client id that has a password." -> ObjectOrEmpty<UserJson>;
     POST "/api/v4/auth_clientid" add(Kind::ClientId), "Adds a password for a client id. Fields: clientid, password, or password_hash as exported by EMQ X 4.4; or a list of them." (OneOrMore<NewUser>) -> OptionalData<BTreeMap<String, String>>;
     PUT "/api/v4/auth_clientid/{name}" update(Kind::ClientId), "Changes the password of a client id. Fields: password." (SecretJson) -> Done;
     DELETE "/api/v4/auth_clientid/{name}" delete(Kind::ClientId), "Removes the password of a client id." -> Done;
     GET "/api/v4/auth_username" list(Kind::Username), "Lists the users. Filters: username, _like_username." -> Listing<UserJson> where ["username", "_like_username"];
-    GET "/api/v4/auth_username/{name}" one(Kind::Username), "Returns one user." -> OrNothing<UserJson>;
+    GET "/api/v4/auth_username/{name}" one(Kind::Username), "Returns one user." -> ObjectOrEmpty<UserJson>;
     POST "/api/v4/auth_username" add(Kind::Username), "Adds a user. Fields: username, password, or password_hash as exported by EMQ X 4.4; or a list of them." (OneOrMore<NewUser>) -> OptionalData<BTreeMap<String, String>>;
     PUT "/api/v4/auth_username/{name}" update(Kind::Username), "Changes the password of a user. Fields: password." (SecretJson) -> Done;
     DELETE "/api/v4/auth_username/{name}" delete(Kind::Username), "Removes a user." -> Done;
@@ -101,11 +101,11 @@ pub(super) fn valid_name(name: &str) -> Result<&str> {
 
 async fn list(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
     let page = request.page()?;
-    let (name, part) = (request.query(kind.word()), request.query(&format!("_like_{}", kind.word())));
+    let (name, part) = (request.query(kind.as_str()), request.query(&format!("_like_{}", kind.as_str())));
     // As in 4.4, the filter for the exact name overrides the `_like_` filter.
     let listing = match name {
-        Some(name) => page.cut_from(find(&admin.node, kind, name).into_iter()),
-        None => users_with_name_part(&admin.node, kind, part.unwrap_or_default(), page),
+        Some(name) => page.select_from(find(&admin.node, kind, name).into_iter()),
+        None => users_matching_substring(&admin.node, kind, part.unwrap_or_default(), page),
     };
     if request.needs_emqx4_format() && name.or(part).is_some() {
         Answer::filtered_list(&listing, page)
@@ -126,11 +126,11 @@ fn find(node: &Node, kind: Kind, name: &str) -> Option<UserJson> {
 }
 
 /// Returns a page of the users of one kind whose names contain `part`, sorted by name.
-fn users_with_name_part(node: &Node, kind: Kind, part: &str, page: Page) -> Listing<UserJson> {
+fn users_matching_substring(node: &Node, kind: Kind, part: &str, page: Page) -> Listing<UserJson> {
     let lists = node.access_control().lists();
     let matches = |(of, name, _): &(Kind, &str, &User)| *of == kind && name.contains(part);
     let all: Vec<_> = lists.users().into_iter().filter(matches).collect();
-    page.cut_from(all.into_iter().map(|(kind, name, user)| UserJson::new(kind, name, user.created_at)))
+    page.select_from(all.into_iter().map(|(kind, name, user)| UserJson::new(kind, name, user.created_at)))
 }
 
 async fn add(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
@@ -159,7 +159,7 @@ async fn add_one(admin: &Admin, kind: Kind, item: Value) -> Result<()> {
     if !users::exists(&admin.node, kind, name) {
         return users::write(&admin.node, kind, name, secret).await;
     }
-    Err(Refusal::new(Code::BadParameter, "existed", format!("there is a {} {name} already", kind.word())))
+    Err(Refusal::new(Code::BadParameter, "existed", format!("there is a {} {name} already", kind.as_str())))
 }
 
 async fn update(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
@@ -169,7 +169,7 @@ async fn update(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
         users::write(&admin.node, kind, &name, secret).await?;
         return Answer::ok();
     }
-    Err(Refusal::new(Code::BadParameter, "noexisted", format!("there is no {} {name}", kind.word())))
+    Err(Refusal::new(Code::BadParameter, "noexisted", format!("there is no {} {name}", kind.as_str())))
 }
 
 async fn delete(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::ctl::term::printable;
+use crate::ctl::term::escape_control_characters;
 
 /// Maximum length of a text in an audit entry, in characters.
 const CHARS_MAX: usize = 512;
@@ -60,8 +60,8 @@ impl Details {
         Details::with_fields(&given, FIELDS)
     }
 
-    /// Takes the old and new values from the answer to a change of settings. The request lacks the old ones, and has
-    /// secrets.
+    /// Takes the old and new values from the answer to a change of settings. The request is not used, because it lacks the
+    /// old values and may contain secrets.
     pub fn from_settings_answer(answer: &Value) -> Option<Details> {
         let report = &answer["data"];
         let mut rows = report["changes"].as_array().or(answer["problems"].as_array())?.clone();
@@ -102,5 +102,5 @@ fn auditable_value(value: &Value) -> Option<Value> {
 
 /// Truncates a text from a request, and escapes its control characters.
 pub fn sanitize_text(given: &str) -> String {
-    printable(&given.chars().take(CHARS_MAX).collect::<String>())
+    escape_control_characters(&given.chars().take(CHARS_MAX).collect::<String>())
 }

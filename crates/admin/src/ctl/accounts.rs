@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::api_client::percent_encode;
 use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
-use super::term::printable;
+use super::term::escape_control_characters;
 use crate::rest::answer::Done;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
@@ -25,10 +25,10 @@ pub(super) const COMMANDS: &[Command] = command_table! {
 
 fn application_line(application: &Value) -> String {
     let word = |field: &str| match &application[field] {
-        Value::String(text) => printable(text),
+        Value::String(text) => escape_control_characters(text),
         other => other.to_string(),
     };
-    // Only a hash of the secret is stored.
+    // The line shows no secret, because the node stores only its hash.
     format!(
         "app_id: {}, secret: ******, name: {}, desc: {}, status: {}, expired: {}, role: {}\n",
         word("app_id"),
@@ -59,7 +59,7 @@ fn lookup(call: &mut CommandCall<'_>) -> Outcome {
 
 fn insert(call: &mut CommandCall<'_>) -> Outcome {
     let body = json!({"app_id": call.arg(0), "name": call.arg(1), "desc": "Application user", "status": true});
-    let made: Value = call.api.send(Method::POST, "/api/v4/apps", Some(body)).map_err(with_text_of_4_4)?;
+    let made: Value = call.api.send(Method::POST, "/api/v4/apps", Some(body)).map_err(with_emqx4_error_text)?;
     let text = format!("AppSecret: {}\n", made["secret"].as_str().unwrap_or_default());
     call.print(&made, text)
 }
@@ -69,7 +69,7 @@ fn update(call: &mut CommandCall<'_>, change: fn(&CommandCall<'_>, &mut Value)) 
     let mut application = fetch_application(call)?;
     change(call, &mut application);
     let path = format!("/api/v4/apps/{}", percent_encode(&call.arg(0)));
-    let done: Done = call.api.send(Method::PUT, &path, Some(application)).map_err(with_text_of_4_4)?;
+    let done: Done = call.api.send(Method::PUT, &path, Some(application)).map_err(with_emqx4_error_text)?;
     call.print(&done, "update successfully.\n")
 }
 
@@ -90,7 +90,7 @@ fn delete(call: &mut CommandCall<'_>) -> Outcome {
 
 fn add_user(call: &mut CommandCall<'_>) -> Outcome {
     let body = json!({"username": call.arg(0), "password": call.arg(1), "tags": call.arg(2)});
-    let done: Done = call.api.send(Method::POST, "/api/v4/users", Some(body)).map_err(with_text_of_4_4)?;
+    let done: Done = call.api.send(Method::POST, "/api/v4/users", Some(body)).map_err(with_emqx4_error_text)?;
     call.print(&done, "ok\n")
 }
 
@@ -106,11 +106,11 @@ fn delete_user(call: &mut CommandCall<'_>) -> Outcome {
 /// Sends a request that changes the account that the first argument names.
 fn send_account_change(call: &mut CommandCall<'_>, method: Method, topic: &str, body: Option<Value>) -> Outcome {
     let path = format!("/api/v4/{topic}/{}", percent_encode(&call.arg(0)));
-    let done: Done = call.api.send(method, &path, body).map_err(with_text_of_4_4)?;
+    let done: Done = call.api.send(method, &path, body).map_err(with_emqx4_error_text)?;
     call.print(&done, "ok\n")
 }
 
-fn with_text_of_4_4(failure: Failure) -> Failure {
+fn with_emqx4_error_text(failure: Failure) -> Failure {
     let Failure::Refused(refused) = failure else { return failure };
     let text = format!("Error: {}\n", refused.message.replace("already_existed", "already existed"));
     Failure::message(&refused.error, &refused.message, text)

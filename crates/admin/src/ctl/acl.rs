@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::api_client::percent_encode;
 use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
-use super::term::printable;
+use super::term::escape_control_characters;
 use super::users::send_access_change;
 use crate::api::acl::AclRule;
 use crate::api::explain::Explanation;
@@ -40,8 +40,8 @@ pub(super) const COMMANDS: &[Command] = command_table! {
 
 fn rule_line(rule: &AclRule) -> String {
     let holder = match (&rule.clientid, &rule.username) {
-        (Some(id), _) => format!("clientid = <<\"{}\">>", printable(id)),
-        (None, Some(name)) => format!("username = <<\"{}\">>", printable(name)),
+        (Some(id), _) => format!("clientid = <<\"{}\">>", escape_control_characters(id)),
+        (None, Some(name)) => format!("username = <<\"{}\">>", escape_control_characters(name)),
         (None, None) => "$all".to_owned(),
     };
     let action = match rule.action {
@@ -49,7 +49,7 @@ fn rule_line(rule: &AclRule) -> String {
         Action::Sub => "sub",
         Action::PubSub => "pubsub",
     };
-    let (topic, access) = (printable(&rule.topic), &rule.access);
+    let (topic, access) = (escape_control_characters(&rule.topic), &rule.access);
     let only = if rule.only.is_unrestricted() { String::new() } else { format!(" only = {}", rule.only) };
     format!("Acl({holder} topic = <<\"{topic}\">> action = {action} access = {access}{only})\n")
 }
@@ -102,9 +102,9 @@ fn explain(call: &mut CommandCall<'_>, action: &str) -> Outcome {
     let (qos, retain) = (qos.last().unwrap_or(&0), retain.unwrap_or(false));
     let path = format!("/api/v4/explain?action={action}&clientid={client}&topic={topic}&qos={qos}&retain={retain}");
     let explained: Explanation = call.api.get(&path)?;
-    let mut text = format!("{}: {}\n", explained.result, printable(&explained.reason));
+    let mut text = format!("{}: {}\n", explained.result, escape_control_characters(&explained.reason));
     for step in &explained.steps {
-        text.push_str(&format!("  {:<12}{:<8}{}\n", step.source, step.result, printable(&step.text)));
+        text.push_str(&format!("  {:<12}{:<8}{}\n", step.source, step.result, escape_control_characters(&step.text)));
     }
     call.print(&explained, text)
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::command::{Command, CommandCall, command_table};
 use super::failure::Outcome;
-use super::term::printable;
+use super::term::escape_control_characters;
 use crate::api::alarms::{AlarmJson, NodeAlarms};
 use crate::rest::answer::Done;
 
@@ -24,7 +24,12 @@ fn list(call: &mut CommandCall<'_>) -> Outcome {
     let mut text = String::new();
     for alarm in nodes.iter().flat_map(|node| &node.alarms) {
         let since = local_time(alarm.activate_at / 1000);
-        let _ = writeln!(text, "{} since {since}\n  {}", printable(&alarm.name), printable(&alarm.message));
+        let _ = writeln!(
+            text,
+            "{} since {since}\n  {}",
+            escape_control_characters(&alarm.name),
+            escape_control_characters(&alarm.message)
+        );
     }
     call.print(&nodes, text)
 }
@@ -34,7 +39,7 @@ fn history(call: &mut CommandCall<'_>) -> Outcome {
     let mut text = String::new();
     for alarm in &alarms {
         let [since, until] = [0, alarm.duration].map(|more| local_time((alarm.activate_at + more) / 1000));
-        let (name, message) = (printable(&alarm.name), printable(&alarm.message));
+        let (name, message) = (escape_control_characters(&alarm.name), escape_control_characters(&alarm.message));
         let _ = writeln!(text, "{name} from {since} to {until}\n  {message}");
     }
     call.print(&alarms, text)
@@ -51,5 +56,5 @@ fn deactivate(call: &mut CommandCall<'_>) -> Outcome {
         .api
         .send(Method::POST, "/api/v4/alarms/deactivated", Some(json!({"name": name})))
         .map_err(|failure| failure.with_error_prefix(""))?;
-    call.print(&done, format!("alarm {} is cleared\n", printable(&name)))
+    call.print(&done, format!("alarm {} is cleared\n", escape_control_characters(&name)))
 }

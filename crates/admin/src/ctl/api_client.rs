@@ -79,7 +79,7 @@ impl ApiClient {
     }
 
     /// Returns a new API client for the same node, with a connection of its own.
-    pub fn new_for_same_node(&self) -> ApiClient {
+    pub fn with_new_connection(&self) -> ApiClient {
         ApiClient::new(&self.node)
     }
 
@@ -99,7 +99,7 @@ impl ApiClient {
     }
 
     /// Gets a list with items from all running nodes. Also returns the names of the members that did not answer.
-    pub fn get_of_cluster<T: DeserializeOwned>(&mut self, path: &str) -> Result<(Vec<T>, Vec<String>), Failure> {
+    pub fn get_from_all_nodes<T: DeserializeOwned>(&mut self, path: &str) -> Result<(Vec<T>, Vec<String>), Failure> {
         let answer = self.request::<Vec<T>>(&Method::GET, path, None)?;
         Ok((answer.data, answer.meta.silent))
     }
@@ -127,7 +127,7 @@ impl ApiClient {
     }
 
     /// Sends a GET request whose answer is not wrapped in `code` and `data`.
-    pub fn get_unwrapped<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, Failure> {
+    pub fn get_without_envelope<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, Failure> {
         decode(&self.send_with_retry(&Method::GET, path, None)?)
     }
 

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::api_client::percent_encode;
 use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
-use super::term::printable;
+use super::term::escape_control_characters;
 use super::users::send_access_change;
 use crate::api::bans::Banned;
 
@@ -26,9 +26,9 @@ fn list(call: &mut CommandCall<'_>) -> Outcome {
         format!(
             "Banned({}={}, by={}, reason={}, at={}, until={})\n",
             ban.kind,
-            printable(&ban.who),
-            printable(ban.by.as_deref().unwrap_or_default()),
-            printable(ban.reason.as_deref().unwrap_or_default()),
+            escape_control_characters(&ban.who),
+            escape_control_characters(ban.by.as_deref().unwrap_or_default()),
+            escape_control_characters(ban.reason.as_deref().unwrap_or_default()),
             time(ban.at),
             time(ban.until),
         )

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::api_client::percent_encode;
 use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
-use super::term::printable;
+use super::term::escape_control_characters;
 use super::users;
 
 const BRIDGES: &str = "/api/v4/nodes/self/bridges";
@@ -16,14 +16,14 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "bridges list" => list, "List the bridges of this node";
     "bridges start <Name>" => |call| start_or_stop(call, "Start"), "Connect a bridge";
     "bridges stop <Name>" => |call| start_or_stop(call, "Stop"), "Disconnect a bridge; it still queues messages";
-    "bridges forwards <Name>" => forwards, "List the filters that go to the other broker";
+    "bridges forwards <Name>" => list_forwarded_topics, "List the filters that go to the other broker";
     "bridges add-forward <Name> <Topic>" => |call| add(call, "forward"), "Forward a filter, until the next reload";
     "bridges del-forward <Name> <Topic>" => |call| delete(call, "forward"), "End the forwarding of a filter";
-    "bridges subscriptions <Name>" => subscriptions, "List the filters that come from the other broker";
+    "bridges subscriptions <Name>" => list_subscriptions, "List the filters that come from the other broker";
     "bridges add-subscription <Name> <Topic> <Qos>" => |call| add(call, "subscription"), "Subscribe there, until the next reload";
     "bridges del-subscription <Name> <Topic>" => |call| delete(call, "subscription"), "Unsubscribe there";
     "bridges show <Name>" => show, "Show the backlog and the last error";
-    "bridges dead-letters <Name>" => dead_letters, "List the messages that were refused";
+    "bridges dead-letters <Name>" => list_dead_letters, "List the messages that were refused";
     "bridges dead-letters <Name> resend" => |call| users::send_access_change(call, Method::POST, &bridge_path(call, "/dead_letters/resend"), None), "Queue them again";
     "bridges dead-letters <Name> delete" => |call| users::send_access_change(call, Method::DELETE, &bridge_path(call, "/dead_letters"), None), "Delete them";
     "bridges dead-letters <Name> skip" => |call| super::buffers::skip_oldest_record(call, bridge_path(call, "/dead_letters")), "Turn the oldest waiting message into one";
@@ -68,26 +68,38 @@ fn show(call: &mut CommandCall<'_>) -> Outcome {
         ("dead letters", queue.dead_letters.to_string()),
         ("last error", error.unwrap_or("none".into())),
     ];
-    call.print(&bridge, rows.map(|(name, value)| format!("{name:<13}: {}\n", printable(&value))).concat())
-}
-
-fn forwards(call: &mut CommandCall<'_>) -> Outcome {
-    let all = find(call)?.forwards;
-    call.print(&all, all.iter().map(|filter| format!("topic:   {}\n", printable(filter))).collect::<Vec<_>>().concat())
-}
-
-fn subscriptions(call: &mut CommandCall<'_>) -> Outcome {
-    let all = find(call)?.subscriptions;
     call.print(
-        &all,
-        all.iter().map(|it| format!("topic: {}, qos: {}\n", printable(&it.topic), it.qos)).collect::<Vec<_>>().concat(),
+        &bridge,
+        rows.map(|(name, value)| format!("{name:<13}: {}\n", escape_control_characters(&value))).concat(),
     )
 }
 
-fn dead_letters(call: &mut CommandCall<'_>) -> Outcome {
+fn list_forwarded_topics(call: &mut CommandCall<'_>) -> Outcome {
+    let all = find(call)?.forwards;
+    call.print(
+        &all,
+        all.iter()
+            .map(|filter| format!("topic:   {}\n", escape_control_characters(filter)))
+            .collect::<Vec<_>>()
+            .concat(),
+    )
+}
+
+fn list_subscriptions(call: &mut CommandCall<'_>) -> Outcome {
+    let all = find(call)?.subscriptions;
+    call.print(
+        &all,
+        all.iter()
+            .map(|it| format!("topic: {}, qos: {}\n", escape_control_characters(&it.topic), it.qos))
+            .collect::<Vec<_>>()
+            .concat(),
+    )
+}
+
+fn list_dead_letters(call: &mut CommandCall<'_>) -> Outcome {
     call.print_list(&bridge_path(call, "/dead_letters"), |letter: &Value| {
-        let [topic, error, payload] =
-            ["target", "error", "payload"].map(|name| printable(letter[name].as_str().unwrap_or_default()));
+        let [topic, error, payload] = ["target", "error", "payload"]
+            .map(|name| escape_control_characters(letter[name].as_str().unwrap_or_default()));
         format!("DeadLetter(topic={topic}, time={}, error={error}, payload={payload})\n", letter["time"])
     })
 }

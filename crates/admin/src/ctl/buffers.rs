@@ -9,7 +9,7 @@ use super::api_client::percent_encode;
 use super::command::{Command, CommandCall, command_table};
 use super::failure::Outcome;
 use super::rules::dead_letter_line;
-use super::term::printable;
+use super::term::escape_control_characters;
 use crate::api::buffers::NodeBuffer;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
@@ -24,13 +24,13 @@ fn buffer_line(NodeBuffer { node, name, title, metrics }: &NodeBuffer) -> String
     let QueueMetrics { queued, queued_bytes, oldest_ms, is_failing, success, dropped, dead_letters, delay, .. } =
         metrics;
     let error_at = metrics.errors.last_error_at.map(|at| format!(", last_error_at='{}'", local_time(at)));
-    let title = title.as_deref().map(|title| format!(", title='{}'", printable(title)));
+    let title = title.as_deref().map(|title| format!(", title='{}'", escape_control_characters(title)));
     format!(
         "buffer(name='{}', node='{node}', queued={queued}, queued_bytes={queued_bytes}, oldest_ms={oldest_ms}, mean_delay_ms={}, \
          success={success}, dropped={dropped}, dead_letters={dead_letters}, is_failing={is_failing}, last_error='{}'{}{})\n",
-        printable(name),
+        escape_control_characters(name),
         delay.sum_ms / success.max(&1),
-        printable(metrics.last_error.as_deref().unwrap_or_default()),
+        escape_control_characters(metrics.last_error.as_deref().unwrap_or_default()),
         error_at.unwrap_or_default(),
         title.unwrap_or_default()
     )

@@ -5,7 +5,7 @@ use hyper::Method;
 use super::api_client::percent_encode;
 use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
-use super::term::printable;
+use super::term::escape_control_characters;
 use crate::api::clients::Client;
 use crate::rest::answer::Done;
 
@@ -25,8 +25,8 @@ fn client_line(client: &Client) -> String {
         "Client({}, username={}, peername={}:{}, clean_start={}, keepalive={}, session_expiry_interval={}, \
          subscriptions={}, inflight={}, awaiting_rel={}, delivered_msgs={}, enqueued_msgs={}, dropped_msgs={}, \
          connected={}, created_at={}, connected_at={}{disconnected})\n",
-        printable(&client.clientid),
-        printable(client.username.as_deref().unwrap_or("undefined")),
+        escape_control_characters(&client.clientid),
+        escape_control_characters(client.username.as_deref().unwrap_or("undefined")),
         client.ip_address,
         client.port,
         client.clean_start,

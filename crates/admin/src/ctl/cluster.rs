@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::api_client::{ApiClient, percent_encode};
 use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, FailureMessage, Outcome, Refused};
-use super::term::{atom, cluster_status, printable};
+use super::term::{cluster_status, erlang_atom, escape_control_characters};
 use crate::api::cluster::{ClusterChange, ClusterReport, Discovery, JoinPlan, JoinProgress};
 
 pub(super) const COMMANDS: &[Command] = command_table! {
@@ -20,13 +20,13 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "cluster leave" => leave, "Leave the cluster";
     "cluster force-leave <Node>" => force_leave, "Force the node leave from cluster";
     "cluster status" => status, "Cluster status";
-    "cluster join <Node> --dry-run" => join_plan, "Show what a join would do, and do nothing";
-    "cluster join --dry-run <Node>" => join_plan, "";
-    "cluster doctor" => doctor, "Check the connections to all members, and list their problems";
-    "cluster doctor <Node>" => doctor, "Check the connection to a node, member or not";
-    "cluster discovery" => discovery, "Show whether automatic discovery acts";
-    "cluster discovery on" => discovery_on, "Let automatic discovery act (again)";
-    "cluster discovery off" => discovery_off, "Let automatic discovery rest";
+    "cluster join <Node> --dry-run" => show_join_plan, "Show what a join would do, and do nothing";
+    "cluster join --dry-run <Node>" => show_join_plan, "";
+    "cluster doctor" => run_doctor, "Check the connections to all members, and list their problems";
+    "cluster doctor <Node>" => run_doctor, "Check the connection to a node, member or not";
+    "cluster discovery" => show_discovery, "Show whether automatic discovery acts";
+    "cluster discovery on" => enable_discovery, "Let automatic discovery act (again)";
+    "cluster discovery off" => disable_discovery, "Let automatic discovery rest";
     "cluster heal" => heal, "Merge the sides of a partition when autoheal is off";
 };
 
@@ -55,21 +55,27 @@ fn join_progress(&JoinProgress { retained, session_bytes, session_bytes_total }:
 }
 
 fn leave(call: &mut CommandCall<'_>) -> Outcome {
-    change(call, "leave", None, "Leave the cluster successfully.", "Failed to leave the cluster")
+    request_membership_change(call, "leave", None, "Leave the cluster successfully.", "Failed to leave the cluster")
 }
 
 fn force_leave(call: &mut CommandCall<'_>) -> Outcome {
     let target = json!({"node": call.arg(0)});
     let done = "Remove the node from cluster successfully.";
     let done = format!("{done}{}", super::durable::force_leave_loss_warning(call).unwrap_or_default());
-    change(call, "force-leave", Some(target), &done, "Failed to remove the node from cluster")
+    request_membership_change(call, "force-leave", Some(target), &done, "Failed to remove the node from cluster")
 }
 
 fn heal(call: &mut CommandCall<'_>) -> Outcome {
-    change(call, "heal", None, "Heal the cluster successfully.", "Failed to heal the cluster")
+    request_membership_change(call, "heal", None, "Heal the cluster successfully.", "Failed to heal the cluster")
 }
 
-fn change(call: &mut CommandCall<'_>, verb: &str, body: Option<Value>, done: &str, failed: &str) -> Outcome {
+fn request_membership_change(
+    call: &mut CommandCall<'_>,
+    verb: &str,
+    body: Option<Value>,
+    done: &str,
+    failed: &str,
+) -> Outcome {
     let path = format!("/api/v4/cluster/{verb}");
     let answer = call.api.send(Method::POST, &path, body);
     print_change(call, answer, done, failed)
@@ -81,7 +87,7 @@ fn print_change(
     done: &str,
     failed: &str,
 ) -> Outcome {
-    let change = answer.map_err(|failure| with_cause(failed, failure))?;
+    let change = answer.map_err(|failure| format_membership_failure(failed, failure))?;
     match &change.status {
         Some(status) => {
             let mut text =
@@ -101,7 +107,7 @@ fn unconfirmed_leave_warning(nodes: &[String]) -> String {
     if nodes.is_empty() {
         return String::new();
     }
-    let names: Vec<String> = nodes.iter().map(|name| atom(name)).collect();
+    let names: Vec<String> = nodes.iter().map(|name| erlang_atom(name)).collect();
     format!(
         "The former cluster could not be told that this node has left it: no answer from {}.\nThis node goes on trying while it \
          runs. Until then they list it as stopped; `emqx_ctl cluster force-leave` on one of them ends that.\n",
@@ -110,17 +116,25 @@ fn unconfirmed_leave_warning(nodes: &[String]) -> String {
 }
 
 /// Formats a refusal as 4.4 does: `Failed to join the cluster: {node_down,'emqx@s9.emqx.io'}`.
-fn with_cause(failed: &str, failure: Failure) -> Failure {
+fn format_membership_failure(failed: &str, failure: Failure) -> Failure {
     let Failure::Refused(refused) = failure else { return failure };
     let cause = match &refused.node {
-        Some(node) => format!("{{{},{}}}", atom(&refused.error), atom(node)),
+        Some(node) => format!("{{{},{}}}", erlang_atom(&refused.error), erlang_atom(node)),
         None if refused.error == "node_not_in_cluster" => refused.error.clone(),
         None => {
-            format!("{{{},\"{}\"}}", atom(&refused.error), printable(&refused.message).replace('"', "\\\""))
+            format!(
+                "{{{},\"{}\"}}",
+                erlang_atom(&refused.error),
+                escape_control_characters(&refused.message).replace('"', "\\\"")
+            )
         }
     };
     let Refused { error, message, node } = refused;
-    let advice = if error == "incompatible_version" { format!("{}.\n", printable(&message)) } else { String::new() };
+    let advice = if error == "incompatible_version" {
+        format!("{}.\n", escape_control_characters(&message))
+    } else {
+        String::new()
+    };
     let text = format!("{failed}: {cause}\n{advice}");
     Failure::Message(Box::new(FailureMessage { error, message, text, node, details: None }))
 }
@@ -134,13 +148,13 @@ enum DryRun {
     Ignored(ClusterChange),
 }
 
-fn join_plan(call: &mut CommandCall<'_>) -> Outcome {
+fn show_join_plan(call: &mut CommandCall<'_>) -> Outcome {
     let target = json!({"node": call.arg(0), "dry_run": true});
     let failed = "Failed to join the cluster";
     let answer: DryRun = call
         .api
         .send(Method::POST, "/api/v4/cluster/join", Some(target))
-        .map_err(|failure| with_cause(failed, failure))?;
+        .map_err(|failure| format_membership_failure(failed, failure))?;
     let text = match &answer {
         DryRun::Ignored(_) => "Ignore.\n".to_owned(),
         DryRun::Plan(plan) => plan_text(plan),
@@ -149,9 +163,9 @@ fn join_plan(call: &mut CommandCall<'_>) -> Outcome {
 }
 
 fn plan_text(plan: &JoinPlan) -> String {
-    let mut text = format!("Nothing has been changed. Joining {} would\n", atom(&plan.node));
+    let mut text = format!("Nothing has been changed. Joining {} would\n", erlang_atom(&plan.node));
     if !plan.leaves.is_empty() {
-        let others: Vec<String> = plan.leaves.iter().map(|name| atom(name)).collect();
+        let others: Vec<String> = plan.leaves.iter().map(|name| erlang_atom(name)).collect();
         let _ = writeln!(text, "  leave the cluster with {}", others.join(", "));
     }
     let _ = writeln!(text, "  disconnect {} clients of this node", plan.clients);
@@ -167,7 +181,7 @@ fn plan_text(plan: &JoinPlan) -> String {
     text
 }
 
-fn doctor(call: &mut CommandCall<'_>) -> Outcome {
+fn run_doctor(call: &mut CommandCall<'_>) -> Outcome {
     let path = match call.args.first() {
         Some(node) => format!("/api/v4/cluster/doctor?node={}", percent_encode(node)),
         None => "/api/v4/cluster/doctor".to_owned(),
@@ -199,7 +213,7 @@ fn doctor_text(findings: &[Finding]) -> String {
     for finding in findings {
         if finding.node != node {
             node = &finding.node;
-            let _ = writeln!(text, "{}", printable(node));
+            let _ = writeln!(text, "{}", escape_control_characters(node));
         }
         let mark = match finding.result {
             Verdict::Ok => "ok",
@@ -207,24 +221,24 @@ fn doctor_text(findings: &[Finding]) -> String {
             Verdict::Warning => "WARN",
             Verdict::Skipped => "-",
         };
-        let _ = writeln!(text, "  {mark:<6} {:<16}: {}", finding.check, printable(&finding.found));
+        let _ = writeln!(text, "  {mark:<6} {:<16}: {}", finding.check, escape_control_characters(&finding.found));
         if !finding.advice.is_empty() {
-            let _ = writeln!(text, "         what to do      : {}", printable(&finding.advice));
+            let _ = writeln!(text, "         what to do      : {}", escape_control_characters(&finding.advice));
         }
     }
     text
 }
 
-fn discovery(call: &mut CommandCall<'_>) -> Outcome {
+fn show_discovery(call: &mut CommandCall<'_>) -> Outcome {
     let discovery: Discovery = call.api.get("/api/v4/cluster/discovery")?;
     print_discovery(call, &discovery)
 }
 
-fn discovery_on(call: &mut CommandCall<'_>) -> Outcome {
+fn enable_discovery(call: &mut CommandCall<'_>) -> Outcome {
     set_discovery(call, json!({"enabled": true}))
 }
 
-fn discovery_off(call: &mut CommandCall<'_>) -> Outcome {
+fn disable_discovery(call: &mut CommandCall<'_>) -> Outcome {
     set_discovery(call, json!({"enabled": false}))
 }
 
@@ -232,21 +246,23 @@ fn set_discovery(call: &mut CommandCall<'_>, body: Value) -> Outcome {
     let discovery: Discovery = call
         .api
         .send(Method::PUT, "/api/v4/cluster/discovery", Some(body))
-        .map_err(|failure| with_cause("Failed to switch automatic discovery", failure))?;
+        .map_err(|failure| format_membership_failure("Failed to switch automatic discovery", failure))?;
     print_discovery(call, &discovery)
 }
 
 fn print_discovery(call: &mut CommandCall<'_>, discovery: &Discovery) -> Outcome {
     let state = if discovery.enabled { "on" } else { "off" };
-    let mut text = format!("Automatic cluster discovery ({}) is {state}.\n", printable(&discovery.strategy));
+    let mut text =
+        format!("Automatic cluster discovery ({}) is {state}.\n", escape_control_characters(&discovery.strategy));
     if let Some(answer) = &discovery.answer {
         let age = format::uptime(Duration::from_millis(answer.age_ms));
-        let _ = writeln!(text, "Asked {age} ago: {}", printable(&answer.asked));
+        let _ = writeln!(text, "Asked {age} ago: {}", escape_control_characters(&answer.asked));
         for candidate in &answer.candidates {
-            let _ = writeln!(text, "  {}: {}", atom(&candidate.node), printable(&candidate.outcome));
+            let _ =
+                writeln!(text, "  {}: {}", erlang_atom(&candidate.node), escape_control_characters(&candidate.outcome));
         }
         for remark in &answer.remarks {
-            let _ = writeln!(text, "  {}", printable(remark));
+            let _ = writeln!(text, "  {}", escape_control_characters(remark));
         }
     }
     call.print(discovery, text)

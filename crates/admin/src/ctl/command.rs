@@ -48,7 +48,7 @@ impl Command {
         let mut args = Vec::new();
         for (expected, word) in pattern.into_iter().zip(words) {
             match expected.starts_with('<') {
-                // A word with `--` is never a node name or a `<Tags>` text. Client ids, however, may look like flags.
+                // A word with a leading `--` is never a node name or `<Tags>`. A client id may have that prefix.
                 true if ["<Node>", "<Tags>"].contains(&expected) && word.starts_with("--") => return None,
                 true => args.push(*word),
                 false if expected == *word => {}
@@ -95,7 +95,7 @@ impl CommandCall<'_> {
         limit: Duration,
         progress: impl Fn(&mut ApiClient) -> Option<String>,
     ) -> Result<T, Failure> {
-        let mut job = self.api.new_for_same_node();
+        let mut job = self.api.with_new_connection();
         job.set_change_timeout(limit);
         let (done, answer) = channel();
         thread::scope(|scope| {
@@ -109,8 +109,8 @@ impl CommandCall<'_> {
                     Err(RecvTimeoutError::Timeout) => {}
                 }
                 if let Some(line) = progress(&mut self.api) {
-                    // Progress is not part of the command's output. Write it on this thread, which may already hold the lock
-                    // of stderr.
+                    // Progress goes to stderr, as it is not part of the command's output. It is written on this thread,
+                    // because this thread may already hold the lock of stderr.
                     let _ = writeln!(io::stderr(), "{line}");
                 }
             }

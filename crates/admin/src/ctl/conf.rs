@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use super::api_client::percent_encode;
 use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome, Refused};
-use super::term::printable;
+use super::term::escape_control_characters;
 use crate::api::settings::SourcedValue;
 use crate::api::settings::changes::PastChange;
 use crate::api::settings::comparison::{ClusterSettings, ComparedSetting};
@@ -16,7 +16,7 @@ use crate::settings::report::{ChangedSetting, Report, SettingEffect};
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "conf show" => show, "Show all settings with their sources";
-    "conf show --cluster" => cluster_values, "Show the values that are set for the cluster";
+    "conf show --cluster" => show_cluster_values, "Show the values that are set for the cluster";
     "conf show <Prefix>" => show, "Show the settings whose keys begin so";
     "conf get <Key>" => get, "Print the value that this node uses";
     "conf diff" => diff, "Show the settings in which nodes differ, or that wait for a restart";
@@ -31,7 +31,7 @@ pub(super) const COMMANDS: &[Command] = command_table! {
 const PATH: &str = "/api/v4/settings";
 
 fn usage_error(why: &str) -> Failure {
-    Failure::message("bad_parameter", why, format!("Error: {}\n", printable(why)))
+    Failure::message("bad_parameter", why, format!("Error: {}\n", escape_control_characters(why)))
 }
 
 /// Removes an option from the arguments, and returns whether it was there.
@@ -50,7 +50,7 @@ fn set(call: &mut CommandCall<'_>) -> Outcome {
     send_and_print_report(call, Method::PUT, PATH, json!({"set": set, "dry_run": dry_run}))
 }
 
-/// Parses `KEY=VALUE`, `KEY = VALUE` or a single `KEY VALUE`. With several of those, half a password could become a key.
+/// Parses `KEY=VALUE` pairs, or one `KEY VALUE`. Several `KEY VALUE` are refused: half a password could become a key.
 fn parse_key_value_pairs(mut words: &[&str]) -> Option<Map<String, Value>> {
     let mut all = Map::new();
     loop {
@@ -188,7 +188,7 @@ fn diff(call: &mut CommandCall<'_>) -> Outcome {
     call.print(&all, printable_lines(all.iter().flat_map(setting_lines).chain(none)))
 }
 
-fn cluster_values(call: &mut CommandCall<'_>) -> Outcome {
+fn show_cluster_values(call: &mut CommandCall<'_>) -> Outcome {
     let all = fetch_settings(call)?.values;
     call.print(
         &all,
@@ -231,5 +231,5 @@ fn display_value(value: &Option<String>) -> &str {
 }
 
 fn printable_lines(lines: impl IntoIterator<Item = String>) -> String {
-    lines.into_iter().map(|line| printable(&line) + "\n").collect()
+    lines.into_iter().map(|line| escape_control_characters(&line) + "\n").collect()
 }

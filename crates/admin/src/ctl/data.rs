@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
-use super::term::printable;
+use super::term::escape_control_characters;
 use crate::api::data::ExportFile;
 use crate::transfer::{Imported, Progress};
 
@@ -24,7 +24,7 @@ pub(super) const COMMANDS: &[Command] = command_table! {
 fn export(call: &mut CommandCall<'_>, query: &str) -> Outcome {
     let failed = |failure| match failure {
         Failure::Refused(refused) => {
-            let text = format!("The emqx data export failed due to {}.\n", printable(&refused.message));
+            let text = format!("The emqx data export failed due to {}.\n", escape_control_characters(&refused.message));
             Failure::message(&refused.error, &refused.message, text)
         }
         other => other,
@@ -47,8 +47,8 @@ fn import(call: &mut CommandCall<'_>) -> Outcome {
     let failed = |failure| match failure {
         Failure::Refused(refused) => {
             let reason = match refused.error.as_str() {
-                "not_found" => format!("not_found while reading {}.", printable(&file)),
-                _ => printable(&refused.message),
+                "not_found" => format!("not_found while reading {}.", escape_control_characters(&file)),
+                _ => escape_control_characters(&refused.message),
             };
             let text = format!("The emqx data import failed: {reason}\n");
             Failure::message(&refused.error, &refused.message, text)
@@ -58,7 +58,7 @@ fn import(call: &mut CommandCall<'_>) -> Outcome {
     let done: Imported = run_job_with_progress(call, "/api/v4/data/import", Some(body)).map_err(failed)?;
     let mut text = "The emqx data has been imported successfully.\n".to_owned();
     for (kind, names) in &done.skipped {
-        text += &format!("Not imported: {kind}: {}\n", printable(&names.join(", ")));
+        text += &format!("Not imported: {kind}: {}\n", escape_control_characters(&names.join(", ")));
     }
     call.print(&done, text)
 }

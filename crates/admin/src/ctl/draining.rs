@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::api_client::percent_encode;
 use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome, Refused};
-use super::term::{atom, atom_list, printable};
+use super::term::{atom_list, erlang_atom, escape_control_characters};
 use crate::api::alarms::AlarmJson;
 use crate::api::coordinator::{ALREADY_STARTED, FAILED, NOT_STARTED};
 use crate::api::draining::{EvictionStatus, GlobalStatus, Status};
@@ -34,7 +34,7 @@ fn start(call: &mut CommandCall<'_>) -> Outcome {
         return start_evacuation(call);
     }
     let fields = parse_option_fields(&call.args)?;
-    post(call, "start", Some(fields), "Rebalance started\n").map_err(start_failure)
+    post(call, "start", Some(fields), "Rebalance started\n").map_err(with_option_name)
 }
 
 fn start_evacuation(call: &mut CommandCall<'_>) -> Outcome {
@@ -44,7 +44,7 @@ fn start_evacuation(call: &mut CommandCall<'_>) -> Outcome {
         Failure::Refused(refused) if refused.error == ALREADY_STARTED => {
             failure_with_text(ALREADY_STARTED, "Rebalance is already enabled")
         }
-        other => start_failure(other),
+        other => with_option_name(other),
     })
 }
 
@@ -81,7 +81,7 @@ fn parse_option_fields(words: &[&str]) -> Result<OptionFields, Failure> {
 }
 
 /// Rewrites an API error so that it names the command line option in place of the JSON field.
-fn start_failure(failure: Failure) -> Failure {
+fn with_option_name(failure: Failure) -> Failure {
     let Failure::Refused(Refused { error, message, .. }) = failure else { return failure };
     match message.strip_prefix("invalid ").and_then(|rest| rest.split_once(':')) {
         Some((field, why)) => start_error(&error, &format!("invalid --{}:{why}", field.replace('_', "-"))),
@@ -90,16 +90,16 @@ fn start_failure(failure: Failure) -> Failure {
 }
 
 fn start_error(error: &str, message: &str) -> Failure {
-    Failure::message(error, message, format!("Rebalance start error: {}\n", printable(message)))
+    Failure::message(error, message, format!("Rebalance start error: {}\n", escape_control_characters(message)))
 }
 
 fn failure_with_text(error: &str, message: &str) -> Failure {
-    Failure::message(error, message, format!("{}\n", printable(message)))
+    Failure::message(error, message, format!("{}\n", escape_control_characters(message)))
 }
 
 fn node_status(call: &mut CommandCall<'_>) -> Outcome {
     let node = percent_encode(call.args.first().unwrap_or(&"self"));
-    let status = call.api.get_unwrapped(&format!("{PATH}/{node}/status"))?;
+    let status = call.api.get_without_envelope(&format!("{PATH}/{node}/status"))?;
     match &status {
         Status::Disabled => call.print(&status, "Rebalance disabled\n"),
         Status::Enabled { process, progress } => {
@@ -109,31 +109,31 @@ fn node_status(call: &mut CommandCall<'_>) -> Outcome {
 }
 
 fn status(call: &mut CommandCall<'_>) -> Outcome {
-    let all = global_status(call)?;
+    let all = fetch_global_status(call)?;
     call.api.silent.extend(all.silent.iter().cloned());
     let section = |progress: &Progress| {
         let role = if progress.rebalance.is_some() { "rebalance coordinator" } else { "evacuation" };
-        let node = atom(progress.node.as_deref().unwrap_or_default());
+        let node = erlang_atom(progress.node.as_deref().unwrap_or_default());
         format!("{:-<68}\nNode {node}: {role}\n{}", "", progress_text(progress))
     };
     call.print(&all, all.evacuations.iter().chain(&all.rebalances).map(section).collect::<String>())
 }
 
-fn global_status(call: &mut CommandCall<'_>) -> Result<GlobalStatus, Failure> {
-    call.api.get_unwrapped(&format!("{PATH}/global_status"))
+fn fetch_global_status(call: &mut CommandCall<'_>) -> Result<GlobalStatus, Failure> {
+    call.api.get_without_envelope(&format!("{PATH}/global_status"))
 }
 
 fn eviction_status(call: &mut CommandCall<'_>) -> Outcome {
-    let status = call.api.get_unwrapped("/api/v4/node_eviction/status")?;
+    let status = call.api.get_without_envelope("/api/v4/node_eviction/status")?;
     let word = if matches!(status, EvictionStatus::Disabled) { "disabled" } else { "enabled" };
     call.print(&status, format!("Eviction status: {word}\n"))
 }
 
 fn progress_text(progress: &Progress) -> String {
     let (stats, sides) = (progress.stats, progress.rebalance.as_ref());
-    let mut lines = vec![format!("Rebalance state: {}", printable(&progress.state))];
+    let mut lines = vec![format!("Rebalance state: {}", escape_control_characters(&progress.state))];
     if let Some(sides) = sides {
-        lines.push(format!("Coordinator node: {}", atom(&sides.coordinator_node)));
+        lines.push(format!("Coordinator node: {}", erlang_atom(&sides.coordinator_node)));
         lines.push(format!("Donor nodes: {}", atom_list(&sides.donors)));
         lines.push(format!("Recipient nodes: {}", atom_list(&sides.recipients)));
     }
@@ -160,15 +160,15 @@ fn progress_text(progress: &Progress) -> String {
 }
 
 fn wait(call: &mut CommandCall<'_>) -> Outcome {
-    if own_evacuation(call)?.is_some() {
+    if fetch_local_evacuation(call)?.is_some() {
         return wait_for_evacuation(call);
     }
-    let coordinator = global_status(call)?.rebalances.pop().and_then(|progress| progress.node);
+    let coordinator = fetch_global_status(call)?.rebalances.pop().and_then(|progress| progress.node);
     wait_for_rebalance(call, &coordinator.ok_or_else(|| failure_with_text(NOT_STARTED, "Rebalance disabled"))?)
 }
 
-fn own_evacuation(call: &mut CommandCall<'_>) -> Result<Option<Progress>, Failure> {
-    Ok(match call.api.get_unwrapped(&format!("{PATH}/self/status"))? {
+fn fetch_local_evacuation(call: &mut CommandCall<'_>) -> Result<Option<Progress>, Failure> {
+    Ok(match call.api.get_without_envelope(&format!("{PATH}/self/status"))? {
         Status::Enabled { progress, .. } if progress.rebalance.is_none() => Some(*progress),
         _ => None,
     })
@@ -176,7 +176,7 @@ fn own_evacuation(call: &mut CommandCall<'_>) -> Result<Option<Progress>, Failur
 
 fn wait_for_evacuation(call: &mut CommandCall<'_>) -> Outcome {
     let mut shown = String::new();
-    while let Some(progress) = own_evacuation(call)? {
+    while let Some(progress) = fetch_local_evacuation(call)? {
         match (progress.state.as_str(), progress.stats) {
             ("prohibiting", Stats { current_sessions: 0, .. }) => {
                 return call.print(&progress, "The node is empty\n");
@@ -194,7 +194,7 @@ fn wait_for_evacuation(call: &mut CommandCall<'_>) -> Outcome {
 fn wait_for_rebalance(call: &mut CommandCall<'_>, coordinator: &str) -> Outcome {
     let mut shown = String::new();
     let is_awaited = |progress: &Progress| progress.node.as_deref() == Some(coordinator);
-    while let Some(progress) = global_status(call)?.rebalances.into_iter().find(is_awaited) {
+    while let Some(progress) = fetch_global_status(call)?.rebalances.into_iter().find(is_awaited) {
         print_progress_and_sleep(call, &progress, &mut shown)?;
     }
     let alarms: Vec<AlarmJson> =
@@ -208,7 +208,7 @@ fn wait_for_rebalance(call: &mut CommandCall<'_>, coordinator: &str) -> Outcome 
 /// Prints a progress line on stderr if it differs from `shown`, the previous line. Then sleeps for the poll interval.
 fn print_progress_and_sleep(call: &mut CommandCall<'_>, progress: &Progress, shown: &mut String) -> Outcome {
     let Stats { current_connected, current_disconnected_sessions, .. } = progress.stats;
-    let state = printable(&progress.state);
+    let state = escape_control_characters(&progress.state);
     let line =
         format!("{state}: {current_connected} clients, {current_disconnected_sessions} sessions without a client");
     if line != *shown && !call.json {

@@ -9,13 +9,13 @@ use serde_json::json;
 
 use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
-use super::term::printable;
+use super::term::escape_control_characters;
 use crate::api::durable::{Adoption, Founding, NodeDurable};
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "durable status" => status, "Show the sessions on the disk of each node, their leader and quorum";
-    "durable adopt" => adopt, "Replicate all persistent sessions now, before the restarts that switch to quorum";
-    "durable found" => found, "Begin the replicated sessions of a new cluster although seeds are silent";
+    "durable adopt" => replicate_sessions_now, "Replicate all persistent sessions now, before the restarts that switch to quorum";
+    "durable found" => bootstrap_raft_group, "Begin the replicated sessions of a new cluster although seeds are silent";
 };
 
 /// Polling interval of `durable adopt`, and the time without progress after which the command fails.
@@ -26,7 +26,7 @@ const ALONE: &str = "ALONE: new messages are on one disk, and may come twice whe
 const OLD_RULES: &str = "Off until each member has started with release 0.3 or later: max_mqueue_bytes, work queues, going on alone, wills that survive their node\n";
 
 fn status(call: &mut CommandCall<'_>) -> Outcome {
-    let (nodes, silent) = call.api.get_of_cluster::<NodeDurable>("/api/v4/durable_sessions")?;
+    let (nodes, silent) = call.api.get_from_all_nodes::<NodeDurable>("/api/v4/durable_sessions")?;
 
     let mut text: String =
         most_current_replica(&nodes).map(quorum_summary).into_iter().chain(nodes.iter().map(node_line)).collect();
@@ -35,7 +35,7 @@ fn status(call: &mut CommandCall<'_>) -> Outcome {
     call.print(&json!({"nodes": nodes, "silent": silent}), text)
 }
 
-fn adopt(call: &mut CommandCall<'_>) -> Outcome {
+fn replicate_sessions_now(call: &mut CommandCall<'_>) -> Outcome {
     let (mut fewest, mut progress_at) = (u64::MAX, Instant::now());
     loop {
         let state: Adoption = call.api.send(Method::POST, "/api/v4/durable_sessions/adopt", None)?;
@@ -68,7 +68,7 @@ fn adopt(call: &mut CommandCall<'_>) -> Outcome {
     }
 }
 
-fn found(call: &mut CommandCall<'_>) -> Outcome {
+fn bootstrap_raft_group(call: &mut CommandCall<'_>) -> Outcome {
     let answer: Founding = call.api.send(Method::POST, "/api/v4/durable_sessions/found", None)?;
     let text = match answer.founded {
         true => "This node begins the replicated sessions of a new cluster.\n",
@@ -79,7 +79,7 @@ fn found(call: &mut CommandCall<'_>) -> Outcome {
 
 /// Returns a data loss warning for `cluster force-leave` if the replicated sessions have no quorum.
 pub(super) fn force_leave_loss_warning(call: &mut CommandCall<'_>) -> Option<String> {
-    let (nodes, _) = call.api.get_of_cluster::<NodeDurable>("/api/v4/durable_sessions").ok()?;
+    let (nodes, _) = call.api.get_from_all_nodes::<NodeDurable>("/api/v4/durable_sessions").ok()?;
     let best = most_current_replica(&nodes)
         .filter(|best| !best.has_quorum && best.generation > 0 && !best.unheard.is_empty())?;
     let others: Vec<&str> = best.unheard.iter().map(String::as_str).filter(|node| *node != call.arg(0)).collect();
@@ -183,7 +183,7 @@ fn queues_text(replica: &ReplicaStatus) -> String {
     let mut text = format!("Queued: {}\n", size(replica.queued_bytes));
     if let Some(QueueStatus { name, age_ms, .. }) = &replica.oldest_queue {
         let age = uptime(Duration::from_millis(*age_ms));
-        text += &format!("Oldest message: {age}, for {}\nLargest queues:\n", printable(name));
+        text += &format!("Oldest message: {age}, for {}\nLargest queues:\n", escape_control_characters(name));
     }
     text.extend(replica.largest_queues.iter().map(queue_line));
     text
@@ -196,7 +196,7 @@ fn queue_line(QueueStatus { name, messages, bytes, bytes_max, refuses, .. }: &Qu
         .map(|percent| format!(" of {} ({percent} %), {overflow} when full", size(*bytes_max)));
     format!(
         "  {}: {}, {}{}\n",
-        printable(name),
+        escape_control_characters(name),
         count_with_noun(*messages, "message"),
         size(*bytes),
         limit.unwrap_or_default()

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::term::{atom, printable};
+use super::term::{erlang_atom, escape_control_characters};
 
 /// The result of a command.
 pub(super) type Outcome = Result<(), Failure>;
@@ -83,23 +83,25 @@ impl Failure {
     /// Formats a refusal as the commands for the log, traces and alarms do: `[error] …`.
     pub fn with_error_prefix(self, context: &str) -> Failure {
         match self {
-            Failure::Refused(Refused { error, message, .. }) => {
-                Failure::message(&error, &message, format!("[error] {context}{}\n", printable(&message)))
-            }
+            Failure::Refused(Refused { error, message, .. }) => Failure::message(
+                &error,
+                &message,
+                format!("[error] {context}{}\n", escape_control_characters(&message)),
+            ),
             other => other,
         }
     }
 
     /// Prints the failure: messages go to stdout, connection errors to stderr. With `json`, prints one document on stdout.
     pub fn print(self, node: &str, json: bool, out: &mut dyn Write, err: &mut dyn Write) -> io::Result<()> {
-        let node = atom(node);
+        let node = erlang_atom(node);
         let (message, is_for_stderr) = match self {
             // The reader of a closed pipe does not want more output.
             Failure::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
             Failure::Output(error) => return writeln!(err, "The output cannot be written: {error}"),
             Failure::Message(message) => (*message, false),
             Failure::Refused(Refused { error, message, node }) => {
-                let text = format!("Error: {}\n", printable(&message));
+                let text = format!("Error: {}\n", escape_control_characters(&message));
                 (FailureMessage { error, message, text, node, details: None }, false)
             }
             Failure::NotRunning => {

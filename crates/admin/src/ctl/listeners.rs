@@ -7,7 +7,7 @@ use hyper::Method;
 use super::api_client::percent_encode;
 use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome, Refused};
-use super::term::{atom, printable};
+use super::term::{erlang_atom, escape_control_characters};
 use crate::api::listeners::ListenerJson;
 use crate::rest::answer::Done;
 
@@ -25,8 +25,11 @@ fn list(call: &mut CommandCall<'_>) -> Outcome {
     let listeners: Vec<ListenerJson> = call.api.get("/api/v4/nodes/self/listeners")?;
     let mut text = String::new();
     for listener in &listeners {
-        let shutdown_count: Vec<String> =
-            listener.shutdown_count.iter().map(|(reason, count)| format!("{{{},{count}}}", atom(reason))).collect();
+        let shutdown_count: Vec<String> = listener
+            .shutdown_count
+            .iter()
+            .map(|(reason, count)| format!("{{{},{count}}}", erlang_atom(reason)))
+            .collect();
         let _ = writeln!(text, "{}", listener.identifier);
         for (key, value) in [
             ("listen_on", listener.listen_on.clone()),
@@ -50,7 +53,7 @@ fn change(call: &mut CommandCall<'_>, identifier: &str, verb: &str) -> Result<Li
     let path = format!("/api/v4/nodes/self/listeners/{}/{verb}", percent_encode(identifier));
     call.api.send(Method::PUT, &path, None).map_err(|failure| match failure {
         Failure::Refused(Refused { error, message, .. }) => {
-            Failure::message(&error, &message, format!("{}\n", printable(&message)))
+            Failure::message(&error, &message, format!("{}\n", escape_control_characters(&message)))
         }
         other => other,
     })
@@ -104,7 +107,7 @@ fn clean_pem_cache(call: &mut CommandCall<'_>, path: &str) -> Outcome {
     match call.api.send::<Done>(Method::DELETE, path, None) {
         Ok(done) => call.print(&done, "PEM cache clean OK\n"),
         Err(Failure::Refused(Refused { error, message, .. })) => {
-            let text = format!("PEM cache clean FAILED\n{}\n", printable(&message));
+            let text = format!("PEM cache clean FAILED\n{}\n", escape_control_characters(&message));
             Err(Failure::message(&error, &message, text))
         }
         Err(failure) => Err(failure),

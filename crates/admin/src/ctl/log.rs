@@ -6,14 +6,14 @@ use serde_json::{Value, json};
 use super::api_client::percent_encode;
 use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
-use super::term::printable;
+use super::term::escape_control_characters;
 use crate::api::log::{LogHandler, LogState};
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "log set-level <Level>" => set_level, "Set the overall log level";
-    "log primary-level" => primary_level, "Show the primary log level now";
+    "log primary-level" => show_primary_level, "Show the primary log level now";
     "log primary-level <Level>" => set_primary_level, "Set the primary log level";
-    "log handlers list" => handlers, "Show log handlers";
+    "log handlers list" => list_handlers, "Show log handlers";
     "log handlers start <HandlerId>" => start_handler, "Start a log handler";
     "log handlers stop  <HandlerId>" => stop_handler, "Not possible while the node runs: set log.to";
     "log handlers set-level <HandlerId> <Level>" => set_handler_level, "Set log level of a log handler";
@@ -25,7 +25,7 @@ fn set_level(call: &mut CommandCall<'_>) -> Outcome {
     call.print(&state, format!("{}\n", state.primary_level))
 }
 
-fn primary_level(call: &mut CommandCall<'_>) -> Outcome {
+fn show_primary_level(call: &mut CommandCall<'_>) -> Outcome {
     let state: LogState = call.api.get("/api/v4/log")?;
     call.print(&state, format!("{}\n", state.primary_level))
 }
@@ -35,11 +35,11 @@ fn set_primary_level(call: &mut CommandCall<'_>) -> Outcome {
     call.print(&state, format!("{}\n", state.primary_level))
 }
 
-fn handlers(call: &mut CommandCall<'_>) -> Outcome {
+fn list_handlers(call: &mut CommandCall<'_>) -> Outcome {
     let state: LogState = call.api.get("/api/v4/log")?;
     let line = |handler: &LogHandler| {
         let LogHandler { id, level, destination, status } = handler;
-        let destination = printable(destination);
+        let destination = escape_control_characters(destination);
         format!("LogHandler(id={id}, level={level}, destination={destination}, status={status})\n")
     };
     call.print(&state.handlers, state.handlers.iter().map(line).collect::<String>())

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::api_client::percent_encode;
 use super::command::{Command, CommandCall, command_table};
 use super::failure::Outcome;
-use super::term::printable;
+use super::term::escape_control_characters;
 use crate::rest::answer::Done;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
@@ -22,7 +22,7 @@ fn list(call: &mut CommandCall<'_>) -> Outcome {
             let metrics = &topic["metrics"];
             format!("{} ({}/s)", metrics[format!("{name}.count")], metrics[format!("{name}.rate")])
         };
-        let name = printable(topic["topic"].as_str().unwrap_or_default());
+        let name = escape_control_characters(topic["topic"].as_str().unwrap_or_default());
         let [received, sent, dropped] = ["messages.in", "messages.out", "messages.dropped"].map(metric);
         format!("{name}: in {received}, out {sent}, dropped {dropped}\n")
     };

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
-use super::term::printable;
+use super::term::escape_control_characters;
 use crate::api::message_trace::TracedMessages;
 
 /// Polling interval for new trace steps.
@@ -28,7 +28,7 @@ pub(super) const COMMANDS: &[Command] = command_table! {
 fn trace(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
     let seconds = call.args.get(1).copied().unwrap_or("60");
     let seconds: u64 = seconds.parse().map_err(|_| {
-        let message = format!("{} is no number of seconds", printable(seconds));
+        let message = format!("{} is no number of seconds", escape_control_characters(seconds));
         Failure::message("bad_parameter", &message, format!("Error: {message}\n"))
     })?;
     let body = json!({kind: call.arg(0), "seconds": seconds});
@@ -61,12 +61,13 @@ fn format_new_steps(seen: &TracedMessages, printed: &mut HashSet<String>) -> Str
         if steps.is_empty() {
             continue;
         }
-        let (time, topic, from) = (local_time(*at), printable(topic), printable(publisher));
+        let (time, topic, from) =
+            (local_time(*at), escape_control_characters(topic), escape_control_characters(publisher));
         let _ = writeln!(text, "{time}.{:03} {topic} from {from}, QoS {qos}, {size} bytes", at % 1000);
         for TracedStep { at: time, node, text: words, .. } in steps {
             let skew = seen.clock_skew_ms.get(node).copied().unwrap_or_default();
             let since = (time - skew - *at as f64).max(0.0);
-            let _ = writeln!(text, "{since:>11.3} ms {node}: {}", printable(words));
+            let _ = writeln!(text, "{since:>11.3} ms {node}: {}", escape_control_characters(words));
         }
     }
     text

@@ -2,7 +2,7 @@
 
 use super::command::Command;
 use super::failure::Failure;
-use super::term::printable;
+use super::term::escape_control_characters;
 
 /// Returns the failure for an unknown first word of a command line, with a suggestion.
 pub(super) fn unknown_first_word(word: &str, commands: impl Iterator<Item = &'static Command>) -> Failure {
@@ -32,7 +32,7 @@ pub(super) fn explain_mismatch(words: &[&str], commands: impl Iterator<Item = &'
         Some(_) if next.peek().is_none() => format!("`{start}` takes no further words"),
         Some(word) => match config::nearest_word(&word.to_lowercase(), next) {
             Some(meant) => {
-                format!("`{start} {}` is no command; the nearest is `{start} {meant}`", printable(word))
+                format!("`{start} {}` is no command; the nearest is `{start} {meant}`", escape_control_characters(word))
             }
             None => format!("`{start}` has no such subcommand"),
         },

@@ -51,7 +51,7 @@ use command::{Command, CommandCall};
 use failure::{Failure, FailureMessage, Outcome, denied_message};
 
 pub use api_client::ControlledNode;
-pub use term::atom;
+pub use term::erlang_atom;
 
 /// All commands in groups, in the order of the usage text.
 static TOPICS: &[&[Command]] = &[
@@ -110,7 +110,7 @@ pub fn ping(node: &ControlledNode) -> bool {
 }
 
 /// The name of the node that runs in this data directory.
-pub fn running_node(node: &ControlledNode) -> Option<String> {
+pub fn running_node_name(node: &ControlledNode) -> Option<String> {
     let status = ApiClient::new(node).get_text("/status").ok()?;
     Some(status.strip_prefix("Node ")?.split_once(" is ")?.0.to_owned())
 }
@@ -139,7 +139,7 @@ fn run_command(words: &[&str], node: &ControlledNode, json: bool, out: &mut dyn 
             let mut call = CommandCall { args, api: ApiClient::new(node), json, out, err };
             let outcome = (command.run)(&mut call);
             for warning in &call.api.warnings {
-                writeln!(call.err, "Warning: {}", term::printable(warning))?;
+                writeln!(call.err, "Warning: {}", term::escape_control_characters(warning))?;
             }
             // Warn about nodes that did not answer. The `cluster` and `durable` commands already list them in their own
             // output.

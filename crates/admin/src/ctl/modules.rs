@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::api_client::percent_encode;
 use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome, Refused};
-use super::term::printable;
+use super::term::escape_control_characters;
 use crate::api::modules::Module;
 use crate::plugins::handle::{ModuleChange, ModuleList};
 use crate::rest::answer::Done;
@@ -44,7 +44,7 @@ fn list_plugins(call: &mut CommandCall<'_>) -> Outcome {
 
 fn change(call: &mut CommandCall<'_>, list: ModuleList, change: ModuleChange) -> Outcome {
     let path = format!("/api/v4/{}/{}/{}", list.word(), percent_encode(&call.arg(0)), change.word());
-    let name = printable(&call.arg(0));
+    let name = escape_control_characters(&call.arg(0));
     let (noun, done, verb) = match (list, change) {
         (ModuleList::Modules, ModuleChange::Load) => ("Module", "loaded", "Load module"),
         (ModuleList::Modules, ModuleChange::Unload) => ("Module", "unloaded", "Unload module"),
@@ -58,7 +58,11 @@ fn change(call: &mut CommandCall<'_>, list: ModuleList, change: ModuleChange) ->
         Err(Failure::Refused(Refused { error, message, .. })) => {
             // These errors are printed as one word, as in EMQ X 4.4. Other errors need their full message.
             let is_word = ["already_started", "not_started", "not_found"].contains(&&*error);
-            let why = if is_word && change != ModuleChange::Reload { printable(&error) } else { printable(&message) };
+            let why = if is_word && change != ModuleChange::Reload {
+                escape_control_characters(&error)
+            } else {
+                escape_control_characters(&message)
+            };
             Err(Failure::message(&error, &message, format!("{verb} {name} error: {why}.\n")))
         }
         Err(failure) => Err(failure),

@@ -7,12 +7,12 @@ use serde_json::json;
 
 use super::command::{Command, CommandCall, command_table};
 use super::failure::Outcome;
-use super::term::atom;
+use super::term::erlang_atom;
 use crate::api::nodes::Broker;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "status" => status, "Show broker status";
-    "broker" => broker, "Show broker version, uptime and description";
+    "broker" => show_broker_info, "Show broker version, uptime and description";
     "broker stats" => stats, "Show broker statistics of clients, topics, subscribers";
     "broker metrics" => metrics, "Show broker metrics";
 };
@@ -23,12 +23,12 @@ fn status(call: &mut CommandCall<'_>) -> Outcome {
         "Running" => "started".to_owned(),
         other => other.to_lowercase(),
     };
-    let text = format!("Node {} {} is {status}\n", atom(&broker.node), broker.version);
+    let text = format!("Node {} {} is {status}\n", erlang_atom(&broker.node), broker.version);
     let Broker { node, node_status, version, .. } = broker;
     call.print(&json!({"node": node, "node_status": node_status, "version": version}), text)
 }
 
-fn broker(call: &mut CommandCall<'_>) -> Outcome {
+fn show_broker_info(call: &mut CommandCall<'_>) -> Outcome {
     let broker: Broker = call.api.get("/api/v4/brokers/self")?;
     let mut text = String::new();
     for (key, value) in [

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::failure::Failure;
-use super::term::printable;
+use super::term::escape_control_characters;
 
 /// An argument or option, and its field in the body of the request.
 pub(super) struct Parameter {
@@ -29,7 +29,7 @@ impl Parameter {
 }
 
 pub(super) fn invalid_options(why: &str) -> Failure {
-    Failure::message("bad_parameter", why, format!("Invalid options: {}\n", printable(why)))
+    Failure::message("bad_parameter", why, format!("Invalid options: {}\n", escape_control_characters(why)))
 }
 
 /// Parses the arguments and options of a command into the JSON body of its request.

@@ -5,12 +5,12 @@ use hyper::Method;
 use super::api_client::percent_encode;
 use super::command::{Command, CommandCall, command_table};
 use super::failure::Outcome;
-use super::term::printable;
+use super::term::escape_control_characters;
 use crate::api::retained::{Deleted, RetainerInfo};
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "retainer info" => info, "Show the count of retained messages";
-    "retainer topics" => topics, "Show all topics of retained messages";
+    "retainer topics" => list_topics, "Show all topics of retained messages";
     "retainer clean" => clean, "Clean all retained messages";
     "retainer clean <Topic>" => clean, "Clean retained messages by the specified topic filter";
 };
@@ -20,8 +20,8 @@ fn info(call: &mut CommandCall<'_>) -> Outcome {
     call.print(&info, format!("retained/total: {}\n", info.retained))
 }
 
-fn topics(call: &mut CommandCall<'_>) -> Outcome {
-    call.print_list("/api/v4/retainer/topics", |topic: &String| format!("{}\n", printable(topic)))
+fn list_topics(call: &mut CommandCall<'_>) -> Outcome {
+    call.print_list("/api/v4/retainer/topics", |topic: &String| format!("{}\n", escape_control_characters(topic)))
 }
 
 fn clean(call: &mut CommandCall<'_>) -> Outcome {

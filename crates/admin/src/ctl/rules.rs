@@ -8,7 +8,7 @@ use super::api_client::percent_encode;
 use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome, Refused};
 use super::options::{Parameter, parse};
-use super::term::{atom, erlang_binary, json_term, printable};
+use super::term::{erlang_atom, erlang_binary, escape_control_characters, json_term};
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "rules list" => list_rules, "List the rules with their counters";
@@ -16,7 +16,7 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "rules create <Sql> <Actions> [Options]" => create_rule, "Create a rule. Actions is a JSON array. Options: -i Id, -e true or false (enabled), -g continue or stop (after a failed action), -d Description";
     "rules update <RuleId> [Options]" => update_rule, "Change a rule. Options: -s Sql, -a Actions, -e, -g, -d";
     "rules delete <RuleId>" => |call| change_rule(call, Method::DELETE, ""), "Delete a rule and the records in its buffers";
-    "rules dead-letters <RuleId>" => dead_letters, "List the records that a receiver has refused";
+    "rules dead-letters <RuleId>" => list_dead_letters, "List the records that a receiver has refused";
     "rules dead-letters <RuleId> resend" => |call| change_rule(call, Method::POST, "/dead_letters/resend"), "Send them again";
     "rules dead-letters <RuleId> delete" => |call| change_rule(call, Method::DELETE, "/dead_letters"), "Delete them";
     "rules dead-letters <RuleId> skip" => |call| super::buffers::skip_oldest_record(call, item_path("rules", &call.arg(0)) + "/dead_letters"), "Turn the oldest waiting record into one";
@@ -59,7 +59,7 @@ fn show(call: &mut CommandCall<'_>, collection: &str, line: fn(&Value) -> String
     match call.api.get(&item_path(collection, &id)) {
         Ok(item) => call.print(&item, line(&item)),
         Err(Failure::Refused(Refused { error, message, .. })) if error == "not_found" => {
-            Err(Failure::message(&error, &message, format!("Cannot found {}\n", printable(&id))))
+            Err(Failure::message(&error, &message, format!("Cannot found {}\n", escape_control_characters(&id))))
         }
         Err(other) => Err(other),
     }
@@ -92,7 +92,7 @@ fn change_rule(call: &mut CommandCall<'_>, method: Method, part: &str) -> Outcom
     call.print(&done, "ok\n")
 }
 
-fn dead_letters(call: &mut CommandCall<'_>) -> Outcome {
+fn list_dead_letters(call: &mut CommandCall<'_>) -> Outcome {
     call.print_list(&(item_path("rules", &call.arg(0)) + "/dead_letters"), dead_letter_line)
 }
 
@@ -149,7 +149,7 @@ fn refusal_formatter(prefix: &str) -> impl Fn(Failure) -> Failure {
         let cause = match (between("Found rules ", " depends on"), between("Rule ", " Not Found")) {
             (Some(rules), _) => format!("{{{error},{rules}}}"),
             (_, Some(id)) => format!("{{{error},{}}}", erlang_binary(id)),
-            _ => printable(message.trim_start_matches("Bad Arguments: ")),
+            _ => escape_control_characters(message.trim_start_matches("Bad Arguments: ")),
         };
         Failure::message(&error, &message, format!("{prefix}{cause}\n"))
     }
@@ -218,8 +218,9 @@ fn title_and_description(row: &Value) -> String {
 /// Formats the fields `names` of each node's row as an Erlang map with atom keys.
 fn node_rows_term(rows: &Value, names: &[&str]) -> String {
     let map = |row: &Value| {
-        let pair =
-            |name: &&str| format!("{name} => {}", row[name].as_str().map_or_else(|| row[name].to_string(), atom));
+        let pair = |name: &&str| {
+            format!("{name} => {}", row[name].as_str().map_or_else(|| row[name].to_string(), erlang_atom))
+        };
         format!("#{{{}}}", names.iter().map(pair).collect::<Vec<_>>().join(","))
     };
     format!("[{}]", items(rows).map(map).collect::<Vec<_>>().join(","))
@@ -231,7 +232,7 @@ fn quoted_fields(object: &Value, names: &[&str]) -> String {
 }
 
 fn printable_value(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), printable)
+    value.as_str().map_or_else(|| value.to_string(), escape_control_characters)
 }
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {

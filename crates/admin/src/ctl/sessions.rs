@@ -12,13 +12,13 @@ use super::api_client::percent_encode;
 use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, FailureMessage, Outcome};
 use super::options::{self, Parameter};
-use super::term::printable;
+use super::term::escape_control_characters;
 use crate::api::absent::Ended;
 use crate::api::clients::Client;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "sessions list [Options]" => list, "List absent sessions: --absent 2h --messages N --bytes 1MB --clientid PART --username U --zone Z --sort messages|bytes|absence --limit N";
-    "sessions end [Options]" => end, "Count the absent sessions with these filters; with --yes, delete them";
+    "sessions end [Options]" => delete_offline_sessions, "Count the absent sessions with these filters; with --yes, delete them";
 };
 
 const OPTIONS: [Parameter; 8] = [
@@ -48,13 +48,14 @@ fn list(call: &mut CommandCall<'_>) -> Outcome {
         return Err(options::invalid_options("--limit is at least 1"));
     }
     let path = format!("/api/v4/clients?{}&_sort={order}&_limit={limit}", filter_query_string(&given)?);
-    let (clients, silent) = call.api.get_of_cluster::<Client>(&path)?;
+    let (clients, silent) = call.api.get_from_all_nodes::<Client>(&path)?;
     call.api.silent.extend(silent);
     let mut text = format!("{:>10} {:>9}  {:<42} CLIENT ID\n", "MESSAGES", "BYTES", "ABSENT FOR");
     for Client { clientid, disconnected_at_ms, counts, .. } in &clients {
         let away = platform::Clock::epoch().0.saturating_sub(disconnected_at_ms.unwrap_or(u64::MAX));
         let (bytes, away) = (size(counts.mqueue_bytes), uptime(Duration::from_millis(away)));
-        let _ = writeln!(text, "{:>10} {bytes:>9}  {away:<42} {}", counts.mqueue_len, printable(clientid));
+        let _ =
+            writeln!(text, "{:>10} {bytes:>9}  {away:<42} {}", counts.mqueue_len, escape_control_characters(clientid));
     }
     if clients.len() as u64 == limit {
         text += "There may be more: raise --limit. `sessions end` without --yes counts them all.\n";
@@ -62,7 +63,7 @@ fn list(call: &mut CommandCall<'_>) -> Outcome {
     call.print(&clients, if clients.is_empty() { "No absent session matches.\n" } else { &text })
 }
 
-fn end(call: &mut CommandCall<'_>) -> Outcome {
+fn delete_offline_sessions(call: &mut CommandCall<'_>) -> Outcome {
     let (yes, words): (Vec<&str>, Vec<&str>) = call.args.iter().partition(|word| **word == "--yes");
     let path =
         format!("/api/v4/sessions/end?{}", filter_query_string(&options::parse(&words, &[], &OPTIONS[..FILTERS])?)?);
@@ -70,7 +71,7 @@ fn end(call: &mut CommandCall<'_>) -> Outcome {
     let Ended { dry_run, sessions, messages, bytes, examples, unfinished } = &ended;
     let verb = if *dry_run { "Nothing has been changed. --yes would delete" } else { "Deleted" };
     let mut text = format!("{verb} {sessions} sessions with {messages} queued messages ({})\n", size(*bytes));
-    examples.iter().for_each(|id| _ = writeln!(text, "  {}", printable(id)));
+    examples.iter().for_each(|id| _ = writeln!(text, "  {}", escape_control_characters(id)));
     if *sessions > examples.len() as u64 {
         let _ = writeln!(text, "  and {} more", sessions - examples.len() as u64);
     }
@@ -80,7 +81,7 @@ fn end(call: &mut CommandCall<'_>) -> Outcome {
     let message = format!("Sessions may be left: {} did not answer or had no quorum.", unfinished.join(", "));
     Err(Failure::Message(Box::new(FailureMessage {
         error: "unfinished".into(),
-        text: format!("{text}{}\n", printable(&message)),
+        text: format!("{text}{}\n", escape_control_characters(&message)),
         message,
         node: None,
         details: Some(("ended", json!(ended))),

@@ -10,35 +10,35 @@ use super::api_client::percent_encode;
 use super::clients::client_id;
 use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
-use super::term::printable;
+use super::term::escape_control_characters;
 use crate::api::subscriptions::{Route, Subscription};
 use crate::rest::answer::Done;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
-    "routes list" => routes, "List all routes";
-    "routes show <Topic>" => routes, "Show a route";
+    "routes list" => list_routes, "List all routes";
+    "routes show <Topic>" => list_routes, "Show a route";
     "subscriptions list" => list, "List all subscriptions";
     "subscriptions show <ClientId>" => show, "Show subscriptions of a client";
     "subscriptions add <ClientId> <Topic> <QoS>" => add, "Add a static subscription manually";
     "subscriptions del <ClientId> <Topic>" => delete, "Delete a static subscription manually";
-    "topics list" => routes, "List all topics";
-    "topics show <Topic>" => routes, "Show a topic";
+    "topics list" => list_routes, "List all topics";
+    "topics show <Topic>" => list_routes, "Show a topic";
 };
 
-fn routes(call: &mut CommandCall<'_>) -> Outcome {
+fn list_routes(call: &mut CommandCall<'_>) -> Outcome {
     let path = match call.args.first() {
         // The API has no path for the empty topic, and no route has it.
         Some(&"") => return call.print(&json!([]), ""),
         Some(topic) => format!("/api/v4/routes/{}", percent_encode(topic)),
         None => "/api/v4/routes".to_owned(),
     };
-    call.print_list(&path, |route: &Route| format!("{} -> {}\n", printable(&route.topic), route.node))
+    call.print_list(&path, |route: &Route| format!("{} -> {}\n", escape_control_characters(&route.topic), route.node))
 }
 
 fn subscription_line(subscription: &Subscription) -> String {
     // As in 4.4, the line does not show the shared group. The output with `--json` does.
     let (_, filter) = subscription.group_and_filter();
-    format!("{} -> {}\n", printable(&subscription.clientid), printable(filter))
+    format!("{} -> {}\n", escape_control_characters(&subscription.clientid), escape_control_characters(filter))
 }
 
 fn list(call: &mut CommandCall<'_>) -> Outcome {

@@ -4,18 +4,22 @@ use node::status::ClusterStatus;
 use serde_json::Value;
 
 /// Formats a name as an Erlang atom: quoted, unless it begins with a–z and has only letters, digits, `_` and `@`.
-pub fn atom(name: &str) -> String {
+pub fn erlang_atom(name: &str) -> String {
     let bare = name.starts_with(|first: char| first.is_ascii_lowercase())
         && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_' || b == b'@');
     if bare {
         return name.to_owned();
     }
-    format!("'{}'", printable(name).replace('\'', "\\'"))
+    format!("'{}'", escape_control_characters(name).replace('\'', "\\'"))
 }
 
 /// Formats a text as an Erlang binary: `<<"text">>`.
 pub(crate) fn erlang_binary(text: &str) -> String {
-    if text.is_empty() { "<<>>".to_owned() } else { format!("<<\"{}\">>", printable(text).replace('"', "\\\"")) }
+    if text.is_empty() {
+        "<<>>".to_owned()
+    } else {
+        format!("<<\"{}\">>", escape_control_characters(text).replace('"', "\\\""))
+    }
 }
 
 /// Formats JSON as the term that Erlang decodes it to.
@@ -35,7 +39,7 @@ pub(crate) fn json_term(value: &Value) -> String {
 
 /// Formats names as an Erlang list of atoms.
 pub(super) fn atom_list(names: &[String]) -> String {
-    let names: Vec<String> = names.iter().map(|name| atom(name)).collect();
+    let names: Vec<String> = names.iter().map(|name| erlang_atom(name)).collect();
     format!("[{}]", names.join(","))
 }
 
@@ -55,7 +59,7 @@ pub(super) fn cluster_status(status: &ClusterStatus) -> String {
 
 /// Escapes control characters in texts that clients choose, such as client ids and topics. Otherwise they could move the
 /// cursor of a terminal or imitate another line.
-pub(crate) fn printable(text: &str) -> String {
+pub(crate) fn escape_control_characters(text: &str) -> String {
     if !text.chars().any(|c| c.is_control() || c == '\\') {
         return text.to_owned();
     }
@@ -88,7 +92,7 @@ mod tests {
             ("", "''"),
             ("it's\n", "'it\\'s\\n'"),
         ] {
-            assert_eq!(atom(name), text);
+            assert_eq!(erlang_atom(name), text);
         }
     }
 

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::api_client::percent_encode;
 use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome, Refused};
-use super::term::{atom, printable};
+use super::term::{erlang_atom, escape_control_characters};
 use crate::api::cluster_traces::ClusterTraceJson;
 use crate::api::traces::TraceJson;
 use crate::rest::answer::Done;
@@ -40,7 +40,7 @@ pub(super) const COMMANDS: &[Command] = command_table! {
 fn list(call: &mut CommandCall<'_>) -> Outcome {
     let traces: Vec<TraceJson> = call.api.get("/api/v4/log/traces")?;
     let line = |trace: &TraceJson| {
-        let (name, file) = (printable(&trace.name), printable(&trace.file));
+        let (name, file) = (escape_control_characters(&trace.name), escape_control_characters(&trace.file));
         format!("Trace({}={name}, level={}, destination=\"{file}\")\n", trace.kind, trace.level)
     };
     call.print(&traces, traces.iter().map(line).collect::<String>())
@@ -50,16 +50,15 @@ fn start(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
     let (name, file) = (call.arg(0), call.arg(1));
     let level = call.args.get(2).unwrap_or(&"all").to_owned();
     let body = json!({"type": kind, "name": name, "file": file, "level": level});
-    let trace: TraceJson = call
-        .api
-        .send(Method::POST, "/api/v4/log/traces", Some(body))
-        .map_err(|failure| failure.with_error_prefix(&format!("trace {kind} {}: ", printable(&name))))?;
-    call.print(&trace, format!("trace {} {} successfully\n", trace.kind, printable(&name)))
+    let trace: TraceJson = call.api.send(Method::POST, "/api/v4/log/traces", Some(body)).map_err(|failure| {
+        failure.with_error_prefix(&format!("trace {kind} {}: ", escape_control_characters(&name)))
+    })?;
+    call.print(&trace, format!("trace {} {} successfully\n", trace.kind, escape_control_characters(&name)))
 }
 
 fn stop(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
     let path = format!("/api/v4/log/traces/{kind}/{}", percent_encode(&call.arg(0)));
-    let name = printable(&call.arg(0));
+    let name = escape_control_characters(&call.arg(0));
     let done: Done = call
         .api
         .send(Method::DELETE, &path, None)
@@ -70,8 +69,10 @@ fn stop(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
 fn list_cluster_traces(call: &mut CommandCall<'_>) -> Outcome {
     let traces: Vec<ClusterTraceJson> = call.api.get("/api/v4/trace")?;
     let line = |trace: &ClusterTraceJson| {
-        let subject = trace.subject.get(&trace.kind).map(|subject| printable(subject)).unwrap_or_default();
-        let sizes: Vec<_> = trace.log_size.iter().map(|(node, size)| format!("{} => {size}", atom(node))).collect();
+        let subject =
+            trace.subject.get(&trace.kind).map(|subject| escape_control_characters(subject)).unwrap_or_default();
+        let sizes: Vec<_> =
+            trace.log_size.iter().map(|(node, size)| format!("{} => {size}", erlang_atom(node))).collect();
         let ClusterTraceJson { name, kind, status, .. } = trace;
         format!("Trace({name}: {kind}={subject}, {status}, LogSize:#{{{}}})\n", sizes.join(","))
     };
@@ -88,13 +89,17 @@ fn start_cluster_trace(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
         Some(text) => {
             text.parse().ok().filter(|seconds| (1..=u64::from(u32::MAX)).contains(seconds)).ok_or_else(|| {
                 let message = format!("{text} is no number of seconds");
-                Failure::message("bad_parameter", &message, format!("[error] {}\n", printable(&message)))
+                Failure::message(
+                    "bad_parameter",
+                    &message,
+                    format!("[error] {}\n", escape_control_characters(&message)),
+                )
             })?
         }
     };
     let end_at = rfc3339(platform::Clock::epoch().0 / 1000 + seconds);
     let body = json!({"name": name, "type": kind, kind: subject, "end_at": end_at});
-    let (name, subject) = (printable(&name), printable(&subject));
+    let (name, subject) = (escape_control_characters(&name), escape_control_characters(&subject));
     let done: Done = call
         .api
         .send(Method::POST, "/api/v4/trace", Some(body))
@@ -106,7 +111,7 @@ fn start_cluster_trace(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
 fn end_cluster_trace(call: &mut CommandCall<'_>, method: Method, operation: &str, verb: &str) -> Outcome {
     let name = call.arg(0);
     let path = format!("/api/v4/trace/{}{operation}", percent_encode(&name));
-    let name = printable(&name);
+    let name = escape_control_characters(&name);
     let done: Value = call
         .api
         .send(method, &path, None)
@@ -124,7 +129,7 @@ fn format_trace_failure(failure: Failure, context: &str, name: &str) -> Failure 
             let other = message.strip_suffix("Duplication Condition").unwrap_or_default();
             format!("{{duplicate_condition,<<\"{other}\">>}}")
         }
-        _ => printable(&message),
+        _ => escape_control_characters(&message),
     };
     Failure::message(&error, &message, format!("[error] {context}{term}\n"))
 }

@@ -6,14 +6,14 @@ use auth::Kind;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use config::text_file;
-use emqx4::Data;
+use emqx4::ImportedData;
 use hyper::Method;
 use serde_json::{Value, json};
 
 use super::api_client::percent_encode;
 use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
-use super::term::printable;
+use super::term::escape_control_characters;
 use crate::api::acl::AclRule;
 use crate::api::users::UserJson;
 use crate::rest::answer::Done;
@@ -43,7 +43,7 @@ pub(super) const COMMANDS: &[Command] = command_table! {
 fn list(call: &mut CommandCall<'_>, path: &str) -> Outcome {
     call.print_list(path, |user: &UserJson| {
         let name = user.username.as_ref().or(user.clientid.as_ref());
-        format!("{}\n", printable(name.map_or("", String::as_str)))
+        format!("{}\n", escape_control_characters(name.map_or("", String::as_str)))
     })
 }
 
@@ -91,7 +91,7 @@ fn import(call: &mut CommandCall<'_>) -> Outcome {
     let error =
         |reason: String| Failure::message("bad_file", &reason, format!("Error: {file} cannot be imported: {reason}\n"));
     let text = text_file::read(Path::new(&file), None).map_err(|why| error(why.to_string()))?;
-    let data = Data::from_export(&text).map_err(|why| error(why.to_string()))?;
+    let data = ImportedData::from_export(&text).map_err(|why| error(why.to_string()))?;
     if !data.invalid.is_empty() {
         return Err(error(format!("these entries are not valid: {}", data.invalid.join(", "))));
     }
@@ -101,13 +101,13 @@ fn import(call: &mut CommandCall<'_>) -> Outcome {
         let body = json!({"username": name, "password_hash": BASE64_STANDARD.encode(&user.secret)});
         match call.api.send::<Done>(Method::POST, path, Some(body)) {
             Ok(_) => users += 1,
-            // An existing user keeps the password.
+            // The user already exists, and keeps the current password.
             Err(Failure::Refused(refused)) if refused.error == "existed" => known += 1,
             Err(failure) => return Err(failure),
         }
     }
-    // The newest ACL rule decides. This node goes by the order of creation, so add the rules in the order of their 4.4
-    // times.
+    // The newest ACL rule decides, and the node dates each rule when it is added. So the rules are added in the order of
+    // their creation times in EMQ X 4.4.
     let mut rules: Vec<_> = data.acl.iter().collect();
     rules.sort_by_key(|(_, rule)| rule.created_at);
     for ((kind, name, ..), rule) in &rules {

@@ -29,21 +29,21 @@ const LEASE: Duration = Duration::from_secs(15);
 
 pub struct Donor {
     node: Arc<Node>,
-    duty: Mutex<Option<DonorDuty>>,
+    duty: Mutex<Option<DrainTask>>,
     has_begun: Notify,
-    /// Locked while an evacuation begins or ends, so that the evacuation file is consistent with `duty`.
+    /// The evacuation file. Locked while an evacuation begins or ends, so that the file is consistent with `duty`.
     file: Mutex<EvacuationFile>,
 }
 
-struct DonorDuty {
-    origin: DutyOrigin,
+struct DrainTask {
+    origin: DrainOrigin,
     order: DonorInstructions,
     initial: Load,
     current: Load,
     backoff: Backoff,
 }
 
-enum DutyOrigin {
+enum DrainOrigin {
     Evacuation(Evacuation),
     Rebalance { id: u64, renewed_at: Instant },
 }
@@ -55,7 +55,7 @@ impl Donor {
         let stored = file.read();
         let donor = Donor { node, duty: Mutex::default(), has_begun: Notify::new(), file: Mutex::new(file) };
         if let Some(options) = stored {
-            donor.start_if_idle(DonorDuty::evacuation(options, Stage::Connections, Load::default(), Vec::new()));
+            donor.start_if_idle(DrainTask::evacuation(options, Stage::Connections, Load::default(), Vec::new()));
         }
         donor
     }
@@ -63,19 +63,19 @@ impl Donor {
     /// Sets the initial counts of a resumed evacuation, after the stored sessions are loaded. Returns `false` if there is
     /// none.
     pub async fn resume_evacuation(&self) -> bool {
-        let load = self.load().await;
-        self.with_duty(|duty| duty.initial = load).is_some()
+        let load = self.measure_load().await;
+        self.with_drain_task(|duty| duty.initial = load).is_some()
     }
 
     /// Starts an evacuation of this node. Returns `false` if the node is a donor already.
     pub async fn start_evacuation(self: &Arc<Self>, options: EvacuationOptions) -> io::Result<bool> {
-        let duty = DonorDuty::evacuation(
+        let duty = DrainTask::evacuation(
             options.clone(),
             Stage::HealthCheck,
-            self.load().await,
+            self.measure_load().await,
             self.node.session_recipients().await,
         );
-        self.change_with_file(move |donor, file| {
+        self.change_with_evacuation_file(move |donor, file| {
             let has_begun = donor.start_if_idle(duty);
             // A failing disk is a reason to evacuate a node, so a write error must not prevent the evacuation.
             if has_begun && let Err(error) = file.write(&options) {
@@ -88,24 +88,26 @@ impl Donor {
 
     /// Stops the evacuation of this node. Returns `false` if there is none.
     pub async fn stop_evacuation(self: &Arc<Self>) -> io::Result<bool> {
-        self.change_with_file(|donor, file| {
+        self.change_with_evacuation_file(|donor, file| {
             file.remove()?;
-            Ok(donor.end_if("the evacuation was stopped", |duty| matches!(duty.origin, DutyOrigin::Evacuation(_))))
+            Ok(donor.end_drain_task_if("the evacuation was stopped", |duty| {
+                matches!(duty.origin, DrainOrigin::Evacuation(_))
+            }))
         })
         .await
     }
 
     /// Makes the node a donor of a rebalance. Returns `false` if it is a donor already.
     pub async fn join_rebalance(&self, id: u64, order: DonorInstructions) -> bool {
-        let load = self.load().await;
-        self.start_if_idle(DonorDuty::new(DutyOrigin::Rebalance { id, renewed_at: Instant::now() }, order, load))
+        let load = self.measure_load().await;
+        self.start_if_idle(DrainTask::new(DrainOrigin::Rebalance { id, renewed_at: Instant::now() }, order, load))
     }
 
-    /// Takes new instructions from the coordinator, and renews the lease. Returns `false` if the node is no donor of `id`.
+    /// Applies new instructions from the coordinator, and renews the lease. `false` if the node is not in rebalance `id`.
     pub fn renew_rebalance(&self, id: u64, order: DonorInstructions) -> bool {
-        self.update_duty(|duty| {
+        self.update_drain_task(|duty| {
             let Some(duty) = duty.as_mut().filter(|duty| duty.belongs_to_rebalance(id)) else { return false };
-            duty.origin = DutyOrigin::Rebalance { id, renewed_at: Instant::now() };
+            duty.origin = DrainOrigin::Rebalance { id, renewed_at: Instant::now() };
             duty.apply_instructions(order);
             true
         })
@@ -113,31 +115,31 @@ impl Donor {
 
     /// Ends this node's donor role in the rebalance `id`.
     pub fn leave_rebalance(&self, id: u64) {
-        self.end_if("the rebalance has ended", |duty| duty.belongs_to_rebalance(id));
+        self.end_drain_task_if("the rebalance has ended", |duty| duty.belongs_to_rebalance(id));
     }
 
     /// Returns the id and the coordinator of the rebalance in which this node is a donor.
-    pub fn rebalance(&self) -> Option<(u64, String)> {
-        self.with_duty(|duty| match (&duty.origin, &duty.order.progress.rebalance) {
-            (DutyOrigin::Rebalance { id, .. }, Some(sides)) => Some((*id, sides.coordinator_node.clone())),
+    pub fn current_rebalance(&self) -> Option<(u64, String)> {
+        self.with_drain_task(|duty| match (&duty.origin, &duty.order.progress.rebalance) {
+            (DrainOrigin::Rebalance { id, .. }, Some(sides)) => Some((*id, sides.coordinator_node.clone())),
             _ => None,
         })?
     }
 
     /// Counts the clients and sessions of the node.
-    pub async fn load(&self) -> Load {
+    pub async fn measure_load(&self) -> Load {
         let counts = self.node.occupancy().await;
         let mut load = Load { connections: counts.connections, absent: counts.sessions, is_stuck: false };
-        self.with_duty(|duty| {
+        self.with_drain_task(|duty| {
             load.is_stuck = duty.backoff.is_stuck();
             duty.current = load;
         });
         load
     }
 
-    /// The progress with the counts of the last [`Donor::load`]. `None` if the node is no donor.
+    /// The progress, with the counts of the last [`Donor::measure_load`]. `None` if the node is not giving clients away.
     pub fn progress(&self) -> Option<Progress> {
-        self.with_duty(|duty| duty.progress())
+        self.with_drain_task(|duty| duty.progress())
     }
 
     pub fn metrics(&self) -> Vec<Metric> {
@@ -159,31 +161,33 @@ impl Donor {
 
     /// Advances an evacuation, or watches the coordinator of a rebalance, until the node is no longer a donor.
     async fn supervise(&self) {
-        while self.with_duty(|_| ()).is_some() {
-            if let Some((id, coordinator)) = self.rebalance()
+        while self.with_drain_task(|_| ()).is_some() {
+            if let Some((id, coordinator)) = self.current_rebalance()
                 && !self.node.cluster_status().await.running_nodes.contains(&coordinator)
             {
-                self.end_if("the coordinator of the rebalance is down", |duty| duty.belongs_to_rebalance(id));
+                self.end_drain_task_if("the coordinator of the rebalance is down", |duty| {
+                    duty.belongs_to_rebalance(id)
+                });
             }
-            self.end_if(
+            self.end_drain_task_if(
                 "the coordinator of the rebalance is silent",
-                |duty| matches!(duty.origin, DutyOrigin::Rebalance { renewed_at, .. } if renewed_at.elapsed() >= LEASE),
+                |duty| matches!(duty.origin, DrainOrigin::Rebalance { renewed_at, .. } if renewed_at.elapsed() >= LEASE),
             );
             if self.node.phase() == LifecyclePhase::Running {
-                let load = self.load().await;
-                self.update_duty(|duty| duty.as_mut().map(|duty| duty.advance(load)));
+                let load = self.measure_load().await;
+                self.update_drain_task(|duty| duty.as_mut().map(|duty| duty.advance_evacuation(load)));
             }
             sleep(ROUND).await;
         }
     }
 
-    /// Keeps an evacuation's list of recipients current. An unresponsive peer delays the query, so it runs in a separate
-    /// loop.
+    /// Keeps the list of nodes that can receive evacuated sessions up to date. It runs in its own loop, because an
+    /// unresponsive peer delays the query.
     async fn refresh_recipients(&self) {
         loop {
-            if self.rebalance().is_none() {
+            if self.current_rebalance().is_none() {
                 let available = self.node.session_recipients().await;
-                if let Some(DonorDuty { origin: DutyOrigin::Evacuation(evacuation), .. }) = &mut *self.duty.lock() {
+                if let Some(DrainTask { origin: DrainOrigin::Evacuation(evacuation), .. }) = &mut *self.duty.lock() {
                     evacuation.set_recipients(available);
                 }
             }
@@ -192,7 +196,7 @@ impl Donor {
     }
 
     async fn evict_clients(&self) {
-        let surplus = |duty: &DonorDuty| duty.current.connections.checked_sub(duty.order.keep_connections?);
+        let surplus = |duty: &DrainTask| duty.current.connections.checked_sub(duty.order.keep_connections?);
         let mut pacer = Pacer::new(Instant::now());
         loop {
             let (count, order) = self.next_batch(&mut pacer, surplus, |it| it.connection_eviction_rate).await;
@@ -201,34 +205,34 @@ impl Donor {
     }
 
     async fn move_sessions(&self) {
-        let surplus = |duty: &DonorDuty| duty.current.absent.checked_sub(duty.order.keep_absent?);
+        let surplus = |duty: &DrainTask| duty.current.absent.checked_sub(duty.order.keep_absent?);
         let mut pacer = Pacer::new(Instant::now());
         loop {
             let (count, order) = self.next_batch(&mut pacer, surplus, |it| it.session_eviction_rate).await;
             let to = &order.progress.session_recipients;
             if !to.is_empty() && self.node.move_sessions(count, to).await.moved > 0 {
-                self.with_duty(|duty| duty.backoff = Backoff::default());
+                self.with_drain_task(|duty| duty.backoff = Backoff::default());
             } else {
-                self.with_duty(|duty| duty.backoff.record_failure(Instant::now()));
+                self.with_drain_task(|duty| duty.backoff.record_failure(Instant::now()));
             }
-            while self.with_duty(|duty| duty.backoff.is_due(Instant::now())) == Some(false) {
+            while self.with_drain_task(|duty| duty.backoff.is_due(Instant::now())) == Some(false) {
                 sleep(ROUND).await;
             }
         }
     }
 
-    /// Waits until there is a surplus to give away and the rate allows a batch. Returns its size and the current
-    /// instructions.
+    /// Waits until the node has more clients or sessions than it should keep, and the rate limit allows a batch. Returns the
+    /// size of the batch and the current instructions.
     async fn next_batch(
         &self,
         pacer: &mut Pacer,
-        surplus: fn(&DonorDuty) -> Option<u64>,
+        surplus: fn(&DrainTask) -> Option<u64>,
         rate: fn(&Progress) -> u32,
     ) -> (usize, DonorInstructions) {
         loop {
             sleep(TICK).await;
-            self.load().await;
-            let work = self.with_duty(|duty| Some((surplus(duty)?, duty.order.clone()))).flatten();
+            self.measure_load().await;
+            let work = self.with_drain_task(|duty| Some((surplus(duty)?, duty.order.clone()))).flatten();
             let Some((surplus @ 1.., order)) = work else {
                 sleep(ROUND).await;
                 // Reset the pacer, so that idle time does not lead to a larger batch later.
@@ -241,18 +245,18 @@ impl Donor {
         }
     }
 
-    /// Changes the donor duty. The node's availability and alarms are updated under the same lock, so they always match it.
-    fn update_duty<T>(&self, change: impl FnOnce(&mut Option<DonorDuty>) -> T) -> T {
+    /// Changes the drain task. The node's availability and alarms are updated under the same lock, so they always match.
+    fn update_drain_task<T>(&self, change: impl FnOnce(&mut Option<DrainTask>) -> T) -> T {
         let mut duty = self.duty.lock();
         let outcome = change(&mut duty);
-        self.node.set_availability(duty.as_ref().map_or(Availability::Serving, DonorDuty::availability));
-        let evacuation = duty.as_ref().map(DonorDuty::progress).filter(|it| it.rebalance.is_none());
+        self.node.set_availability(duty.as_ref().map_or(Availability::Serving, DrainTask::availability));
+        let evacuation = duty.as_ref().map(DrainTask::progress).filter(|it| it.rebalance.is_none());
         signals::set_alarms(&self.node, evacuation.as_ref());
         outcome
     }
 
     /// Runs a change on a thread that may wait for the disk. The change completes even if the caller is cancelled.
-    async fn change_with_file(
+    async fn change_with_evacuation_file(
         self: &Arc<Self>,
         change: impl FnOnce(&Donor, &EvacuationFile) -> io::Result<bool> + Send + 'static,
     ) -> io::Result<bool> {
@@ -260,8 +264,8 @@ impl Donor {
         tokio::task::spawn_blocking(move || change(&donor, &donor.file.lock())).await?
     }
 
-    fn start_if_idle(&self, duty: DonorDuty) -> bool {
-        self.update_duty(|present| {
+    fn start_if_idle(&self, duty: DrainTask) -> bool {
+        self.update_drain_task(|present| {
             let is_free = present.is_none();
             if is_free {
                 present.insert(duty).log_state();
@@ -271,29 +275,29 @@ impl Donor {
         })
     }
 
-    fn end_if(&self, cause: &str, is_over: impl FnOnce(&mut DonorDuty) -> bool) -> bool {
-        let has_ended = self.update_duty(|duty| duty.take_if(is_over).is_some());
+    fn end_drain_task_if(&self, cause: &str, is_over: impl FnOnce(&mut DrainTask) -> bool) -> bool {
+        let has_ended = self.update_drain_task(|duty| duty.take_if(is_over).is_some());
         if has_ended {
             tracing::warn!(target: NOTICE, cause, "the node takes clients again");
         }
         has_ended
     }
 
-    fn with_duty<T>(&self, work: impl FnOnce(&mut DonorDuty) -> T) -> Option<T> {
+    fn with_drain_task<T>(&self, work: impl FnOnce(&mut DrainTask) -> T) -> Option<T> {
         self.duty.lock().as_mut().map(work)
     }
 }
 
-impl DonorDuty {
-    fn new(origin: DutyOrigin, order: DonorInstructions, load: Load) -> DonorDuty {
-        DonorDuty { origin, order, initial: load, current: load, backoff: Backoff::default() }
+impl DrainTask {
+    fn new(origin: DrainOrigin, order: DonorInstructions, load: Load) -> DrainTask {
+        DrainTask { origin, order, initial: load, current: load, backoff: Backoff::default() }
     }
 
-    fn evacuation(options: EvacuationOptions, first: Stage, load: Load, available: Vec<String>) -> DonorDuty {
+    fn evacuation(options: EvacuationOptions, first: Stage, load: Load, available: Vec<String>) -> DrainTask {
         let mut evacuation = Evacuation::new(options, first, Instant::now());
         evacuation.set_recipients(available);
         let order = evacuation.donor_instructions(Instant::now());
-        DonorDuty::new(DutyOrigin::Evacuation(evacuation), order, load)
+        DrainTask::new(DrainOrigin::Evacuation(evacuation), order, load)
     }
 
     fn progress(&self) -> Progress {
@@ -301,12 +305,12 @@ impl DonorDuty {
     }
 
     fn belongs_to_rebalance(&self, rebalance: u64) -> bool {
-        matches!(self.origin, DutyOrigin::Rebalance { id, .. } if id == rebalance)
+        matches!(self.origin, DrainOrigin::Rebalance { id, .. } if id == rebalance)
     }
 
-    fn advance(&mut self, load: Load) {
-        if let DutyOrigin::Evacuation(evacuation) = &mut self.origin {
-            evacuation.advance(load, Instant::now());
+    fn advance_evacuation(&mut self, load: Load) {
+        if let DrainOrigin::Evacuation(evacuation) = &mut self.origin {
+            evacuation.update_stage(load, Instant::now());
             let order = evacuation.donor_instructions(Instant::now());
             self.apply_instructions(order);
         }

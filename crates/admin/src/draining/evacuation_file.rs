@@ -22,14 +22,14 @@ impl EvacuationFile {
     /// starts.
     pub fn read(&self) -> Option<EvacuationOptions> {
         self.0.exists().then(|| {
-            self.options().unwrap_or_else(|| {
+            self.parse_options().unwrap_or_else(|| {
                 tracing::warn!(file = %self.0.display(), "the file is unreadable: the evacuation continues with default options");
                 EvacuationOptions::default()
             })
         })
     }
 
-    fn options(&self) -> Option<EvacuationOptions> {
+    fn parse_options(&self) -> Option<EvacuationOptions> {
         let content: Value = serde_json::from_slice(&fs::read(&self.0).ok()?).ok()?;
         EvacuationOptions::parse(content["options"].as_object().filter(|_| content["format"] == FORMAT)?).ok()
     }

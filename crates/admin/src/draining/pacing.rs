@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-/// Maximum delay that one batch catches up on. Catching up lets a busy node keep the eviction rate.
+/// Maximum lag that one batch of evictions makes up for. Making up for lag lets a busy node keep the eviction rate.
 const CATCH_UP_MAX: Duration = Duration::from_secs(1);
 /// Number of consecutive failures after which sessions count as stuck. The pauses between them add up to 3.5 s.
 const ATTEMPTS: u32 = 4;

@@ -20,7 +20,7 @@ impl Load {
     }
 }
 
-/// Instructions for a donor node. They name the counts to keep, not the counts to give away, so they are idempotent.
+/// Instructions for a node that gives clients away. They name the counts to keep, so that they are idempotent.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct DonorInstructions {
     pub refuses_clients: bool,

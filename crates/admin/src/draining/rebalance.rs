@@ -4,14 +4,14 @@ use std::time::{Duration, Instant};
 
 use super::options::RebalanceOptions;
 use super::progress::{DonorInstructions, Load, Sides, Stats, sum_over_loads};
-use super::stages::{Stage, Stages};
+use super::stages::{Stage, StageTracker};
 
 /// The name of each stage in the API. The stage `Done` has no name of its own, and repeats the previous one.
 const STATES: [&str; 5] =
     ["wait_health_check", "evicting_conns", "wait_takeover", "evicting_sessions", "evicting_sessions"];
 
-/// Maximum wait for evicted clients to reconnect to the recipients, before the donors go below the earlier average. Without
-/// this pause the donors would give away too many clients, because no node counts a client that is about to reconnect.
+/// Maximum wait for evicted clients to reconnect elsewhere, before more clients are evicted. No node counts a client that is
+/// about to reconnect, so without this pause the overloaded nodes would evict too many.
 const RECONNECT_PAUSE: Duration = Duration::from_secs(10);
 
 type LoadSelector = fn(Load) -> u64;
@@ -21,13 +21,13 @@ const ABSENT: LoadSelector = |load| load.absent;
 pub struct Rebalance {
     options: RebalanceOptions,
     coordinator: String,
-    stages: Stages,
+    stages: StageTracker,
     /// The donor nodes, followed by the recipient nodes. `initial` and `loads` are in the same order.
     nodes: Vec<String>,
     donor_count: usize,
     initial: Vec<Load>,
     loads: Vec<Load>,
-    /// Number of connections or offline sessions that each donor keeps in the current stage.
+    /// Number of connections or offline sessions that each overloaded node (donor) keeps in the current stage.
     keep: u64,
     /// The last time at which a donor had more than `keep` connections or sessions.
     evicted_at: Instant,
@@ -50,7 +50,7 @@ impl Rebalance {
         let donor_count = donors.len();
         let (nodes, loads): (Vec<_>, Vec<_>) = donors.into_iter().chain(recipients).unzip();
         let rebalance = Rebalance {
-            stages: Stages::new(options.timing, Stage::HealthCheck, now),
+            stages: StageTracker::new(options.timing, Stage::HealthCheck, now),
             options,
             coordinator,
             nodes,
@@ -72,15 +72,16 @@ impl Rebalance {
     }
 
     /// Advances the rebalance with new `loads`, in the order of [`Rebalance::nodes`]. Returns the outcome if it has ended.
-    pub fn advance(&mut self, loads: Vec<Load>, now: Instant) -> Option<Result<(), &'static str>> {
+    pub fn update_with_loads(&mut self, loads: Vec<Load>, now: Instant) -> Option<Result<(), &'static str>> {
         self.loads = loads;
         let (stage, count) = (self.stages.stage(), self.stage_load_selector());
         let donors = &self.loads[..self.donor_count];
         let busy = || donors.iter().filter(|load| count(**load) > self.keep);
         let is_busy = busy().next().is_some();
         let is_stuck = is_busy && busy().all(|load| load.is_stuck);
-        let is_even = if stage < Stage::Takeover { self.has_even_connections() } else { self.has_even_sessions() };
-        self.stages.advance(if is_even || is_stuck { 0 } else { sum_over_loads(donors, count) }, now);
+        let is_even =
+            if stage < Stage::Takeover { self.are_connections_balanced() } else { self.are_sessions_balanced() };
+        self.stages.next_stage_if_done(if is_even || is_stuck { 0 } else { sum_over_loads(donors, count) }, now);
 
         let pause = RECONNECT_PAUSE.min(Duration::from_secs(self.options.timing.wait_takeover.into()));
         if is_busy {
@@ -97,8 +98,8 @@ impl Rebalance {
         let (donors, recipients) = self.loads.split_at(self.donor_count);
         let rounded = |loads, count| average(loads, count).round() as u64;
         let (stage, mut order) = (self.stages.stage(), self.stages.base_instructions(STATES, now));
-        order.keep_connections = (stage == Stage::Connections && !self.has_even_connections()).then_some(self.keep);
-        order.keep_absent = (stage == Stage::Sessions && !self.has_even_sessions()).then_some(self.keep);
+        order.keep_connections = (stage == Stage::Connections && !self.are_connections_balanced()).then_some(self.keep);
+        order.keep_absent = (stage == Stage::Sessions && !self.are_sessions_balanced()).then_some(self.keep);
         let progress = &mut order.progress;
         progress.connection_goal = rounded(recipients, CONNECTIONS);
         progress.session_goal = rounded(recipients, Load::sessions);
@@ -121,14 +122,14 @@ impl Rebalance {
     }
 
     fn is_balanced(&self) -> bool {
-        self.has_even_connections() && self.has_even_sessions()
+        self.are_connections_balanced() && self.are_sessions_balanced()
     }
 
-    fn has_even_connections(&self) -> bool {
+    fn are_connections_balanced(&self) -> bool {
         self.is_within_thresholds(CONNECTIONS, self.options.abs_conn_threshold, self.options.rel_conn_threshold)
     }
 
-    fn has_even_sessions(&self) -> bool {
+    fn are_sessions_balanced(&self) -> bool {
         self.is_within_thresholds(ABSENT, self.options.abs_sess_threshold, self.options.rel_sess_threshold)
     }
 

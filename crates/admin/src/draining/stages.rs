@@ -17,7 +17,7 @@ pub enum Stage {
     Done,
 }
 
-pub struct Stages {
+pub struct StageTracker {
     timing: Timing,
     stage: Stage,
     /// The time at which a waiting stage began, or at which an eviction stage last made progress.
@@ -26,18 +26,18 @@ pub struct Stages {
     left_min: u64,
 }
 
-impl Stages {
-    pub fn new(timing: Timing, stage: Stage, now: Instant) -> Stages {
-        Stages { timing, stage, since: now, left_min: u64::MAX }
+impl StageTracker {
+    pub fn new(timing: Timing, stage: Stage, now: Instant) -> StageTracker {
+        StageTracker { timing, stage, since: now, left_min: u64::MAX }
     }
 
     pub fn stage(&self) -> Stage {
         self.stage
     }
 
-    /// Moves to the next stage if the current one is over. `left` is the number of connections or sessions that remain. It
-    /// advances by at most one stage, so that the donors act on each stage before their counts end it.
-    pub fn advance(&mut self, left: u64, now: Instant) {
+    /// Moves to the next stage if the current stage is over. `left` is the number of connections or sessions that remain.
+    /// One call moves at most one stage, so that the draining nodes act on every stage.
+    pub fn next_stage_if_done(&mut self, left: u64, now: Instant) {
         let is_over = match self.remaining_wait(now) {
             Some(rest) => rest.is_zero(),
             None => {
@@ -54,7 +54,7 @@ impl Stages {
             Stage::Sessions | Stage::Done => Stage::Done,
         };
         if is_over {
-            *self = Stages::new(self.timing, next, now);
+            *self = StageTracker::new(self.timing, next, now);
         }
     }
 

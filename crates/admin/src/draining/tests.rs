@@ -45,7 +45,7 @@ fn an_evacuation_passes_its_states_in_order_and_ends_without_progress() {
         (290, load(0, 1), "evicting_sessions", (Some(0), Some(0))),
         (291, load(0, 1), "prohibiting", (Some(0), Some(0))),
     ] {
-        evacuation.advance(load, at(second));
+        evacuation.update_stage(load, at(second));
         let order = evacuation.donor_instructions(at(second));
         assert_eq!((&*order.progress.state, (order.keep_connections, order.keep_absent)), (state, keep), "{second}");
         assert_eq!(order.refuses_clients, second >= 60);
@@ -76,11 +76,11 @@ fn donors_go_below_the_average_only_if_their_clients_stay_away() {
         (79, [load(3_000, 3_000), load(2_000, 0)], (None, None)),
         (139, [load(3_000, 3_000), load(2_000, 0)], (None, Some(1_500))),
     ] {
-        assert_eq!(rebalance.advance(loads.into(), at(second)), None);
+        assert_eq!(rebalance.update_with_loads(loads.into(), at(second)), None);
         let order = rebalance.donor_instructions(at(second));
         assert_eq!((order.keep_connections, order.keep_absent), keep, "{second}");
     }
-    assert_eq!(rebalance.advance(vec![load(3_000, 2_000), load(2_000, 1_000)], at(141)), Some(Ok(())));
+    assert_eq!(rebalance.update_with_loads(vec![load(3_000, 2_000), load(2_000, 1_000)], at(141)), Some(Ok(())));
 }
 
 #[test]
@@ -88,11 +88,11 @@ fn a_rebalance_evicts_no_client_for_uneven_sessions_and_fails_if_they_are_stuck(
     let mut loads = [load(900, 5_000), load(0, 0)];
     let mut rebalance = rebalance(&loads).unwrap();
     for second in [60, 61, 121, 122] {
-        assert_eq!(rebalance.advance(loads.into(), at(second)), None);
+        assert_eq!(rebalance.update_with_loads(loads.into(), at(second)), None);
         assert_eq!(rebalance.donor_instructions(at(second)).keep_connections, None);
     }
     loads[0].is_stuck = true;
-    assert!(matches!(rebalance.advance(loads.into(), at(126)), Some(Err(_))));
+    assert!(matches!(rebalance.update_with_loads(loads.into(), at(126)), Some(Err(_))));
 }
 
 #[test]

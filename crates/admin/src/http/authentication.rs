@@ -43,7 +43,7 @@ pub(super) struct Authenticator {
     file_rate: Mutex<RateLimiter<FILES_MAX>>,
     /// Allows one password check at a time, because a check needs 19 MiB and a core for milliseconds.
     checks: Semaphore,
-    /// Secret of this process for the digests of passwords.
+    /// A random secret of this process, which is hashed into the digests of passwords.
     secret: String,
 }
 
@@ -97,14 +97,14 @@ impl Authenticator {
         let attempt = LoginAttempt::new(&self.secret, peer, name, password, &hash);
         if !self.guard.lock().is_verified(&attempt) {
             let _permit = self.checks.acquire().await;
-            // Check the back-off only after getting the permit, so that the failures of earlier requests are already
+            // Checks the back-off only after acquiring the semaphore, so that the failures of earlier requests are already
             // counted.
             let pause = self.guard.lock().remaining_backoff(&attempt, Instant::now());
             if !pause.is_zero() {
                 return Err(AuthFailure::Paused(pause.as_secs() + 1));
             }
             let (known, given) = (hash.clone(), password.to_owned());
-            let is_right = tokio::task::spawn_blocking(move || verify(&known, &given));
+            let is_right = tokio::task::spawn_blocking(move || verify_password(&known, &given));
             if !is_right.await.unwrap_or(false) {
                 self.guard.lock().record_failure(&attempt, Instant::now());
                 tracing::warn!(name, from = %peer, "an operator's login failed");
@@ -112,7 +112,7 @@ impl Authenticator {
             }
             self.guard.lock().record_success(&attempt, Instant::now());
             if passwords::is_legacy(&hash) {
-                self.admin.accounts.renew_hash(self.kind, name, &hash, password).await;
+                self.admin.accounts.upgrade_password_hash(self.kind, name, &hash, password).await;
             }
         }
         if password == KNOWN_PASSWORD && !is_local {
@@ -135,8 +135,8 @@ impl Authenticator {
         let Some((name, password)) = credentials(headers) else {
             return self.principal_from_cookie(headers).await.ok_or(AuthFailure::Unknown);
         };
-        // The dashboard sends no password. So its Basic credentials are meant for a proxy in between, and the cookie
-        // decides.
+        // The dashboard authenticates by its cookie and sends no password. So Basic credentials in its requests are meant
+        // for a proxy, and the cookie has priority.
         if headers.get("x-requested-with").is_some_and(|page| page == "dashboard")
             && let Some(principal) = self.principal_from_cookie(headers).await
         {
@@ -148,7 +148,11 @@ impl Authenticator {
     /// Counts a request that needs no login. Returns `false` if there were too many from this address.
     fn check_rate_limit(&self, path: &str, address: IpAddr) -> bool {
         let now = Instant::now();
-        if is_page(path) { self.file_rate.lock().allows(address, now) } else { self.rate.lock().allows(address, now) }
+        if is_page(path) {
+            self.file_rate.lock().try_admit(address, now)
+        } else {
+            self.rate.lock().try_admit(address, now)
+        }
     }
 
     fn default_password_advice(&self, name: &str) -> String {
@@ -161,7 +165,7 @@ impl Authenticator {
 }
 
 /// Checks a password. An unknown name, which has no hash, takes as long as a wrong password.
-fn verify(hash: &str, password: &str) -> bool {
+fn verify_password(hash: &str, password: &str) -> bool {
     static OF_NOBODY: LazyLock<Option<String>> = LazyLock::new(|| passwords::hash(b""));
     let known = Some(hash).filter(|hash| !hash.is_empty());
     let is_right = passwords::verify(known.or(OF_NOBODY.as_deref()).unwrap_or_default(), password.as_bytes());
@@ -205,11 +209,11 @@ pub(super) async fn authorize_request(
         request.extensions_mut().insert(AccountName(principal.name.clone()));
         next.run(request).await
     };
-    if !audit::is_change(&method, &path) {
+    if !audit::is_audited_change(&method, &path) {
         return with_security_headers(response);
     }
     let author = Author { account: principal.name, from };
-    with_security_headers(audit::record(&authenticator.admin, author, &method, &path, response).await)
+    with_security_headers(audit::write_audit_entry(&authenticator.admin, author, &method, &path, response).await)
 }
 
 /// Returns the client's address for the audit log, followed by `X-Forwarded-For` if a proxy has set it.

@@ -1,7 +1,7 @@
 //! Protection against cross-site request forgery (CSRF): a browser adds stored credentials to the requests of any page.
 //!
-//! Browsers send `Sec-Fetch-Site` only to HTTPS and localhost, and a proxy may replace `Host`. Then the form of the request decides.
-//! A page of another site needs a CORS preflight for everything that an HTML form cannot send, and the node grants none.
+//! Browsers send `Sec-Fetch-Site` only to HTTPS and localhost, and a proxy may replace `Host`. In those cases a request is
+//! safe if it needs a CORS preflight, which the node never grants. That is true of everything that an HTML form cannot send.
 
 use axum::http::{HeaderMap, Method};
 

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use super::sessions::{Digest, digest};
 
-/// Number of failures without back-off from one address: repeats of one wrong password, or different ones for one account.
+/// Failed logins allowed per address before back-off: repeats of one wrong password, or different ones for one account.
 const FREE_ATTEMPTS: u32 = 5;
 /// Number of account names for which an address may send wrong passwords without back-off.
 const FREE_NAMES: u32 = 10;
@@ -68,8 +68,8 @@ impl LoginThrottle {
         pauses.max().unwrap_or_default()
     }
 
-    /// Counts a failed login. It counts for the account only if the password is new, and for the address only if the account
-    /// is.
+    /// Counts a failed login. The account's counter grows only for a wrong password that was not tried before, and the
+    /// address's counter only for an account that was not tried before.
     pub fn record_failure(&mut self, attempt: &LoginAttempt, now: Instant) {
         self.failures.retain(|_, failures| now.duration_since(failures.last) < MEMORY);
         for (key, _) in attempt.counters() {

@@ -16,11 +16,11 @@ pub(crate) const OPEN: [&str; 6] = [
 const USERS_ONLY: [&str; 3] = ["/api/v4/apps", "/api/v4/users", "/api/v4/change_pwd"];
 
 /// True if the path is available on the HTTP port for this kind of account.
-pub(crate) fn has_path(kind: AccountKind, path: &str) -> bool {
+pub(crate) fn is_path_available(kind: AccountKind, path: &str) -> bool {
     let for_users = kind == AccountKind::User;
     match path {
         "/status" => !for_users,
-        // Only the Unix socket offers these traces, because they can write to any file that the node may write.
+        // Only the Unix socket offers these packet traces, because a request can name any file that the node may write.
         path if path.starts_with("/api/v4/log/traces") => false,
         path => for_users || !USERS_ONLY.iter().any(|hidden| path.starts_with(hidden)),
     }

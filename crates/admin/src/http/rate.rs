@@ -23,7 +23,7 @@ pub(super) struct RateLimiter<const MAX: u32> {
 
 impl<const MAX: u32> RateLimiter<MAX> {
     /// Counts a request. Returns `false` if there were too many from this address.
-    pub fn allows(&mut self, address: IpAddr, now: Instant) -> bool {
+    pub fn try_admit(&mut self, address: IpAddr, now: Instant) -> bool {
         if self.began.is_none_or(|began| now.duration_since(began) >= SECOND) {
             self.began = Some(now);
             self.requests.clear();
@@ -45,16 +45,16 @@ mod tests {
         let (mut rate, start) = (RateLimiter::<REQUESTS_MAX>::default(), Instant::now());
         let [one, other] = [[10, 0, 0, 1], [10, 0, 0, 2]].map(IpAddr::from);
         for _ in 0..REQUESTS_MAX {
-            assert!(rate.allows(one, start));
+            assert!(rate.try_admit(one, start));
         }
-        assert!(!rate.allows(one, start + SECOND / 2) && rate.allows(other, start));
-        assert!(rate.allows(one, start + SECOND));
+        assert!(!rate.try_admit(one, start + SECOND / 2) && rate.try_admit(other, start));
+        assert!(rate.try_admit(one, start + SECOND));
     }
 
     #[test]
     fn more_addresses_than_can_be_counted_share_a_limit() {
         let (mut rate, start) = (RateLimiter::<REQUESTS_MAX>::default(), Instant::now());
-        let allowed = (0..10_000_u32).filter(|number| rate.allows(number.to_be_bytes().into(), start));
+        let allowed = (0..10_000_u32).filter(|number| rate.try_admit(number.to_be_bytes().into(), start));
         assert_eq!(allowed.count(), ADDRESSES_MAX + REQUESTS_MAX as usize);
     }
 }

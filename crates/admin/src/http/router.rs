@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, get, on, post};
 
 use super::authentication::{self, Authenticator};
-use super::paths::has_path;
+use super::paths::is_path_available;
 use super::socket::HostUser;
 use super::{pages, selection};
 use crate::api::audit;
@@ -36,7 +36,7 @@ const LOGIN_BYTES_MAX: usize = 16 * 1024;
 pub fn for_port(admin: &Arc<Admin>, kind: AccountKind) -> Router {
     let for_users = kind == AccountKind::User;
     let authenticator = Arc::new(Authenticator::new(admin.clone(), kind));
-    let mut router = routes(admin, |path| has_path(kind, path));
+    let mut router = routes(admin, |path| is_path_available(kind, path));
     if for_users {
         let login =
             post(authentication::check_login).get(authentication::current_login).delete(authentication::end_login);
@@ -66,11 +66,11 @@ async fn audit_socket_request(State(admin): State<Arc<Admin>>, mut request: Http
     let account = request.extensions().get::<HostUser>().map(HostUser::name).unwrap_or_default();
     request.extensions_mut().insert(AccountName(account.clone()));
     let answer = next.run(request).await;
-    if !audit::is_change(&method, &path) {
+    if !audit::is_audited_change(&method, &path) {
         return answer;
     }
     let author = audit::Author { account, from: "socket".to_owned() };
-    audit::record(&admin, author, &method, &path, answer).await
+    audit::write_audit_entry(&admin, author, &method, &path, answer).await
 }
 
 /// Returns a router with the endpoints whose paths `is_here` accepts.
@@ -92,10 +92,10 @@ fn routes(admin: &Arc<Admin>, is_here: impl Fn(&str) -> bool) -> Router {
 
 async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, http: HttpRequest) -> Response {
     let is_classic = request::needs_emqx4_format(&http);
-    // Deleting a missing object succeeds in 4.4. That does not apply to the ACL cache and the limits of a client.
+    // In 4.4, deleting a missing object succeeds, except for the ACL cache, rate limit or quota of an unknown client.
     let is_of_client = |word: &&str| http.uri().path().ends_with(*word);
     let is_delete = http.method() == Method::DELETE && !["/acl_cache", "/ratelimit", "/quota"].iter().any(is_of_client);
-    let is_change = audit::is_change(http.method(), http.uri().path());
+    let is_change = audit::is_audited_change(http.method(), http.uri().path());
     let row_limit = admin.node.settings().management.row_limit;
     let request = match Request::read(http, admin.node.name().to_owned(), row_limit).await {
         Err(_) if is_classic => return (StatusCode::BAD_REQUEST, "Bad Request").into_response(),

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::paths::OPEN;
 use crate::api::topics::endpoints;
-use crate::rest::request::unknown_filter;
+use crate::rest::request::unknown_filter_message;
 use crate::rest::{Answer, Endpoint, Listing, Page, Request, Result, Scope};
 use crate::state::Admin;
 
@@ -17,7 +17,7 @@ const WARNINGS_MAX: usize = 20;
 
 /// Calls the handler of an endpoint, and applies the common list parameters that the handler does not support.
 pub(super) async fn call_handler(endpoint: &Endpoint, admin: &Arc<Admin>, mut request: Request) -> Result<Answer> {
-    let Some(known) = filters(endpoint) else { return (endpoint.handler)(admin, request).await };
+    let Some(known) = filter_names(endpoint) else { return (endpoint.handler)(admin, request).await };
     // A DELETE refuses unknown filters, so that it cannot delete too much. Caches are exempt: clearing them does no harm.
     if endpoint.method == Method::DELETE && !endpoint.path.ends_with("cache") {
         request.check_filters(known)?;
@@ -28,7 +28,7 @@ pub(super) async fn call_handler(endpoint: &Endpoint, admin: &Arc<Admin>, mut re
 }
 
 /// Returns the filter names of an endpoint that reads or deletes a collection. `None` for other endpoints.
-fn filters(Endpoint { method, path, types, .. }: &Endpoint) -> Option<&'static [&'static str]> {
+fn filter_names(Endpoint { method, path, types, .. }: &Endpoint) -> Option<&'static [&'static str]> {
     let is_collection = types.has_pages || !path.ends_with('}');
     let selects = [Method::GET, Method::DELETE].contains(method) && !OPEN.contains(path);
     (is_collection && selects).then_some(types.query)
@@ -68,7 +68,7 @@ impl ListPostFilter {
                 "node" if is_field => selection.add_node_filter(endpoint, admin, request, &value).await,
                 "node" if fields.is_some() && has_per_node_path(endpoint) => request.set_node(value),
                 "topic" if is_field => selection.fields.push((name, value)),
-                _ => selection.warn(unknown_filter(&name, endpoint.types.query)),
+                _ => selection.warn(unknown_filter_message(&name, endpoint.types.query)),
             }
         }
         selection

@@ -78,13 +78,13 @@ impl Sessions {
         }
     }
 
-    /// Returns true once per `EXCHANGE_EVERY`. The caller then exchanges the session with the other nodes.
-    pub fn take_due_exchange(&mut self, id: &Digest, now: Instant) -> bool {
+    /// Returns true once per `EXCHANGE_EVERY`. The caller then synchronises the session with the other nodes.
+    pub fn take_due_sync(&mut self, id: &Digest, now: Instant) -> bool {
         let due = self.sessions.get_mut(id).filter(|session| session.exchange_at <= now);
         due.map(|session| session.exchange_at = now + EXCHANGE_EVERY).is_some()
     }
 
-    pub fn copy(&self, id: &Digest, now: Instant) -> Option<SessionCopy> {
+    pub fn copy_for_peers(&self, id: &Digest, now: Instant) -> Option<SessionCopy> {
         self.sessions.get(id).map(|session| SessionCopy {
             owner: session.owner.clone(),
             idle_in: session.idle_at.saturating_duration_since(now),
@@ -125,7 +125,7 @@ mod tests {
     }
 
     fn send(from: &Sessions, to: &mut Sessions, now: Instant) {
-        to.merge(ID, from.copy(&ID, now).expect("a session"), now);
+        to.merge(ID, from.copy_for_peers(&ID, now).expect("a session"), now);
     }
 
     #[test]
@@ -157,7 +157,7 @@ mod tests {
         send(&a, &mut b, start);
         a.end(&ID);
         let later = start + EXCHANGE_EVERY;
-        assert_eq!([start, later, later].map(|now| b.take_due_exchange(&ID, now)), [false, true, false]);
+        assert_eq!([start, later, later].map(|now| b.take_due_sync(&ID, now)), [false, true, false]);
         send(&b, &mut a, later);
         send(&a, &mut b, later);
         assert_eq!((a.find(&ID, later), b.find(&ID, later)), (None, None));

@@ -45,7 +45,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct ControlSocket {
     listener: UnixListener,
     path: PathBuf,
-    /// The temporary directory that holds the socket, if `path` is only a redirect file with the name of that directory.
+    /// The temporary directory that holds the socket, if the file at `path` only contains the name of that directory.
     redirect: Option<PathBuf>,
     owner: u32,
 }

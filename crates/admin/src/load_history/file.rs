@@ -14,7 +14,7 @@ use super::{LoadHistory, Timeline, UnsavedChanges};
 
 /// The file name. The number in it is the version of the format.
 const NAME: &str = "load_history.1.jsonl";
-/// The file is compacted when it is this many bytes larger than twice its size after the last compaction.
+/// The file is compacted when it exceeds twice its size after the last compaction, plus this many bytes.
 const SLACK_BYTES: u64 = 128 << 10;
 
 pub struct HistoryFile {

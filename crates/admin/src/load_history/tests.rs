@@ -92,7 +92,7 @@ fn the_answers_of_an_earlier_release_count_once_and_the_peers_have_a_limit() {
     }
     let copy = history.read(Some("b"), 0, at(6)).remove(0);
     assert_eq!(copy.series["cpu"], [Some(1.0), Some(2.0), Some(3.0), None, None, Some(4.0)]);
-    assert_eq!((history.tick_counts(at(6))["b"], copy.series["sessions"][0]), (4, None));
+    assert_eq!((history.sample_counts(at(6))["b"], copy.series["sessions"][0]), (4, None));
     (1..NODES_MAX).for_each(|n| history.add_peer_samples(&n.to_string(), &answer(u64::MAX, &[f64::MAX]), at(7)));
     assert!(history.nodes.len() == NODES_MAX && !history.nodes.contains_key("b"));
     assert_eq!(history.read(None, 0, at(7)).len(), 1);
@@ -112,7 +112,7 @@ fn copies_with_different_gaps_complete_each_other() {
 fn steps_go_on_after_the_clock_has_jumped() {
     let mut history = node("a", 1..=400, 1.0);
     history.add_own_sample([1.0; SERIES.len()], 5);
-    assert_eq!(history.tick_counts(at(400))["a"], 400, "a start in 1970 deletes no long steps");
+    assert_eq!(history.sample_counts(at(400))["a"], 400, "a start in 1970 deletes no long steps");
     history.add_own_sample([1.0; SERIES.len()], u64::MAX);
     run(&mut history, 900_000..=900_400, 1.0);
     run(&mut history, 401..=402, 2.0);

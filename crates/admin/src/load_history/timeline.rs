@@ -35,19 +35,19 @@ pub const NONE: f32 = -1.0;
 /// Upper limit for a value. It keeps sums finite, even with invalid data from a peer or a damaged file.
 const VALUE_MAX: f32 = 1e20;
 
-/// True if a long time bucket stores the maximum of this series in place of the mean. That applies to latencies and
-/// cluster-wide counts, because they cannot be added up.
-fn keeps_peak(series: usize) -> bool {
+/// True if the coarser resolutions store the maximum of this series instead of the mean. That applies to latencies and
+/// cluster-wide counts, which cannot be added up.
+fn is_aggregated_by_max(series: usize) -> bool {
     matches!(SERIES[series], "topics" | "retained" | "delivery_ms_p50" | "delivery_ms_p99")
 }
 
 /// The time over which the samples in a long time bucket are averaged.
 #[derive(Clone, Copy)]
 pub enum AveragingPeriod {
-    /// The whole bucket, for cluster sums. A node counts as 0 while down, or else it and its replacement would both count
-    /// fully.
+    /// Average over the whole bucket, with downtime counted as 0. Used for cluster sums, where a failed node and its
+    /// replacement would otherwise both count fully.
     OfStep,
-    /// Only the time in which the node ran. For a single node, whose load must not seem to fall before a crash.
+    /// Average only over the node's uptime. Used for a single node, whose load would otherwise seem to fall before a crash.
     OfUptime,
 }
 
@@ -109,7 +109,8 @@ impl Timeline {
             step.ticks = step.ticks.saturating_add(1);
             for (series, (all, value)) in step.values.iter_mut().zip(values).enumerate() {
                 if value >= 0.0 {
-                    *all = if keeps_peak(series) { all.max(value) } else { all.max(0.0) + value }.min(VALUE_MAX);
+                    *all =
+                        if is_aggregated_by_max(series) { all.max(value) } else { all.max(0.0) + value }.min(VALUE_MAX);
                 }
             }
         }
@@ -171,7 +172,7 @@ impl Timeline {
         let steps = steps.filter(|step| !resolution.has_expired(step, now));
         let (first, last) = (steps.clone().next()?.number, steps.clone().next_back()?.number);
         let before = first.saturating_sub(1).max(since / resolution.ticks);
-        // The newest ticks of a running node may not have arrived yet.
+        // A last sample within two ticks (20 s) counts as the present, as a running node's newest samples may be in transit.
         let now = self.last().map(|(tick, _)| tick).filter(|tick| tick.abs_diff(now) <= 2).unwrap_or(now);
         let mut all = vec![[NONE; SERIES.len()]; last.saturating_sub(before) as usize];
         for step in steps.filter(|step| step.number > before) {
@@ -180,14 +181,15 @@ impl Timeline {
                 AveragingPeriod::OfStep => passed.max(step.ticks.into()) as f32,
                 AveragingPeriod::OfUptime => f32::from(step.ticks.max(1)),
             };
-            all[(step.number - before - 1) as usize] =
-                std::array::from_fn(|series| step.values[series] / if keeps_peak(series) { 1.0 } else { ticks });
+            all[(step.number - before - 1) as usize] = std::array::from_fn(|series| {
+                step.values[series] / if is_aggregated_by_max(series) { 1.0 } else { ticks }
+            });
         }
         Some((last.saturating_mul(resolution.ticks), all))
     }
 
-    /// Finds or inserts a bucket. A full ring drops its most distant bucket, so data from a wrong clock cannot block new
-    /// data.
+    /// Finds or inserts a time bucket. A full ring drops the bucket that is furthest away in time, so that samples from a
+    /// wrong clock cannot block new samples.
     fn bucket_or_insert(&mut self, resolution: Resolution, number: u32) -> &mut TimeBucket {
         let ring = &mut self.0[resolution.ring];
         let find = |ring: &VecDeque<TimeBucket>| ring.binary_search_by_key(&number, |step| step.number);

@@ -1,6 +1,6 @@
 //! Load, unload and reload of the plugins for authentication and authorization (ACL).
 //!
-//! An unload removes no subscription: a load often follows, and a client would not notice that its subscription is gone.
+//! An unload ends no subscriptions, because a load often follows, and clients would not notice the loss of a subscription.
 
 use auth::Sources;
 use net::tls::psk::PreSharedKeys;
@@ -66,7 +66,7 @@ fn auth_sources_for_change(admin: &Admin, change: &PluginChange) -> Result<Sourc
 }
 
 pub(super) async fn install_auth_sources(admin: &Admin, sources: Sources) {
-    // Keep the old sources, so that no shard drops them last: database drivers need a Tokio runtime to close connections.
+    // Holds the old sources until here, so that no shard thread drops them: their drivers need a Tokio runtime to close.
     let _old = admin.node.access_control().sources();
     admin.node.access_control().install_sources(sources);
     admin.node.renew_auth_sources().await;

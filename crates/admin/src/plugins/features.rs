@@ -5,7 +5,7 @@ use auth::AccountKind;
 use super::{PluginChange, Plugins, PreparedChange};
 use crate::api::cluster_traces;
 
-/// Prepares nothing. For a plugin that reads the current settings by itself.
+/// The prepare function for a plugin that needs no preparation, because it reads the current settings by itself.
 pub(super) fn prepare_nothing<'a>(_: &'a Plugins, _: &'a PluginChange) -> PreparedChange<'a> {
     Ok(Box::pin(async {}))
 }

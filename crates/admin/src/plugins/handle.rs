@@ -61,7 +61,7 @@ impl PluginsHandle {
     pub async fn run_settings_job(&self, job: SettingsJob) -> Outcome {
         let (reply, answer) = oneshot::channel();
         let _ = self.0.send(Request::Settings(job, reply)).await;
-        answer.await.unwrap_or_else(|_| Err(Fault::single("the node stops")))
+        answer.await.unwrap_or_else(|_| Err(Fault::list_of_one("the node stops")))
     }
 }
 

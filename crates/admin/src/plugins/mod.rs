@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use auth::{AccountKind, Sources};
 use axum::Router;
-use config::{Section, Settings, Switch, Switches};
+use config::{EnabledList, EnabledState, ReloadSection, Settings};
 use node::atomic_file::write_atomically;
 use tokio::sync::mpsc;
 
@@ -35,7 +35,7 @@ pub struct Plugins {
     admin: Arc<Admin>,
     /// Creates the HTTP service of a port.
     router: fn(&Arc<Admin>, AccountKind) -> Router,
-    /// True while this node cannot apply some cluster-wide settings.
+    /// True while this node has failed to apply some of the cluster-wide settings.
     is_behind: Cell<bool>,
 }
 
@@ -87,7 +87,7 @@ impl Plugins {
 
     async fn change(&self, plugin: &'static Plugin, wanted: ModuleChange) -> Result<(), ModuleChangeResult> {
         let (name, before) = (plugin.name, self.admin.node.settings());
-        let switch = state_after_change(plugin, wanted, switches(plugin.list(), &before))?;
+        let switch = state_after_change(plugin, wanted, enabled_states(plugin.list(), &before))?;
         let mut modules = before.modules.clone();
         let (list, file) = match plugin.list() {
             ModuleList::Modules => (&mut modules.loaded, modules.module_file.clone()),
@@ -97,24 +97,24 @@ impl Plugins {
             list.set_and_move_to_end(name, switch);
         }
         // An unload does not read the plugin's file, so that an invalid file cannot prevent it.
-        let section = if wanted == ModuleChange::Unload { Section::None } else { plugin.section };
+        let section = if wanted == ModuleChange::Unload { ReloadSection::None } else { plugin.section };
         let running = before.clone();
         let read = run_blocking(move || {
             config::reload(&running, &modules, section, running.layers.cluster.clone())
                 .map_err(|problems| fault_lines(&Fault::from_config_problems(problems)).join("; "))
         });
-        let after = Arc::new(read.await.map_err(refuse_as_unchanged("parse_config_file_failed"))?);
+        let after = Arc::new(read.await.map_err(refusal_without_change("parse_config_file_failed"))?);
         let change = PluginChange { name, before, after, sources: None };
         let error = if name == auth::FILE_MODULE { "bad_rules" } else { "failed" };
-        let commit = (plugin.prepare)(self, &change).map_err(refuse_as_unchanged(error))?;
-        let ports = gateway::prepare_ports(&self.admin, &change).await.map_err(refuse_as_unchanged(error))?;
+        let commit = (plugin.prepare)(self, &change).map_err(refusal_without_change(error))?;
+        let ports = gateway::prepare_ports(&self.admin, &change).await.map_err(refusal_without_change(error))?;
         if let Some(switch) = switch {
             let written = run_blocking(move || {
                 let Some(text) = file.text_after_change(name, switch)? else { return Ok(()) };
                 write_atomically(&file.path, text.as_bytes())
                     .map_err(|error| format!("{} cannot be written: {error}", file.path.display()))
             });
-            written.await.map_err(refuse_as_unchanged("failed"))?;
+            written.await.map_err(refusal_without_change("failed"))?;
         }
         self.admin.accounts.configure(&change.after.management);
         match ports {
@@ -127,7 +127,7 @@ impl Plugins {
 }
 
 /// Returns the on/off states of the modules, or of the plugins.
-pub fn switches(list: ModuleList, settings: &Settings) -> &Switches {
+pub fn enabled_states(list: ModuleList, settings: &Settings) -> &EnabledList {
     match list {
         ModuleList::Modules => &settings.modules.loaded,
         ModuleList::Plugins => &settings.modules.plugins,
@@ -138,23 +138,23 @@ pub fn switches(list: ModuleList, settings: &Settings) -> &Switches {
 fn state_after_change(
     plugin: &Plugin,
     wanted: ModuleChange,
-    list: &Switches,
-) -> Result<Option<Switch>, ModuleChangeResult> {
+    list: &EnabledList,
+) -> Result<Option<EnabledState>, ModuleChangeResult> {
     let name = plugin.name;
     match wanted {
         ModuleChange::Load if list.is_listed_on(name) => {
             Err(ModuleChangeResult::refused("already_started", format!("{name} is on already")))
         }
-        ModuleChange::Load => Ok(Some(Switch::On)),
-        ModuleChange::Unload if list.is_on(name) => Ok(Some(Switch::Unloaded)),
+        ModuleChange::Load => Ok(Some(EnabledState::On)),
+        ModuleChange::Unload if list.is_on(name) => Ok(Some(EnabledState::Unloaded)),
         ModuleChange::Reload if list.is_on(name) => Ok(None),
         // As in 4.4, a reload loads a plugin that is off. It fails for a module that is off.
-        ModuleChange::Reload if plugin.list() == ModuleList::Plugins => Ok(Some(Switch::On)),
+        ModuleChange::Reload if plugin.list() == ModuleList::Plugins => Ok(Some(EnabledState::On)),
         _ => Err(ModuleChangeResult::refused("not_started", format!("{name} is off"))),
     }
 }
 
-fn refuse_as_unchanged(error: &str) -> impl Fn(String) -> ModuleChangeResult {
+fn refusal_without_change(error: &str) -> impl Fn(String) -> ModuleChangeResult {
     move |why| ModuleChangeResult::refused(error, format!("{why}. Nothing has changed"))
 }
 

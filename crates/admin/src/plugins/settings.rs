@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use auth::Sources;
-use config::{BACK_ENDS, ChangeEffect, ClusterValues, Difference, Section, Settings, cluster_values};
+use config::{BACK_ENDS, ChangeEffect, ClusterValues, Difference, ReloadSection, Settings, cluster_values};
 use node::atomic_file::write_atomically;
 use serde_json::json;
 
 use super::handle::{ApplyMode, SettingsJob};
 use super::table::{Plugin, ROWS};
-use super::{PluginChange, Plugins, access, run_blocking, switches};
+use super::{PluginChange, Plugins, access, enabled_states, run_blocking};
 use crate::settings::history::{Edits, History, apply_edits, edits_between};
 use crate::settings::report::{Fault, Faults, Outcome, Report, fault_lines};
 
@@ -22,15 +22,16 @@ impl Plugins {
         let (applied, wanted) = (self.applied_cluster_values(), History::of_node(&self.admin.node).values());
         match job {
             SettingsJob::Reload(mode) => {
-                let report = self.reconfigure(Section::All, applied, mode).await?;
+                let report = self.reconfigure(ReloadSection::All, applied, mode).await?;
                 // Cluster-wide settings that failed before may be valid with the new files, so try them again.
                 self.apply_cluster_values().await;
                 Ok(report)
             }
             SettingsJob::Check(edits) => {
-                let check = |values| self.reconfigure(Section::None, apply_edits(values, &edits), ApplyMode::DryRun);
+                let check =
+                    |values| self.reconfigure(ReloadSection::None, apply_edits(values, &edits), ApplyMode::DryRun);
                 match check(wanted).await {
-                    // A value that this node cannot apply must not block all other changes.
+                    // A cluster-wide value that this node could not apply earlier must not block all other changes.
                     Err(_) if !faults.is_empty() => check(applied).await,
                     outcome => outcome,
                 }
@@ -52,7 +53,7 @@ impl Plugins {
         let history = History::of_node(node);
         let missing = edits_between(&self.applied_cluster_values(), &history.values());
         let apply = |edits: &Edits| {
-            self.reconfigure(Section::None, apply_edits(self.applied_cluster_values(), edits), ApplyMode::Apply)
+            self.reconfigure(ReloadSection::None, apply_edits(self.applied_cluster_values(), edits), ApplyMode::Apply)
         };
         let (mut keys, mut faults) = (Vec::new(), Faults::new());
         if !missing.is_empty() && apply(&missing).await.is_err() {
@@ -74,23 +75,23 @@ impl Plugins {
         faults
     }
 
-    async fn reconfigure(&self, section: Section, cluster: ClusterValues, mode: ApplyMode) -> Outcome {
+    async fn reconfigure(&self, section: ReloadSection, cluster: ClusterValues, mode: ApplyMode) -> Outcome {
         let (admin, before) = (&self.admin, self.admin.node.settings());
         let running = before.clone();
         let read = run_blocking(move || Ok(config::reload(&running, &running.modules, section, cluster)));
-        let after = Arc::new(read.await.map_err(Fault::single)?.map_err(Fault::from_config_problems)?);
-        auth::check_plugins(&after).map_err(Fault::single)?;
+        let after = Arc::new(read.await.map_err(Fault::list_of_one)?.map_err(Fault::from_config_problems)?);
+        auth::check_plugins(&after).map_err(Fault::list_of_one)?;
         let keys = before.values.differing_keys(&after.values);
 
         let of_node = admin.node.prepare_settings(after.clone()).await;
         let of_node = of_node.map_err(|faults| faults.into_iter().map(Fault::from).collect::<Faults>())?;
-        let (sources, of_rules) = self.prepare_sources(&after, &keys, section).await.map_err(Fault::single)?;
+        let (sources, of_rules) = self.prepare_sources(&after, &keys, section).await.map_err(Fault::list_of_one)?;
         let change =
             |name| PluginChange { name, before: before.clone(), after: after.clone(), sources: sources.clone() };
         let concerned = ROWS.iter().filter(|row| is_plugin_affected(row, &before, &after, &keys));
         let changes: Vec<_> = concerned.map(|row| (row.prepare, change(row.name))).collect();
         let commits = changes.iter().map(|(prepare, change)| prepare(self, change));
-        let commits = commits.collect::<Result<Vec<_>, _>>().map_err(Fault::single)?;
+        let commits = commits.collect::<Result<Vec<_>, _>>().map_err(Fault::list_of_one)?;
 
         let has_new_acl = of_rules.is_some() || keys.iter().any(|key| key.contains("acl") || key.ends_with(".zone"));
         let report = Report::new(&before, &after, after.differences(&before).into_iter().chain(of_rules).collect());
@@ -98,7 +99,7 @@ impl Plugins {
             return Ok(report);
         }
         if before.layers.cluster != after.layers.cluster {
-            save_cluster_values(&after).await.map_err(Fault::single)?;
+            save_cluster_values(&after).await.map_err(Fault::list_of_one)?;
         }
         admin.accounts.configure(&after.management);
         // Install the ACL rules first: a new `acl_nomatch` must not remove subscriptions that the new rules allow.
@@ -129,7 +130,7 @@ impl Plugins {
         &self,
         after: &Arc<Settings>,
         keys: &BTreeSet<String>,
-        section: Section,
+        section: ReloadSection,
     ) -> Result<(Option<Sources>, Option<Difference>), String> {
         let access = self.admin.node.access_control().clone();
         let has_changed = |prefix: &str| keys.iter().any(|key| key.starts_with(prefix));
@@ -140,7 +141,7 @@ impl Plugins {
         let opened = changed.map(auth::open_back_end).collect::<Result<_, _>>()?;
         let mut sources = access.prepare_back_ends(after, opened)?;
         let mut of_rules = None;
-        if section == Section::All || keys.contains("acl_file") {
+        if section == ReloadSection::All || keys.contains("acl_file") {
             let after = after.clone();
             let read = run_blocking(move || access.prepare_rules(&after)).await?;
             let count = |sources: &Sources| Some(format!("{} rules", sources.file_rules().len()));
@@ -155,11 +156,11 @@ impl Plugins {
     }
 }
 
-/// True if a change of settings affects the plugin. False for authentication back ends, which change with the sources.
+/// True if a change of settings affects the plugin. Always false for authentication back ends, which are rebuilt apart.
 fn is_plugin_affected(plugin: &Plugin, before: &Settings, after: &Settings, keys: &BTreeSet<String>) -> bool {
-    let [was_on, is_on] = [before, after].map(|settings| switches(plugin.list(), settings).is_on(plugin.name));
+    let [was_on, is_on] = [before, after].map(|settings| enabled_states(plugin.list(), settings).is_on(plugin.name));
     BACK_ENDS.iter().all(|row| row.plugin != plugin.name)
-        && (was_on != is_on || (is_on && keys.iter().any(|key| plugin.section.has(key))))
+        && (was_on != is_on || (is_on && keys.iter().any(|key| plugin.section.contains_key(key))))
 }
 
 /// Writes the cluster-wide settings to disk, for the next start.

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use config::BACK_ENDS;
-use config::Section::{self, Prefix};
+use config::ReloadSection::{self, Prefix};
 
 use super::handle::ModuleList;
 use super::{PluginChange, Plugins, PreparedChange, access, features, gateway};
@@ -16,7 +16,7 @@ pub struct Plugin {
     /// `auth`, `bridge`, `feature` or `protocol`; `None` for modules.
     pub kind: Option<&'static str>,
     /// The settings that a load or reload reads again.
-    pub section: Section,
+    pub section: ReloadSection,
     pub(super) prepare: PrepareFn,
 }
 
@@ -47,21 +47,21 @@ const OTHERS: &[Plugin] = &[
     plugin("emqx_lwm2m", "protocol", "Gateway for LwM2M", gateway::prepare),
     plugin("emqx_sn", "protocol", "Gateway for MQTT-SN", gateway::prepare),
     plugin("emqx_stomp", "protocol", "Gateway for STOMP", gateway::prepare),
-    module(auth::FILE_MODULE, "EMQ X Internal ACL Module", Section::None, access::prepare_acl_file),
+    module(auth::FILE_MODULE, "EMQ X Internal ACL Module", ReloadSection::None, access::prepare_acl_file),
     module("emqx_mod_delayed", "EMQ X Delayed Publish Module", Prefix("module.delayed."), features::prepare_delayed),
     module("emqx_mod_presence", "EMQ X Presence Module", Prefix("module.presence."), features::prepare_nothing),
     module("emqx_mod_rewrite", "EMQ X Topic Rewrite Module", Prefix("module.rewrite."), features::prepare_topic_rewrite),
     module("emqx_mod_slow_subs", "EMQ X Slow Subscribers Statistics Module", Prefix("module.slow_subs."), features::prepare_measurements),
     module("emqx_mod_subscription", "EMQ X Subscription Module", Prefix("module.subscription."), features::prepare_auto_subscribe),
-    module("emqx_mod_topic_metrics", "EMQ X Topic Metrics Module", Section::None, features::prepare_measurements),
-    module("emqx_mod_trace", "EMQ X Trace Module", Section::None, features::prepare_traces),
+    module("emqx_mod_topic_metrics", "EMQ X Topic Metrics Module", ReloadSection::None, features::prepare_measurements),
+    module("emqx_mod_trace", "EMQ X Trace Module", ReloadSection::None, features::prepare_traces),
 ];
 
 const fn plugin(name: &'static str, kind: &'static str, description: &'static str, prepare: PrepareFn) -> Plugin {
-    Plugin { name, description, kind: Some(kind), section: Section::Plugin(name), prepare }
+    Plugin { name, description, kind: Some(kind), section: ReloadSection::Plugin(name), prepare }
 }
 
-const fn module(name: &'static str, description: &'static str, section: Section, prepare: PrepareFn) -> Plugin {
+const fn module(name: &'static str, description: &'static str, section: ReloadSection, prepare: PrepareFn) -> Plugin {
     Plugin { name, description, kind: None, section, prepare }
 }
 

@@ -111,23 +111,23 @@ impl Answer {
 
     /// Returns `{"code":0,"data":…}`, with `"meta":{"silent":[…]}` if a member has not answered.
     pub fn data<T: Serialize>(data: &T) -> Result<Answer> {
-        let silent = silent::recorded_nodes();
+        let silent = silent::missing_nodes();
         let meta = (!silent.is_empty()).then_some(SilentMeta { silent: &silent });
         Answer::from_envelope(&Envelope { code: 0, data, meta })
     }
 
     /// Returns items from all nodes as `{"code":0,"data":[…],"meta":{"silent":[…]}}`. `silent` lists the missing members.
-    pub fn of_cluster<T: Serialize>(items: &[T]) -> Result<Answer> {
+    pub fn from_all_nodes<T: Serialize>(items: &[T]) -> Result<Answer> {
         Answer::from_envelope(&Envelope {
             code: 0,
             data: &items,
-            meta: Some(SilentMeta { silent: &silent::recorded_nodes() }),
+            meta: Some(SilentMeta { silent: &silent::missing_nodes() }),
         })
     }
 
     /// Returns one page of a list as `{"code":0,"data":[…],"meta":…}`.
     pub fn list<T: Serialize>(listing: &Listing<T>, page: Page) -> Result<Answer> {
-        let silent = silent::recorded_nodes();
+        let silent = silent::missing_nodes();
         let silent = Some(&*silent).filter(|silent| !silent.is_empty());
         Answer::list_with_meta(listing, page, i64::try_from(listing.count).unwrap_or(i64::MAX), silent)
     }
@@ -135,12 +135,12 @@ impl Answer {
     /// Like [`Answer::list`], but `meta.silent` is present even if all members have answered.
     pub fn cluster_list<T: Serialize>(listing: &Listing<T>, page: Page) -> Result<Answer> {
         let count = i64::try_from(listing.count).unwrap_or(i64::MAX);
-        Answer::list_with_meta(listing, page, count, Some(&silent::recorded_nodes()))
+        Answer::list_with_meta(listing, page, count, Some(&silent::missing_nodes()))
     }
 
     /// Like [`Answer::list`], but with a count of -1, as EMQ X 4.4 returns for a filtered list.
     pub fn filtered_list<T: Serialize>(listing: &Listing<T>, page: Page) -> Result<Answer> {
-        let silent = silent::recorded_nodes();
+        let silent = silent::missing_nodes();
         let silent = Some(&*silent).filter(|silent| !silent.is_empty());
         Answer::list_with_meta(listing, page, -1, silent)
     }
@@ -158,7 +158,7 @@ impl Answer {
     }
 
     /// Answers with one item per node: a list of rows if the scope is the cluster, or the item itself for a single node.
-    pub fn by_node<T: Serialize, R: Serialize>(
+    pub fn per_node<T: Serialize, R: Serialize>(
         scope: &Scope,
         mut items: Vec<(String, T)>,
         row: impl Fn((String, T)) -> R,

@@ -81,7 +81,7 @@ pub async fn select_clients(
 
 /// Returns the number of items of all clients.
 async fn count_all_items(node: &Node, items: ListItemKind) -> usize {
-    let gauges = node.query(|view| view.gauges()).await;
+    let gauges = node.query_all_shards(|view| view.gauges()).await;
     let count = |gauges: &Gauges| match items {
         ListItemKind::Clients => gauges.sessions,
         ListItemKind::Subscriptions => gauges.subscriptions,
@@ -95,7 +95,7 @@ async fn build_client_index(node: &Node, chosen: ClientSelector) -> Vec<(Arc<str
         ClientSelector::All => Arc::new(|_| true),
         ClientSelector::Matching(matches) => matches,
         ClientSelector::ClientId(id) => {
-            let entries = node.query(move |view| view.index_entry(&id)).await;
+            let entries = node.query_all_shards(move |view| view.index_entry(&id)).await;
             return entries.into_iter().flatten().take(1).collect();
         }
     };

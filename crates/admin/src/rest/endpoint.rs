@@ -32,7 +32,7 @@ macro_rules! endpoint_table {
             path: $path,
             description: $description,
             handler: |admin, request| Box::pin($handler(admin, $($argument,)? request)),
-            types: $crate::rest::schema::EndpointTypes::with_answer::<$answer>()$(.body::<$body>())?$(.query(&$query))?,
+            types: $crate::rest::schema::EndpointTypes::with_answer::<$answer>()$(.with_body::<$body>())?$(.with_query(&$query))?,
         }),*]
     };
 }

@@ -19,7 +19,7 @@ impl Page {
     }
 
     /// Cuts this page out of a complete list.
-    pub fn cut_from<T>(self, items: impl ExactSizeIterator<Item = T>) -> Listing<T> {
+    pub fn select_from<T>(self, items: impl ExactSizeIterator<Item = T>) -> Listing<T> {
         let count = items.len();
         Listing { items: items.skip(self.skip()).take(self.limit).collect(), count }
     }

@@ -70,7 +70,7 @@ pub async fn collect_page<T, Q: Query<Reply = ListSlice<T>>>(
                 match query::ask_one(admin, Scope::Node(node.clone()), query(part)).await {
                     Err(_) if is_cluster => {
                         listing.items.truncate(before);
-                        silent::record_nodes([node]);
+                        silent::record_missing_nodes([node]);
                         break;
                     }
                     reply => reply?,

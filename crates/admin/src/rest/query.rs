@@ -116,23 +116,23 @@ pub async fn nodes_in(node: &Node, scope: Scope) -> Vec<String> {
         Scope::Node(name) => vec![name],
         Scope::Cluster => {
             let status = node.cluster_status().await;
-            silent::record_nodes(status.stopped_nodes);
+            silent::record_missing_nodes(status.stopped_nodes);
             status.running_nodes
         }
     }
 }
 
 /// Queries the nodes in a scope at the same time. Returns the name and the outcome of each.
-pub async fn try_all<Q: Query>(
+pub async fn query_scope_outcomes<Q: Query>(
     admin: &Admin,
     scope: Scope,
     limit: Duration,
     query: Q,
 ) -> Result<Vec<(String, Outcome<Q>)>> {
     let is_cluster = scope == Scope::Cluster;
-    let outcomes = try_each(admin, nodes_in(&admin.node, scope).await, limit, query).await;
+    let outcomes = query_nodes_outcomes(admin, nodes_in(&admin.node, scope).await, limit, query).await;
     let checked = outcomes.into_iter().map(|(name, outcome)| match outcome {
-        // Only an error for a single node: in a cluster-wide query, a member may leave while it is queried.
+        // A node that has left is an error only if it alone was queried. In a cluster-wide query it may have just left.
         Some(Err(Cause::NodeNotInCluster)) if !is_cluster => Err(Refusal::node_down(&name)),
         Some(outcome) => Ok((name, outcome)),
         None => Err(Refusal::node_down(&name)),
@@ -141,7 +141,7 @@ pub async fn try_all<Q: Query>(
 }
 
 /// Queries `nodes` at the same time. An outcome is `None` if the node name is invalid or this node stops, as for [`send`].
-pub async fn try_each<Q: Query>(
+pub async fn query_nodes_outcomes<Q: Query>(
     admin: &Admin,
     nodes: Vec<String>,
     limit: Duration,
@@ -157,7 +157,7 @@ pub async fn try_each<Q: Query>(
             Some(sent) => sent.await,
         };
         if matches!(&outcome, Some(Err(cause)) if *cause != Cause::NodeNotInCluster) {
-            silent::record_nodes([name.clone()]);
+            silent::record_missing_nodes([name.clone()]);
         }
         outcomes.push((name, outcome));
     }
@@ -168,7 +168,7 @@ pub async fn try_each<Q: Query>(
 pub async fn ask_scope<Q: Query>(admin: &Admin, scope: Scope, query: Q) -> Result<Vec<(String, Q::Reply)>> {
     let is_cluster = scope == Scope::Cluster;
     let mut replies = Vec::new();
-    for (node, outcome) in try_all(admin, scope, TIMEOUT, query).await? {
+    for (node, outcome) in query_scope_outcomes(admin, scope, TIMEOUT, query).await? {
         match outcome {
             Ok(reply) => replies.push((node, reply)),
             Err(cause) if is_cluster => tracing::warn!(%node, %cause, "a member did not answer"),
@@ -203,7 +203,7 @@ pub async fn find_client<Q: Query>(
     has_client: impl Fn(&Q::Reply) -> bool,
 ) -> Result<Option<Q::Reply>> {
     let mut silent = if scope == Scope::Cluster { admin.node.cluster_status().await.stopped_nodes } else { Vec::new() };
-    for (node, outcome) in try_all(admin, scope, TIMEOUT, query).await? {
+    for (node, outcome) in query_scope_outcomes(admin, scope, TIMEOUT, query).await? {
         match outcome {
             Ok(reply) if has_client(&reply) => return Ok(Some(reply)),
             Ok(_) => {}

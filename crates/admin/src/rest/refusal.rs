@@ -73,7 +73,7 @@ impl Refusal {
         if warnings.is_empty() { self } else { self.with_field("warnings", warnings) }
     }
 
-    fn body(&self, mut json: Value) -> Vec<u8> {
+    fn encode_with_details(&self, mut json: Value) -> Vec<u8> {
         self.details.iter().for_each(|(name, value)| json[name] = value.clone());
         json.to_string().into_bytes()
     }
@@ -84,8 +84,8 @@ impl Refusal {
         Refusal::new(Code::Unnumbered, message.clone(), message)
     }
 
-    /// Converts the error into the 4.4 response for an HTTP port. Deleting a missing object succeeds; few errors have a
-    /// number.
+    /// Converts the error into the response of EMQ X 4.4 for an HTTP port. There, deleting a missing object is a success,
+    /// and only a few errors have an error number.
     pub fn into_emqx4_response(self, is_delete: bool) -> Response {
         let code = self.code as u16;
         let json = match (self.code, self.error.as_str()) {
@@ -104,7 +104,7 @@ impl Refusal {
             }
             (_, word) => json!({"code": code, "message": word}),
         };
-        json_response(StatusCode::OK, self.body(json))
+        json_response(StatusCode::OK, self.encode_with_details(json))
     }
 
     /// A field of the request has an invalid value.
@@ -184,7 +184,7 @@ fn refusal_response(status: StatusCode, refusal: &Refusal) -> Response {
         error: &refusal.error,
         node: refusal.node.as_deref(),
     };
-    json_response(status, refusal.body(json!(json)))
+    json_response(status, refusal.encode_with_details(json!(json)))
 }
 
 pub(super) fn json_response(status: StatusCode, body: Vec<u8>) -> Response {

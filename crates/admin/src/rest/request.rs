@@ -146,7 +146,7 @@ impl Request {
 
     /// Refuses a filter that the endpoint does not support. If a DELETE ignored the filter, it would delete all items.
     pub fn check_filters(&self, known: &[&str]) -> Result<()> {
-        let refusal = |name: &String| Err(Refusal::bad_parameter(unknown_filter(name, known)));
+        let refusal = |name: &String| Err(Refusal::bad_parameter(unknown_filter_message(name, known)));
         self.unknown_filters(known).first().map_or(Ok(()), refusal)
     }
 
@@ -233,7 +233,7 @@ impl Request {
 }
 
 /// Returns the message about a filter that a path does not have.
-pub fn unknown_filter(name: &str, known: &[&str]) -> String {
+pub fn unknown_filter_message(name: &str, known: &[&str]) -> String {
     let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
     format!("unknown filter {name}; this path has {known}")
 }

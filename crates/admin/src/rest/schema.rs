@@ -23,7 +23,7 @@ impl EndpointTypes {
         EndpointTypes { body: None, content: T::content, has_pages: T::HAS_PAGES, query: &[] }
     }
 
-    pub const fn body<T: JsonSchema>(self) -> EndpointTypes {
+    pub const fn with_body<T: JsonSchema>(self) -> EndpointTypes {
         EndpointTypes { body: Some(SchemaGenerator::subschema_for::<T>), ..self }
     }
 
@@ -32,19 +32,19 @@ impl EndpointTypes {
         let settings = SchemaSettings::draft2020_12().with(|settings| settings.inline_subschemas = true);
         let content = (self.content)(&mut settings.for_serialize().into_generator());
         let data = &content["application/json"]["schema"]["anyOf"][0]["properties"]["data"];
-        (data["type"] == "array").then(|| fields_of(&data["items"]))
+        (data["type"] == "array").then(|| schema_field_names(&data["items"]))
     }
 
-    pub const fn query(self, query: &'static [&'static str]) -> EndpointTypes {
+    pub const fn with_query(self, query: &'static [&'static str]) -> EndpointTypes {
         EndpointTypes { query, ..self }
     }
 }
 
 /// Returns the field names of an object schema, including those of its `anyOf`, `oneOf` and `allOf` variants.
-fn fields_of(schema: &Value) -> Vec<String> {
+fn schema_field_names(schema: &Value) -> Vec<String> {
     let forms = ["anyOf", "oneOf", "allOf"].into_iter().filter_map(|word| schema[word].as_array()).flatten();
     let own = schema["properties"].as_object().into_iter().flat_map(Map::keys).cloned();
-    own.chain(forms.flat_map(fields_of)).collect()
+    own.chain(forms.flat_map(schema_field_names)).collect()
 }
 
 /// The answer type of an endpoint in the OpenAPI document. Every `JsonSchema` type implements it, as the type of `data`.
@@ -82,9 +82,9 @@ impl<T: JsonSchema> AnswerSchema for Listing<T> {
 }
 
 /// An answer with items from all running nodes, and the names of the members that have not answered.
-pub struct OfCluster<T>(PhantomData<T>);
+pub struct ClusterWideAnswer<T>(PhantomData<T>);
 
-impl<T: JsonSchema> AnswerSchema for OfCluster<T> {
+impl<T: JsonSchema> AnswerSchema for ClusterWideAnswer<T> {
     fn content(schemas: &mut SchemaGenerator) -> Value {
         let meta = schemas.subschema_for::<SilentMeta<'static>>();
         envelope_schema(json!({"data": schemas.subschema_for::<Vec<T>>(), "meta": meta}))
@@ -119,9 +119,9 @@ impl<T: AnswerSchema> AnswerSchema for WithWarnings<T> {
 }
 
 /// JSON, or plain text if the request asks for it.
-pub struct OrText<T>(PhantomData<T>);
+pub struct JsonOrText<T>(PhantomData<T>);
 
-impl<T: JsonSchema> AnswerSchema for OrText<T> {
+impl<T: JsonSchema> AnswerSchema for JsonOrText<T> {
     fn content(schemas: &mut SchemaGenerator) -> Value {
         let mut content = T::content(schemas);
         content["text/plain"] = Text::content(schemas)["text/plain"].take();
@@ -130,9 +130,9 @@ impl<T: JsonSchema> AnswerSchema for OrText<T> {
 }
 
 /// An answer that is not wrapped in `code` and `data`, or an error.
-pub struct Unwrapped<T>(PhantomData<T>);
+pub struct WithoutEnvelope<T>(PhantomData<T>);
 
-impl<T: JsonSchema> AnswerSchema for Unwrapped<T> {
+impl<T: JsonSchema> AnswerSchema for WithoutEnvelope<T> {
     fn content(schemas: &mut SchemaGenerator) -> Value {
         json!({"application/json": {"schema": {"anyOf": [schemas.subschema_for::<T>(), {"$ref": "#/components/schemas/Refusal"}]}}})
     }
@@ -175,9 +175,9 @@ impl<T: JsonSchema> JsonSchema for OneOrMore<T> {
 }
 
 /// The schema of an answer that is an object, or `{}` if the requested object does not exist.
-pub struct OrNothing<T>(PhantomData<T>);
+pub struct ObjectOrEmpty<T>(PhantomData<T>);
 
-impl<T: JsonSchema> JsonSchema for OrNothing<T> {
+impl<T: JsonSchema> JsonSchema for ObjectOrEmpty<T> {
     fn schema_name() -> Cow<'static, str> {
         format!("OrNothing_{}", T::schema_name()).into()
     }

@@ -9,7 +9,7 @@ tokio::task_local! {
 }
 
 /// Records members that are missing from the answer to the current request. Outside a request it does nothing.
-pub fn record_nodes(nodes: impl IntoIterator<Item = String>) {
+pub fn record_missing_nodes(nodes: impl IntoIterator<Item = String>) {
     let _ = SILENT.try_with(|all| all.borrow_mut().extend(nodes));
 }
 
@@ -19,6 +19,6 @@ pub async fn with_node_tracking<T>(handler: impl Future<Output = T>) -> T {
 }
 
 /// Returns the sorted names of the members that were recorded as missing in the current request.
-pub fn recorded_nodes() -> Vec<String> {
+pub fn missing_nodes() -> Vec<String> {
     SILENT.try_with(|all| all.borrow().iter().cloned().collect()).unwrap_or_default()
 }

@@ -57,7 +57,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Returns a warning for each unknown field in a rule or in one of its actions.
-    pub fn unknown_in_rule(&self) -> Vec<String> {
+    pub fn unknown_rule_field_warnings(&self) -> Vec<String> {
         let (mut found, mut lists) = (self.unknown_field_warnings(OF_RULE), Vec::from_iter(self.value("actions")));
         while let Some(list) = lists.pop() {
             for action in list.as_array().into_iter().flatten().filter_map(Value::as_object) {
@@ -71,7 +71,7 @@ impl<'a> Fields<'a> {
         found
     }
 
-    pub fn unknown_in_resource(&self) -> Vec<String> {
+    pub fn unknown_resource_warnings(&self) -> Vec<String> {
         self.unknown_field_warnings(OF_RESOURCE)
     }
 

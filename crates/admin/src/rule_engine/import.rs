@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use config::Settings;
-use emqx4::{Data, Record, RuleRows, lenient};
+use emqx4::{ImportedData, Record, RuleRows, lenient};
 use integration::catalog;
 use integration::definition::{Resource, Rule, for_each_action_mut};
 use integration::engine::{check_resource, check_rule};
@@ -37,14 +37,14 @@ impl RuleImport {
         RuleImport { environment, root: settings.root.clone(), now: Clock::epoch().0, known: Tables::default() }
     }
 
-    pub(crate) fn with_stored(mut self, node: &Node) -> RuleImport {
+    pub(crate) fn with_stored_definitions(mut self, node: &Node) -> RuleImport {
         self.known.rules.update(node.records(Rule::KIND).all());
         self.known.resources.update(node.records(Resource::KIND).all());
         self
     }
 
     /// Converts the rows into records. An invalid rule or resource is listed in [`Data::others`], with the cause.
-    pub fn convert(mut self, data: &mut Data) {
+    pub fn convert(mut self, data: &mut ImportedData) {
         let RuleRows { rules, resources } = std::mem::take(&mut data.rule_rows);
         for row in &resources {
             let resource = self.read_checked_resource(row);
@@ -96,37 +96,37 @@ impl RuleImport {
 }
 
 /// Reports the parameters of an action or a resource that have no effect in FlockMQ.
-fn report_ignored_params(data: &mut Data, kind: &str, id: &str, type_name: &str, params: &Params) {
+fn report_ignored_params(data: &mut ImportedData, kind: &str, id: &str, type_name: &str, params: &Params) {
     for name in warnings::ineffective_param_names(type_name, params) {
         data.others.entry(format!("parameters of {kind}")).or_default().insert(format!("{id} ({name})"));
     }
 }
 
 fn add_record_or_error<T: Definition>(
-    data: &mut Data,
+    data: &mut ImportedData,
     kind: &'static str,
     row: &Value,
     checked: Result<T, String>,
     table: &mut DefinitionTable<T>,
 ) {
     let id = row["id"].as_str().unwrap_or("without an id");
-    match checked.and_then(|definition| Ok((encode(&definition, table.count_without(id))?, definition))) {
+    match checked.and_then(|definition| Ok((encode(&definition, table.count_except(id))?, definition))) {
         Ok((record, definition)) => {
             let (value, written_at) = (record.to_string().into_bytes(), lenient::time(&row["created_at"]).unwrap_or(0));
             data.rule_records.push(Record { kind, key: T::KIND.key(id), value, written_at });
             table.by_id.insert(id.to_owned(), definition);
         }
         Err(why) => {
-            // Cut the list of known types from the error, because an export may have many unknown types.
+            // Removes the list of known types from the error text, because an export may cause this error many times.
             let why = why.split(catalog::BEFORE_KNOWN).next().unwrap_or_default();
             data.others.entry(kind.to_owned()).or_default().insert(format!("{id} ({why})"));
         }
     }
 }
 
-/// Assigns the ids of a rule's actions. An id from the earlier rule is kept only for the same action type, because the
-/// records in its buffer were made for that type. A new id is used only if the action inherits none, so that no records are
-/// dropped.
+/// Assigns the ids of a rule's actions. An id of the earlier rule is kept only for the same action type, because the records
+/// in its buffer were made for that type. An id that the request newly names is used only if the action inherits no id, so
+/// that no buffered records are dropped.
 pub(crate) fn inherit_action_ids(rule: &mut Rule, earlier: Option<&Rule>) {
     let (mut taken, mut wanted) = (BTreeSet::new(), Vec::new());
     for_each_action_mut(&mut rule.actions, &mut |new| {

@@ -87,13 +87,14 @@ impl Snapshot {
     }
 
     pub fn metrics(&self) -> impl Iterator<Item = Metric> {
-        let of_rules = series(OF_RULES, &self.rules).chain(series(OF_ACTIONS, &self.actions));
-        let of_resources = series(OF_RESOURCES, &self.resources).chain(series(OF_SOURCES, &self.sources));
-        of_rules.chain(of_resources).chain(series(OF_BUFFERS, &self.buffers))
+        let of_rules = labelled_metrics(OF_RULES, &self.rules).chain(labelled_metrics(OF_ACTIONS, &self.actions));
+        let of_resources =
+            labelled_metrics(OF_RESOURCES, &self.resources).chain(labelled_metrics(OF_SOURCES, &self.sources));
+        of_rules.chain(of_resources).chain(labelled_metrics(OF_BUFFERS, &self.buffers))
     }
 }
 
-fn series<T>(rows: &[MetricDefinition<T>], items: &[(Labels, T)]) -> impl Iterator<Item = Metric> {
+fn labelled_metrics<T>(rows: &[MetricDefinition<T>], items: &[(Labels, T)]) -> impl Iterator<Item = Metric> {
     rows.iter().map(|&(name, kind, help, value)| {
         let values = items.iter().map(|(labels, item)| (labels.clone(), value(item)));
         Metric::new(name, kind, help, Values::Series(values.collect()))

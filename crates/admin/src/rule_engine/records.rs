@@ -108,7 +108,7 @@ impl<T: Definition> DefinitionTable<T> {
         self.by_id.values().cloned().collect()
     }
 
-    pub fn count_without(&self, id: &str) -> usize {
+    pub fn count_except(&self, id: &str) -> usize {
         self.by_id.len() - usize::from(self.by_id.contains_key(id))
     }
 

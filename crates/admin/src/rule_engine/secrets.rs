@@ -29,36 +29,36 @@ const ADDRESS: [&str; 11] = [
     "ssl",
 ];
 
-pub fn hide_in_resource(mut resource: Resource) -> Resource {
+pub fn mask_resource_secrets(mut resource: Resource) -> Resource {
     hide(&mut resource.config, resource_fields(&resource.type_name));
     resource
 }
 
-pub fn hide_in_rule(mut rule: Rule) -> Rule {
+pub fn mask_rule_secrets(mut rule: Rule) -> Rule {
     for_each_action_mut(&mut rule.actions, &mut |action| hide(&mut action.params, &action_fields(&action.name)));
     rule
 }
 
 /// Masks the headers and URL query parameters whose names suggest a secret, in the preview records of a rule test.
-pub fn hide_in_previews(actions: &mut [ActionPreview]) {
+pub fn mask_preview_secrets(actions: &mut [ActionPreview]) {
     for action in actions {
         let mut found = Vec::new();
         for (name, part) in action.sends.iter_mut().flat_map(|sent| &mut sent.details) {
             collect_secrets(name.clone(), part, false, &mut found);
         }
         found.into_iter().for_each(TextWithSecrets::hide);
-        hide_in_previews(&mut action.fallbacks);
+        mask_preview_secrets(&mut action.fallbacks);
     }
 }
 
 /// Replaces each mask `******` in a resource with the stored secret.
-pub fn restore_in_resource(resource: &mut Resource, stored: Option<&Resource>) -> Result<(), String> {
+pub fn restore_resource_secrets(resource: &mut Resource, stored: Option<&Resource>) -> Result<(), String> {
     let stored = stored.filter(|stored| stored.type_name == resource.type_name);
     restore(&mut resource.config, stored.map(|stored| &stored.config), resource_fields(&resource.type_name))
 }
 
 /// Replaces each mask `******` in a rule with the secret of the stored action that has the same id.
-pub fn restore_in_rule(rule: &mut Rule, stored: Option<&Rule>) -> Result<(), String> {
+pub fn restore_rule_secrets(rule: &mut Rule, stored: Option<&Rule>) -> Result<(), String> {
     let mut outcomes = Vec::new();
     for_each_action_mut(&mut rule.actions, &mut |action| {
         let stored = stored.and_then(|rule| rule.all_actions().find(|stored| stored.id == action.id));
@@ -72,7 +72,7 @@ fn resource_fields(name: &str) -> &'static [Field] {
 }
 
 fn action_fields(name: &str) -> Vec<Field> {
-    catalog::action_type(name).into_iter().flat_map(catalog::fields_of).copied().collect()
+    catalog::action_type(name).into_iter().flat_map(catalog::all_action_fields).copied().collect()
 }
 
 fn hide(params: &mut Params, fields: &[Field]) {

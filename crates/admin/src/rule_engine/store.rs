@@ -69,7 +69,7 @@ impl RuleStore {
 
     /// Writes a rule or a resource in the whole cluster.
     pub async fn write<T: Definition>(&self, table: &DefinitionTable<T>, definition: &T) -> Result<()> {
-        let record = encode(definition, table.count_without(definition.id())).map_err(Refusal::bad_arguments)?;
+        let record = encode(definition, table.count_except(definition.id())).map_err(Refusal::bad_arguments)?;
         records::write(&self.node, vec![(T::KIND.key(definition.id()), Some(record))]).await
     }
 

@@ -2,7 +2,9 @@
 
 use std::path::{Component, Path};
 
-use config::cluster_values::{check, format_file, is_key, normalized, object_prefix, path_in, removed_object};
+use config::cluster_values::{
+    check, file_path_in_value, format_file, is_key, normalize_boolean_word, object_prefix, removed_object,
+};
 use config::secrets::{HIDDEN, is_secret};
 use config::{ClusterValues, Settings};
 use serde::{Deserialize, Serialize};
@@ -36,13 +38,13 @@ impl EditRequest {
         )?;
         // Skip masked secrets: a web form sends the mask back if the user has not changed the secret.
         self.set.retain(|key, value| !(is_secret(key) && value == HIDDEN));
-        self.set.iter_mut().for_each(|(key, value)| *value = normalized(key, value).to_owned());
+        self.set.iter_mut().for_each(|(key, value)| *value = normalize_boolean_word(key, value).to_owned());
         collect_faults(self.set.iter().map(|(key, value)| (key, check(key, value))))?;
         Ok(self)
     }
 
-    /// Checks the file paths in a request from an HTTP port. Its account has no rights on the host, so it must not make the
-    /// node open arbitrary files, or send a file to a server as a password.
+    /// Checks the file paths in a request from an HTTP port. An API account has no rights on the host, so it must not be
+    /// able to make the node open arbitrary files, or send a file to a server as a password.
     pub fn check_paths(&self, settings: &Settings) -> Result<(), Faults> {
         let dirs = settings.certificate_dirs();
         let is_allowed = |key: &str, value: &str, path: &Path| {
@@ -57,16 +59,15 @@ impl EditRequest {
             settings.layers.cluster.get(key).is_some_and(|own| own == value)
                 || (!is_secret(key) && (is_in_use || is_certificate))
         };
-        let refused = self
-            .set
-            .iter()
-            .filter(|(key, value)| path_in(key, value).is_some_and(|path| !is_allowed(key, value, Path::new(path))));
+        let refused = self.set.iter().filter(|(key, value)| {
+            file_path_in_value(key, value).is_some_and(|path| !is_allowed(key, value, Path::new(path)))
+        });
         let why = "the HTTP API takes only certificates and keys in etc/certs, and paths that are in use. `emqx_ctl conf set` takes any path";
         collect_faults(refused.map(|(key, _)| (key, Err(format!("{key}: {why}")))))
     }
 
     /// Returns the edits that the request makes to `present`, the cluster-wide settings. `settings` are those of this node.
-    pub fn edits(&self, present: &ClusterValues, settings: &Settings) -> Result<Edits, Faults> {
+    pub fn to_edits(&self, present: &ClusterValues, settings: &Settings) -> Result<Edits, Faults> {
         let mut values = present.clone();
         collect_faults(self.unset.iter().map(|name| (name, unset(&mut values, name, settings))))?;
         collect_faults(self.remove.iter().map(|name| (name, remove(&mut values, name, settings))))?;
@@ -119,7 +120,7 @@ fn check_zone_unused(name: &str, edits: &Edits, settings: &Settings) -> Result<(
 
 fn check_size(keys: usize, bytes: usize) -> Result<(), Faults> {
     if keys > KEYS_MAX || bytes > BYTES_MAX {
-        return Err(Fault::single(format!(
+        return Err(Fault::list_of_one(format!(
             "the cluster holds at most {KEYS_MAX} values of {BYTES_MAX} bytes together"
         )));
     }

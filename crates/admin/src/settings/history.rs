@@ -101,8 +101,8 @@ impl History {
         undone
     }
 
-    /// Returns the id of a change and the edits that revert it. The default is the latest change that is not undone or an
-    /// undo.
+    /// Returns the id of a change and the edits that revert it. Without `id`, takes the latest change that has not been
+    /// undone and is not itself an undo.
     pub fn plan_undo(&self, id: Option<&str>) -> Result<(String, Edits), String> {
         let (undone, values) = (self.undone_ids(), self.values());
         let is_meant = |record: &&ChangeRecord| match id {
@@ -126,8 +126,8 @@ impl History {
         Ok((id.clone(), edits.clone().into_iter().map(reverse).collect::<Result<_, _>>()?))
     }
 
-    /// Returns the ids of old changes that the current values do not depend on. Nodes may learn of their deletion in any
-    /// order, so a change that unsets a key is kept while an earlier change still has that key.
+    /// Returns the ids of old changes that no longer affect the current values. A change that unsets a key is kept while an
+    /// earlier change still sets that key, because nodes may learn of the deletions in any order.
     pub fn obsolete_ids(&self) -> Vec<&str> {
         let mut spans: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
         for (at, record) in self.0.iter().enumerate() {

@@ -152,12 +152,12 @@ impl From<String> for Fault {
 }
 
 impl Fault {
-    pub fn single(message: impl Into<String>) -> Faults {
+    pub fn list_of_one(message: impl Into<String>) -> Faults {
         vec![Fault::from(message.into())]
     }
 
     /// Returns a fault that occurred so late that the change may already be in effect.
-    pub fn after_possible_change(message: String) -> Fault {
+    pub fn maybe_applied(message: String) -> Fault {
         Fault { may_have_changed: true, ..Fault::from(message) }
     }
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 use auth::passwords::LegacyHash;
 use config::foreign_file::{self, ExpectedFormat};
 use config::{ClusterValues, text_file};
-use emqx4::{Data, ExportError, ExportWriter};
+use emqx4::{ExportError, ExportWriter, ImportedData};
 use mqtt::Message;
 use node::Node;
 use parking_lot::Mutex;
@@ -48,7 +48,7 @@ pub enum ImportSource {
     Text(String),
     File {
         filename: String,
-        /// Another path on the host, used if no export has the name `filename`. Only the owner of the node may give one.
+        /// A path on the host, used if no export has the name `filename`. Only requests on the Unix socket may set it.
         path: Option<PathBuf>,
         /// Top-level JSON fields that override those in the file.
         env: Map<String, Value>,
@@ -143,7 +143,7 @@ impl Transfer {
     pub fn export(&self, with_retained: bool) -> Result<Export, Failure> {
         self.run_exclusively("export", || {
             let (name, at) = self.exports.new_name(now_secs());
-            self.write(&name, at, with_retained)
+            self.write_export_file(&name, at, with_retained)
         })
     }
 
@@ -151,7 +151,7 @@ impl Transfer {
     pub fn back_up(&self, keep: usize) -> Result<(), Failure> {
         self.run_exclusively("export", || {
             let at = now_secs();
-            self.write(&exports::backup_name(at), at, false)?;
+            self.write_export_file(&exports::backup_name(at), at, false)?;
             let backups = self.exports.backups();
             for old in backups.iter().take(backups.len().saturating_sub(keep)) {
                 self.exports.delete(&old.name).map_err(|error| Failure::new("failed", error))?;
@@ -160,7 +160,7 @@ impl Transfer {
         })
     }
 
-    fn write(&self, name: &str, at: u64, with_retained: bool) -> Result<Export, Failure> {
+    fn write_export_file(&self, name: &str, at: u64, with_retained: bool) -> Result<Export, Failure> {
         let snapshot = self.node.snapshot_records().blocking_recv();
         let snapshot = snapshot.map_err(|_| Failure::new("failed", "the node stops"))?;
         let (lists, rows) = (snapshot.lists(), export::rows(&snapshot));
@@ -169,7 +169,7 @@ impl Transfer {
         let progress = self.progress.clone();
         let written = Box::new(move || progress.lock().done += 1);
         let (mut last, is_new_installation) = (None, self.node.is_new_installation());
-        let messages = || if with_retained { self.next_retained(&mut last) } else { Vec::new() };
+        let messages = || if with_retained { self.next_retained_batch(&mut last) } else { Vec::new() };
         let file = self.exports.create(name, at, |out| {
             ExportWriter::new(out, written).write(
                 &lists,
@@ -184,7 +184,7 @@ impl Transfer {
     }
 
     /// Returns the next batch of retained messages, without expired and `$SYS` messages. It is empty at the end.
-    fn next_retained(&self, last: &mut Option<Message>) -> Vec<Message> {
+    fn next_retained_batch(&self, last: &mut Option<Message>) -> Vec<Message> {
         loop {
             let after = last.as_ref().map(|message| message.view().topic);
             let mut next = self.node.retained().messages_after(after, BATCH);
@@ -201,12 +201,14 @@ impl Transfer {
     }
 
     /// Stores the text of an export as a file.
-    pub fn store(&self, filename: Option<&str>, text: &str) -> Result<Export, Failure> {
+    pub fn save_uploaded_export(&self, filename: Option<&str>, text: &str) -> Result<Export, Failure> {
         self.run_exclusively("export", || {
             let (new, at) = self.exports.new_name(now_secs());
             let name = filename.unwrap_or(&new);
             let is_json = serde_json::from_str::<serde::de::IgnoredAny>(text);
-            if let (Err(_), Some(why)) = (&is_json, foreign_file::explain(text.as_bytes(), ExpectedFormat::Export)) {
+            if let (Err(_), Some(why)) =
+                (&is_json, foreign_file::describe_actual_format(text.as_bytes(), ExpectedFormat::Export))
+            {
                 return Err(Failure::new("foreign_file", why));
             }
             if !exports::is_valid_file_name(name) {
@@ -224,8 +226,8 @@ impl Transfer {
     /// export can be read. The settings are returned, since all nodes have to check them.
     pub fn import(&self, source: ImportSource) -> Result<(Imported, ClusterValues), Failure> {
         self.run_exclusively("import", || {
-            let (mut data, settings) = (self.read(source)?, self.node.settings());
-            RuleImport::new(&settings, &settings.node.data_dir).with_stored(&self.node).convert(&mut data);
+            let (mut data, settings) = (self.read_import_source(source)?, self.node.settings());
+            RuleImport::new(&settings, &settings.node.data_dir).with_stored_definitions(&self.node).convert(&mut data);
             self.add_to_progress_total(data.count() + data.retained.len());
             if data.is_of_old_installation && self.node.is_new_installation() {
                 tracing::warn!("the export is of an older installation, so lwm2m.check_identity = auto now only warns");
@@ -248,7 +250,7 @@ impl Transfer {
                 self.progress.lock().done += count;
             }
             drop(records);
-            let Data { retained, others, invalid, settings, .. } = data;
+            let ImportedData { retained, others, invalid, settings, .. } = data;
             let refused = self.import_retained(retained, &mut done)?;
             done.skipped = others.into_iter().map(|(kind, names)| (kind, names.into_iter().collect())).collect();
             done.skipped.insert("retained messages".to_owned(), refused);
@@ -277,10 +279,10 @@ impl Transfer {
         Ok(refused)
     }
 
-    fn read(&self, source: ImportSource) -> Result<Data, Failure> {
+    fn read_import_source(&self, source: ImportSource) -> Result<ImportedData, Failure> {
         let json = match source {
             ImportSource::Json(json) => json,
-            ImportSource::Text(text) => Data::json_of_export(&text).map_err(Failure::import)?,
+            ImportSource::Text(text) => ImportedData::json_of_export(&text).map_err(Failure::import)?,
             ImportSource::File { filename, path, env } => {
                 let Some(file) = self.exports.find(&filename).or(path) else {
                     return Err(Failure::new("not_found", format!("there is no file {filename}")));
@@ -292,7 +294,7 @@ impl Transfer {
                 json
             }
         };
-        Data::from_json(&json).map_err(|error| match error {
+        ImportedData::from_json(&json).map_err(|error| match error {
             ExportError::Version(version) => Failure::new("unsupported_version", format!("\"{version}\"")),
             ExportError::Invalid(why) => Failure::import(why),
             ExportError::Field(why) => Failure::new("bad_parameter", why),
@@ -312,7 +314,7 @@ fn read_file(file: &PathBuf) -> Result<Value, Failure> {
         return Err(Failure::import(message));
     }
     let text = text_file::read(Path::new(file), None).map_err(failed)?;
-    Data::json_of_export(&text).map_err(|why| Failure::import(format!("{}: {why}", file.display())))
+    ImportedData::json_of_export(&text).map_err(|why| Failure::import(format!("{}: {why}", file.display())))
 }
 
 /// Truncates a list of names to `NAMES_MAX`, and appends the number of omitted names.

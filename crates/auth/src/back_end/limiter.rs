@@ -35,7 +35,7 @@ pub(crate) struct BackEndLimiter {
     acl_errors: Mutex<ErrorStreak>,
     logins: Mutex<InFlight<LoginKey, LoginAnswer>>,
     acl_requests: Mutex<InFlight<AclKey, Option<Verdict>>>,
-    metrics: Metrics,
+    metrics: RequestCounters,
 }
 
 type LoginKey = (ClientProfile, Option<Vec<u8>>);
@@ -45,7 +45,7 @@ type AclKey = (ClientProfile, Operation, String);
 type InFlight<Request, T> = HashMap<Arc<Request>, Vec<oneshot::Sender<Result<T, Fault>>>, RandomState>;
 
 #[derive(Default)]
-struct Metrics {
+struct RequestCounters {
     requests: AtomicU64,
     errors: AtomicU64,
     microseconds: AtomicU64,
@@ -75,12 +75,12 @@ impl BackEndLimiter {
             acl_errors: Mutex::default(),
             logins: Mutex::default(),
             acl_requests: Mutex::default(),
-            metrics: Metrics::default(),
+            metrics: RequestCounters::default(),
         }
     }
 
-    /// See [`BackEnd::try_login_inline`]. Skipped after errors: only a normal request closes the breaker or clears the
-    /// alarm.
+    /// See [`BackEnd::try_login_inline`]. Returns `None` after errors of the back end, because only a normal request can
+    /// close the circuit breaker or clear the alarm.
     pub fn try_login_inline(&self, client: &ClientProfile, password: Option<&[u8]>) -> Option<LoginAnswer> {
         let answer = self.back_end.try_login_inline(client, password)?;
         self.breaker.try_lock().filter(|breaker| !breaker.is_open()).map(drop)?;
@@ -125,7 +125,7 @@ impl BackEndLimiter {
 
     pub fn metrics(&self) -> BackEndMetrics {
         let breaker = self.breaker.lock();
-        let Metrics { requests, errors, microseconds } = &self.metrics;
+        let RequestCounters { requests, errors, microseconds } = &self.metrics;
         BackEndMetrics {
             name: self.back_end.name(),
             requests: requests.load(Ordering::Relaxed),
@@ -208,7 +208,7 @@ impl BackEndLimiter {
             }
         }
         let was_open = breaker.is_open();
-        breaker.record(error);
+        breaker.record_outcome(error);
         if was_open && !breaker.is_open() {
             tracing::info!(back_end = self.back_end.name(), "a back end for logins answers again");
             self.login_errors.lock().clear();

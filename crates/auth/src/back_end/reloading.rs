@@ -21,10 +21,10 @@ pub(crate) struct ReloadingBackEnd {
     /// A copy of the back end's time limit, because shards read it and must not wait for the lock.
     time_limit: Duration,
     source: BackEndSource,
-    state: Mutex<State>,
+    state: Mutex<OpenedBackEndState>,
 }
 
-struct State {
+struct OpenedBackEndState {
     open: Arc<dyn BackEnd>,
     /// The versions of the files just before the last attempt to open the back end, whether it succeeded or failed.
     versions: FileVersions,
@@ -38,7 +38,12 @@ impl ReloadingBackEnd {
         let (versions, looked_at) = (FileVersions::from_paths(&source.files), Instant::now());
         let open = methods::open(&source)?;
         let (name, time_limit) = (open.name(), open.time_limit());
-        Ok(ReloadingBackEnd { name, time_limit, source, state: Mutex::new(State { open, versions, looked_at }) })
+        Ok(ReloadingBackEnd {
+            name,
+            time_limit,
+            source,
+            state: Mutex::new(OpenedBackEndState { open, versions, looked_at }),
+        })
     }
 
     /// Returns the back end for the next request, reopened if its files changed. Requests in flight keep the old instance.
@@ -80,7 +85,8 @@ impl BackEnd for ReloadingBackEnd {
         Box::pin(async move { open.login(client, password).await })
     }
 
-    /// A shard must not block on files, so this returns `None` when a file check is due, and the back-end thread takes over.
+    /// Returns `None` when the files are due to be checked, because a shard must not block on I/O. The back-end thread then
+    /// handles the login.
     fn try_login_inline(&self, client: &ClientProfile, password: Option<&[u8]>) -> Option<LoginAnswer> {
         let open = self.state.try_lock().filter(|state| state.looked_at.elapsed() < PAUSE)?.open.clone();
         open.try_login_inline(client, password)

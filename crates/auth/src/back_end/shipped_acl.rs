@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use broker::access::{Operation, Verdict};
-use config::ShippedLine;
+use config::UnchangedDefaultSetting;
 use connectors::Fault;
 use parking_lot::Mutex;
 
@@ -18,10 +18,10 @@ use super::limiter::BackEndLimiter;
 use super::{BackEnd, ClientProfile};
 
 /// The state of a default ACL query or URL, whose failures are ignored until its first answer.
-pub(crate) struct DefaultAclTrial {
+pub(crate) struct DefaultAclProbe {
     /// A separate limiter, so that failures of this ACL query do not open the circuit breaker for logins.
     pub limiter: BackEndLimiter,
-    line: ShippedLine,
+    line: UnchangedDefaultSetting,
     /// An empty file that records the first answer.
     marker: PathBuf,
     is_answered: AtomicBool,
@@ -32,22 +32,22 @@ pub(crate) struct DefaultAclTrial {
 
 /// A default ACL query or URL that has never succeeded.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UnansweredAcl {
+pub struct FailingDefaultAcl {
     pub back_end: &'static str,
-    pub line: ShippedLine,
+    pub line: UnchangedDefaultSetting,
     pub error: String,
 }
 
-impl DefaultAclTrial {
+impl DefaultAclProbe {
     /// Returns `None` if the marker file shows that the query was answered before, or if the marker cannot be checked.
     pub fn new(
         back_end: &Arc<dyn BackEnd>,
-        line: ShippedLine,
+        line: UnchangedDefaultSetting,
         data_dir: &Path,
         acl_version: Arc<AtomicU32>,
-    ) -> Option<DefaultAclTrial> {
+    ) -> Option<DefaultAclProbe> {
         let marker = data_dir.join(format!("{}.answered", line.key));
-        matches!(marker.try_exists(), Ok(false)).then(|| DefaultAclTrial {
+        matches!(marker.try_exists(), Ok(false)).then(|| DefaultAclProbe {
             limiter: BackEndLimiter::new(back_end.clone()),
             line,
             marker,
@@ -57,7 +57,7 @@ impl DefaultAclTrial {
         })
     }
 
-    pub fn is_over(&self) -> bool {
+    pub fn has_been_answered(&self) -> bool {
         self.is_answered.load(Ordering::Relaxed)
     }
 
@@ -70,7 +70,7 @@ impl DefaultAclTrial {
     ) -> Result<Option<Verdict>, Fault> {
         let answer = self.limiter.authorize(client, operation, topic).await;
         match &answer {
-            _ if self.is_over() => {}
+            _ if self.has_been_answered() => {}
             Ok(None) if !self.limiter.back_end.looks_up_acl_of(client) => {}
             Ok(_) => {
                 self.is_answered.store(true, Ordering::Relaxed);
@@ -83,8 +83,8 @@ impl DefaultAclTrial {
                     tracing::error!(%file, %error, "the first answer about rights cannot be recorded");
                 }
             }
-            // This client's unusable rows may be denials. They do not end the trial, or one client could lock out all
-            // others.
+            // Invalid ACL rows of this client may be deny rules, so keep the error. But do not count them as the first
+            // answer, or one client's rows would make failures of this query refuse all other clients.
             Err(Fault::BadAnswer(_)) => {}
             Err(fault) => {
                 self.first_error.lock().get_or_insert_with(|| fault.reason().to_owned());
@@ -100,8 +100,8 @@ impl DefaultAclTrial {
         self.marker.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
     }
 
-    pub fn unanswered(&self) -> Option<UnansweredAcl> {
-        let error = self.first_error.lock().clone().filter(|_| !self.is_over())?;
-        Some(UnansweredAcl { back_end: self.limiter.back_end.name(), line: self.line.clone(), error })
+    pub fn failure_report(&self) -> Option<FailingDefaultAcl> {
+        let error = self.first_error.lock().clone().filter(|_| !self.has_been_answered())?;
+        Some(FailingDefaultAcl { back_end: self.limiter.back_end.name(), line: self.line.clone(), error })
     }
 }

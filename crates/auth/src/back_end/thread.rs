@@ -10,7 +10,7 @@ use tokio::runtime::{Builder, Handle};
 
 use super::batching::Batcher;
 use super::limiter::{BackEndLimiter, BackEndLogin, BackEndMetrics};
-use super::shipped_acl::{DefaultAclTrial, UnansweredAcl};
+use super::shipped_acl::{DefaultAclProbe, FailingDefaultAcl};
 use super::{BackEnd, ClientProfile};
 use crate::method::{CheckOutcome, LoginRequest, Method};
 
@@ -46,7 +46,7 @@ impl BackEndThread {
     }
 
     /// Wraps a back end in its request limiter, and connects it to this thread.
-    pub fn open(&self, back_end: Arc<dyn BackEnd>, trial: Option<DefaultAclTrial>) -> Arc<OpenBackEnd> {
+    pub fn open(&self, back_end: Arc<dyn BackEnd>, trial: Option<DefaultAclProbe>) -> Arc<OpenBackEnd> {
         Arc::new(OpenBackEnd { batcher: self.batcher.clone(), limiter: Arc::new(BackEndLimiter::new(back_end)), trial })
     }
 }
@@ -55,7 +55,7 @@ impl BackEndThread {
 pub(crate) struct OpenBackEnd {
     batcher: Batcher,
     pub limiter: Arc<BackEndLimiter>,
-    trial: Option<DefaultAclTrial>,
+    trial: Option<DefaultAclProbe>,
 }
 
 impl OpenBackEnd {
@@ -69,14 +69,14 @@ impl OpenBackEnd {
         operation: Operation,
         topic: &str,
     ) -> Result<Option<Verdict>, Fault> {
-        match self.trial.as_ref().filter(|trial| !trial.is_over()) {
+        match self.trial.as_ref().filter(|trial| !trial.has_been_answered()) {
             Some(trial) => trial.authorize(client, operation, topic).await,
             None => self.limiter.authorize(client, operation, topic).await,
         }
     }
 
-    pub fn unanswered(&self) -> Option<UnansweredAcl> {
-        self.trial.as_ref()?.unanswered()
+    pub fn failing_default_acl(&self) -> Option<FailingDefaultAcl> {
+        self.trial.as_ref()?.failure_report()
     }
 
     pub fn metrics(&self) -> BackEndMetrics {

@@ -28,7 +28,7 @@ impl Acl {
     pub fn remove(&mut self, words: &[&str]) {
         let (time, topic) = (self.times.remove(&*words.join("\0")), words.first().copied().unwrap_or_default());
         let first = match time {
-            Some(time) => self.runs.partition_point(|run| last_of(run).time_and_topic() < (time, topic)),
+            Some(time) => self.runs.partition_point(|run| last_entry_of_chunk(run).time_and_topic() < (time, topic)),
             None if self.times.is_empty() => 0,
             None => return,
         };
@@ -47,7 +47,7 @@ impl Acl {
             self.times.insert(entry.key_suffix().into(), entry.created_at);
         }
         let Some(last) = self.runs.len().checked_sub(1) else { return self.runs = vec![vec![entry]] };
-        let number = self.runs.partition_point(|run| last_of(run).sort_key() < entry.sort_key()).min(last);
+        let number = self.runs.partition_point(|run| last_entry_of_chunk(run).sort_key() < entry.sort_key()).min(last);
         let run = &mut self.runs[number];
         run.insert(run.partition_point(|other| other.sort_key() < entry.sort_key()), entry);
         if run.len() > RUN_MAX {
@@ -60,6 +60,6 @@ impl Acl {
     }
 }
 
-fn last_of(run: &[AclEntry]) -> &AclEntry {
+fn last_entry_of_chunk(run: &[AclEntry]) -> &AclEntry {
     run.last().expect("no run is empty")
 }

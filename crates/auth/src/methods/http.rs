@@ -90,15 +90,16 @@ impl BackEnd for WebService {
             let denial = match status.as_u16() {
                 200 if said.decision() == Decision::Ignore => return Ok(LoginAnswer::Unknown),
                 200 if said.decision() == Decision::Deny => Denial::NotAuthorized,
-                // The JSON was truncated and may lack the mountpoint, without which the client could reach others' topics.
+                // Fail on a truncated JSON body: it may lack the mountpoint, without which the client could reach other
+                // clients' topics.
                 200 if said.is_cut_json => {
                     let why = format!("{} answered with more than {BODY_BYTES_MAX} bytes of JSON", endpoint.shown);
                     return Err(Fault::BadAnswer(why));
                 }
                 200 => {
                     let mountpoint = said.mountpoint().map(str::to_owned);
-                    // A service may build the mountpoint from a client's name, and `+` would match every client's
-                    // mountpoint.
+                    // Reject wildcards in the mountpoint: a service may build it from the client's name, and `+` would match
+                    // the mountpoints of all clients.
                     if mountpoint.as_ref().is_some_and(|mount| mount.contains(['+', '#', '\0'])) {
                         tracing::warn!(
                             url = endpoint.shown,
@@ -115,7 +116,8 @@ impl BackEnd for WebService {
                 429 => Denial::Banned,
                 502 | 503 => return Err(endpoint.unavailable_fault(status)),
                 504 => Denial::ServerBusy,
-                // Not counted as a service failure: a client with an odd name must not open the circuit breaker.
+                // Other statuses do not count as a service failure: one client with an unusual name must not open the
+                // circuit breaker.
                 _ => {
                     tracing::warn!(url = endpoint.shown, %status, "a login is refused, as the answer is neither yes nor no");
                     Denial::ServerUnavailable
@@ -214,7 +216,8 @@ impl Endpoint {
         })
     }
 
-    /// Sends the request. Returns `None` if the password cannot be expressed in JSON, so that it cannot be the right one.
+    /// Sends the request. Returns `None` if the password cannot be encoded in JSON, because such a password cannot be
+    /// correct.
     async fn send_request(&self, facts: &PlaceholderValues<'_>) -> Result<Option<(StatusCode, Body)>, Fault> {
         let params = if self.is_json { self.encode_as_json(facts) } else { Some(self.encode_as_form(facts)) };
         let Some(params) = params else { return Ok(None) };
@@ -242,7 +245,7 @@ impl Endpoint {
     /// Decompresses and parses a response body. A body that cannot be decompressed is an error, as it may hold a denial.
     fn decode_body(&self, bytes: Bytes, content_encoding: &[u8]) -> Result<Body, Fault> {
         let shown = &self.shown;
-        let bytes = encoding::decode(bytes, content_encoding).map_err(|name| {
+        let bytes = encoding::decompress_body(bytes, content_encoding).map_err(|name| {
             Fault::BadAnswer(format!("{shown} answered with a body in {name} that cannot be decompressed"))
         })?;
         Ok(Body::parse(&bytes))
@@ -254,9 +257,9 @@ impl Endpoint {
             if !text.is_empty() {
                 text.push('&');
             }
-            encode(name.as_bytes(), &mut text);
+            append_form_encoded(name.as_bytes(), &mut text);
             text.push('=');
-            encode(&facts.value(param), &mut text);
+            append_form_encoded(&facts.value(param), &mut text);
         }
         text
     }
@@ -280,7 +283,7 @@ impl Endpoint {
 }
 
 /// Appends `bytes` to `text` in `application/x-www-form-urlencoded` encoding.
-fn encode(bytes: &[u8], text: &mut String) {
+fn append_form_encoded(bytes: &[u8], text: &mut String) {
     for byte in bytes {
         match byte {
             b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' | b'-' | b'.' | b'_' => text.push(char::from(*byte)),

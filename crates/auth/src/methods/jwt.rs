@@ -19,7 +19,7 @@ use crate::method::Denial;
 use key_set::{KeyLookup, KeySet};
 use keys::Key;
 
-/// Maximum size of a token that is verified on a shard thread. Its signature may be as long as that of 4,096-bit RSA.
+/// Maximum size of a token that is verified directly on a shard thread. It is enough for a 4,096-bit RSA signature.
 const QUICK_TOKEN_BYTES: usize = 4 << 10;
 const QUICK_SIGNATURE_BYTES: usize = 512;
 const ED25519_SIGNATURE_BYTES: usize = 64;
@@ -58,7 +58,7 @@ impl JwtVerifier {
         Ok(JwtVerifier { settings: settings.clone(), fixed, key_set })
     }
 
-    async fn check(&self, client: &ClientProfile, text: &[u8]) -> Result<LoginAnswer, Fault> {
+    async fn verify_token(&self, client: &ClientProfile, text: &[u8]) -> Result<LoginAnswer, Fault> {
         let Some(token) = Token::parse(text) else { return Ok(LoginAnswer::Unknown) };
         let is_signed = match (&self.key_set, &token.key_id) {
             (Some(set), Some(id)) => match set.find(id).await {
@@ -67,7 +67,8 @@ impl JwtVerifier {
                 // As in 4.4, the configured keys may verify the token until the key set has been fetched once.
                 KeyLookup::NeverFetched(_) if token.is_signed_by_any(&self.fixed) => true,
                 KeyLookup::NeverFetched(why) if self.fixed.is_empty() => return Err(Fault::NoAnswer(why)),
-                // Not a `Fault`: that could open the circuit breaker and refuse other clients, whose keys are available.
+                // Do not return a `Fault`: it could open the circuit breaker, and so refuse other clients whose keys are
+                // cached.
                 KeyLookup::NeverFetched(_) | KeyLookup::NotRenewed => {
                     return Ok(LoginAnswer::Deny(Denial::ServerUnavailable));
                 }
@@ -120,7 +121,7 @@ impl BackEnd for JwtVerifier {
         "jwt"
     }
 
-    /// A login may wait for a key set fetch that is in flight, and then for its own fetch.
+    /// Allows for two fetches of the key set: a login may wait for a fetch that is in flight, and then for its own.
     fn time_limit(&self) -> Duration {
         self.settings.jwks_timeout.saturating_mul(2)
     }
@@ -128,7 +129,7 @@ impl BackEnd for JwtVerifier {
     fn login<'a>(&'a self, client: &'a ClientProfile, password: Option<&'a [u8]>) -> BackEndFuture<'a, LoginAnswer> {
         Box::pin(async move {
             match self.token_text(client, password) {
-                Some(text) => self.check(client, text).await,
+                Some(text) => self.verify_token(client, text).await,
                 None => Ok(LoginAnswer::Unknown),
             }
         })
@@ -177,7 +178,8 @@ impl<'a> Token<'a> {
 
     /// Returns whether one of the keys has signed the token, with an algorithm of that key.
     fn is_signed_by_any(&self, keys: &[Key]) -> bool {
-        keys.iter().any(|key| key.supports_algorithm(&self.algorithm) && key.has_signed(self.signed, &self.signature))
+        keys.iter()
+            .any(|key| key.supports_algorithm(&self.algorithm) && key.verify_signature(self.signed, &self.signature))
     }
 
     /// Returns whether verifying the token's signature takes at most about 0.1 ms.

@@ -15,7 +15,8 @@ use crate::back_end::{BackEnd, BackEndFuture, ClientProfile, LoginAnswer, reques
 use crate::method::Denial;
 
 const USER: &str = "${user}";
-/// The attribute with rules of EMQX 5. A directory whose schema lacks it leaves it out (RFC 4511, 4.5.1.8).
+/// The LDAP attribute that holds ACL rules in the format of EMQX 5. A server whose schema lacks the attribute ignores the
+/// request for it (RFC 4511, 4.5.1.8).
 const RULES: &str = "mqttAclRule";
 /// A filter that no entry matches.
 const NOTHING: &str = "(!(objectClass=*))";

@@ -46,7 +46,7 @@ impl Redis {
     }
 
     /// Runs a command, whose words may have placeholders.
-    async fn run(&self, words: &[String], client: &ClientProfile) -> Result<Value, Fault> {
+    async fn run_command(&self, words: &[String], client: &ClientProfile) -> Result<Value, Fault> {
         let words: Vec<String> = words.iter().map(|word| fill(word, client)).collect();
         self.redis.run(&Vec::from_iter(words.iter().map(String::as_str))).await
     }
@@ -61,15 +61,15 @@ fn access_includes(access: &str, operation: Operation) -> Result<bool, String> {
     if !access.starts_with('{') {
         let operations = rule::parse_operations(&access.into());
         let wrong = |_| format!("it is {access:?}, not 1, 2, 3, subscribe, publish, all or JSON");
-        return Ok(operations.map_err(wrong)?.include(operation));
+        return Ok(operations.map_err(wrong)?.applies_to(operation));
     }
     let entry = serde_json::from_str(access).map_err(|why| format!("it is no JSON: {why}"))?;
     let conditions = Restriction::from_json_fields(&entry)?.conditions();
-    Ok(rule::parse_operations(&entry["action"])?.include(operation) && conditions.are_met_by(operation))
+    Ok(rule::parse_operations(&entry["action"])?.applies_to(operation) && conditions.are_met_by(operation))
 }
 
 /// Returns whether an answer is `1`, as a text or a number.
-fn is_one(answer: &Value) -> bool {
+fn is_true_reply(answer: &Value) -> bool {
     *answer == Value::Integer(1) || matches!(answer, Value::Text(text) if text == b"1")
 }
 
@@ -101,7 +101,7 @@ impl BackEnd for Redis {
     fn login<'a>(&'a self, client: &'a ClientProfile, password: Option<&'a [u8]>) -> BackEndFuture<'a, LoginAnswer> {
         Box::pin(async move {
             let Some(command) = &self.commands.auth else { return Ok(LoginAnswer::Unknown) };
-            let answer = match self.run(command, client).await? {
+            let answer = match self.run_command(command, client).await? {
                 Value::Array(answer) => answer,
                 single => vec![single],
             };
@@ -117,8 +117,8 @@ impl BackEnd for Redis {
                 return Ok(LoginAnswer::Deny(Denial::NotAuthorized));
             }
             let is_superuser = match &self.commands.superuser {
-                Some(command) => match self.run(command, client).await {
-                    Ok(answer) => is_one(&answer),
+                Some(command) => match self.run_command(command, client).await {
+                    Ok(answer) => is_true_reply(&answer),
                     Err(fault) => self.superuser_errors.treat_as_not_superuser(self.name(), fault)?,
                 },
                 None => false,
@@ -139,7 +139,7 @@ impl BackEnd for Redis {
     ) -> BackEndFuture<'a, Option<Verdict>> {
         Box::pin(async move {
             let Some(command) = &self.commands.acl else { return Ok(None) };
-            let Value::Array(entries) = self.run(command, client).await? else {
+            let Value::Array(entries) = self.run_command(command, client).await? else {
                 return Err(Fault::BadAnswer("the answer to acl_cmd is no list of filters and numbers".into()));
             };
             let mut is_allowed = false;

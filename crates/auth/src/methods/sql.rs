@@ -93,7 +93,7 @@ impl<D: Dialect> Sql<D> {
             [row] if row.len() == 1 => match &row[0] {
                 value if *value == D::SUPERUSER => Ok(true),
                 Value::Decimal(digits) if digits == "1" && D::SUPERUSER == Value::Integer(1) => Ok(true),
-                // As in 4.4, a value of another type makes no superuser.
+                // As in EMQ X 4.4, a value of another type does not make the client a superuser.
                 value if value.number() == Some(1) => {
                     let why =
                         format!("the column {} has {value}, but only {} counts", table.columns.concat(), D::SUPERUSER);

@@ -9,7 +9,7 @@ use crate::process::{Process, certificates, free_port, openssl, wait_for};
 
 /// Performs a handshake with `localhost` and returns its error.
 async fn handshake(port: u16, tls: &BackEndTls) -> Option<String> {
-    let tls = OutboundTls::lenient(tls).expect("a configuration");
+    let tls = OutboundTls::with_openssl_checks(tls).expect("a configuration");
     let socket = tokio::net::TcpStream::connect(("127.0.0.1", port)).await.expect("a connection");
     tls.connect(tls.server_name("localhost").expect("a name"), socket).await.err()
 }

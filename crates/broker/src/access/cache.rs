@@ -9,7 +9,7 @@ use mqtt::Now;
 
 use super::{Operation, Verdict};
 
-/// Number of cached subscribe verdicts that may stay after the last UNSUBSCRIBE. A client may subscribe for each request.
+/// Number of cached subscribe verdicts that a client keeps after its last UNSUBSCRIBE, as it may soon subscribe again.
 const FILTERS_KEPT: usize = 8;
 
 /// The cached ACL verdicts of one client, the oldest first.
@@ -28,8 +28,8 @@ pub(crate) enum AuthorizationStage {
     Waiting,
     /// The packet has one topic, and its verdict is known.
     OneKnown,
-    /// The verdicts for all topics of the packet are known. No cache entry may be evicted meanwhile: its topic would be
-    /// checked without the back ends.
+    /// The verdicts for all topics of the packet are known. No cache entry may be evicted until the packet is handled, or
+    /// the topic of that entry would be checked without the ACL back ends.
     SeveralKnown,
 }
 

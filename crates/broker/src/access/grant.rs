@@ -17,7 +17,7 @@ pub struct Grant {
     /// True if an authentication source accepted the client, and not `allow_anonymous`. It is only set while a hook or
     /// `mqtt.session_owner` needs it.
     pub is_verified: bool,
-    /// True if an authentication source has accepted a password that a gateway's client has sent itself.
+    /// True if a gateway's client has sent its own password, and an authentication source has accepted that password.
     pub has_own_password: bool,
     /// True if a gateway's client has shown a pre-shared key or a certificate.
     pub has_own_key: bool,

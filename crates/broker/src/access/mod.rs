@@ -56,7 +56,7 @@ pub trait Access: Send {
     fn check_permission(&self, subject: &AclSubject<'_>, operation: Operation, topic: &str) -> Verdict;
 
     /// Returns the verdict if it is the same for all topics, QoS levels and retain flags; otherwise `None`.
-    fn uniform_verdict(&self, subject: &AclSubject<'_>, operation: Operation) -> Option<Verdict>;
+    fn verdict_for_all_topics(&self, subject: &AclSubject<'_>, operation: Operation) -> Option<Verdict>;
 
     /// A number that changes whenever the rules change, which invalidates cached verdicts.
     fn version(&self) -> u32;
@@ -77,7 +77,7 @@ impl Access for AllowAll {
         Verdict::Allow
     }
 
-    fn uniform_verdict(&self, _: &AclSubject<'_>, _: Operation) -> Option<Verdict> {
+    fn verdict_for_all_topics(&self, _: &AclSubject<'_>, _: Operation) -> Option<Verdict> {
         Some(Verdict::Allow)
     }
 
@@ -88,7 +88,7 @@ impl Access for AllowAll {
 
 /// A client's ACL verdicts that are the same for all topics. They are computed once for each version of the rules.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct UniformVerdicts {
+pub(crate) struct AllTopicsVerdicts {
     version: u32,
     /// False until the verdicts have been computed.
     is_known: bool,
@@ -96,13 +96,13 @@ pub(crate) struct UniformVerdicts {
     subscribe: Option<Verdict>,
 }
 
-impl UniformVerdicts {
-    pub(crate) fn compute(access: &dyn Access, subject: &AclSubject<'_>) -> UniformVerdicts {
-        UniformVerdicts {
+impl AllTopicsVerdicts {
+    pub(crate) fn compute(access: &dyn Access, subject: &AclSubject<'_>) -> AllTopicsVerdicts {
+        AllTopicsVerdicts {
             version: access.version(),
             is_known: true,
-            publish: access.uniform_verdict(subject, Operation::PUBLISH),
-            subscribe: access.uniform_verdict(subject, Operation::SUBSCRIBE),
+            publish: access.verdict_for_all_topics(subject, Operation::PUBLISH),
+            subscribe: access.verdict_for_all_topics(subject, Operation::SUBSCRIBE),
         }
     }
 

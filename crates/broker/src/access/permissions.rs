@@ -6,7 +6,7 @@ use std::ops::Range;
 use config::AclCacheRules;
 use mqtt::Now;
 
-use crate::access::{Access, AclCache, CachedAnswer, Operation, UniformVerdicts, Verdict};
+use crate::access::{Access, AclCache, AllTopicsVerdicts, CachedAnswer, Operation, Verdict};
 use crate::clients::client::Client;
 use crate::stats::Stats;
 
@@ -55,8 +55,8 @@ impl Permissions {
         verdict
     }
 
-    /// Renews a client's verdicts, unless back ends have answered for the current packet. Another thread may have changed
-    /// the rules since, but those answers stay until the next packet, which begins with [`Permissions::refresh_verdicts`].
+    /// Recomputes a client's ACL verdicts, unless ACL back ends have answered for the current packet. Their answers stay
+    /// valid until the next packet calls [`Permissions::refresh_verdicts`], even if another thread changes the rules.
     #[cold]
     fn refresh_within_packet(&self, client: &mut Client) {
         if !client.acl_cache.as_ref().is_some_and(|cache| cache.has_verdicts_for_packet()) {
@@ -66,11 +66,11 @@ impl Permissions {
 
     #[cold]
     fn renew_verdicts(&self, client: &mut Client) {
-        client.verdicts = UniformVerdicts::compute(&*self.rules, &client.subject());
+        client.verdicts = AllTopicsVerdicts::compute(&*self.rules, &client.acl_subject());
         client.acl_cache = None;
     }
 
-    /// Returns the verdict in the case that it depends on the topic.
+    /// Returns the ACL verdict for an operation whose permission depends on the topic.
     #[inline(never)]
     fn check_topic(
         &self,
@@ -87,9 +87,9 @@ impl Permissions {
         let awaited = client.acl_cache.as_ref().and_then(|cache| cache.back_end_answer(operation, topic));
         let (verdict, may_be_cached) = match awaited {
             Some(answer) => (answer.verdict, answer.may_be_cached),
-            // A gateway's device subscribes only once, and a cache entry for that would take a sixth of its memory.
+            // Cache no subscribe verdict for a gateway's device: it subscribes once, and the entry takes 1/6 of its memory.
             None => (
-                self.rules.check_permission(&client.subject(), operation, topic),
+                self.rules.check_permission(&client.acl_subject(), operation, topic),
                 client.info.listener.gateway.is_none() || matches!(operation, Operation::Publish { .. }),
             ),
         };
@@ -104,7 +104,7 @@ impl Permissions {
 
     /// Caches a verdict that is the same for all topics, only so that observers can tell the first check of a topic from
     /// later checks. Returns true if it was already cached.
-    pub(crate) fn cache_uniform_verdict(
+    pub(crate) fn cache_all_topics_verdict(
         &self,
         client: &mut Client,
         operation: Operation,
@@ -138,15 +138,15 @@ impl Permissions {
         client.zone.enable_acl
             && client.verdicts.for_operation(operation).is_none()
             && !client.acl_cache.as_deref().is_some_and(is_known)
-            && self.rules.needs_back_end(&client.subject(), operation, topic)
+            && self.rules.needs_back_end(&client.acl_subject(), operation, topic)
     }
 
     /// True if a back end decides about the operation, even if its answer is cached now.
     pub(crate) fn depends_on_back_end(&self, client: &Client, operation: Operation, topic: &str) -> bool {
-        client.zone.enable_acl && self.rules.needs_back_end(&client.subject(), operation, topic)
+        client.zone.enable_acl && self.rules.needs_back_end(&client.acl_subject(), operation, topic)
     }
 
-    /// The cached answers for a client.
+    /// Returns the entries of a client's ACL cache.
     pub(crate) fn cached_answers(&self, client: &Client, now: Now) -> Vec<CachedAnswer> {
         let is_current = client.verdicts.is_for_version(self.rules.version());
         match (&client.acl_cache, self.cache) {

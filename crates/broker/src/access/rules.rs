@@ -64,7 +64,7 @@ pub struct Rule {
 pub struct Rules(pub std::sync::Arc<[Rule]>);
 
 impl Operations {
-    pub fn include(self, operation: Operation) -> bool {
+    pub fn applies_to(self, operation: Operation) -> bool {
         match operation {
             Operation::Publish { .. } => self != Operations::Subscribe,
             Operation::Subscribe { .. } => self != Operations::Publish,
@@ -84,7 +84,7 @@ impl Topics {
 
 impl Conditions {
     /// Adds a QoS that the rule applies to. A rule to which no QoS was added applies to every QoS.
-    pub fn add(&mut self, qos: QoS) {
+    pub fn add_qos(&mut self, qos: QoS) {
         self.qos |= 1 << qos as u8;
     }
 
@@ -101,7 +101,7 @@ impl Conditions {
 impl Rule {
     /// True if the rule applies to the client and the operation for some topic, QoS and retain flag.
     fn applies_to(&self, client: &AclSubject<'_>, operation: Operation) -> bool {
-        self.operations.include(operation) && self.clients.matches(client)
+        self.operations.applies_to(operation) && self.clients.matches(client)
     }
 }
 
@@ -111,7 +111,7 @@ impl Rules {
         let matches = |(_, rule): &(usize, &Rule)| {
             rule.applies_to(client, operation)
                 && rule.conditions.are_met_by(operation)
-                && rule.topics.iter().any(|topics| topics.include(client, topic, rule.verdict))
+                && rule.topics.iter().any(|topics| topics.matches_topic(client, topic, rule.verdict))
         };
         self.0.iter().enumerate().find(matches)
     }
@@ -122,7 +122,7 @@ impl Access for Rules {
         self.first_match(client, operation, topic).map_or(client.no_match, |(_, rule)| rule.verdict)
     }
 
-    fn uniform_verdict(&self, client: &AclSubject<'_>, operation: Operation) -> Option<Verdict> {
+    fn verdict_for_all_topics(&self, client: &AclSubject<'_>, operation: Operation) -> Option<Verdict> {
         let mut so_far = None;
         for rule in self.0.iter().filter(|rule| rule.applies_to(client, operation)) {
             if so_far.is_some_and(|verdict| verdict != rule.verdict) {
@@ -178,7 +178,7 @@ fn is_in_network(peer: IpAddr, address: IpAddr, bits: u8) -> bool {
 }
 
 impl Topics {
-    fn include(&self, client: &AclSubject<'_>, topic: &str, verdict: Verdict) -> bool {
+    fn matches_topic(&self, client: &AclSubject<'_>, topic: &str, verdict: Verdict) -> bool {
         match self {
             Topics::All => true,
             Topics::Exact(text) => text == topic,
@@ -187,9 +187,9 @@ impl Topics {
     }
 }
 
-/// Whether the filter of a rule covers a topic or a subscribed filter. To allow a subscription it must cover everything that
-/// the subscribed filter matches: `a/+` does not allow `a/#`. A client's name is never a wildcard and does not lead to the
-/// topics of the broker: clients named `+` and `$SYS` get no permissions by `%c`.
+/// Whether the filter of an ACL rule covers a topic or a subscribed filter. To allow a subscription, the rule must cover
+/// every topic that the subscription matches: `a/+` does not allow `a/#`. A substituted client id or user name never acts as
+/// a wildcard or selects a `$` topic: clients named `+` and `$SYS` get no permissions by `%c`.
 pub fn filter_covers(filter: &str, topic: &str, client: &AclSubject<'_>, verdict: Verdict) -> bool {
     if topic.starts_with('$') && filter.starts_with(['+', '#']) {
         return false;
@@ -276,17 +276,20 @@ mod tests {
         let client =
             AclSubject { client_id: "x", username: None, peer, no_match: Verdict::Deny, sources: &[], grant: None };
         let publish = Operation::PUBLISH;
-        assert_eq!(rules.uniform_verdict(&client, publish), Some(Verdict::Allow));
-        assert_eq!(rules.uniform_verdict(&client, Operation::SUBSCRIBE), None);
-        assert_eq!(rules.uniform_verdict(&AclSubject { client_id: "root", ..client }, publish), Some(Verdict::Allow));
-        assert_eq!(Rules::default().uniform_verdict(&client, publish), Some(Verdict::Deny));
+        assert_eq!(rules.verdict_for_all_topics(&client, publish), Some(Verdict::Allow));
+        assert_eq!(rules.verdict_for_all_topics(&client, Operation::SUBSCRIBE), None);
+        assert_eq!(
+            rules.verdict_for_all_topics(&AclSubject { client_id: "root", ..client }, publish),
+            Some(Verdict::Allow)
+        );
+        assert_eq!(Rules::default().verdict_for_all_topics(&client, publish), Some(Verdict::Deny));
     }
 
     #[test]
     fn a_rule_may_apply_to_some_qos_and_retain_flags() {
         let mut conditions = Conditions { retain: Some(true), ..Conditions::default() };
-        conditions.add(QoS::AtLeastOnce);
-        conditions.add(QoS::ExactlyOnce);
+        conditions.add_qos(QoS::AtLeastOnce);
+        conditions.add_qos(QoS::ExactlyOnce);
         let rule = Rule {
             verdict: Verdict::Deny,
             clients: ClientMatcher::All,
@@ -306,7 +309,7 @@ mod tests {
             (Operation::SUBSCRIBE, Verdict::Allow),
         ] {
             assert_eq!(rules.check_permission(&client, operation, "a"), verdict, "{operation:?}");
-            assert_eq!(rules.uniform_verdict(&client, operation), None);
+            assert_eq!(rules.verdict_for_all_topics(&client, operation), None);
         }
     }
 

@@ -8,7 +8,7 @@ use config::Zone;
 use mqtt::session::{InflightState, Session};
 use mqtt::{Epoch, Now, QoS, Version};
 
-use crate::access::{AclCache, AclSubject, Grant, UniformVerdicts};
+use crate::access::{AclCache, AclSubject, AllTopicsVerdicts, Grant};
 use crate::clients::counts::Counts;
 use crate::clients::endpoint::{Endpoint, Protocol};
 use crate::clients::mailbox::{Mailbox, QueuedMessage};
@@ -40,7 +40,7 @@ pub(crate) struct Client {
     pub(crate) subscriptions: Option<Set<Subscription>>,
     pub(crate) mailbox: Mailbox,
     pub(crate) publisher: Option<Box<PublisherCache>>,
-    pub(crate) verdicts: UniformVerdicts,
+    pub(crate) verdicts: AllTopicsVerdicts,
     pub(crate) acl_cache: Option<Box<AclCache>>,
     /// Set during a handoff to this node, while the old node may still have messages for the session.
     pub(crate) arriving: Option<Box<ArrivingSession>>,
@@ -48,7 +48,7 @@ pub(crate) struct Client {
     pub(crate) serial: u64,
     /// The way in which the session is kept.
     pub(crate) durability: OpaqueDurability,
-    /// The earliest time for which a timer is set; [`timers::NEVER`]: none.
+    /// The earliest time for which a timer of this client is set, or [`timers::NEVER`] if no timer is set.
     pub(crate) armed: Now,
 }
 
@@ -57,7 +57,7 @@ pub(crate) struct Client {
 pub(crate) struct LatestConnection {
     pub(crate) version: Version,
     pub(crate) is_bridge: bool,
-    pub(crate) peer: Address,
+    pub(crate) peer: CompactSocketAddr,
     pub(crate) listener: Arc<Endpoint>,
     pub(crate) clean_start: bool,
     /// The session began with a clean start: an older session on another node is discarded, not merged.
@@ -65,10 +65,10 @@ pub(crate) struct LatestConnection {
     pub(crate) keepalive: u16,
     pub(crate) created_at: u64,
     pub(crate) connected_at: u64,
-    /// 0: the client is connected, or never was.
+    /// Time of the last disconnect; 0 if the client is connected or has never connected.
     pub(crate) disconnected_at: u64,
     pub(crate) counts: Counts,
-    /// Number of CONNACK, SUBACK, UNSUBACK, PINGRESP and DISCONNECT packets sent. In `Counts` it would take 8 bytes.
+    /// Number of CONNACK, SUBACK, UNSUBACK, PINGRESP and DISCONNECT packets sent. Kept outside `Counts` to save memory.
     pub(crate) answers: u32,
 }
 
@@ -84,19 +84,19 @@ pub(crate) struct LoginAttributes {
 
 /// An IP address and a port in 20 bytes. [`SocketAddr`] takes 32, as it also has the IPv6 scope.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Address {
+pub(crate) struct CompactSocketAddr {
     ip: IpAddr,
     port: u16,
 }
 
-impl From<SocketAddr> for Address {
-    fn from(address: SocketAddr) -> Address {
-        Address { ip: address.ip(), port: address.port() }
+impl From<SocketAddr> for CompactSocketAddr {
+    fn from(address: SocketAddr) -> CompactSocketAddr {
+        CompactSocketAddr { ip: address.ip(), port: address.port() }
     }
 }
 
-impl From<Address> for SocketAddr {
-    fn from(address: Address) -> SocketAddr {
+impl From<CompactSocketAddr> for SocketAddr {
+    fn from(address: CompactSocketAddr) -> SocketAddr {
         SocketAddr::new(address.ip, address.port)
     }
 }
@@ -172,7 +172,7 @@ impl Client {
             subscriptions: None,
             mailbox: Mailbox::default(),
             publisher: None,
-            verdicts: UniformVerdicts::default(),
+            verdicts: AllTopicsVerdicts::default(),
             acl_cache: None,
             arriving: None,
             serial: 0,
@@ -225,7 +225,7 @@ impl Client {
     }
 
     /// Returns the attributes of the client that ACL rules can test.
-    pub(crate) fn subject(&self) -> AclSubject<'_> {
+    pub(crate) fn acl_subject(&self) -> AclSubject<'_> {
         AclSubject {
             client_id: self.acting_id(),
             username: self.username(),

@@ -140,7 +140,7 @@ impl Directory {
     }
 
     /// Records that the connection belongs to the client in `slot`.
-    pub(crate) fn bind(&mut self, conn: ConnId, slot: u32) {
+    pub(crate) fn bind_conn(&mut self, conn: ConnId, slot: u32) {
         let at = conn.0 as usize;
         if self.conns.len() <= at {
             self.conns.resize(at + 1, NOBODY);
@@ -148,7 +148,7 @@ impl Directory {
         self.conns[at] = slot;
     }
 
-    pub(crate) fn unbind(&mut self, conn: ConnId) {
+    pub(crate) fn unbind_conn(&mut self, conn: ConnId) {
         if let Some(slot) = self.conns.get_mut(conn.0 as usize) {
             *slot = NOBODY;
         }
@@ -198,7 +198,7 @@ impl Directory {
     }
 
     #[cfg(test)]
-    pub(crate) fn timers(&self) -> usize {
+    pub(crate) fn timer_count(&self) -> usize {
         self.timers.len()
     }
 }

@@ -16,7 +16,7 @@ use wills::QueuedWills;
 use crate::routing::frame::PublicationId;
 use crate::routing::subscription::Options;
 
-/// Number of messages that a queue sends per unit of its priority before the next queue is served.
+/// Number of messages that a priority queue may send, per unit of its priority, before the next queue is served.
 const TURN: u32 = 10;
 
 /// A message that waits for a session, with the options of its subscription.
@@ -78,8 +78,8 @@ struct MailboxContents {
     dropped: u64,
     /// Number of messages by which a queue may exceed its limit. It is reset once the mailbox has been empty.
     allowance: u16,
-    /// Number of messages of a replicated session that are only in the Raft log. With `holds_qos0`, new QoS 0 messages wait
-    /// for them.
+    /// Number of queued messages of a replicated session that are only in the Raft log, and not in memory. If `holds_qos0`
+    /// is set, new QoS 0 messages must wait for them.
     elsewhere: u32,
     holds_qos0: bool,
     /// Pending deliveries of retained messages to new subscriptions.
@@ -100,8 +100,8 @@ struct PriorityQueues {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum PushOutcome {
     Kept,
-    /// The message that was dropped: the oldest in the queue, or the new message if too many are already queued behind
-    /// wills.
+    /// The message that was dropped: the oldest in the queue, or the new message if too many QoS 0 messages are already
+    /// waiting for a queued will to be delivered first.
     Displaced(Message),
     /// The zone keeps no QoS 0 messages for clients that are not connected.
     Refused(Message),
@@ -142,17 +142,17 @@ impl Mailbox {
         contents.append(queued, zone);
     }
 
-    /// Puts the queued messages before all later messages. After a change of priorities, newer messages of a topic could
-    /// overtake them.
+    /// Fixes the order of the queued messages, so that all later messages follow them. Otherwise a newer message of a topic
+    /// could overtake an older one after the topic priorities have changed.
     pub(crate) fn freeze_order(&mut self) {
         if let Some(contents) = &mut self.0 {
             contents.flatten_priority_queues();
         }
     }
 
-    /// Raises the limit by one for a message taken over from a member that has left a shared group. Whole queues arrive at
-    /// once then, so the usual limit would drop messages however fast the client is.
-    pub(crate) fn allow_inherited(&mut self) {
+    /// Raises the queue limit by one, for a message taken over from a member that has left a shared group. The whole queue
+    /// of that member arrives at once, so the usual limit would drop messages even for a fast client.
+    pub(crate) fn raise_limit_by_one(&mut self) {
         if let Some(contents) = &mut self.0 {
             contents.allowance = contents.allowance.saturating_add(1);
         }
@@ -191,7 +191,7 @@ impl Mailbox {
     /// The next message, without taking it.
     pub(crate) fn peek(&self) -> Option<&QueuedMessage> {
         let contents = self.0.as_ref()?;
-        let ranked = || contents.ranked.as_ref().and_then(|ranked| ranked.next());
+        let ranked = || contents.ranked.as_ref().and_then(|ranked| ranked.peek());
         contents.plain.front().or_else(ranked)
     }
 
@@ -245,7 +245,7 @@ impl Mailbox {
 
     /// A quick check: false if a new QoS 0 message certainly need not be queued behind other messages.
     #[inline]
-    pub(crate) fn may_hold_qos0(&self) -> bool {
+    pub(crate) fn may_need_to_queue_qos0(&self) -> bool {
         self.0.as_ref().is_some_and(|contents| contents.qos0 > 0 || contents.holds_qos0 || contents.wills.is_some())
     }
 
@@ -413,7 +413,7 @@ impl PriorityQueues {
         &mut self.queues[at].1
     }
 
-    fn next(&self) -> Option<&QueuedMessage> {
+    fn peek(&self) -> Option<&QueuedMessage> {
         self.next_queue().and_then(|(at, _)| self.queues[at].1.front())
     }
 

@@ -9,7 +9,7 @@ use crate::clients::endpoint::{Endpoint, Gateway};
 use crate::clients::pending_conn::PendingConn;
 use crate::replica::request::ConnectionFacts;
 
-/// The listener, user name and mountpoint of a session's latest connection. Every release stores them with the session.
+/// The listener, user name and mountpoint of a session's latest connection. All FlockMQ releases store these fields.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct OwnerIdentity<'a> {
     listener: &'a str,
@@ -105,7 +105,8 @@ impl<'a> OwnerIdentity<'a> {
     }
 
     pub fn from_client(client: &'a Client) -> OwnerIdentity<'a> {
-        let owner = OwnerIdentity::from_login(&client.info.listener, client.names.as_deref(), client.subject().grant);
+        let owner =
+            OwnerIdentity::from_login(&client.info.listener, client.names.as_deref(), client.acl_subject().grant);
         if client.expiry > 0 { owner.for_persistent_session() } else { owner }
     }
 
@@ -154,7 +155,7 @@ impl<'a> Claimant<'a> {
         // An operator may change the user name that all clients of a gateway share.
         let has_same_name =
             || names.username == owner.username || (names.protocol() == owner.protocol() && names.has_shared_login());
-        // The same user at the same listener is the same tenant, also after an operator has changed the mount point of the zone.
+        // The same user name on the same listener counts as the same tenant, even if the zone's mountpoint has changed.
         let is_same_tenant = names.mount == owner.mount
             || (!names.is_mount_granted && names.listener == owner.listener && has_same_name());
         let is_same_user = || is_same_tenant && has_same_name();

@@ -54,7 +54,7 @@ pub(crate) struct PendingAnswers {
     routes: u32,
     /// The number of outstanding SUBACKs of each connection, by the connection's serial number.
     subacks: HashMap<u64, u32, FixedState>,
-    /// No ticket is used twice, as answers may come late.
+    /// The last ticket number that was issued. Numbers are never reused, because the driver may answer a request late.
     last_ticket: u64,
 }
 
@@ -105,8 +105,8 @@ impl PendingAnswers {
         self.subacks.contains_key(&serial)
     }
 
-    /// True if a SUBACK that is ready must still wait: for pending routes of other clients, which the subscription may
-    /// share, or for an earlier SUBACK.
+    /// True if a SUBACK that is ready must still wait: for an earlier SUBACK, or until other nodes know the pending routes
+    /// of other clients, which this subscription may share.
     pub(crate) fn delays_suback(&self, serial: u64) -> bool {
         self.routes > 0 || self.has_suback(serial)
     }

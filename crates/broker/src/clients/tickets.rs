@@ -11,7 +11,7 @@ use slab::Slab;
 use crate::collections::shrink::Shrink;
 use crate::effects::Ticket;
 
-/// The acknowledgement that a ticket delays.
+/// A PUBACK or PUBREC that is delayed until all operations of its ticket (disk writes, Raft commits) have finished.
 #[derive(Clone, Copy)]
 pub(crate) struct DeferredAck {
     pub slot: u32,
@@ -52,7 +52,7 @@ impl Tickets {
     }
 
     /// True if a ticket still waits for at least one operation.
-    pub fn is_held(&mut self, ticket: Ticket) -> bool {
+    pub fn has_pending_waits(&mut self, ticket: Ticket) -> bool {
         self.entry(ticket).is_some()
     }
 
@@ -77,13 +77,13 @@ impl Tickets {
 
     /// Removes a ticket, whatever it still waits for. The caller has to answer the client.
     pub(crate) fn cancel(&mut self, ticket: Ticket) {
-        if self.is_held(ticket) {
+        if self.has_pending_waits(ticket) {
             self.open.remove(slab_key(ticket));
         }
     }
 
-    /// Moves the tickets of QoS 2 messages from the `last` connection of a session to its `current` one. Their PUBREC leaves when
-    /// the ticket ends, not when the client repeats the message.
+    /// Moves the delayed PUBRECs of a session from its `last` connection to its `current` connection. Each PUBREC is sent
+    /// when the awaited operations have finished, not when the client repeats the PUBLISH.
     pub(crate) fn move_to_new_connection(&mut self, last: u64, current: u64, session: &mut Session) {
         if session.awaiting_rel_count() == 0 || last == 0 || self.open.is_empty() {
             return;

@@ -14,11 +14,11 @@ const SEEN: u64 = 1 << 47;
 const SILENT: u64 = 1 << 46;
 /// Maximum time by which the end of a connection may be ahead of a clock: one day, in the unit of a [`Stamp`].
 const AHEAD: u64 = 86_400_000 << 16;
-/// Milliseconds for which a connection may have lived after the time of [`ConnectionEnd::Silent`], if its node has returned.
+/// Milliseconds that a connection may have outlived the time in [`ConnectionEnd::Silent`], if its node was only cut off.
 const UNHEARD_MS: u64 = 1_000;
 /// Seconds for a client to reconnect after a merge of Raft histories has ended its connection.
 pub(crate) const RETURN_SECS: u32 = 10;
-/// The lowest writer id in the stamp of a will. It is so high that a will wins against another value with the same time.
+/// The lowest writer id in the timestamp of a retained will. It is high so that a will wins a tie against a normal message.
 const WRITER_MIN: u64 = !(u32::MAX as u64);
 
 #[derive(Clone, Debug)]
@@ -36,9 +36,9 @@ pub(crate) struct Will {
 pub(crate) enum ConnectionEnd {
     /// The node of the connection has seen it end. The value is a stamp's time, of which the lower 47 bits are used.
     Seen(u64),
-    /// The node of the connection has become silent. It would have reported an end before this time.
+    /// The connection's node has become unreachable. The connection was still open at this time, or its end would be known.
     Silent(Epoch),
-    /// No end is known; the connection began at this time. If such a will is due, its node is lost or has restarted.
+    /// No end of the connection is known; the value is its start time. Such a will is due only after a node loss or restart.
     Open(Epoch),
 }
 
@@ -58,7 +58,7 @@ impl Will {
         let message = MessageRef {
             topic: &format!("{mount}{}", will.topic),
             payload: will.payload,
-            properties: Properties::trusted(&properties),
+            properties: Properties::from_trusted_bytes(&properties),
             qos: will.qos,
             retain: will.retain,
             created,
@@ -88,12 +88,12 @@ impl ConnectionEnd {
         ConnectionEnd::Silent(Epoch(unix.saturating_sub(UNHEARD_MS)))
     }
 
-    /// An end time that lets a will replace the retained value with the stamp `known`, and is not before the time `alive`.
+    /// A connection end time that is not before `alive`, and lets a will replace the retained message stamped `known`.
     pub(crate) fn time_after(known: Option<Stamp>, alive: u64) -> u64 {
         known.map_or(0, |known| known.time.saturating_add(is_will_stamp(known).into())).max(alive)
     }
 
-    /// Stores this end in a retained will that has no end yet. Wills without the retain flag need no end time.
+    /// Writes this connection end time into a retained will that has none yet. Other wills need no end time.
     pub(crate) fn store_in_will(self, will: &mut Message) {
         let view = will.view();
         let (ConnectionEnd::Open(began), true) = (ConnectionEnd::from_will(will), view.retain) else {
@@ -107,9 +107,9 @@ impl ConnectionEnd {
         *will = MessageRef { created, ..view }.to_message();
     }
 
-    /// The stamp with which a will is retained over the value with the stamp `known`. `is_last` means that this value comes
-    /// from the connection's node and precedes the end, even if its stamp is later than the end time known here.
-    pub(crate) fn stamp(self, will: &MessageRef<'_>, known: Option<Stamp>, is_last: bool) -> Stamp {
+    /// Returns the timestamp with which a will is written to the retained store. `known` is that of the current retained
+    /// message. `is_last` means that this message came from the connection's node before the end, whatever its timestamp.
+    pub(crate) fn retained_will_stamp(self, will: &MessageRef<'_>, known: Option<Stamp>, is_last: bool) -> Stamp {
         let time = match self {
             ConnectionEnd::Seen(lower) => {
                 let latest = known.map_or(0, |known| known.time).max(will.created.0 << 16).saturating_add(AHEAD);
@@ -122,8 +122,8 @@ impl ConnectionEnd {
         Stamp { time, node: WRITER_MIN | client_hash(will.publisher) }
     }
 
-    /// True if the connection may still have been alive at the time of the stamp `write`.
-    pub(crate) fn may_be_after(self, write: Stamp) -> bool {
+    /// True if the connection may still have been open when the retained message with the timestamp `write` was written.
+    pub(crate) fn may_have_been_open_at(self, write: Stamp) -> bool {
         matches!(self, ConnectionEnd::Silent(alive) if write.unix_millis() <= alive.0 + UNHEARD_MS)
     }
 }
@@ -162,7 +162,7 @@ mod tests {
         let mut will = Will::new(&packet, "", "device", Epoch(NOW - DAY)).message;
         end.store_in_will(&mut will);
         let (known, published) = (Stamp { time, node: 1 }, MessageRef { created: Epoch(NOW), ..will.view() });
-        ConnectionEnd::from_will(&will).stamp(&published, Some(known), is_last) > known
+        ConnectionEnd::from_will(&will).retained_will_stamp(&published, Some(known), is_last) > known
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::collections::shrink::Shrink;
 
-/// Maximum number of items in a run. Inserting into a run of this size takes about as long as finding the run.
+/// Maximum number of items in one sorted chunk (run). Inserting into a chunk of this size costs about as much as finding it.
 const RUN_MAX: usize = 128;
 
 /// An item with a key that never changes.
@@ -49,16 +49,16 @@ impl<V> Keyed for (Arc<str>, V) {
     }
 }
 
-/// A set of items that are sorted by their keys, stored in runs.
+/// A sorted set that stores its items in a list of small sorted vectors (runs).
 pub struct SortedSet<T> {
-    /// The runs in ascending order. No run is empty.
+    /// The sorted chunks (runs) of the set, in ascending order. No chunk is empty.
     runs: Vec<Vec<T>>,
     len: usize,
-    /// The run of the last insertion, which is tried first: consecutive keys often have the same prefix.
+    /// Index of the chunk (run) of the last insertion. It is tried first, as consecutive keys often have the same prefix.
     recent: usize,
 }
 
-/// The run and index of a key (`Ok`), or where it would be inserted (`Err`). Valid until the set changes.
+/// The chunk number and index of a key (`Ok`), or where the key would be inserted (`Err`). Valid until the set changes.
 pub(crate) type SearchResult = Result<(usize, usize), (usize, usize)>;
 
 impl<T> Default for SortedSet<T> {
@@ -114,11 +114,11 @@ impl<T: Keyed> SortedSet<T> {
             self.runs.remove(run);
         } else {
             if at == 0 {
-                renew_codes(items, 0);
+                recompute_offset_codes(items, 0);
             }
-            self.join_next(run);
+            self.merge_with_next_run(run);
             if let Some(before) = run.checked_sub(1) {
-                self.join_next(before);
+                self.merge_with_next_run(before);
             }
         }
         self.runs.shrink();
@@ -139,7 +139,7 @@ impl<T: Keyed> SortedSet<T> {
         runs.iter().flatten().skip(at)
     }
 
-    /// The items in order, without the first `skip`. Whole runs are skipped at once.
+    /// Iterates over the items in order, without the first `skip` items. Whole chunks are skipped in one step.
     pub(crate) fn iter_skipping(&self, skip: usize) -> impl Iterator<Item = &T> {
         let (mut left, mut first) = (skip, 0);
         while let Some(run) = self.runs.get(first).filter(|run| run.len() <= left) {
@@ -155,7 +155,7 @@ impl<T: Keyed> SortedSet<T> {
         let is_recent = self.runs.get(self.recent).is_some_and(begins_before)
             && !self.runs.get(self.recent + 1).is_some_and(begins_before);
         let behind = if is_recent { self.recent + 1 } else { self.runs.partition_point(begins_before) };
-        // The last run that begins at or before the key.
+        // Find the last chunk (run) whose first key is not greater than the searched key.
         let Some(run) = behind.checked_sub(1) else { return Err((0, 0)) };
         let items = &self.runs[run];
         let code = items[0].code().map(|_| OffsetValueCode::new(key, items[0].key()));
@@ -173,7 +173,7 @@ impl<T: Keyed> SortedSet<T> {
             return;
         }
         if at == RUN_MAX {
-            // Do not split when appending, so that items that are inserted in order fill their runs completely.
+            // Do not split a full chunk when appending, so that items inserted in order fill their chunks.
             match self.runs.get_mut(run + 1).filter(|next| next.len() < RUN_MAX) {
                 Some(next) => insert_growing(next, 0, item),
                 None => self.runs.insert(run + 1, new_run(item)),
@@ -181,7 +181,7 @@ impl<T: Keyed> SortedSet<T> {
             return;
         }
         let mut upper = compact_run(items.drain(RUN_MAX / 2..));
-        renew_codes(&mut upper, 0);
+        recompute_offset_codes(&mut upper, 0);
         *items = compact_run(items.drain(..));
         match at.checked_sub(RUN_MAX / 2) {
             Some(at) => insert_growing(&mut upper, at, item),
@@ -190,15 +190,15 @@ impl<T: Keyed> SortedSet<T> {
         self.runs.insert(run + 1, upper);
     }
 
-    /// Merges a run with the next one if together they fill at most half a run. Otherwise shrinks it if it has much unused
-    /// memory.
-    fn join_next(&mut self, run: usize) {
+    /// Merges a sorted chunk (run) with the next chunk if together they fill at most half a chunk. Otherwise frees the
+    /// chunk's unused memory if there is much of it.
+    fn merge_with_next_run(&mut self, run: usize) {
         let items = &self.runs[run];
         match self.runs.get(run + 1) {
             Some(next) if items.len() + next.len() <= RUN_MAX / 2 => {
                 let (seam, next) = (items.len(), self.runs.remove(run + 1));
                 self.runs[run] = compact_run(std::mem::take(&mut self.runs[run]).into_iter().chain(next));
-                renew_codes(&mut self.runs[run], seam);
+                recompute_offset_codes(&mut self.runs[run], seam);
             }
             _ if items.capacity() > items.len() * 2 => {
                 self.runs[run] = compact_run(std::mem::take(&mut self.runs[run]).into_iter());
@@ -210,13 +210,13 @@ impl<T: Keyed> SortedSet<T> {
 
 fn new_run<T: Keyed>(item: T) -> Vec<T> {
     let mut run = vec![item];
-    renew_codes(&mut run, 0);
+    recompute_offset_codes(&mut run, 0);
     run
 }
 
-/// Recomputes the code of the item at `from`, and of later items whose code still refers to another first key. The common
-/// prefix with any first key only shrinks along a run, so all codes after an unchanged one are right too.
-fn renew_codes<T: Keyed>(items: &mut [T], from: usize) {
+/// Recomputes the offset-value codes of a chunk, starting at index `from`. Stops at the first later code that is unchanged:
+/// the prefix shared with the first key only shrinks along a sorted chunk, so all further codes are correct too.
+fn recompute_offset_codes<T: Keyed>(items: &mut [T], from: usize) {
     for at in from..items.len() {
         let Some(old) = items[at].code() else { return };
         let new = OffsetValueCode::new(items[at].key(), items[0].key());
@@ -227,7 +227,7 @@ fn renew_codes<T: Keyed>(items: &mut [T], from: usize) {
     }
 }
 
-/// Collects items into a run with little unused capacity.
+/// Collects items into a vector with little unused capacity.
 fn compact_run<T>(items: impl Iterator<Item = T>) -> Vec<T> {
     let count = items.size_hint().0;
     let mut run = Vec::with_capacity((count + count / 8 + 1).min(RUN_MAX));
@@ -235,14 +235,14 @@ fn compact_run<T>(items: impl Iterator<Item = T>) -> Vec<T> {
     run
 }
 
-/// Inserts an item into a run that is not full. The run grows by an eighth, not by doubling.
+/// Inserts an item into a sorted chunk that is not full. The capacity grows by an eighth, not by doubling.
 fn insert_growing<T: Keyed>(items: &mut Vec<T>, at: usize, item: T) {
     if items.len() == items.capacity() {
         let more = (items.len() / 8).max(4).min(RUN_MAX - items.len());
         items.reserve_exact(more);
     }
     items.insert(at, item);
-    renew_codes(items, at);
+    recompute_offset_codes(items, at);
 }
 
 #[cfg(test)]

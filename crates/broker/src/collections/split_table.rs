@@ -14,7 +14,7 @@ impl<T> SplitTable<T> {
         SplitTable(Box::new([const { HashTable::new() }; PARTS]))
     }
 
-    /// The part for the entries with this hash.
+    /// Returns the sub-table that holds the entries with this hash.
     #[inline]
     pub(crate) fn part(&self, hash: u64) -> &HashTable<T> {
         &self.0[part_index(hash)]

@@ -22,8 +22,8 @@ impl Timers {
         self.heap.shrink();
     }
 
-    /// Sets the timer of `key` to `at`, unless an earlier one is set. In `armed` the owner keeps the time of its earliest
-    /// timer.
+    /// Sets the timer of `key` to `at`, unless an earlier timer is set. `armed` is the caller's record of the earliest timer
+    /// of `key`, and is updated.
     pub(crate) fn arm(&mut self, key: u32, at: Option<Now>, armed: &mut Now) {
         let Some(at) = at else { return };
         if at < *armed {
@@ -40,7 +40,7 @@ impl Timers {
         }
     }
 
-    /// Removes the next timer that is due. If its time equals the owner's `armed` value, the owner has to reset that value.
+    /// Takes the next due timer, as time and key. The caller must reset the key's `armed` value if it equals that time.
     pub(crate) fn pop_due(&mut self, now: Now) -> Option<(Now, u32)> {
         let Reverse((at, key)) = *self.heap.peek()?;
         if at > now {

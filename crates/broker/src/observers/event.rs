@@ -7,7 +7,7 @@ use config::gateways::Kind;
 use mqtt::gateway::EndReason;
 use mqtt::packet::{Ack, Connect, Disconnect, RetainHandling, SubscribeFilter};
 use mqtt::session::DeliveryOptions;
-use mqtt::{Message, MessageRef, Properties, Reason, Version};
+use mqtt::{MessageRef, Properties, Reason, Version};
 
 use crate::access::{Operation, Verdict};
 use crate::clients::endpoint::{Gateway, Protocol};
@@ -175,7 +175,7 @@ impl<'a> ConnectRequest<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionChange {
     Created,
-    /// A newer connection takes the session. The client of the event is the older one.
+    /// A newer connection has taken over the session. The event describes the client of the older connection.
     TakenOver,
     Resumed,
     /// The session ends because its client begins a new session.

@@ -29,8 +29,8 @@ impl<'a> Profile<'a> {
     }
 
     /// The client as ACL rules see it; `None` if its zone has no access control.
-    pub fn subject(self) -> Option<AclSubject<'a>> {
-        self.0.zone.enable_acl.then(|| self.0.subject())
+    pub fn acl_subject(self) -> Option<AclSubject<'a>> {
+        self.0.zone.enable_acl.then(|| self.0.acl_subject())
     }
 
     /// False if the client is disconnected and only its session remains.
@@ -40,7 +40,7 @@ impl<'a> Profile<'a> {
 
     /// The permissions and attributes from the client's authentication.
     pub fn grant(self) -> Option<&'a Grant> {
-        self.0.subject().grant
+        self.0.acl_subject().grant
     }
 
     /// See [`Endpoint::address`].

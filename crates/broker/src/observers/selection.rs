@@ -90,12 +90,12 @@ impl Selection {
 
     /// True if some observer wants events of this kind. An event that nobody wants costs only this test.
     #[inline(always)]
-    pub fn has(&self, kind: EventKind) -> bool {
+    pub fn wants_event_kind(&self, kind: EventKind) -> bool {
         self.kinds & event_kind_bit(kind) != 0
     }
 
     /// The positions of the observers that want an event, sorted and without duplicates.
-    pub fn observers(
+    pub fn matching_observers(
         &self,
         kind: EventKind,
         client: Option<ClientIdentity<'_>>,
@@ -112,7 +112,7 @@ impl Selection {
 
     /// True if an observer wants some event of a message, or of the messages from and to a client.
     #[cold]
-    pub(crate) fn watches(&self, client: Option<ClientIdentity<'_>>, message: Option<&MessageRef<'_>>) -> bool {
+    pub(crate) fn is_watched(&self, client: Option<ClientIdentity<'_>>, message: Option<&MessageRef<'_>>) -> bool {
         let mut kinds = 0;
         self.for_each_match(client, message, |entry| kinds |= entry.kinds);
         kinds & OF_MESSAGES != 0

@@ -9,16 +9,16 @@ use std::sync::Arc;
 
 use crate::routing::routes::{Member, Table};
 
-/// A filter with fewer subscriptions than this has weight 0, unless it has more than [`WILDCARDS_FEW`] wildcards. The number
-/// of filters with few wildcards that can match one topic is small: about the square of the topic's levels.
+/// A filter with fewer subscriptions than this counts as free in admission control, unless it has more than
+/// [`WILDCARDS_FEW`] wildcards. Few filters with few wildcards can match one topic: about the square of the topic's levels.
 const WEIGHT_MIN: u64 = 16;
 const WILDCARDS_FEW: usize = 2;
-/// Limits for the queue insertions of a shard's uncommitted messages, in work slices of the replica. Publishers are slowed
-/// at the first limit, and refused at the second.
+/// Limits for the queue insertions that a shard's uncommitted messages will cause, in work slices of the replica. Publishers
+/// are slowed at `SLICES_MANY`, and refused at `SLICES_MAX`.
 const SLICES_MANY: u64 = 32;
 const SLICES_MAX: u64 = 512;
 
-/// The weight of a filter: its number of subscriptions, rounded up to a power of two so that it seldom changes.
+/// The admission cost of a filter: its number of subscriptions, rounded up to a power of two so that it seldom changes.
 pub(super) fn filter_weight(filter: &str, subscriptions: u64) -> u32 {
     let has_few_wildcards = || filter.matches(['+', '#']).count() <= WILDCARDS_FEW;
     if subscriptions == 0 || (subscriptions < WEIGHT_MIN && has_few_wildcards()) {
@@ -64,10 +64,10 @@ impl fmt::Debug for FilterSums {
 /// The limits for the weight (the number of queue insertions) of a shard's uncommitted messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct WeightLimits {
-    /// The maximum weight of a single message. `together` is the maximum for several uncommitted messages.
+    /// Maximum number of queue insertions for a single message. `together` is the maximum for several uncommitted messages.
     alone: u64,
     together: u64,
-    /// Back-pressure limit: a publisher is not read while its next message would raise the uncommitted weight above this.
+    /// Number of uncommitted queue insertions above which publishers get back-pressure and are not read.
     pub many: u64,
 }
 
@@ -78,9 +78,9 @@ impl Default for WeightLimits {
 }
 
 impl WeightLimits {
-    /// `items` is the number of queue items that fit into each node's memory, and `shards` the number of shards in the
-    /// cluster. One `slice` is always allowed, as it needs little memory: other clients of one node must not stop all
-    /// messages to a few subscribers.
+    /// Computes the limits. `items` is the number of queue items that fit into each node's memory, and `shards` the number
+    /// of shards in the cluster. `slice` insertions are always allowed: they need little memory, and a memory shortage on
+    /// one node must not block messages that have few subscribers.
     pub(super) fn new(items: u64, shards: u64, slice: u64) -> WeightLimits {
         // Round down to three significant bits, so that the shards seldom need new limits.
         let shift = (items | 7).ilog2() - 2;

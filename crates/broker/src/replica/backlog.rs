@@ -15,8 +15,8 @@ use super::item::{JournalMessage, QueueItem};
 
 const BLOCK_BYTES: usize = 4 << 10;
 const ITEM_BYTES_MAX: usize = 80;
-/// One in this many messages, chosen by hash, starts a new block in every backlog. Backlogs thus get equal blocks from there
-/// on.
+/// On average, one in this many messages (chosen by hash) starts a new block. Backlogs with the same messages thus get the
+/// same block boundaries, and can share their blocks.
 const BOUNDARY_ODDS: u64 = 128;
 /// A shared block of at least this size is not copied to append an item. A new block is started instead.
 const COPIED_BYTES_MAX: usize = 2 << 10;
@@ -98,7 +98,7 @@ impl Block {
         std::iter::from_fn(move || cursor.decode_item(&mut rest))
     }
 
-    fn ends_before(&self, item: &QueueItem) -> bool {
+    fn needs_new_block_for(&self, item: &QueueItem) -> bool {
         let is_shared = self.bytes.len() >= COPIED_BYTES_MAX && Arc::strong_count(&self.bytes) > 1;
         // Equal messages have the same checksum but different addresses, so the hash uses both.
         let hash = |JournalMessage { blob, .. }| (blob.sum ^ blob.address).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
@@ -210,8 +210,8 @@ impl Backlog {
         }
     }
 
-    /// Drops the oldest QoS 0 items until `most` are left. Searching past other items is costly, so a search drops `more`
-    /// extra items.
+    /// Drops the oldest QoS 0 items until at most `most` are left. If that needs a costly search past other items, `more`
+    /// extra items are dropped, so that the next search comes later.
     pub fn drop_qos0(&mut self, most: u32, more: u32, mut dropped: impl FnMut(QueueItem)) {
         while self.qos0 > most && self.front().is_some_and(|first| first.qos() == 0) {
             self.pop().into_iter().for_each(&mut dropped);
@@ -266,7 +266,7 @@ impl Backlog {
 }
 
 fn append(blocks: &mut VecDeque<Block>, item: &QueueItem) {
-    if blocks.back().is_none_or(|block| block.ends_before(item)) {
+    if blocks.back().is_none_or(|block| block.needs_new_block_for(item)) {
         blocks.back_mut().and_then(|block| Arc::get_mut(&mut block.bytes)).into_iter().for_each(Vec::shrink_to_fit);
         if blocks.len() == blocks.capacity() {
             // Grow in small steps, as most queues are short.

@@ -15,14 +15,14 @@ pub enum BufferQuery {
     /// Lists the position and checksum of the first records, and reads some records from the given position. It needs no
     /// lease (ADR 0065).
     Survey(Arc<Buffer>, u64),
-    /// Removes records, and adds dead letters with their creation times. This query and the following are answered once they
-    /// are applied.
+    /// Removes delivered records from the buffer, and adds dead letters with their creation times. This variant and the
+    /// following variants are answered once the Raft log has applied them.
     Finish(Arc<Buffer>, Vec<BufferRecordId>, Vec<(Epoch, Vec<u8>)>),
     /// The consumer ends, and gives up the lease.
     Close(Arc<Buffer>),
     /// Deletes the buffers whose names pass the test.
     Delete(Box<dyn Fn(&str) -> bool + Send>),
-    /// A query about dead letters. Only the node that reports the buffer returns any, except for
+    /// A query about dead letters. Only the node with [`BufferStatus::is_reporter`] returns dead letters, except for
     /// [`DeadLetterQuery::Beyond`].
     DeadLetters(Arc<Buffer>, DeadLetterQuery),
 }
@@ -36,8 +36,8 @@ pub enum DeadLetterQuery {
     },
     Resend,
     Delete,
-    /// Reads a page of the dead letters at or beyond a byte limit, the oldest first. `from` is the position at which to
-    /// continue.
+    /// Reads a page of the dead letters that reach or exceed the byte limit, the oldest first. `from` is the position at
+    /// which to continue.
     Beyond {
         bytes_max: u64,
         from: Option<u64>,
@@ -54,7 +54,7 @@ pub struct BufferPoll {
     pub room: u64,
     /// The buffer is full when its records have this many bytes.
     pub bytes_max: u64,
-    /// When the dead letters reach this many bytes, the observers refuse records with certain keys (ADR 0067).
+    /// When the dead letters reach this many bytes, new records with the keys of dead letters are refused (ADR 0067).
     pub letter_bytes_max: u64,
     /// The result of a health check of the sink; `None` if no check was needed.
     pub reaches_sink: Option<bool>,
@@ -82,7 +82,7 @@ pub struct BufferReadResult {
     pub cursor: Option<BufferCursor>,
     /// True if the poll's cursor was still valid. Otherwise the consumer must discard the records that it has.
     pub is_sequel: bool,
-    /// The records, each with its creation time and bytes. These are `None` if no disk has an intact copy.
+    /// The records, each with its id, creation time and bytes. Time and bytes are `None` if no disk has an intact copy.
     pub records: Vec<(BufferRecordId, Option<(Epoch, Bytes)>)>,
     /// The positions and checksums of the first records. Filled only for [`BufferQuery::Survey`].
     pub marks: Vec<BufferRecordId>,

@@ -24,12 +24,12 @@ use crate::replica::instance::{ProposalOrigin, Replica};
 const RENEW_MS: u64 = 500;
 const LEASE_MS: u64 = 3_000;
 const LEASE_OF_DOWN_MS: u64 = 1_500;
-/// Milliseconds for which a free lease is left to the preferred node.
+/// Milliseconds for which only the preferred node may acquire a buffer's free lease.
 const PREFERENCE_MS: u64 = 200;
 /// Milliseconds after which a poll is answered without records: `NEWS_MS` if the status has changed, otherwise `POLL_MS`.
 const NEWS_MS: u64 = 50;
 const POLL_MS: u64 = 1_000;
-/// A read takes no further record once it has this many bytes. `RECORD_BYTES` is the consumer's memory overhead per record.
+/// Maximum bytes of one read, which its last record may exceed. `RECORD_BYTES` is the consumer's memory overhead per record.
 const READ_BYTES: u64 = 2 << 20;
 const RECORD_BYTES: u64 = 256;
 const LETTERS_MAX: usize = 1_000;
@@ -108,7 +108,7 @@ impl Replica {
         let mut requests = Vec::new();
         let count = match what {
             BufferQuery::Poll(buffer, poll) => return self.begin_poll(query, buffer, poll, now),
-            BufferQuery::Survey(buffer, from) => return self.survey_buffer(query, &buffer, from),
+            BufferQuery::Survey(buffer, from) => return self.answer_survey_query(query, &buffer, from),
             BufferQuery::Close(buffer) => {
                 let waiting = self.consumers.all.remove(&buffer.id).and_then(|consumer| consumer.waiting);
                 self.consumers.answers.extend(waiting.map(|(poll, _)| (poll, BufferAnswer::Unavailable)));
@@ -148,7 +148,7 @@ impl Replica {
         };
         if requests.is_empty() {
             self.consumers.answers.push((query, BufferAnswer::Applied(0)));
-        } else if self.sessions().has_current_rules() {
+        } else if self.sessions().supports_extensions() {
             self.group.propose(ProposalOrigin::Buffer { query, count }, requests);
         } else {
             self.consumers.answers.push((query, BufferAnswer::Unavailable));
@@ -159,7 +159,7 @@ impl Replica {
         std::mem::take(&mut self.consumers.answers)
     }
 
-    fn survey_buffer(&mut self, query: u64, buffer: &Buffer, from: u64) {
+    fn answer_survey_query(&mut self, query: u64, buffer: &Buffer, from: u64) {
         let (status, session) = self.inspect_buffer(buffer);
         let (mut reading, mut items) = (BufferReadResult { status, ..BufferReadResult::default() }, Vec::new());
         if let Some((slot, _)) = session {
@@ -225,11 +225,11 @@ impl Replica {
             if is_full(&status, &consumer.poll) {
                 full.insert(consumer.buffer.id.clone());
             }
-            // Reporting the dead-letter queue as full makes the shards ask their observers before each PUBLISH.
+            // Report full dead letters like a full buffer, so that the shards ask their observers about each PUBLISH.
             if status.letter_bytes >= consumer.poll.letter_bytes_max {
                 full.insert(consumer.buffer.dead_id.clone());
             }
-            let session = session.filter(|_| self.sessions().has_current_rules());
+            let session = session.filter(|_| self.sessions().supports_extensions());
             match session.filter(|_| self.mode == ReplicaMode::Ready) {
                 // A consumer that has stopped polling loses its lease.
                 Some(_) if consumer.waiting.is_none() => {}
@@ -255,7 +255,7 @@ impl Replica {
         let dead = sessions.find_buffer(&buffer.dead_id).map(|slot| sessions.table[slot].queue());
         let status = BufferStatus {
             is_absent: false,
-            // Until the Raft group has begun, the journal may show a lease that ended long ago.
+            // Until a restarted node has caught up with the Raft log, it may show a lease that ended long ago.
             is_owner: lease.owner == Some(self.node) && self.group.has_caught_up_since_start(),
             is_reporter: lease.owner == Some(self.node)
                 || (lease.owner.is_none_or(|owner| !self.running.contains(&owner))
@@ -279,8 +279,8 @@ impl Replica {
         let wait = match lease.owner {
             _ if status.is_owner && lease.is_failing != is_failing => 0,
             Some(owner) if !status.is_owner && !self.running.contains(&owner) => LEASE_OF_DOWN_MS,
-            // The owner's renewal timer keeps running while the buffer is empty, as other nodes may see records when the
-            // owner sees none.
+            // Keep the lease owner's renewal timer running while the buffer is empty, because other nodes may already see
+            // records that the owner does not see yet.
             Some(_) if status.is_owner => {
                 if status.records > 0 {
                     RENEW_MS
@@ -305,7 +305,7 @@ impl Replica {
         }
     }
 
-    /// Rendezvous hashing spreads the buffers over the nodes. Otherwise the leader would win each race.
+    /// True if rendezvous hashing assigns the buffer to this node. Without it, the Raft leader would win every lease.
     fn is_preferred_for(&self, id: &str) -> bool {
         let rank = |node: &NodeKey| {
             let mut bytes = Vec::new();
@@ -356,8 +356,8 @@ impl Replica {
 
 /// True if a buffer refuses all new records, whatever their keys.
 fn is_full(status: &BufferStatus, &BufferPoll { bytes_max, letter_bytes_max, .. }: &BufferPoll) -> bool {
-    // Queued records of a refused key may still become dead letters. Beyond that, only a stream of new keys can add dead
-    // letters.
+    // Dead letters may exceed their limit, because queued records of a refused key may still fail. Beyond this margin, only
+    // records with new keys can be the cause.
     let excess_max = bytes_max.saturating_mul(2).max(EXCESS_BYTES_MIN);
     status.bytes >= bytes_max || status.letter_bytes >= letter_bytes_max.saturating_add(excess_max)
 }

@@ -13,14 +13,14 @@ use crate::replica::instance::{ProposalOrigin, Replica};
 
 /// Milliseconds between two proposals that cancel wills.
 const CANCEL_MS: u64 = 100;
-/// Milliseconds by which a delayed message of a lost node must be overdue before the leader takes it over. After the second
-/// limit any node does, as the leader may have the module disabled.
+/// Milliseconds by which a delayed message of a lost node must be overdue before the Raft leader takes it over. After a
+/// second, longer limit any node takes it over, because the leader may have delayed publishing disabled.
 pub const INHERIT_MS: u64 = 1_000;
 const INHERIT_ANYWHERE_MS: u64 = 3_000;
-/// Milliseconds after which all delayed messages of a former member are taken over. If two clusters merge, its peers have
-/// followed by then.
+/// Milliseconds after which all delayed messages of a former member are taken over by another node. If two clusters are
+/// merging, the other nodes of the former member's cluster have joined by then.
 const GONE_MS: u64 = 30_000;
-/// Maximum number of keys in one answer. A load takes no further message once it has `LOAD_BYTES`.
+/// Maximum number of keys in one answer. `LOAD_BYTES` is the size at which one load of messages stops.
 const KEYS_MAX: usize = 1_024;
 const LOAD_BYTES: u64 = 1 << 20;
 /// Maximum number of uncommitted removals. Further removals are left to [`DelayedSyncTasks::overdue`].
@@ -169,8 +169,8 @@ impl Replica {
         self.group.leader(now).map(|leader| leader == self.node)
     }
 
-    fn keeps_copies(&self) -> bool {
-        self.mode == ReplicaMode::Ready && self.sessions().has_current_rules()
+    fn can_store_backup_copies(&self) -> bool {
+        self.mode == ReplicaMode::Ready && self.sessions().supports_extensions()
     }
 
     fn load_copies(&mut self, query: u64, wanted: Vec<Key>) {
@@ -196,7 +196,7 @@ impl Replica {
     }
 
     fn delayed_sync_tasks(&mut self, now: Now) -> Option<DelayedSyncTasks> {
-        self.keeps_copies().then_some(())?;
+        self.can_store_backup_copies().then_some(())?;
         let wants_all = !std::mem::replace(&mut self.group.machine_mut().delayed.is_renewed, true);
         let wait = if self.is_leader(now) == Some(true) { INHERIT_MS } else { INHERIT_ANYWHERE_MS };
         let (all, is_late) = (&self.sessions().delayed, |key: &Key| now.unix.saturating_sub(due_time(*key).0) >= wait);
@@ -211,8 +211,8 @@ impl Replica {
         Some(DelayedSyncTasks { wants_all, overdue, orphans })
     }
 
-    /// Cancels the will copy of a client that connects here without the Raft log. The process with its last connection may
-    /// be dead.
+    /// Cancels the will that the Raft log stores for a client which has reconnected here without a replicated session. The
+    /// node of its previous connection may be dead, and unable to cancel the will.
     pub(super) fn cancel_will(&mut self, id: &Arc<str>) {
         if let Some(copy) = self.group.machine().wills.copies.get(id)
             && (copy.node != self.node || copy.due_at.is_some() || !self.group.has_caught_up_since_start())
@@ -223,7 +223,7 @@ impl Replica {
 
     /// Asks the shards for their wills if the Raft log needs them, and proposes cleanups for which no client waits.
     pub(super) fn maintain_backup_copies(&mut self, now: Now) {
-        if now.at < self.copying.cancel_at || !self.keeps_copies() {
+        if now.at < self.copying.cancel_at || !self.can_store_backup_copies() {
             return;
         }
         self.copying.cancel_at = now.at + CANCEL_MS;
@@ -247,7 +247,7 @@ impl Replica {
                 Extension::Delayed(DelayedRequest::Forget(*node)).encode_into(&mut requests);
             }
         }
-        // Any proposal shows that this node is not lost.
+        // Propose even without requests if the Raft log counts this node as lost, because any proposal clears that state.
         if !requests.is_empty() || delayed.lost.contains_key(&self.node) {
             self.copying.is_proposing = true;
             self.group.propose(ProposalOrigin::Upkeep, requests);

@@ -62,7 +62,7 @@ struct SubscriptionCounts {
 }
 
 impl SubscriptionCounts {
-    fn destination(self) -> Option<Destination> {
+    fn raft_log_destination(self) -> Option<Destination> {
         if self.all > 0 {
             Some(Destination::LOG)
         } else {
@@ -149,7 +149,7 @@ impl SubscriptionIndex {
         count
     }
 
-    /// The number of filters for which no shard has a route.
+    /// The number of filters that only offline replicated sessions subscribe to, so that no shard has a route for them.
     pub fn unrouted_filter_count(&self) -> usize {
         self.plain.len() - self.attached + self.groups.len()
     }
@@ -196,13 +196,13 @@ impl SubscriptionIndex {
         let [less, more] =
             [was, is].map(|side| side.map(|(by, s)| by.subscription_counts(s.options)).unwrap_or_default());
         let demand = &mut self.demands[id.0 as usize];
-        let was = demand.destination();
+        let was = demand.raft_log_destination();
         demand.acknowledged = demand.acknowledged + more.acknowledged - less.acknowledged;
         self.attached -= usize::from(demand.attached > 0);
         demand.attached = demand.attached + more.attached - less.attached;
         self.attached += usize::from(demand.attached > 0);
         demand.all = demand.all + more.all - less.all;
-        let is = demand.destination();
+        let is = demand.raft_log_destination();
         let count = self.plain.members(id).len() as u64;
         if count == 0 {
             self.demands.remove(id.0 as usize);
@@ -231,14 +231,15 @@ impl SubscriptionIndex {
         RouteChange::Shared { key: Arc::clone(key), count }
     }
 
-    /// Queues all routes for announcement. The routes that a temporary `#` route cannot cover come first.
+    /// Queues all routes for announcement. Routes that the temporary catch-all route `#` cannot replace come first.
     pub fn announce_all(&mut self) {
         let groups =
             self.groups.iter().map(|(key, of)| RouteChange::Shared { key: Arc::clone(key), count: of.count() });
         let mut all: VecDeque<RouteChange> = groups.collect();
         for (id, text, _) in self.plain.iter() {
             let Some(filter) = self.plain.filter_arc(id).cloned() else { continue };
-            let route = RouteChange::Plain { filter, was: None, is: self.demands[id.0 as usize].destination() };
+            let route =
+                RouteChange::Plain { filter, was: None, is: self.demands[id.0 as usize].raft_log_destination() };
             if text.starts_with('$') { all.push_front(route) } else { all.push_back(route) }
         }
         self.changes = Some(all);

@@ -20,8 +20,8 @@ use super::sessions::{Counters, Sessions};
 use super::unreleased::Fingerprint;
 use super::walk::{QueueOwner, QueueWalk};
 
-/// Prefix of a fake group key, followed by a session's slot and QoS 2 fingerprints as numbers. Release 0.3 refuses an
-/// unknown record kind, but ignores a group without items after the last session.
+/// Prefix of a fake group key that stores a session's slot and QoS 2 fingerprints in a snapshot. A fake group is used
+/// because release 0.3 refuses unknown record kinds, but ignores an empty group after the last session.
 const FINGERPRINTS: &str = "\0fingerprints ";
 const PIECE_BYTES: usize = 256 << 10;
 /// Upper bound for session slots in an image. No node has the memory for more sessions.
@@ -144,7 +144,7 @@ pub struct ImageLoader {
     pub(super) sessions: Sessions,
     /// The session or group to which the next queue items belong.
     owner: Option<QueueOwner>,
-    /// The messages of an image of format 1, by number.
+    /// The messages of a snapshot in the old format 1, indexed by their numbers.
     messages: Vec<Option<JournalMessage>>,
 }
 
@@ -161,7 +161,7 @@ impl ImageLoader {
                 ImageRecord::Session(record) => self.add_session(record)?,
                 ImageRecord::Pace(pace) => {
                     let session = &mut self.sessions.table[self.owner.as_ref()?.slot()?];
-                    let (limits, queue) = (session.limits(), session.queue_mut());
+                    let (limits, queue) = (session.queue_limits(), session.queue_mut());
                     (queue.limits, queue.pace) = (limits, pace);
                 }
                 ImageRecord::Group(text) if text.starts_with(FINGERPRINTS) => {

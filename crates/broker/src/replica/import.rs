@@ -12,18 +12,18 @@ use super::backlog::{Backlog, BlockPool};
 use super::item::{PRESUMED_WILL, QueueItem, WILL};
 use super::queue::{Queue, packet_id};
 use super::request::{
-    AdoptedSession, CheckedMessageBytes, Extension, ImportedSessionState, Recipient, Request, SessionTerms,
+    AdoptedSession, CheckedMessageBytes, Extension, ImportedSessionState, Recipient, Request, SessionParameters,
 };
-use super::session::{DetachReason, Presence, Session};
+use super::session::{DetachReason, Session, SessionPresence};
 use super::sessions::Sessions;
 use super::walk::QueueWalk;
 use crate::clients::will::ConnectionEnd;
 use crate::routing::groups::group_tag;
 
-/// A proposal takes no further message once it has this many bytes.
+/// Size at which an import proposal is full. Its last message may exceed this size.
 const PROPOSAL_BYTES: usize = 256 << 10;
 
-/// The queues of the surviving Raft history. Their messages are not imported again.
+/// The queues of the Raft history that survives a merge. Messages that they already have are not imported again.
 pub struct SurvivingQueues {
     walk: QueueWalk,
     /// The node that imports.
@@ -54,7 +54,7 @@ struct UseSinceFork {
     only_on: Option<NodeKey>,
 }
 
-/// The proposals that import diverged sessions and messages. They need the current version of the replication rules.
+/// The Raft proposals that import sessions and messages from a diverged history. All nodes must support request extensions.
 #[derive(Default)]
 pub struct Import {
     sessions: VecDeque<Vec<u8>>,
@@ -87,8 +87,8 @@ impl Sessions {
         SurvivingQueues { walk: QueueWalk::new(self), own: self.at.own }
     }
 
-    /// Extracts the part of this state that another history may lack. The result is a copy, so this state can be freed for
-    /// the other one.
+    /// Copies the sessions and messages that another Raft history may lack since `fork`. Because the result is a copy, this
+    /// state can be freed to make space for the state of the other history.
     pub fn diverged_since(&self, fork: Fork) -> DivergedState {
         let mut remainder = DivergedState { fork, sessions: Vec::new(), groups: Vec::new() };
         let mut pool = BlockPool::default();
@@ -137,15 +137,15 @@ impl DivergedState {
         let (mut import, mut pool) = (Import::default(), BlockPool::default());
         for DivergedSession { mut source, requests, is_needed, usage } in self.sessions {
             let other = sessions.get(&*source.client);
-            // True if the other history has let the session expire while this history served its client. The earlier
-            // messages are gone there too.
+            // True if the session has expired in the other Raft history while this history served its client. The other
+            // history has then also lost the messages from before the fork.
             let has_ended_there = usage.is_some_and(|UseSinceFork { created_at, only_on }| {
                 only_on.is_none_or(|node| Some(node) == own)
                     && other.is_none_or(|other| other.created_at != created_at && !other.has_clean_start())
             });
             let fork = if has_ended_there { Fork::default() } else { self.fork };
-            // Drop presumed wills: the other node knows which of its clients have died. These wills would arrive after
-            // messages of live clients.
+            // Drop the wills that were published only because the other node seemed lost. That node knows which of its
+            // clients really died, and these wills would arrive after newer messages of live clients.
             if self.fork.index > 0 {
                 source.items.retain(|item| (item.group, item.affinity) != (0, PRESUMED_WILL));
             }
@@ -173,7 +173,7 @@ fn next_proposal(proposals: &mut VecDeque<Vec<u8>>) -> &mut Vec<u8> {
     proposals.back_mut().expect("there is a proposal")
 }
 
-/// Returns the messages queued after the fork, and the earlier messages that have the same checksum as one of them.
+/// Returns the messages queued after the Raft histories forked, and earlier messages with the same checksum as one of them.
 fn import_candidates(queue: &Queue, fork: Fork) -> Backlog {
     let blobs = || queue.iter(0).filter_map(|item| Some(item.stored?.blob));
     if blobs().all(|blob| blob.address >= fork.address) {
@@ -186,10 +186,10 @@ fn import_candidates(queue: &Queue, fork: Fork) -> Backlog {
 }
 
 fn was_used_since_fork(session: &Session, fork: Fork) -> bool {
-    !matches!(session.presence, Presence::Detached { index, .. } if index <= fork.index)
+    !matches!(session.presence, SessionPresence::Detached { index, .. } if index <= fork.index)
 }
 
-/// Returns the messages queued after the fork that the other queue does not have.
+/// Returns the messages that were queued after the Raft histories forked, and that the other history's queue lacks.
 fn missing_in_other_queue(mut own: Backlog, other: Option<&Queue>, fork: Fork) -> Backlog {
     let mut there: Vec<u64> =
         other.into_iter().flat_map(|queue| queue.iter(0)).filter_map(|item| Some(item.stored?.blob.sum)).collect();
@@ -206,11 +206,11 @@ fn missing_in_other_queue(mut own: Backlog, other: Option<&Queue>, fork: Fork) -
     own
 }
 
-/// Encodes the import of a session. `at` is the last applied entry. If the history lasted longer, the session expires later
-/// than needed.
+/// Encodes the request that imports a session into another Raft history. `at` is the last applied entry. If this history
+/// continued after that entry, the imported session expires later than necessary.
 fn encode_session_import(out: &mut Vec<u8>, session: &Session, fork: Fork, at: EntryInfo) {
-    let terms = SessionTerms { id: &session.id, rules: session.rules, facts: Raw(&session.facts) };
-    // The other history already knows the will of a connection from before the fork.
+    let terms = SessionParameters { id: &session.id, rules: session.rules, facts: Raw(&session.facts) };
+    // Import the will only if its connection began after the fork. The other Raft history already has any older will.
     let mut will = session.will.as_deref().filter(|_| session.attached_in > fork.index).cloned();
     // If the session is still attached, its connection ended with an earlier process of its node, at an unknown time.
     if let Some(will) = will.as_mut().filter(|_| session.is_attached()) {
@@ -223,8 +223,8 @@ fn encode_session_import(out: &mut Vec<u8>, session: &Session, fork: Fork, at: E
     let messages = held.map(|item| (packet_id(item.position), None, item.options, 0)).collect();
     let (subscriptions, awaiting_rel) = (session.subscriptions.to_vec(), Vec::new());
     let (is_disconnected, absent_ms) = match session.presence {
-        Presence::Attached { .. } | Presence::Detached { how: DetachReason::Prepared, .. } => (false, 0),
-        Presence::Detached { how, time: since, .. } => {
+        SessionPresence::Attached { .. } | SessionPresence::Detached { how: DetachReason::Prepared, .. } => (false, 0),
+        SessionPresence::Detached { how, time: since, .. } => {
             (how == DetachReason::Disconnected, at.time.saturating_sub(since))
         }
     };

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use consensus::{
-    Bytes, Capacity, CommitOutlook, Effect, EffectMarks, Event, Fork, Group, GroupReport, Machine, MemberState,
+    Bytes, Capacity, CommitOutlook, Effect, Event, Fork, Group, GroupReport, Machine, MarkedEntryProgress, MemberState,
     NodeKey, Now, ProposalTag, Recovery, Setup, codec,
 };
 
@@ -20,7 +20,7 @@ use super::rezoning::ZoneLimitUpdater;
 use super::route_feed::{self, RouteFeed};
 use super::sessions::Sessions;
 use super::shortage::ShortageState;
-use super::sweep::{self, QueueMetrics, QueueSurvey, Sweep};
+use super::sweep::{self, QueueMetrics, Sweep, TopQueues};
 use crate::collections::shrink::Shrink;
 use crate::routing::routes::Change;
 
@@ -32,7 +32,7 @@ const ROUTES_MS: u64 = 3_000;
 const LOAN_MS: u64 = 30_000;
 /// Maximum number of nearly full queues that the metrics name.
 const CROWDED_MAX: usize = 10;
-/// From this number of sessions on, a pass through all sessions takes about as long as one work slice.
+/// Number of sessions at which a pass through all sessions takes about as long as one time slice of the replica.
 const SESSIONS_MANY: usize = 32_768;
 
 /// The origin of a Raft proposal, which is told when the proposal has been applied.
@@ -77,14 +77,14 @@ pub struct ReplicaOutput {
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaMetrics {
     pub group: GroupReport,
-    /// True if persistent sessions have to wait for the Raft log. Otherwise they use it, or are kept in memory.
+    /// True if clients with persistent sessions must wait, because the Raft log is needed but not ready.
     pub is_waiting: bool,
     pub sessions: u64,
     /// Messages in all queues.
     pub queued: u64,
     /// Total bytes of the queued messages. A message counts once for each queue that has it.
     pub queued_bytes: u64,
-    pub survey: QueueSurvey,
+    pub survey: TopQueues,
     /// The number of queues that are near their limit in bytes or refuse their publishers, and some of them.
     pub crowded: (usize, Vec<QueueMetrics>),
     /// True while the Raft log has the rules of release 0.2: until each member has been heard with a later release.
@@ -115,7 +115,7 @@ pub struct Replica {
     starts_until: u64,
     pub(super) shortages: ShortageState,
     pub(super) rezoning: ZoneLimitUpdater,
-    /// The value last sent to the shards in [`Notice::Unwanted`].
+    /// True if no member is configured for replicated sessions, as last sent to the shards in [`Notice::Unwanted`].
     is_unwanted: bool,
     /// The values last sent to the shards in [`Notice::History`].
     history: Option<(bool, bool)>,
@@ -134,7 +134,8 @@ pub struct Replica {
     sweep_at: u64,
     /// The ticket of the running disk read of the background scrub.
     scrubbing: Option<u64>,
-    /// The notices for each shard that are held back while [`Group::is_founding`] is true.
+    /// Notices for each shard that are held back until a new Raft log generation is on disk, see
+    /// [`Group::is_bootstrapping`].
     withheld: Vec<Vec<Notice>>,
 }
 
@@ -173,7 +174,7 @@ impl Replica {
 
     /// Ends the replica of a node that moves to another cluster, and returns the empty journal for the next replica. Until
     /// that replica has its routes, all QoS 1 and 2 messages go to the Raft log; nobody waits for this route change.
-    /// `import` selects the part of its sessions that the node takes along.
+    /// `import` selects the sessions that the node takes into the new cluster.
     pub fn wipe(self, import: Option<Fork>) -> (Recovery<Sessions>, ReplicaOutput) {
         let routes = if self.mode == ReplicaMode::Off { Vec::new() } else { vec![route_feed::catch_all_route()] };
         let (old, mut empty) = (self.group.machine(), self.group.machine().new_empty_like());
@@ -204,9 +205,9 @@ impl Replica {
         self.group.set_capacity(capacity);
     }
 
-    /// See [`Group::set_may_found`].
+    /// See [`Group::set_may_bootstrap`].
     pub fn set_may_found(&mut self, may_found: bool) {
-        self.group.set_may_found(may_found);
+        self.group.set_may_bootstrap(may_found);
     }
 
     /// Asks for replicated sessions even though the settings do not enable them.
@@ -279,10 +280,10 @@ impl Replica {
 
     /// True if the Raft log takes the proposals of an [`super::Import`] now.
     pub fn may_import(&self) -> bool {
-        self.sessions().has_current_rules()
+        self.sessions().supports_extensions()
             && self.mode == ReplicaMode::Ready
             && !self.shortages.is_short()
-            && !self.group.is_salvaging()
+            && !self.group.has_unapplied_salvage()
     }
 
     pub fn import(&mut self, proposal: Vec<u8>) {
@@ -308,7 +309,7 @@ impl Replica {
         let is_replaced = |event: &Event| {
             matches!(event, Event::Installed { is_sequel: false, .. } | Event::Diverged | Event::Discarded)
         };
-        if events().any(is_replaced) || !self.sessions().has_current_rules() {
+        if events().any(is_replaced) || !self.sessions().supports_extensions() {
             self.consumers.invalidate_cursors();
         }
         if events().any(is_replaced) || self.has_lagged_too_long(now) {
@@ -322,7 +323,7 @@ impl Replica {
             self.rezoning.restart();
         }
         if now.at >= self.sweep_at {
-            self.sweep(now);
+            self.run_background_sweeps(now);
         }
         self.maintain_backup_copies(now);
         self.relieve_shortage(now);
@@ -336,8 +337,8 @@ impl Replica {
         self.publish_id_filters(now);
         let (subscribed_in, source) = (self.last_subscription_index(), self.route_source_state(now));
         let routes = self.feed.next_changes(self.group.machine_mut(), subscribed_in, source);
-        self.group.set_marks(
-            EffectMarks { applied: self.group.machine().counters.subscribed_in, in_force: self.feed.in_force },
+        self.group.set_marked_entry_progress(
+            MarkedEntryProgress { applied: self.group.machine().counters.subscribed_in, in_force: self.feed.in_force },
             now,
         );
         let imported = self.handle_applied_proposals(now);
@@ -350,14 +351,14 @@ impl Replica {
     }
 
     fn run_raft_group(&mut self, now: Now) {
-        let was_founding = self.group.is_founding();
+        let was_founding = self.group.is_bootstrapping();
         if !was_founding {
             for (notices, earlier) in self.group.machine_mut().notices.iter_mut().zip(self.withheld.drain(..)) {
                 notices.splice(..0, earlier);
             }
         }
         self.group.turn(now);
-        if !was_founding && self.group.is_founding() {
+        if !was_founding && self.group.is_bootstrapping() {
             self.withheld = self.group.machine_mut().notices.iter_mut().map(std::mem::take).collect();
         }
     }
@@ -391,7 +392,7 @@ impl Replica {
             queued_bytes,
             survey: self.sweep.survey.clone(),
             crowded: (sessions.crowded.len(), crowded.map(|(name, queue)| QueueMetrics::new(name, &queue)).collect()),
-            has_old_rules: !sessions.has_current_rules(),
+            has_old_rules: !sessions.supports_extensions(),
             dropped,
         };
         self.group.is_active(now).then(metrics)
@@ -416,9 +417,9 @@ impl Replica {
         self.group.machine_mut().notify_all_shards(notice);
     }
 
-    fn sweep(&mut self, now: Now) {
+    fn run_background_sweeps(&mut self, now: Now) {
         if std::mem::replace(&mut self.sweep_at, now.at + sweep::STEP_MS) / LOAN_MS != self.sweep_at / LOAN_MS {
-            self.group.machine_mut().loans.begin_period();
+            self.group.machine_mut().loans.rotate_interval();
         }
         if self.scrubbing.is_none() {
             let blobs = self.sweep.next_blobs_to_scrub(self.group.machine(), now);
@@ -427,7 +428,7 @@ impl Replica {
         self.offer_work_queues(now);
         let mut requests = self.sweep.step(self.group.machine(), now);
         let is_busy = self.group.unconfirmed_proposals().any(|(tag, _)| matches!(tag, ProposalOrigin::Replica));
-        if self.group.leader(now) != Some(self.node) || !self.sessions().has_current_rules() || is_busy {
+        if self.group.leader(now) != Some(self.node) || !self.sessions().supports_extensions() || is_busy {
             return;
         }
         if self.sessions().counters.forked_until == u64::MAX && !self.group.is_alone() {
@@ -452,7 +453,8 @@ impl Replica {
                 self.unrouted.push_back(UnroutedBatch { shard, batch, entry, until: now.at + ROUTES_MS });
             }
         }
-        let everywhere = self.group.marks_of_others().map(|marks| marks.in_force).fold(self.feed.in_force, u64::min);
+        let everywhere =
+            self.group.marked_progress_of_peers().map(|marks| marks.in_force).fold(self.feed.in_force, u64::min);
         while let Some(done) = self.unrouted.pop_front_if(|first| first.entry <= everywhere || first.until <= now.at) {
             self.group.machine_mut().notify_shard(done.shard, Notice::Routed(done.batch));
         }

@@ -22,13 +22,13 @@ pub(crate) struct QueueItem {
     pub affinity: u32,
 }
 
-/// Marks in the `affinity` field of a non-shared item, used while one of two nodes runs alone. `PRESUMED_WILL` is the will
-/// of a connection on the other node, which may be alive. `WILL` is any other will.
+/// Values of the `affinity` field that mark wills while one node of a two-node cluster runs alone. `PRESUMED_WILL` is the
+/// will of a connection on the unreachable node, which may be alive. `WILL` is any other will.
 pub(crate) const PRESUMED_WILL: u32 = 1;
 pub(crate) const WILL: u32 = 2;
 
-/// Identifies a record of a sink buffer. After a change of Raft history another record may have its position, but not its
-/// checksum.
+/// Identifies a record of a sink buffer by position and checksum. The position alone is not enough, because a merge of Raft
+/// histories may give it to another record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct BufferRecordId {
     pub position: u64,

@@ -9,11 +9,11 @@ use mqtt::topic::ParsedFilter;
 
 use super::Replica;
 use super::request::{ConnectionFacts, Request, SessionUpdate, Subscription};
-use super::session::{Presence, Session};
+use super::session::{Session, SessionPresence};
 use super::sessions::Sessions;
 use crate::replica::instance::ProposalOrigin;
 use crate::routing::groups::shared_key;
-use crate::routing::linked::{FilterPage, PAGE_FILTERS, is_link};
+use crate::routing::linked::{FilterPage, PAGE_FILTERS, is_cluster_link};
 use crate::routing::routes::split_shared_filter;
 use crate::stats::Gauges;
 use crate::{ClientIdentity, ClientInfo, ClientListFields, Gateway, Options, Protocol, SubscriptionInfo};
@@ -26,8 +26,8 @@ struct ListedSession<'a> {
     session: &'a Session,
     facts: ConnectionFacts<'a>,
     disconnected_at: u64,
-    /// Number and bytes of the messages in the queues of its shared groups. A group without connections is listed with its
-    /// first member.
+    /// Number and bytes of the messages queued for the session's shared groups. A group without connected members is counted
+    /// for its first member.
     of_groups: (u64, u64),
 }
 
@@ -65,15 +65,15 @@ impl<'a> ListedSession<'a> {
 
 /// These methods mirror the methods of [`crate::Shard`] for operators.
 impl Replica {
-    /// True if this node lists the sessions that were last connected to `node`. The lowest running node lists those of nodes
-    /// that are down.
+    /// True if this node shows, in client lists, the offline sessions that were last connected to `node`. The running node
+    /// with the lowest key also shows the sessions of nodes that are down.
     fn lists_sessions_of(&self, node: NodeKey) -> bool {
         node == self.node || self.running.iter().all(|other| *other != node && *other > self.node)
     }
 
     fn listed_session_at(&self, slot: u32) -> Option<ListedSession<'_>> {
         let session = self.sessions().table.pages.get(slot).filter(|session| self.lists_sessions_of(session.node))?;
-        let Presence::Detached { unix, .. } = session.presence else { return None };
+        let SessionPresence::Detached { unix, .. } = session.presence else { return None };
         let Sessions { filters, work_queues, .. } = self.sessions();
         let is_first = |key: &str| filters.groups.get(key).is_some_and(|all| all.nth(0).is_session(slot));
         let queues =
@@ -96,7 +96,7 @@ impl Replica {
         let (sessions, ids) = (self.sessions(), number * PAGE_FILTERS..(number + 1) * PAGE_FILTERS);
         let (plain, groups) = (&sessions.filters.plain, &sessions.filters.groups);
         let (mut filters, has_more) =
-            plain.filters_with(ids.clone(), |target| !is_link(&sessions.table[target.session()].id));
+            plain.filters_with(ids.clone(), |target| !is_cluster_link(&sessions.table[target.session()].id));
         filters.extend(
             groups.keys().take(ids.end).skip(ids.start).filter_map(|key| Some(split_shared_filter(key)?.1.into())),
         );
@@ -163,7 +163,7 @@ impl Replica {
             inflight_max: 0,
             mqueue_len,
             mqueue_bytes,
-            mqueue_max: session.limits().count as usize,
+            mqueue_max: session.queue_limits().count as usize,
             mqueue_dropped,
             awaiting_rel: session.awaiting_rel.ids.len(),
             awaiting_rel_max: 0,
@@ -226,7 +226,7 @@ impl Replica {
         ids
     }
 
-    pub fn ban(&mut self, id: Option<&str>, matches: impl Fn(&ClientIdentity<'_>) -> bool) {
+    pub fn end_banned_sessions(&mut self, id: Option<&str>, matches: impl Fn(&ClientIdentity<'_>) -> bool) {
         let all = id.is_none().then(|| 0..self.sessions().table.pages.slot_end());
         let listed = all.into_iter().flatten().filter_map(|slot| self.listed_session_at(slot));
         let listed = listed.chain(id.and_then(|id| self.find_listed_session(id)));

@@ -23,7 +23,7 @@ pub struct Notices(pub(crate) Vec<Notice>);
 #[derive(Debug)]
 pub(crate) enum Notice {
     Mode(ReplicaMode),
-    /// Properties of the Raft history. With `is_alone`, the other node of a two-node cluster may have a separate history.
+    /// Properties of the current Raft history. `is_alone` means that this node of a two-node cluster runs without its peer.
     History {
         has_rules_3: bool,
         is_alone: bool,
@@ -33,12 +33,12 @@ pub(crate) enum Notice {
     /// session.
     Ids(Option<[IdFilter; 2]>),
     Scarcity(ShortageRefusal),
-    /// The admission weights of the filters; `None` if no filter has a weight.
+    /// The admission cost (number of subscriptions) of each filter; `None` if all filters have few subscriptions.
     Weights(Option<Arc<FilterSums>>),
     Allowance(WeightLimits),
-    /// Notices were missed, or none can come: all connections with replicated sessions have to end.
+    /// The shard has missed updates of the replica, or can get none. It must close its replicated sessions' connections.
     Reset,
-    /// A snapshot has replaced some notices. The list has exactly the connections that now have a session.
+    /// A Raft snapshot has replaced updates that the shard has missed. The list has all connections that now have a session.
     Resync(Vec<ResyncedSession>),
     /// The request batches up to this number are committed on a quorum of disks.
     Confirmed(u64),
@@ -53,7 +53,7 @@ pub(crate) enum Notice {
     Moved(ConnAddress, u64),
     /// The answer to the read with this number.
     Fetched(u64, BlobContents),
-    /// Whether messages for this filter are refused, as a queue is full.
+    /// Says whether messages that match this filter are refused because a subscriber's queue is full.
     Refusing(Arc<str>, bool),
     /// The ids of the buffers that have reached their limits.
     FullBuffers(BTreeSet<Arc<str>>),
@@ -63,16 +63,16 @@ pub(crate) enum Notice {
     Count(CountedSessionEvent),
     /// A session event to report to the observers.
     Event(OwnedProfile, Box<SessionEvent>),
-    /// The next delivery comes from a member of a shared group that has gone.
+    /// The next message for this connection was taken over from a shared group member that has left.
     Inherits(ConnAddress),
     /// The connection has lost its session.
     Displaced(ConnAddress, ConnectionEndCause),
     Will(Box<LoggedWill>),
-    /// The queue contains, before this position, a will of the client with this hash.
+    /// The connection's queue has a will before the given position. The other number is the hash of the will's client id.
     QueuedWill(ConnAddress, u64, u64),
     Errand(Box<(FetchPurpose, Delivery)>),
-    /// The work queue of this shared group has messages. The one shard with `is_in_charge` also ends the queue if the group
-    /// has no members.
+    /// The queue of this shared group in the Raft log has messages. The shard with `is_in_charge` also deletes that queue if
+    /// the group has no members.
     Offer {
         key: Arc<str>,
         is_in_charge: bool,
@@ -84,16 +84,17 @@ pub(crate) enum Notice {
         index: u64,
         shards: u16,
     },
-    /// All requests that any shard of the cluster had made before the flush of this round are applied. These groups have a work queue.
+    /// All requests that any shard of the cluster made before this flush barrier are applied. The set has the shared groups
+    /// with queued messages.
     Flushed(u64, BTreeSet<Arc<str>>),
-    /// The Raft log needs the wills of all clean sessions: it may lack them, or counts this node as lost.
+    /// Asks the shard to resend the wills of all clean sessions: the Raft log may lack them, or counts this node as lost.
     RenewWills,
     /// The Raft log has published the will of the connection with this client id and stamp.
     WillPublished(Arc<str>, u64),
 }
 
-/// A will from the Raft log, for a shard's non-replicated subscribers. One shard of the cluster also reports it and serves
-/// shared groups.
+/// A will that the Raft log has published, passed to a shard for its subscribers without replicated sessions. One shard of
+/// the cluster also reports the will to observers and delivers it to shared groups.
 #[derive(Debug)]
 pub(crate) struct LoggedWill {
     pub message: Message,
@@ -127,14 +128,14 @@ pub(super) struct WantedEvents {
 impl From<&Selection> for WantedEvents {
     fn from(selection: &Selection) -> WantedEvents {
         WantedEvents {
-            sessions: selection.has(EventKind::Session),
-            wills: selection.has(EventKind::Published) || selection.has(EventKind::Dropped),
-            drops: selection.has(EventKind::DroppedOnDisk),
+            sessions: selection.wants_event_kind(EventKind::Session),
+            wills: selection.wants_event_kind(EventKind::Published) || selection.wants_event_kind(EventKind::Dropped),
+            drops: selection.wants_event_kind(EventKind::DroppedOnDisk),
         }
     }
 }
 
-/// An event of a session that no shard has.
+/// An event of a replicated session whose client is not connected to any shard.
 #[derive(Debug)]
 pub(crate) enum SessionEvent {
     Changed(SessionChange),
@@ -145,7 +146,7 @@ pub(crate) enum SessionEvent {
 /// The reason why a shard has to read a queued message from disk: usually to find a member of a shared group for it.
 #[derive(Debug)]
 pub(crate) enum FetchPurpose {
-    /// No replicated member of the group takes the message. It may be forwarded `hops` more times.
+    /// No replicated member of the shared group takes the message. It may be forwarded `hops` more times.
     Orphan { key: Arc<str>, hops: u8 },
     /// The shard has asked for the message, for its own members of this shared group.
     Yielded(Arc<str>),
@@ -167,7 +168,7 @@ pub(crate) struct BacklogSummary {
     pub has_qos0: bool,
 }
 
-/// The session of a connection, with all messages that the connection has to have.
+/// A connection's session after a Raft snapshot, with all messages that the connection should have received.
 #[derive(Debug)]
 pub(crate) struct ResyncedSession {
     pub address: ConnAddress,
@@ -211,7 +212,7 @@ pub(crate) struct AttachedSession {
     pub subscriptions: Box<[Subscription]>,
     pub awaiting_rel: Vec<u16>,
     pub doubtful: Box<[super::unreleased::Fingerprint]>,
-    /// The messages before this position may have been sent. They are `window`; the others follow as deliveries.
+    /// Messages before this queue position may have been sent. They are in `window`; later ones arrive separately.
     pub sent: u64,
     pub window: Vec<QueueItem>,
     pub backlog: BacklogSummary,
@@ -219,8 +220,8 @@ pub(crate) struct AttachedSession {
     pub late_until: u64,
 }
 
-/// A barrier: a shard waits until all shards of the cluster have made a request after a Raft log entry. Only its own replica
-/// tracks this.
+/// A barrier for which a shard waits until every shard of the cluster has confirmed a Raft log entry. Only the replica of
+/// the waiting shard's node tracks the barrier.
 pub(crate) struct FlushBarrier {
     pub round: u64,
     pub index: u64,

@@ -18,8 +18,8 @@ const DOUBT_MS: u64 = 3_000;
 pub(crate) struct QuorumWaitPolicy {
     outlook: CommitOutlook,
     changed_at: Now,
-    /// The end of this node's last wait before it continued without its peer. That wait does not count towards any request's
-    /// timeout.
+    /// The time at which this node last stopped waiting for its only peer and continued alone. The time before that does not
+    /// count towards the timeout of any request.
     alone_at: Now,
 }
 

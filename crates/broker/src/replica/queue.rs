@@ -12,8 +12,8 @@ pub(super) const PACKET_IDS: u64 = 65_535;
 /// Maximum distance in positions between the oldest and the newest message of a window, so that no two share a packet
 /// identifier.
 const HORIZON: u64 = PACKET_IDS;
-/// Maximum bytes of the messages that a client has in flight. Beyond those, the window prefetches up to `AHEAD` messages and
-/// `AHEAD_BYTES`, which last until the acknowledgements have passed through the Raft log.
+/// Maximum bytes of a client's inflight messages. In addition, a connection prefetches up to `AHEAD` messages and
+/// `AHEAD_BYTES` bytes, so that it can keep sending while acknowledgements pass through the Raft log.
 const IN_FLIGHT_BYTES: u64 = 32 << 20;
 pub(super) const AHEAD: usize = 1_024;
 const AHEAD_BYTES: u64 = 1 << 20;
@@ -35,7 +35,7 @@ pub(super) struct QueueLimits {
     pub count: u64,
     pub bytes: u64,
     pub refuses: bool,
-    /// See [`super::request::Facts::window`].
+    /// See [`super::request::ConnectionFacts::window`].
     pub in_flight: u16,
     /// Maximum number of QoS 0 messages in the backlog; 0 means no limit.
     pub qos0: u32,
@@ -52,8 +52,8 @@ impl QueueLimits {
 pub(super) enum FlowControl {
     /// There is no connection.
     Stopped,
-    /// The rules of format 1: the connection gets all messages up to `HORIZON`. QoS 0 messages leave the queue at that
-    /// point.
+    /// No flow control, as in releases with storage format 1: the connection gets up to `HORIZON` messages at once. QoS 0
+    /// messages leave the queue as soon as the connection gets them.
     Unlimited,
     /// The connection gets this many messages in addition to its inflight messages.
     Windowed(usize),
@@ -65,7 +65,7 @@ pub(super) struct Queue {
     contents: Option<Box<QueueContents>>,
     /// The position of the next message.
     pub next: u64,
-    /// The messages before this position are the window. They may have been sent, so only a connection drops them.
+    /// Messages before this position were handed to a connection. They may have been sent, so only it may drop them.
     pub handed: u64,
 }
 
@@ -193,9 +193,10 @@ impl Queue {
         self.remove_from_window(&indexes);
     }
 
-    /// Renumbers old unacknowledged messages, so that they do not block the others at `HORIZON`. They move ahead by whole
-    /// cycles of packet identifiers, and the backlog skips their new positions. The client has acknowledged the message at
-    /// `acknowledged`, so it has received the earlier messages. Returns true if any message has moved.
+    /// Gives old unacknowledged messages later queue positions, so they do not block newer messages at the `HORIZON` limit.
+    /// They move by whole cycles of packet identifiers, and the backlog skips their new positions. The client has
+    /// acknowledged the message at `acknowledged`, so it has received the earlier ones. Returns true if any message has
+    /// moved.
     #[inline]
     pub fn renumber_before(&mut self, acknowledged: u64) -> bool {
         let Some(first) = self.window.front().map(|first| first.position).filter(|first| *first < acknowledged) else {
@@ -210,8 +211,8 @@ impl Queue {
         };
         let moves = count > 0 && self.window.range(..count).all(|item| item.qos() > 0);
         if moves {
-            // Clear the group of a QoS 2 message: only its old position showed that it was sent and must not return to its
-            // group.
+            // Clear the shared group of a renumbered QoS 2 message. The message was sent and must not return to its group,
+            // but its new position no longer shows that.
             let group = |item: &QueueItem| if item.qos() == 2 { (0, 0) } else { (item.group, item.affinity) };
             for item in self.window.range_mut(..count) {
                 (item.position, (item.group, item.affinity)) = (item.position + rounds * HORIZON, group(item));
@@ -268,9 +269,9 @@ impl QueueContents {
         u64::from(self.backlog.grouped) + u64::from(self.window_grouped)
     }
 
-    /// The flow control under the current rules. A limit on the message count is enforced by the mailbox, which then must
-    /// get the messages.
-    pub fn windowed_flow(&self, time: u64) -> FlowControl {
+    /// Returns the flow control for a connection with prefetching. If the queue limits the number of messages, the mailbox
+    /// enforces that limit, and so must get the messages.
+    pub fn windowed_flow_control(&self, time: u64) -> FlowControl {
         let ahead = if self.limits.count > 0 && !self.limits.refuses {
             AHEAD
         } else {
@@ -301,8 +302,8 @@ impl QueueContents {
         self.window.insert(self.window.partition_point(|other| other.position <= item.position), item);
     }
 
-    /// Removes the window items at these ascending indexes. The longest run of remaining items is not moved: a slow consumer
-    /// leaves thousands.
+    /// Removes the window items at these ascending indexes. The longest sequence of remaining items is not moved, because a
+    /// slow consumer leaves thousands.
     fn remove_from_window(&mut self, indexes: &[usize]) {
         for at in indexes {
             self.window_bytes -= self.window[*at].bytes();
@@ -337,8 +338,8 @@ impl QueueContents {
         before - backlog.len
     }
 
-    /// Drops the oldest QoS 0 messages above their limit, or above their `earlier` count if that was higher. Returns how
-    /// many it dropped.
+    /// Drops the oldest QoS 0 messages that exceed the QoS 0 limit, or the previous count `earlier` if that was higher.
+    /// Returns the number of dropped messages.
     #[inline]
     pub fn limit_qos0(&mut self, earlier: u32, dropped: impl FnMut(QueueItem)) -> u64 {
         let (before, most) = (self.backlog.len, self.limits.qos0.max(earlier));
@@ -382,8 +383,8 @@ impl QueueContents {
     }
 
     /// Removes the message with this packet identifier from the window, and returns its position.
-    pub fn remove(&mut self, id: u16) -> Option<u64> {
-        let at = self.find(id)?;
+    pub fn remove_by_packet_id(&mut self, id: u16) -> Option<u64> {
+        let at = self.find_by_packet_id(id)?;
         self.window_bytes -= self.window[at].bytes();
         self.window_grouped -= u32::from(self.window[at].group != 0);
         let item = if at == 0 { self.window.pop_front() } else { self.window.remove(at) };
@@ -395,7 +396,7 @@ impl QueueContents {
 
     /// The client has received a QoS 2 message: only its PUBREL is repeated from now on.
     pub fn mark_pubrec_received(&mut self, id: u16) {
-        if let Some(item) = self.find(id).map(|at| &mut self.window[at]).filter(|item| item.qos() == 2) {
+        if let Some(item) = self.find_by_packet_id(id).map(|at| &mut self.window[at]).filter(|item| item.qos() == 2) {
             self.window_bytes -= item.bytes();
             item.stored = None;
         }
@@ -405,7 +406,7 @@ impl QueueContents {
         self.window.partition_point(|item| item.position < position)
     }
 
-    fn find(&self, id: u16) -> Option<usize> {
+    fn find_by_packet_id(&self, id: u16) -> Option<usize> {
         let first = self.window.front()?.position;
         let position = position_of(id, first);
         let at = if position == first { 0 } else { self.count_before(position) };
@@ -442,11 +443,11 @@ mod tests {
             let mut queue = Queue::default();
             push(&mut queue, 65_538, 1, 9);
             assert!(handed(&mut queue, flow).into_iter().eq(1..=65_535));
-            queue.remove(2);
+            queue.remove_by_packet_id(2);
             assert_eq!(handed(&mut queue, flow), []);
-            queue.remove(1);
+            queue.remove_by_packet_id(1);
             assert_eq!(handed(&mut queue, flow), [1, 2]);
-            queue.remove(2);
+            queue.remove_by_packet_id(2);
             assert!(queue.iter(0).all(|item| item.position != 65_536));
         }
     }
@@ -463,13 +464,13 @@ mod tests {
             push(&mut queue, 140_000, 1, 9);
             while let Some(id) = in_flight.pop_front() {
                 assert_ne!(id, 1);
-                let position = queue.remove(id).expect("it is in flight");
+                let position = queue.remove_by_packet_id(id).expect("it is in flight");
                 queue.renumber_before(position);
                 in_flight.extend(handed(&mut queue, flow));
                 taken += 1;
             }
             assert_eq!((taken, queue.len()), (140_003, 1));
-            assert!(queue.remove(1).is_some());
+            assert!(queue.remove_by_packet_id(1).is_some());
         }
     }
 

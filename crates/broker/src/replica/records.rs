@@ -6,14 +6,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use consensus::codec::{self, Raw};
 use mqtt::{Epoch, MessageRef, Properties, QoS};
 
-use super::request::{CheckedMessageBytes, Request, SessionRules, SessionTerms, SessionUpdate};
+use super::request::{CheckedMessageBytes, Request, SessionParameters, SessionRules, SessionUpdate};
 use crate::clients::client::NEVER;
 use crate::{DropReason, Event, Options};
 
-/// A sink buffer is stored as two sessions, whose ids begin with these prefixes. No client id has U+0000. [MQTT-1.5.4-2]
+/// Id prefixes of the two pseudo-sessions that store a sink buffer. They cannot collide with client ids, which have no
+/// U+0000. [MQTT-1.5.4-2]
 pub(super) const RECORDS: &str = "\0buffer ";
 pub(super) const DEAD_LETTERS: &str = "\0dead letters ";
-/// Maximum number of bytes of records that an observer may hold.
+/// Maximum bytes of sink records that one observer may collect before its shard takes them.
 const BYTES_MAX: usize = 32 << 20;
 
 /// A node's handle for a sink buffer in the Raft log.
@@ -142,10 +143,10 @@ pub(super) fn encode_record_message(out: &mut Vec<u8>, created: Epoch, parts: &[
 /// Encodes a request to create the session of a buffer unless it exists. The session has no expiry and no limit.
 pub(crate) fn encode_create_buffer(out: &mut Vec<u8>, id: &str) {
     let rules = SessionRules { expiry: NEVER, queue_max: 0, keeps_qos0: false, upgrades_qos: false };
-    codec::put(out, &Request::Prepare(SessionTerms { id, rules, facts: Raw(&[]) }, Vec::new()));
+    codec::put(out, &Request::Prepare(SessionParameters { id, rules, facts: Raw(&[]) }, Vec::new()));
 }
 
-/// Encodes a request to append a message to a buffer. It is the only request of format 1 that queues without a subscription.
+/// Encodes a request that appends a message to a sink buffer. Releases with storage format 1 understand this request too.
 pub(crate) fn encode_append_record(out: &mut Vec<u8>, id: &str, message: &[u8]) {
     let options = Options { qos: 1, ..Options::default() }.pack();
     codec::put(

@@ -16,15 +16,15 @@ use super::sessions::{ITEM_BYTES, Sessions};
 use super::walk::QueueOwner;
 use crate::routing::routes::split_shared_filter;
 
-/// One cut of the queues frees this fraction (1/N) of all backlogs.
+/// Shortening the queues during a shortage frees this fraction (1/N) of all backlogs.
 const FREED_SHARE: u64 = 4;
-/// Milliseconds until a cut of the queues shows in disk and memory use. An earlier cut happens only if the queues have grown
-/// back.
+/// Milliseconds until shortened queues show in disk and memory use. Within this time the queues are shortened again only if
+/// they have grown back.
 const EFFECT_MS: u64 = 5_000;
 /// A backlog counts as large above this fraction (1/N) of the size to which queues are cut.
 const LARGE_SHARE: u64 = 16;
-/// Maximum number of filters of large backlogs that are recorded. If other backlogs use up the reserve, all messages are
-/// refused.
+/// Maximum number of topic filters that are recorded for large backlogs. If unrecorded backlogs use up the reserve of disk
+/// or memory, all messages are refused.
 const FILTERS_MAX: usize = 10_000;
 /// Number of queues that one step visits.
 const STEP_QUEUES: usize = 8_192;
@@ -32,7 +32,7 @@ const STEP_QUEUES: usize = 8_192;
 const PAUSE_MS: u64 = 50;
 const QUEUES_PER_MS: u64 = 500;
 
-/// The shortage in the cluster, and what this node may do about it.
+/// The current shortage of disk or memory in the cluster, and whether this node may shorten queues to relieve it.
 #[derive(Clone, Copy)]
 pub(super) struct ReliefConditions {
     pub shortage: Shortage,
@@ -74,7 +74,7 @@ impl ShortageRelief {
         self.round = None;
     }
 
-    /// Adds requests for the leader to `out`. Returns the large backlogs at the end of a round.
+    /// Visits the next queues, and appends requests to shorten them to `out`. Returns the large backlogs at the end.
     pub fn step(
         &mut self,
         sessions: &Sessions,
@@ -94,7 +94,7 @@ impl ShortageRelief {
         for _ in 0..STEP_QUEUES {
             round.last = sessions.next_queue_owner(round.last.as_ref());
             if round.last.is_some() {
-                round.visit(sessions, out);
+                round.visit_current_queue(sessions, out);
             } else if let Some(SecondPassResults { filters, buffers, .. }) = round.findings {
                 self.next_at = now.at + PAUSE_MS + sessions.len() as u64 / QUEUES_PER_MS;
                 let [delayed, all] = [sessions.delayed.add_to_size(StateSize::default()), sessions.size()]
@@ -113,7 +113,7 @@ impl ShortageRelief {
                 // Queues may share their messages on disk, so cutting many small queues frees less than the sum of their
                 // sizes.
                 let least = if let Shortage::Disk(_) = round.need.shortage { round.sizes.largest } else { 0 };
-                let level = round.sizes.cut_level().max(least - least / FREED_SHARE);
+                let level = round.sizes.target_backlog_size().max(least - least / FREED_SHARE);
                 let (filters, buffers) = Default::default();
                 round.findings = Some(SecondPassResults { level, cuts, filters, buffers });
             }
@@ -124,7 +124,7 @@ impl ShortageRelief {
 }
 
 impl ReliefRound {
-    fn visit(&mut self, sessions: &Sessions, out: &mut Vec<u8>) {
+    fn visit_current_queue(&mut self, sessions: &Sessions, out: &mut Vec<u8>) {
         let Some((owner, (name, queue))) = self.last.as_ref().and_then(|it| Some((it, sessions.queue_of(it)?))) else {
             return;
         };
@@ -183,7 +183,7 @@ fn shorten_request_count(queue: &Queue, size: u64, level: u64) -> u64 {
     1 + size.saturating_sub(level) / mean / SHORTENED_MAX
 }
 
-/// A histogram of the backlogs without their messages of QoS 0.
+/// A histogram of the backlog sizes, not counting QoS 0 messages.
 #[derive(Default)]
 struct BacklogHistogram {
     /// The number of backlogs and the sum of their sizes, by the lower bound of their bucket.
@@ -204,8 +204,8 @@ impl BacklogHistogram {
         }
     }
 
-    /// The size to which backlogs must be cut. It is above all backlogs if dropping the QoS 0 messages frees enough.
-    fn cut_level(&self) -> u64 {
+    /// The size to which backlogs must be shortened. It exceeds all backlogs if dropping the QoS 0 messages frees enough.
+    fn target_backlog_size(&self) -> u64 {
         let excess = (self.total / FREED_SHARE).saturating_sub(self.qos0);
         if self.buckets.is_empty() || (excess == 0 && self.qos0 > 0) {
             return u64::MAX;
@@ -229,7 +229,7 @@ mod tests {
     fn level(backlogs: &[(u64, u64)]) -> u64 {
         let mut sizes = BacklogHistogram::default();
         backlogs.iter().for_each(|(size, qos0)| sizes.add(*size, *qos0));
-        sizes.cut_level()
+        sizes.target_backlog_size()
     }
 
     #[test]

@@ -26,7 +26,7 @@ pub struct RequestBatch {
     /// The sequence number of this batch among the shard's batches that have requests.
     pub(crate) number: u64,
     pub(crate) requests: Vec<u8>,
-    /// True if the shard wants to be told when all nodes have the routes from these requests.
+    /// True if the shard wants a notification once all nodes know the routes that these requests create.
     pub(crate) has_routes: bool,
     /// Look-ups of client ids that may have a session. The replica answers them locally, without a Raft log entry.
     pub(crate) probes: Vec<(ConnAddress, Arc<str>, SessionProbe)>,
@@ -60,8 +60,8 @@ pub(crate) enum Request<'a> {
     Attach(AttachRequest<'a>),
     /// A change by an operator, of a session without a connection.
     Absent(&'a str, SessionUpdate<'a>),
-    /// A session in memory is about to move into the Raft log, which keeps messages for it from now on.
-    Prepare(SessionTerms<'a>, Vec<Subscription>),
+    /// Announces that an in-memory session is about to move into the Raft log. The log queues its messages from now on.
+    Prepare(SessionParameters<'a>, Vec<Subscription>),
     /// Completes the move of a session from memory into the Raft log.
     Adopt(Box<AdoptedSession<'a>>),
     /// Cancels the move of a session into the Raft log: the session stays in memory.
@@ -70,43 +70,43 @@ pub(crate) enum Request<'a> {
     Reset,
 }
 
-/// A request that needs the current replication rules. It is encoded as a [`Request::Publish`] without a valid frame, which
-/// nodes of format 1 ignore. An unknown [`Request`] would make them skip the rest of the proposal.
+/// A request that releases with storage format 1 do not support. It is encoded as a [`Request::Publish`] without a valid
+/// frame, which those releases ignore. An unknown [`Request`] would make them skip the rest of the proposal.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Extension<'a> {
     /// A connection has sent all its QoS 0 messages before this queue position.
     Passed(AttachmentToken, u64),
-    /// The shard with this number takes messages from the work queue of a group, for members without replicated sessions.
+    /// The shard with this number takes messages from a shared group's queue, for members without replicated sessions.
     Yield(&'a str, u16),
     /// Drops the work queue of a shared group that has no members, replicated or not.
     Abandon(&'a str),
     /// Removes the expired messages that wait for the session in this slot, or for a group.
     Expire(u32),
     ExpireInGroup(&'a str),
-    /// The next [`Request::Adopt`] comes from another Raft history, and its messages are only packet identifiers to release.
-    /// With `subscribes`, an existing session also gets the imported subscriptions.
+    /// The next [`Request::Adopt`] imports a session from another Raft history; its messages are only packet identifiers
+    /// that need a PUBREL. With `subscribes`, an existing session also gets the imported subscriptions.
     Import {
         subscribes: bool,
-        /// Further state of the imported session. Release 0.3 neither writes nor reads this field. It needs version 3 of the
-        /// rules.
+        /// Further state of the imported session. Release 0.3 neither writes nor reads this field. It needs state machine
+        /// version 3.
         #[serde(deserialize_with = "codec::or_default")]
         past: Option<ImportedSessionState>,
     },
-    /// A message from another Raft history, and whether it is a will. With rules version 3, a will is dropped if its client
-    /// is connected.
+    /// A message from another Raft history, and whether it is a will. From state machine version 3 on, a will is dropped if
+    /// its client is connected.
     Imported(CheckedMessageBytes<'a>, Vec<Recipient<'a>>, #[serde(deserialize_with = "codec::or_default")] bool),
-    /// The node that continued alone has a peer again.
+    /// The node of a two-node cluster that ran alone is connected to a peer again.
     Reunited,
     Will(#[serde(borrow)] WillRequest<'a>),
     Delayed(#[serde(borrow)] DelayedRequest<'a>),
     /// A request about a sink buffer, with the id of one of the buffer's two sessions.
     Buffer(&'a str, BufferRequest<'a>),
     /// Drops the queued QoS 0 messages of the session in this slot, or of a group. Then drops the oldest other messages down
-    /// to the given size, unless the queue refuses publishers instead. Both variants need version 3 of the rules.
+    /// to the given size, unless the queue refuses publishers instead. Both variants need state machine version 3.
     Shorten(u32, BacklogSize),
     ShortenGroup(&'a str, BacklogSize),
-    /// Sets new limits and expiry for a session, unless a connection has attached after the entry `attached_in`. Needs rules
-    /// version 3.
+    /// Sets new limits and expiry for a session, unless a connection has attached after the Raft log entry `attached_in`.
+    /// Needs state machine version 3.
     Limit {
         id: &'a str,
         attached_in: u64,
@@ -124,16 +124,16 @@ pub(crate) enum Extension<'a> {
         shard: u16,
         shards: u16,
     },
-    /// The session continues in the memory of its node, which has the messages before position `received`. Needs rules
-    /// version 3.
+    /// Removes a session from the Raft log, because it continues in the memory of its node. That node already has the
+    /// messages before position `received`. Needs state machine version 3.
     Release {
         id: &'a str,
         attachment: u64,
         received: u64,
     },
-    /// Makes each node report when it has applied this entry, as for a new subscription. Needs version 3 of the rules.
+    /// Makes each node report when it has applied this entry, as for a new subscription. Needs state machine version 3.
     Barrier,
-    /// The fingerprint of the preceding QoS 2 message of [`Publisher::Once`]. Needs version 3 of the rules.
+    /// The checksum that identifies the preceding QoS 2 message of [`Publisher::Once`]. Needs state machine version 3.
     Fingerprint(AttachmentToken, Fingerprint),
 }
 
@@ -142,7 +142,7 @@ pub(crate) enum Extension<'a> {
 pub(crate) struct ImportedSessionState {
     /// The index of the last entry that both Raft histories have in common.
     pub fork: u64,
-    /// The node of the session's last connection, unless that connection ended before the fork.
+    /// The node of the session's last connection, unless that connection ended before the two Raft histories diverged.
     pub used_on: Option<NodeKey>,
     /// True if the connection ended normally, false if its node was lost. That happened at least `absent_ms` milliseconds
     /// ago.
@@ -200,7 +200,7 @@ pub(crate) enum BufferRequest<'a> {
     Release,
     /// Removes the records with these ids, which are sorted.
     Take(Vec<BufferRecordId>),
-    /// Removes the dead letters before a position, and appends them to another session if one is named.
+    /// Removes the dead letters before a position, and appends them to another session of the sink buffer if one is named.
     Move {
         before: u64,
         to: Option<&'a str>,
@@ -219,26 +219,26 @@ pub(crate) enum DelayedRequest<'a> {
         old: Key,
         new: Key,
     },
-    /// The named node cannot return, so its tombstones are no longer needed.
+    /// The named node has left permanently, so the tombstones of its delayed messages are no longer needed.
     Forget(NodeKey),
 }
 
-/// A request about the copies of wills. A `stamp` is the time of the claim of a client id, and identifies one connection.
+/// A request about the wills that the Raft log stores as a backup. The timestamp `stamp` identifies a connection.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum WillRequest<'a> {
-    /// Stores the copy of a will. `renewed_by` names the shard if that shard has sent this will before.
+    /// Stores a backup copy of a will in the Raft log. `renewed_by` names the shard if that shard has sent this will before.
     Keep { id: &'a str, stamp: u64, message: CheckedMessage, renewed_by: Option<u16> },
     /// Removes the copy of a will, because the connection has ended or its client has a newer connection.
     Remove { id: &'a str, stamp: u64 },
     /// Another Raft history has published the wills of a node up to this timestamp.
     Published(NodeKey, u64),
-    /// The node has just evicted this client. Its session's will becomes a copy, which waits for its whole delay or for any
-    /// CONNECT.
+    /// The node has just evicted this client. The will is moved out of its session and stored separately in the Raft log. It
+    /// is published after its full delay, unless the client connects again first.
     Hold(&'a str),
-    /// Like `Hold`, for a client without a session. This variant and the next need version 3 of the rules.
+    /// Stores the will of an evicted client that has no session. This variant and the next need state machine version 3.
     Start { id: &'a str, stamp: u64, will: Will },
-    /// Another Raft history has considered a node lost for `for_ms`. It had the sessions attached up to `entry`; 0 means
-    /// all.
+    /// Another Raft history has treated `node` as lost for `for_ms` milliseconds. That history knew the sessions that were
+    /// attached up to the Raft log index `entry`; 0 means all sessions.
     Lost { node: NodeKey, for_ms: u64, entry: u64 },
 }
 
@@ -264,7 +264,7 @@ impl<'a> Extension<'a> {
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum Publisher {
-    /// No connection waits for the message, so it is never withdrawn.
+    /// No connection waits for the commit of the message, so the request is never withdrawn.
     Any,
     /// The connection with this serial number.
     Connection(u64),
@@ -282,8 +282,8 @@ pub(crate) enum SessionUpdate<'a> {
     /// The client has sent PUBREL.
     Released(u16),
     Subscribe(Subscription),
-    /// Ends a subscription. For a shared group that an offline client has already left, it says that other members can take
-    /// its messages.
+    /// Ends a subscription. If an offline client has already left this shared group, the request instead lets other members
+    /// take the client's messages.
     Unsubscribe(&'a str),
     /// A retained message for a new subscription. It is skipped if the queue has a newer one for the topic at or after
     /// position `since`.
@@ -302,7 +302,7 @@ pub(crate) enum SessionUpdate<'a> {
     End,
 }
 
-/// One attachment of a session: the fencing token of a connection.
+/// The fencing token that ties a session to one connection. Requests with an outdated token are ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AttachmentToken {
     pub slot: u32,
@@ -324,7 +324,7 @@ impl AttachmentToken {
 pub(crate) struct ConnAddress {
     pub shard: u16,
     pub slot: u32,
-    /// A serial number that the shard never reuses, not even as the serial number of a connection.
+    /// A serial number that the shard never reuses. It also differs from the serial numbers of all accepted connections.
     pub serial: u64,
 }
 
@@ -332,7 +332,7 @@ pub(crate) struct ConnAddress {
 pub(crate) struct AttachRequest<'a> {
     pub address: ConnAddress,
     #[serde(borrow)]
-    pub terms: SessionTerms<'a>,
+    pub terms: SessionParameters<'a>,
     pub clean_start: bool,
     /// True if a session is created when none exists.
     pub creates: bool,
@@ -341,7 +341,7 @@ pub(crate) struct AttachRequest<'a> {
 
 /// The part of a session that each connection sets anew.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct SessionTerms<'a> {
+pub(crate) struct SessionParameters<'a> {
     pub id: &'a str,
     pub rules: SessionRules,
     /// The encoded [`ConnectionFacts`].
@@ -359,7 +359,7 @@ pub(crate) struct SessionRules {
     pub upgrades_qos: bool,
 }
 
-/// Details of a session's latest connection. Earlier releases keep these bytes unchanged, and ignore the last fields.
+/// Details of a session's latest connection. Earlier releases store these bytes unchanged, and ignore the last fields.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ConnectionFacts<'a> {
     pub level: u8,
@@ -383,10 +383,10 @@ pub(crate) struct ConnectionFacts<'a> {
     /// If set, a full queue refuses publishers, and this limit replaces [`SessionRules::queue_max`].
     #[serde(deserialize_with = "codec::or_default")]
     pub refuses_at: Option<u32>,
-    /// Maximum number of QoS 0 messages in the backlog; 0 means no limit. Used from version 3 of the rules on.
+    /// Maximum number of QoS 0 messages in the backlog; 0 means no limit. Used from state machine version 3 on.
     #[serde(deserialize_with = "codec::or_default")]
     pub qos0_max: u32,
-    /// Limits which sessions the connection may take over. Used from version 3 of the rules on.
+    /// Limits which sessions the connection may take over. Used from state machine version 3 on.
     #[serde(deserialize_with = "codec::or_default")]
     pub restriction: TakeoverRestriction,
 }
@@ -412,7 +412,7 @@ pub(crate) struct Will {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct AdoptedSession<'a> {
     #[serde(borrow)]
-    pub terms: SessionTerms<'a>,
+    pub terms: SessionParameters<'a>,
     pub subscriptions: Vec<Subscription>,
     pub will: Option<Will>,
     pub awaiting_rel: Vec<u16>,

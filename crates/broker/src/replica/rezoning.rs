@@ -82,7 +82,7 @@ impl Replica {
 
     /// Appends a request for new limits if the session in this slot is out of date, and this node is responsible for it.
     fn encode_limit_update(&self, slot: u32, is_leader: bool, out: &mut Vec<u8>) -> Option<()> {
-        let session = self.sessions().table.pages.get(slot).filter(|session| session.is_absent())?;
+        let session = self.sessions().table.pages.get(slot).filter(|session| session.is_offline_client())?;
         if session.node != self.node && (!is_leader || self.copying.members.contains(&session.node)) {
             return None;
         }

@@ -7,8 +7,8 @@ use serde::Deserialize;
 
 use super::request::{Publisher, Request};
 
-/// Appends one [`Request::Publish`] for each element of `ends`. The frame of each is `head` followed by that element.
-pub(crate) fn encode_publish_run<'a>(
+/// Appends one [`Request::Publish`] for each element of `ends`. Each message frame is `head` followed by that element.
+pub(crate) fn encode_publish_series<'a>(
     out: &mut Vec<u8>,
     by: Publisher,
     head: &[u8],
@@ -32,7 +32,7 @@ pub(crate) fn encode_publish_run<'a>(
 /// Reads the requests of a proposal.
 pub(super) struct RequestReader<'a> {
     pub whole: JournaledBytes<'a>,
-    /// The encoding of the last request. `rest` has the bytes after that request and its run.
+    /// The encoding of the last request. `rest` has the bytes after that request and the similar requests read with it.
     last: &'a [u8],
     rest: &'a [u8],
 }
@@ -61,19 +61,19 @@ impl<'a> RequestReader<'a> {
     }
 
     /// Takes the next request if it differs from the last request only in its final packet identifier, which was `id`.
-    pub fn next_id_in_run(&mut self, id: u16) -> Option<u16> {
-        self.next_field_in_run(varint_len(id.into()), Some)
+    pub fn next_packet_id_in_series(&mut self, id: u16) -> Option<u16> {
+        self.next_field_in_series(varint_len(id.into()), Some)
     }
 
     /// Takes the next request if it differs from the last request only in its final `frame`, and `read` accepts the new
     /// frame.
-    pub fn next_frame_in_run<R>(&mut self, frame: &[u8], read: impl FnOnce(&'a [u8]) -> Option<R>) -> Option<R> {
-        self.next_field_in_run(varint_len(frame.len()) + frame.len(), read)
+    pub fn next_frame_in_series<R>(&mut self, frame: &[u8], read: impl FnOnce(&'a [u8]) -> Option<R>) -> Option<R> {
+        self.next_field_in_series(varint_len(frame.len()) + frame.len(), read)
     }
 
     /// Takes the next request if it differs from the last request only in the field `message`, and `read` accepts the new
     /// message.
-    pub fn next_message_in_run<R>(&mut self, message: &[u8], read: impl FnOnce(&'a [u8]) -> Option<R>) -> Option<R> {
+    pub fn next_message_in_series<R>(&mut self, message: &[u8], read: impl FnOnce(&'a [u8]) -> Option<R>) -> Option<R> {
         let offset = (self.whole.address_of(message) - self.whole.address_of(self.last)) as usize;
         let (start, end) = (&self.last[..offset - varint_len(message.len())], &self.last[offset + message.len()..]);
         let mut rest = self.rest.strip_prefix(start).filter(|_| start.last() < Some(&0x80))?;
@@ -83,7 +83,7 @@ impl<'a> RequestReader<'a> {
         Some(result)
     }
 
-    fn next_field_in_run<T: Deserialize<'a>, R>(
+    fn next_field_in_series<T: Deserialize<'a>, R>(
         &mut self,
         field_bytes: usize,
         read: impl FnOnce(T) -> Option<R>,
@@ -124,8 +124,8 @@ mod tests {
         let Some(Request::Absent("a", SessionUpdate::Retained { message, .. })) = requests.next_request() else {
             panic!()
         };
-        assert_eq!(requests.next_message_in_run(message.0, |_| None::<()>), None);
-        assert!(std::iter::from_fn(|| requests.next_message_in_run(message.0, Some)).eq(&messages[1..3]));
+        assert_eq!(requests.next_message_in_series(message.0, |_| None::<()>), None);
+        assert!(std::iter::from_fn(|| requests.next_message_in_series(message.0, Some)).eq(&messages[1..3]));
         assert!(matches!(requests.next_request(), Some(Request::Absent("b", _))));
     }
 
@@ -134,7 +134,7 @@ mod tests {
         let (by, head, bytes) = (Publisher::Connection(300), b"head", [7; 20_000]);
         let ends = [0, 0, 123, 123, 124, 5, 16_379, 16_380].map(|length| &bytes[..length]);
         let (mut run, mut singles) = (Vec::new(), Vec::new());
-        encode_publish_run(&mut run, by, head, ends.into_iter());
+        encode_publish_series(&mut run, by, head, ends.into_iter());
         for end in ends {
             codec::put(&mut singles, &Request::Publish { by, frame: Raw(&[head, end].concat()) });
         }
@@ -142,7 +142,7 @@ mod tests {
 
         let mut requests = RequestReader::new(JournaledBytes { bytes: &run, address: 0 });
         assert!(requests.next_request().is_some());
-        let others = std::iter::from_fn(|| requests.next_frame_in_run(head, |frame| frame.strip_prefix(head)));
+        let others = std::iter::from_fn(|| requests.next_frame_in_series(head, |frame| frame.strip_prefix(head)));
         assert!(others.eq(ends[1..].iter().copied()));
     }
 }

@@ -11,13 +11,13 @@ use super::lazy::LazyList;
 use super::notice::BacklogSummary;
 use super::packed::SessionQueue;
 use super::queue::{Queue, QueueLimits};
-use super::request::{ConnAddress, ConnectionFacts, QueueRules, SessionRules, SessionTerms, Subscription, Will};
+use super::request::{ConnAddress, ConnectionFacts, QueueRules, SessionParameters, SessionRules, Subscription, Will};
 use super::unreleased::AwaitingRel;
 use crate::clients::client::NEVER;
 use crate::clients::will::ConnectionEnd;
 
-/// Minimum milliseconds between the loss of a session's node and the session's will or expiry. The subscribers on that node
-/// need this time to reconnect.
+/// Minimum milliseconds between the loss of a session's node and the publication of its will or its expiry. Subscribers of
+/// the lost node need this time to reconnect.
 const SETTLE_MS: u64 = 2_000;
 
 /// One replicated session. `sessions/merge.rs` says how each field is treated when two Raft histories merge.
@@ -31,7 +31,7 @@ pub(super) struct Session {
     /// The node of the latest connection. `attached_in` is the index of the Raft log entry that attached that connection.
     pub node: NodeKey,
     pub attached_in: u64,
-    pub presence: Presence,
+    pub presence: SessionPresence,
     /// The subscriptions, sorted by filter.
     pub subscriptions: Box<[Subscription]>,
     pub will: Option<Box<Will>>,
@@ -44,7 +44,7 @@ pub(super) struct Session {
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) enum Presence {
+pub(super) enum SessionPresence {
     Attached {
         address: ConnAddress,
         attachment: u64,
@@ -66,24 +66,24 @@ pub(super) enum DetachReason {
     Prepared,
 }
 
-impl Presence {
-    pub fn detached(how: DetachReason, EntryInfo { index, time, unix, .. }: EntryInfo) -> Presence {
-        Presence::Detached { how, index, time, unix }
+impl SessionPresence {
+    pub fn detached(how: DetachReason, EntryInfo { index, time, unix, .. }: EntryInfo) -> SessionPresence {
+        SessionPresence::Detached { how, index, time, unix }
     }
 
-    pub fn ends_at(self, rules: SessionRules) -> Option<u64> {
+    pub fn expires_at(self, rules: SessionRules) -> Option<u64> {
         self.time_after_detach(rules.expiry).filter(|_| rules.expiry != NEVER)
     }
 
     fn time_after_detach(self, seconds: u32) -> Option<u64> {
-        let Presence::Detached { how, time, .. } = self else { return None };
+        let SessionPresence::Detached { how, time, .. } = self else { return None };
         let least = if how == DetachReason::Disconnected { 0 } else { SETTLE_MS };
         Some(time.saturating_add((u64::from(seconds) * 1_000).max(least)))
     }
 }
 
 impl Session {
-    pub fn new(node: NodeKey, terms: SessionTerms<'_>, how: DetachReason, position: EntryInfo) -> Session {
+    pub fn new(node: NodeKey, terms: SessionParameters<'_>, how: DetachReason, position: EntryInfo) -> Session {
         Session {
             id: terms.id.into(),
             rules: terms.rules,
@@ -91,7 +91,7 @@ impl Session {
             created_at: position.unix,
             node,
             attached_in: 0,
-            presence: Presence::detached(how, position),
+            presence: SessionPresence::detached(how, position),
             subscriptions: Box::default(),
             will: None,
             awaiting_rel: LazyList::default(),
@@ -106,25 +106,24 @@ impl Session {
     }
 
     pub fn is_attached(&self) -> bool {
-        matches!(self.presence, Presence::Attached { .. })
+        matches!(self.presence, SessionPresence::Attached { .. })
     }
 
     /// True if the session belongs to an offline client: it is not attached, not still in a node's memory, and not a sink
     /// buffer.
-    pub fn is_absent(&self) -> bool {
-        !self.is_attached() && !self.is_prepared() && !self.is_buffer()
+    pub fn is_offline_client(&self) -> bool {
+        !self.is_attached() && !self.is_still_in_node_memory() && !self.is_buffer()
     }
 
     /// True if a connection may have changed the session after the Raft log entry with this index.
     pub fn has_been_attached_since(&self, entry: u64) -> bool {
-        let has_left =
-            matches!(self.presence, Presence::Detached { how: DetachReason::Disconnected, index, .. } if index > entry);
+        let has_left = matches!(self.presence, SessionPresence::Detached { how: DetachReason::Disconnected, index, .. } if index > entry);
         self.is_attached() || self.attached_in > entry || has_left
     }
 
     #[inline]
     pub fn queue(&self) -> Cow<'_, Queue> {
-        self.queue.view(|| self.limits())
+        self.queue.view(|| self.queue_limits())
     }
 
     #[inline]
@@ -140,12 +139,12 @@ impl Session {
         }
     }
 
-    pub fn limits(&self) -> QueueLimits {
+    pub fn queue_limits(&self) -> QueueLimits {
         limits(self.rules, &self.facts)
     }
 
     pub fn queue_rules(&self) -> QueueRules {
-        let QueueLimits { count, bytes, refuses, qos0, .. } = self.limits();
+        let QueueLimits { count, bytes, refuses, qos0, .. } = self.queue_limits();
         QueueRules { count: count as u32, bytes, refuses, qos0, keeps_qos0: self.rules.keeps_qos0 }
     }
 
@@ -155,7 +154,7 @@ impl Session {
     }
 
     /// The approximate size of the session in a snapshot, without its subscriptions and its queue.
-    pub fn image_bytes(&self) -> u64 {
+    pub fn snapshot_bytes(&self) -> u64 {
         (48 + self.id.len() + self.facts.len() + self.will.as_ref().map_or(0, |will| will.message.0.as_bytes().len()))
             as u64
     }
@@ -165,30 +164,30 @@ impl Session {
         codec::take::<ConnectionFacts<'_>>(&mut &*self.facts).is_some_and(|facts| facts.clean_start)
     }
 
-    pub fn is_prepared(&self) -> bool {
-        matches!(self.presence, Presence::Detached { how: DetachReason::Prepared, .. })
+    pub fn is_still_in_node_memory(&self) -> bool {
+        matches!(self.presence, SessionPresence::Detached { how: DetachReason::Prepared, .. })
     }
 
     /// The address of the session's connection, if that connection is on the node `own`.
     pub fn local_conn_address(&self, own: Option<NodeKey>) -> Option<ConnAddress> {
         match self.presence {
-            Presence::Attached { address, .. } if Some(self.node) == own => Some(address),
+            SessionPresence::Attached { address, .. } if Some(self.node) == own => Some(address),
             _ => None,
         }
     }
 
-    /// Returns the position from which no QoS 2 message has been sent. A connection gets more messages than it may have in
-    /// flight, but it sends in order, and the Raft log has a message's PUBREC before the inflight window has space for
-    /// another.
+    /// Returns the queue position from which no QoS 2 message can have been sent. A connection prefetches more messages than
+    /// fit into its inflight window. But it sends in order, and reuses an inflight slot only after the Raft log has the
+    /// PUBREC.
     pub fn qos2_sent_until(&self, unix: u64) -> u64 {
-        let window = self.limits().in_flight;
+        let window = self.queue_limits().in_flight;
         let beyond = self.qos2_awaiting_pubrec(unix).nth(window.into()).filter(|_| window > 0);
         beyond.map_or(self.queue().handed, |item| item.position)
     }
 
-    /// Returns the encoded facts of a new connection with a larger inflight window, if that is needed to cover the QoS 2
-    /// messages that earlier connections may have sent. Release 0.3 loses the last fields in this step, so all nodes clear
-    /// them.
+    /// Returns the encoded [`ConnectionFacts`] of a new connection with a larger inflight window, if the QoS 2 messages that
+    /// earlier connections may have sent need one. Release 0.3 loses the last fields when it re-encodes, so all nodes clear
+    /// them to keep the replicas equal.
     pub fn facts_with_wider_window(&self, mut new: &[u8], unix: u64) -> Option<Box<[u8]>> {
         self.qos2_awaiting_pubrec(unix).next()?;
         let (facts, end) = (codec::take::<ConnectionFacts<'_>>(&mut new)?, self.qos2_sent_until(unix));
@@ -211,7 +210,7 @@ impl Session {
             .filter(move |item| item.qos() == 2 && item.stored.is_some() && item.expires_at() > unix)
     }
 
-    pub fn will_at(&self) -> Option<u64> {
+    pub fn will_due_at(&self) -> Option<u64> {
         self.presence.time_after_detach(self.will.as_ref()?.delay.min(self.rules.expiry))
     }
 
@@ -226,20 +225,20 @@ impl Session {
         self.will.iter_mut().for_each(|will| end.store_in_will(&mut will.message.0));
     }
 
-    /// Takes the will. Its end time is still unset if release 0.3 or a merge has ended the connection, and is then set here.
+    /// Takes the will, and sets its connection end time if release 0.3 or a merge of Raft histories has left it unset.
     pub fn take_will(&mut self) -> Option<Box<Will>> {
-        if let Presence::Detached { how: DetachReason::Disconnected, unix, .. } = self.presence {
+        if let SessionPresence::Detached { how: DetachReason::Disconnected, unix, .. } = self.presence {
             self.set_will_end_time(ConnectionEnd::silent_before(unix));
         }
         self.will.take()
     }
 
-    pub fn ends_at(&self) -> Option<u64> {
-        self.presence.ends_at(self.rules)
+    pub fn expires_at(&self) -> Option<u64> {
+        self.presence.expires_at(self.rules)
     }
 
-    pub fn due_at(&self) -> Option<u64> {
-        self.will_at().or(self.ends_at())
+    pub fn next_timer_at(&self) -> Option<u64> {
+        self.will_due_at().or(self.expires_at())
     }
 
     /// Forgets the ids that await PUBREL: the client may have released them in another Raft history, and reuse them for new

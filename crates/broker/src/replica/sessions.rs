@@ -32,7 +32,7 @@ use super::notice::{FlushBarrier, Notice, WantedEvents};
 use super::queue::PACKET_IDS;
 use super::request::{AttachmentToken, Extension, Request, SessionUpdate, Subscription};
 use super::run::RequestReader;
-use super::session::{DetachReason, Presence, Session};
+use super::session::{DetachReason, Session, SessionPresence};
 use super::table::SessionTable;
 use super::walk::{QueueOwner, WorkQueues};
 use crate::clients::will::ConnectionEnd;
@@ -41,13 +41,13 @@ use crate::routing::subscription::Target;
 use crate::{ConnectionEndCause, OwnedProfile};
 use queues::{PinnedAddresses, QueueFill};
 
-/// Version 3 of the replication rules, see `versions.rs`.
+/// Version 3 of the replicated state machine's behaviour. `versions.rs` describes the versions.
 const RULES_3: u8 = 3;
 /// Maximum number of sessions whose will or expiry one Raft log entry triggers. The others follow with later entries.
 const DUE_MAX: usize = 1_000;
 /// Milliseconds that a shard may take to propose the end of a connection.
 const SHARD_LAG_MS: u64 = 50;
-/// The work steps that one change of a session costs, see [`Sessions::SLICE`].
+/// The share of the work budget, in steps, that one change of a session costs, see [`Sessions::SLICE`].
 const UPDATE_STEPS: u64 = 8;
 /// Approximate bytes of a queue item in memory and in a snapshot, and of a subscription without its filter.
 pub(super) const ITEM_BYTES: u64 = 20;
@@ -64,13 +64,13 @@ pub(super) struct Counters {
     pub attachments: u64,
     /// The index of the last Raft log entry with a new subscription or a barrier.
     pub subscribed_in: u64,
-    /// The version of the replication rules in the last entry.
+    /// The state machine version that the last applied Raft log entry has named.
     pub rules: u8,
-    /// Before this Raft log index, another node may have continued separately with the same sessions.
+    /// Until this Raft log index, another node may have served the same sessions in a separate Raft history.
     pub forked_until: u64,
 }
 
-/// The timer of a session, see [`Session::due_at`]. Most offline sessions have a timer, so the struct is packed.
+/// The timer of a session, see [`Session::next_timer_at`]. Most offline sessions have a timer, so the struct is packed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(C, packed(4))]
 struct Timer {
@@ -78,8 +78,8 @@ struct Timer {
     slot: u32,
 }
 
-/// Progress of adding a run of messages to the queues of its subscribers. Each chunk of the run is added to all queues in
-/// turn.
+/// Progress of adding a series of messages to the queues of their subscribers. The series is split into chunks, and each
+/// chunk is added to all queues before the next chunk.
 struct FanOut {
     targets: Vec<Target>,
     chunk_len: usize,
@@ -144,17 +144,17 @@ pub struct Sessions {
     pool: BlockPool,
     pub(super) wanted: WantedEvents,
     work: WorkSinceCheckpoint,
-    /// The new slots of sessions, by attachment number. After lost Raft log entries, sessions may get other slots than their
-    /// tokens say.
+    /// The current slot of each session, by attachment number. After Raft log entries were lost, a session may be in another
+    /// slot than its [`AttachmentToken`] says.
     slots_after_gap: Option<BTreeMap<u64, u32>>,
     /// The bytes of messages that the current entry has created, such as wills.
     new_blobs: Vec<u8>,
     /// A reusable buffer for the targets of a message. It is empty between requests.
     targets: Vec<Target>,
-    /// The number of work steps that are left in this slice.
+    /// The remaining work budget of the current time slice, in steps.
     budget: u64,
-    /// While a proposal is interrupted: the bytes of it that are applied. `fan_out` is the unfinished part of the next
-    /// request.
+    /// Number of bytes already applied of a proposal that the work budget has interrupted. `fan_out` is the unfinished part
+    /// of the proposal's next request.
     applied_bytes: usize,
     fan_out: Option<FanOut>,
     due_wills: VecDeque<DueWill>,
@@ -163,7 +163,7 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// The latest version of the rules, for [`consensus::Setup::rules`].
+    /// The latest version of this state machine's behaviour, for [`consensus::Setup::rules`].
     pub const RULES: u8 = RULES_3;
     /// Work steps per slice, for [`consensus::Setup::slice`]: some milliseconds. A step is a request, or one message for one
     /// queue.
@@ -264,7 +264,7 @@ impl Sessions {
             },
             Request::Session(handle, change) => match (self.attached_slot(from, handle), change) {
                 (Some(slot), SessionUpdate::Taken(id)) => {
-                    self.remove_acknowledged(slot, once(id).chain(from_fn(|| others.next_id_in_run(id))))
+                    self.remove_acknowledged(slot, once(id).chain(from_fn(|| others.next_packet_id_in_series(id))))
                 }
                 (Some(slot), change) => self.apply_session_update(slot, change, others.whole),
                 (None, _) => {}
@@ -290,7 +290,7 @@ impl Sessions {
             Request::Prepare(terms, subscriptions) => _ = self.prepare_adoption(from, terms, subscriptions),
             Request::Adopt(adopted) => self.adopt(from, *adopted, others.whole),
             Request::Unprepare(id) => {
-                if let Some(slot) = self.table.find(id).filter(|slot| self.table[*slot].is_prepared()) {
+                if let Some(slot) = self.table.find(id).filter(|slot| self.table[*slot].is_still_in_node_memory()) {
                     self.end_session(slot);
                 }
             }
@@ -333,7 +333,7 @@ impl Sessions {
         let moved = self.slots_after_gap.as_ref().and_then(|slots| slots.get(&handle.attachment));
         let slot = moved.copied().unwrap_or(handle.slot);
         let session = self.table.pages.get(slot).filter(|session| session.node == from)?;
-        matches!(session.presence, Presence::Attached { attachment, .. } if attachment == handle.attachment)
+        matches!(session.presence, SessionPresence::Attached { attachment, .. } if attachment == handle.attachment)
             .then_some(slot)
     }
 
@@ -378,7 +378,7 @@ impl Sessions {
         self.session_bytes =
             self.session_bytes + new.map_or(0, subscription_bytes) - old.as_ref().map_or(0, subscription_bytes);
         if self.crowded.get(&QueueOwner::Session(slot)) == Some(&true) && split_shared_filter(filter).is_none() {
-            self.count_refusing(filter, i32::from(new.is_some()) - i32::from(old.is_some()));
+            self.adjust_full_queue_count(filter, i32::from(new.is_some()) - i32::from(old.is_some()));
         }
         old
     }
@@ -407,7 +407,7 @@ impl Sessions {
             self.filters.update_subscription(Some((Subscriber::from_session(slot, &session), subscription)), None);
         }
         self.session_bytes -= session.subscriptions.iter().map(subscription_bytes).sum::<u64>();
-        self.work.freed += 2 * session.image_bytes();
+        self.work.freed += 2 * session.snapshot_bytes();
         self.spend_budget(UPDATE_STEPS);
         session
     }
@@ -430,7 +430,7 @@ impl Sessions {
 
     fn add_to_indexes(&mut self, slot: u32) {
         let session = &self.table[slot];
-        self.session_bytes += session.image_bytes();
+        self.session_bytes += session.snapshot_bytes();
         if session.is_attached() {
             self.attached.insert((session.node, slot));
             return;
@@ -439,14 +439,14 @@ impl Sessions {
             self.buffers.insert(slot);
             return;
         }
-        self.timers.extend(session.due_at().map(|at| Timer { at, slot }));
+        self.timers.extend(session.next_timer_at().map(|at| Timer { at, slot }));
         let (sessions, subscriptions) = self.detached.entry(session.node).or_default();
         (*sessions, *subscriptions) = (*sessions + 1, *subscriptions + session.subscriptions.len());
     }
 
     fn remove_from_indexes(&mut self, slot: u32) {
         let session = &self.table[slot];
-        self.session_bytes -= session.image_bytes();
+        self.session_bytes -= session.snapshot_bytes();
         if session.is_attached() {
             self.attached.remove(&(session.node, slot));
             return;
@@ -454,7 +454,7 @@ impl Sessions {
         if self.buffers.remove(&slot) {
             return;
         }
-        if let Some(at) = session.due_at() {
+        if let Some(at) = session.next_timer_at() {
             self.timers.remove(&Timer { at, slot });
         }
         if let Some((sessions @ 2.., subscriptions)) = self.detached.remove(&session.node) {
@@ -475,7 +475,7 @@ impl Machine for Sessions {
         self.at = position;
         self.slots_after_gap.take_if(|_| position.own.is_some());
         if position.rules != self.counters.rules {
-            self.change_rules(position.rules);
+            self.change_machine_version(position.rules);
         }
     }
 
@@ -544,15 +544,15 @@ impl Machine for Sessions {
         self.timers.first().map(|timer| timer.at).into_iter().chain(self.wills.due_at()).min()
     }
 
-    fn rules(&self) -> u8 {
+    fn applied_version(&self) -> u8 {
         self.counters.rules
     }
 
-    /// The two sides of a fork use different packet identifiers, so a client that changes sides takes no new message for a
-    /// duplicate.
+    /// Makes the two nodes of a split cluster use different packet identifiers, so that a client that changes nodes does not
+    /// mistake a new message for a duplicate.
     fn begin_fork(&mut self, is_first: bool) {
         self.counters.forked_until = u64::MAX;
-        // With steps of exactly a third, a side that forks twice would reach the packet identifiers of the other side.
+        // Add 3,000: with exact thirds, a node that splits off twice would reach the other node's packet identifiers.
         let step = PACKET_IDS / 3 * (1 + u64::from(is_first)) + 3_000;
         for slot in self.table.iter().map(|(slot, _)| slot).collect::<Vec<_>>() {
             let session = &mut self.table[slot];
@@ -563,7 +563,7 @@ impl Machine for Sessions {
         }
     }
 
-    fn skip_entries(&mut self) {
+    fn on_entries_lost(&mut self) {
         self.slots_after_gap.get_or_insert_default();
     }
 
@@ -571,7 +571,7 @@ impl Machine for Sessions {
         self.import_subscriptions(fork).into_iter().chain(self.salvage_wills(fork.index)).collect()
     }
 
-    fn salvage_output(&self, fork: Fork) -> Vec<Vec<u8>> {
+    fn salvage_emitted_output(&self, fork: Fork) -> Vec<Vec<u8>> {
         self.salvage_wills(fork.index).into_iter().collect()
     }
 
@@ -579,7 +579,7 @@ impl Machine for Sessions {
         self.attached.range((node, 0)..=(node, u32::MAX)).next().is_some()
     }
 
-    fn take_work(&mut self) -> WorkSinceCheckpoint {
+    fn take_work_since_checkpoint(&mut self) -> WorkSinceCheckpoint {
         std::mem::take(&mut self.work)
     }
 
@@ -606,7 +606,7 @@ impl Machine for Sessions {
         ImageLoader::new(self.new_empty_like())
     }
 
-    fn load(loader: &mut ImageLoader, piece: &[u8], moves: &AddressMap) -> bool {
+    fn load_image_piece(loader: &mut ImageLoader, piece: &[u8], moves: &AddressMap) -> bool {
         loader.load(piece, moves).is_some()
     }
 

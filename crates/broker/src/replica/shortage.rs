@@ -9,7 +9,7 @@ use super::notice::Notice;
 use super::relief::{ReliefConditions, ShortageRelief};
 use crate::replica::instance::{ProposalOrigin, Replica};
 
-/// The pause before the next list of filter weights is sent to the shards grows by a millisecond for this many filters.
+/// Number of filters that add one millisecond to the pause before the shards get the next list of admission weights.
 const WEIGHTS_PER_MS: u64 = 100;
 
 /// The state of disk and memory shortages, as it was last sent to the shards.
@@ -53,7 +53,7 @@ impl Replica {
     pub(super) fn notify_shortages(&mut self, now: Now) {
         let scarcity = match &self.shortages.backlogs {
             _ if self.group.shortage(now).is_none() => ShortageRefusal::None,
-            _ if self.group.is_exhausted(now) => ShortageRefusal::All,
+            _ if self.group.is_capacity_exhausted(now) => ShortageRefusal::All,
             backlogs => backlogs.clone().map_or(ShortageRefusal::None, ShortageRefusal::Backlogs),
         };
         let is_known = match (&self.shortages.scarcity, &scarcity) {

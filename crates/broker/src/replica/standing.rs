@@ -5,9 +5,9 @@ use cluster::member::{Member, State};
 use consensus::MemberState;
 
 /// The other members and former members that a node knows of, for [`super::Replica::set_nodes`].
-pub fn member_standings(node: &Node) -> impl Iterator<Item = (&Member, MemberState)> {
+pub fn member_states(node: &Node) -> impl Iterator<Item = (&Member, MemberState)> {
     let own = node.identity().id;
-    // A node that joins under the name of a stopped member replaces it. For the Raft log this also applies after autoclean.
+    // A node that joins under a stopped member's name replaces that member in the Raft group, even after autoclean.
     let has_successor = |old: &Member| {
         node.member_records().any(|new| new.name == old.name && new.state != State::Cleaned && new.stamp > old.stamp)
     };

@@ -56,14 +56,14 @@ fn oldest_message_time(queue: &Queue) -> Option<u64> {
 
 /// The result of a sweep through all queues: the largest queues, and the queue with the oldest message.
 #[derive(Clone, Debug, Default)]
-pub struct QueueSurvey {
+pub struct TopQueues {
     /// The queues with most bytes, the largest first.
     pub largest: Vec<QueueMetrics>,
     /// The queue with the oldest message.
     pub oldest: Option<QueueMetrics>,
 }
 
-impl QueueSurvey {
+impl TopQueues {
     fn add(&mut self, name: &str, queue: &Queue) {
         let Some(created) = oldest_message_time(queue) else { return };
         if self.oldest.as_ref().is_none_or(|other| created < other.oldest) {
@@ -79,8 +79,8 @@ impl QueueSurvey {
 
 #[derive(Default)]
 pub(super) struct Sweep {
-    pub survey: QueueSurvey,
-    unfinished: QueueSurvey,
+    pub survey: TopQueues,
+    unfinished: TopQueues,
     last: Option<QueueOwner>,
     /// True if the current sweep removes expired messages. The next sweep that does so begins at `expire_at` or later.
     expires: bool,

@@ -32,8 +32,8 @@ impl SessionPages {
         (self.0.len() * PAGE_SLOTS) as u32
     }
 
-    /// Drops the page of the slot `last` from this copy if the slot `next` is on a later page. A copy that is read in order
-    /// thus does not pin memory that the sessions have freed meanwhile.
+    /// Drops the page of slot `last` from this snapshot if slot `next` is on a later page. A snapshot that is read in order
+    /// thus does not keep the memory of sessions that have ended meanwhile.
     pub fn release_page_if_passed(&mut self, last: u32, next: u32) {
         let (last, next) = (last as usize / PAGE_SLOTS, next as usize / PAGE_SLOTS);
         if last < next {

@@ -16,12 +16,12 @@ pub(crate) const LAG_MS: u64 = 3_000;
 pub(crate) struct RecentPublishes {
     /// A Bloom filter of the topics of the recent messages.
     topics: u64,
-    /// The batch of the last message. The next fields are the times of the last message with QoS 1 or 2, and with QoS 0.
+    /// The request batch of the publisher's last message. The times of its last QoS 1/2 and QoS 0 messages follow.
     pub batch: u64,
     acknowledged_at: u64,
     ordered_at: u64,
-    /// True if the last message ended the ordering through the Raft log. The next message must wait until all nodes have
-    /// applied it.
+    /// True if the publisher's last message was the final QoS 0 message to go through the Raft log. Its next message must
+    /// wait until all nodes have applied that message.
     pub has_ended: bool,
     pub is_last_ordered: bool,
 }
@@ -36,7 +36,7 @@ pub(crate) struct RaftLogProgress {
 }
 
 impl RecentPublishes {
-    /// The state for a connection whose previous connection has just left a will, which no message may overtake.
+    /// Creates the state for a client whose previous connection has just left a will. No new message may overtake that will.
     pub fn after_will(batch: u64, epoch: Epoch) -> RecentPublishes {
         RecentPublishes { topics: u64::MAX, batch, acknowledged_at: epoch.0, ..RecentPublishes::default() }
     }
@@ -60,8 +60,8 @@ impl RecentPublishes {
         self.topics != 0 && topic_bloom_bits(topic) & !self.topics == 0
     }
 
-    /// True if a QoS 0 message could overtake, and must go through the Raft log. Each one prolongs that state, so a steady
-    /// stream is cut off.
+    /// True if a QoS 0 message must go through the Raft log so that it cannot overtake the publisher's earlier messages.
+    /// Each such message prolongs the need, so this function ends the ordering for a steady stream of QoS 0.
     pub fn must_order_qos0(&mut self, epoch: Epoch, log: RaftLogProgress) -> bool {
         let is_recent = |at: u64| epoch.0.abs_diff(at) < LAG_MS;
         let follows = !log.has_trail || is_recent(self.acknowledged_at) || is_recent(self.ordered_at);
@@ -82,24 +82,24 @@ fn topic_bloom_bits(topic: &str) -> u64 {
 /// The clients whose wills the Raft log has published within [`LAG_MS`], and some earlier ones.
 #[derive(Default)]
 pub(crate) struct PublishedWills {
-    /// The hashes of the client ids, in the current period and in the previous period.
+    /// Hashes of the client ids, in two sets: for the current interval of [`LAG_MS`] milliseconds, and for the previous one.
     periods: [BTreeSet<u64>; 2],
     period: u64,
 }
 
 impl PublishedWills {
     pub fn insert(&mut self, client: &[u8], now: Now) {
-        self.advance(now);
+        self.rotate_intervals(now);
         self.periods[0].insert(client_hash(client));
     }
 
     #[inline]
     pub fn contains(&mut self, client: &str, now: Now) -> bool {
-        self.advance(now);
+        self.rotate_intervals(now);
         self.periods.iter().any(|all| !all.is_empty() && all.contains(&client_hash(client.as_bytes())))
     }
 
-    fn advance(&mut self, now: Now) {
+    fn rotate_intervals(&mut self, now: Now) {
         let passed = (now.0 / LAG_MS).saturating_sub(self.period);
         for _ in 0..passed.min(2) {
             self.periods[1] = std::mem::take(&mut self.periods[0]);

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::lazy::ShrinkableList;
 
-/// Identifies a PUBLISH of one client.
+/// The packet id and checksum of a QoS 2 PUBLISH, by which a retransmission is told from a new message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Fingerprint {
     pub id: u16,
@@ -32,7 +32,7 @@ impl Fingerprint {
 pub(super) struct AwaitingRel {
     /// Any message with one of these packet identifiers is a duplicate.
     pub ids: Vec<u16>,
-    /// Used from version 3 of the rules on. A fingerprint whose identifier is not in `ids` is doubtful.
+    /// Message fingerprints (state machine version 3). The client may have released those whose id is not in `ids`.
     #[serde(skip)]
     pub fingerprints: Vec<Fingerprint>,
 }

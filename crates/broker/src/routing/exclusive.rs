@@ -19,7 +19,7 @@ use cluster::Stamp;
 use crate::effects::Ticket;
 use crate::routing::routes::Destination;
 
-/// The origin of a claim: a shard of this node, and the ticket of its request.
+/// The requester of an exclusive subscription: a shard of this node, and the ticket of its request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClaimRequester {
     pub shard: u16,
@@ -68,12 +68,12 @@ struct OwnClaim {
     entry: ClaimEntry,
     /// The requests for this claim. There may be several, as the client may reconnect and ask again before the first answer.
     askers: Vec<ClaimRequester>,
-    /// A round is in progress that decides whether the claim has to end.
+    /// True while a synchronization with all peers is running to decide whether this claim must yield to a peer's claim.
     in_doubt: bool,
 }
 
 enum SyncRound {
-    /// Filters that were asked for, with the answers; `None`: decided at the end of the round.
+    /// The requested filters, each with whether it is granted. `None` means that the synchronization with the peers decides.
     Ask { asker: ClaimRequester, filters: Vec<(Arc<str>, Option<bool>)> },
     /// A peer's claim to this filter seems to have priority over this node's claim.
     Doubt(Arc<str>),
@@ -121,7 +121,8 @@ impl ExclusiveClaims {
         let mut asked = Vec::with_capacity(filters.len());
         for filter in filters {
             let is_taken = self.claims_of_peers(&filter).any(|entry| entry.client != *client);
-            // A claim that the client holds on another node counts here too: its session is moving.
+            // If the same client holds the exclusive filter on another node, the claim counts here, as its session is
+            // moving.
             let held_by_peer = self.claims_of_peers(&filter).find(|entry| !entry.is_asked).cloned();
             let verdict = match self.own.get_mut(&filter) {
                 Some(claim) if claim.entry.client == *client => {
@@ -143,10 +144,10 @@ impl ExclusiveClaims {
             };
             asked.push((filter, verdict));
         }
-        self.begin_round(SyncRound::Ask { asker, filters: asked }, out);
+        self.begin_sync_round(SyncRound::Ask { asker, filters: asked }, out);
     }
 
-    /// Finishes the round of [`Effect::Round`]. `is_sure` is true if every serving peer has answered in time.
+    /// Finishes the sync that [`Effect::Round`] began. `is_sure` is true if every serving peer has answered in time.
     pub fn finish_round(&mut self, round: RoundId, is_sure: bool, out: &mut Vec<Effect>) {
         match self.rounds.remove(&round) {
             Some(SyncRound::Ask { asker, filters }) => {
@@ -170,7 +171,7 @@ impl ExclusiveClaims {
         }
     }
 
-    /// Decides a claim at the end of its round. Returns true if the requester gets the filter.
+    /// Decides a claim to an exclusive filter after the sync with the peers. Returns true if the requester gets the filter.
     fn decide_claim(&mut self, asker: ClaimRequester, filter: &Arc<str>, is_sure: bool, out: &mut Vec<Effect>) -> bool {
         let yields = self.loses_to_peer(filter);
         // The shard may have released the filter meanwhile.
@@ -225,7 +226,7 @@ impl ExclusiveClaims {
         self.serving.remove(&peer);
     }
 
-    /// Marks a peer as reachable again. The copy of its claims may be outdated, so a new round decides about conflicts.
+    /// Marks a peer as reachable again. The copy of its claims may be outdated, so a new sync decides conflicts.
     pub fn mark_reachable(&mut self, peer: Destination, out: &mut Vec<Effect>) {
         self.serving.insert(peer);
         let filters: Vec<Arc<str>> = self.own.keys().map(Arc::clone).collect();
@@ -243,7 +244,7 @@ impl ExclusiveClaims {
         });
     }
 
-    /// The node ends all its claims. Open requests are refused.
+    /// Ends all claims of this node to exclusive filters, and refuses the open requests.
     pub fn clear(&mut self, out: &mut Vec<Effect>) {
         for filter in self.own.keys().map(Arc::clone).collect::<Vec<_>>() {
             self.end_claim(&filter, out);
@@ -256,7 +257,7 @@ impl ExclusiveClaims {
     }
 
     /// Visits this node's entries in ascending order of filters, starting after `after`.
-    pub fn visit(&self, after: Option<&str>, visit: &mut dyn FnMut(&[u8], &[u8]) -> bool) {
+    pub fn visit_own_entries(&self, after: Option<&str>, visit: &mut dyn FnMut(&[u8], &[u8]) -> bool) {
         let range = (after.map_or(Unbounded, Excluded), Unbounded);
         let _ = self.own.range::<str, _>(range).all(|(key, claim)| visit(key.as_bytes(), &claim.entry.encode()));
     }
@@ -283,8 +284,8 @@ impl ExclusiveClaims {
         self.claims_of_peers(filter).any(|entry| claim.entry.yields_to(entry))
     }
 
-    /// Begins a round for a held claim if a peer's claim has priority over it. The peer's claim may have ended while the
-    /// peer was unreachable, so only the state after the round decides.
+    /// Starts a synchronization with the peers if a peer's claim has priority over a claim that this node holds. The peer's
+    /// claim may have ended while the peer was unreachable, so only the state after the synchronization decides.
     fn check_for_conflict(&mut self, filter: &Arc<str>, out: &mut Vec<Effect>) {
         let yields = self.loses_to_peer(filter);
         if let Some(claim) = self.own.get_mut(filter)
@@ -292,7 +293,7 @@ impl ExclusiveClaims {
             && !claim.entry.is_asked
             && !std::mem::replace(&mut claim.in_doubt, true)
         {
-            self.begin_round(SyncRound::Doubt(Arc::clone(filter)), out);
+            self.begin_sync_round(SyncRound::Doubt(Arc::clone(filter)), out);
         }
     }
 
@@ -303,8 +304,8 @@ impl ExclusiveClaims {
         out.extend(claim.askers.into_iter().map(|asker| Effect::End { asker, filter: Arc::clone(filter) }));
     }
 
-    /// Begins a round. It ends at once if there is no peer to ask, or nothing to decide.
-    fn begin_round(&mut self, round: SyncRound, out: &mut Vec<Effect>) {
+    /// Starts a synchronization of claims with all peers. It ends at once if there is no peer to ask, or nothing to decide.
+    fn begin_sync_round(&mut self, round: SyncRound, out: &mut Vec<Effect>) {
         self.round += 1;
         let id = RoundId(self.round);
         let is_open = match &round {

@@ -18,7 +18,7 @@ const BURST: u8 = 2;
 const PICKS_ONLY: u8 = 1;
 /// Flag: the message is retained, and its stamp follows.
 const RETAINED: u8 = 2;
-/// Flag for `is_ordered` in the frame header. It is never set together with [`PICKS_ONLY`]. Earlier releases ignore it.
+/// Flag for [`FrameHeader::is_ordered`]. It is never set together with [`PICKS_ONLY`]. Earlier releases ignore it.
 const ORDERED: u8 = 0x80;
 /// With [`PICKS_ONLY`], the upper six bits of the flags hold the number of hops that the message has left.
 const HOPS_SHIFT: u32 = 2;
@@ -77,8 +77,8 @@ pub(crate) fn write_header(into: &mut Vec<u8>, head: FrameHeader) {
     }
 }
 
-/// Appends a selected group member to a frame. It is skipped if its name or filter is too long for the field; no filter is.
-pub(crate) fn append_pick(into: &mut Vec<u8>, name: &str, filter: &str, pick: MemberSelector) {
+/// Appends a selected shared group member to a frame. An overlong name or filter is skipped; valid filters always fit.
+pub(crate) fn append_selected_member(into: &mut Vec<u8>, name: &str, filter: &str, pick: MemberSelector) {
     let (Ok(name_len), Ok(filter_len)) = (u16::try_from(name.len()), u16::try_from(filter.len())) else {
         return;
     };
@@ -104,7 +104,7 @@ pub(crate) struct Frame<'a> {
     pub(crate) message: &'a [u8],
 }
 
-/// Parses a frame and checks all its picks; `None` if it is malformed.
+/// Parses a frame and validates its list of selected shared group members; `None` if the frame is malformed.
 pub(crate) fn parse(bytes: &[u8]) -> Option<Frame<'_>> {
     let mut reader = ByteReader(bytes);
     let is_burst = match reader.byte()? {
@@ -122,7 +122,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Option<Frame<'_>> {
     let retained = if flags & RETAINED == 0 { None } else { Some(Stamp::decode(reader.take(16)?)?) };
     let start = reader.0;
     for _ in 0..count {
-        read_pick(&mut reader)?;
+        read_selected_member(&mut reader)?;
     }
     let picks = &start[..start.len() - reader.0.len()];
     let is_ordered = flags & (ORDERED | PICKS_ONLY) == ORDERED;
@@ -130,15 +130,15 @@ pub(crate) fn parse(bytes: &[u8]) -> Option<Frame<'_>> {
 }
 
 /// True if the bytes of a frame name members of shared groups.
-pub fn has_picks(bytes: &[u8]) -> bool {
-    parse(bytes).is_some_and(|frame| frame.has_picks())
+pub fn has_selected_members(bytes: &[u8]) -> bool {
+    parse(bytes).is_some_and(|frame| frame.has_selected_members())
 }
 
 /// True if the message of a frame is redispatched to other members of its shared groups when the target node is lost.
-/// `shared` is empty, or is the whole message.
+/// `shared` is the whole message if the frame holds it by reference, and otherwise empty.
 pub fn is_redispatchable([bytes, shared]: [&[u8]; 2]) -> bool {
     let is_qos1 = |message| mqtt::message::decode(message).is_ok_and(|m| m.qos == mqtt::QoS::AtLeastOnce);
-    parse(bytes).is_some_and(|frame| frame.has_picks() && (is_qos1(frame.message) || is_qos1(shared)))
+    parse(bytes).is_some_and(|frame| frame.has_selected_members() && (is_qos1(frame.message) || is_qos1(shared)))
 }
 
 /// The offset of the message in a frame that begins with `bytes`. `None` if `bytes` is too short, or the frame is a burst.
@@ -147,19 +147,19 @@ pub fn message_offset(bytes: &[u8]) -> Option<usize> {
 }
 
 impl<'a> Frame<'a> {
-    /// True if members of groups were picked.
-    pub(crate) fn has_picks(&self) -> bool {
+    /// True if the frame names selected members of shared groups.
+    pub(crate) fn has_selected_members(&self) -> bool {
         !self.picks.is_empty()
     }
 
     /// Iterates over the selected shared-group members, as group name, filter and member selector.
-    pub(crate) fn picks(&self) -> impl Iterator<Item = (&'a str, &'a str, MemberSelector)> + use<'a> {
+    pub(crate) fn selected_members(&self) -> impl Iterator<Item = (&'a str, &'a str, MemberSelector)> + use<'a> {
         let mut reader = ByteReader(self.picks);
-        std::iter::from_fn(move || read_pick(&mut reader))
+        std::iter::from_fn(move || read_selected_member(&mut reader))
     }
 }
 
-fn read_pick<'a>(reader: &mut ByteReader<'a>) -> Option<(&'a str, &'a str, MemberSelector)> {
+fn read_selected_member<'a>(reader: &mut ByteReader<'a>) -> Option<(&'a str, &'a str, MemberSelector)> {
     let kind = reader.byte()?;
     let value = reader.u64()?;
     let pick = match kind {
@@ -222,7 +222,7 @@ pub(crate) fn put_text(into: &mut Vec<u8>, text: &str) {
 }
 
 /// The message of a frame as [`crate::PeerEffects::forward`] gets it. The message of a burst has no payload.
-pub fn message<'a>([head, payload]: [&'a [u8]; 2]) -> Option<mqtt::MessageRef<'a>> {
+pub fn decode_frame_message<'a>([head, payload]: [&'a [u8]; 2]) -> Option<mqtt::MessageRef<'a>> {
     let frame = parse(head)?;
     let payload = if frame.head.is_burst { &[] } else { payload };
     Some(mqtt::MessageRef { payload, ..mqtt::message::decode(frame.message).ok()? })
@@ -250,13 +250,13 @@ mod tests {
             };
             let mut bytes = Vec::new();
             write_header(&mut bytes, head);
-            append_pick(&mut bytes, "g", "a/+", MemberSelector::Index(3));
-            append_pick(&mut bytes, "$queue", "a/b", MemberSelector::Sticky(u64::MAX));
+            append_selected_member(&mut bytes, "g", "a/+", MemberSelector::Index(3));
+            append_selected_member(&mut bytes, "$queue", "a/b", MemberSelector::Sticky(u64::MAX));
             let length = bytes.len();
             bytes.extend_from_slice(b"message");
             let frame = parse(&bytes).unwrap();
             assert_eq!((frame.head, frame.message), (head, &b"message"[..]));
-            let picks: Vec<_> = frame.picks().collect();
+            let picks: Vec<_> = frame.selected_members().collect();
             assert_eq!(
                 picks,
                 [("g", "a/+", MemberSelector::Index(3)), ("$queue", "a/b", MemberSelector::Sticky(u64::MAX))]

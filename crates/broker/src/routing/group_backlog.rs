@@ -13,8 +13,8 @@ pub(crate) const BYTES_MAX: usize = 32 << 20;
 const OVERHEAD_BYTES: usize = 48;
 /// Milliseconds between two searches for members.
 const CHECK_MS: u64 = 50;
-/// Number of messages by which a group's backlog shrinks at each search that finds a member. Sending all at once would
-/// overflow the member's queue.
+/// Number of messages by which a shared group's backlog shrinks in each periodic check that finds a reachable member.
+/// Sending all messages at once would overflow the member's queue.
 const PORTION: usize = 250;
 
 /// The messages of one shard that wait for a reachable member of their shared group.
@@ -62,9 +62,9 @@ impl GroupBacklog {
         waiting.messages.push_back(message);
     }
 
-    /// Drops one message if the byte limit is exceeded, and returns the destination of its group. The oldest message of the
-    /// group `key` is dropped, or of the largest group if `key` is below the average: a busy group must not displace a quiet
-    /// one.
+    /// Drops one message if the byte limit is exceeded, and returns the destination of its group. Drops the oldest message
+    /// of the group `key`, or of the largest group if the backlog of `key` is smaller than average: a busy group must not
+    /// displace a quiet one.
     pub(crate) fn drop_excess(&mut self, key: &str) -> Option<Destination> {
         if self.bytes <= BYTES_MAX {
             return None;

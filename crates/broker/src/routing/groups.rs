@@ -165,7 +165,7 @@ impl Group {
         self.replicated.retain(|other| *other != session);
         self.set_connected(session, false);
         let Some(at) = self.position(session) else { return false };
-        // The removed member is offline now, so the last member, which takes its position, is offline too.
+        // `swap_remove` keeps connected members first: both the removed member and the last member are offline.
         self.members.swap_remove(at);
         self.sticky.retain(|(_, s)| *s != session);
         true
@@ -221,7 +221,7 @@ impl Group {
         }
     }
 
-    /// The other members, starting after `session`. They are the fallback for a message that does not fit into its mailbox.
+    /// Returns the other members, starting after `session`. They are tried if that session's mailbox is full.
     pub(crate) fn members_after(&self, session: u32, connected_first: bool) -> impl Iterator<Item = Target> {
         let among = if connected_first && self.online > 0 { self.online } else { self.members.len() };
         let start = self.position(session).map_or(0, |at| at + 1);
@@ -230,7 +230,7 @@ impl Group {
     }
 
     /// The member counts that are announced to other destinations.
-    pub(crate) fn count(&self, connected_first: bool) -> GroupCount {
+    pub(crate) fn member_counts(&self, connected_first: bool) -> GroupCount {
         let members = self.members.len() as u32;
         GroupCount { members, online: if connected_first { self.online as u32 } else { members } }
     }
@@ -281,7 +281,7 @@ pub(crate) struct CandidateDestination {
 impl GroupTargets {
     /// The destinations at which a member may be selected, each with its number of eligible members. Only connected members
     /// are eligible, unless no member is connected.
-    pub(crate) fn eligible(&self) -> impl Iterator<Item = (&CandidateDestination, u64)> + Clone {
+    pub(crate) fn eligible_destinations(&self) -> impl Iterator<Item = (&CandidateDestination, u64)> + Clone {
         let someone_online = self.candidates.iter().any(|c| c.count.online > 0);
         let count = move |c: &CandidateDestination| if someone_online { c.count.online } else { c.count.members };
         self.candidates.iter().map(move |c| (c, u64::from(count(c)))).filter(|(_, count)| *count > 0)
@@ -289,7 +289,9 @@ impl GroupTargets {
 
     /// Returns the candidate for `destination`, if that destination has an eligible member.
     pub(crate) fn eligible_at(&self, destination: Destination) -> Option<CandidateDestination> {
-        self.eligible().find(|(candidate, _)| candidate.destination == destination).map(|(candidate, _)| *candidate)
+        self.eligible_destinations()
+            .find(|(candidate, _)| candidate.destination == destination)
+            .map(|(candidate, _)| *candidate)
     }
 }
 
@@ -354,7 +356,7 @@ impl LastSelections {
     }
 }
 
-/// Identifies a group, with the same number on every node and in every run.
+/// Returns a hash that identifies a shared group. It is the same on every node and after every restart.
 pub(crate) fn group_key(name: &str, filter: &str) -> u64 {
     stable_hash(name.as_bytes()) ^ stable_hash(filter.as_bytes()).rotate_left(1)
 }
@@ -379,7 +381,7 @@ pub(crate) fn choose_member(
 ) -> Option<(CandidateDestination, MemberSelector)> {
     let by_index = |(candidate, index)| (candidate, MemberSelector::Index(index));
     match group.strategy {
-        SharedStrategy::Random => nth_member(group.eligible(), |count| rng.below(count)).map(by_index),
+        SharedStrategy::Random => nth_member(group.eligible_destinations(), |count| rng.below(count)).map(by_index),
         SharedStrategy::HashClientId => choose_by_hash(group, publisher.client),
         SharedStrategy::HashTopic => choose_by_hash(group, publisher.topic),
         SharedStrategy::RoundRobin => {
@@ -391,7 +393,7 @@ pub(crate) fn choose_member(
                 picks.remember(group.key, LastSelection::RoundRobin(next as u32));
                 next
             };
-            nth_member(group.eligible(), next).map(by_index)
+            nth_member(group.eligible_destinations(), next).map(by_index)
         }
         SharedStrategy::Sticky => {
             let before = if let Some(LastSelection::Sticky(destination)) = picks.find(group.key) {
@@ -400,25 +402,25 @@ pub(crate) fn choose_member(
                 None
             };
             let chosen = before.and_then(|destination| group.eligible_at(destination)).or_else(|| {
-                let (chosen, _) = nth_member(group.eligible(), |count| rng.below(count))?;
+                let (chosen, _) = nth_member(group.eligible_destinations(), |count| rng.below(count))?;
                 picks.remember(group.key, LastSelection::Sticky(chosen.destination));
                 Some(chosen)
             })?;
             Some((chosen, MemberSelector::Sticky(publisher.token)))
         }
         SharedStrategy::Local => {
-            let near = group.eligible().filter(|(candidate, _)| !candidate.destination.is_peer());
+            let near = group.eligible_destinations().filter(|(candidate, _)| !candidate.destination.is_peer());
             let chosen = nth_member(near, |count| rng.below(count));
-            chosen.or_else(|| nth_member(group.eligible(), |count| rng.below(count))).map(by_index)
+            chosen.or_else(|| nth_member(group.eligible_destinations(), |count| rng.below(count))).map(by_index)
         }
     }
 }
 
-/// Selects a member by the hash of `key`. The Raft log gets a sticky token: with an index, it would use any member with
-/// capacity.
+/// Selects a shared group member by the hash of `key`. For replicated sessions the result is a sticky token and not an
+/// index, because the Raft log would treat an index as "any member with capacity".
 fn choose_by_hash(group: &GroupTargets, key: &[u8]) -> Option<(CandidateDestination, MemberSelector)> {
     let hash = stable_hash(key);
-    let (candidate, index) = nth_member(group.eligible(), |count| hash % count)?;
+    let (candidate, index) = nth_member(group.eligible_destinations(), |count| hash % count)?;
     Some((
         candidate,
         if candidate.destination.is_log() { MemberSelector::Sticky(hash >> 32) } else { MemberSelector::Index(index) },
@@ -558,8 +560,8 @@ mod tests {
         let mut sorted = connected.clone();
         sorted.sort_unstable();
         assert_eq!((sorted, group.members.len()), (vec![1, 2], 5));
-        assert_eq!(group.count(true), GroupCount { members: 5, online: 2 });
-        assert_eq!(group.count(false), GroupCount { members: 5, online: 5 });
+        assert_eq!(group.member_counts(true), GroupCount { members: 5, online: 2 });
+        assert_eq!(group.member_counts(false), GroupCount { members: 5, online: 5 });
         let sticky = group.select_member(MemberSelector::Sticky(7), false).unwrap();
         assert_eq!(group.select_member(MemberSelector::Sticky(7), false), Some(sticky));
         assert!(group.members_after(sticky.session(), false).all(|m| m != sticky));

@@ -13,7 +13,7 @@ use crate::routing::targets::{RouteCache, Targets};
 /// are more, all entries are dropped and the members are chosen again.
 const STICKY_MAX: usize = 100_000;
 
-/// The versions on which the result of a look-up depends. Never 0.
+/// Returns the versions of the two routing tables on which a cached look-up depends. The result is never 0.
 #[inline]
 pub(crate) fn routing_versions(subscriptions: &Subscriptions, interest: &Interest) -> (u64, u64) {
     (subscriptions.version() + 1, interest.version() + 1)
@@ -40,18 +40,18 @@ impl Subscriptions {
             candidates: Default::default(),
         };
         if let Some(number) = self.groups.find(name, filter)
-            && let Some(group) = self.groups.group(number).filter(|group| group.count(false).members > 0)
+            && let Some(group) = self.groups.group(number).filter(|group| group.member_counts(false).members > 0)
         {
             found.candidates.push(CandidateDestination {
                 node_key: self.node_key,
                 destination: self.destination,
-                count: group.count(self.rules().connected_first),
+                count: group.member_counts(self.rules().connected_first),
                 own: Some(number),
                 is_absent: false,
             });
         }
         let others = interest.group_destinations(name, filter).filter(|share| share.destination != self.destination);
-        found.candidates.extend(others.map(|share| self.candidate(&share, interest)));
+        found.candidates.extend(others.map(|share| self.to_candidate_destination(&share, interest)));
         // Unreachable members are candidates only if there are no reachable members.
         if found.candidates.iter().any(|c| !c.is_absent) {
             found.candidates.retain(|c| !c.is_absent);
@@ -60,7 +60,7 @@ impl Subscriptions {
         found
     }
 
-    fn candidate(&self, share: &DestinationInterest, interest: &Interest) -> CandidateDestination {
+    fn to_candidate_destination(&self, share: &DestinationInterest, interest: &Interest) -> CandidateDestination {
         let node_key = if share.destination.is_peer() { interest.node_key(share.destination) } else { self.node_key };
         CandidateDestination {
             node_key,
@@ -77,7 +77,7 @@ impl Subscriptions {
         Some(self.group_targets(name, filter, interest))
     }
 
-    /// The members of a group on this node. A member index runs through the shards in their order.
+    /// Returns the members of a shared group on this node, in the order of their shards.
     pub(crate) fn local_group_targets(&self, name: &str, filter: &str, interest: &Interest) -> GroupTargets {
         let mut found = self.group_targets(name, filter, interest);
         found.candidates.retain(|c| !c.destination.is_peer());

@@ -4,7 +4,7 @@
 
 use crate::routing::frame::PublicationId;
 
-/// Each shard numbers its publications from a random start. Ids that are further apart than this belong to different shards.
+/// Minimum distance between the publication ids of different shards. Each shard counts from a random start.
 const APART: u64 = 1 << 40;
 /// Seconds without a publication from a shard after which none of its messages can still be in flight.
 const SILENT_SECS: u64 = 60;

@@ -118,7 +118,7 @@ impl Options {
     }
 
     /// The ACL operation that a client needs permission for to subscribe with these options.
-    pub(crate) fn operation(self) -> Operation {
+    pub(crate) fn acl_operation(self) -> Operation {
         Operation::Subscribe { qos: QoS::from_bits(self.qos).unwrap_or_default() }
     }
 

@@ -25,8 +25,8 @@ pub(crate) struct Subscriptions {
     pub(crate) index: Table<Target>,
     pub(crate) groups: Groups,
     rules: GroupRules,
-    /// The events and filters that observers want. They are looked up with the filters of sessions, so publishers cache the
-    /// result.
+    /// The events and filters that observers want. They are looked up together with the subscriptions, so that the route
+    /// caches of publishers include the result.
     selection: Selection,
     /// Incremented when group members, the group rules or the observers' selection change.
     groups_version: u64,
@@ -40,8 +40,8 @@ pub(crate) struct Subscriptions {
     pub(crate) count: u64,
     /// Number of shared subscriptions, which are included in `count`.
     pub(crate) shared_count: u64,
-    /// True if a filter was announced after the last SUBACK began to wait for routes. Other destinations may not know that
-    /// filter yet, so the next SUBACK has to wait even if it announces nothing.
+    /// True if a filter was announced after the last SUBACK began to wait for route synchronization. Other shards and nodes
+    /// may not know that filter yet, so the next SUBACK must wait even if it announces nothing.
     pub(crate) has_unawaited_routes: bool,
 }
 
@@ -187,7 +187,7 @@ impl Subscriptions {
     }
 
     /// Ends the subscription with this key. Returns false if there is none.
-    pub(crate) fn end(&mut self, slot: u32, client: &mut Client, key: u64, fx: &mut impl Effects) -> bool {
+    pub(crate) fn end_subscription(&mut self, slot: u32, client: &mut Client, key: u64, fx: &mut impl Effects) -> bool {
         let Some(subscriptions) = &mut client.subscriptions else { return false };
         let ended = match subscriptions.remove(key) {
             Ok(None) => return false,
@@ -266,7 +266,7 @@ impl Subscriptions {
     }
 
     /// The key that a subscription has or would have; `None`: the filter has no subscribers here.
-    pub(crate) fn key(&self, group: Option<&str>, filter: &str) -> Option<u64> {
+    pub(crate) fn subscription_key(&self, group: Option<&str>, filter: &str) -> Option<u64> {
         let number = match group {
             None => None,
             Some(name) => Some(self.groups.find(name, filter)?),
@@ -311,7 +311,7 @@ impl Subscriptions {
     fn announce_members(&mut self, number: u32, fx: &mut impl Effects) {
         self.groups_version += 1;
         if let Some(group) = self.groups.group(number) {
-            let count = group.count(self.rules.connected_first);
+            let count = group.member_counts(self.rules.connected_first);
             fx.interest_changed(InterestChange::Members(&group.key(), count));
         }
     }
@@ -320,7 +320,7 @@ impl Subscriptions {
     pub(crate) fn announced_interest(&self) -> (Vec<&str>, Vec<(String, GroupCount)>) {
         let has_plain = |targets: &[Target]| targets.iter().any(|t| t.group().is_none());
         let plain = self.index.iter().filter(|(_, _, targets)| has_plain(targets)).map(|(_, f, _)| f);
-        let groups = self.groups.iter().map(|g| (g.key(), g.count(self.rules.connected_first)));
+        let groups = self.groups.iter().map(|g| (g.key(), g.member_counts(self.rules.connected_first)));
         (plain.collect(), groups.collect())
     }
 

@@ -20,8 +20,8 @@ pub(crate) struct Targets {
     pub(crate) own: Vec<Target>,
     /// Destinations with plain subscribers.
     pub(crate) destinations: Vec<Destination>,
-    /// Unreachable nodes with persistent sessions, for which QoS 1 and 2 messages are kept. Also the Raft log, if it wants
-    /// no QoS 0.
+    /// Destinations that get only QoS 1 and 2 messages: unreachable nodes with persistent sessions, and the Raft log if it
+    /// wants no QoS 0.
     pub(crate) absent: Vec<Destination>,
     pub(crate) groups: Vec<GroupTargets>,
     /// True if the Raft log is one of the targets.
@@ -38,7 +38,7 @@ pub(crate) struct RouteCache {
     pub(crate) targets: Targets,
     /// The members that this publisher has last picked in shared groups.
     pub(crate) picks: LastSelections,
-    /// Identifies the publisher to the nodes of group members.
+    /// A random number that identifies the publisher to other nodes, for the `sticky` strategy of shared groups.
     pub(crate) token: u64,
     pub(crate) trail: RecentPublishes,
 }

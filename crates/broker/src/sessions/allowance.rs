@@ -6,7 +6,7 @@ pub(super) const SPARED_MAX: u8 = 32;
 /// The remaining allowance of a connection that has published during a memory shortage.
 pub(super) struct ShortageAllowance {
     serial: u64,
-    /// Number of messages that had been sent to the client at its last PUBLISH, and number that it may still publish.
+    /// Number of messages sent to the client up to its last PUBLISH. The next field is the number that it may still publish.
     sent: u64,
     left: u64,
 }

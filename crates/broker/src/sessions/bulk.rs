@@ -20,11 +20,11 @@ impl Shard {
         self.refuse_owner_checks(|_| true, Reason::ServerUnavailable, fx);
         let slots = self.clients.slots();
         for slot in &slots {
-            self.stop_client(*slot, ConnectionEndCause::Stopping, now, fx);
+            self.disconnect_for_shutdown(*slot, ConnectionEndCause::Stopping, now, fx);
         }
         self.sessions.held_wills.abort_transfers_to(None);
         self.publish_held_wills(Now(u64::MAX), now, fx);
-        // The Raft log must not keep wills that have been published or dropped.
+        // Send the pending Raft requests now, so that the Raft log does not keep wills that were just published or dropped.
         self.sessions.outbox.mark_urgent();
         let end = SessionChange::Terminated(ConnectionEndCause::Stopping.name());
         for slot in slots {
@@ -35,7 +35,7 @@ impl Shard {
             let is_member = !client.groups().is_empty() || !client.group_messages().is_empty();
             let is_leaving = matches!(client.state.transit(), Some(Transit::Leaving(_)));
             match client.state {
-                State::Disconnected(_) if client.is_stored() => self.give_back_to_peers(slot, fx),
+                State::Disconnected(_) if client.is_stored() => self.redispatch_to_peer_members(slot, fx),
                 State::Disconnected(_) if is_member || client.will.is_some() => self.end_session(slot, end, now, fx),
                 State::Disconnected(_) if client.arriving.is_none() => self.report_session(slot, end, fx),
                 State::Disconnected(_) => self.return_unsent_qos2(slot, fx),
@@ -58,7 +58,7 @@ impl Shard {
         self.sessions.held_wills.abort_transfers_to(None);
         self.publish_held_wills(Now(u64::MAX), now, fx);
         for slot in self.clients.slots() {
-            self.stop_client(slot, ConnectionEndCause::Stopping, now, fx);
+            self.disconnect_for_shutdown(slot, ConnectionEndCause::Stopping, now, fx);
             if self.clients.contains(slot) {
                 self.report_lost_messages(slot, fx);
                 self.end_session(slot, SessionChange::Terminated(ConnectionEndCause::Stopping.name()), now, fx);
@@ -79,11 +79,11 @@ impl Shard {
     /// Ends a connection whose listener was removed. A persistent session stays.
     pub fn listener_removed(&mut self, conn: ConnId, now: Now, fx: &mut impl Effects) {
         if let Some(slot) = self.clients.slot_of_conn(conn) {
-            self.stop_client(slot, ConnectionEndCause::ListenerRemoved, now, fx);
+            self.disconnect_for_shutdown(slot, ConnectionEndCause::ListenerRemoved, now, fx);
         }
     }
 
-    fn stop_client(&mut self, slot: u32, cause: ConnectionEndCause, now: Now, fx: &mut impl Effects) {
+    fn disconnect_for_shutdown(&mut self, slot: u32, cause: ConnectionEndCause, now: Now, fx: &mut impl Effects) {
         if let Some(Transit::Attaching(_)) = self.clients[slot].state.transit() {
             return self.give_up_attaching(slot, Reason::ServerUnavailable, fx);
         }
@@ -96,7 +96,7 @@ impl Shard {
 
     /// Ends the clients that `matches` selects, and their sessions; connections that wait for a session are refused. `client_id`
     /// limits it to one client. Clients of zones without bans stay.
-    pub fn ban(
+    pub fn disconnect_banned_clients(
         &mut self,
         client_id: Option<&str>,
         matches: impl Fn(&ClientIdentity<'_>) -> bool,
@@ -107,7 +107,7 @@ impl Shard {
             Some(id) => self.clients.find(id).into_iter().collect(),
             None => self.clients.slots(),
         };
-        // The waiting client may have another user name or address than the one that had the session.
+        // Check a waiting connection separately: it may have another user name or address than the session.
         let is_banned = |waiting: &WaitingConn| {
             let username = waiting.pending.username();
             let ConnInfo { client_id, peer, zone, .. } = &waiting.pending.info;
@@ -129,7 +129,7 @@ impl Shard {
 
     /// Gives the disconnected sessions in `slots` the current settings of their zones. A session whose zone was removed
     /// keeps the old settings. Returns true if higher slots remain.
-    pub fn set_zones_of_absent(&mut self, slots: Range<u32>, now: Now, fx: &mut impl Effects) -> bool {
+    pub fn update_zones_of_offline(&mut self, slots: Range<u32>, now: Now, fx: &mut impl Effects) -> bool {
         for slot in slots.clone() {
             if let Some(client) = self.clients.get(slot)
                 && !client.is_connected() && !matches!(client.state.transit(), Some(Transit::Attaching(_)))

@@ -21,7 +21,7 @@ impl Shard {
     /// Claims a client id for this node; `None` releases it.
     pub(super) fn claim(&self, client: &Arc<str>, stamp: Option<Stamp>, fx: &mut impl Effects) {
         if self.settings.registry {
-            fx.claim(client, stamp);
+            fx.claim_client_id(client, stamp);
         }
     }
 
@@ -29,7 +29,7 @@ impl Shard {
     pub(super) fn renew_claim(&mut self, slot: u32, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
         let claimed = self.sessions.registry.owner(&client.id).map(|(_, stamp)| stamp).unwrap_or_default();
-        client.stamp = fx.next_stamp().after(claimed.max(client.stamp));
+        client.stamp = fx.next_stamp().advanced_past(claimed.max(client.stamp));
         let (id, stamp) = (Arc::clone(&client.id), client.stamp);
         self.claim(&id, Some(stamp), fx);
     }

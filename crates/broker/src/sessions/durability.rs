@@ -15,7 +15,7 @@ pub(super) enum Durability {
         /// True if the session may have changes that are not in the session log yet.
         has_changed: bool,
     },
-    /// The session is on a quorum of disks, and attached to this connection: see [`crate::replica`].
+    /// True if the session is stored in the Raft log and attached to this connection: see [`crate::replica`].
     Quorum,
 }
 

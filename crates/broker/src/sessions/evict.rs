@@ -27,7 +27,7 @@ pub struct EvictionOptions {
 
 /// Numbers of the connections, sessions and wills that a shard or a node still has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Occupancy {
+pub struct RemainingClientCounts {
     pub connections: u64,
     /// Sessions without a connection, including sessions in a handoff. Replicated sessions are not counted.
     pub sessions: u64,
@@ -37,9 +37,9 @@ pub struct Occupancy {
 
 impl Shard {
     /// Counts the clients in constant time.
-    pub fn occupancy(&self) -> Occupancy {
+    pub fn remaining_client_counts(&self) -> RemainingClientCounts {
         let connections = self.clients.connected;
-        Occupancy {
+        RemainingClientCounts {
             connections,
             sessions: self.clients.len() as u64 - connections,
             wills: self.sessions.held_wills.len() as u64,
@@ -47,7 +47,7 @@ impl Shard {
     }
 
     /// Disconnects up to `count` clients, newest first, and returns their number. In a rolling restart the newest clients
-    /// have moved before, and a load balancer sends the first evicted clients to the node that has just restarted.
+    /// have already moved once. Evicted first, they reach the node that has just restarted, and need not move again.
     pub fn evict_clients(
         &mut self,
         count: usize,

@@ -55,7 +55,7 @@ use crate::shard::Shard;
 pub(super) const FETCH_LIMIT_MS: u64 = 15_000;
 /// Maximum time in milliseconds that the old node keeps a session after it has sent it to the new node.
 const LEAVING_LIMIT_MS: u64 = 30_000;
-/// Maximum time in milliseconds that the new node waits for the late messages of a handoff.
+/// Maximum milliseconds that the new node of a handoff waits for messages that reached the old node late.
 const ARRIVING_LIMIT_MS: u64 = 30_000;
 
 /// Steps 1 and 2: the new node claims the client id and asks for the session.
@@ -72,7 +72,7 @@ impl Shard {
         let id: Arc<str> = pending.info.client_id.as_str().into();
         let owner = if self.settings.registry { self.sessions.registry.owner(&id) } else { None };
         // The newer connection gets the newer claim, even if the clocks of the two nodes differ.
-        let stamp = since.after(owner.map(|(_, stamp)| stamp).unwrap_or_default());
+        let stamp = since.advanced_past(owner.map(|(_, stamp)| stamp).unwrap_or_default());
         self.claim(&id, Some(stamp), fx);
         match owner {
             Some(owner) => self.ask_for_session(owner, id, pending, stamp, now, fx),
@@ -105,14 +105,14 @@ impl Shard {
             offered: None,
         };
         let mut client = Client::new(id, &pending, stamp, Transit::Fetching(fetching).into_state(), fx.epoch());
-        // The session needs an owner even if this connection ends before the session arrives.
+        // Record the session's owner now, because the connection may end before the session arrives.
         client.names = pending.login_attributes().map(Box::new);
         if let Some(Transit::Fetching(fetching)) = client.state.transit_mut() {
             fetching.waiting = Some(WaitingConn { pending, since: stamp });
             fetching.send_request(&client.id, fx);
         }
         let slot = self.clients.add(client);
-        self.clients.bind(conn, slot);
+        self.clients.bind_conn(conn, slot);
         self.clients.arm_timer(slot);
     }
 
@@ -124,16 +124,16 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        // The client may have connected to a third node in between, so the claim must be newer than that connection too.
+        // Renew the ownership claim, because the client may have connected to a third node between its two connections here.
         self.renew_claim(slot, fx);
         let (conn, client) = (pending.conn, &mut self.clients[slot]);
         let Some(Transit::Fetching(fetching)) = client.state.transit_mut() else { return };
         let last = fetching.waiting.replace(WaitingConn { pending, since: client.stamp });
         let (id, outdated) = (Arc::clone(&client.id), fetching.next.take());
         fx.pause(conn);
-        self.clients.bind(conn, slot);
+        self.clients.bind_conn(conn, slot);
         self.refuse_replaced(last, fx);
-        // A third node must stop waiting for the session, because this node may have to request the session from it next.
+        // Refuse the waiting request of a third node, because this node may next have to request the session from that node.
         if let Some(request) = outdated {
             self.decline_session_request(id, request, now, fx);
         }
@@ -178,8 +178,8 @@ impl Shard {
         if fetching.request != request {
             return;
         }
-        // Ask again in two cases. The refusal was for an older connection, and the client has reconnected here since. Or the
-        // request has crossed a push of the session to another node, which now has the session.
+        // Request the session again in two cases. The refusal was for an older connection, and the client has reconnected
+        // here since. Or the asked node had just moved the offline session to a third node, which now has it.
         if session.is_none()
             && let Some(waiting) = &fetching.waiting
             && let Some((owner, claimed)) = self.sessions.registry.owner(&client.id)
@@ -219,7 +219,7 @@ impl Shard {
         if let Some(request) = next {
             match self.clients.get_mut(slot).and_then(|client| client.arriving.as_mut()) {
                 Some(arriving) => arriving.next = Some(request),
-                // No handoff is running, so handle the queued request now. The client may have ended with its first answer.
+                // No handoff is running, so handle the other node's queued request now. The client may be gone.
                 None => self.session_requested(&id, request, now, fx),
             }
         }
@@ -274,7 +274,7 @@ impl Shard {
         let pending = waiting.pending;
         let is_present = inflight.is_some();
         if !is_present {
-            // The last session has ended, so the in-doubt messages of an older session are discarded too.
+            // The previous session has ended, so discard the QoS 2 messages that a lost node may have delivered.
             self.sessions.dedup.take_in_doubt(slot);
         }
         // Meanwhile a newer claim may have arrived from a node whose clock is ahead. This connection is still the latest
@@ -318,9 +318,9 @@ impl Shard {
         let client = &mut self.clients[slot];
         let Some(Transit::Leaving(leaving)) = client.state.transit_mut() else { return };
         client.mailbox.take_qos2();
-        leaving.kept.inflight.release_qos2();
+        leaving.kept.inflight.mark_qos2_released();
         unsent.into_iter().rev().for_each(|queued| leaving.late.push_front(queued));
-        // The session stays here when the new node has gone, even if that node has settled.
+        // Keep the session here when the new node has gone, even if that node had already confirmed the handoff.
         if let LeavingStep::Settled { done_at } = leaving.step {
             leaving.step = LeavingStep::Given { give_up_at: done_at.plus(LEAVING_LIMIT_MS) };
         }
@@ -344,7 +344,7 @@ impl Shard {
             (false, true) => self.rematch_late_messages(slot, late),
             (false, false) => late,
         };
-        // The late messages may include a publication more than once: for several subscriptions.
+        // A publication may occur several times among the old node's late messages, once for each matching subscription.
         let mut seen: Vec<_> = late.iter().filter(|l| l.group == 0).map(|l| l.publication).collect();
         seen.sort_unstable();
         let is_new = |l: &QueuedMessage| l.group != 0 || seen.binary_search(&l.publication).is_err();
@@ -353,8 +353,8 @@ impl Shard {
         self.sessions.dedup.finish_handoff(slot, seen, now);
         self.enqueue_all(slot, merge_late_and_held(late, held).into_iter().map(QueuedMessage::clear_id_if_shared), fx);
         if arriving.resubscribed {
-            // Publishers still picked the old node for shared groups that the client has left meanwhile.
-            self.give_back_to_left_groups(slot, fx);
+            // Return the messages of shared groups that the client has left meanwhile. They had gone to the old node.
+            self.redispatch_for_left_groups(slot, fx);
         }
         self.send_queued(slot, fx);
         self.clients.arm_timer(slot);
@@ -367,8 +367,8 @@ impl Shard {
     }
 }
 
-/// Puts the late messages before the held ones. While both nodes had the route of a shared group, publishers picked either node, so the
-/// messages of groups are sorted.
+/// Puts the messages that reached the old node late before the messages that the new node has held back. Messages of shared
+/// groups are sorted, because publishers may have picked either node during the handoff.
 fn merge_late_and_held(mut late: Vec<QueuedMessage>, held: Vec<QueuedMessage>) -> Vec<QueuedMessage> {
     let is_shared = |queued: &QueuedMessage| queued.group != 0;
     let is_interleaved = late.iter().any(is_shared) && held.iter().any(is_shared);

@@ -16,10 +16,10 @@ use crate::shard::Shard;
 const SETTLE_MS: u64 = 2_000;
 
 impl Shard {
-    /// Number of changes of stored sessions that answers to clients have to wait for. The wait ends when the next entry of
-    /// [`Shard::take_session_changes`] is on disk.
+    /// Counts the session changes that must be on disk before clients get their answers. The answers wait until the next
+    /// entry of [`Shard::take_session_changes`] is on disk.
     #[inline]
-    pub fn awaited_changes(&self) -> u64 {
+    pub fn changes_awaiting_disk(&self) -> u64 {
         self.sessions.session_log.awaited_changes
     }
 
@@ -47,8 +47,8 @@ impl Shard {
         // No message from before the restart is still in flight, so nothing needs deduplication.
         self.sessions.dedup.forget(slot);
         if self.clients[slot].will.is_some() {
-            // A crash has ended the connection. Stamp the will now, while this node has no later retained value for its
-            // topic.
+            // A crash has ended the connection. Give the will its timestamp now, before this node gets a later retained
+            // message for the will's topic.
             self.stamp_will_end(slot, fx);
         }
         let client = &mut self.clients[slot];

@@ -24,7 +24,7 @@ pub(crate) struct OwnerChecks {
 pub(crate) struct OwnerCheck {
     pub(crate) waiting: WaitingConn,
     pub(crate) give_up_at: Now,
-    /// The admission decision from the answers so far.
+    /// Whether the client may take over the session, according to the answers received so far.
     pub(crate) admission: TakeoverDecision,
     /// The peer that was asked last, with the timestamp of its ownership claim.
     pub(crate) asked_claim: Option<(Destination, Stamp)>,

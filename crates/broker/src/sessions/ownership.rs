@@ -25,8 +25,8 @@ use crate::shard::Shard;
 
 /// The CONNACK reason code for a client that wants the session of another owner.
 pub(super) const REFUSAL: Reason = Reason::ClientIdNotValid;
-/// The claim stamp in a request that only asks for the session owner. It is older than any real claim, so earlier releases
-/// answer that they have no session to give, and change nothing.
+/// The ownership timestamp in a request that only asks who owns a session. It is older than any real claim, so earlier
+/// releases answer that they have no session to give, and change nothing.
 const NO_CLAIM: Stamp = Stamp { time: 0, node: 0 };
 
 /// Owner checks on the node that has the new connection.
@@ -55,7 +55,7 @@ impl Shard {
     pub(super) fn check_owner(&mut self, pending: PendingConn, now: Now, fx: &mut impl Effects) {
         let claimed = self.sessions.registry.owner(&pending.info.client_id).map(|(_, stamp)| stamp);
         let check = OwnerCheck {
-            waiting: WaitingConn { pending, since: fx.next_stamp().after(claimed.unwrap_or_default()) },
+            waiting: WaitingConn { pending, since: fx.next_stamp().advanced_past(claimed.unwrap_or_default()) },
             give_up_at: now.plus(FETCH_LIMIT_MS),
             admission: TakeoverDecision::Admit,
             asked_claim: None,
@@ -66,8 +66,8 @@ impl Shard {
         self.advance_owner_check(serial, check, now, fx);
     }
 
-    /// Asks the next peer or the replica, or ends the check. The session may move during a wait, so each step looks
-    /// everywhere.
+    /// Asks the next peer or the Raft replica who owns the session, or ends the check. The session may move during a wait,
+    /// so each step checks all possible locations again.
     fn advance_owner_check(&mut self, serial: u64, mut check: OwnerCheck, now: Now, fx: &mut impl Effects) {
         let WaitingConn { pending, since } = &check.waiting;
         let (id, names) = (pending.info.client_id.as_str(), pending.login_attributes());
@@ -121,13 +121,13 @@ impl Shard {
         if check.awaited.is_none() {
             return self.take_client_id(pending, now, fx);
         }
-        let (conn, is_persistent, changes) = (pending.conn, pending.expiry_secs() > 0, self.awaited_changes());
+        let (conn, is_persistent, changes) = (pending.conn, pending.expiry_secs() > 0, self.changes_awaiting_disk());
         fx.resume(conn);
         self.take_client_id(pending, now, fx);
-        // The driver holds back the output right after `Shard::connect`. That was too early for this connection, so do it
-        // here.
+        // Hold back the output until the session is stored and its routes are known. The driver does that right after
+        // `Shard::connect`, which was too early for a connection that waited for an owner check.
         if self.clients.slot_of_conn(conn).is_some() {
-            if self.awaited_changes() != changes {
+            if self.changes_awaiting_disk() != changes {
                 fx.hold_until_stored(conn);
             }
             if is_persistent {
@@ -166,8 +166,8 @@ impl Shard {
         }
     }
 
-    /// Handles the replica's answer to an owner check: the encoded [`Facts`] of the session, or no bytes if it has no
-    /// session.
+    /// Handles the replica's answer to an owner check: the encoded `ConnectionFacts` of the session, or no bytes if there is
+    /// no session.
     pub(super) fn receive_owner_from_replica(
         &mut self,
         serial: u64,
@@ -235,22 +235,22 @@ fn send_owner_query(peer: Destination, (id, serial): (&str, u64), claimant: &Cla
 }
 
 impl Client {
-    pub(crate) fn restriction(&self, setting: SessionOwner) -> TakeoverRestriction {
-        TakeoverRestriction::for_login(&self.info.listener, self.subject().grant, setting)
+    pub(crate) fn takeover_restriction(&self, setting: SessionOwner) -> TakeoverRestriction {
+        TakeoverRestriction::for_login(&self.info.listener, self.acl_subject().grant, setting)
     }
 
     /// Encodes this client as a [`Claimant`], for the request for its older session on another node.
     #[cold]
     pub(super) fn encode_claimant(&self, setting: SessionOwner) -> Vec<u8> {
-        let (restriction, created_at) = (self.restriction(setting), self.info.created_at);
+        let (restriction, created_at) = (self.takeover_restriction(setting), self.info.created_at);
         Claimant { names: OwnerIdentity::from_client(self), restriction, created_at }.encode()
     }
 }
 
 /// Owner checks on the node that has the session.
 impl Shard {
-    /// Handles a peer's query for the owner of a session, or its request for the session if it has a second one of that
-    /// client id.
+    /// Handles a peer's query for the owner of a session. Also handles its request for the session itself, if the peer has a
+    /// second session with that client id.
     pub(super) fn session_requested_by(
         &mut self,
         id: &str,
@@ -275,14 +275,14 @@ impl Shard {
             client.is_here() && client.stamp < request.stamp && client.info.created_at <= claimant.created_at
         };
         if let Some(slot) = slot.filter(|_| admission == TakeoverDecision::Refuse).filter(has_earlier_right) {
-            self.defend_session(slot, request, now, fx);
+            self.keep_session_against_peer(slot, request, now, fx);
         }
         request.discard |= admission != TakeoverDecision::Admit;
         self.session_requested(id, request, now, fx);
     }
 
     /// Keeps the local session, which began first, and tells the peer to end its session with the same client id.
-    fn defend_session(&mut self, slot: u32, request: SessionRequest, now: Now, fx: &mut impl Effects) {
+    fn keep_session_against_peer(&mut self, slot: u32, request: SessionRequest, now: Now, fx: &mut impl Effects) {
         self.clients[slot].stamp = request.stamp;
         self.renew_claim(slot, fx);
         let client = &mut self.clients[slot];

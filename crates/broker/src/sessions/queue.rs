@@ -17,16 +17,16 @@ impl Shard {
         self.session_changed(slot, Changed::State);
         let client = &mut self.clients[slot];
         if client.is_replicated() && client.zone.mqueue_overflow == OverflowPolicy::Refuse {
-            client.mailbox.allow_inherited();
+            client.mailbox.raise_limit_by_one();
         }
         if client.is_replicated()
             && let Some(oldest) = client.mailbox.displaced_by(queued.message.view().topic, &client.zone)
         {
             let oldest = oldest.clone();
-            self.sessions.outbox.log_dropped(slot, &oldest);
+            self.sessions.outbox.report_drop_to_raft_log(slot, &oldest);
         }
         let client = &mut self.clients[slot];
-        // The old node has accepted the QoS 0 messages of an arriving session: they are kept.
+        // Keep QoS 0 messages for a session that is arriving by handoff, because its old node has already accepted them.
         let keeps_qos0 = client.is_connected() || client.arriving.is_some();
         let before = (client.mailbox.bytes() - client.mailbox.queued_behind_wills().1) as u64;
         let pushed = client.mailbox.push(queued, &client.zone, keeps_qos0);
@@ -42,7 +42,8 @@ impl Shard {
             }
         }
         if self.clients[slot].is_overfull() {
-            // The timer ends the client later, after the other subscribers have got this message.
+            // Arm the timer that disconnects a client with an overfull mailbox. It fires after the other subscribers have
+            // got this message.
             self.clients.arm_timer(slot);
         }
         match pushed {

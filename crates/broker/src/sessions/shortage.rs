@@ -15,7 +15,7 @@ impl Shard {
     pub fn allow_publish_in_shortage(&mut self, conn: ConnId) -> bool {
         let Some(slot) = self.clients.slot_of_conn(conn) else { return false };
         let client = &self.clients[slot];
-        if !matches!(&client.state, State::Connected { session, .. } if session.inflight_count() > 0 || self.sessions.outbox.feed(slot).is_some())
+        if !matches!(&client.state, State::Connected { session, .. } if session.inflight_count() > 0 || self.sessions.outbox.delivery_feed_mut(slot).is_some())
         {
             return false;
         }
@@ -30,8 +30,8 @@ impl Shard {
             let unwritten = if let State::Connected { conn, .. } = client.state { output(conn) } else { 0 };
             match client.is_replicated() {
                 false => client.kept_bytes() + unwritten,
-                // Disconnecting frees only the output of a replicated session. Its queue stays, and shrinks only if the
-                // client keeps reading.
+                // Ignore a replicated session with little unwritten output. Disconnecting frees only the output: the queue
+                // stays in the Raft log, and shrinks only if the client keeps reading.
                 true if unwritten < OUTPUT_HIGH_BYTES => 0,
                 true => unwritten,
             }

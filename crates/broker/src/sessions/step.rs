@@ -10,9 +10,9 @@ pub(crate) struct OpaqueStep(pub(super) SessionStep);
 
 /// The step to take when routes are known, or when the session log is on disk.
 pub(super) enum SessionStep {
-    /// Tell the old node of a session that the routes are known.
+    /// Tell the old node of a handed-off session that all nodes know the session's new routes.
     Settle { slot: u32, request: u64 },
-    /// Like `Settle`, once the session is also on disk.
+    /// Tell the old node of a handed-off session that the handoff is complete, once the session is on the local disk.
     SettleStored { slot: u32, request: u64 },
     /// Refuse another node's request for a session, once that node knows the newer ownership claim.
     Decline { client: Arc<str>, request: SessionRequest },

@@ -48,7 +48,7 @@ impl Shard {
         };
         let client = &mut self.clients[slot];
         let newer = self.sessions.registry.reconnected_to(&client.id, client.stamp);
-        // The other node may still wait for the session that is here.
+        // The node with the newer claim may still wait for the local session. Take its queued request, if there is one.
         let request =
             newer.and_then(|destination| client.arriving.as_mut()?.next.take_if(|next| next.from == destination));
         if newer.is_some() && request.is_none() {
@@ -98,7 +98,7 @@ impl Shard {
         let conn = pending.conn;
         let state = State::Connected { conn, session: pending.open_session(InflightState::default(), now) };
         let slot = self.clients.add(Client::new(id, &pending, stamp, state, fx.epoch()));
-        self.clients.bind(conn, slot);
+        self.clients.bind_conn(conn, slot);
         self.stats.session_created += 1;
         self.complete_connect(slot, &pending, false, now, fx);
     }
@@ -120,7 +120,7 @@ impl Shard {
 
     fn wait_for_adoption(&mut self, slot: u32, pending: PendingConn, fx: &mut impl Effects) {
         fx.pause(pending.conn);
-        self.clients.bind(pending.conn, slot);
+        self.clients.bind_conn(pending.conn, slot);
         let waiting = WaitingConn { pending, since: fx.next_stamp() };
         let last = self.clients[slot].waiting_conn_mut().and_then(|last| last.replace(waiting));
         self.refuse_replaced(last, fx);

@@ -91,7 +91,7 @@ pub(super) struct AdoptingSession {
     pub(super) serial: u64,
     pub(super) kept: DisconnectedSession,
     pub(super) done_at: Option<Now>,
-    /// A new connection that waits for the session. `asked` is the request of another node that also waits.
+    /// A new connection that waits for the session. The field `asked` holds another node's waiting request for the session.
     pub(super) waiting: Option<WaitingConn>,
     pub(super) asked: Option<SessionRequest>,
 }
@@ -111,7 +111,7 @@ pub(super) struct FetchingSession {
     pub(super) next: Option<SessionRequest>,
     /// Timestamp of the ownership claim of the node that was asked first.
     pub(super) old_stamp: Stamp,
-    /// The expiry and will timers of a session that its old node has offered. The timers continue on this node.
+    /// The expiry and will timers of an offline session that another node has offered to this node. They keep running here.
     pub(super) offered: Option<DisconnectedSession>,
 }
 
@@ -126,8 +126,8 @@ pub(super) struct SessionRequest {
 }
 
 impl SessionRequest {
-    /// Stores this request in `next`, unless the request there has the newer claim. Returns the request that loses. A
-    /// request may arrive twice after an interruption of the link.
+    /// Stores this session request in `next`, unless the request already there has a newer ownership claim. Returns the
+    /// request that is not kept. A request may arrive twice after the link between the nodes was interrupted.
     pub(super) fn store_if_newer(self, next: &mut Option<SessionRequest>) -> Option<SessionRequest> {
         if next.is_some_and(|known| known.stamp > self.stamp) {
             return Some(self);
@@ -154,16 +154,16 @@ pub(super) struct LeavingSession {
 /// Progress of a handoff, seen from the old node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LeavingStep {
-    /// The peer has the session and is making its routes known.
+    /// The new node has received the session, and is announcing the session's routes to the cluster.
     Given { give_up_at: Now },
-    /// All nodes know the new routes; messages that were in flight here are still accepted.
+    /// All nodes know the session's new routes. The old node still accepts messages that were already in flight to it.
     Settled { done_at: Now },
 }
 
 /// Progress of a handoff, seen from the new node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ArrivingStep {
-    /// Only in a merge: the client has a session here, and its older session was requested from another node.
+    /// The client already has a session here, and its older session was requested from another node in order to merge both.
     Asked,
     /// The session is here; some nodes do not know its routes yet.
     TakenIn,

@@ -82,13 +82,13 @@ impl Shard {
         Some(request::Will { message: CheckedMessage(new.unwrap_or(will.message)), delay: will.delay })
     }
 
-    /// Settles the wills of a client whose connection on a peer may have begun during a network split.
+    /// Resolves conflicts between the wills of a client whose connection to a peer may have begun during a network split.
     #[inline]
     pub(super) fn reconcile_wills(&mut self, peer: Destination, client: &str, claim: Stamp, fx: &mut impl Effects) {
         if !self.sessions.registry.is_from_split(claim) {
             return;
         }
-        if let Some(is_presumed) = self.sessions.registry.take_will(client) {
+        if let Some(is_presumed) = self.sessions.registry.take_published_will(client) {
             HandoffMessage::WillPublished { claim, is_presumed }.send(peer, client, fx);
         }
         // Discard the will of an older local connection: it would be published after the messages of the newer connection.
@@ -106,8 +106,8 @@ impl Shard {
             return;
         };
         let topic = self.rewritten_topic(will.topic, Profile(client).into(), fx).ok().flatten();
-        // The client may have gone long before its node notices, and may since have connected on the other side of a network
-        // split.
+        // Date the end of the connection back by the keep-alive timeout. The client may have left long before this node
+        // noticed, and may since have connected on the other side of a network split.
         let silence_ms = 2_000 * u64::from(client.info.keepalive.wrapping_sub(1)) + 2_000;
         let alive = client.stamp.time.max(fx.next_stamp().unix_millis().saturating_sub(silence_ms) << 16);
         let time = ConnectionEnd::time_after(fx.retained_stamp(topic.as_deref().unwrap_or(will.topic)), alive);
@@ -118,7 +118,8 @@ impl Shard {
         }
     }
 
-    /// Retains a will that other nodes have published. They do not know that its connection has lasted until now.
+    /// Writes a will that other nodes have published to the retained store again, as they do not know that the connection
+    /// lasted until now.
     pub(super) fn retain_published_will(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let open = self.clients[slot].will.clone();
         self.stamp_will_end(slot, fx);
@@ -160,14 +161,14 @@ impl Shard {
     }
 
     pub(super) fn cancel_held_will(&mut self, client: &str, claim: Stamp, fx: &mut impl Effects) {
-        // Tell the peer that got the will: the new connection may have ended when the will arrives, so the peer would find
-        // no claim.
+        // Tell the peer to which the will is in transit. The client's new connection may have ended when the will arrives,
+        // so the peer could not see that the client came back.
         if let Some(peer) = self.sessions.held_wills.cancel(client, claim) {
             HandoffMessage::WillCancelled(claim).send(peer, client, fx);
         }
     }
 
-    /// Sends some held wills to one of these peers, as this node stops. A will counts as held until the peer has confirmed it.
+    /// Hands some wills of evicted clients to one of these peers, as this node stops. Each is kept until confirmed.
     pub fn pass_on_wills(&mut self, recipients: &[Destination], now: Now, fx: &mut impl Effects) {
         let Some(&to) = recipients.get(self.rng.next() as usize % recipients.len().max(1)) else { return };
         while let Some((client, will)) = self.sessions.held_wills.begin_next_transfer(to) {
@@ -201,7 +202,7 @@ impl Shard {
 
 /// Publication of wills.
 impl Shard {
-    /// Publishes the held wills that are due at `until`.
+    /// Publishes the wills of evicted clients that are due at `until`.
     pub(super) fn publish_held_wills(&mut self, until: Now, now: Now, fx: &mut impl Effects) {
         while let Some((client, held)) = self.sessions.held_wills.take_due(until) {
             let Some(mut header) = SessionHeader::decode(&held.header) else { continue };
@@ -241,19 +242,21 @@ impl Shard {
         self.subscriptions.selection().may_watch(will.message.view().topic).then(|| OwnedProfile::from_client(client))
     }
 
-    /// Retains a will from the Raft log. All nodes write the same stamp, unless one knows a later value from the lost node.
+    /// Writes a will from the Raft log to the retained store. All nodes use the same timestamp, unless one has a later
+    /// message from the lost node.
     fn retain_logged_will(&mut self, will: &LoggedWill, fx: &mut impl Effects) -> bool {
         let (message, started) = (will.message.view(), self.sessions.outbox.wills.started);
         let known = fx.retained_stamp(message.topic);
-        // In a cluster of two, the other node may be back with later values, although the Raft histories have not merged
-        // yet.
+        // In a two-node cluster, the other node may be back with newer retained messages before the Raft histories have
+        // merged.
         let is_gone = will.is_presumed && !(self.sessions.outbox.is_alone && fx.interest().reaches_any_peer());
         let is_last = known.filter(|known| writer_node(*known) == will.node).is_some_and(|known| {
-            // A client with another id may be the same device, and still be connected on the other side of a network split.
+            // Compare the client ids: another id may belong to the same device, still connected across a network split.
             let is_own = is_retained_by_same_client(&message, fx);
-            (known.node == started.node && known < started) || (is_own && (is_gone || will.end.may_be_after(known)))
+            (known.node == started.node && known < started)
+                || (is_own && (is_gone || will.end.may_have_been_open_at(known)))
         });
-        let stamp = will.end.stamp(&message, known, is_last);
+        let stamp = will.end.retained_will_stamp(&message, known, is_last);
         known == Some(stamp) || self.retain(&message, Some(stamp), &mut Default::default(), fx).1.is_some()
     }
 
@@ -262,11 +265,12 @@ impl Shard {
     pub(super) fn deliver_will(&mut self, will: LoggedWill, now: Now, fx: &mut impl Effects) {
         let LoggedWill { message: ref whole, is_presumed, is_in_charge, .. } = will;
         let message = whole.view();
-        // `is_cut` is false for a peer that this process has never reached, so check `is_presumed` too.
+        // A peer that this process has never reached does not count as unreachable, so check `is_presumed` too.
         if self.sessions.registry.has_unreachable_peer() || is_presumed {
-            // The Raft log ends only the connection that it has lost. A later retained value may come from another
-            // connection.
-            let is_later = |known: Stamp| matches!(will.end, ConnectionEnd::Silent(_)) && !will.end.may_be_after(known);
+            // The Raft log closes only the connection that it considers lost. A newer retained message may come from another
+            // connection of the client.
+            let is_later =
+                |known: Stamp| matches!(will.end, ConnectionEnd::Silent(_)) && !will.end.may_have_been_open_at(known);
             let has_later_value = message.retain && fx.retained_stamp(message.topic).is_some_and(is_later);
             self.sessions.registry.record_published_will(message.publisher, is_presumed && !has_later_value);
         }
@@ -314,8 +318,8 @@ pub(super) fn has_will_copy_in_log(client: &Client) -> bool {
 }
 
 impl RaftOutbox {
-    /// Schedules a copy of a will for the next sweep to the Raft log, so a short connection costs nothing. A replicated
-    /// session has already sent its will with the CONNECT, unless back ends have to authorize the will.
+    /// Schedules a backup copy of a will for the next periodic write to the Raft log, so a short connection costs nothing. A
+    /// replicated session has already sent its will with the CONNECT, unless back ends have to authorize the will.
     #[inline]
     pub(super) fn schedule_will_copy(&mut self, slot: u32, client: &Client) {
         let Some(will) = &client.will else { return };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use mqtt::{Now, Packet};
 
 use super::{Shard, check_filter};
-use crate::access::{Access, AclAnswer, AuthorizationStage, Operation, UniformVerdicts, Verdict};
+use crate::access::{Access, AclAnswer, AllTopicsVerdicts, AuthorizationStage, Operation, Verdict};
 use crate::clients::client::{Client, ConnId, State};
 use crate::delayed;
 use crate::drops::DropReason;
@@ -67,9 +67,9 @@ impl Shard {
         let hits = self.stats.client_acl_cache_hit;
         let verdict = self.check_operation(slot, operation, topic, now);
         let client = &mut self.clients[slot];
-        if client.zone.enable_acl && !client.subject().grant.is_some_and(|grant| grant.is_superuser) {
+        if client.zone.enable_acl && !client.acl_subject().grant.is_some_and(|grant| grant.is_superuser) {
             let is_cached = self.stats.client_acl_cache_hit > hits
-                || self.permissions.cache_uniform_verdict(client, operation, topic, now);
+                || self.permissions.cache_all_topics_verdict(client, operation, topic, now);
             fx.report_event(Event::AclChecked { client: Profile(client), operation, topic, verdict, is_cached });
         }
         verdict
@@ -114,8 +114,8 @@ impl Shard {
         })
     }
 
-    /// Begins the authorization of a packet, and returns the checks that need a back end. `list` reports each check to its
-    /// second argument.
+    /// Begins the authorization of a packet, and returns the ACL checks that need a back end. The closure `list` enumerates
+    /// the packet's checks by calling its second argument for each.
     #[inline]
     pub(super) fn collect_missing_verdicts(
         &mut self,
@@ -171,7 +171,7 @@ impl Shard {
         let operation = Operation::Publish { qos: message.qos, retain: message.retain };
         is_allowed.unwrap_or_else(|| {
             self.permissions.refresh_verdicts(&mut self.clients[slot]);
-            // The client of a restored session had permission before, and no back end can be asked now.
+            // Allow the will of a restored session without a back end: it was allowed before, and none can be asked now.
             let needs_back_end = self.permissions.needs_back_end(&self.clients[slot], operation, &topic, now);
             (is_restored && needs_back_end) || self.may_publish(slot, operation, &topic, now) == Verdict::Allow
         })
@@ -181,17 +181,17 @@ impl Shard {
     pub fn set_access(&mut self, access: Box<dyn Access>) {
         self.permissions.set_rules(access);
         for client in self.clients.iter_mut() {
-            (client.verdicts, client.acl_cache) = (UniformVerdicts::default(), None);
+            (client.verdicts, client.acl_cache) = (AllTopicsVerdicts::default(), None);
         }
     }
 
-    /// The permissions that the will of a connected client needs. Empty without a will, without ACL, or if its login already
-    /// decides.
+    /// Returns the ACL checks that the will of a connected client needs. Empty if there is no will, if the ACL is off, or if
+    /// the permissions from its authentication already decide.
     pub fn operations_of_will(&self, conn: ConnId) -> Vec<(Operation, String)> {
         let Some(client) = self.clients.slot_of_conn(conn).map(|slot| &self.clients[slot]) else {
             return Vec::new();
         };
-        let is_granted = client.subject().grant.is_some_and(|it| it.is_superuser || it.acl.is_some());
+        let is_granted = client.acl_subject().grant.is_some_and(|it| it.is_superuser || it.acl.is_some());
         let Some(will) = client.will.as_ref().filter(|_| client.zone.enable_acl && !is_granted) else {
             return Vec::new();
         };
@@ -202,7 +202,7 @@ impl Shard {
         topics.map(|topic| (operation, topic.to_owned())).collect()
     }
 
-    /// Replaces the answer of back ends about the will of a connected client. `None`: the rules decide when the will is due.
+    /// Replaces the ACL verdict of back ends for a connected client's will. With `None`, the ACL rules decide later.
     pub fn set_will_verdict(&mut self, conn: ConnId, verdict: Option<Verdict>) {
         if let Some(slot) = self.clients.slot_of_conn(conn)
             && let Some(will) = &mut self.clients[slot].will

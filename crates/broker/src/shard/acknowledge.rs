@@ -14,10 +14,15 @@ impl Shard {
         &mut self.tickets
     }
 
-    /// Ends one wait on a ticket, and acknowledges the PUBLISH if it was the last. Returns the client if it was
-    /// acknowledged.
+    /// Ends one of the waits (disk write, Raft commit) that delay a PUBACK or PUBREC, and sends it after the last wait.
+    /// Returns the client if the acknowledgement was sent.
     #[inline]
-    pub(crate) fn end_hold(&mut self, ticket: Ticket, reason: Reason, fx: &mut impl Effects) -> Option<(u32, ConnId)> {
+    pub(crate) fn end_ack_wait(
+        &mut self,
+        ticket: Ticket,
+        reason: Reason,
+        fx: &mut impl Effects,
+    ) -> Option<(u32, ConnId)> {
         let DeferredAck { slot, serial, ack, reason } = self.tickets.release(ticket, reason)?;
         let conn = self.clients.conn_with_serial(slot, serial)?;
         if reason.is_error() && !self.clients[slot].info.version.is_v5() {
@@ -44,12 +49,12 @@ impl Shard {
         let Some(ticket) = ticket else { return session.acknowledge(ack, reason, fx.out(conn)) };
         session.defer_ack(ack);
         if session.has_pending_acks() {
-            self.await_ticket(slot, conn, ack, reason, ticket, fx);
+            self.defer_ack_to_ticket(slot, conn, ack, reason, ticket, fx);
         }
     }
 
-    /// Ties an acknowledgement that the session has deferred to its ticket. Answers to other kinds of packets must not overtake it.
-    pub(crate) fn await_ticket(
+    /// Links a deferred PUBACK or PUBREC to its ticket. Answers to other kinds of packets must not overtake it.
+    pub(crate) fn defer_ack_to_ticket(
         &mut self,
         slot: u32,
         conn: ConnId,

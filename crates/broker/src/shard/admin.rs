@@ -10,7 +10,7 @@ use crate::clients::client::{Client, ConnId, State};
 use crate::clients::info::{ClientIdentity, ClientInfo, ClientListFields, SubscriptionInfo};
 use crate::effects::Effects;
 use crate::observers::event::{ConnectionEndCause, SessionChange};
-use crate::routing::linked::{FilterPage, PAGE_FILTERS, is_link};
+use crate::routing::linked::{FilterPage, PAGE_FILTERS, is_cluster_link};
 use crate::routing::routes::{GroupCount, split_shared_filter};
 
 impl Shard {
@@ -23,7 +23,8 @@ impl Shard {
     pub fn filter_page(&self, number: usize) -> FilterPage {
         let ids = number * PAGE_FILTERS..(number + 1) * PAGE_FILTERS;
         let (filters, has_more) = self.subscriptions.index.filters_with(ids, |target| {
-            target.group().is_some() || self.clients.get(target.session()).is_some_and(|client| !is_link(&client.id))
+            target.group().is_some()
+                || self.clients.get(target.session()).is_some_and(|client| !is_cluster_link(&client.id))
         });
         FilterPage { filters, has_more }
     }
@@ -35,7 +36,7 @@ impl Shard {
 
     /// Returns the details of the client with this id, if its session is here.
     pub fn client(&self, client_id: &str) -> Option<ClientInfo> {
-        self.find_here(client_id).map(Client::to_client_info)
+        self.find_resident_client(client_id).map(Client::to_client_info)
     }
 
     /// Returns the full details of the client of a connection.
@@ -50,7 +51,7 @@ impl Shard {
 
     /// The client id with the number of its subscriptions, if the client is here.
     pub fn index_entry(&self, client_id: &str) -> Option<(Arc<str>, usize)> {
-        self.find_here(client_id).map(|client| (client.id.clone(), client.subscriptions().len()))
+        self.find_resident_client(client_id).map(|client| (client.id.clone(), client.subscriptions().len()))
     }
 
     /// Examines the clients in `limit` slots, starting at `from`. Returns the clients that `matches` selects, each with its
@@ -70,7 +71,7 @@ impl Shard {
 
     /// The subscriptions of a client; `None`: no such client.
     pub fn client_subscriptions(&self, client_id: &str) -> Option<Vec<SubscriptionInfo>> {
-        let client = self.find_here(client_id)?;
+        let client = self.find_resident_client(client_id)?;
         let info = |s: &crate::routing::subscription::Subscription| SubscriptionInfo {
             client_id: client.id.to_string(),
             filter: self.subscriptions.filter_text(*s),
@@ -92,12 +93,12 @@ impl Shard {
 
     /// The cached answers of the access rules for a client; `None`: no such client.
     pub fn acl_cache(&self, client_id: &str, now: Now) -> Option<Vec<CachedAnswer>> {
-        self.find_here(client_id).map(|client| self.permissions.cached_answers(client, now))
+        self.find_resident_client(client_id).map(|client| self.permissions.cached_answers(client, now))
     }
 
     /// The connection of a client.
     pub fn connection(&self, client_id: &str) -> Option<ConnId> {
-        match self.find_here(client_id)?.state {
+        match self.find_resident_client(client_id)?.state {
             State::Connected { conn, .. } => Some(conn),
             _ => None,
         }
@@ -125,7 +126,7 @@ impl Shard {
 
     /// Ends a client and its session. Returns false if there is no such client.
     pub fn kick(&mut self, client_id: &str, now: Now, fx: &mut impl Effects) -> bool {
-        self.end_client(client_id, Reason::AdministrativeAction, ConnectionEndCause::Kicked, now, fx)
+        self.end_client_and_session(client_id, Reason::AdministrativeAction, ConnectionEndCause::Kicked, now, fx)
     }
 
     /// Ends the sessions with these ids that have no connection, and returns their ids.
@@ -140,10 +141,10 @@ impl Shard {
         if let Some(slot) = self.clients.find(client_id).filter(|slot| self.clients[*slot].is_here()) {
             self.report_session_drops(slot, crate::DropReason::Evicted, fx);
         }
-        self.end_client(client_id, Reason::QuotaExceeded, ConnectionEndCause::Overload, now, fx);
+        self.end_client_and_session(client_id, Reason::QuotaExceeded, ConnectionEndCause::Overload, now, fx);
     }
 
-    fn end_client(
+    fn end_client_and_session(
         &mut self,
         client_id: &str,
         reason: Reason,
@@ -162,7 +163,7 @@ impl Shard {
     }
 
     /// Finds a client whose session is on this node, and is not in a handoff.
-    fn find_here(&self, client_id: &str) -> Option<&Client> {
+    fn find_resident_client(&self, client_id: &str) -> Option<&Client> {
         let client = &self.clients[self.clients.find(client_id)?];
         client.is_here().then_some(client)
     }

@@ -24,7 +24,7 @@ impl Shard {
 
     /// Ends one wait that delays the acknowledgement with this ticket. An error in `reason` refuses the message.
     pub fn release_hold(&mut self, ticket: Ticket, reason: Reason, now: Now, fx: &mut impl Effects) {
-        if let Some((slot, conn)) = self.end_hold(ticket, reason, fx) {
+        if let Some((slot, conn)) = self.end_ack_wait(ticket, reason, fx) {
             self.resume_after_ack(slot, conn, now, fx);
         }
     }
@@ -51,7 +51,7 @@ impl Shard {
             Some(PendingAction::Exclusive(answer)) => self.subscribe_exclusive(*answer, ticket, granted, now, fx),
             Some(PendingAction::KeepExclusive { filters }) => {
                 for (filter, _) in filters.iter().zip(granted).filter(|(_, granted)| !**granted) {
-                    self.exclusive_ended(ticket, filter, fx);
+                    self.end_exclusive_subscription(ticket, filter, fx);
                 }
             }
             Some(PendingAction::Subscribe { .. } | PendingAction::Session(_)) | None => {}
@@ -77,7 +77,7 @@ impl Shard {
             // During the wait, the client may have disconnected or lost its permission to subscribe.
             let is_allowed = conn.is_some() && {
                 let filter = self.clients[slot].strip_mountpoint(&wanted.filter).to_owned();
-                self.still_may_subscribe(slot, wanted.options.operation(), &filter, now, fx)
+                self.still_may_subscribe(slot, wanted.options.acl_operation(), &filter, now, fx)
             };
             if !is_allowed {
                 fx.release_exclusive(&wanted.filter, ticket);
@@ -87,7 +87,8 @@ impl Shard {
             let client = &mut self.clients[slot];
             let added = self.subscriptions.add(slot, client, None, &wanted.filter, wanted.options, fx);
             self.subscriptions.mark_exclusive(slot, &wanted.filter, ticket);
-            let (retain_handling, properties) = (wanted.retain_handling, Properties::trusted(&wanted.properties));
+            let (retain_handling, properties) =
+                (wanted.retain_handling, Properties::from_trusted_bytes(&wanted.properties));
             let request = SubscribeDetails { is_new: added.is_new, retain_handling, properties };
             self.announce_subscription(slot, None, &wanted.filter, wanted.options, request, fx);
             self.session_changed(slot, Changed::State);

@@ -22,8 +22,8 @@ use crate::sessions::BurstDelivery;
 /// Maximum number of deliveries for one burst, so that other clients are served too.
 const DELIVERIES_MAX: usize = 50_000;
 impl Shard {
-    /// Returns the burst of a PUBLISH and the packets after it, if any can be handled together with it. `message` has the
-    /// topic with its mountpoint. `targets` is updated to the targets of that topic.
+    /// Returns a PUBLISH and the packets after it as a burst, if they can be handled together. `message` has the topic with
+    /// its mountpoint. `targets` is updated to the subscribers of that topic.
     pub(super) fn detect_burst<'a>(
         &mut self,
         slot: u32,
@@ -49,8 +49,8 @@ impl Shard {
         let is_behind_others = is_answered && session.has_pending_acks();
         let topic = message.topic;
         self.look_up_targets(targets, topic, fx);
-        // No burst if observers watch: an observed client on any node may get these messages, and they would all have the
-        // same time.
+        // Handle the messages one by one if observers watch them: an observed client on any node may get them, and the
+        // messages of a burst would all have the same timestamp.
         if targets.is_observed || self.wants_event(EventKind::AclChecked) {
             return None;
         }
@@ -64,8 +64,8 @@ impl Shard {
         if is_answered && targets.unreachable_nodes().next().is_some() {
             return None;
         }
-        // No burst if the publisher gets its own messages: each must follow its acknowledgement, or alternate with the
-        // members of groups.
+        // Handle the messages one by one if the publisher subscribes to them itself: each must follow its own
+        // acknowledgement, or alternate with the deliveries to shared group members.
         if (is_answered || !targets.groups.is_empty()) && targets.own.iter().any(|t| t.is_session(slot)) {
             return None;
         }
@@ -127,7 +127,8 @@ impl Shard {
     ) {
         let is_plain = !message.retain && message.expiry.is_none() && message.properties.raw().is_empty();
         let read = if from.is_peer() { Burst::decode } else { Burst::decode_trusted };
-        let Some(burst) = read(message.topic, message.qos, message.payload).filter(|_| is_plain && !frame.has_picks())
+        let Some(burst) =
+            read(message.topic, message.qos, message.payload).filter(|_| is_plain && !frame.has_selected_members())
         else {
             self.stats.frames_bad += 1;
             return;
@@ -242,7 +243,7 @@ impl Shard {
         let is_plain = (first.qos == QoS::AtMostOnce || options.qos == 0)
             && options.identifier == 0
             && !client.zone.upgrade_qos
-            && !client.mailbox.may_hold_qos0();
+            && !client.mailbox.may_need_to_queue_qos0();
         let State::Connected { conn, session } = &mut client.state else { return false };
         if !is_plain {
             return false;

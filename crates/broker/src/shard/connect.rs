@@ -32,7 +32,7 @@ impl Shard {
         let session = pending.open_session(inflight.unwrap_or_default(), now);
         client.state = State::Connected { conn: pending.conn, session };
         client.zone = Arc::clone(&pending.info.zone);
-        self.clients.bind(pending.conn, slot);
+        self.clients.bind_conn(pending.conn, slot);
     }
 
     /// Sends the CONNACK and all messages that wait for the client.
@@ -55,7 +55,7 @@ impl Shard {
         client.will = pending.will(client.mountpoint(), epoch).map(Box::new);
         self.set_expiry(slot, pending.expiry_secs(), fx);
         if is_present && last_serial == 0 {
-            // The session came from another node, whose rules have allowed its subscriptions.
+            // Check the subscriptions again: the session came from another node, whose ACL rules may differ.
             self.recheck_client(slot, now, fx);
         }
         let client = &mut self.clients[slot];

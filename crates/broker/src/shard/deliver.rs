@@ -34,10 +34,10 @@ pub(crate) struct MessageOrigin {
 /// The subscription through which a session gets a message.
 #[derive(Clone, Copy, Debug)]
 struct DeliveryPath {
-    /// Detects a message that a non-shared subscription gets from two nodes. A shared subscription needs it only for
-    /// ordering in a handoff.
+    /// The publication id, which detects a message that a non-shared subscription gets from two nodes. A shared subscription
+    /// needs the id only for ordering in a handoff.
     publication: PublicationId,
-    /// The tag of the shared group, in which no other member gets the message; 0 for a non-shared subscription.
+    /// The tag of the shared group through which the session gets the message; 0 for a non-shared subscription.
     group: u32,
     is_observed: bool,
     is_ordered: bool,
@@ -103,7 +103,7 @@ impl Shard {
             }
         }
         if matches!(head.reach, FrameRecipients::Picks(_)) {
-            self.allow_inherited(member.session());
+            self.raise_mailbox_limit(member.session());
         }
         let mut options = member.options();
         options.retain_as_published &= message.retain;
@@ -112,9 +112,9 @@ impl Shard {
         self.deliver_to_session(member.session(), options, via, message, cache, fx);
     }
 
-    pub(crate) fn allow_inherited(&mut self, slot: u32) {
+    pub(crate) fn raise_mailbox_limit(&mut self, slot: u32) {
         if let Some(client) = self.clients.get_mut(slot).filter(|client| client.is_connected()) {
-            client.mailbox.allow_inherited();
+            client.mailbox.raise_limit_by_one();
         }
     }
 
@@ -162,7 +162,7 @@ impl Shard {
                 return self.record_drop(Some(slot), message, DropReason::SlowReader, fx);
             }
             let is_next = match options.qos {
-                0 if !client.mailbox.may_hold_qos0() => true,
+                0 if !client.mailbox.may_need_to_queue_qos0() => true,
                 0 => !self.sessions.must_delay_qos0(slot, &client.mailbox, message),
                 _ => client.mailbox.is_empty(),
             };

@@ -146,7 +146,7 @@ impl Shard {
                 self.deliver(*target, message, cache, origin, fx);
             }
         }
-        // The publisher gets its own copy later.
+        // Remember whether the message is ordered through the Raft log, because the publisher gets its own copy later.
         routes.trail.is_last_ordered = is_ordered;
         if !targets.destinations.is_empty() || !targets.groups.is_empty() || absent > 0 || is_ordered {
             let head =
@@ -230,7 +230,8 @@ impl Shard {
         all
     }
 
-    /// Sends one frame to each destination that has plain subscribers or picked members. Without picks all destinations get the same frame.
+    /// Sends one frame to each shard or node with non-shared subscribers or selected group members. Without such members,
+    /// all get the same frame.
     pub(super) fn send_frames(
         &mut self,
         (message, cache): (&MessageRef<'_>, &mut EncodeCache),
@@ -264,7 +265,7 @@ impl Shard {
         for destination in all {
             frame::write_header(&mut bytes, head);
             for (_, group, pick) in picks.iter().filter(|(p, ..)| *p == destination) {
-                frame::append_pick(&mut bytes, &groups[*group].name, &groups[*group].filter, *pick);
+                frame::append_selected_member(&mut bytes, &groups[*group].name, &groups[*group].filter, *pick);
             }
             let shared_bytes_min = if destination.is_peer() { IN_PLACE_BYTES_MIN } else { SHARED_BYTES_MIN };
             if message.payload.len() < shared_bytes_min {

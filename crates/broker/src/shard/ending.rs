@@ -77,7 +77,7 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        self.clients.unbind(conn);
+        self.clients.unbind_conn(conn);
         self.clients.connected -= 1;
         self.stats.client_disconnected += 1;
         self.session_disconnected(slot, cause, packet, now, fx);
@@ -121,7 +121,8 @@ impl Shard {
     pub(crate) fn run_connection_timers(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let State::Connected { conn, session } = &mut self.clients[slot].state else { return };
         if !fx.is_being_read(*conn, now) {
-            // Packets of the client may wait to be read: its silence does not count. [MQTT-3.1.2-22]
+            // Restart the keep-alive timer: the connection is not being read, so the client's packets may be
+            // waiting. [MQTT-3.1.2-22]
             session.restart_keep_alive(now);
         }
         let unreleased = session.awaiting_rel_count();

@@ -20,7 +20,7 @@ use crate::routing::subscription::Options;
 
 /// Maximum number of matching filters that are reported for one message.
 const FILTERS_MAX: usize = 20;
-/// Maximum number of acknowledgements that are examined for observers in advance.
+/// Maximum number of buffered acknowledgements that are scanned ahead to see whether an observer wants them.
 const ACKS_MAX: usize = 64;
 
 /// Details of the message that is being published. Only the events and records of observers need them.
@@ -51,17 +51,17 @@ impl Shard {
 
     #[inline(always)]
     pub(crate) fn wants_event(&self, kind: EventKind) -> bool {
-        self.subscriptions.selection().has(kind)
+        self.subscriptions.selection().wants_event_kind(kind)
     }
 
     /// True if an observer watches this client or message. A burst must then be split into single messages.
     #[cold]
     #[inline(never)]
     pub(super) fn is_watched(&self, slot: Option<u32>, message: Option<&MessageRef<'_>>) -> bool {
-        self.subscriptions.selection().watches(self.profile(slot).map(Profile::identity), message)
+        self.subscriptions.selection().is_watched(self.client_profile(slot).map(Profile::identity), message)
     }
 
-    fn profile(&self, slot: Option<u32>) -> Option<Profile<'_>> {
+    fn client_profile(&self, slot: Option<u32>) -> Option<Profile<'_>> {
         self.clients.get(slot?).map(Profile)
     }
 
@@ -119,7 +119,7 @@ impl Shard {
         }
     }
 
-    /// Inlined, so that only the counters for the caller's `reason` remain: drops for lack of subscribers are frequent.
+    /// Counts a dropped message. Inlined so that only the counters for `reason` remain, as some drops are frequent.
     #[inline(always)]
     fn count_drop(
         &mut self,
@@ -129,7 +129,7 @@ impl Shard {
         reason: DropReason,
         fx: &mut impl Effects,
     ) {
-        // The node publishes its `$SYS` topics whether or not they have subscribers.
+        // Do not count `$SYS` messages without subscribers as dropped, because the node publishes them in any case.
         if reason != DropReason::NoSubscribers || !message.is_some_and(|m| m.topic.starts_with("$SYS/")) {
             reason.count(&mut self.stats, count);
         }
@@ -193,7 +193,7 @@ impl Shard {
         is_retained: bool,
         fx: &mut impl Effects,
     ) {
-        let client = self.profile(from).or_else(|| self.source.will_client_of(message));
+        let client = self.client_profile(from).or_else(|| self.source.will_client_of(message));
         let is_dup = from.is_some() && self.source.is_dup;
         fx.report_event(Event::Published {
             client,

@@ -23,7 +23,7 @@ impl Shard {
 
     /// Ends the exclusive subscription that was granted with this ticket, because a client of another node turns out to have
     /// had the filter first.
-    pub fn exclusive_ended(&mut self, ticket: Ticket, filter: &str, fx: &mut impl Effects) {
+    pub fn end_exclusive_subscription(&mut self, ticket: Ticket, filter: &str, fx: &mut impl Effects) {
         let Some((slot, key)) = self.subscriptions.revoke_exclusive(filter, ticket) else { return };
         self.end_subscription(slot, key, Properties::NONE, fx);
         fx.report_event(Event::ExclusiveLost { client: Profile(&self.clients[slot]), filter });

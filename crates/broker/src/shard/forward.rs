@@ -57,7 +57,7 @@ impl Shard {
         if let Some(stamp) = frame.head.retained
             && is_will_stamp(stamp)
             && from.is_peer()
-            && !frame.has_picks()
+            && !frame.has_selected_members()
             && is_outdated_will(&message, stamp, fx)
         {
             return;
@@ -82,8 +82,9 @@ impl Shard {
             }
             if from.is_peer() {
                 siblings.extend(routes.targets.destinations.iter().copied().filter(|p| !p.is_peer()));
-                // A client that gets this retained message must not get an older one for a new subscription [MQTT-4.6.0-6].
-                // A message without subscribers here is not stored: it may come from a cluster that this node has just left.
+                // Record the retained message, so that a new subscription does not get an older one afterwards
+                // [MQTT-4.6.0-6]. Skip this if there are no local subscribers: the message may come from a cluster that this
+                // node has just left.
                 if let Some(stamp) = frame.head.retained
                     && !(own.is_empty() && siblings.is_empty())
                 {
@@ -97,7 +98,7 @@ impl Shard {
             }
             self.targets.relayed = Some(routes);
         }
-        if frame.has_picks() || !siblings.is_empty() {
+        if frame.has_selected_members() || !siblings.is_empty() {
             self.relay_within_node(from, &frame, &message, &mut cache, &siblings, fx);
         }
         self.buffers.encode_cache = Some(cache);
@@ -115,17 +116,17 @@ impl Shard {
     ) {
         let mut groups: Vec<GroupTargets> = Vec::new();
         let mut picks = RemotePicks::new();
-        for (name, filter, pick) in frame.picks() {
+        for (name, filter, pick) in frame.selected_members() {
             let here = self.subscriptions.local_group_targets(name, filter, fx.interest());
-            let Some((candidate, pick)) = self.resolve_member_pick(&here, pick, from) else {
+            let Some((candidate, pick)) = self.resolve_selected_member(&here, pick, from) else {
                 self.stats.shared_missed += 1;
                 // The last member of the shared group on this node has just left.
                 let hops = if let FrameRecipients::Picks(left) = frame.head.reach { left } else { HOPS_MAX };
                 let (key, message) = (shared_key(name, filter), message.to_message());
                 match hops.checked_sub(1) {
                     Some(hops_left) => self.redispatch_to_group(&key, &message, hops_left, fx),
-                    // No hops are left: the senders still route to members that have just left. Keep the message until they
-                    // are updated.
+                    // The message may not be forwarded again, as other nodes still route to group members that have just
+                    // left. Keep it here until their routes are updated.
                     None => self.keep_for_group(&key, self.subscriptions.destination, message, fx),
                 }
                 continue;
@@ -141,9 +142,9 @@ impl Shard {
         self.send_frames((message, cache), frame.head, siblings, &groups, &picks, fx);
     }
 
-    /// Returns the shard of the group member that the sender has picked, and the pick within that shard. A sibling shard
-    /// picks within this shard. The index from a peer counts through the members of all shards of this node, in order.
-    fn resolve_member_pick(
+    /// Returns the shard of the shared group member that the sender chose, and the member's selector within that shard. An
+    /// index from a sibling shard refers to this shard; an index from a peer counts through the members of all shards.
+    fn resolve_selected_member(
         &mut self,
         here: &GroupTargets,
         pick: MemberSelector,
@@ -154,7 +155,7 @@ impl Shard {
         }
         let token = match pick {
             MemberSelector::Index(index) => {
-                let (candidate, index) = nth_member(here.eligible(), |count| u64::from(index) % count)?;
+                let (candidate, index) = nth_member(here.eligible_destinations(), |count| u64::from(index) % count)?;
                 return Some((candidate, MemberSelector::Index(index)));
             }
             MemberSelector::Sticky(token) => token,
@@ -162,7 +163,7 @@ impl Shard {
         if let Some(candidate) = self.targets.sticky_destination(here, token) {
             return Some((candidate, pick));
         }
-        let (candidate, _) = nth_member(here.eligible(), |count| token % count)?;
+        let (candidate, _) = nth_member(here.eligible_destinations(), |count| token % count)?;
         self.targets.remember_sticky(here, token, candidate.destination);
         Some((candidate, pick))
     }

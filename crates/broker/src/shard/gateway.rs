@@ -10,7 +10,7 @@ use mqtt::topic::valid_name;
 use mqtt::{MessageRef, Now, Properties, QoS, Reason, Version};
 
 use super::{Shard, check_filter};
-use crate::access::{Operation, UniformVerdicts, Verdict};
+use crate::access::{AllTopicsVerdicts, Operation, Verdict};
 use crate::clients::client::{Client, ConnId};
 use crate::clients::pending_conn::zone_expiry_secs;
 use crate::clients::will::Will;
@@ -52,7 +52,7 @@ impl Shard {
     }
 
     /// Returns the ACL checks of a gateway request that have no verdict yet, like [`Shard::missing_verdicts`].
-    pub fn missing_verdicts_of_control(
+    pub fn missing_gateway_verdicts(
         &mut self,
         conn: ConnId,
         control: &Control<'_>,
@@ -124,7 +124,7 @@ impl Shard {
         let before = SocketAddr::from(std::mem::replace(&mut client.info.peer, peer.into()));
         if before.ip() != peer.ip() {
             // ACL rules may depend on the IP address, so the cached verdicts are discarded.
-            (client.verdicts, client.acl_cache) = (UniformVerdicts::default(), None);
+            (client.verdicts, client.acl_cache) = (AllTopicsVerdicts::default(), None);
             self.recheck_client(slot, now, fx);
         }
         self.session_changed(slot, Changed::Header);

@@ -15,8 +15,8 @@ impl Shard {
         session.encode_message_head(publish, client.mountpoint(), client.id.as_bytes(), epoch)
     }
 
-    /// Handles a PUBLISH whose payload is already in `message`. Subscribers share that buffer, unless the message head
-    /// changes.
+    /// Handles a PUBLISH whose payload is already in `message`. Subscribers share that buffer, unless the topic or other
+    /// header fields of the message change.
     pub fn publish_in_place(
         &mut self,
         conn: ConnId,
@@ -26,8 +26,8 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let packet = Packet::Publish(Publish { payload: message.payload(), ..publish });
-        self.buffers.encode_cache.get_or_insert_default().offer_buffer(Some(message.clone()));
+        self.buffers.encode_cache.get_or_insert_default().set_reusable_buffer(Some(message.clone()));
         self.handle_packets(conn, packet, PacketInput::default(), now, fx);
-        self.buffers.encode_cache.get_or_insert_default().offer_buffer(None);
+        self.buffers.encode_cache.get_or_insert_default().set_reusable_buffer(None);
     }
 }

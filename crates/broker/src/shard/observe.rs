@@ -11,8 +11,9 @@ use crate::replica::records::PublishOrigin;
 use crate::sessions::{PublishAnswer, PublishMark};
 
 impl Shard {
-    /// Reports a published message. For a client's message, also publishes the follow-up messages of observers, and returns
-    /// whether there were any. As in EMQ X 4.4 they go out first, so the acknowledgement waits for their quorum too.
+    /// Reports a published message to the observers. For a client's message, also publishes the messages derived from it,
+    /// and returns whether there were any. As in EMQ X 4.4 these go first, so the acknowledgement waits for their commit
+    /// too.
     #[inline(never)]
     pub(crate) fn observe_published(
         &mut self,

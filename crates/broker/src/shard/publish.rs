@@ -117,7 +117,7 @@ impl Shard {
         if self.authorize(slot, operation, &published.topic, now, fx) == Verdict::Deny {
             let client = Profile(&self.clients[slot]);
             fx.report_event(Event::Denied { client, operation, topic: &published.topic });
-            self.deny_publish(slot, conn, published.ticket, fx);
+            self.refuse_unauthorized_publish(slot, conn, published.ticket, fx);
             return Err(DropReason::NotAuthorized);
         }
         if self.refuse_if_memory_short(slot, conn, published, fx) {
@@ -424,7 +424,7 @@ impl Shard {
         false
     }
 
-    fn deny_publish(&mut self, slot: u32, conn: ConnId, ack: AckTicket, fx: &mut impl Effects) {
+    fn refuse_unauthorized_publish(&mut self, slot: u32, conn: ConnId, ack: AckTicket, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
         let disconnect = client.zone.acl_deny_action == DenyAction::Disconnect;
         let State::Connected { session, .. } = &mut client.state else { return };

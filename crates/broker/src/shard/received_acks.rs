@@ -20,7 +20,7 @@ pub(crate) fn receive_acks(
     fx: &mut impl Effects,
 ) -> (usize, bool) {
     let State::Connected { conn, session } = &mut client.state else { return (0, false) };
-    let (out, mut ack, mut acked, mut used) = (fx.out(*conn), ack, 0, 0);
+    let (out, mut ack, mut acked, mut used, mut further) = (fx.out(*conn), ack, 0, 0, 0);
     loop {
         let request = session.receive_ack(&ack, now, out);
         let is_missed = matches!(request, Some(Request::Missed));
@@ -33,9 +33,10 @@ pub(crate) fn receive_acks(
         let Some(next) = next.filter(|_| out.close_cause().is_none()) else { break };
         ack = next;
         used += Ack::PLAIN_BYTES;
-        stats.packets_received += 1;
-        client.info.counts.packets_in += 1;
+        further += 1;
     }
+    stats.packets_received += further;
+    client.info.counts.packets_in += further;
     if out.close_cause().is_some() {
         count_unexpected_ack(stats, ack.kind);
     }

@@ -29,7 +29,7 @@ impl Shard {
     /// Refuses a connection that has waited for its session.
     pub(crate) fn refuse_waiting(&mut self, waiting: WaitingConn, reason: Reason, fx: &mut impl Effects) {
         let pending = waiting.pending;
-        self.clients.unbind(pending.conn);
+        self.clients.unbind_conn(pending.conn);
         self.refuse_connect(pending.conn, &pending.connect_packet(), &pending.info, reason, fx);
     }
 

@@ -55,7 +55,7 @@ impl Shard {
 
     /// Gives a queued message of a shared group to another member, because the session that had it is gone. Returns false if
     /// the group is gone too.
-    pub(crate) fn give_back_to_group(&mut self, queued: &QueuedMessage, fx: &mut impl Effects) -> bool {
+    pub(crate) fn return_message_to_group(&mut self, queued: &QueuedMessage, fx: &mut impl Effects) -> bool {
         let group = self.group_key(queued, fx);
         if let Some(key) = &group {
             self.redispatch_to_group(key, &queued.message, HOPS_MAX, fx);
@@ -67,8 +67,8 @@ impl Shard {
         self.group_of(queued, fx).map(|group| shared_key(&group.name, &group.filter))
     }
 
-    /// The shared group of a queued QoS 1 or 2 message, if it has members. Found by its tag, as the session may have left
-    /// the group.
+    /// Returns the shared group of a queued QoS 1 or 2 message, if the group has members. The group is found by its hash
+    /// tag, because the session may have left it.
     fn group_of(&self, queued: &QueuedMessage, fx: &impl Effects) -> Option<GroupTargets> {
         if queued.group == 0 || queued.options().qos == 0 {
             return None;
@@ -79,23 +79,23 @@ impl Shard {
         targets.groups.into_iter().find(|group| !group.candidates.is_empty() && is_it(group))
     }
 
-    /// Returns the messages of shared groups that a session has left to the other members. A connected client keeps its
-    /// inflight window, as it is about to acknowledge those messages.
-    pub(crate) fn give_back_to_left_groups(&mut self, slot: u32, fx: &mut impl Effects) {
+    /// Redispatches a session's queued messages to other members, for the shared groups that the session has left. A
+    /// connected client keeps its inflight messages, as it is about to acknowledge them.
+    pub(crate) fn redispatch_for_left_groups(&mut self, slot: u32, fx: &mut impl Effects) {
         let groups = self.clients[slot].groups();
         let tags: Vec<u32> = groups.iter().filter_map(|n| Some(self.subscriptions.groups.group(*n)?.tag)).collect();
-        self.give_back_group_messages(slot, |tag| !tags.contains(&tag), |_| true, fx);
+        self.redispatch_group_messages(slot, |tag| !tags.contains(&tag), |_| true, fx);
     }
 
     /// Gives the shared group messages of a session to members on other nodes. Used when the node stops with the session on
     /// disk.
-    pub(crate) fn give_back_to_peers(&mut self, slot: u32, fx: &mut impl Effects) {
-        self.give_back_group_messages(slot, |_| true, |member| member.destination.is_peer() && !member.is_absent, fx);
+    pub(crate) fn redispatch_to_peer_members(&mut self, slot: u32, fx: &mut impl Effects) {
+        self.redispatch_group_messages(slot, |_| true, |member| member.destination.is_peer() && !member.is_absent, fx);
     }
 
     /// Moves a session's messages to other group members, if `is_given` accepts the group's tag and `is_heir` accepts a
     /// member.
-    fn give_back_group_messages(
+    fn redispatch_group_messages(
         &mut self,
         slot: u32,
         is_given: impl Fn(u32) -> bool,
@@ -115,17 +115,17 @@ impl Shard {
         self.clients[slot].remove_group_messages(&tags);
         self.session_changed(slot, Changed::State);
         for queued in of_groups.iter().filter(|queued| tags.contains(&queued.group)) {
-            self.give_back_to_group(queued, fx);
+            self.return_message_to_group(queued, fx);
         }
     }
 
     /// Handles a frame that a lost peer has not acknowledged. A QoS 1 message goes to other members of the shared groups
     /// that were picked there. Messages of QoS 0 or 2 do not, because the peer may have delivered them.
-    pub fn frame_unacknowledged(&mut self, peer: Destination, bytes: &[u8], fx: &mut impl Effects) {
+    pub fn redispatch_unacked_frame(&mut self, peer: Destination, bytes: &[u8], fx: &mut impl Effects) {
         let Some(frame) = frame::parse(bytes) else { return };
         let Ok(encoded) = EncodedMessage::check(frame.message) else { return };
         if encoded.message().qos == QoS::AtLeastOnce {
-            for (name, filter, _) in frame.picks() {
+            for (name, filter, _) in frame.selected_members() {
                 self.keep_for_group(&shared_key(name, filter), peer, encoded.message().to_message(), fx);
             }
         }
@@ -189,8 +189,8 @@ impl Shard {
         }
     }
 
-    /// True if messages of groups are about to go to other members. A stopping node waits for that.
-    pub fn is_regrouping(&self, fx: &impl Effects) -> bool {
+    /// True if messages of shared groups are about to be redispatched to other members. A stopping node waits for that.
+    pub fn has_pending_redispatch(&self, fx: &impl Effects) -> bool {
         self.group_backlog.keys().any(|key| self.has_reachable_member(key, fx))
     }
 

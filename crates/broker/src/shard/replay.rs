@@ -11,14 +11,14 @@ use crate::routing::subscription::Options;
 
 /// Number of retained messages that are fetched at a time for a new subscription.
 const REPLAY_BATCH: usize = 64;
-/// Maximum number of retained topics that are searched for one client in one turn. That many take a millisecond.
+/// Maximum number of retained topics that are searched for one client in one event loop iteration: about 1 ms of work.
 const LOOKS_MAX: usize = 2_000;
 
 impl Shard {
-    /// Schedules the retained messages for a new subscription. They are searched only when all nodes know the subscription,
-    /// because a newer message may come until then.
+    /// Schedules the retained messages for a new subscription. The search starts only when all nodes know the subscription,
+    /// because until then a newer message could be retained without reaching the client.
     pub(super) fn schedule_retained_replay(&mut self, slot: u32, filter: &str, options: Options) {
-        // While the retainer is off, stored retained messages cannot be replaced, so they count as outdated.
+        // Send nothing while the retainer is disabled: stored messages cannot be replaced then, and may be outdated.
         if !self.settings.retains {
             return;
         }
@@ -58,7 +58,7 @@ impl Shard {
             return false;
         }
         let limit = client.zone.max_mqueue_len.map_or(REPLAY_BATCH, |max| REPLAY_BATCH.min(max));
-        let is_link = linked::is_link(&client.id);
+        let is_link = linked::is_cluster_link(&client.id);
         let mut batch = std::mem::take(&mut self.buffers.retained);
         let (mut looks_left, mut found) = (LOOKS_MAX, false);
         while let Some(replay) = client.mailbox.replays_mut().front_mut()

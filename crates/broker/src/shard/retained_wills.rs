@@ -9,10 +9,10 @@ use crate::retained::RetainedSearch;
 
 /// The stamp of a retained will of this shard. Returns `None` for a will from an earlier release, which has no end time.
 pub(crate) fn will_stamp(will: &MessageRef<'_>, end: ConnectionEnd, fx: &impl Effects) -> Option<Stamp> {
-    matches!(end, ConnectionEnd::Seen(_)).then(|| end.stamp(will, fx.retained_stamp(will.topic), false))
+    matches!(end, ConnectionEnd::Seen(_)).then(|| end.retained_will_stamp(will, fx.retained_stamp(will.topic), false))
 }
 
-/// True for a retained will from a peer if its client has since published a later value, which the will must not follow.
+/// True for a retained will from a peer if its client has since retained a newer message.
 #[cold]
 pub(super) fn is_outdated_will(will: &MessageRef<'_>, stamp: Stamp, fx: &mut impl Effects) -> bool {
     let is_later = |known: Stamp| known > stamp && !is_will_stamp(known);

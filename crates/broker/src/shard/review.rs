@@ -13,7 +13,7 @@ use crate::observers::profile::OwnedProfile;
 use crate::observers::review::{PostponedMessage, PostponedPacket};
 
 impl Shard {
-    /// False if no observer can want to review a message.
+    /// False if no observer can want an external process to check this message before it is published.
     pub fn is_reviewable(&self, message: &MessageRef<'_>) -> bool {
         self.wants_event(EventKind::Publishing) && !self.settings.is_delayed(message.topic)
     }
@@ -33,7 +33,7 @@ impl Shard {
         let packet = PostponedPacket { conn, slot, serial: client.serial, ack, is_dup: self.source.is_dup };
         let is_postponed = self.submit_for_review(Profile(client), Some(packet), None, message, fx);
         if is_postponed && let State::Connected { session, .. } = &mut self.clients[slot].state {
-            // The session may be stored or move meanwhile. A repetition of this packet must then count as a new message.
+            // The session may be stored or handed off during the external check. A resent PUBLISH must then count as new.
             session.forget_publish(ack);
         }
         is_postponed

@@ -37,7 +37,7 @@ impl Shard {
             Some(packet) if packet.ack.qos2_packet_id().is_some() => {}
             _ => {
                 self.source.will_of = Some(postponed.client);
-                if let Ok(message) = self.apply_revision(None, postponed.message, revision, fx) {
+                if let Ok(message) = self.apply_review_result(None, postponed.message, revision, fx) {
                     self.publish_rewritten(&message.view(), postponed.end, fx);
                 }
                 self.source.will_of = None;
@@ -45,8 +45,8 @@ impl Shard {
         }
     }
 
-    /// Applies the result of a review: returns the message, or counts it as dropped. The driver passes `None` as `client`.
-    pub fn apply_revision(
+    /// Applies an external process's decision: returns the message, or counts it as dropped. The driver passes no `client`.
+    pub fn apply_review_result(
         &mut self,
         client: Option<u32>,
         message: Message,
@@ -90,11 +90,11 @@ impl Shard {
             self.session_changed(slot, Changed::ConfirmedState);
         }
         (self.source.is_dup, self.source.qos) = (is_dup, qos);
-        match self.apply_revision(Some(slot), original, revision, fx).as_ref().map(Message::view) {
+        match self.apply_review_result(Some(slot), original, revision, fx).as_ref().map(Message::view) {
             Ok(message) if self.settings.is_delayed(message.topic) => {
                 self.accept_delayed_publish(slot, conn, ack, &message, now, fx)
             }
-            Ok(message) => self.publish_revised(packet, qos, &message, now, fx),
+            Ok(message) => self.publish_reviewed_message(packet, qos, &message, now, fx),
             Err(DropReason::Intercepted) => {
                 let (reason, mark) = (Recipients::default().reason(qos), self.sessions.publish_mark());
                 self.answer_when_kept(PublishAnswer { slot, conn, ack, reason, ticket: None, mark }, now, fx);
@@ -107,7 +107,7 @@ impl Shard {
 
     /// Publishes a reviewed message, and answers its PUBLISH. `qos` is that of the packet, and may differ from that of the
     /// message.
-    fn publish_revised(
+    fn publish_reviewed_message(
         &mut self,
         packet: PostponedPacket,
         qos: QoS,

@@ -332,7 +332,7 @@ impl Shard {
     /// True if a SUBSCRIBE would only change the options of a subscription.
     fn has_subscribed(&self, slot: u32, subscribed: ParsedFilter<'_>) -> bool {
         let (group, filter) = self.clients[slot].group_and_mounted_filter(subscribed);
-        let key = self.subscriptions.key(group.as_deref(), &filter);
+        let key = self.subscriptions.subscription_key(group.as_deref(), &filter);
         let own = self.clients[slot].subscriptions.as_ref();
         key.zip(own).is_some_and(|(key, own)| own.find(key).is_some())
     }

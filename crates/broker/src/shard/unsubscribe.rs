@@ -28,7 +28,7 @@ impl Shard {
         }
         let mut codes = Vec::new();
         for text in packet.filters() {
-            // The subscription may be older than the rewrite rule.
+            // Also try the original filter, because the subscription may be older than the rewrite rule.
             let rewritten = self.rewritten_filter(slot, text, fx).ok().flatten();
             let is_ended = rewritten.is_some_and(|new| self.unsubscribe(slot, &new, packet.properties, fx))
                 || self.unsubscribe(slot, text, packet.properties, fx);
@@ -80,7 +80,7 @@ impl Shard {
     fn unsubscribe(&mut self, slot: u32, text: &str, properties: Properties<'_>, fx: &mut impl Effects) -> bool {
         let Some(subscribed) = ParsedFilter::parse(text, None) else { return false };
         let (group, filter) = self.clients[slot].group_and_mounted_filter(subscribed);
-        let Some(key) = self.subscriptions.key(group.as_deref(), &filter) else { return false };
+        let Some(key) = self.subscriptions.subscription_key(group.as_deref(), &filter) else { return false };
         self.session_changed(slot, Changed::ConfirmedState);
         self.end_subscription(slot, key, properties, fx)
     }
@@ -95,7 +95,7 @@ impl Shard {
     ) -> bool {
         self.session_changed(slot, Changed::Unsubscribing(key));
         let client = &mut self.clients[slot];
-        if self.subscriptions.selection().has(EventKind::Unsubscribed)
+        if self.subscriptions.selection().wants_event_kind(EventKind::Unsubscribed)
             && let Some(ended) = client.subscription(key)
         {
             fx.report_event(Event::Unsubscribed {
@@ -106,9 +106,9 @@ impl Shard {
             });
         }
         let is_shared = client.subscription(key).is_some_and(|ended| ended.group().is_some());
-        let is_ended = self.subscriptions.end(slot, client, key, fx);
+        let is_ended = self.subscriptions.end_subscription(slot, client, key, fx);
         if is_shared {
-            self.give_back_to_left_groups(slot, fx);
+            self.redispatch_for_left_groups(slot, fx);
         }
         is_ended
     }
@@ -132,7 +132,7 @@ impl Shard {
     pub(super) fn recheck_client(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         let filter = |filter| client.strip_mountpoint(self.subscriptions.index.filter(filter)).to_owned();
-        let each = |s: &Subscription| (s.key(), s.options().operation(), filter(s.filter));
+        let each = |s: &Subscription| (s.key(), s.options().acl_operation(), filter(s.filter));
         let all: Vec<_> = client.subscriptions().iter().map(each).collect();
         for (key, operation, filter) in all {
             if !self.still_may_subscribe(slot, operation, &filter, now, fx) {

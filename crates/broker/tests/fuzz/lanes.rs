@@ -4,14 +4,14 @@
 use broker::handoff_client_id;
 use broker::routing::routes::{Change, Destination, GroupCount};
 use cluster::Now;
-use cluster::bus::lane::{FrameSink, KIND_MIN, Lane, LaneError, Limits};
+use cluster::bus::lane::{FrameSink, KIND_MIN, Lane, LaneError, LaneLimits};
 
 use crate::harness::fuzz;
 use crate::op::{ConnectOptions, Op, PublishOptions, Rules, SubscribeOptions};
 use crate::real::Real;
 
 /// Small limits, so that frames can be too long.
-const LIMITS: Limits = Limits { buffer_bytes_max: 4096, frame_bytes_max: 2048 };
+const LIMITS: LaneLimits = LaneLimits { buffer_bytes_max: 4096, frame_bytes_max: 2048 };
 const PEER: Destination = Destination::peer(0);
 const OTHER: Destination = Destination::peer(1);
 const PERSISTENT: ConnectOptions = ConnectOptions {
@@ -182,7 +182,7 @@ fn must_survive(bytes: &[u8], piece: usize, node: &mut Real) {
     let (_, whole, same) = receive(bytes, usize::MAX);
     assert_eq!((&frames, outcome), (&whole, same), "the result does not depend on the lengths of the pieces");
     assert!(lane.partial_frame_bytes() <= LIMITS.frame_bytes_max + 4, "{}", lane.partial_frame_bytes());
-    assert!(lane.backlog() == 0 && lane.to_write().len() <= 64, "{}", lane.to_write().len());
+    assert!(lane.unacknowledged_bytes() == 0 && lane.to_write().len() <= 64, "{}", lane.to_write().len());
     for frame in &frames.0 {
         node.forwarded(PEER, frame);
         // Checks that the clients got whole packets.

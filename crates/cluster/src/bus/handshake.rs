@@ -19,7 +19,7 @@ use hmac::{Hmac, Mac};
 use sha2::{Digest, Sha256};
 
 use crate::cause::Cause;
-use crate::id::{ClusterId, Incarnation, NodeId, Rank, RankFactors};
+use crate::id::{ClusterId, ClusterRank, Incarnation, NodeId, RankFactors};
 use crate::name::{NAME_BYTES_MAX, NodeName};
 use crate::now::Now;
 use crate::wire::{Reader, as_u64, put, put_u64, put_with};
@@ -98,14 +98,14 @@ pub struct HandshakeIdentity {
     pub cookies: Vec<Vec<u8>>,
     /// The capabilities of this node, one bit each.
     pub capabilities: u64,
-    /// The changing part of the cluster's precedence, see [`Rank`].
+    /// The factors of the cluster's merge precedence that can change while it runs, see [`ClusterRank`].
     pub standing: RankFactors,
 }
 
 impl HandshakeIdentity {
-    /// The precedence of this node's cluster.
-    pub fn rank(&self) -> Rank {
-        Rank { standing: self.standing, cluster: self.cluster }
+    /// Returns the rank of this node's cluster, which decides who joins whom when two clusters meet.
+    pub fn rank(&self) -> ClusterRank {
+        ClusterRank { standing: self.standing, cluster: self.cluster }
     }
 }
 
@@ -124,24 +124,24 @@ pub struct Peer {
     pub purpose: ConnectionPurpose,
     /// The capabilities that both nodes have.
     pub capabilities: u64,
-    /// The changing part of the precedence of the peer's cluster, see [`Rank`].
+    /// The factors of the peer cluster's merge precedence that can change while it runs, see [`ClusterRank`].
     pub standing: RankFactors,
     /// The protocol version in use.
     pub version: u16,
-    /// Whether the proof used a cookie that is not the first one of either side: a change of the cookie is in progress.
+    /// True if the proof used an additional cookie and not the first cookie of both sides, as during a cookie rotation.
     pub by_further_cookie: bool,
 }
 
 impl Peer {
-    /// The precedence of the peer's cluster.
-    pub fn rank(&self) -> Rank {
-        Rank { standing: self.standing, cluster: self.cluster }
+    /// Returns the rank of the peer's cluster, which decides who joins whom when two clusters meet.
+    pub fn rank(&self) -> ClusterRank {
+        ClusterRank { standing: self.standing, cluster: self.cluster }
     }
 }
 
 /// The progress of a handshake.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Progress {
+pub enum HandshakeProgress {
     /// More bytes are needed.
     More,
     /// The handshake has succeeded. The first `used` bytes of the last input belonged to it; the rest is the lane's.
@@ -254,9 +254,9 @@ impl Handshake {
     }
 
     /// Processes bytes from the socket. Appends the bytes to write to `out`.
-    pub fn receive(&mut self, bytes: &[u8], out: &mut Vec<u8>) -> Progress {
+    pub fn receive(&mut self, bytes: &[u8], out: &mut Vec<u8>) -> HandshakeProgress {
         if let HandshakeStep::Over(cause) = self.step {
-            return Progress::Close(cause);
+            return HandshakeProgress::Close(cause);
         }
         let before = self.partial.len();
         // Only as many bytes as a handshake can need are buffered. The rest belongs to the lane.
@@ -266,20 +266,20 @@ impl Handshake {
             let more = bytes.len().min(fed + capacity.saturating_sub(self.partial.len()));
             self.partial.extend_from_slice(&bytes[fed..more]);
             fed = more;
-            let progress = self.advance(out);
+            let progress = self.process_buffered_messages(out);
             match progress {
                 Ok(Some(peer)) => {
                     let used = fed - self.partial.len();
                     debug_assert!(before == 0 || used > 0);
                     self.step = HandshakeStep::Over(Cause::Closed);
-                    return Progress::Done { peer, used };
+                    return HandshakeProgress::Done { peer, used };
                 }
                 Ok(None) if fed < bytes.len() => {}
-                Ok(None) => return Progress::More,
+                Ok(None) => return HandshakeProgress::More,
                 Err(cause) => {
                     self.step = HandshakeStep::Over(cause);
                     self.partial = Vec::new();
-                    return Progress::Close(cause);
+                    return HandshakeProgress::Close(cause);
                 }
             }
         }
@@ -314,7 +314,7 @@ impl Handshake {
     }
 
     /// Processes all complete messages in `partial`.
-    fn advance(&mut self, out: &mut Vec<u8>) -> Result<Option<Peer>, Cause> {
+    fn process_buffered_messages(&mut self, out: &mut Vec<u8>) -> Result<Option<Peer>, Cause> {
         loop {
             if !self.magic_seen {
                 let length = self.partial.len().min(MAGIC.len());
@@ -416,7 +416,7 @@ impl Handshake {
         }
         let purpose = if self.dialled_name.is_some() { Some(self.purpose) } else { purpose };
         self.is_peer_old = age.is_none();
-        standing.birth_shift = age.map_or(0, |age| cluster.birth_shift(age, self.began_unix));
+        standing.birth_shift = age.map_or(0, |age| cluster.creation_time_correction(age, self.began_unix));
         let peer = Peer {
             id,
             name,
@@ -547,7 +547,7 @@ fn write_refusal(out: &mut Vec<u8>, cause: Cause) -> Cause {
 
 fn put_cause(out: &mut Vec<u8>, cause: Cause) {
     out.push(cause as u8);
-    put_with(out, 1, |out| out.extend_from_slice(cause.word().as_bytes()));
+    put_with(out, 1, |out| out.extend_from_slice(cause.name().as_bytes()));
 }
 
 #[cfg(test)]

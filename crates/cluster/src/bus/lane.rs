@@ -38,15 +38,15 @@ const ACK_AFTER: u64 = 20;
 
 /// The limits of a lane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Limits {
-    /// Maximum total size of the buffered outgoing frames. [`Lane::push`] refuses a frame that exceeds it, except while a
-    /// quarter of the buffer is free: then a frame of any length is accepted.
+pub struct LaneLimits {
+    /// Maximum total size of the buffered outgoing frames. [`Lane::push`] refuses a frame that would exceed this size,
+    /// unless a quarter of the buffer is free: then it accepts a frame of any length.
     pub buffer_bytes_max: usize,
     /// Maximum length of a frame (kind and body), in either direction.
     pub frame_bytes_max: usize,
 }
 
-impl Default for Limits {
+impl Default for LaneLimits {
     fn default() -> Self {
         Self { buffer_bytes_max: 8 * 1024 * 1024, frame_bytes_max: 16 * 1024 * 1024 }
     }
@@ -70,7 +70,7 @@ pub struct LaneFull;
 pub struct ResumeInfo {
     /// True if the other end of the lane is new: it has received none of the earlier frames.
     pub fresh: bool,
-    /// Number of own frames dropped because the other end is new.
+    /// Number of unacknowledged outgoing frames that were dropped because the other end has restarted.
     pub lost: u64,
 }
 
@@ -106,7 +106,7 @@ pub struct Stats {
     pub lost: u64,
     /// Frames that the other end has dropped before they arrived here.
     pub missed: u64,
-    /// Frames passed to the [`Sink`].
+    /// Frames passed to the [`FrameSink`].
     pub received: u64,
     /// Number of connections.
     pub connections: u64,
@@ -123,8 +123,8 @@ enum ConnectionState {
 /// One end of a lane. It outlives its connections.
 #[derive(Debug)]
 pub struct Lane {
-    limits: Limits,
-    /// Identifies this end of the lane. A new value makes the other side drop its state.
+    limits: LaneLimits,
+    /// The session id of this end of the lane. When it changes, the other side drops its state of the lane.
     epoch: u64,
     peer_epoch: Option<u64>,
     /// The incarnation of the peer that the frames are for.
@@ -161,7 +161,7 @@ pub struct Lane {
 impl Lane {
     /// Creates a lane to one peer. The epoch must differ from that of any earlier end of this lane. The incarnation of
     /// the process suffices if the lane lives as long as the process.
-    pub fn new(epoch: u64, limits: Limits) -> Self {
+    pub fn new(epoch: u64, limits: LaneLimits) -> Self {
         Self {
             limits,
             epoch,
@@ -243,11 +243,11 @@ impl Lane {
 
     /// Number of bytes that [`Self::push`] still accepts.
     pub fn capacity(&self) -> usize {
-        self.limits.buffer_bytes_max.saturating_sub(self.backlog())
+        self.limits.buffer_bytes_max.saturating_sub(self.unacknowledged_bytes())
     }
 
     /// Size of the frames that are not acknowledged yet.
-    pub fn backlog(&self) -> usize {
+    pub fn unacknowledged_bytes(&self) -> usize {
         (self.buffer.end() - self.start) as usize
     }
 
@@ -257,7 +257,7 @@ impl Lane {
     }
 
     /// Number of pushed frames that are acknowledged or dropped. Equal to [`Stats::pushed`] if nothing is outstanding.
-    pub fn finished_frames(&self) -> u64 {
+    pub fn acked_or_dropped_frames(&self) -> u64 {
         self.stats.pushed - self.unacknowledged_frames()
     }
 
@@ -272,7 +272,7 @@ impl Lane {
         self.capacity() >= self.limits.buffer_bytes_max / 4 || HEADER + length <= self.capacity()
     }
 
-    /// Queues a frame, if there is capacity for it; see [`Limits`].
+    /// Queues a frame, if there is capacity for it; see [`LaneLimits`].
     pub fn push(&mut self, kind: u8, body: &[u8]) -> Result<(), LaneFull> {
         self.push_with(kind, body.len(), |out| out.extend_from_slice(body))
     }
@@ -285,7 +285,7 @@ impl Lane {
 
     /// Queues a frame whose body, of at most `length` bytes, is written in place by `write`.
     pub fn push_with(&mut self, kind: u8, length: usize, write: impl FnOnce(&mut Vec<u8>)) -> Result<(), LaneFull> {
-        self.admit(kind, length)?;
+        self.count_or_refuse_frame(kind, length)?;
         let out = self.buffer.buffer_for(HEADER + length);
         let at = out.len();
         write_header(out, kind, 0);
@@ -299,7 +299,7 @@ impl Lane {
     /// Like [`Self::push`], for a body whose `tail` is not copied. The lane holds it until the frame is acknowledged.
     pub fn push_shared(&mut self, kind: u8, head: &[u8], tail: Bytes) -> Result<(), LaneFull> {
         let length = head.len() + tail.len();
-        self.admit(kind, length)?;
+        self.count_or_refuse_frame(kind, length)?;
         let out = self.buffer.buffer_for(HEADER + head.len());
         write_header(out, kind, length as u32);
         out.extend_from_slice(head);
@@ -309,7 +309,7 @@ impl Lane {
 
     /// Counts a frame that is about to be queued, or refuses it.
     #[inline]
-    fn admit(&mut self, kind: u8, length: usize) -> Result<(), LaneFull> {
+    fn count_or_refuse_frame(&mut self, kind: u8, length: usize) -> Result<(), LaneFull> {
         debug_assert!(kind >= KIND_MIN, "lower kinds are reserved for the lane");
         if !self.has_capacity_for(length) || length >= self.limits.frame_bytes_max {
             self.stats.refused += 1;
@@ -412,7 +412,7 @@ impl Lane {
         self.written += bytes as u64;
         debug_assert!(self.written <= self.buffer.end());
         if self.written == self.buffer.end() {
-            // The common case, without a scan for the last frame boundary.
+            // Fast path: the write ended at a frame boundary, so no scan for the last boundary is needed.
             self.edge = self.written;
         }
         while self.edge < self.written {
@@ -564,8 +564,8 @@ impl Lane {
         // The peer's count of received frames is valid only if it refers to the current epoch of this end.
         if known == self.epoch {
             if received > self.next {
-                // The other side has received more than this end ever sent: the host was reset to an earlier snapshot.
-                // A new epoch makes this a new end on the next connection.
+                // The other side has received more frames than this end ever sent, so this host was restored from a VM
+                // snapshot. A new epoch makes the other side treat this end as new on the next connection.
                 self.epoch = self.epoch.wrapping_add(1);
                 return Err(LaneError::Malformed);
             }
@@ -607,7 +607,7 @@ impl Lane {
     /// Drops the written frames with numbers below `count`.
     fn drop_acknowledged(&mut self, count: u64) {
         if count == self.next && self.edge == self.buffer.end() {
-            // The common case, without a scan of the frames.
+            // Fast path: all written frames are acknowledged, so no scan of the frames is needed.
             (self.start, self.first) = (self.edge, count);
         }
         while self.start < self.edge && self.first < count {

@@ -1,16 +1,16 @@
 //! Decides whether to join one of the nodes that a discovery strategy has found. The strategies themselves (static
 //! list, multicast, DNS, etcd, Kubernetes) are not part of this crate.
 
-use crate::id::{ClusterId, Rank};
+use crate::id::{ClusterId, ClusterRank};
 use crate::name::NodeName;
 
 /// A discovered node that has answered a probe.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Candidate {
-    /// Its name.
+    /// The name of the discovered node.
     pub name: NodeName,
-    /// The precedence of its cluster.
-    pub rank: Rank,
+    /// The rank of the discovered node's cluster, which decides who joins whom.
+    pub rank: ClusterRank,
 }
 
 /// The result of a discovery round.
@@ -27,7 +27,7 @@ pub enum Decision {
 /// Decides what to do about the discovered nodes. The oldest cluster with data or a second member wins, and a tie goes to
 /// the smaller UUID; the node to join is its first node by name. A node that must not join by discovery (`stays_out`) does
 /// nothing, and is not joined while it is alone.
-pub fn decide_join(own: Rank, stays_out: bool, found: &[Candidate]) -> Decision {
+pub fn decide_join(own: ClusterRank, stays_out: bool, found: &[Candidate]) -> Decision {
     let unverified = found.iter().filter(|c| c.rank.cluster != own.cluster && !c.rank.standing.stays_out);
     let Some(oldest) = unverified.min_by_key(|c| (c.rank.sort_key(), &c.name)) else {
         return Decision::Stay;
@@ -41,8 +41,8 @@ pub fn decide_join(own: Rank, stays_out: bool, found: &[Candidate]) -> Decision 
     }
 }
 
-/// Decides for a node that takes the place of a [`crate::ReplacedMember`]: it joins that cluster and no other, whatever the
-/// ranks.
+/// Decides for a node that takes the place of a [`crate::ReplacedMember`]: the node joins the cluster of that member and no
+/// other cluster, whatever the ranks are.
 pub fn decide_replacement(cluster: ClusterId, found: &[Candidate]) -> Decision {
     let members = found.iter().filter(|candidate| candidate.rank.cluster == cluster);
     members.map(|member| &member.name).min().map_or(Decision::Stay, |name| Decision::Join(name.clone()))
@@ -55,8 +55,8 @@ mod tests {
 
     const BLANK: RankFactors = RankFactors { stays_out: false, is_blank: true, birth_shift: 0 };
 
-    fn cluster(born_at: u64, id: u8) -> Rank {
-        Rank { standing: RankFactors::default(), cluster: ClusterId { born_at, id: NodeId([id; 16]) } }
+    fn cluster(born_at: u64, id: u8) -> ClusterRank {
+        ClusterRank { standing: RankFactors::default(), cluster: ClusterId { born_at, id: NodeId([id; 16]) } }
     }
 
     fn candidate(name: &str, born_at: u64, id: u8) -> Candidate {
@@ -78,9 +78,9 @@ mod tests {
     #[test]
     fn a_node_without_data_never_wins_over_one_with_data() {
         // The clock of the empty node is an hour behind.
-        let empty = Candidate { rank: Rank { standing: BLANK, ..cluster(1, 1) }, ..candidate("e@h", 1, 1) };
+        let empty = Candidate { rank: ClusterRank { standing: BLANK, ..cluster(1, 1) }, ..candidate("e@h", 1, 1) };
         assert_eq!(decide_join(cluster(9, 2), false, &[empty]), Decision::Wait);
-        let blank = Rank { standing: BLANK, ..cluster(1, 1) };
+        let blank = ClusterRank { standing: BLANK, ..cluster(1, 1) };
         let join = Decision::Join(NodeName::parse("c@h").expect("a name"));
         assert_eq!(decide_join(blank, false, &[candidate("c@h", 9, 2)]), join);
     }

@@ -137,7 +137,7 @@ impl Members {
     }
 
     /// The member with that name.
-    pub fn named(&self, name: &NodeName) -> Option<&Member> {
+    pub fn find_by_name(&self, name: &NodeName) -> Option<&Member> {
         self.members().find(|m| m.name == *name)
     }
 

@@ -12,7 +12,7 @@ use rand::rngs::StdRng;
 
 use crate::id::{Incarnation, NodeId};
 
-/// The identity that is probed: an incarnation of a node. `bump` counts how often it has refuted its own death.
+/// The identity that SWIM probes: one process of a node. `bump` counts how often the node has refuted a report of its death.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SwimIdentity {
     pub id: NodeId,
@@ -82,7 +82,7 @@ impl Swim {
     }
 
     /// Whether that node has recently responded to a probe of any member; `None` if it has never responded.
-    pub fn alive(&self, id: NodeId) -> Option<bool> {
+    pub fn is_alive(&self, id: NodeId) -> Option<bool> {
         self.alive.get(&id).copied()
     }
 

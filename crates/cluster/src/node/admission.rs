@@ -28,7 +28,7 @@ impl Node {
     fn answer_join(&mut self, from: NodeId, is_dry_run: bool, fx: &mut dyn Effects) {
         let Some(name) = self.peers.get(&from).map(|peer| peer.name.clone()) else { return };
         if let Err(cause) = self.may_join(from, &name, fx) {
-            let holder = self.local.members.named(&name).map(|m| m.id).filter(|_| cause == Cause::NameMismatch);
+            let holder = self.local.members.find_by_name(&name).map(|m| m.id).filter(|_| cause == Cause::NameMismatch);
             match holder.filter(|id| *id != self.local.id) {
                 Some(holder) => {
                     self.name_conflicts.entry(from).or_insert(NameConflict { holder, is_dry_run, since: self.now.at });
@@ -52,7 +52,7 @@ impl Node {
         if self.is_cluster_peer(from) {
             return Err(Cause::AlreadyInCluster);
         }
-        // This node has to rejoin the cluster of a replaced member. Admitting a member would make it a cluster of its own.
+        // Refuse the join: this node must itself rejoin the cluster of the member that it replaces.
         if self.replaced_member().is_some() {
             return Err(Cause::JoinInProgress);
         }
@@ -69,11 +69,11 @@ impl Node {
             MembershipPhase::Stable => {}
             _ => return Err(Cause::JoinInProgress),
         }
-        self.name_is_free(from, name)
+        self.check_name_is_free(from, name)
     }
 
-    fn name_is_free(&self, id: NodeId, name: &NodeName) -> Result<(), Cause> {
-        match self.local.members.named(name) {
+    fn check_name_is_free(&self, id: NodeId, name: &NodeName) -> Result<(), Cause> {
+        match self.local.members.find_by_name(name) {
             Some(holder) if holder.id != id && self.is_running(holder.id) => Err(Cause::NameMismatch),
             _ => Ok(()),
         }
@@ -101,9 +101,9 @@ impl Node {
         }
     }
 
-    /// Handles another process that answers at a member's address. If that member has no link, its process has ended.
+    /// Handles a different node that answers at a member's address. If the member has no link, its process must have ended.
     pub(super) fn handle_reused_address(&mut self, by: &handshake::Peer, fx: &mut dyn Effects) {
-        let holder = self.local.members.named(&by.name).map(|m| m.id).filter(|id| *id != by.id);
+        let holder = self.local.members.find_by_name(&by.name).map(|m| m.id).filter(|id| *id != by.id);
         let has_ended = |id: &NodeId| self.peers.get(id).is_some_and(|p| p.running && p.link.is_none());
         if let Some(id) = holder.filter(has_ended) {
             self.mark_down(id, DownReason::Restarted, fx);
@@ -119,12 +119,12 @@ impl Node {
             MembershipPhase::Joining(_) => self.local.members.is_member(from),
             MembershipPhase::Wiping(_) | MembershipPhase::Leaving(..) => false,
         };
-        let refused = if is_ready { self.name_is_free(from, &name).err() } else { Some(Cause::JoinInProgress) };
+        let refused = if is_ready { self.check_name_is_free(from, &name).err() } else { Some(Cause::JoinInProgress) };
         if let Some(cause) = refused {
             return self.refuse_join(from, cause);
         }
         self.join_grants.remove(&name);
-        if let Some(holder) = self.local.members.named(&name).filter(|holder| holder.id != from).cloned() {
+        if let Some(holder) = self.local.members.find_by_name(&name).filter(|holder| holder.id != from).cloned() {
             self.set_member_state(holder, State::Replaced, None, fx);
         }
         let cluster = self.local.cluster;

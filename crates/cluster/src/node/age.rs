@@ -2,7 +2,7 @@
 //! older, so the members also count the time for which the cluster has run (ADR 0025).
 
 use super::*;
-use crate::id::{Rank, RankFactors};
+use crate::id::{ClusterRank, RankFactors};
 use crate::wire::{Reader, as_u64};
 
 /// Milliseconds after the first start in which a clock jump means that the clock was set, for example by NTP. A later jump
@@ -17,8 +17,8 @@ impl Node {
         self.has_data = has_data;
     }
 
-    /// The precedence of this node's cluster over one that discovery finds.
-    pub fn rank(&self, now: Now) -> Rank {
+    /// Returns the rank of this node's cluster, which decides who joins whom when discovery finds another cluster.
+    pub fn cluster_rank(&self, now: Now) -> ClusterRank {
         let is_alone = self.local.members.members().nth(1).is_none();
         let stays_out = self.replaced_member().is_some() || (is_alone && self.local.discovery != DiscoveryMode::On);
         let (cluster, ran_for) = (self.local.cluster, self.cluster_running_time(now));
@@ -27,9 +27,9 @@ impl Node {
         let standing = RankFactors {
             stays_out,
             is_blank: stays_out || (is_alone && !self.has_data),
-            birth_shift: cluster.birth_shift(age, now.unix),
+            birth_shift: cluster.creation_time_correction(age, now.unix),
         };
-        Rank { standing, cluster }
+        ClusterRank { standing, cluster }
     }
 
     /// Milliseconds for which at least one member has run, as far as this node knows.
@@ -71,7 +71,7 @@ impl Node {
         if lived < CLOCK_SETTLING && born_at.abs_diff(self.local.cluster.born_at) > SKEW_MAX {
             self.local.cluster.born_at = born_at;
             self.persist_due = true;
-            fx.event(Event::Identity);
+            fx.report_event(Event::Identity);
         }
     }
 }

@@ -19,7 +19,7 @@ impl Node {
         let (Some(incarnation), Some(seq), Some(is_complete)) = (reader.u64(), reader.u64(), reader.byte()) else {
             return;
         };
-        let feed = self.owner.resume(incarnation, seq, is_complete != 0);
+        let feed = self.owner.cursor_for_peer(incarnation, seq, is_complete != 0);
         if self.owner.synced_sequence(&feed).is_some() || matches!(feed, PeerCursor::Live { snapshot: None, .. }) {
             // Confirms the position, so that the peer accepts the stream again, even if there are no changes.
             let _ = self.send(from, frame::CHANGES, &[seq.to_be_bytes(), seq.to_be_bytes()].concat());
@@ -100,14 +100,14 @@ impl Node {
                 }
                 3 => {
                     if let (Some(map), Some(root)) = (inner.byte(), inner.u64()) {
-                        // Releases before 0.4 send no count.
+                        // Releases before 0.4 do not send the number of records in a map.
                         self.repairs.record_map_size(MapId(map), inner.u64().unwrap_or(0));
                         self.compare_map(from, MapId(map), root, fx);
                     }
                 }
                 4 => members = as_u64(content),
                 5 => self.send_table_position(from),
-                6 => self.compare_clock(from, content, fx),
+                6 => self.check_clock_skew(from, content, fx),
                 _ => {}
             }
         }
@@ -118,18 +118,18 @@ impl Node {
         let wrong = seq.map(|seq| peer.copy.differing_tables(seq, &tables)).unwrap_or_default();
         if !wrong.is_empty() {
             for table in &wrong {
-                fx.event(Event::Repair { node: from, table: *table });
+                fx.report_event(Event::Repair { node: from, table: *table });
             }
             let _ = self.send(from, frame::REPAIR, &wrong.iter().map(|table| table.0).collect::<Vec<_>>());
         }
     }
 
-    fn compare_clock(&mut self, from: NodeId, theirs: &[u8], fx: &mut dyn Effects) {
+    fn check_clock_skew(&mut self, from: NodeId, theirs: &[u8], fx: &mut dyn Effects) {
         let (Some(theirs), Some(peer)) = (as_u64(theirs), self.peers.get_mut(&from)) else { return };
         let was_wrong = peer.clock_ahead.unsigned_abs() > SKEW_MAX;
         peer.clock_ahead = theirs.wrapping_sub(self.now.unix).cast_signed();
         if !was_wrong && peer.clock_ahead.unsigned_abs() > SKEW_MAX {
-            fx.event(Event::ClocksApart { name: peer.name.clone(), ahead: peer.clock_ahead });
+            fx.report_event(Event::ClocksApart { name: peer.name.clone(), ahead: peer.clock_ahead });
         }
     }
 

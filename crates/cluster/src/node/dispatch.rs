@@ -44,7 +44,7 @@ impl Node {
             if inbox.fresh {
                 self.link_lost(id, fx);
                 if self.is_running(id) {
-                    fx.casts_lost(id);
+                    fx.one_way_messages_lost(id);
                 }
             }
             self.greet_peers(fx);
@@ -95,10 +95,10 @@ impl Node {
                 if let Some(peer) = self.peers.get_mut(&from) {
                     peer.is_apart = true;
                 }
-                self.mark_apart(from, fx);
+                self.mark_awaiting_heal(from, fx);
             }
             frame::HEAL => {
-                self.heal_with(from);
+                self.heal_partition_with(from);
                 // Pass the heal command on, so that the other nodes on this side of the partition merge as well.
                 if self.peers.values().any(|peer| peer.is_apart) {
                     self.heal_partition();
@@ -114,7 +114,7 @@ impl Node {
     fn dispatch_from_member(&mut self, from: NodeId, kind: u8, body: &[u8], fx: &mut dyn Effects) {
         match kind {
             frame::SWIM => self.swim.receive(body, self.now.at, &mut self.swim_out),
-            frame::CAST => self.handle_cast(from, body, fx),
+            frame::CAST => self.handle_one_way_message(from, body, fx),
             frame::REQUEST => self.handle_request(from, body, fx),
             frame::RESPONSE => self.handle_response(from, body, fx),
             frame::TABLE_POSITION => self.handle_table_position(from, body),
@@ -135,7 +135,7 @@ impl Node {
             frame::MAP_BUCKETS | frame::MAP_SUMMARY | frame::MAP_REQUEST => self.handle_map_sync(from, kind, body, fx),
             frame::MAPS_REQUEST => {
                 let mut maps: Vec<_> = self.maps.keys().copied().collect();
-                // Small maps first: the joining node admits clients as soon as it has the map that admission needs.
+                // Send small maps first: the joining node can admit clients as soon as it has the map with users and bans.
                 maps.sort_by_key(|map| fx.records(*map).map(|records| records.buckets().digest().count));
                 if let Some(peer) = self.peers.get_mut(&from) {
                     peer.map_sync.extend(maps.into_iter().map(|map| MapTransfer::Full { map, after: None }));
@@ -164,18 +164,18 @@ impl Node {
                 self.send_members_to(id);
             }
             if self.is_cluster_peer(id) {
-                self.greet(id, fx);
+                self.start_exchange_with(id, fx);
             }
         }
     }
 
-    fn greet(&mut self, id: NodeId, fx: &mut dyn Effects) {
+    fn start_exchange_with(&mut self, id: NodeId, fx: &mut dyn Effects) {
         let autoheal = self.autoheal;
         let Some(peer) = self.peers.get_mut(&id) else { return };
         peer.is_greeted = true;
         if !autoheal && !peer.running && peer.down_reason == Some(DownReason::Silent) {
             peer.is_apart = true;
-            fx.event(Event::Healed { together: false });
+            fx.report_event(Event::Healed { together: false });
         }
         if peer.is_apart {
             // The send cannot fail, because a new lane has capacity.
@@ -194,7 +194,7 @@ impl Node {
             peer.down_reason = None;
             let name = peer.name.clone();
             fx.node_up(id, incarnation);
-            fx.event(Event::Up { id, name, incarnation });
+            fx.report_event(Event::Up { id, name, incarnation });
             self.update_partition(fx);
         }
     }

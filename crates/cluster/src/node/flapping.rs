@@ -12,10 +12,10 @@ const RETRANSMIT_DELAY: u64 = 120;
 const PERIOD: u64 = 30_000;
 /// Number of consecutive outages after which a link counts as flapping, as packet loss does not explain them.
 const OUTAGES_MIN: u32 = 3;
-/// A silence counts as one more outage for each of these lengths that it exceeds, in milliseconds. Packet loss seldom causes
-/// the first length, and hardly ever the second.
+/// Two durations in milliseconds. A silent period counts as one more link outage for each duration that it exceeds. Packet
+/// loss seldom causes the first duration, and hardly ever the second.
 const OUTAGE_SILENCE: [u64; 2] = [1_200, 1_650];
-/// Milliseconds after a reconnect during which the next silence counts as flapping and not as packet loss.
+/// Milliseconds after a reconnect during which the next silent period counts as a flapping link and not as packet loss.
 const RECONNECTED_FOR: u64 = 30_000;
 
 /// Milliseconds for which the link counts as losing packets after a late heartbeat outside an outage.
@@ -24,16 +24,16 @@ const LOSS_FOR: u64 = 60_000;
 /// Measures the delay of a peer's heartbeats.
 #[derive(Debug, Default)]
 pub(crate) struct FlapDetector {
-    /// The minimum difference between the clocks of the two nodes, in the previous period and in the current period.
+    /// The minimum of arrival time minus send time of the peer's heartbeats, for the previous and the current 30 s interval.
     least: [Option<i64>; 2],
     period_ends_at: u64,
-    /// The end of the last silence if no heartbeat was sent since, and the number of outages it counts for.
+    /// The end time of the last silent period, and the number of outages it counts as. `None` after the next heartbeat.
     silence: Option<(u64, u32)>,
     /// Number of consecutive outages: silences after which the next heartbeat was on time, or long silences without a
     /// heartbeat after them.
     outages: u32,
     reconnected_at: Option<u64>,
-    /// The end of the last silence on the link itself.
+    /// The time at which the control link last carried bytes again after a silent period.
     link_resumed_at: u64,
     loss_until: u64,
 }
@@ -48,8 +48,8 @@ impl FlapDetector {
         }
         let extra = OUTAGE_SILENCE.iter().filter(|least| length > **least).count() as u32;
         if let Some((_, unconfirmed)) = self.silence.replace((at, 1 + extra)) {
-            // This outage has delayed the heartbeat that would confirm the previous outage. Count the previous outage
-            // anyway.
+            // This outage has delayed the heartbeat that would have confirmed the previous outage, so count the previous
+            // outage without that confirmation.
             self.outages += (unconfirmed - 1).max(1);
         }
     }
@@ -74,7 +74,7 @@ impl FlapDetector {
         self.least[1] = Some(self.least[1].map_or(difference, |least| least.min(difference)));
         let least = self.least.iter().flatten().min().copied().unwrap_or(difference);
         let delay = (difference - least).unsigned_abs();
-        // A heartbeat that was sent before the silence ended says nothing about it.
+        // A heartbeat that was sent before the link resumed cannot show whether the silence was an outage or packet loss.
         if at.saturating_sub(delay) <= self.link_resumed_at {
             return;
         }

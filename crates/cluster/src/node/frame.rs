@@ -54,7 +54,7 @@ pub const JOINED: u8 = 39;
 pub const LEAVE_NOTICE: u8 = 40;
 /// Confirms a [`LEAVE_NOTICE`], with its cluster.
 pub const LEAVE_NOTICE_ACK: u8 = 41;
-/// The sender stays apart after a partition until [`HEAL`].
+/// The sender does not rejoin the other side of a healed network partition until it gets [`HEAL`].
 pub const STAY_APART: u8 = 42;
 /// Merge the sides of a partition.
 pub const HEAL: u8 = 43;

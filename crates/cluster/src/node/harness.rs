@@ -5,10 +5,10 @@ use std::collections::{BTreeSet, VecDeque};
 
 use super::harness_driver::{Driver, RETAINED, ROUTES, TestMap};
 use super::*;
-use crate::bus::handshake::{self, ConnectionPurpose, Handshake, HandshakeIdentity, Progress};
+use crate::bus::handshake::{self, ConnectionPurpose, Handshake, HandshakeIdentity, HandshakeProgress};
 use crate::discovery::{Candidate, Decision, decide_join, decide_replacement};
 use crate::effects::Records;
-use crate::id::Rank;
+use crate::id::ClusterRank;
 
 pub(crate) struct Host {
     pub name: NodeName,
@@ -288,12 +288,12 @@ impl Harness {
         let host = &self.hosts[i];
         let Identity { id, name, incarnation, cluster } = host.node.as_ref()?.identity();
         let cookies = vec![host.cookie.as_bytes().to_vec()];
-        let standing = host.node.as_ref()?.rank(self.now(i)).standing;
+        let standing = host.node.as_ref()?.cluster_rank(self.now(i)).standing;
         Some(HandshakeIdentity { id, name, incarnation, cluster, cookies, capabilities: 1, standing })
     }
 
     /// The rank of a node as another one learns it in a handshake.
-    fn rank_seen(&self, by: usize, of: usize) -> Option<Rank> {
+    fn rank_seen(&self, by: usize, of: usize) -> Option<ClusterRank> {
         let (ours, theirs) = (self.local(by)?, self.local(of)?);
         let (name, mut there, mut back) = (theirs.name.clone(), Vec::new(), Vec::new());
         let mut a = Handshake::dial(ours, name, ConnectionPurpose::Probe, [1; 32], self.now(by), &mut there);
@@ -301,9 +301,9 @@ impl Harness {
         loop {
             b.receive(&std::mem::take(&mut there), &mut back);
             match a.receive(&std::mem::take(&mut back), &mut there) {
-                Progress::More => {}
-                Progress::Done { peer, .. } => return Some(peer.rank()),
-                Progress::Close(_) => return None,
+                HandshakeProgress::More => {}
+                HandshakeProgress::Done { peer, .. } => return Some(peer.rank()),
+                HandshakeProgress::Close(_) => return None,
             }
         }
     }
@@ -328,7 +328,7 @@ impl Harness {
             there.clear();
             let a_progress = a.receive(&std::mem::take(&mut back), &mut there);
             match (a_progress, &b_progress) {
-                (Progress::Done { peer: b_seen, .. }, Progress::Done { peer: a_seen, .. }) => {
+                (HandshakeProgress::Done { peer: b_seen, .. }, HandshakeProgress::Done { peer: a_seen, .. }) => {
                     self.serial += 1;
                     let link = LinkId(self.serial);
                     let mut pending = |dial, peer: handshake::Peer, own| {
@@ -341,7 +341,7 @@ impl Harness {
                     self.connections.push(Connection { ends, in_flight: Default::default(), pending });
                     return;
                 }
-                (Progress::Close(cause), _) => {
+                (HandshakeProgress::Close(cause), _) => {
                     return self.input(from, |node, now, fx| node.dial_failed(dial, cause, now, fx));
                 }
                 _ => b_progress = b.receive(&there, &mut back),
@@ -385,14 +385,14 @@ impl Harness {
     pub fn discover(&mut self) {
         for i in 0..self.hosts.len() {
             let Some(node) = &self.hosts[i].node else { continue };
-            let (own, discovery) = (node.identity(), node.discovery());
+            let (own, discovery) = (node.identity(), node.discovery_mode());
             let others = self.hosts.iter().enumerate().filter(|(_, host)| host.name != own.name);
             let found: Vec<_> = others
                 .filter_map(|(j, host)| Some(Candidate { name: host.name.clone(), rank: self.rank_seen(i, j)? }))
                 .collect();
             let decision = match node.replaced_member().filter(|_| discovery == DiscoveryMode::On) {
                 Some(replaced_member) => decide_replacement(replaced_member.cluster, &found),
-                None => decide_join(node.rank(self.now(i)), discovery != DiscoveryMode::On, &found),
+                None => decide_join(node.cluster_rank(self.now(i)), discovery != DiscoveryMode::On, &found),
             };
             for candidate in found.iter().filter(|found| found.rank.cluster == own.cluster) {
                 self.input(i, |node, now, fx| node.dial_discovered(&candidate.name, now, fx));
@@ -414,7 +414,7 @@ impl Harness {
     pub fn command(&mut self, i: usize, command: Command) -> CommandId {
         self.serial += 1;
         let id = CommandId(self.serial);
-        self.input(i, |node, now, fx| node.command(id, command, now, fx));
+        self.input(i, |node, now, fx| node.run_command(id, command, now, fx));
         id
     }
 

@@ -128,7 +128,7 @@ impl Effects for Driver {
             "only a silent node can turn out to have ended"
         );
     }
-    fn casts_lost(&mut self, node: NodeId) {
+    fn one_way_messages_lost(&mut self, node: NodeId) {
         assert!(!self.down.contains_key(&node), "only casts to a serving node can be lost");
     }
     fn node_up(&mut self, node: NodeId, _: Incarnation) {
@@ -137,19 +137,19 @@ impl Effects for Driver {
     fn records(&mut self, map: MapId) -> Option<&mut dyn Records> {
         (map == RETAINED).then_some(&mut self.map)
     }
-    fn cast(&mut self, _: NodeId, kind: u16, body: &[u8]) {
+    fn receive_one_way_message(&mut self, _: NodeId, kind: u16, body: &[u8]) {
         self.casts.push((kind, body.to_vec()));
     }
-    fn request(&mut self, request: IncomingRequest, kind: u16, body: &[u8]) {
+    fn receive_request(&mut self, request: IncomingRequest, kind: u16, body: &[u8]) {
         self.requests.push((request, kind, body.to_vec()));
     }
-    fn response(&mut self, request: RequestId, response: Result<&[u8], Cause>) {
+    fn receive_response(&mut self, request: RequestId, response: Result<&[u8], Cause>) {
         self.responses.insert(request, response.map(<[u8]>::to_vec));
     }
-    fn reply(&mut self, command: CommandId, outcome: Outcome) {
+    fn report_command_outcome(&mut self, command: CommandId, outcome: Outcome) {
         assert!(self.replies.insert(command, outcome).is_none(), "replied twice");
     }
-    fn event(&mut self, event: Event) {
+    fn report_event(&mut self, event: Event) {
         self.events.push(event);
     }
 }

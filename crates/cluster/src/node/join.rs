@@ -40,7 +40,7 @@ pub(crate) enum JoinStep {
     Requested(NodeId),
     /// The local data is wiped; connecting again, to be admitted.
     Reconnect,
-    /// The commit was sent.
+    /// This node has asked the target to admit it (`JOIN_COMMIT`), and waits for the answer.
     CommitSent(NodeId),
     /// This node is a member and fetches the maps from that node.
     Fetch(NodeId),
@@ -58,7 +58,7 @@ impl Node {
     pub(super) fn join(&mut self, command: CommandId, target: NodeName, mode: JoinMode, fx: &mut dyn Effects) {
         let outcome = if target == self.local.name {
             Outcome::Ignored
-        } else if self.local.members.named(&target).is_some() {
+        } else if self.local.members.find_by_name(&target).is_some() {
             Outcome::Failed(Cause::AlreadyInCluster)
         } else if self.is_changing_membership() {
             Outcome::Failed(Cause::JoinInProgress)
@@ -74,13 +74,13 @@ impl Node {
                 commit_sent_to: None,
                 fetched: BTreeSet::new(),
             });
-            if let Some(id) = self.linked_by_name(&target) {
+            if let Some(id) = self.find_linked_peer(&target) {
                 self.continue_join_with(id);
             }
             self.topology_changed = true;
             return;
         };
-        fx.reply(command, outcome);
+        fx.report_command_outcome(command, outcome);
     }
 
     /// Continues the join when the lane to its target has come up.
@@ -130,30 +130,30 @@ impl Node {
             }
         }
         for (command, _, _) in self.force_leaves.extract_if(.., |(_, of, _)| *of == id) {
-            fx.reply(command, Outcome::Done);
+            fx.report_command_outcome(command, Outcome::Done);
         }
     }
 
     pub(super) fn end_join(&mut self, outcome: Outcome, fx: &mut dyn Effects) {
         if let MembershipPhase::Joining(join) = std::mem::replace(&mut self.phase, MembershipPhase::Stable) {
             if let (Some(target), Outcome::Failed(_)) = (join.commit_sent_to, &outcome) {
-                self.withdraw_commit(target);
+                self.withdraw_failed_join(target);
             }
-            fx.reply(join.command, outcome);
+            fx.report_command_outcome(join.command, outcome);
             self.topology_changed = true;
         }
     }
 
-    /// Withdraws a failed join: the target may have admitted this node without being able to report it. When the target
-    /// connects, it gets a leave notice.
-    fn withdraw_commit(&mut self, (target, name, cluster): (NodeId, NodeName, ClusterId)) {
+    /// Withdraws a failed join, because the target may have admitted this node without being able to say so. When the target
+    /// next connects, it is told that this node has left.
+    fn withdraw_failed_join(&mut self, (target, name, cluster): (NodeId, NodeName, ClusterId)) {
         if cluster == self.local.cluster {
             return;
         }
         let Some(mut record) = self.local.members.find(self.local.id).cloned() else { return };
         record.state = State::Left;
         record.since = self.now.unix;
-        record.stamp = self.clock.tick(self.local.id, Some(record.stamp), self.now);
+        record.stamp = self.clock.next_stamp(self.local.id, Some(record.stamp), self.now);
         self.local.add_leave_notice(state::LeaveNotice {
             cluster,
             since: self.now.unix,
@@ -222,7 +222,7 @@ impl Node {
             self.merge_member(record, None, fx);
         }
         self.topology_changed = true;
-        fx.event(Event::Identity);
+        fx.report_event(Event::Identity);
     }
 
     /// Requests the maps again if the lane to the node that sends them is new.

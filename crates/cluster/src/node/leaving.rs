@@ -6,20 +6,20 @@ use crate::wire::{put, put_with};
 
 /// Time for which a force-leave waits until the member has disconnected, in milliseconds.
 pub(super) const FORCE_LEAVE_LIMIT: u64 = 3_000;
-/// Delay of a leave of the member with the smallest identity, in milliseconds. If a whole cluster is stopped, the stop
-/// hooks run on all nodes at once, and one node must keep the data.
+/// Milliseconds by which the member with the smallest id delays its leave. If a whole cluster is stopped, the stop hooks
+/// make all nodes leave at once, and one node must keep the data.
 const LAST_LEAVES_AFTER: u64 = 500;
 
 impl Node {
     pub(super) fn leave(&mut self, command: CommandId, fx: &mut dyn Effects) {
         if !self.is_changing_membership() && self.decline_replacement() {
-            return fx.reply(command, Outcome::Done);
+            return fx.report_command_outcome(command, Outcome::Done);
         }
         if self.local.members.members().all(|m| m.id == self.local.id) {
-            return fx.reply(command, Outcome::Failed(Cause::NodeNotInCluster));
+            return fx.report_command_outcome(command, Outcome::Failed(Cause::NodeNotInCluster));
         }
         if self.is_changing_membership() {
-            return fx.reply(command, Outcome::Failed(Cause::JoinInProgress));
+            return fx.report_command_outcome(command, Outcome::Failed(Cause::JoinInProgress));
         }
         // If all members leave at once, the member with the smallest id leaves last and keeps the data of the cluster.
         let has_smallest_id = self.local.members.members().all(|m| m.id >= self.local.id || !self.is_running(m.id));
@@ -35,7 +35,7 @@ impl Node {
     pub(super) fn leave_after_others(&mut self, command: CommandId, fx: &mut dyn Effects) {
         self.phase = MembershipPhase::Stable;
         if self.local.members.members().all(|m| m.id == self.local.id) {
-            return fx.reply(command, Outcome::Failed(Cause::NodeNotInCluster));
+            return fx.report_command_outcome(command, Outcome::Failed(Cause::NodeNotInCluster));
         }
         self.leave_now(command, fx);
     }
@@ -51,11 +51,11 @@ impl Node {
     /// Returns whether discovery may join this node to a cluster after another member has removed it: at once if it was
     /// removed before this start, otherwise after the next start.
     pub(super) fn discovery_after_removal(&self, removal: &Member) -> DiscoveryMode {
-        // Allow for clock skew only while no member has accepted this incarnation.
+        // Tolerate clock skew in the removal time only while no member has accepted the current process of this node.
         let tolerance = if self.is_accepted { 0 } else { SKEW_MAX };
         let was_before = removal.since < self.local.incarnation.saturating_add(tolerance);
-        // A node that left by its own command, but ended before the wipe was complete, has already stored the discovery
-        // setting of that command.
+        // A node that left by its own command, but whose process ended before the wipe was complete, has already stored the
+        // right discovery setting.
         if removal.state == State::Left || was_before {
             self.local.discovery
         } else {
@@ -63,21 +63,21 @@ impl Node {
         }
     }
 
-    /// Announces the leave to all members, and records which of them still need the notice.
+    /// Tells all members that this node leaves, and records which members have not confirmed that yet.
     pub(super) fn announce_leave(&mut self) {
         let Some(mut record) = self.local.members.find(self.local.id).cloned() else { return };
         record.state = State::Left;
         record.since = self.now.unix;
-        record.stamp = self.clock.tick(self.local.id, Some(record.stamp), self.now);
+        record.stamp = self.clock.next_stamp(self.local.id, Some(record.stamp), self.now);
         self.local.add_own_leave_notice(&record);
         self.local.members.merge(record);
         self.send_members();
     }
 
-    /// The members of a former cluster that still need a leave notice, if none of its members has confirmed one yet.
+    /// The members of a former cluster that must still be told that this node has left, unless one has confirmed it.
     pub fn pending_leave_notices(&self, cluster: ClusterId) -> Vec<NodeName> {
         let pending = self.local.leave_notices.iter().filter(|n| n.cluster == cluster && !n.is_confirmed);
-        // Several identities may have had one name.
+        // Remove duplicate names, because several node ids may have had the same name.
         let names: BTreeSet<_> = pending.flat_map(|notice| notice.recipients.values().cloned()).collect();
         names.into_iter().collect()
     }
@@ -110,7 +110,7 @@ impl Node {
 
     pub(super) fn handle_leave_notice_ack(&mut self, from: NodeId, body: &[u8]) {
         let confirmed = ClusterId::decode(body);
-        // The notice counts as confirmed if the sender still belongs to that cluster, because it tells the other members.
+        // The leave counts as confirmed if the sender still belongs to the former cluster, as it tells the other members.
         let cluster = self.peers.get(&from).map(|peer| peer.cluster);
         self.local.leave_notices.retain_mut(|notice| {
             if confirmed == Some(notice.cluster) {
@@ -131,12 +131,13 @@ impl Node {
     /// Removes another member permanently.
     pub(super) fn force_leave(&mut self, command: CommandId, name: &NodeName, fx: &mut dyn Effects) {
         if *name == self.local.name {
-            return fx.reply(command, Outcome::Ignored);
+            return fx.report_command_outcome(command, Outcome::Ignored);
         }
         // A member removed by autoclean can return, so it can also be forced out.
         let cleaned = self.local.members.all().filter(|m| m.name == *name && m.state == State::Cleaned);
-        let Some(member) = self.local.members.named(name).or_else(|| cleaned.max_by_key(|m| m.stamp)).cloned() else {
-            return fx.reply(command, Outcome::Failed(Cause::NodeNotInCluster));
+        let Some(member) = self.local.members.find_by_name(name).or_else(|| cleaned.max_by_key(|m| m.stamp)).cloned()
+        else {
+            return fx.report_command_outcome(command, Outcome::Failed(Cause::NodeNotInCluster));
         };
         let id = member.id;
         let linked = self.peers.get(&id).is_some_and(|peer| peer.link.is_some());
@@ -144,7 +145,7 @@ impl Node {
         if linked {
             self.force_leaves.push((command, id, self.now.at + FORCE_LEAVE_LIMIT));
         } else {
-            fx.reply(command, Outcome::Done);
+            fx.report_command_outcome(command, Outcome::Done);
         }
     }
 
@@ -153,7 +154,7 @@ impl Node {
         let Some(limit) = self.autoclean else { return };
         self.autoclean_at = self.now.at + (limit / 4).max(1);
         let away = |m: &&Member| {
-            // A member that stays apart is still running, and waits for an operator to heal the partition.
+            // Keep a running member that waits for an operator's `cluster heal` after a network partition.
             if self.peers.get(&m.id).is_some_and(|peer| peer.is_apart) {
                 return false;
             }

@@ -95,7 +95,9 @@ impl Node {
                 down: peer.filter(|peer| !peer.running).and_then(|peer| peer.down_reason),
                 failure: self.dials.get(&member.name).and_then(|dial| dial.cause),
                 is_apart: peer.is_some_and(|peer| peer.is_apart),
-                waiting: peer.map_or((0, 0), |peer| (peer.lane.backlog() as u64, peer.lane.unacknowledged_frames())),
+                waiting: peer.map_or((0, 0), |peer| {
+                    (peer.lane.unacknowledged_bytes() as u64, peer.lane.unacknowledged_frames())
+                }),
             }
         };
         others.map(link).collect()
@@ -118,9 +120,9 @@ impl Node {
             || self.replaced_member().is_some_and(|replaced_member| replaced_member.members.contains(&peer.name))
             || self.phase.join_target().is_some_and(|name| *name == peer.name);
         self.discovered.remove(&peer.name);
-        // If an unknown node answers under this name, dial it again only rarely. A member's name gets a shorter pause,
-        // because its machine may be replaced once more.
-        let is_member_name = self.local.members.named(&peer.name).is_some();
+        // If an unknown node answers under the dialled name, dial that name again only rarely. Use a shorter pause for a
+        // member's name, because its machine may be replaced once more.
+        let is_member_name = self.local.members.find_by_name(&peer.name).is_some();
         let pause_unknown = if is_member_name { PAUSE_NAME_MISMATCH } else { PAUSE_RARE };
         let pause = if is_known { PAUSE_MIN } else { pause_unknown };
         if let Some((_, entry)) = self.find_dial(dial) {
@@ -156,7 +158,7 @@ impl Node {
         known.lane.connected();
         self.links.insert(link, peer.id);
         if peer.by_further_cookie {
-            fx.event(Event::FurtherCookie(Box::new(peer.clone())));
+            fx.report_event(Event::FurtherCookie(Box::new(peer.clone())));
         }
         self.topology_changed = true;
         self.finish_input(fx);
@@ -166,11 +168,11 @@ impl Node {
     fn admit_link(&mut self, peer: &handshake::Peer, dialled_by: NodeId, fx: &mut dyn Effects) -> bool {
         let Some(known) = self.peers.get_mut(&peer.id) else { return true };
         if known.incarnation > peer.incarnation {
-            // Connections that an earlier incarnation had begun before it ended arrive within moments. Later connections
-            // show that it is still running.
+            // Connections that a peer's earlier process had begun before it ended arrive within moments. A later connection
+            // shows that the earlier process is still running.
             let is_old = known.link.is_some_and(|link| self.now.at - link.since >= CROSSING);
             if is_old && known.duplicate_at.replace(self.now.at).is_none() {
-                fx.event(Event::DuplicateNode(known.name.clone()));
+                fx.report_event(Event::DuplicateNode(known.name.clone()));
             }
             return false;
         }
@@ -182,8 +184,8 @@ impl Node {
                 known.reset_lane(epoch);
                 known.flaps = Default::default();
                 known.incarnation = peer.incarnation;
-                // Use the cluster from the handshake: the peer may have been admitted, and have ended before it learned
-                // that.
+                // Take the peer's cluster from the handshake: the peer may have been admitted here, but have restarted
+                // before it learned of its admission.
                 known.cluster = peer.cluster;
                 known.is_apart = false;
                 known.duplicate_at = None;
@@ -217,7 +219,7 @@ impl Node {
         let is_early_close = age < CROSSING && !peer.is_stopping && link.is_some_and(|l| l.since == peer.link_heard_at);
         peer.early_closes = if is_early_close { peer.early_closes.saturating_add(1) } else { 0 };
         if peer.early_closes == REJECTIONS_MIN {
-            fx.event(Event::RejectedBy(peer.name.clone()));
+            fx.report_event(Event::RejectedBy(peer.name.clone()));
         }
         peer.lane.disconnected();
         peer.lost_at = now.at;
@@ -228,7 +230,7 @@ impl Node {
             // Keep the long pause that was set when another node answered under this name.
             Some(dial) if is_unverified && dial.next_at > now.at + PAUSE_NAME_MISMATCH && is_removed => {}
             Some(dial) if age > PAUSE_MAX => *dial = DialState { next_at: now.at + delay, ..DialState::default() },
-            // Dial again soon: a node may die right after its start, and its clients wait until a dial has shown that.
+            // Dial again soon: if the peer has died right after its start, its clients wait until a failed dial shows that.
             Some(dial) if peer.running && !is_early_close => {
                 dial.next_at = dial.next_at.min(now.at + PAUSE_MIN + delay)
             }
@@ -253,12 +255,12 @@ impl Node {
         let pause = if cause == Cause::NameMismatch { PAUSE_NAME_MISMATCH } else { entry.pause };
         entry.next_at = now.at + pause + pause * jitter / 200;
         let is_new_cause = entry.cause.replace(cause) != Some(cause);
-        if let Some(id) = self.local.members.named(&name).map(|m| m.id) {
+        if let Some(id) = self.local.members.find_by_name(&name).map(|m| m.id) {
             if cause == Cause::NodeDown {
                 self.connection_refused(id, fx);
             }
             if is_new_cause {
-                fx.event(Event::Unreachable { name: name.clone(), cause });
+                fx.report_event(Event::Unreachable { name: name.clone(), cause });
             }
         }
         self.fail_join_to(&name, cause, fx);
@@ -292,7 +294,7 @@ impl Node {
             return wanted;
         }
         let is_linked = |id: &NodeId| self.peers.get(id).is_some_and(|peer| peer.link.is_some());
-        // A node that was forced out usually connects by itself, but not if it has forced out this node as well.
+        // Also dial nodes that were forced out. They usually connect by themselves, unless they forced out this node too.
         let may_return = |m: &&Member| matches!(m.state, State::Cleaned | State::ForcedOut) && !is_linked(&m.id);
         for member in self.local.members.all().filter(may_return) {
             let old = self.now.unix.saturating_sub(member.since) > EAGER_PERIOD;
@@ -313,16 +315,16 @@ impl Node {
         // A name that now belongs to a linked member needs no dial.
         wanted.retain(|name, _| !linked_members.iter().any(|m| m.name == *name));
         wanted.extend(
-            self.phase.join_target().filter(|name| self.linked_by_name(name).is_none()).map(|name| (name.clone(), 0)),
+            self.phase.join_target().filter(|name| self.find_linked_peer(name).is_none()).map(|name| (name.clone(), 0)),
         );
-        // Dial the cluster of the replaced member. Its member lists show when it no longer misses a member of this name.
+        // Dial the cluster of the member that this node replaces. Its member list shows when that member is gone.
         let missed_by = self.replaced_member().into_iter().flat_map(|replaced_member| &replaced_member.members);
-        wanted.extend(missed_by.filter(|name| self.linked_by_name(name).is_none()).map(|name| (name.clone(), 0)));
+        wanted.extend(missed_by.filter(|name| self.find_linked_peer(name).is_none()).map(|name| (name.clone(), 0)));
         wanted.remove(&self.local.name);
         wanted
     }
 
-    pub(super) fn linked_by_name(&self, name: &NodeName) -> Option<NodeId> {
+    pub(super) fn find_linked_peer(&self, name: &NodeName) -> Option<NodeId> {
         self.peers.iter().find(|(_, peer)| peer.link.is_some() && peer.name == *name).map(|(id, _)| *id)
     }
 
@@ -332,8 +334,11 @@ impl Node {
         let at = self.now.at;
         self.dials.retain(|name, dial| wanted.contains_key(name) || dial.in_flight.is_some() || dial.next_at > at);
         for (name, pause_min) in wanted {
-            let has_greater_id =
-                self.local.members.named(&name).is_some_and(|m| m.id < self.local.id && self.peers.contains_key(&m.id));
+            let has_greater_id = self
+                .local
+                .members
+                .find_by_name(&name)
+                .is_some_and(|m| m.id < self.local.id && self.peers.contains_key(&m.id));
             let delay = if has_greater_id { GREATER_ID_DELAY } else { 0 };
             let dial = self
                 .dials

@@ -32,10 +32,10 @@ impl Node {
     /// Reports quiet links, and counts silent members as down.
     pub(super) fn mark_silent_peers_down(&mut self, fx: &mut dyn Effects) {
         let at = self.now.at;
-        let silent = |(id, peer): (&NodeId, &Peer)| peer.is_silent(at, self.swim.alive(*id)).then_some(*id);
+        let silent = |(id, peer): (&NodeId, &Peer)| peer.is_silent(at, self.swim.is_alive(*id)).then_some(*id);
         for (id, peer) in &self.peers {
             if peer.running && at.saturating_sub(peer.heard_at) > QUIET_AFTER {
-                fx.event(Event::Quiet(*id));
+                fx.report_event(Event::Quiet(*id));
             }
         }
         for id in self.peers.iter().filter_map(silent).collect::<Vec<_>>() {
@@ -86,7 +86,7 @@ impl Node {
         (peer.down_reason, peer.has_ended) = (Some(how), false);
         let name = peer.name.clone();
         fx.node_down(id, how);
-        fx.event(Event::Down { id, name, how });
+        fx.report_event(Event::Down { id, name, how });
         self.fail_requests_to(id, fx);
         self.update_partition(fx);
     }

@@ -13,7 +13,7 @@ impl Node {
         fx: &mut dyn Effects,
     ) {
         let over = self.local.members.find(member.id).map(|m| m.stamp);
-        let stamp = self.clock.tick(self.local.id, over, self.now);
+        let stamp = self.clock.next_stamp(self.local.id, over, self.now);
         self.merge_member(Member { state, since: self.now.unix, stamp, ..member }, by, fx);
     }
 
@@ -29,10 +29,10 @@ impl Node {
             return;
         }
         if before.is_none() && state == State::Member && name == self.local.name {
-            // Another identity with this node's name: an earlier join of this host reached only a node that was absent at
-            // the next join.
+            // Another node id has this node's name. It is left over from an earlier join of this host, known only to a
+            // member that was absent during the next join.
             if let Some(twin) = self.local.members.find(id).cloned() {
-                let stamp = self.clock.tick(self.local.id, Some(twin.stamp), self.now);
+                let stamp = self.clock.next_stamp(self.local.id, Some(twin.stamp), self.now);
                 self.local.members.merge(Member { state: State::Cleaned, stamp, ..twin });
             }
             return;
@@ -42,23 +42,24 @@ impl Node {
             (true, true) => {
                 if let Some(before) = before.filter(|before| before.name != name) {
                     self.reset_dial(&name);
-                    fx.event(Event::Renamed { id, was: before.name, name });
+                    fx.report_event(Event::Renamed { id, was: before.name, name });
                 }
             }
             (false, true) => {
                 if let Some(peer) = self.peers.get_mut(&id) {
                     peer.is_greeted = false;
-                    // A new lane tells the node that its one-way messages (casts) were lost, so that it repeats them.
+                    // Reset the lane, so that the returning node learns that its one-way messages were dropped, and resends
+                    // them.
                     if peer.has_dropped_casts && before.is_some_and(|before| before.state == State::Cleaned) {
                         self.mark_down(id, DownReason::Silent, fx);
                     }
                 }
                 self.reset_dial(&name);
-                fx.event(Event::Joined { id, name });
+                fx.report_event(Event::Joined { id, name });
             }
             (true, false) => {
                 self.drop_member(id, fx);
-                fx.event(Event::Left { id, name, how: state, by_command: by.is_some() });
+                fx.report_event(Event::Left { id, name, how: state, by_command: by.is_some() });
             }
             _ => {}
         }
@@ -72,7 +73,7 @@ impl Node {
         if let Some(peer) = self.peers.get_mut(&id) {
             if std::mem::take(&mut peer.running) {
                 fx.node_down(id, DownReason::Left);
-                fx.event(Event::Down { id, name: peer.name.clone(), how: DownReason::Left });
+                fx.report_event(Event::Down { id, name: peer.name.clone(), how: DownReason::Left });
             }
             peer.copy.clear(id, fx);
             peer.down_reason = Some(DownReason::Left);
@@ -122,12 +123,14 @@ impl Node {
             peer.cluster = cluster;
         }
         if let Some(removal) = own_removal {
-            // Store a leave notice, because a returning member may know no other node that could tell it of the removal.
+            // Remember to tell members of this node's removal: a returning member may know no other node that could.
             self.local.add_own_leave_notice(removal);
             let by = self.peers.get(&from).map_or_else(|| self.local.name.clone(), |peer| peer.name.clone());
             let mut leave_command = None;
             match &self.phase {
-                MembershipPhase::Joining(join) => fx.reply(join.command, Outcome::Failed(Cause::JoinInProgress)),
+                MembershipPhase::Joining(join) => {
+                    fx.report_command_outcome(join.command, Outcome::Failed(Cause::JoinInProgress))
+                }
                 MembershipPhase::Leaving(command, _) => leave_command = Some(*command),
                 MembershipPhase::Stable | MembershipPhase::Wiping(_) => {}
             }

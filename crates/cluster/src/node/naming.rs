@@ -16,9 +16,9 @@ impl Setup {
         Some((Identity { id, name, incarnation, cluster }, others.collect()))
     }
 
-    /// The identity under its former name, if this data belongs to a member that is to continue under the configured
-    /// name.
-    pub fn renamed_from(&self) -> Option<Identity> {
+    /// Returns the stored identity with its former name, if the data directory belongs to a cluster member whose configured
+    /// name has changed.
+    pub fn identity_before_rename(&self) -> Option<Identity> {
         let local = LocalState::decode(self.state.as_deref()?)?;
         let has_left = local.members.find(local.id).is_some_and(|m| m.state.is_final());
         let moves = self.discovers && local.name != self.name && local.is_known_to_others() && !has_left;
@@ -61,7 +61,7 @@ pub(super) fn claim_name(local: &mut LocalState, clock: &mut HybridClock, now: N
     if held.as_ref().is_some_and(is_listed) {
         return;
     }
-    let stamp = clock.tick(local.id, held.as_ref().map(|m| m.stamp), now);
+    let stamp = clock.next_stamp(local.id, held.as_ref().map(|m| m.stamp), now);
     let record = Member { id: local.id, name: local.name.clone(), state: State::Member, since: now.unix, stamp };
     local.members.merge(record);
     if held.is_none_or(|held| held.name == local.name) {
@@ -70,18 +70,18 @@ pub(super) fn claim_name(local: &mut LocalState, clock: &mut HybridClock, now: N
     // Another member that had this address must have moved. It is not listed until it returns from its new address.
     let others = local.members.members().filter(|m| m.name == local.name && m.id != local.id);
     for other in others.cloned().collect::<Vec<_>>() {
-        let stamp = clock.tick(local.id, Some(other.stamp), now);
+        let stamp = clock.next_stamp(local.id, Some(other.stamp), now);
         local.members.merge(Member { state: State::Cleaned, since: now.unix, stamp, ..other });
     }
 }
 
 impl Node {
-    /// Discovery has found a node of this cluster under that name. It is dialled if it has no link: the members may
-    /// know it by another name, or not at all.
+    /// Dials a node of this cluster that discovery has found under `name`, unless it has a link. The members may know that
+    /// node by another name, or not at all.
     pub fn dial_discovered(&mut self, name: &NodeName, now: Now, fx: &mut dyn Effects) {
         self.now = now;
         self.discovered.retain(|_, until| *until > now.at);
-        if self.discovered.len() < DISCOVERED_MAX && self.linked_by_name(name).is_none() {
+        if self.discovered.len() < DISCOVERED_MAX && self.find_linked_peer(name).is_none() {
             self.discovered.insert(name.clone(), now.at + DISCOVERED_FOR);
             self.topology_changed = true;
         }
@@ -103,7 +103,7 @@ impl Node {
         if !is_right && !record.state.is_final() && self.local.members.would_accept(record) {
             record.name = name.clone();
             record.state = State::Member;
-            record.stamp = self.clock.tick(self.local.id, Some(record.stamp), self.now);
+            record.stamp = self.clock.next_stamp(self.local.id, Some(record.stamp), self.now);
         }
     }
 }

@@ -12,8 +12,8 @@ impl Node {
         };
         let names: Vec<_> = self.local.members.members().filter(is_cut_off).map(|m| m.name.clone()).collect();
         match (self.is_partitioned, names.is_empty()) {
-            (false, false) => fx.event(Event::Partition(names.clone())),
-            (true, true) => fx.event(Event::Healed { together: true }),
+            (false, false) => fx.report_event(Event::Partition(names.clone())),
+            (true, true) => fx.report_event(Event::Healed { together: true }),
             _ => {}
         }
         self.is_partitioned = !names.is_empty();
@@ -21,13 +21,13 @@ impl Node {
 
     /// Handles a peer that stays apart after a partition, as autoheal is off there. The peer counts as down, but the link
     /// remains, so that an operator's `cluster heal` arrives.
-    pub(super) fn mark_apart(&mut self, id: NodeId, fx: &mut dyn Effects) {
+    pub(super) fn mark_awaiting_heal(&mut self, id: NodeId, fx: &mut dyn Effects) {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         if std::mem::take(&mut peer.running) {
             (peer.down_reason, peer.has_ended) = (Some(DownReason::Silent), false);
             let name = peer.name.clone();
             fx.node_down(id, DownReason::Silent);
-            fx.event(Event::Down { id, name, how: DownReason::Silent });
+            fx.report_event(Event::Down { id, name, how: DownReason::Silent });
             self.fail_requests_to(id, fx);
         }
         self.update_partition(fx);
@@ -36,11 +36,11 @@ impl Node {
     pub(super) fn heal_partition(&mut self) {
         for id in self.cluster_peers() {
             let _ = self.send(id, frame::HEAL, &[]);
-            self.heal_with(id);
+            self.heal_partition_with(id);
         }
     }
 
-    pub(super) fn heal_with(&mut self, id: NodeId) {
+    pub(super) fn heal_partition_with(&mut self, id: NodeId) {
         if let Some(peer) = self.peers.get_mut(&id)
             && std::mem::take(&mut peer.is_apart)
         {

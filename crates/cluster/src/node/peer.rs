@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::flapping::FlapDetector;
 use crate::bus::handshake;
-use crate::bus::lane::{Lane, Limits};
+use crate::bus::lane::{Lane, LaneLimits};
 use crate::effects::{DownReason, LinkId, MapId};
 use crate::id::{ClusterId, Incarnation, NodeId};
 use crate::name::NodeName;
@@ -13,18 +13,18 @@ use crate::table::{PeerCursor, TableCopy};
 
 /// Times of silence after which a peer counts as down, in milliseconds.
 const SILENCE: SilenceLimits = SilenceLimits { unconfirmed: 1_650, confirmed: 1_200, without_link: 1_500 };
-/// The silence limits on a link that loses packets. There both the link and the failure detector are often wrong, and a late
-/// decision is better than a wrong one.
+/// The silence limits for a link that loses packets. They are long, because on such a link both the heartbeats and the
+/// failure detector are often wrong.
 const SILENCE_LOSSY: SilenceLimits = SilenceLimits { unconfirmed: 8_000, confirmed: 6_000, without_link: 8_000 };
 /// The silence limits on a flapping link.
 const SILENCE_FLAPPING: SilenceLimits = SilenceLimits { unconfirmed: 2_000, confirmed: 2_000, without_link: 2_000 };
-/// Heartbeats arrive every 400 ms. A longer silence than this is packet loss or an outage, and the [`FlapDetector`]
-/// tells which.
+/// Milliseconds of silence that indicate packet loss or an outage, as heartbeats arrive every 400 ms. The [`FlapDetector`]
+/// tells the two causes apart.
 const LOSSY_SILENCE: u64 = 700;
-/// Time for which a link counts as lossy after such a silence. With 30 % loss there is one about every ten seconds.
+/// Milliseconds that a link counts as lossy after `LOSSY_SILENCE` without input. At 30 % loss that happens about every 10 s.
 const LOSSY_FOR: u64 = 60_000;
 /// Limits of a control lane. Bulk transfers leave [`super::BULK_RESERVE`] of the buffer free.
-const LIMITS: Limits = Limits { buffer_bytes_max: 8 * 1024 * 1024, frame_bytes_max: 32 * 1024 * 1024 };
+const LIMITS: LaneLimits = LaneLimits { buffer_bytes_max: 8 * 1024 * 1024, frame_bytes_max: 32 * 1024 * 1024 };
 
 /// Times of silence after which a peer counts as down: `unconfirmed` without any other sign, `confirmed` if the failure
 /// detector has no answer from the peer either, and `without_link` if the peer has no link.
@@ -52,17 +52,17 @@ pub(crate) struct Peer {
     pub link: Option<Link>,
     /// Whether the peer is running, as far as this node knows.
     pub running: bool,
-    /// Whether the peer was sent the frames that every node gets once per connection, even outside the cluster.
+    /// True if the peer was sent the initial frames that every node gets once per connection, even if it is not a member.
     pub is_introduced: bool,
-    /// Whether the exchange between members has started on the current lane.
+    /// True if the exchange of member sets and table positions with this peer has started on the current lane.
     pub is_greeted: bool,
     /// Whether one-way messages on the current lane were dropped, because the peer did not count as a member.
     pub has_dropped_casts: bool,
-    /// Whether the peer stays apart after a partition.
+    /// True if the peer is reachable again after a network partition, but waits for an operator's `cluster heal`.
     pub is_apart: bool,
     /// Whether the peer has announced its stop.
     pub is_stopping: bool,
-    /// Time at which an earlier incarnation that still runs was last refused.
+    /// The time at which a connection from an older, still running process of this peer was last refused.
     pub duplicate_at: Option<u64>,
     /// Number of consecutive connections that the peer closed before it sent a frame.
     pub early_closes: u32,

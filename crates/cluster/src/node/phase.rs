@@ -83,7 +83,7 @@ impl Node {
         self.name_conflicts.clear();
         self.discovered.clear();
         for (command, _, _) in std::mem::take(&mut self.force_leaves) {
-            fx.reply(command, Outcome::Done);
+            fx.report_command_outcome(command, Outcome::Done);
         }
         self.phase = MembershipPhase::Wiping(then);
         fx.wipe(&why);
@@ -104,11 +104,11 @@ impl Node {
             disowned: was.disowned,
             ..self.local.clone()
         };
-        self.local.disown(was.id);
+        self.local.exempt_from_replacement(was.id);
         self.has_data = false;
         self.set_cluster_running_time(0);
         self.cluster_created_at = Some(now.at);
-        let stamp = self.clock.tick(self.local.id, None, now);
+        let stamp = self.clock.next_stamp(self.local.id, None, now);
         let (id, name) = (self.local.id, self.local.name.clone());
         self.local.members.merge(Member { id, name, state: State::Member, since: now.unix, stamp });
         let seed = StdRng::from_seed(self.rng.random());
@@ -117,14 +117,14 @@ impl Node {
         self.owner = OwnedTables::new(self.local.incarnation, &self.tables);
         self.persist_due = true;
         self.topology_changed = true;
-        fx.event(Event::Identity);
+        fx.report_event(Event::Identity);
         match then {
             AfterWipe::Join(join) => {
                 self.phase = MembershipPhase::Joining(join.after_wipe(now));
             }
             AfterWipe::Alone(command) => {
                 if let Some(command) = command {
-                    fx.reply(command, Outcome::Done);
+                    fx.report_command_outcome(command, Outcome::Done);
                 }
             }
         }
@@ -146,7 +146,7 @@ impl Node {
             self.end_join(if is_member { Outcome::Done } else { Outcome::Failed(Cause::NodeDown) }, fx);
         }
         for (command, _, _) in self.force_leaves.extract_if(.., |(_, _, until)| *until <= at) {
-            fx.reply(command, Outcome::Done);
+            fx.report_command_outcome(command, Outcome::Done);
         }
     }
 }

@@ -22,7 +22,7 @@ impl MapRepairs {
         }
     }
 
-    /// Returns true if a repair with this peer may begin. The last peer waits longer, so that the others get their turn.
+    /// Returns true if a map repair with this peer may begin. The peer of the last repair must wait longer than the others.
     pub fn try_begin(&mut self, map: MapId, peer: NodeId, now: u64) -> bool {
         let Some(last) = self.0.get_mut(&map) else { return true };
         let is_free = last.is_none_or(|(other, until)| now >= until + if other == peer { QUIET_MS } else { 0 });

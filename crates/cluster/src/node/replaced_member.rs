@@ -60,8 +60,8 @@ impl Node {
             return;
         };
         if member_list.cluster == self.local.cluster {
-            // The handshake began before this node joined, so treat this as a member set: if the sender joined too, nothing
-            // else corrects both views.
+            // The sender's handshake began before this node joined its cluster, so handle the frame as a normal member set.
+            // If the sender has just joined too, nothing else would correct the views of both nodes.
             return self.handle_members(from, body, fx);
         }
         if self.local.is_known_to_others() {
@@ -73,7 +73,7 @@ impl Node {
             Some(known) if known.cluster == member_list.cluster => {
                 // Remember the removal, because a member on the other side of a partition may not know of it yet.
                 if member_list.records.iter().any(|m| m.id == known.id && m.state.is_final()) {
-                    self.local.disown(known.id);
+                    self.local.exempt_from_replacement(known.id);
                 }
                 self.replaced_member_in(&member_list, &sender)
             }
@@ -86,13 +86,15 @@ impl Node {
     }
 
     fn replaced_member_in(&self, member_list: &MemberList, sender: &NodeName) -> Option<ReplacedMember> {
-        let absent = member_list.absent_member_named(&self.local.name).filter(|m| !self.local.has_disowned(m.id))?;
-        // Ignore a cleaned member if this node has data: members are dialled forever, and its address may have gone to an
-        // independent node.
+        let absent = member_list
+            .absent_member_named(&self.local.name)
+            .filter(|m| !self.local.is_exempt_from_replacement(m.id))?;
+        // If this node has data, ignore a same-named member that autoclean has removed: its address may since belong to an
+        // independent node, and members are dialled forever.
         if absent.state == State::Cleaned && self.has_data && self.local.replaced_member.is_none() {
             return None;
         }
-        // Keep the order of the members when another one reports, so that the state is not written again.
+        // Keep the order of the members when a different member reports, so that the state file is not written again.
         let first = self.replaced_member().and_then(|known| known.members.first()).unwrap_or(sender);
         let others = member_list.records.iter().filter(|m| m.state == State::Member && m.name != self.local.name);
         let mut members: Vec<_> = others.map(|m| m.name.clone()).collect();
@@ -100,10 +102,10 @@ impl Node {
         (!members.is_empty()).then_some(ReplacedMember { cluster: member_list.cluster, id: absent.id, members })
     }
 
-    /// Lets this node stay alone at an operator's command. Returns `false` if it does not wait for a join.
+    /// At an operator's command, stops waiting to replace an absent member. Returns `false` if this node was not waiting.
     pub(super) fn decline_replacement(&mut self) -> bool {
         let Some(id) = self.replaced_member().map(|replaced_member| replaced_member.id) else { return false };
-        self.local.disown(id);
+        self.local.exempt_from_replacement(id);
         self.local.discovery = self.local.discovery.after_leave();
         self.set_replaced_member(None);
         true

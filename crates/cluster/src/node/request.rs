@@ -5,7 +5,7 @@ use crate::effects::{IncomingRequest, RequestId};
 use crate::wire::Reader;
 
 impl Node {
-    /// Sends a request to another node. [`Effects::response`] reports the response, or the reason why there is none,
+    /// Sends a request to another node. [`Effects::receive_response`] reports the response, or the reason why there is none,
     /// with a later input.
     ///
     /// # Errors
@@ -68,17 +68,17 @@ impl Node {
         self.send(to, kind, body)
     }
 
-    pub(super) fn handle_cast(&mut self, from: NodeId, body: &[u8], fx: &mut dyn Effects) {
+    pub(super) fn handle_one_way_message(&mut self, from: NodeId, body: &[u8], fx: &mut dyn Effects) {
         let mut reader = Reader(body);
         if let Some(kind) = reader.u16() {
-            fx.cast(from, kind, reader.0);
+            fx.receive_one_way_message(from, kind, reader.0);
         }
     }
 
     pub(super) fn handle_request(&mut self, from: NodeId, body: &[u8], fx: &mut dyn Effects) {
         let mut reader = Reader(body);
         if let (Some(number), Some(kind)) = (reader.u64(), reader.u16()) {
-            fx.request(IncomingRequest { from, number }, kind, reader.0);
+            fx.receive_request(IncomingRequest { from, number }, kind, reader.0);
         }
     }
 
@@ -88,20 +88,20 @@ impl Node {
         if self.requests.get(&number).is_some_and(|(of, _)| *of == from) {
             self.requests.remove(&number);
             let response = if cause == 0 { Ok(reader.0) } else { Err(Cause::from_byte(cause)) };
-            fx.response(RequestId(number), response);
+            fx.receive_response(RequestId(number), response);
         }
     }
 
     pub(super) fn fail_requests_to(&mut self, id: NodeId, fx: &mut dyn Effects) {
         for (number, _) in self.requests.extract_if(.., |_, (of, _)| *of == id) {
-            fx.response(RequestId(number), Err(Cause::NodeDown));
+            fx.receive_response(RequestId(number), Err(Cause::NodeDown));
         }
     }
 
     pub(super) fn expire_requests(&mut self, fx: &mut dyn Effects) {
         let at = self.now.at;
         for (number, _) in self.requests.extract_if(.., |_, (_, until)| *until <= at) {
-            fx.response(RequestId(number), Err(Cause::TimedOut));
+            fx.receive_response(RequestId(number), Err(Cause::TimedOut));
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::wire::{Reader, as_u64, put, put_u64, put_with};
 
 /// Maximum number of former clusters whose leave notices are kept.
 const LEAVE_NOTICES_MAX: usize = 16;
-/// Maximum number of identities that are kept in `LocalState::disowned`.
+/// Maximum number of same-named node ids that this node remembers as not to be replaced (`LocalState::disowned`).
 const DISOWNED_MAX: usize = 32;
 
 /// Whether automatic discovery may join this node to a cluster.
@@ -80,7 +80,7 @@ impl std::error::Error for StartError {}
 /// An absent member of another cluster that has the name of this node, and that this node has to replace.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplacedMember {
-    /// The cluster that misses the member.
+    /// The cluster that the absent member belongs to.
     pub cluster: ClusterId,
     /// The identity of the member.
     pub id: NodeId,
@@ -94,11 +94,11 @@ pub(crate) struct LeaveNotice {
     pub cluster: ClusterId,
     /// Time of the leave, in milliseconds since 1970.
     pub since: u64,
-    /// The tombstone of this node, and other tombstones that perhaps no other node knows.
+    /// The member record that marks this node as having left, and other such records that perhaps no other node knows.
     pub records: Vec<Member>,
     pub recipients: BTreeMap<NodeId, NodeName>,
-    /// Whether a member of that cluster has confirmed the notice and tells the others. The remaining `recipients` still get
-    /// the notice when they connect.
+    /// True if a member of the former cluster has confirmed this node's leave, and so tells the others. The remaining
+    /// `recipients` are still told when they connect.
     pub is_confirmed: bool,
 }
 
@@ -115,8 +115,8 @@ pub(crate) struct LocalState {
     /// Milliseconds for which the cluster has run; `None` in the state of an earlier release.
     pub ran_for: Option<u64>,
     pub replaced_member: Option<ReplacedMember>,
-    /// Identities with the name of this node that it need not replace: its former identities, and removed or declined ones.
-    /// The oldest is first.
+    /// Node ids that have this node's name but that this node need not replace: its own former ids, and members that were
+    /// removed or that an operator has declined to replace. The oldest is first.
     pub disowned: Vec<NodeId>,
 }
 
@@ -176,7 +176,7 @@ impl LocalState {
             });
         }
         self.disowned.iter().for_each(|id| put(&mut out, 11, &id.0));
-        // Release 66cae53 reads only field 7. All releases write it after the others, so a cut record lacks it.
+        // Release 66cae53 reads only field 7. All releases write it after the required fields, so a cut record lacks it.
         put_u64(&mut out, 7, u64::from(self.discovery != DiscoveryMode::On));
         put_u64(&mut out, 8, u64::from(self.discovery == DiscoveryMode::Off));
         out
@@ -240,7 +240,7 @@ impl LocalState {
     }
 
     /// Records that this node need not replace the member with that identity.
-    pub fn disown(&mut self, id: NodeId) {
+    pub fn exempt_from_replacement(&mut self, id: NodeId) {
         if !self.disowned.contains(&id) {
             self.disowned.push(id);
         }
@@ -249,8 +249,8 @@ impl LocalState {
         }
     }
 
-    /// Whether this node need not replace the member with that identity. Earlier releases have kept only the leave notices.
-    pub fn has_disowned(&self, id: NodeId) -> bool {
+    /// True if this node need not replace the member with that id. Earlier releases kept this only in leave notices.
+    pub fn is_exempt_from_replacement(&self, id: NodeId) -> bool {
         let mut ended = self.leave_notices.iter().flat_map(|notice| &notice.records);
         self.disowned.contains(&id) || ended.any(|record| record.id == id)
     }
@@ -284,7 +284,7 @@ impl LocalState {
         }
     }
 
-    /// Adds a notice, merged with an earlier one to the same cluster. The oldest is dropped if there are too many.
+    /// Adds a leave notice, merged with an earlier notice to the same cluster. The oldest is dropped if there are too many.
     pub fn add_leave_notice(&mut self, mut notice: LeaveNotice) {
         if let Some(at) = self.leave_notices.iter().position(|known| known.cluster == notice.cluster) {
             let known = self.leave_notices.remove(at);

@@ -132,7 +132,7 @@ fn a_node_can_leave_while_others_are_down_and_is_alone_afterwards() {
     harness.run(1_000);
     harness.assert_one_cluster(&[0, 1]);
     harness.assert_one_cluster(&[2]);
-    assert_eq!(harness.node(2).discovery(), DiscoveryMode::OffUntilStart);
+    assert_eq!(harness.node(2).discovery_mode(), DiscoveryMode::OffUntilStart);
     assert_eq!(harness.command_and_wait(2, Command::Leave), Outcome::Failed(Cause::NodeNotInCluster));
     harness.kill(0);
     harness.run(3_000);

@@ -119,7 +119,7 @@ fn discovery_that_an_operator_has_switched_off_stays_off() {
             assert_eq!(harness.command_and_wait(1, commands[i].clone()), Outcome::Done);
         }
         restart(&mut harness, 1);
-        assert_eq!(harness.node(1).discovery(), DiscoveryMode::Off);
+        assert_eq!(harness.node(1).discovery_mode(), DiscoveryMode::Off);
         harness.discover_for(10);
         harness.assert_one_cluster(&[1]);
         assert_eq!(harness.command_and_wait(1, Command::DiscoveryOn), Outcome::Done);
@@ -254,14 +254,14 @@ fn without_discovery_a_renamed_member_refuses_to_start_and_explains_the_options(
         autoheal: true,
         discovers: false,
     };
-    assert_eq!(setup.renamed_from(), None);
+    assert_eq!(setup.identity_before_rename(), None);
     let refused = Node::new(setup.clone(), Now::default(), &mut Driver::default()).err().expect("refused");
     let said = refused.to_string();
     for words in ["cluster leave", "If the old address is gone", "cluster.discovery", "cluster force-leave n1@h"] {
         assert!(said.contains(words), "{said}");
     }
     setup.discovers = true;
-    assert_eq!(setup.renamed_from().expect("moves").name, name("n1@h"));
+    assert_eq!(setup.identity_before_rename().expect("moves").name, name("n1@h"));
     let node = Node::new(setup, Now::default(), &mut Driver::default()).expect("starts");
     assert_eq!(node.identity().id, harness.node(1).identity().id);
 }

@@ -31,8 +31,8 @@ impl Stamp {
         Some(Self { time: (both >> 64) as u64, node: both as u64 })
     }
 
-    /// This stamp, or the first one after `other` if the clock of this stamp is behind.
-    pub fn after(self, other: Self) -> Self {
+    /// Returns this timestamp if it is later than `other`, and otherwise the first timestamp after `other`.
+    pub fn advanced_past(self, other: Self) -> Self {
         if self > other { self } else { Self { time: other.time.saturating_add(1), node: self.node } }
     }
 
@@ -50,7 +50,7 @@ pub struct HybridClock {
 
 impl HybridClock {
     /// Creates a stamp greater than `over` and than all stamps created or observed before.
-    pub fn tick(&mut self, node: NodeId, over: Option<Stamp>, now: Now) -> Stamp {
+    pub fn next_stamp(&mut self, node: NodeId, over: Option<Stamp>, now: Now) -> Stamp {
         self.last = (now.unix << COUNTER_BITS).max(self.last + 1);
         let time = over.map_or(self.last, |over| self.last.max(over.time.saturating_add(1)));
         Stamp { time, node: node.prefix_u64() }
@@ -72,11 +72,11 @@ mod tests {
     fn stamps_increase_even_if_the_wall_clock_goes_back() {
         let mut clock = HybridClock::default();
         let id = NodeId([1; 16]);
-        let a = clock.tick(id, None, Now::new(0, 1_000));
-        let b = clock.tick(id, None, Now::new(1, 10));
+        let a = clock.next_stamp(id, None, Now::new(0, 1_000));
+        let b = clock.next_stamp(id, None, Now::new(1, 10));
         assert!(b > a);
         clock.observe(Stamp { time: 2_000 << 16, node: 0 }, Now::new(2, 10));
-        let c = clock.tick(id, None, Now::new(2, 10));
+        let c = clock.next_stamp(id, None, Now::new(2, 10));
         assert!(c.unix_millis() >= 2_000);
         assert_eq!(Stamp::decode(&c.encode()), Some(c));
     }
@@ -86,7 +86,7 @@ mod tests {
         let mut clock = HybridClock::default();
         let far = Stamp { time: (SKEW_MAX + 20_000) << 16, node: 0 };
         clock.observe(far, Now::new(0, 1_000));
-        assert!(clock.tick(NodeId([1; 16]), None, Now::new(0, 1_000)) < far);
-        assert!(clock.tick(NodeId([1; 16]), Some(far), Now::new(0, 1_000)) > far);
+        assert!(clock.next_stamp(NodeId([1; 16]), None, Now::new(0, 1_000)) < far);
+        assert!(clock.next_stamp(NodeId([1; 16]), Some(far), Now::new(0, 1_000)) > far);
     }
 }

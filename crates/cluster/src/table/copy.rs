@@ -114,7 +114,7 @@ impl TableCopy {
         let mut reader = Reader(body);
         let (Some(from), Some(to)) = (reader.u64(), reader.u64()) else { return CopyUpdate::Malformed };
         if from != self.seq || !self.has_snapshot {
-            // The owner continues the old stream until it has received the position.
+            // Report no gap after the position was sent: the owner continues the old stream until it arrives.
             return if self.position_reported { CopyUpdate::Applied } else { CopyUpdate::Gap };
         }
         self.position_reported = false;

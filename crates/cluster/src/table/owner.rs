@@ -42,7 +42,7 @@ pub(crate) enum PeerCursor {
     Live { seq: u64, offset: u64, snapshot: Option<Snapshot> },
 }
 
-/// A snapshot in progress. The stream leaves out changes of keys after its cursor, since the snapshot will include
+/// A table snapshot that is being sent. Changes of keys after its cursor are not streamed, since the snapshot will include
 /// them.
 #[derive(Debug)]
 pub(crate) struct Snapshot {
@@ -146,7 +146,7 @@ impl OwnedTables {
 
     /// The stream position for a peer that has the tables of `incarnation` up to `seq`. Begins a snapshot if the log cannot
     /// continue from there, or if the copy is not complete.
-    pub fn resume(&self, incarnation: Incarnation, seq: u64, is_complete: bool) -> PeerCursor {
+    pub fn cursor_for_peer(&self, incarnation: Incarnation, seq: u64, is_complete: bool) -> PeerCursor {
         if incarnation != self.incarnation || !is_complete || seq < self.first || seq > self.seq {
             return self.begin_full_snapshot();
         }
@@ -277,10 +277,11 @@ mod tests {
     fn the_log_shrinks_only_when_no_peer_needs_it() {
         let mut owner = OwnedTables::new(1, &[TableId(0)]);
         (0..50_000_u64).for_each(|key| owner.record_change(TableId(0), &key.to_be_bytes(), None, Some(&[]), true));
-        let resumes =
-            |owner: &OwnedTables, seq| matches!(owner.resume(1, seq, true), PeerCursor::Live { snapshot: None, .. });
-        let current = owner.resume(1, 50_000, true);
-        for other in [PeerCursor::Unknown, owner.resume(1, 7, true)] {
+        let resumes = |owner: &OwnedTables, seq| {
+            matches!(owner.cursor_for_peer(1, seq, true), PeerCursor::Live { snapshot: None, .. })
+        };
+        let current = owner.cursor_for_peer(1, 50_000, true);
+        for other in [PeerCursor::Unknown, owner.cursor_for_peer(1, 7, true)] {
             owner.shrink([&current, &other].into_iter());
             assert!(resumes(&owner, 0));
         }

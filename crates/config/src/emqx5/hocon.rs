@@ -14,14 +14,14 @@ pub(super) type Entries = Vec<(String, String)>;
 pub(super) fn parse_file(text: &str) -> Option<Entries> {
     let mut parser = Parser { rest: text, entries: Vec::new() };
     parser.skip_separators();
-    if parser.rest.starts_with('{') { parser.value("", 0) } else { parser.parse_members("", 0) }?;
+    if parser.rest.starts_with('{') { parser.parse_value("", 0) } else { parser.parse_members("", 0) }?;
     parser.finish()
 }
 
 /// Parses the value of an environment variable. As in EMQX 5, a value that is not valid HOCON is plain text.
 pub(super) fn parse_variable(key: &str, text: &str) -> Entries {
     let mut parser = Parser { rest: text, entries: Vec::new() };
-    parser.value(key, 0).and_then(|()| parser.finish()).unwrap_or_else(|| vec![(key.to_owned(), text.to_owned())])
+    parser.parse_value(key, 0).and_then(|()| parser.finish()).unwrap_or_else(|| vec![(key.to_owned(), text.to_owned())])
 }
 
 struct Parser<'a> {
@@ -42,17 +42,17 @@ impl<'a> Parser<'a> {
             if self.rest.is_empty() || self.rest.starts_with('}') {
                 return Some(());
             }
-            let name = self.text(|it| it.is_whitespace() || "=:".contains(it))?.to_lowercase();
+            let name = self.read_text_until(|it| it.is_whitespace() || "=:".contains(it))?.to_lowercase();
             self.skip_separators();
             let has_value = self.consume_prefix("=") || self.consume_prefix(":") || self.rest.starts_with('{');
             if name.is_empty() || !(has_value || name == INCLUDE) {
                 return None;
             }
-            self.value(&if parent.is_empty() { name } else { format!("{parent}.{name}") }, depth + 1)?;
+            self.parse_value(&if parent.is_empty() { name } else { format!("{parent}.{name}") }, depth + 1)?;
         }
     }
 
-    fn value(&mut self, key: &str, depth: usize) -> Option<()> {
+    fn parse_value(&mut self, key: &str, depth: usize) -> Option<()> {
         self.skip_separators();
         if depth > DEPTH_MAX {
             return None;
@@ -66,7 +66,7 @@ impl<'a> Parser<'a> {
             return self.parse_list_elements(key, depth);
         }
         let before = self.rest.len();
-        let text = self.text(|it| it.is_whitespace() && it != ' ')?;
+        let text = self.read_text_until(|it| it.is_whitespace() && it != ' ')?;
         self.entries.push((key.to_owned(), text));
         (self.rest.len() < before).then_some(())
     }
@@ -79,12 +79,12 @@ impl<'a> Parser<'a> {
                 return Some(());
             }
             place += 1;
-            self.value(&format!("{key}.{place}"), depth + 1)?;
+            self.parse_value(&format!("{key}.{place}"), depth + 1)?;
         }
     }
 
     /// Reads adjacent words and quoted strings, up to a bracket, a comma, a comment or a character for which `ends` is true.
-    fn text(&mut self, ends: impl Fn(char) -> bool) -> Option<String> {
+    fn read_text_until(&mut self, ends: impl Fn(char) -> bool) -> Option<String> {
         let mut text = String::new();
         while let Some(next) = self.rest.chars().next() {
             let is_next_member = next == ' ' && self.is_before_member();
@@ -93,7 +93,7 @@ impl<'a> Parser<'a> {
                 // A triple-quoted string may end with extra quote characters.
                 self.rest = self.rest.trim_start_matches('"');
             } else if self.consume_prefix("\"") {
-                text += self.quoted()?;
+                text += self.parse_quoted_string()?;
             } else if self.consume_prefix("${") {
                 text += &format!("${{{}}}", self.take_until("}")?);
             } else if ends(next) || "{}[],#".contains(next) || self.rest.starts_with("//") || is_next_member {
@@ -113,7 +113,7 @@ impl<'a> Parser<'a> {
         behind.len() < rest.len() && behind.trim_start_matches(' ').starts_with(['=', ':', '{'])
     }
 
-    fn quoted(&mut self) -> Option<&'a str> {
+    fn parse_quoted_string(&mut self) -> Option<&'a str> {
         let mut is_escaped = false;
         let end = self.rest.find(|it| {
             let is_end = it == '"' && !is_escaped;

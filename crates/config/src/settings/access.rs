@@ -15,7 +15,7 @@ settings! {
         /// File of access rules.
         acl_file: Option<PathBuf> = optional(path), ["acl_file": Text];
         /// Cache of decisions; `None`: off.
-        acl_cache: Option<AclCacheRules> = acl_cache, {
+        acl_cache: Option<AclCacheRules> = read_acl_cache, {
             /// Caches the decisions of the access rules for each client.
             "enable_acl_cache": Flag = "on";
             /// Time after which a cached decision expires.
@@ -33,7 +33,7 @@ settings! {
         /// hash.
         new_passwords: String = string, ["auth.mnesia.new_passwords": OneOf["argon2id", "sha256"] = "argon2id"];
         /// Users that the node creates.
-        users: Vec<BuiltInUser> = users, {
+        users: Vec<BuiltInUser> = read_built_in_users, {
             /// Client id of a built-in user. The node creates the user when it starts or has left a cluster, unless the client id has
             /// a password already.
             "auth.client.$id.clientid": Text;
@@ -77,7 +77,7 @@ pub struct BuiltInUser {
     pub password: Secret,
 }
 
-fn acl_cache([on, ttl, entries]: &[Setting; 3]) -> Option<AclCacheRules> {
+fn read_acl_cache([on, ttl, entries]: &[Setting; 3]) -> Option<AclCacheRules> {
     flag(on).then_some(AclCacheRules { entries_max: number(entries), ttl: duration(ttl) })
 }
 
@@ -91,7 +91,7 @@ fn flapping_policy(setting: &Setting) -> (u32, Duration, Duration) {
     policy.unwrap_or_default()
 }
 
-fn users([client_ids, of_clients, usernames, of_users]: &[Setting; 4]) -> Vec<BuiltInUser> {
+fn read_built_in_users([client_ids, of_clients, usernames, of_users]: &[Setting; 4]) -> Vec<BuiltInUser> {
     let mut users = Vec::new();
     for (names, passwords, is_client) in [(usernames, of_users, false), (client_ids, of_clients, true)] {
         for (id, name) in names.instances() {

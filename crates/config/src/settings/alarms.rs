@@ -12,13 +12,13 @@ settings! {
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
     pub struct HostAlarms(reader) @ AtOnce {
         /// Interval at which the use of the processors is checked.
-        cpu_check_interval: Duration = interval, ["os_mon.cpu_check_interval": Seconds = "60s"];
+        cpu_check_interval: Duration = read_check_interval, ["os_mon.cpu_check_interval": Seconds = "60s"];
         /// Use of the processors at which the alarm `high_cpu_usage` begins.
         cpu_high_watermark: u8 = percent, ["os_mon.cpu_high_watermark": Percent = "80%"];
         /// Use of the processors at which the alarm `high_cpu_usage` ends.
         cpu_low_watermark: u8 = percent, ["os_mon.cpu_low_watermark": Percent = "60%"];
         /// Interval at which the memory of the host, or of the container if it has a limit, is checked.
-        mem_check_interval: Duration = interval, ["os_mon.mem_check_interval": Seconds = "60s"];
+        mem_check_interval: Duration = read_check_interval, ["os_mon.mem_check_interval": Seconds = "60s"];
         /// Use of this memory above which the alarm `high_system_memory_usage` is active.
         sysmem_high_watermark: u8 = percent, ["os_mon.sysmem_high_watermark": Percent = "70%"];
     }
@@ -27,7 +27,7 @@ settings! {
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
     pub struct Alarms(reader) @ AtOnce {
         /// Reports of the beginning and the end of an alarm: `log`, `publish` (under `$SYS/brokers/NODE/alarms/`) or both.
-        actions: AlarmActions = actions, ["alarm.actions": Text = "log,publish"];
+        actions: AlarmActions = read_alarm_actions, ["alarm.actions": Text = "log,publish"];
         /// Maximum number of past alarms that a node keeps.
         size_limit: usize = number, ["alarm.size_limit": Integer = "1000" where check_between::<0, 100_000>];
         /// Time for which past alarms are kept.
@@ -55,7 +55,7 @@ pub struct AlarmActions {
     pub publish: bool,
 }
 
-fn actions(setting: &Setting) -> AlarmActions {
+fn read_alarm_actions(setting: &Setting) -> AlarmActions {
     let actions = list(setting);
     if let Some(unknown) = actions.iter().find(|action| !["log", "publish"].contains(&action.as_str())) {
         setting.report_invalid(&format!("{unknown} is none of log and publish"));
@@ -65,7 +65,7 @@ fn actions(setting: &Setting) -> AlarmActions {
 }
 
 /// Reads a check interval. It is at least one second, even if the setting is shorter.
-fn interval(setting: &Setting) -> Duration {
+fn read_check_interval(setting: &Setting) -> Duration {
     duration(setting).max(Duration::from_secs(1))
 }
 

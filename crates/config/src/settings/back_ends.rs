@@ -16,14 +16,14 @@ use super::sources::{HOOK_SOURCE, source_name, split_source_list};
 use super::zone::Zones;
 use crate::problem::{Origin, Problems};
 use crate::reader::{Reader, string};
-use crate::switches::Switches;
+use crate::switches::EnabledList;
 use crate::table::settings;
 use crate::values::Values;
 
 settings! {
     /// The back ends that are switched on, and the order of all sources.
     #[derive(Debug, Clone, Default)]
-    pub struct BackEnds(reader, plugins: &Switches, for_auth: &[&str], for_acl: &[&str]) @ AtOnce {
+    pub struct BackEnds(reader, plugins: &EnabledList, for_auth: &[&str], for_acl: &[&str]) @ AtOnce {
         /// Back ends that are asked first whether a client may connect, separated by commas: `http`, `jwt`, `ldap`, `mnesia` (the
         /// built-in users), `mongo`, `mysql`, `pgsql`, `redis`. The others follow in the order in which they were switched on.
         auth_order: Vec<String> = |it| parse_source_order(&string(it), for_auth), ["auth_order": Text = "none"];
@@ -48,7 +48,7 @@ const ACL_KEYS: &[&str] = &[
 
 /// A setting that still has its shipped value.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ShippedLine {
+pub struct UnchangedDefaultSetting {
     pub key: &'static str,
     pub origin: Origin,
 }
@@ -83,13 +83,13 @@ impl BackEndSource {
     }
 
     /// Returns the setting with the ACL URL or query, if it still has its shipped value.
-    pub fn shipped_acl(&self) -> Option<ShippedLine> {
+    pub fn shipped_acl(&self) -> Option<UnchangedDefaultSetting> {
         let values = &self.values;
         let key = *ACL_KEYS.iter().find(|key| values.is_as_shipped(key))?;
         // The ACL query of MongoDB consists of several settings, and all of them must be unchanged.
         let is_chosen = |key: &str| key.starts_with("auth.mongo.acl_query.") && !values.is_as_shipped(key);
         let origin = values.entry(key)?.1.clone();
-        (!values.iter().any(|(key, _)| is_chosen(key))).then_some(ShippedLine { key, origin })
+        (!values.iter().any(|(key, _)| is_chosen(key))).then_some(UnchangedDefaultSetting { key, origin })
     }
 
     /// Returns the settings, with the secrets reread from their files.
@@ -119,7 +119,7 @@ pub(super) fn is_back_end(plugin: &str) -> bool {
     BACK_ENDS.iter().any(|row| row.plugin == plugin)
 }
 
-pub(super) fn back_ends(reader: &Reader, plugins: &Switches, zones: &Zones, hook_priority: Option<i64>) -> BackEnds {
+pub(super) fn back_ends(reader: &Reader, plugins: &EnabledList, zones: &Zones, hook_priority: Option<i64>) -> BackEnds {
     let hooks = |plugin| (plugin == "emqx_exhook" && hook_priority == Some(0)).then_some(HOOK_SOURCE);
     let mut usual: Vec<&str> = plugins
         .enabled_names()
@@ -135,20 +135,21 @@ pub(super) fn back_ends(reader: &Reader, plugins: &Switches, zones: &Zones, hook
     for sources in [&mut usual, &mut with_file] {
         match hook_priority {
             Some(1..) => sources.insert(0, HOOK_SOURCE),
-            // In 4.4 the ACL file has priority -1 and is registered before any plugin, so a negative priority comes last.
+            // A hook with a negative priority is asked last: in EMQ X 4.4 the ACL file has priority -1 and is registered
+            // before any plugin.
             Some(..0) => sources.push(HOOK_SOURCE),
             Some(0) | None => {}
         }
     }
     for zone in zones.values() {
-        check_switched_on(reader, &zone.name, "auth_sources", &zone.auth_sources, &usual);
-        check_switched_on(reader, &zone.name, "acl_sources", &zone.acl_sources, &with_file);
+        check_sources_enabled(reader, &zone.name, "auth_sources", &zone.auth_sources, &usual);
+        check_sources_enabled(reader, &zone.name, "acl_sources", &zone.acl_sources, &with_file);
     }
     BackEnds::read(reader, plugins, &usual, &with_file)
 }
 
 /// Rejects a zone that names a disabled authentication or ACL source: its clients would be let in without that check.
-fn check_switched_on(reader: &Reader, zone: &str, setting: &str, named: &[String], usual: &[&str]) {
+fn check_sources_enabled(reader: &Reader, zone: &str, setting: &str, named: &[String], usual: &[&str]) {
     if let Some(name) = named.iter().find(|name| !usual.contains(&name.as_str())) {
         let why = format!("it names {name}, which is not switched on");
         reader.report_invalid(&format!("zone.{}.{setting}", zone.replace('.', "\\.")), &why);

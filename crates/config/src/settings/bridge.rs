@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::back_ends::server::BackEndTls;
-use crate::reader::{Reader, Setting, bytes, choice, duration, flag, list, nonzero, secret, string};
+use crate::reader::{Reader, Setting, bytes, choice_converter, duration, flag, list, nonzero, secret, string};
 use crate::table::{Row, rows, settings};
 use crate::value::{self, Secret};
 
@@ -17,7 +17,7 @@ settings! {
         /// The other broker, as `HOST` or `HOST:PORT`. The port is 1883 without one. The name of a node is refused.
         address: String = string, ["bridge.mqtt.$name.address": Text];
         /// MQTT 3.1, 3.1.1 or 5.0. Only 5.0 carries properties, and reports a refused message.
-        level: u8 = choice([3, 4, 5]), ["bridge.mqtt.$name.proto_ver": OneOf["mqttv3", "mqttv4", "mqttv5"] = "mqttv4"];
+        level: u8 = choice_converter([3, 4, 5]), ["bridge.mqtt.$name.proto_ver": OneOf["mqttv3", "mqttv4", "mqttv5"] = "mqttv4"];
         /// Tells the other broker that this client is a bridge, so that it keeps retain flags and returns no message. Mosquitto and
         /// FlockMQ know this mode; some brokers refuse the connection.
         bridge_mode: bool = flag, ["bridge.mqtt.$name.bridge_mode": Boolean = "false"];

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::zone::Zone;
-use crate::reader::{Reader, Setting, bytes, choice, duration, flag, nonzero, number};
+use crate::reader::{Reader, Setting, bytes, choice_converter, duration, flag, nonzero, number};
 use crate::table::{Row, rows, settings};
 use crate::values::Values;
 
@@ -21,7 +21,7 @@ settings! {
         enable_session_registry: bool = flag, ["broker.enable_session_registry": Flag = "on" @ Restart];
         /// Clients that may resume or end an existing session: `any` client with its id, or only those with the same `username`. Other
         /// clients are refused.
-        session_owner: SessionOwner = choice([SessionOwner::Any, SessionOwner::Username]),
+        session_owner: SessionOwner = choice_converter([SessionOwner::Any, SessionOwner::Username]),
             ["mqtt.session_owner": OneOf["any", "username"] = "any" @ NewConnections];
         /// Nodes whose disks count for `mqtt.session_durability = quorum`, if the cluster has so many. More than half of them have to
         /// run: 3 survive the loss of one, 5 that of two. Other nodes keep a copy without a vote.
@@ -90,7 +90,7 @@ pub enum SharedStrategy {
 
 fn read_shared_strategy(setting: &Setting) -> SharedStrategy {
     use SharedStrategy::{HashClientId, HashTopic, Local, Random, RoundRobin, Sticky};
-    choice([Random, RoundRobin, Sticky, HashClientId, HashClientId, HashTopic, Local])(setting)
+    choice_converter([Random, RoundRobin, Sticky, HashClientId, HashClientId, HashTopic, Local])(setting)
 }
 
 fn group_strategies(setting: &Setting) -> BTreeMap<String, SharedStrategy> {

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use crate::problem::Phase;
-use crate::reader::{Reader, Setting, choice, duration, flag, list, number, optional, path, secret, string};
+use crate::reader::{Reader, Setting, choice_converter, duration, flag, list, number, optional, path, secret, string};
 use crate::table::{Row, rows, settings};
 use crate::value::{self, Secret, check_between};
 
@@ -28,7 +28,7 @@ settings! {
         /// Maximum time for which a starting node delays clients while it looks for its cluster.
         join_wait: Duration = duration, ["cluster.join_wait": Duration = "5s"];
         /// Transport between nodes: TCP over IPv4, TCP over IPv6, or TLS. All nodes of a cluster need the same.
-        proto_dist: ProtoDist = choice([ProtoDist::InetTcp, ProtoDist::Inet6Tcp, ProtoDist::InetTls]),
+        proto_dist: ProtoDist = choice_converter([ProtoDist::InetTcp, ProtoDist::Inet6Tcp, ProtoDist::InetTls]),
             ["cluster.proto_dist": OneOf["inet_tcp", "inet6_tcp", "inet_tls"] = "inet_tcp"];
     }
 
@@ -62,7 +62,7 @@ settings! {
         /// Part before `@` of the node names that are made from the records.
         app: String = read_required_string, ["cluster.dns.app": Text];
         /// Type of the DNS records.
-        records: DnsRecords = choice([DnsRecords::A, DnsRecords::Aaaa, DnsRecords::Srv]),
+        records: DnsRecords = choice_converter([DnsRecords::A, DnsRecords::Aaaa, DnsRecords::Srv]),
             ["cluster.dns.type": OneOf["a", "aaaa", "srv"] = "a"];
     }
 
@@ -76,7 +76,7 @@ settings! {
         /// Time after which etcd deletes the entry of a node that is down.
         node_ttl: Duration = duration, ["cluster.etcd.node_ttl": Duration = "1m"];
         /// Version of the etcd API. auto: v3 if the server has it, otherwise v2.
-        version: EtcdVersion = choice([EtcdVersion::Auto, EtcdVersion::V3, EtcdVersion::V2]),
+        version: EtcdVersion = choice_converter([EtcdVersion::Auto, EtcdVersion::V3, EtcdVersion::V2]),
             ["cluster.etcd.version": OneOf["auto", "v3", "v2"] = "auto"];
         login: Option<(String, Secret)> = |[name, password]| Some((name.text()?.to_owned(), secret(password))), {
             /// User name for etcd. Without this line the credentials in the URL of a server count: `http://NAME:PASSWORD@HOST:2379`.
@@ -107,7 +107,7 @@ settings! {
         service_name: String = read_required_string, ["cluster.k8s.service_name": Text];
         /// Source of the host part of the node names: the address, the address with dashes and `suffix`, or the host name of the
         /// pod with `suffix`.
-        address_type: AddressType = choice([AddressType::Ip, AddressType::Dns, AddressType::Hostname]),
+        address_type: AddressType = choice_converter([AddressType::Ip, AddressType::Dns, AddressType::Hostname]),
             ["cluster.k8s.address_type": OneOf["ip", "dns", "hostname"] = "ip"];
         /// Part before `@` of the node names.
         app_name: String = read_required_string, ["cluster.k8s.app_name": Text];
@@ -205,7 +205,7 @@ fn read_discovery(setting: &Setting) -> Discovery {
         "etcd" => Discovery::Etcd(read_etcd_discovery(reader)),
         "k8s" => Discovery::K8s(K8sDiscovery::read(reader)),
         other => {
-            report_translation_error(setting, &format!("\"{other}\" is none of manual, static, mcast, dns, etcd, k8s"));
+            report_discovery_error(setting, &format!("\"{other}\" is none of manual, static, mcast, dns, etcd, k8s"));
             Discovery::Manual
         }
     }
@@ -231,13 +231,13 @@ fn ports(setting: &Setting) -> Vec<u16> {
 }
 
 fn parse_or_report<T: FromStr>(setting: &Setting, text: &str, expected: &str) -> Option<T> {
-    text.parse().map_err(|_| report_translation_error(setting, &format!("\"{text}\" is not {expected}"))).ok()
+    text.parse().map_err(|_| report_discovery_error(setting, &format!("\"{text}\" is not {expected}"))).ok()
 }
 
-/// The internal setting of EMQ X that is derived from the discovery settings. Error messages name it, as in EMQ X.
+/// The name of EMQ X's internal discovery setting. Error messages about discovery use this name, as they do in EMQ X.
 const INTERNAL: &str = "ekka.cluster_discovery";
 
-fn report_translation_error(Setting { key, reader, .. }: &Setting, why: &str) {
+fn report_discovery_error(Setting { key, reader, .. }: &Setting, why: &str) {
     let text = format!("Error running translation for {INTERNAL}, [error, {key}: {why}]");
     reader.report(key, Phase::Translation, text);
 }

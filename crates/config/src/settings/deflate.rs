@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use crate::reader::{Setting, choice, flag, number};
+use crate::reader::{Setting, choice_converter, flag, number};
 
 /// `listener.{ws,wss}.NAME.deflate_opts.*`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,9 +56,9 @@ pub(super) fn read_deflate_options(
         takeover: takeover.has_value("takeover"),
     };
     flag(on).then(|| Deflate {
-        level: choice([0, 6, 9, 1])(level),
+        level: choice_converter([0, 6, 9, 1])(level),
         mem_level: read_number_in_range(mem_level, 1..=9),
-        strategy: choice([DeflateStrategy::Default, Filtered, HuffmanOnly, Rle])(strategy),
+        strategy: choice_converter([DeflateStrategy::Default, Filtered, HuffmanOnly, Rle])(strategy),
         server: window(server_bits, server_takeover),
         client: window(client_bits, client_takeover),
     })

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::back_ends::server::BackEndTls;
-use crate::reader::{Reader, Setting, duration, flag, http_url, number, optional, positive, size};
+use crate::reader::{Reader, Setting, duration, flag, http_url, number, optional, positive_number, size};
 use crate::table::{Row, settings};
 use crate::value;
 
@@ -23,7 +23,7 @@ settings! {
         /// `data/loaded_plugins` counts.
         hook_priority: i64 = number, ["exhook.hook_priority": Integer = "0"];
         /// Connections to each server; without a line, one for each processor core. The calls about one client use one connection.
-        pool_size: Option<usize> = optional(positive), ["exhook.pool_size": Integer];
+        pool_size: Option<usize> = optional(positive_number), ["exhook.pool_size": Integer];
         /// In the order of their names.
         servers: Vec<HookServer> = read_hook_servers(reader);
     }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::listener::Listener;
 use super::zone::Zones;
 use crate::reader::Reader;
-use crate::switches::Switches;
+use crate::switches::EnabledList;
 use crate::table::{Row, rows};
 pub use kind::{Kind, Properties};
 pub use options::{AutoObserve, Coap, IdentityCheck, Lwm2m, Sn, Stomp, UpdateCondition};
@@ -39,7 +39,7 @@ pub enum Options {
 }
 
 /// Reads the loaded gateways, in the order of `data/loaded_plugins`.
-pub(super) fn read_gateways(reader: &Reader, plugins: &Switches, zones: &Zones) -> Vec<Gateway> {
+pub(super) fn read_gateways(reader: &Reader, plugins: &EnabledList, zones: &Zones) -> Vec<Gateway> {
     plugins.enabled_names().filter_map(Kind::from_plugin_name).map(|kind| Gateway::read(reader, kind, zones)).collect()
 }
 

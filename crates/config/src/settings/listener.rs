@@ -8,7 +8,9 @@ use super::deflate::{Deflate, read_deflate_options};
 use super::gateways::kind::Kind;
 use super::tls::{CertPart, ListenerTls, Psk, RevocationPace};
 use super::zone::{Zone, Zones};
-use crate::reader::{Reader, Setting, choice, duration, flag, list, nonzero, number, optional, rate, size, string};
+use crate::reader::{
+    Reader, Setting, choice_converter, duration, flag, list, nonzero, number, optional, rate, size, string,
+};
 use crate::table::{Row, rows, settings};
 use crate::value::{self, ListenAddress, Rate};
 use crate::values::Values;
@@ -294,7 +296,7 @@ fn proxy_timeout([on, timeout]: &[Setting; 2]) -> Option<Duration> {
 
 fn cert_part(setting: &Setting) -> CertPart {
     use CertPart::{CommonName, Der, DistinguishedName, Md5, Pem};
-    choice([CommonName, DistinguishedName, Der, Pem, Md5])(setting)
+    choice_converter([CommonName, DistinguishedName, Der, Pem, Md5])(setting)
 }
 
 fn read_listener_tls(reader: &Reader, protocol: Protocol, identity: Option<CertPart>) -> Option<ListenerTls> {

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use crate::reader::{Reader, Setting, bytes, choice, flag, number, path, string};
+use crate::reader::{Reader, Setting, bytes, choice_converter, flag, number, path, string};
 use crate::table::{NO_ERLANG, Row, rows, settings};
 use crate::value::check_between;
 use crate::values::Values;
@@ -13,7 +13,7 @@ settings! {
     #[derive(Debug, Clone, PartialEq)]
     pub struct Log(reader) @ AtOnce {
         /// Destination of log messages. A node in the background (`emqx start`) has no console and writes to files.
-        to: LogTo = choice([LogTo::File, LogTo::Console, LogTo::Both]), ["log.to": OneOf["file", "console", "both"] = "file"];
+        to: LogTo = choice_converter([LogTo::File, LogTo::Console, LogTo::Both]), ["log.to": OneOf["file", "console", "both"] = "file"];
         /// Least severe level that is logged. `emqx_ctl log set-level` changes it at run time.
         level: Level = |it| it.parse(Level::from_str).expect("the default is a level"),
             ["log.level": OneOf["debug", "info", "notice", "warning", "error", "critical", "alert", "emergency", "all"] = "warning"];
@@ -98,9 +98,9 @@ pub enum Level {
     Error,
     /// FlockMQ logs no events of this level or a higher level.
     Critical,
-    /// See `Critical`.
+    /// A syslog level that the setting accepts. FlockMQ logs no events of this level.
     Alert,
-    /// See `Critical`.
+    /// The highest syslog level. The setting accepts it, but FlockMQ logs no events of this level.
     Emergency,
 }
 

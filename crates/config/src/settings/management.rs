@@ -4,21 +4,21 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::reader::{Reader, Setting, duration, flag, list, number, optional, path, positive, secret, string};
-use crate::switches::Switches;
+use crate::reader::{Reader, Setting, duration, flag, list, number, optional, path, positive_number, secret, string};
+use crate::switches::EnabledList;
 use crate::table::{Row, rows, settings};
 use crate::value::{self, ListenAddress, Secret};
 
 settings! {
     /// `management.*` and `dashboard.*`.
     #[derive(Debug, Clone)]
-    pub struct Management(reader, plugins: &Switches) @ AtOnce {
+    pub struct Management(reader, plugins: &EnabledList) @ AtOnce {
         listeners: Vec<HttpListener> = read_http_listeners(reader, plugins);
         /// Items of a list if the request has no `_limit`. A request gets up to 10,000 items, or this number if it is larger.
-        row_limit: usize = positive, ["management.max_row_limit": Integer = "10000"];
+        row_limit: usize = positive_number, ["management.max_row_limit": Integer = "10000"];
         /// File with applications, a line `id:secret` for each. They are created at each start, with these secrets.
         bootstrap_apps_file: Option<PathBuf> = optional(path), ["management.bootstrap_apps_file": File];
-        first_application: InitialAccount = account, {
+        first_application: InitialAccount = read_initial_account, {
             /// Application that can log in to the HTTP API while no application has this id.
             "management.default_application.id": Text = "admin";
             /// Secret of that application. `public` counts only for requests from this host.
@@ -26,7 +26,7 @@ settings! {
         };
         /// Secret of new applications that name none. Without it they get a random one.
         application_secret: Option<Secret> = optional(secret), ["management.application.default_secret": Text];
-        first_user: InitialAccount = account, {
+        first_user: InitialAccount = read_initial_account, {
             /// User who can log in while no user has this name.
             "dashboard.default_user.login": Text = "admin";
             /// Password of that user. `public` counts only for requests from this host.
@@ -98,12 +98,12 @@ pub struct InitialAccount {
     pub password: Secret,
 }
 
-fn account([name, password]: &[Setting; 2]) -> InitialAccount {
+fn read_initial_account([name, password]: &[Setting; 2]) -> InitialAccount {
     InitialAccount { name: string(name), password: secret(password) }
 }
 
 /// Checks all four listeners, and returns those that have an address and whose plugin is on.
-fn read_http_listeners(reader: &Reader, plugins: &Switches) -> Vec<HttpListener> {
+fn read_http_listeners(reader: &Reader, plugins: &EnabledList) -> Vec<HttpListener> {
     let mut listeners = Vec::new();
     for (service, plugin) in [("management", "emqx_management"), ("dashboard", "emqx_dashboard")] {
         for scheme in ["http", "https"] {

@@ -7,7 +7,7 @@ use super::monitoring::PushGateway;
 use super::rewriting::Rewriting;
 use crate::environment::Environment;
 use crate::reader::{Reader, Setting, duration, list, nonzero, number};
-use crate::switches::{Switch, SwitchFile, Switches};
+use crate::switches::{EnabledList, EnabledListFile, EnabledState};
 use crate::table::{Row, rows, settings};
 use crate::value::{check_between, check_not_negative};
 
@@ -16,12 +16,12 @@ settings! {
     #[derive(Debug, Clone)]
     pub struct Modules(reader, environment: &Environment, running: Option<&Modules>) @ AtOnce {
         /// File that lists the modules and whether they are on.
-        module_file: SwitchFile = |it| switch_file(it, "data/loaded_modules", MODULES, environment.list_items("EMQX_LOADED_MODULES")),
+        module_file: EnabledListFile = |it| locate_enabled_list_file(it, "data/loaded_modules", MODULES, environment.list_items("EMQX_LOADED_MODULES")),
             ["modules.loaded_file": Text @ Restart];
         /// The list of modules.
-        loaded: Switches = running.map_or_else(|| read_switches(reader, &module_file), |it| it.loaded.clone());
+        loaded: EnabledList = running.map_or_else(|| read_enabled_list(reader, &module_file), |it| it.loaded.clone());
         /// The file of the list of plugins. The loader reads the directory, before there are any settings.
-        plugin_file: SwitchFile = |[_directory, it]| switch_file(it, "data/loaded_plugins", PLUGINS, environment.list_items("EMQX_LOADED_PLUGINS")), {
+        plugin_file: EnabledListFile = |[_directory, it]| locate_enabled_list_file(it, "data/loaded_plugins", PLUGINS, environment.list_items("EMQX_LOADED_PLUGINS")), {
             /// Directory of the configuration files of the plugins.
             "plugins.etc_dir": Text @ Restart;
             /// File that lists the plugins and whether they are on. Without `emqx_retainer` in it no message is retained.
@@ -30,7 +30,7 @@ settings! {
         /// Plugins that are loaded beside those of `plugins.loaded_file`, separated by commas, such as `emqx_auth_jwt`.
         enabled: Vec<String> = plugin_names, ["plugins.enabled": Text];
         /// The list of plugins.
-        plugins: Switches = plugin_switches(reader, &plugin_file, &enabled, running);
+        plugins: EnabledList = enabled_plugin_list(reader, &plugin_file, &enabled, running);
         /// Modules and plugins that a user has switched on and FlockMQ does not have.
         absent: Vec<String> = [unsupported_names(&loaded, MODULES), unsupported_names(&plugins, PLUGINS)].concat();
         /// True if the rules of `acl_file` are checked.
@@ -127,25 +127,26 @@ const SUPPORTED: &[&str] = &[
     "emqx_web_hook",
 ];
 
-/// Locates a module or plugin list. As in the container image of 4.4, an environment variable adds the `forced` names.
-fn switch_file(
+/// Returns the location of a module or plugin list, with the names that an environment variable switches on, as in the
+/// container image of EMQ X 4.4.
+fn locate_enabled_list_file(
     setting: &Setting,
     usual: &str,
     shipped: &'static [(&'static str, bool)],
     forced: impl Iterator<Item = String>,
-) -> SwitchFile {
+) -> EnabledListFile {
     let shown = setting.text().unwrap_or(usual).to_owned();
     let path = setting.reader.root.join(&shown);
-    SwitchFile { key: setting.key.clone(), path, shown, shipped, forced: forced.collect() }
+    EnabledListFile { key: setting.key.clone(), path, shown, shipped, forced: forced.collect() }
 }
 
 /// Reads a module or plugin list, and switches on the names that an environment variable forces.
-fn read_switches(reader: &Reader, file: &SwitchFile) -> Switches {
+fn read_enabled_list(reader: &Reader, file: &EnabledListFile) -> EnabledList {
     let mut all = file.read().unwrap_or_else(|why| {
         reader.report_invalid(&file.key, &why);
-        Switches::from_entries(file.shipped)
+        EnabledList::from_entries(file.shipped)
     });
-    file.forced.iter().for_each(|name| all.set(name, Switch::On));
+    file.forced.iter().for_each(|name| all.set(name, EnabledState::On));
     all
 }
 
@@ -159,21 +160,27 @@ fn plugin_names(setting: &Setting) -> Vec<String> {
     names
 }
 
-/// Returns the plugin list. A running node keeps its list until `enabled` changes, and then reads it as at a start.
-fn plugin_switches(reader: &Reader, file: &SwitchFile, enabled: &[String], running: Option<&Modules>) -> Switches {
+/// Returns the list of enabled plugins. A running node keeps its current list, and reads it again only if `enabled` has
+/// changed.
+fn enabled_plugin_list(
+    reader: &Reader,
+    file: &EnabledListFile,
+    enabled: &[String],
+    running: Option<&Modules>,
+) -> EnabledList {
     if let Some(running) = running.filter(|it| it.enabled == enabled) {
         return running.plugins.clone();
     }
-    let mut all = read_switches(reader, file);
-    // The list order is the order of authentication, so it must be the same after a restart.
+    let mut all = read_enabled_list(reader, file);
+    // The order of the plugin list is the order of authentication, so it must be the same after a restart.
     for name in enabled {
-        all.set_and_move_to_end(name, Switch::On);
+        all.set_and_move_to_end(name, EnabledState::On);
     }
     all
 }
 
 /// Returns the unsupported names that a user has added. The shipped lists contain unsupported names too.
-fn unsupported_names(all: &Switches, shipped: &[(&str, bool)]) -> Vec<String> {
+fn unsupported_names(all: &EnabledList, shipped: &[(&str, bool)]) -> Vec<String> {
     let added = all.enabled_names().filter(|name| !shipped.contains(&(name, true)));
     added.filter(|name| !SUPPORTED.contains(name) && !is_back_end(name)).map(str::to_owned).collect()
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::problem::Phase;
-use crate::reader::{Setting, bytes, duration, flag, list, number, optional, path, positive, secret, string};
+use crate::reader::{Setting, bytes, duration, flag, list, number, optional, path, positive_number, secret, string};
 use crate::ssl_dist;
 use crate::table::{NO_ERLANG, Row, rows, settings};
 use crate::value::{self, Secret, check_between};
@@ -66,7 +66,7 @@ settings! {
         /// Interval of the backups in `data/backup`, such as `1d`.
         interval: Duration = backup_interval, ["backup.interval": DurationOr["off"] = "off"];
         /// Number of these backups that are kept.
-        keep: usize = positive, ["backup.keep": Integer = "7"];
+        keep: usize = positive_number, ["backup.keep": Integer = "7"];
     }
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::reader::{Reader, flag, milliseconds, nonzero, number, size};
-use crate::switches::Switches;
+use crate::switches::EnabledList;
 use crate::table::{Row, rows, settings};
 use crate::value::check_not_negative;
 use crate::values::Values;
@@ -11,7 +11,7 @@ use crate::values::Values;
 settings! {
     /// `retainer.*`.
     #[derive(Debug, Clone, PartialEq, Eq)]
-    pub struct Retainer(reader, plugins: &Switches) @ AtOnce {
+    pub struct Retainer(reader, plugins: &EnabledList) @ AtOnce {
         /// True if messages are retained.
         enabled: bool = plugins.is_on("emqx_retainer");
         /// Maximum number of retained messages; 0 is no limit. At the limit, messages for new topics are not retained.
@@ -32,7 +32,7 @@ pub(crate) fn rows() -> Vec<Row> {
 impl Default for Retainer {
     /// Returns the settings of the shipped configuration files.
     fn default() -> Self {
-        Self::read(&Reader::from_values(Values::shipped()), &Switches::from_entries(super::modules::PLUGINS))
+        Self::read(&Reader::from_values(Values::shipped()), &EnabledList::from_entries(super::modules::PLUGINS))
     }
 }
 

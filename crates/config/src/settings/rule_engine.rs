@@ -34,7 +34,8 @@ fn read_published_events(setting: &Setting) -> Vec<(String, u8)> {
     EVENTS.into_iter().filter_map(event).collect()
 }
 
-/// Returns a warning for each invalid event setting. These are not errors, as releases without rules start with them.
+/// Returns a warning for each invalid event setting. They are not errors, because releases without a rule engine accept
+/// them.
 pub(crate) fn warnings(values: &Values) -> Vec<String> {
     let warning = |name: &str| {
         let key = format!("rule_engine.events.{name}");

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::reader::{Reader, Setting, choice, duration, flag, list, number, optional, path, secret, string};
+use crate::reader::{Reader, Setting, choice_converter, duration, flag, list, number, optional, path, secret, string};
 use crate::table::settings;
 use crate::value::{self, Secret};
 use crate::values::Values;
@@ -20,7 +20,7 @@ settings! {
         cacertfile: Option<PathBuf> = optional(path), ["listener.{ssl,wss,quic}.$name.cacertfile": Text];
         /// Trusted certificates of `cacertfile`: the last one (`true`, `cacert_from_cacertfile`) or the last two
         /// (`two_cacerts_from_cacertfile`). Without this line all of them are trusted, roots or not.
-        partial_chain: Option<usize> = |it| optional(choice([Some(1), None, Some(2), Some(1)]))(it)?,
+        partial_chain: Option<usize> = |it| optional(choice_converter([Some(1), None, Some(2), Some(1)]))(it)?,
             ["listener.{ssl,quic}.$name.partial_chain": OneOf["true", "false", "two_cacerts_from_cacertfile", "cacert_from_cacertfile"]];
         /// Extended key usages that a client certificate must have, separated by commas: `clientAuth`, `serverAuth`, … or
         /// `OID:1.2.3`.
@@ -77,7 +77,7 @@ settings! {
         /// Allows clients to resume TLS sessions.
         reuse_sessions: bool = flag, ["listener.{ssl,wss,quic}.$name.reuse_sessions": Flag = "on"];
         /// OCSP stapling of the first certificate; `None`: off.
-        stapling: Option<Stapling> = read_ocsp_stapling, {
+        stapling: Option<OcspStaplingSettings> = read_ocsp_stapling, {
             /// Staples the OCSP status of the server certificate to the handshake.
             "listener.{ssl,quic}.$name.enable_ocsp_stapling": Boolean = "false";
             /// URL of the OCSP responder.
@@ -121,7 +121,8 @@ settings! {
 impl ListenerTls {
     /// Returns the defaults, without a certificate.
     pub(super) fn with_defaults(reader: &Reader) -> ListenerTls {
-        // No key matches the listener name ".", so defaults apply. A separate reader discards the missing-certificate error.
+        // Read the defaults through the listener name ".", which no key has. A separate reader discards the error about the
+        // missing certificate.
         ListenerTls::read(&Reader::from_values(reader.values).with_scope(&["listener", "ssl", "."]), None)
     }
 }
@@ -143,7 +144,7 @@ pub enum CertPart {
 
 /// Settings of OCSP stapling.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Stapling {
+pub struct OcspStaplingSettings {
     /// URL of the OCSP responder.
     pub url: String,
     /// File of the issuer's certificate.
@@ -239,11 +240,11 @@ fn certificates([keyfile, certfile]: &[Setting; 2], psk: Option<&Psk>) -> Vec<(P
     chains.into_iter().zip(keys).collect()
 }
 
-fn read_ocsp_stapling([on, url, issuer, every, limit]: &[Setting; 5]) -> Option<Stapling> {
+fn read_ocsp_stapling([on, url, issuer, every, limit]: &[Setting; 5]) -> Option<OcspStaplingSettings> {
     flag(on).then(|| {
         for needed in [url, issuer] {
             needed.require(needed.text().is_some(), "must be set where enable_ocsp_stapling is true");
         }
-        Stapling { url: string(url), issuer: path(issuer), every: duration(every), limit: duration(limit) }
+        OcspStaplingSettings { url: string(url), issuer: path(issuer), every: duration(every), limit: duration(limit) }
     })
 }

@@ -4,15 +4,15 @@
 use std::time::Duration;
 
 use super::back_ends::server::BackEndTls;
-use crate::reader::{Setting, bytes, choice, duration, flag, secret, string};
-use crate::switches::Switches;
+use crate::reader::{Setting, bytes, choice_converter, duration, flag, secret, string};
+use crate::switches::EnabledList;
 use crate::table::settings;
 use crate::value::{self, Secret};
 
 settings! {
     /// `web.hook.*`.
     #[derive(Debug, Clone)]
-    pub struct WebHook(reader, plugins: &Switches) @ AtOnce {
+    pub struct WebHook(reader, plugins: &EnabledList) @ AtOnce {
         enabled: bool = plugins.is_on("emqx_web_hook");
         url: Secret = |[url, older]| secret(current_or_legacy(url, older)), {
             /// URL to which events are posted, with `http` or `https`.
@@ -28,7 +28,7 @@ settings! {
             /// Older name of `web.hook.body.encoding_of_payload_field`.
             "web.hook.encode_payload": OneOf["plain", "base62", "base64"];
         };
-        tls: BackEndTls = |[ca, cert, key, verify, name, old_ca]| BackEndTls::read([ca.or(old_ca), cert, key, verify, name]), {
+        tls: BackEndTls = |[ca, cert, key, verify, name, old_ca]| BackEndTls::read([ca.or_legacy(old_ca), cert, key, verify, name]), {
             /// Certificates of the authorities that may vouch for the web server. Without a file, those of the system count.
             "web.hook.ssl.cacertfile": Text;
             /// Certificate of the node, if the web server wants one.
@@ -99,11 +99,11 @@ pub enum PayloadEncoding {
 /// Chooses between a setting's current and legacy key. A shipped value of the current key must not hide the legacy key.
 fn current_or_legacy<'a>(present: &'a Setting<'a>, older: &'a Setting<'a>) -> &'a Setting<'a> {
     let is_own = present.written.is_some() && !present.reader.values.is_as_shipped(&present.key);
-    if is_own { present } else { older.or(present) }
+    if is_own { present } else { older.or_legacy(present) }
 }
 
 fn encoding([present, older]: &[Setting; 2]) -> PayloadEncoding {
-    choice([PayloadEncoding::Plain, PayloadEncoding::Base62, PayloadEncoding::Base64])(current_or_legacy(
+    choice_converter([PayloadEncoding::Plain, PayloadEncoding::Base62, PayloadEncoding::Base64])(current_or_legacy(
         present, older,
     ))
 }

@@ -5,7 +5,9 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use super::sources::{known_sources, source_name, split_source_list};
-use crate::reader::{Reader, Setting, bytes, choice, duration, flag, nonzero, number, optional, rate, string};
+use crate::reader::{
+    Reader, Setting, bytes, choice_converter, duration, flag, nonzero, number, optional, rate, string,
+};
 use crate::table::{Row, rows, settings};
 use crate::value::{self, Rate, check_between, check_not_negative};
 use crate::values::Values;
@@ -60,13 +62,13 @@ settings! {
         /// Maximum number of QoS 0 messages in the queue of a session with `quorum`; 0 is no limit. The oldest are dropped.
         max_mqueue_qos0_len: Option<usize> = nonzero(number), ["zone.$name.max_mqueue_qos0_len": Integer = "10000" @ UnlessReplicated];
         /// Reaction of a full queue: drop its oldest message, or refuse publishers. Only sessions with `quorum` can refuse.
-        mqueue_overflow: OverflowPolicy = choice([OverflowPolicy::DropOldest, OverflowPolicy::Refuse]),
+        mqueue_overflow: OverflowPolicy = choice_converter([OverflowPolicy::DropOldest, OverflowPolicy::Refuse]),
             ["zone.$name.mqueue_overflow": OneOf["drop_oldest", "refuse"] = "drop_oldest" @ UnlessReplicated];
         /// Priorities of topics in that queue, such as `topic/1=10,topic/2=8`. A message with a higher priority is delivered
         /// first.
         mqueue_priorities: Vec<(String, u8)> = read_with_parser(parse_topic_priorities), ["zone.$name.mqueue_priorities": Text = "none" @ UnlessReplicated];
         /// Position of topics without a priority: before or after all others.
-        mqueue_default_priority: DefaultPriority = choice([DefaultPriority::Highest, DefaultPriority::Lowest]),
+        mqueue_default_priority: DefaultPriority = choice_converter([DefaultPriority::Highest, DefaultPriority::Lowest]),
             ["zone.$name.mqueue_default_priority": OneOf["highest", "lowest"] = "lowest" @ UnlessReplicated];
         /// Queues QoS 0 messages too.
         mqueue_store_qos0: bool = flag, ["zone.$name.mqueue_store_qos0": Boolean = "true" @ UnlessReplicated];
@@ -92,13 +94,13 @@ settings! {
             ["zone.$name.conn_congestion.min_alarm_sustain_duration": Duration = "1m"];
         /// Accepts clients that no authentication method knows. `false_quick_deny` also refuses every client without a user name, even if
         /// its client id has a password.
-        allow_anonymous: AnonymousPolicy = choice([AnonymousPolicy::Allow, AnonymousPolicy::Deny, AnonymousPolicy::QuickDeny]),
+        allow_anonymous: AnonymousPolicy = choice_converter([AnonymousPolicy::Allow, AnonymousPolicy::Deny, AnonymousPolicy::QuickDeny]),
             ["zone.$name.allow_anonymous": OneOf["true", "false", "false_quick_deny"] else "allow_anonymous" = "false" @ NewConnections];
         /// Answer to a publish or subscribe that no access rule matches.
-        acl_nomatch: Verdict = choice([Verdict::Allow, Verdict::Deny]),
+        acl_nomatch: Verdict = choice_converter([Verdict::Allow, Verdict::Deny]),
             ["zone.$name.acl_nomatch": OneOf["allow", "deny"] else "acl_nomatch" = "deny"];
         /// Reaction to a packet that an access rule denies: ignore the packet, or disconnect the client.
-        acl_deny_action: DenyAction = choice([DenyAction::Ignore, DenyAction::Disconnect]),
+        acl_deny_action: DenyAction = choice_converter([DenyAction::Ignore, DenyAction::Disconnect]),
             ["zone.$name.acl_deny_action": OneOf["ignore", "disconnect"] = "ignore" else "acl_deny_action" = "ignore"];
         /// Largest packet that a client may send, in bytes; 0 and `256MB` are no limit. A CONNECT of more than 64 KiB is always
         /// refused.
@@ -124,7 +126,7 @@ settings! {
         /// Where sessions are that outlive their connection: in `memory`; on the disk of their node too (`local`), which has them
         /// again after a crash; or on the disks of the cluster (`quorum`), so that they survive their node. A message for them is
         /// acknowledged when it is there.
-        session_durability: SessionDurability = choice([SessionDurability::Memory, SessionDurability::Local, SessionDurability::Quorum]),
+        session_durability: SessionDurability = choice_converter([SessionDurability::Memory, SessionDurability::Local, SessionDurability::Quorum]),
             ["zone.$name.session_durability": OneOf["memory", "local", "quorum"] else "mqtt.session_durability" = "memory" @ Restart];
         /// Time that a client waits for a quorum of disks. After that it is refused with 0x97, or its connection ends, so that it tries
         /// again. `auto` is 5 s without a quorum, 30 s for a stalled disk or an election, and as long as one of two nodes needs to go on
@@ -165,13 +167,13 @@ impl Zone {
         Zone::read(&reader.with_scope(&["zone", &word]), name)
     }
 
-    /// Returns this zone for a connection that began under `before`. Fields keep their old value as their `Applies` mark
-    /// says.
+    /// Returns the zone for an open connection that began under the settings `before`. Settings that cannot change for that
+    /// connection (see `Applies`) keep their old values.
     pub fn for_connection(&self, before: &Zone, fixed: FixedSettingReasons) -> Zone {
         let announced = if fixed.are_announced { before } else { self };
         let replicated = if fixed.are_replicated { before } else { self };
         Zone {
-            // An authentication in progress holds an index into this list.
+            // Keep the old list of sources, because an authentication in progress holds an index into it.
             auth_sources: before.auth_sources.clone(),
             server_keepalive: before.server_keepalive,
             max_awaiting_rel: before.max_awaiting_rel,

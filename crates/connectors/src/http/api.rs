@@ -17,7 +17,7 @@ use crate::server::TimeLimits;
 
 /// Maximum number of characters of a response that an error message quotes.
 const QUOTE_MAX: usize = 300;
-/// Shorter secrets are not masked: they would match parts of words, and the surrounding letters would reveal them.
+/// Minimum length of a secret that is masked in errors. A shorter secret would match parts of words, which would reveal it.
 const SECRET_BYTES_MIN: usize = 4;
 
 /// The connections to one server, and the headers of all its requests.

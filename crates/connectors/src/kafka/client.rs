@@ -44,7 +44,8 @@ struct Callbacks {
     is_retired: AtomicBool,
 }
 
-/// The state of the first contact with the cluster. After that, librdkafka reconnects and retries without duplicates.
+/// The state of the first connection to the Kafka cluster. Later, librdkafka reconnects and retries by itself without
+/// duplicates.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) enum FirstContact {
     Waiting,
@@ -88,7 +89,7 @@ impl Client {
             let Ok(client) = created else { return };
             client.fetch_topic_metadata(&topics);
             // This thread holds the last reference, so the blocking drop happens here.
-            while client.has_users() {
+            while client.has_other_references() {
                 client.0.poll(POLL_TIME);
             }
         };
@@ -96,7 +97,7 @@ impl Client {
         started.await.map_err(|_| "the Kafka client did not start")?
     }
 
-    fn has_users(&self) -> bool {
+    fn has_other_references(&self) -> bool {
         Arc::strong_count(&self.0) > 1
     }
 
@@ -104,7 +105,7 @@ impl Client {
     fn fetch_topic_metadata(&self, mut topics: &[String]) {
         let (callbacks, mut wait, mut found) = (self.0.context(), FIRST_WAIT, Ok(()));
         while let [name, rest @ ..] = topics {
-            if !self.has_users() || !self.is_usable() {
+            if !self.has_other_references() || !self.is_usable() {
                 return;
             }
             let Ok(metadata) = self.0.client().fetch_metadata(Some(name), wait) else {
@@ -113,7 +114,7 @@ impl Client {
                 continue;
             };
             for topic in metadata.topics() {
-                callbacks.cursor.iter().for_each(|cursor| cursor.assume_leaders(topic));
+                callbacks.cursor.iter().for_each(|cursor| cursor.set_initial_leaders(topic));
                 found = found
                     .and(topic.error().map_or(Ok(()), |error| Err(format!("topic {name}: {}", Code::from(error)))));
             }
@@ -138,7 +139,7 @@ impl Client {
             return vec![Code::PurgeQueue; messages.len()];
         }
         let callbacks = self.0.context();
-        let (first, mut done) = callbacks.batches.lock().begin(messages.len());
+        let (first, mut done) = callbacks.batches.lock().register_batch(messages.len());
         callbacks.cursor.iter().for_each(KeylessPartitioner::begin_batch);
         let mut has_failed = false;
         for (number, message) in (first..).zip(messages) {
@@ -152,19 +153,19 @@ impl Client {
         if let Ok(Ok(codes)) = timeout(limit, &mut done).await {
             if codes.iter().all(|code| *code == Code::NoError) {
                 *callbacks.log.failure.lock() = None;
-                callbacks.cursor.iter().for_each(KeylessPartitioner::forget_assumed_leaders);
+                callbacks.cursor.iter().for_each(KeylessPartitioner::clear_initial_leaders);
             }
             return codes;
         }
-        callbacks.batches.lock().end(first);
-        // Another client will retry the messages, so this client must not send them later.
-        self.retire();
+        callbacks.batches.lock().finish_batch(first);
+        // Retire this client: a new client will retry the messages, so this one must not send them later.
+        self.mark_unusable();
         self.0.purge(PurgeConfig::default().queue().inflight().non_blocking());
         done.await.expect("the end of a batch sends its codes")
     }
 
-    /// Queues a message. One above this client's size limit gives `BadMessage`, to tell it from a batch too large for the
-    /// broker.
+    /// Queues a message. A message above this client's size limit gives `BadMessage`, to distinguish it from a batch that is
+    /// too large for the broker.
     fn enqueue<'a, H>(&self, number: usize, message: &OutgoingMessage<'a, H>) -> Result<(), Code>
     where
         H: Iterator<Item = (&'a str, &'a [u8])> + Clone,
@@ -188,7 +189,7 @@ impl Client {
     }
 
     /// Marks the client as unusable, so that later batches get a new client. The batches in flight continue.
-    pub fn retire(&self) {
+    pub fn mark_unusable(&self) {
         self.0.context().is_retired.store(true, Ordering::Relaxed);
     }
 
@@ -232,7 +233,7 @@ impl Client {
 }
 
 impl InflightBatches {
-    fn begin(&mut self, count: usize) -> (usize, oneshot::Receiver<Vec<Code>>) {
+    fn register_batch(&mut self, count: usize) -> (usize, oneshot::Receiver<Vec<Code>>) {
         let (first, (done, receiver)) = (self.next_number, oneshot::channel());
         self.next_number += count;
         self.open.insert(first, Batch { codes: vec![Code::MessageTimedOut; count], missing: count, done });
@@ -247,12 +248,12 @@ impl InflightBatches {
             *slot = code;
             batch.missing -= 1;
             if batch.missing == 0 {
-                self.end(first);
+                self.finish_batch(first);
             }
         }
     }
 
-    fn end(&mut self, first: usize) {
+    fn finish_batch(&mut self, first: usize) {
         if let Some(batch) = self.open.remove(&first) {
             // The receiver is gone if the attempt was cancelled.
             let _ = batch.done.send(batch.codes);

@@ -98,7 +98,8 @@ fn set_tls(config: &mut ClientConfig, tls: &BackEndTls, servers: &[ServerAddress
     if tls.verify {
         match &tls.cacertfile {
             Some(file) => config.set("ssl.ca.pem", pem::certificates_as_text(file)?),
-            // The OpenSSL in this program does not know the paths of the system.
+            // Set the CA file explicitly, because the statically linked OpenSSL does not know where the system keeps its
+            // certificates.
             None => config.set("ssl.ca.location", outbound::ca_file_or_system_default(None)?.to_string_lossy()),
         };
     }

@@ -84,7 +84,7 @@ impl<T: Send + 'static> Consumer<T> {
         convert: impl FnMut(&IncomingMessage<'_>, &mut Vec<T>) + Send + 'static,
     ) -> Result<Consumer<T>, String> {
         let ((sender, events), (acknowledgements, receiver)) = (mpsc::channel(1), mpsc::channel(1));
-        let (config, (end, ended)) = (config(cluster, group), oneshot::channel());
+        let (config, (end, ended)) = (consumer_config(cluster, group), oneshot::channel());
         let member = GroupMember {
             group: group.clone(),
             log: cluster.new_client_log(),
@@ -120,7 +120,7 @@ impl<T: Send + 'static> Consumer<T> {
     }
 }
 
-fn config(cluster: &Cluster, group: &ConsumerGroupOptions) -> ClientConfig {
+fn consumer_config(cluster: &Cluster, group: &ConsumerGroupOptions) -> ClientConfig {
     let mut config = cluster.config.clone();
     config
         .set("group.id", &group.id)
@@ -158,7 +158,7 @@ fn consume<T: Send>(
                 batch.count < BATCH_MAX && batch.bytes < BATCH_BYTES_MAX
             }
             Some(Err(error)) if client.client().fatal_error().is_some() => return Err(error),
-            // The callback has reported the error.
+            // Ignore an error here, because the error callback has already reported it.
             Some(Err(_)) | None => false,
         };
         if !is_collecting {
@@ -188,8 +188,8 @@ impl<T: Send> GroupMember<T> {
         }
     }
 
-    /// Commits the end offset of each partition without an offset. Otherwise its next owner would start later and skip
-    /// messages.
+    /// Commits the current end offset for each partition that has no committed offset. Otherwise the partition's next owner
+    /// would start at a later end offset, and skip messages.
     fn commit_initial_offsets(&self, client: &BaseConsumer<Self>, partitions: &TopicPartitionList) -> KafkaResult<()> {
         let (committed, mut new) =
             (client.committed_offsets(partitions.clone(), self.request_timeout)?, TopicPartitionList::new());

@@ -20,7 +20,8 @@ pub enum PartitionStrategy {
 pub(super) struct KeylessPartitioner {
     position: AtomicU32,
     step: u32,
-    /// A topic and its partitions that have a leader. librdkafka partitions the first messages before it knows any leader.
+    /// A topic and its partitions that have a leader, from the first metadata response. librdkafka asks for the partitions
+    /// of the first messages before it knows any leader itself.
     assumed: Mutex<Option<(String, Vec<i32>)>>,
 }
 
@@ -35,12 +36,12 @@ impl KeylessPartitioner {
         })
     }
 
-    pub fn assume_leaders(&self, topic: &MetadataTopic) {
+    pub fn set_initial_leaders(&self, topic: &MetadataTopic) {
         let led = topic.partitions().iter().filter(|partition| partition.leader() >= 0);
         *self.assumed.lock() = Some((topic.name().to_owned(), led.map(|partition| partition.id()).collect()));
     }
 
-    pub fn forget_assumed_leaders(&self) {
+    pub fn clear_initial_leaders(&self) {
         *self.assumed.lock() = None;
     }
 

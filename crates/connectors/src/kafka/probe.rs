@@ -28,7 +28,7 @@ impl HealthCheck {
         self.check_topics(&self.topics).await
     }
 
-    /// True if all brokers of a topic work, in which case a timeout may be due to the contents of the request.
+    /// Returns true if all Kafka brokers of a topic work. A timeout may then be caused by the messages in the request.
     pub(super) async fn is_topic_healthy(&self, topic: &str) -> bool {
         let _permit = self.permits.acquire().await;
         let (topic, limit) = (topic.to_owned(), self.cluster.request_timeout);

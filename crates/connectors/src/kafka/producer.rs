@@ -1,8 +1,8 @@
 //! A producer that keeps the order of each partition, and finds the message that a broker refuses.
 //!
-//! By default librdkafka drops a failed message and continues with the next. So messages never expire here, and a final
-//! error is fatal for the idempotent client ("gapless"). After a failed attempt, a new client starts with the first missing
-//! message.
+//! By default librdkafka drops a failed message and continues with the next, which breaks the order. To prevent that,
+//! messages never expire here, and a final error is fatal for the idempotent client ("gapless"). After a failed attempt, a
+//! new client starts with the first undelivered message.
 //!
 //! A broker refuses a whole request, which may span several batches. A second client then resends its messages one by one.
 
@@ -97,11 +97,11 @@ impl Producer {
             Ok(client) => client,
             Err(why) => return vec![DeliveryReport::Unavailable(why); messages.len()],
         };
-        let codes = client.send(messages, self.attempt_limit()).await;
+        let codes = client.send(messages, self.attempt_timeout()).await;
         let is_final = |code: &Code| matches!(code, Code::NoError | Code::BadMessage);
         if !codes.iter().all(is_final) {
-            // A new client also forgets that a topic was missing or forbidden.
-            client.retire();
+            // Replace the client, which also clears librdkafka's cached result that a topic was missing or forbidden.
+            client.mark_unusable();
         }
         let silent = codes.iter().position(|code| *code == Code::MessageTimedOut);
         let mut whole_topic = silent.filter(|_| client.has_lost_a_connection()).map(|at| messages[at].topic);
@@ -139,14 +139,14 @@ impl Producer {
             if *report != DeliveryReport::Skipped {
                 continue;
             }
-            // Take the client out of its slot while sending, so that a cancelled message cannot share a request with the
-            // next.
+            // Take the client out of its slot while sending. If this future is cancelled, the client is dropped, so the
+            // cancelled message cannot share a request with the next message.
             let client = match self.reuse_or_create_client(&mut slot.take(), ClientRole::Suspects, message.topic).await
             {
                 Ok(client) => client,
                 Err(why) => return *report = DeliveryReport::Unavailable(why),
             };
-            let codes = client.send(slice::from_ref(message), self.attempt_limit()).await;
+            let codes = client.send(slice::from_ref(message), self.attempt_timeout()).await;
             *report = self.report_for_code(codes[0], message.topic, &client);
             *slot = matches!(report, DeliveryReport::Delivered | DeliveryReport::Refused(_)).then_some(client);
             if slot.is_none() || Instant::now() > end {
@@ -155,7 +155,7 @@ impl Producer {
         }
     }
 
-    fn attempt_limit(&self) -> Duration {
+    fn attempt_timeout(&self) -> Duration {
         self.cluster.request_timeout * REQUESTS_PER_ATTEMPT
     }
 
@@ -169,13 +169,14 @@ impl Producer {
             Some(client) => client,
             None => {
                 let cursor = KeylessPartitioner::new(self.options.strategy);
-                Client::new(self.config(role), self.cluster.new_client_log(), cursor, vec![topic.to_owned()]).await?
+                Client::new(self.producer_config(role), self.cluster.new_client_log(), cursor, vec![topic.to_owned()])
+                    .await?
             }
         };
         Ok(slot.insert(client).clone())
     }
 
-    fn config(&self, role: ClientRole) -> ClientConfig {
+    fn producer_config(&self, role: ClientRole) -> ClientConfig {
         let (options, mut config) = (&self.options, self.cluster.config.clone());
         let is_idempotent = options.is_idempotent && options.acks == Acks::All;
         config

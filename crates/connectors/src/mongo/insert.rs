@@ -56,7 +56,7 @@ pub enum InsertError {
     TimedOut(String),
 }
 
-pub(super) fn command(
+pub(super) fn insert_command(
     collection: &str,
     documents: &[&RawDocument],
     concern: WriteConcern,
@@ -77,8 +77,8 @@ pub(super) fn command(
 /// Parses the answer to an insert of `count` documents.
 pub(super) fn parse_answer(answer: &Document, count: usize) -> Result<(), InsertError> {
     let message = |error: &Document| error.get_str("errmsg").unwrap_or_default().to_owned();
-    // Check the write concern first: if it failed, even documents before a write error, or a duplicate's original, may be
-    // lost.
+    // Check the write concern first. If it failed, nothing is confirmed: neither the documents before a write error, nor the
+    // existing document that caused a duplicate key error.
     if let Ok(error) = answer.get_document("writeConcernError") {
         let cause = format!("MongoDB has not replicated the write: {:.300}", message(error));
         return Err(InsertError::Unconfirmed(Fault::NoAnswer(cause)));

@@ -8,7 +8,8 @@ use mqtt::Message;
 use super::outgoing::PublishError;
 
 const TOPICS_MAX: usize = 10_000;
-/// After this many consecutive denials, the batch may have no room for later messages that would test the permissions.
+/// Number of consecutive denied messages that may fill a whole batch, so that no newer message can test the account's
+/// permissions.
 const RUN_MAX: usize = 100;
 
 #[derive(Default)]
@@ -42,13 +43,14 @@ impl DenialTracker {
         self.denied.push((at, why));
     }
 
-    /// Keeps the denied messages refused, without a retry: a broker that disconnects after a denial would get no later
-    /// message.
+    /// Marks the denied messages as finally refused. They are not retried, because a broker that disconnects after each
+    /// denial would then never get a later message.
     pub fn make_denials_final(&mut self) {
         self.denied.clear();
     }
 
-    /// Sets the outcomes of a batch's denied messages. If permissions are in doubt, they are retried with newer messages.
+    /// Sets the outcomes of a batch's denied messages. If the whole account may lack permission, they are marked for a retry
+    /// together with newer messages.
     pub fn set_denied_outcomes(&mut self, batch: &[Message], outcomes: &mut [Result<(), PublishError>]) {
         let last_accepted = self.last_accepted.take();
         let (passed, last): (Vec<_>, Vec<_>) = self.denied.drain(..).partition(|(at, _)| Some(*at) < last_accepted);
@@ -56,8 +58,8 @@ impl DenialTracker {
             self.allowed.remove(&topic_hash(&batch[at]));
             outcomes[at] = Err(PublishError::Refused(why));
         }
-        // A topic puts the account's permissions in doubt only once. The next accepted message shows that only the topic was
-        // revoked.
+        // If a topic that was allowed is now denied, the whole account may have lost its permissions. Assume this only once
+        // per topic: the next accepted message proves that only the topic was revoked.
         for (at, _) in &last {
             if self.allowed.remove(&topic_hash(&batch[*at])) && self.rights == PermissionState::Proven {
                 self.rights = PermissionState::Unknown;

@@ -59,7 +59,7 @@ impl DrainDetector {
         }
     }
 
-    pub fn is_answered(&self) -> bool {
+    pub fn is_drain_confirmed(&self) -> bool {
         self.step == DrainState::Answered
     }
 }

@@ -137,11 +137,12 @@ impl Driver {
     async fn run_while_offline<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
         let (mut work, mut wanted) = (pin!(work), self.channels.wanted.clone());
         loop {
-            self.feed_consumer();
+            self.pass_batch_to_consumer();
             tokio::select! {
                 biased;
                 () = async { drop(wanted.wait_for(Option::is_none).await) } => return None,
-                // Drop the job: the handle then fails it with the error from the connection status.
+                // Drop a publish request while offline: the client handle then fails it with the error from the connection
+                // status.
                 Some(_refused) = self.channels.jobs.recv() => {}
                 () = await_consumer(&mut self.consuming) => self.session.acknowledge_consumed(self.now()),
                 result = &mut work => return Some(result),
@@ -173,7 +174,7 @@ impl Driver {
         let mut close_at = None;
         self.receive(&mut input)?;
         loop {
-            self.advance()?;
+            self.run_due_work()?;
             let is_idle = self.reply.is_none() && self.session.incoming.is_empty();
             if close_at.is_some_and(|at| is_idle || at <= self.now()) {
                 break;
@@ -210,7 +211,7 @@ impl Driver {
         if self.options.version.is_v5() && self.channels.abandons.load(Ordering::Relaxed) {
             Property::SessionExpiry(ABANDONED_EXPIRY_SECS).write(&mut list);
         }
-        Disconnect { reason: Reason::Success, properties: Properties::trusted(&list) }
+        Disconnect { reason: Reason::Success, properties: Properties::from_trusted_bytes(&list) }
             .encode(self.options.version, &mut last);
         // Closing a socket with unread input would reset it, and the broker could lose the last acknowledgements.
         let leave = async {
@@ -231,11 +232,11 @@ impl Driver {
         Ok(())
     }
 
-    fn advance(&mut self) -> Result<(), DisconnectCause> {
+    fn run_due_work(&mut self) -> Result<(), DisconnectCause> {
         if self.drained.take_if(|reply| reply.is_closed()).is_some() {
             self.session.drain.cancel();
         }
-        self.session.advance(self.now(), Clock::epoch())?;
+        self.session.send_due_packets(self.now(), Clock::epoch())?;
         if self.session.has_drained()
             && let Some(reply) = self.drained.take()
         {
@@ -249,7 +250,7 @@ impl Driver {
         {
             self.send_outcomes(outcomes);
         }
-        self.feed_consumer();
+        self.pass_batch_to_consumer();
         Ok(())
     }
 
@@ -260,7 +261,7 @@ impl Driver {
         }
     }
 
-    fn feed_consumer(&mut self) {
+    fn pass_batch_to_consumer(&mut self) {
         if let Some(messages) = self.session.incoming.take_batch() {
             self.consuming = Some(match self.consumer.clone() {
                 Some(consumer) => consumer.consume(messages),

@@ -14,7 +14,8 @@ use mqtt::{Epoch, MessageRef};
 
 /// Maximum number of levels before `#` in a filter that gets a subscription identifier.
 pub const IDENTIFIED_LEVELS_MAX: usize = 14;
-/// Length of a deduplication period, in milliseconds and in distinct messages. A message is remembered for 1 to 2 periods.
+/// The duplicate filter starts a new hash table after this many milliseconds, or after `PERIOD_MESSAGES_MAX` messages. It
+/// keeps the previous table too.
 const PERIOD_MS: u64 = 4_000;
 const PERIOD_MESSAGES_MAX: usize = 14_000;
 
@@ -48,7 +49,8 @@ fn checksum(filter: &str) -> u32 {
     (hash ^ hash >> 16) & 0xfff
 }
 
-/// Detects duplicates that a broker sends for overlapping filters. An equal message through the same filter counts as new.
+/// Detects the duplicates that a broker sends when several subscribed filters match one message. An equal message that
+/// arrives through the same filter again counts as new.
 #[derive(Default)]
 pub(super) struct OverlapDeduplicator {
     /// For each message hash, the subscription identifiers with which the latest such message has arrived.
@@ -59,7 +61,7 @@ pub(super) struct OverlapDeduplicator {
 }
 
 impl OverlapDeduplicator {
-    pub fn is_copy(&mut self, message: &MessageRef<'_>, identifiers: Vec<u32>) -> bool {
+    pub fn check_duplicate(&mut self, message: &MessageRef<'_>, identifiers: Vec<u32>) -> bool {
         let age = message.created.0.abs_diff(self.began.0);
         if age >= PERIOD_MS || self.current.len() >= PERIOD_MESSAGES_MAX {
             (self.previous, self.began) = (std::mem::take(&mut self.current), message.created);
@@ -80,7 +82,7 @@ impl OverlapDeduplicator {
     }
 
     /// Forgets the messages of ended subscriptions, so that an equal message through the remaining filters counts as new.
-    pub fn forget(&mut self, ended: &BTreeSet<u32>) {
+    pub fn forget_subscriptions(&mut self, ended: &BTreeSet<u32>) {
         for period in [&mut self.current, &mut self.previous].into_iter().filter(|_| !ended.is_empty()) {
             period.retain(|_, seen| !seen.iter().any(|identifier| ended.contains(identifier)));
         }

@@ -76,12 +76,12 @@ impl IncomingQueue {
                 _ => {}
             }
         }
-        let properties = Properties::trusted(&forwarded);
+        let properties = Properties::from_trusted_bytes(&forwarded);
         let message = MessageRef { topic, payload, properties, qos, retain, created, expiry, publisher: b"" };
-        // Another node may have completed a QoS 2 exchange that this node began, so a source trusts a PUBLISH without DUP as
-        // new.
+        // A source treats a PUBLISH without DUP as new even if its packet id awaits PUBREL here, because another node may
+        // have completed that QoS 2 exchange.
         let is_new = qos != QoS::ExactlyOnce || self.unreleased.insert(packet_id) || (self.is_source && !packet.dup);
-        let is_new = is_new && (identifiers.is_empty() || !self.copies.is_copy(&message, identifiers));
+        let is_new = is_new && (identifiers.is_empty() || !self.copies.check_duplicate(&message, identifiers));
         self.push(is_new.then(|| message.to_message()), qos, packet_id);
         Ok(())
     }

@@ -32,8 +32,8 @@ pub struct Options {
     pub clean_start: bool,
     /// The Session Expiry Interval. Used only with MQTT 5.0 and without `clean_start`.
     pub session_expiry: Duration,
-    /// True if several nodes take turns using the session. With 5.0, subscription identifiers then remove duplicates of
-    /// overlaps.
+    /// True for a source (ingress), whose session is used by different nodes in turn. With MQTT 5.0, subscription
+    /// identifiers then remove the duplicates that overlapping filters cause.
     pub is_source: bool,
     /// Sets the bridge bit, the top bit of the protocol level. MQTT 5.0 uses subscription options instead.
     pub bridge_mode: bool,
@@ -80,7 +80,7 @@ impl Options {
             username: Some(&*self.username).filter(|name| needs_name || !name.is_empty()),
             password,
             will: None,
-            properties: Properties::trusted(&properties),
+            properties: Properties::from_trusted_bytes(&properties),
             bridge: self.bridge_mode && !self.version.is_v5(),
         };
         connect.encode(out);
@@ -103,7 +103,7 @@ impl Limits {
     pub fn new(options: &Options, connack: Properties<'_>) -> Limits {
         let mut limits = Limits {
             version: options.version,
-            // Packet identifiers must stay free for interrupted exchanges and subscriptions.
+            // Cap the window, so that packet identifiers stay free for interrupted QoS 2 exchanges and for subscriptions.
             window: options.inflight_max.clamp(1, 16_000),
             qos_max: QoS::ExactlyOnce,
             retains: true,

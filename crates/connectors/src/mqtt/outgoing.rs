@@ -12,7 +12,8 @@ use super::options::{Limits, reason_text};
 const OUTPUT_BYTES_HIGH: usize = 256 << 10;
 /// Highest packet identifier for PUBLISH. Higher identifiers are reserved for SUBSCRIBE and UNSUBSCRIBE.
 pub(super) const MESSAGE_ID_MAX: u16 = 60_000;
-/// A message gets a *strike* if the broker answers a ping, receives only this message, and disconnects within this time.
+/// A message is suspected of causing a disconnect (a *strike*) if the broker has answered a ping, receives only this
+/// message, and disconnects within this many milliseconds.
 const STRIKE_MS: u64 = 2_000;
 const STRIKES_MAX: u8 = 3;
 /// Inflight window for QoS 2 before MQTT 5.0, where a broker cannot announce its limit. Mosquitto's default is 20.
@@ -59,11 +60,11 @@ impl OutgoingBatch {
         self.batch = batch;
     }
 
-    pub fn is_waiting(&self) -> bool {
+    pub fn has_inflight_messages(&self) -> bool {
         !self.inflight.is_empty()
     }
 
-    pub fn is_probing(&self) -> bool {
+    pub fn is_sending_one_by_one(&self) -> bool {
         self.probes > 0
     }
 
@@ -75,7 +76,7 @@ impl OutgoingBatch {
     pub fn encode_pending(&mut self, limits: &Limits, now: Now, epoch: Epoch, out: &mut Vec<u8>) {
         while out.len() < OUTPUT_BYTES_HIGH
             && let Some(message) = self.batch.get(self.outcomes.len()).cloned()
-            && self.inflight.len() < self.window(&message, limits).into()
+            && self.inflight.len() < self.inflight_limit_for(&message, limits).into()
         {
             let outcome = self.start_publish(&message, limits, epoch, out);
             self.outcomes.push(outcome.map_err(PublishError::Refused));
@@ -83,9 +84,9 @@ impl OutgoingBatch {
         }
     }
 
-    fn window(&self, next: &Message, limits: &Limits) -> u16 {
+    fn inflight_limit_for(&self, next: &Message, limits: &Limits) -> u16 {
         match next.view().qos {
-            _ if self.is_probing() => 1,
+            _ if self.is_sending_one_by_one() => 1,
             QoS::ExactlyOnce if !limits.version.is_v5() => limits.window.min(OLD_QOS2_WINDOW),
             _ => limits.window,
         }
@@ -132,8 +133,8 @@ impl OutgoingBatch {
         Ok(())
     }
 
-    /// Takes the interrupted QoS 2 exchange of a message. If it has none, the caller has given up the others: they are
-    /// released.
+    /// Takes the interrupted QoS 2 exchange of a message. If the message has none, the caller has given up all interrupted
+    /// messages, so a PUBREL is sent for each of them.
     fn take_interrupted(&mut self, message: &Message, version: Version, out: &mut Vec<u8>) -> Option<(u16, AckKind)> {
         let Some(at) = self.interrupted.iter().position(|(_, earlier, _)| earlier == message) else {
             self.interrupted.drain(..).for_each(|(id, ..)| encode_pubrel(id, version, out));
@@ -195,11 +196,11 @@ impl OutgoingBatch {
         })
     }
 
-    /// Handles a close by the broker, its only way to refuse a message before 5.0. Returns true if one message is the
-    /// suspect.
+    /// Handles a disconnect by the broker, which before MQTT 5.0 is its only way to refuse a message. Returns true if a
+    /// single message is suspected of causing it.
     pub fn handle_broker_close(&mut self, why: &str, now: Now) -> bool {
         self.denials.make_denials_final();
-        let is_strike = self.is_probing() && now.since(self.last_start) <= STRIKE_MS;
+        let is_strike = self.is_sending_one_by_one() && now.since(self.last_start) <= STRIKE_MS;
         self.probes = self.probes.max(self.inflight.len());
         let Some(&(at, _)) = self.inflight.values().next().filter(|_| is_strike) else { return false };
         let earlier = self.suspect.take().filter(|(suspect, _)| *suspect == self.batch[at]);
@@ -215,7 +216,7 @@ impl OutgoingBatch {
 
     /// Handles a timeout: marks the messages that the broker has skipped as refused, because a broker must acknowledge the
     /// messages of one QoS in order [MQTT-4.6.0-2].
-    pub fn refuse_ignored(&mut self) {
+    pub fn fail_skipped_messages(&mut self) {
         let open = BTreeSet::from_iter(self.inflight.values().map(|(at, _)| *at));
         let qos = |at: usize| self.batch[at].view().qos;
         let answered = || (0..self.outcomes.len()).rev().filter(|at| self.outcomes[*at].is_ok() && !open.contains(at));

@@ -18,7 +18,7 @@ pub(super) const PACKET_BYTES_MAX: usize = 32 << 20;
 const HEAD_BYTES_MAX: usize = 5 + 2 + 65_535 + 2;
 /// Maximum number of bytes of unsent acknowledgements. At this limit the client stops reading from the broker.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
-/// Maximum number of subscription changes in flight. At a slow broker they delay the acknowledgements of messages.
+/// Maximum number of subscription changes in flight. With a slow broker, more would delay the acknowledgements of messages.
 const CHANGES_MAX: usize = 256;
 
 /// The broker's answer for each subscribed filter: `Ok`, or the reason why it was refused.
@@ -98,7 +98,7 @@ impl Session {
             self.outgoing.forget_session();
             self.incoming.forget_session();
         }
-        if self.outgoing.is_probing() {
+        if self.outgoing.is_sending_one_by_one() {
             self.ping(now);
         }
     }
@@ -131,7 +131,7 @@ impl Session {
 
     /// True if the consumer has received all messages that the broker held at [`DrainDetector::begin`].
     pub fn has_drained(&self) -> bool {
-        self.drain.is_answered() && self.incoming.is_empty()
+        self.drain.is_drain_confirmed() && self.incoming.is_empty()
     }
 
     pub fn wants_input(&self) -> bool {
@@ -148,7 +148,7 @@ impl Session {
             match mqtt::frame_for_version(self.limits.version, rest, PACKET_BYTES_MAX) {
                 Ok(None) => break,
                 Ok(Some(frame)) => {
-                    self.handle(&frame, epoch)?;
+                    self.handle_packet(&frame, epoch)?;
                     rest = &rest[frame.length..];
                 }
                 Err(FrameError(Reason::PacketTooLarge)) if rest[0] >> 4 == kind::PUBLISH => {
@@ -166,7 +166,7 @@ impl Session {
         Ok(input.len() - rest.len())
     }
 
-    fn handle(&mut self, frame: &Frame<'_>, epoch: Epoch) -> Result<(), DisconnectCause> {
+    fn handle_packet(&mut self, frame: &Frame<'_>, epoch: Epoch) -> Result<(), DisconnectCause> {
         let version = self.limits.version;
         // Reason codes are read without the codec, because brokers send some that the standard does not allow in the packet.
         let (frame, code) = match (frame.kind, frame.body) {
@@ -232,7 +232,7 @@ impl Session {
 
     /// Acknowledges the messages that the consumer has finished.
     pub fn acknowledge_consumed(&mut self, now: Now) {
-        // The socket was not read while the queue was full, so the broker's answers are not overdue.
+        // Extend the deadlines: the socket was not read while the queue was full, so the broker's answers are not overdue.
         if self.incoming.is_full() {
             self.extend_deadlines(now);
         }
@@ -256,10 +256,10 @@ impl Session {
         (self.conn.waiting, self.conn.pinged) = (None, self.conn.pinged.and(Some(now)));
     }
 
-    /// Sends the packets that are due. Call it after each input, and at [`Session::next_deadline`].
-    pub fn advance(&mut self, now: Now, epoch: Epoch) -> Result<(), DisconnectCause> {
-        if self.deadline().is_some_and(|at| at <= now) {
-            self.outgoing.refuse_ignored();
+    /// Sends the packets that are due. Call it after each input, and at [`Session::wake_at`].
+    pub fn send_due_packets(&mut self, now: Now, epoch: Epoch) -> Result<(), DisconnectCause> {
+        if self.response_deadline().is_some_and(|at| at <= now) {
+            self.outgoing.fail_skipped_messages();
             return Err(DisconnectCause::Other(format!("no answer in {} s", self.answer_ms.div_ceil(1_000))));
         }
         if self.next_ping().is_some_and(|at| at <= now) {
@@ -271,11 +271,11 @@ impl Session {
         if self.conn.requests.is_empty() && !self.conn.changes.is_empty() {
             self.send_changes();
         }
-        let must_prove_health = self.outgoing.is_probing() && self.conn.pinged.is_some();
+        let must_prove_health = self.outgoing.is_sending_one_by_one() && self.conn.pinged.is_some();
         if !self.is_subscribing() && !must_prove_health {
             self.outgoing.encode_pending(&self.limits, now, epoch, &mut self.out);
         }
-        let waits = self.is_subscribing() || self.outgoing.is_waiting() || !self.out.is_empty();
+        let waits = self.is_subscribing() || self.outgoing.has_inflight_messages() || !self.out.is_empty();
         self.conn.waiting = waits.then(|| self.conn.waiting.unwrap_or(now));
         Ok(())
     }
@@ -287,7 +287,9 @@ impl Session {
         let mut changes: Vec<_> = std::iter::from_fn(|| self.conn.changes.pop_first()).take(CHANGES_MAX).collect();
         changes.sort_by_key(|(_, options)| options.is_some());
         let ended = changes.iter().filter(|(_, options)| options.is_none());
-        self.incoming.copies.forget(&ended.filter_map(|(filter, _)| identifier_for_filter(filter)).collect());
+        self.incoming
+            .copies
+            .forget_subscriptions(&ended.filter_map(|(filter, _)| identifier_for_filter(filter)).collect());
         for (id, (filter, options)) in (MESSAGE_ID_MAX + 1..=u16::MAX).zip(changes) {
             if let Some(all) = options {
                 let options =
@@ -299,7 +301,7 @@ impl Session {
                 Subscribe::encode_with_filters(
                     version,
                     id,
-                    Properties::trusted(&list),
+                    Properties::from_trusted_bytes(&list),
                     &[SubscribeFilter { filter: &filter, options }],
                     &mut self.out,
                 );
@@ -324,13 +326,13 @@ impl Session {
             .then(|| self.conn.last_ping.plus(u64::from(self.limits.keep_alive_secs) * 900))
     }
 
-    fn deadline(&self) -> Option<Now> {
+    fn response_deadline(&self) -> Option<Now> {
         let since = self.conn.waiting.into_iter().chain(self.conn.pinged).min();
         since.filter(|_| !self.incoming.is_full()).map(|since| since.plus(self.answer_ms))
     }
 
     pub fn wake_at(&self) -> Option<Now> {
-        self.deadline().into_iter().chain(self.next_ping()).min()
+        self.response_deadline().into_iter().chain(self.next_ping()).min()
     }
 }
 

@@ -54,7 +54,7 @@ fn through(filters: &str, payload: &str) -> Vec<u8> {
     filters
         .split(',')
         .for_each(|filter| Property::SubscriptionId(identifier_for_filter(filter).unwrap()).write(&mut list));
-    let (properties, payload) = (Properties::trusted(&list), payload.as_bytes());
+    let (properties, payload) = (Properties::from_trusted_bytes(&list), payload.as_bytes());
     Publish { dup: false, qos: QoS::AtMostOnce, retain: false, topic: "t", packet_id: 0, properties, payload }
         .encode(Version::V5, &mut bytes);
     bytes
@@ -70,8 +70,11 @@ impl Session {
     fn resume(&mut self, limits: &[Property<'_>]) {
         let mut list = Vec::new();
         limits.iter().for_each(|limit| limit.write(&mut list));
-        let connack =
-            Connack { session_present: true, reason: Reason::Success, properties: Properties::trusted(&list) };
+        let connack = Connack {
+            session_present: true,
+            reason: Reason::Success,
+            properties: Properties::from_trusted_bytes(&list),
+        };
         self.on_connected(&options(), &connack, Now(0));
     }
 
@@ -82,7 +85,7 @@ impl Session {
     }
 
     fn sent_at(&mut self, ms: u64) -> String {
-        self.advance(Now(ms), Epoch(0)).unwrap();
+        self.send_due_packets(Now(ms), Epoch(0)).unwrap();
         let (mut rest, mut packets) = (&self.out[..], Vec::new());
         while let Some(frame) = mqtt::frame(rest, usize::MAX).unwrap() {
             packets.push(match Packet::decode(Version::V5, &frame).unwrap() {
@@ -95,7 +98,7 @@ impl Session {
             rest = &rest[frame.length..];
         }
         self.on_bytes_written(self.out.len(), Now(ms));
-        self.advance(Now(ms), Epoch(0)).unwrap();
+        self.send_due_packets(Now(ms), Epoch(0)).unwrap();
         packets.join(", ")
     }
 }
@@ -194,7 +197,7 @@ fn a_message_that_the_broker_passes_over_is_refused_after_the_time_limit() {
     session.outgoing.begin(["a", "b", "c"].map(|payload| message(payload, QoS::AtLeastOnce)).into());
     session.after(&[]);
     session.after(&[0x40, 2, 0, 2]);
-    assert!(session.advance(Now(20_000), Epoch(0)).is_err());
+    assert!(session.send_due_packets(Now(20_000), Epoch(0)).is_err());
     let outcomes = session.outgoing.abort("silence");
     assert!(matches!(outcomes[..], [Err(PublishError::Refused(_)), Ok(()), Err(PublishError::Failed(_))]));
 }
@@ -204,14 +207,14 @@ fn a_broker_that_answers_no_ping_or_only_pings_is_left() {
     let silence = Err(DisconnectCause::Other("no answer in 20 s".into()));
     let mut idle = Session::with(&[Property::ServerKeepAlive(1)]);
     assert_eq!((idle.wake_at(), &*idle.sent_at(900)), (Some(Now(900)), "Pingreq"));
-    assert_eq!(idle.advance(Now(20_900), Epoch(0)), silence);
+    assert_eq!(idle.send_due_packets(Now(20_900), Epoch(0)), silence);
 
     let mut busy = Session::with(&[]);
     busy.outgoing.begin(vec![message("a", QoS::AtLeastOnce)]);
     busy.sent_at(0);
     busy.sent_at(9_000);
     busy.receive(&[PINGRESP, &[0x40, 2, 0, 99]].concat(), Now(19_000), Epoch(0)).unwrap();
-    assert_eq!(busy.advance(Now(20_000), Epoch(0)), silence);
+    assert_eq!(busy.send_due_packets(Now(20_000), Epoch(0)), silence);
 }
 
 #[test]

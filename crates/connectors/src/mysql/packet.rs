@@ -106,7 +106,8 @@ fn parse_value(rest: &mut ParseBuf<'_>, column: &Column) -> Result<Value, String
         (WireValue::Bytes(digits), MYSQL_TYPE_DECIMAL | MYSQL_TYPE_NEWDECIMAL) => {
             Value::Decimal(String::from_utf8_lossy(&digits).into_owned())
         }
-        // A BIT column is read as text, not as an integer, because it does not make a superuser in EMQ X 4.4.
+        // Read a BIT column as text, not as an integer, so that it does not grant superuser rights. EMQ X 4.4 does the
+        // same.
         (WireValue::Bytes(bits), MYSQL_TYPE_BIT) => {
             Value::Text(bits.iter().fold(0, |number: u64, byte| number << 8 | u64::from(*byte)).to_string())
         }

@@ -12,7 +12,8 @@ use mysql_common::proto::codec::packet_to_chunks;
 
 use super::packet::{BoundValue, column_count, encode_execute, has_more_results, is_eof_packet};
 use super::{
-    ExchangeError, LOST, Mysql, OF_QUERY, OF_SERVER, OpenConnection, UNKNOWN_CHARACTERS, malformed, write_frames,
+    ExchangeError, LOST, Mysql, OF_QUERY, OF_SERVER, OpenConnection, UNKNOWN_CHARACTERS, malformed_packet_error,
+    write_frames,
 };
 use crate::sql::{Database, ErrorClass, PREPARED_MAX, Parameter, ParameterKind, Rows, WriteError};
 
@@ -79,19 +80,20 @@ pub(super) struct Session {
 
 impl OpenConnection {
     pub(super) async fn write_rows(&mut self, rows: &Rows<'_>, limit: Duration) -> Result<usize, WriteError> {
-        self.prepare_session(limit).await.map_err(classify)?;
+        self.prepare_session(limit).await.map_err(classify_write_error)?;
         let (count, parameters) = rows.chunks().next().unwrap_or((1, &[]));
-        let statement = self.cached_or_new_statement(rows, count).await.map_err(|trouble| match classify(trouble) {
-            WriteError { class: ErrorClass::Value, why } => ErrorClass::Statement.into_error(why),
-            other => other,
-        })?;
+        let statement =
+            self.cached_or_new_statement(rows, count).await.map_err(|trouble| match classify_write_error(trouble) {
+                WriteError { class: ErrorClass::Value, why } => ErrorClass::Statement.into_error(why),
+                other => other,
+            })?;
         let written = match rows.statement.split_at_row() {
             _ if rows.is_trial => self.trial_write(statement, rows).await,
             _ if rows.count() == 0 => Ok(0),
             Some(_) => self.insert(statement, parameters).await.map(|()| count),
             None => self.write_in_transaction(statement, rows).await.map(|_| rows.count()),
         };
-        written.map_err(classify)
+        written.map_err(classify_write_error)
     }
 
     /// Sets the character set and the lock timeouts, and closes the prepared statements if there are too many.
@@ -103,8 +105,8 @@ impl OpenConnection {
                 "SET NAMES utf8mb4 COLLATE utf8mb4_general_ci, autocommit = 1, innodb_lock_wait_timeout = {seconds}, lock_wait_timeout = {seconds}"
             ))
             .await?;
-            let bytes = self.run("SELECT @@max_allowed_packet", &[]).await?.first_number();
-            self.session.packet_bytes_max = bytes.ok_or_else(malformed)? as usize;
+            let bytes = self.run_query("SELECT @@max_allowed_packet", &[]).await?.first_number();
+            self.session.packet_bytes_max = bytes.ok_or_else(malformed_packet_error)? as usize;
         }
         if self.session.statements.len() >= PREPARED_MAX {
             for (_, _, statement) in std::mem::take(&mut self.session.statements) {
@@ -134,13 +136,14 @@ impl OpenConnection {
         self.skip_results().await.map(drop)
     }
 
-    /// Tries a write and rolls it back. A rollback never waits for a replica, so this first checks for stalled sessions.
+    /// Tests a write and rolls it back. A rollback never waits for a replica, so stalled replication is checked separately
+    /// first.
     async fn trial_write(&mut self, statement: u32, rows: &Rows<'_>) -> Result<usize, ExchangeError> {
         self.is_idle = false;
-        if self.run(STALLED, &[]).await?.first_number() != Some(0) {
+        if self.run_query(STALLED, &[]).await?.first_number() != Some(0) {
             return Err(ExchangeError::Broken("writes wait for a replica, a lock or the disk".into()));
         }
-        if rows.count() > 0 && self.run(WITHOUT_ROLLBACK, &[]).await?.first_number() == Some(0) {
+        if rows.count() > 0 && self.run_query(WITHOUT_ROLLBACK, &[]).await?.first_number() == Some(0) {
             return self.write_in_transaction(statement, rows).await;
         }
         self.is_idle = true;
@@ -150,8 +153,8 @@ impl OpenConnection {
     /// Writes the rows in a transaction and returns the number changed. A refused value rolls back; other errors end the
     /// connection.
     async fn write_in_transaction(&mut self, statement: u32, rows: &Rows<'_>) -> Result<usize, ExchangeError> {
-        // `BEGIN` is not enough: a deadlock ends its transaction, and the following pipelined commands would then
-        // auto-commit.
+        // Autocommit is switched off instead of using `BEGIN`: a deadlock would end that transaction, and the following
+        // pipelined commands would then auto-commit.
         self.is_idle = false;
         self.query("SET autocommit = 0").await?;
         let written = self.execute_pipelined(statement, rows).await;
@@ -160,7 +163,7 @@ impl OpenConnection {
             Err(ExchangeError::Server(code, _)) if keeps_transaction_open(*code) => self.query("ROLLBACK").await?,
             Err(_) => return written,
         }
-        // The outcome stands even if the connection ends now.
+        // Restore autocommit. If this fails, only the connection is discarded; the result of the write is still valid.
         self.is_idle = self.query("SET autocommit = 1").await.is_ok();
         written
     }
@@ -213,12 +216,12 @@ impl OpenConnection {
     async fn skip_results(&mut self) -> Result<usize, ExchangeError> {
         loop {
             let mut packet = self.read_response_packet().await?;
-            let columns = column_count(&packet).ok_or_else(malformed)?;
+            let columns = column_count(&packet).ok_or_else(malformed_packet_error)?;
             self.read_columns(columns).await?;
             while columns > 0 && !is_eof_packet(&packet) {
                 packet = self.read_response_packet().await?;
             }
-            if !has_more_results(&packet).ok_or_else(malformed)? {
+            if !has_more_results(&packet).ok_or_else(malformed_packet_error)? {
                 let changed =
                     packet.get(1..).filter(|_| columns == 0).and_then(|ok| ParseBuf(ok).checked_eat_lenenc_int());
                 return Ok(changed.unwrap_or(0) as usize);
@@ -227,7 +230,8 @@ impl OpenConnection {
     }
 }
 
-/// Binds only arithmetic operands as numbers. Otherwise a device could send 0, which equals most texts in `WHERE name = ?`.
+/// Binds only arithmetic operands as numbers. Otherwise a device could send 0, which MySQL finds equal to most strings in
+/// `WHERE name = ?`.
 fn to_bound_value<'a>(&Parameter { kind, bytes }: &Parameter<'a>) -> BoundValue<'a> {
     match (kind, str::from_utf8(bytes)) {
         (ParameterKind::Null, _) => BoundValue::Null,
@@ -240,12 +244,12 @@ fn to_bound_value<'a>(&Parameter { kind, bytes }: &Parameter<'a>) -> BoundValue<
 
 /// True if the error refuses only one statement, so that the transaction continues.
 fn keeps_transaction_open(code: u16) -> bool {
-    matches!(class_of(code), ErrorClass::Value | ErrorClass::Raised)
+    matches!(error_class_of_code(code), ErrorClass::Value | ErrorClass::Raised)
 }
 
-fn classify(trouble: ExchangeError) -> WriteError {
+fn classify_write_error(trouble: ExchangeError) -> WriteError {
     match trouble {
-        ExchangeError::Server(code, why) => class_of(code).into_error(format!("error {code}: {why}")),
+        ExchangeError::Server(code, why) => error_class_of_code(code).into_error(format!("error {code}: {why}")),
         ExchangeError::Broken(why) => ErrorClass::Server.into_error(why),
         ExchangeError::Useless(why) => ErrorClass::Unknown.into_error(why),
     }
@@ -253,7 +257,7 @@ fn classify(trouble: ExchangeError) -> WriteError {
 
 /// Classifies an error by its code, as several value errors have no SQLSTATE of their own. See
 /// <https://dev.mysql.com/doc/mysql-errors/8.4/en/server-error-reference.html>.
-fn class_of(code: u16) -> ErrorClass {
+fn error_class_of_code(code: u16) -> ErrorClass {
     let classes: [(ErrorClass, &[&[u16]]); 6] = [
         (ErrorClass::Value, &[&OF_VALUE, &OF_CONSTRAINT, &UNKNOWN_CHARACTERS]),
         (ErrorClass::Statement, &[&OF_QUERY, &OF_COLUMNS]),

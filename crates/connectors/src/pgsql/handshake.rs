@@ -44,7 +44,7 @@ pub(super) async fn log_in(mut wire: MessageStream, account: &Account) -> Result
                 let hash = md5_hash(user.as_bytes(), password()?, request.salt());
                 frontend::password_message(hash.as_bytes(), &mut wire.output)?;
             }
-            Message::AuthenticationSasl(_) => scram(&mut wire, password()?).await?,
+            Message::AuthenticationSasl(_) => authenticate_with_scram(&mut wire, password()?).await?,
             Message::AuthenticationOk => {}
             Message::BackendKeyData(key) => (wire.process_id, wire.secret_key) = (key.process_id(), key.secret_key()),
             Message::ReadyForQuery(_) => return Ok(wire),
@@ -55,7 +55,7 @@ pub(super) async fn log_in(mut wire: MessageStream, account: &Account) -> Result
     }
 }
 
-async fn scram(wire: &mut MessageStream, password: &[u8]) -> Result<(), ExchangeError> {
+async fn authenticate_with_scram(wire: &mut MessageStream, password: &[u8]) -> Result<(), ExchangeError> {
     let mut scram = ScramSha256::new(password, ChannelBinding::unsupported());
     frontend::sasl_initial_response(SCRAM_SHA_256, scram.message(), &mut wire.output)?;
     let Message::AuthenticationSaslContinue(challenge) = wire.next().await? else {

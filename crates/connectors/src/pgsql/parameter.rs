@@ -20,7 +20,7 @@ pub(super) struct ParameterType {
 }
 
 /// Writes a Bind message. The `types` are those of one row.
-pub(super) fn bind(
+pub(super) fn encode_bind_message(
     statement: &str,
     parameters: &[Parameter<'_>],
     types: &[ParameterType],
@@ -55,8 +55,8 @@ fn encode_parameter(Parameter { kind, bytes }: Parameter<'_>, oid: Oid, out: &mu
     IsNull::No
 }
 
-/// Converts a JSON array to a PostgreSQL array. `None` if it has an object or a rare control character; the server then
-/// fails.
+/// Converts a JSON array to a PostgreSQL array literal. Returns `None` if it contains an object or a rare control character;
+/// the server then rejects the value.
 fn json_to_array_literal(json: &[u8]) -> Option<Vec<u8>> {
     let (mut out, mut bytes, mut in_string) = (Vec::with_capacity(json.len()), json.iter(), false);
     while let Some(byte) = bytes.next() {

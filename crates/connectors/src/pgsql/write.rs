@@ -11,7 +11,7 @@ use postgres_protocol::message::backend::Message;
 use postgres_protocol::message::frontend;
 use tokio::time::Instant;
 
-use super::parameter::{ParameterType, bind};
+use super::parameter::{ParameterType, encode_bind_message};
 use super::row::{BYTEA, TEXT};
 use super::wire::ExchangeError;
 use super::{LOST, OF_QUERY, OF_SERVER, OpenConnection, Postgresql, UNKNOWN};
@@ -57,7 +57,7 @@ struct TransactionResult {
 
 impl OpenConnection {
     pub(super) async fn write_rows(&mut self, rows: &Rows<'_>, limit: Duration) -> Result<usize, WriteError> {
-        self.prepare_session(limit).await.map_err(classify)?;
+        self.prepare_session(limit).await.map_err(classify_write_error)?;
         let known = self.session.statements.remove_entry(rows.statement.0);
         let is_known = rows.count() > 0 && known.as_ref().is_some_and(|(_, it)| it.at.elapsed() < TYPES_AGE_MAX);
         let (text, mut described) = known.unwrap_or_else(|| {
@@ -69,13 +69,13 @@ impl OpenConnection {
         if !is_known {
             self.refresh_parameter_types(rows, &mut described).await?;
         }
-        let mut written = self.execute(rows, &mut described).await.map_err(classify);
+        let mut written = self.execute(rows, &mut described).await.map_err(classify_write_error);
         // Retry if the cached types were stale: the value may fit a column whose type has just changed.
         if is_known
             && written.as_ref().is_err_and(|error| matches!(error.class, ErrorClass::Value | ErrorClass::Statement))
             && self.refresh_parameter_types(rows, &mut described).await?
         {
-            written = self.execute(rows, &mut described).await.map_err(classify);
+            written = self.execute(rows, &mut described).await.map_err(classify_write_error);
         }
         self.session.statements.insert(text, described);
         written.map(|changed| if rows.is_trial { changed } else { rows.count() })
@@ -92,9 +92,9 @@ impl OpenConnection {
                 )
             };
             // Detect a pooler: the process id that it reports in the handshake is not that of the real backend.
-            let process = self.run("SELECT pg_backend_pid()", &[]).await?.first_number();
+            let process = self.run_query("SELECT pg_backend_pid()", &[]).await?.first_number();
             self.session.route = Some(if process == Some(self.wire.process_id.into()) {
-                self.run(&set_limit(false), &[]).await?;
+                self.run_query(&set_limit(false), &[]).await?;
                 ConnectionRoute::Direct
             } else {
                 ConnectionRoute::Pooled(set_limit(true))
@@ -102,7 +102,7 @@ impl OpenConnection {
         }
         if self.session.prepared.max(self.session.statements.len()) >= PREPARED_MAX {
             if self.session.prepared > 0 {
-                self.run("DEALLOCATE ALL", &[]).await?;
+                self.run_query("DEALLOCATE ALL", &[]).await?;
             }
             self.session = Session { route: self.session.route.take(), ..Session::default() };
         }
@@ -115,11 +115,12 @@ impl OpenConnection {
         rows: &Rows<'_>,
         described: &mut DescribedStatement,
     ) -> Result<bool, WriteError> {
-        let types =
-            self.infer_parameter_types(rows, &described.types).await.map_err(|trouble| match classify(trouble) {
+        let types = self.infer_parameter_types(rows, &described.types).await.map_err(|trouble| {
+            match classify_write_error(trouble) {
                 WriteError { class: ErrorClass::Value, why } => ErrorClass::Statement.into_error(why),
                 other => other,
-            })?;
+            }
+        })?;
         let has_changed = types != described.types;
         if has_changed {
             described.names.clear();
@@ -137,7 +138,7 @@ impl OpenConnection {
         let mut declared: Vec<_> = former.iter().map(|it| it.declared).collect();
         declared.resize(rows.width, UNKNOWN);
         let inferred = loop {
-            self.begin()?;
+            self.begin_transaction()?;
             frontend::parse("", &text, declared.iter().copied(), &mut self.wire.output)?;
             frontend::describe(b'S', "", &mut self.wire.output)?;
             match self.sync_and_wait().await.map(|answer| answer.types) {
@@ -162,7 +163,7 @@ impl OpenConnection {
 
     async fn is_domain_of_bytes(&mut self, oid: Oid) -> Result<bool, ExchangeError> {
         let query = format!("SELECT typsend = 'byteasend'::regproc FROM pg_type WHERE oid = {oid}");
-        Ok(self.run(&query, &[]).await?.rows == [[Value::Boolean(true)]])
+        Ok(self.run_query(&query, &[]).await?.rows == [[Value::Boolean(true)]])
     }
 
     /// Returns the number of rows that the last statement has changed.
@@ -179,20 +180,20 @@ impl OpenConnection {
             if matches!(self.session.route, Some(ConnectionRoute::Direct)) && !names.contains_key(&count) {
                 self.session.prepared += 1;
                 let name = format!("s{}", self.session.prepared);
-                self.begin()?;
+                self.begin_transaction()?;
                 parse(&name, count, &mut self.wire.output)?;
                 self.sync_and_wait().await?;
                 names.insert(count, name);
             }
         }
-        self.begin()?;
+        self.begin_transaction()?;
         let (out, mut unnamed_rows) = (&mut self.wire.output, 0);
         for (count, parameters) in rows.chunks() {
             let name = names.get(&count).map_or("", String::as_str);
             if name.is_empty() && std::mem::replace(&mut unnamed_rows, count) != count {
                 parse(name, count, out)?;
             }
-            bind(name, parameters, types, out)?;
+            encode_bind_message(name, parameters, types, out)?;
             frontend::execute("", 0, out)?;
         }
         // `BEGIN` includes the preceding statements of the pipeline. It comes last, so that an error leaves no transaction
@@ -201,18 +202,18 @@ impl OpenConnection {
         let ending = ["DO $$BEGIN SET CONSTRAINTS ALL IMMEDIATE; END$$", "BEGIN", "ROLLBACK"];
         for command in ending.into_iter().filter(|_| rows.is_trial && rows.count() > 0) {
             frontend::parse("", command, [], out)?;
-            bind("", &[], &[], out)?;
+            encode_bind_message("", &[], &[], out)?;
             frontend::execute("", 0, out)?;
         }
         self.sync_and_wait().await.map(|answer| answer.changed)
     }
 
     /// Starts the messages of a transaction. Behind a pooler, the first message sets the timeouts.
-    fn begin(&mut self) -> Result<(), ExchangeError> {
+    fn begin_transaction(&mut self) -> Result<(), ExchangeError> {
         self.is_idle = false;
         if let Some(ConnectionRoute::Pooled(set_limit)) = &self.session.route {
             frontend::parse("", set_limit, [], &mut self.wire.output)?;
-            bind("", &[], &[], &mut self.wire.output)?;
+            encode_bind_message("", &[], &[], &mut self.wire.output)?;
             frontend::execute("", 0, &mut self.wire.output)?;
         }
         Ok(())
@@ -254,7 +255,7 @@ fn untyped_parameter(trouble: &ExchangeError) -> Option<usize> {
 }
 
 /// Classifies an error by its SQLSTATE: <https://www.postgresql.org/docs/current/errcodes-appendix.html>.
-fn classify(trouble: ExchangeError) -> WriteError {
+fn classify_write_error(trouble: ExchangeError) -> WriteError {
     let (code, message) = match trouble {
         ExchangeError::Server { code, message } => (code, message),
         ExchangeError::Broken(why) => return ErrorClass::Server.into_error(why),
@@ -268,7 +269,8 @@ fn classify(trouble: ExchangeError) -> WriteError {
         "23514" if message.starts_with("no partition") => ErrorClass::Denied,
         // Data exceptions, constraints, the check of a view, and JSON that is nested too deeply.
         _ if is_in(&["22", "23", "44", "54001"]) => ErrorClass::Value,
-        // A value is too large for its index or type. A database that needs a vacuum reports the same code.
+        // A value is too large for its index or type. Check the text too, as a database that needs a vacuum reports the same
+        // code.
         "54000" if ["index row", "array", "tsvector"].iter().any(|word| message.contains(word)) => ErrorClass::Value,
         "42601" if ["in tsvector", "in tsquery"].iter().any(|words| message.contains(words)) => ErrorClass::Value,
         "40001" | "40P01" => ErrorClass::Conflict,
@@ -282,7 +284,7 @@ fn classify(trouble: ExchangeError) -> WriteError {
         // A standby, or a session with other prepared statements than ours. Both need a new connection.
         "25006" | "26000" | "42P05" => ErrorClass::Server,
         _ if is_in(&LOST) || is_in(&OF_SERVER) => ErrorClass::Server,
-        // A prepared statement's result may have other columns now. A check of the statement's text would not detect that.
+        // The result columns of a prepared statement may have changed. Checking the statement's text would not detect that.
         "0A000" => ErrorClass::Unknown,
         _ if is_in(&OF_QUERY) => ErrorClass::Statement,
         _ => ErrorClass::Unknown,

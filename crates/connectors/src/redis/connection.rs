@@ -77,7 +77,8 @@ pub(super) async fn read_replies(
 ) -> Result<Vec<u8>, String> {
     let (mut passed, mut seen, mut missing, mut has_line) = (0, 0, count, false);
     loop {
-        // Each token begins with a line. This check avoids scanning a long line again after each read.
+        // Wait for a line end, as each RESP token begins with a line. This avoids scanning a long line again after each
+        // read.
         if has_line || received[seen..].contains(&b'\n') {
             let mut replies = Replies(&received[passed..]);
             missing = replies.skip_replies(missing).ok_or("the server does not speak the protocol of Redis")?;

@@ -63,7 +63,8 @@ pub(super) fn classify_error(error: &[u8]) -> Fault {
     }
 }
 
-/// True if the cause of a [`Fault::BadQuery`] names a missing privilege or function, a quota, or trouble of the server in a script.
+/// Returns true if the text of a [`Fault::BadQuery`] means a missing privilege or function, an exceeded quota, or a server
+/// problem inside a script.
 pub fn is_denial(cause: &str) -> bool {
     ["NOPERM", "Function not found", "limit exceeded", "quota", "-OOM ", "-READONLY ", "-MISCONF "]
         .iter()

@@ -16,7 +16,8 @@ use crate::fault::Fault;
 
 /// Time to wait for a sentinel's or node's answer before the next is asked in parallel.
 const HEDGE_DELAY: Duration = Duration::from_millis(250);
-/// Age at which the sentinels are asked again. A replaced master confirms writes for some seconds, and then loses them.
+/// Maximum age of the known master's address. It is short, because a replaced master still confirms writes for some seconds,
+/// and then loses them.
 const MASTER_AGE_MAX: Duration = Duration::from_millis(500);
 /// Longest wait for the sentinels while a master is known.
 const SENTINEL_WAIT: Duration = Duration::from_millis(100);
@@ -45,7 +46,7 @@ impl MasterLocator {
     }
 
     /// Returns the master. In a cluster it is any working node, which redirects the commands for other nodes.
-    pub async fn current(self: &Arc<Self>) -> Result<Address, String> {
+    pub async fn current_master(self: &Arc<Self>) -> Result<Address, String> {
         let is_stale = match (&self.kind, &mut self.known.lock().default) {
             (RedisServers::Single, _) => return Ok(self.seeds[0].clone()),
             (RedisServers::Sentinel(_), Some((_, searched))) if searched.elapsed() >= MASTER_AGE_MAX => {
@@ -75,8 +76,8 @@ impl MasterLocator {
     }
 
     /// Stops using a server that cannot take writes.
-    pub fn forget(&self, address: &Address) {
-        self.pool.forget(address);
+    pub fn forget_master(&self, address: &Address) {
+        self.pool.close_idle_connections(address);
         let mut known = self.known.lock();
         known.default.take_if(|(default, _)| default == address);
         known.of_slots.retain(|_, node| node != address);

@@ -39,11 +39,16 @@ impl Pool {
             }
             Ok(replies)
         };
-        self.template.limits.with_answer_timeout(asking).await.flatten().inspect_err(|_| self.forget(address))
+        self.template
+            .limits
+            .with_answer_timeout(asking)
+            .await
+            .flatten()
+            .inspect_err(|_| self.close_idle_connections(address))
     }
 
     /// Closes the idle connections to a server, whose name may have another address by now.
-    pub fn forget(&self, address: &ServerAddress) {
+    pub fn close_idle_connections(&self, address: &ServerAddress) {
         self.idle.lock().remove(address);
     }
 

@@ -27,14 +27,14 @@ pub struct Reader(Topology);
 
 enum Topology {
     /// One server at a time: a single server, or the master that sentinels name.
-    One(Failover<Multiplexed<Opener>>),
+    One(Failover<Multiplexed<RedisConnector>>),
     Cluster(Box<Cluster>),
 }
 
 impl Reader {
     pub fn new(servers: &[Server], kind: &RedisServers, login: Login) -> Reader {
         let login = login.for_servers(kind);
-        let opener = |server| Opener { server, kind: kind.clone(), login: login.clone() };
+        let opener = |server| RedisConnector { server, kind: kind.clone(), login: login.clone() };
         Reader(match (kind, servers.first()) {
             (RedisServers::Cluster, Some(first)) => Topology::Cluster(Box::new(Cluster {
                 template: opener(first.clone()),
@@ -68,7 +68,7 @@ impl Reader {
 }
 
 /// Returns the reply to the last command of a request; `Err`: the connection is lost, or the server cannot serve.
-async fn send_request(server: &Multiplexed<Opener>, request: &Request) -> Result<Reply, String> {
+async fn send_request(server: &Multiplexed<RedisConnector>, request: &Request) -> Result<Reply, String> {
     let attempt = |sender: RequestSender| async move {
         let bytes = sender.send_request(request.clone()).await?;
         let mut replies = Replies(&bytes);
@@ -84,17 +84,17 @@ async fn send_request(server: &Multiplexed<Opener>, request: &Request) -> Result
 
 /// Opens connections to a server, or to the master that this server names as a sentinel.
 #[derive(Clone)]
-struct Opener {
+struct RedisConnector {
     server: Server,
     kind: RedisServers,
     login: Login,
 }
 
-impl OpenConnections for Opener {
+impl OpenConnections for RedisConnector {
     type Handle = RequestSender;
 
     async fn open(&self) -> Result<Connection<RequestSender>, String> {
-        let Opener { server, kind, login } = self;
+        let RedisConnector { server, kind, login } = self;
         let RedisServers::Sentinel(name) = kind else {
             return login.connect(server, &server.address).await.map(RequestSender::spawn);
         };
@@ -119,7 +119,7 @@ impl OpenConnections for Opener {
 /// own.
 struct Cluster {
     /// The opener of the first configured node, cloned for other nodes with their address.
-    template: Opener,
+    template: RedisConnector,
     /// The nodes in the settings.
     seeds: Vec<ServerAddress>,
     nodes: Mutex<KnownNodes>,
@@ -127,7 +127,7 @@ struct Cluster {
 
 #[derive(Default)]
 struct KnownNodes {
-    open: HashMap<ServerAddress, Arc<Multiplexed<Opener>>>,
+    open: HashMap<ServerAddress, Arc<Multiplexed<RedisConnector>>>,
     of_slots: HashMap<u16, ServerAddress>,
     /// The node that answered last. It is asked first about unknown slots, as the first seed may be down or removed.
     last_answered: Option<ServerAddress>,
@@ -160,7 +160,7 @@ impl Cluster {
                     Some(Redirect::Moved(owner)) => next = Some(owner).filter(|owner| !tried.contains(owner)),
                 },
                 Err(why) => {
-                    self.forget(&address);
+                    self.forget_node(&address);
                     reasons.push(format!("{address}: {why}"));
                 }
             }
@@ -176,7 +176,7 @@ impl Cluster {
         all.find(|address| !tried.contains(address)).cloned()
     }
 
-    fn connection_to(&self, address: &ServerAddress) -> Arc<Multiplexed<Opener>> {
+    fn connection_to(&self, address: &ServerAddress) -> Arc<Multiplexed<RedisConnector>> {
         let mut nodes = self.nodes.lock();
         let open = || {
             let mut opener = self.template.clone();
@@ -186,7 +186,7 @@ impl Cluster {
         nodes.open.entry(address.clone()).or_insert_with(open).clone()
     }
 
-    fn forget(&self, address: &ServerAddress) {
+    fn forget_node(&self, address: &ServerAddress) {
         let mut nodes = self.nodes.lock();
         nodes.open.remove(address);
         nodes.last_answered.take_if(|node| node == address);

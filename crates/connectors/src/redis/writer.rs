@@ -39,8 +39,8 @@ pub struct Writer {
     permits: Semaphore,
     replicas: u64,
     replica_wait_ms: u128,
-    /// True if the last `WAIT` failed, so replicas are checked first. Otherwise each retry would write another copy of its
-    /// batch.
+    /// True if the last `WAIT` failed. The replicas are then checked before the next write, because otherwise each retry
+    /// would write its batch again.
     lacks_replicas: AtomicBool,
 }
 
@@ -79,7 +79,7 @@ impl Writer {
     /// Executes each command at most once. A command is a sequence of words, of which the first is its name in upper case.
     pub async fn write<'a>(&self, commands: &[impl Iterator<Item = &'a [u8]> + Clone]) -> Vec<ItemWriteResult> {
         let _permit = self.permits.acquire().await;
-        let default = match self.masters.current().await {
+        let default = match self.masters.current_master().await {
             Ok(address) => address,
             Err(why) => return vec![Some(Err(Fault::NoAnswer(why))); commands.len()],
         };
@@ -120,8 +120,8 @@ impl Writer {
         results
     }
 
-    /// True if a node queues the command in a transaction, which is then discarded. A paused, full or read-only node does
-    /// not.
+    /// Tests whether a node would execute a command, by queuing it in a transaction that is then discarded. A paused, full
+    /// or read-only node refuses to queue it.
     async fn would_execute<'a>(&self, node: &ServerAddress, words: impl Iterator<Item = &'a [u8]> + Clone) -> bool {
         // Replace the values by dummies: they may have caused the timeout, and the check needs only their count.
         let key = first_key(words.clone());
@@ -134,7 +134,7 @@ impl Writer {
             let answer = self.masters.pool.send_request(node, &request).await;
             if !answer.is_ok_and(|bytes| Replies(&bytes).first_error().is_none()) {
                 // The connection may still be in its transaction.
-                self.masters.pool.forget(node);
+                self.masters.pool.close_idle_connections(node);
                 return false;
             }
         }
@@ -184,7 +184,7 @@ impl Writer {
             Err(why) => {
                 let fault = Fault::NoAnswer(format!("Redis at {node}: {why}"));
                 runs.iter_mut().for_each(|run| run.record_results([Err(fault.clone())], results));
-                return self.masters.forget(node);
+                return self.masters.forget_master(node);
             }
         };
         let mut replies = Replies(&bytes);
@@ -200,7 +200,7 @@ impl Writer {
                 _ => {
                     let fault = classify_error(error);
                     if matches!(fault, Fault::NoAnswer(_)) {
-                        self.masters.forget(node);
+                        self.masters.forget_master(node);
                     }
                     run.record_results([Err(fault)], results);
                 }
@@ -247,7 +247,8 @@ impl<'r> SlotCommands<'r> {
         let last = reply_status(replies.next_reply());
         if executed.next() == Some(Token::Array(count as u32)) {
             statuses.fill_with(|| reply_status(executed.next_reply()));
-        // After a refused MULTI, Redis has executed or refused each command by itself.
+        // If Redis has refused MULTI, it has executed or refused each command separately, so the batch fails only if all
+        // commands did.
         } else if first.is_ok() || statuses.iter().all(Result::is_err) {
             return Err(statuses.into_iter().chain([last]).find_map(Result::err).unwrap_or_default());
         }

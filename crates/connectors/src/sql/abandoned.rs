@@ -9,13 +9,13 @@ use tokio::time::Instant;
 
 #[derive(Default)]
 pub(super) struct AbandonedWrites {
-    state: Mutex<State>,
+    state: Mutex<AbandonedWritesState>,
     /// Serializes the checks for waiting commits, so that they need only one connection.
     asking: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
-struct State {
+struct AbandonedWritesState {
     /// The time of the latest abandoned write. `None`: the server has no such write left.
     latest: Option<Instant>,
     /// The permits of the abandoned writes, which still count against the pool size.
@@ -25,7 +25,8 @@ struct State {
 }
 
 impl AbandonedWrites {
-    /// Records an abandoned write and keeps its permit. The pool's last permit is returned instead, as the checks need it.
+    /// Records a write that timed out, and keeps its connection permit. The pool's last permit is returned to the caller
+    /// instead, because the checks for waiting commits need a connection.
     pub fn add(&self, permit: OwnedSemaphorePermit, pool_size: usize) -> Option<OwnedSemaphorePermit> {
         let mut state = self.state.lock();
         state.latest = Some(Instant::now());
@@ -36,8 +37,9 @@ impl AbandonedWrites {
         None
     }
 
-    /// Fails while the server may still work on an abandoned write. `ask` queries that, given the seconds since the latest
-    /// write. A caller that has waited for another caller's query since `began` gets the same error.
+    /// Fails while the server may still be working on an abandoned write. `ask` queries the server, given the seconds since
+    /// the latest such write. If another caller's query has failed since `began`, that error is returned without a new
+    /// query.
     pub async fn check<F: Future<Output = Result<(), String>>>(
         &self,
         began: Instant,
@@ -48,16 +50,16 @@ impl AbandonedWrites {
         }
         let _turn = self.asking.lock().await;
         let latest = match &*self.state.lock() {
-            State { latest: None, .. } => return Ok(()),
-            State { refusal: Some((at, why)), .. } if *at > began => return Err(why.clone()),
-            State { latest: Some(latest), .. } => *latest,
+            AbandonedWritesState { latest: None, .. } => return Ok(()),
+            AbandonedWritesState { refusal: Some((at, why)), .. } if *at > began => return Err(why.clone()),
+            AbandonedWritesState { latest: Some(latest), .. } => *latest,
         };
         let answer = ask(latest.elapsed().as_secs_f64()).await;
         let mut state = self.state.lock();
         match &answer {
             Err(why) => state.refusal = Some((Instant::now(), why.clone())),
-            Ok(()) if state.latest == Some(latest) => *state = State::default(),
-            // The answer does not cover a write that was given up meanwhile.
+            Ok(()) if state.latest == Some(latest) => *state = AbandonedWritesState::default(),
+            // Another write was abandoned during the query, so this answer does not clear the state.
             Ok(()) => {}
         }
         answer

@@ -76,12 +76,13 @@ impl<D: Database> WritePool<D> {
             // The box keeps the large state of a TLS handshake out of the future of each batch.
             None => Box::pin(server.limits.with_connect_timeout(D::connect(server, &self.account)))
                 .await
-                .map_err(|why| ErrorClass::Server.into_error(self.with_address(&why)))?,
+                .map_err(|why| ErrorClass::Server.into_error(self.prefix_with_server_address(&why)))?,
         };
-        // The server's timeout is shorter. Otherwise retries behind a lock would use up its connections, and all commit in
-        // the end.
+        // Give the server a shorter timeout than the client's. Otherwise retries that wait for a lock would use up the
+        // server's connections, and would all commit in the end.
         let written = server.limits.with_answer_timeout(connection.write(rows, server.limits.answer * 4 / 5)).await;
-        // Cancel the write on the pool's last free connection. In a pool of one it stays, as it shows how long commits wait.
+        // Cancel a timed-out write if it used the pool's last free connection. In a pool of size one it is not cancelled,
+        // because it shows how long commits wait.
         if written.is_err()
             && let Some(_turn) = self.abandoned.add(turn, self.size)
             && self.size > 1
@@ -93,7 +94,7 @@ impl<D: Database> WritePool<D> {
             // Close the idle connections, so that new connections reach the server that now has the host name or address.
             Err(WriteError { class: ErrorClass::Server | ErrorClass::Timeout | ErrorClass::SlowRow, why }) => {
                 idle.lock().clear();
-                *why = self.with_address(why);
+                *why = self.prefix_with_server_address(why);
             }
             Err(WriteError { class: ErrorClass::Unknown, .. }) => {}
             _ => idle.lock().extend(connection.is_usable().then(|| (connection, Instant::now()))),
@@ -105,10 +106,13 @@ impl<D: Database> WritePool<D> {
     pub async fn check(&self) -> Result<(), String> {
         let _turn = self.acquire_permit().await?;
         let answer = self.pool.look_up(&self.account, D::IS_READ_ONLY, &[]).await;
-        let table = answer.map_err(Fault::NoAnswer).flatten().map_err(|fault| self.with_address(fault.reason()))?;
+        let table = answer
+            .map_err(Fault::NoAnswer)
+            .flatten()
+            .map_err(|fault| self.prefix_with_server_address(fault.reason()))?;
         if table.first_number() == Some(1) {
             self.pool.idle.lock().clear();
-            return Err(self.with_address("the server is read-only"));
+            return Err(self.prefix_with_server_address("the server is read-only"));
         }
         Ok(())
     }
@@ -124,16 +128,16 @@ impl<D: Database> WritePool<D> {
     async fn ask_for_waiting_commits(&self, seconds: f64) -> Result<(), String> {
         let seconds = format!("{seconds:.3}");
         let answer = self.pool.look_up(&self.account, D::WAITING_COMMITS, &[Some(&seconds)]).await;
-        match answer.map_err(|why| self.with_address(&why))? {
+        match answer.map_err(|why| self.prefix_with_server_address(&why))? {
             Ok(table) if table.first_number() > Some(0) => {
-                Err(self.with_address("commits wait for a synchronous standby"))
+                Err(self.prefix_with_server_address("commits wait for a synchronous standby"))
             }
             // An error is ignored: a server that is only protocol-compatible may refuse this query.
             _ => Ok(()),
         }
     }
 
-    fn with_address(&self, why: &str) -> String {
+    fn prefix_with_server_address(&self, why: &str) -> String {
         format!("{}: {why}", self.pool.server.address)
     }
 }

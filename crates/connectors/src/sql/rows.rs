@@ -66,8 +66,8 @@ impl Parameter<'_> {
 /// A statement, and its parameters for each row to write.
 pub struct Rows<'a> {
     pub statement: Statement<'a>,
-    /// True if the rows are written and rolled back, to test the server. They are not written if the server could not roll
-    /// them back. The write returns the number of rows that it has changed.
+    /// True for a test write, which is rolled back. If the server could not roll the rows back, they are not written at all.
+    /// The write returns the number of rows that it has changed.
     pub is_trial: bool,
     /// Number of parameters of one row.
     pub(crate) width: usize,

@@ -9,8 +9,8 @@ use crate::id::ReplicaId;
 use crate::lineage::Usage;
 use crate::{Effect, Event, FORMAT_2_RULES, Machine, MemberState, NodeKey, Now, codec};
 
-/// Milliseconds to wait for the restart of a peer whose process has ended. A firewall that rejects connections looks the
-/// same, so a refused connection only shortens the wait: the histories still merge as after any split.
+/// Milliseconds to wait for the restart of a peer whose process seems to have ended. A firewall that rejects connections
+/// looks the same, so this only shortens the wait: the Raft histories are still merged as after any network split.
 const ENDED_MS: u64 = 1_500;
 /// A [`crate::Setup::alone_after`] above this limit is used as it is, and not adapted to the state of the other node.
 const ADAPTED_MS_MAX: u64 = 10_000;
@@ -31,15 +31,16 @@ impl<M: Machine, T> Group<M, T> {
         match (self.peers.member_state(other), self.peers.last_status(other)) {
             _ if setting > ADAPTED_MS_MAX => setting,
             (MemberState::Ended, _) => setting.min(ENDED_MS),
-            // A stalled disk, a lossy link and a node that starts together with this one are likely to recover.
+            // Wait twice as long if the peer has a stalled disk or a lossy link, or is starting: it is likely to recover.
             (MemberState::Running, _) | (_, None) => (2 * setting).min(ADAPTED_MS_MAX),
             _ => setting,
         }
     }
 
     pub(super) fn continue_alone(&mut self, without: NodeKey, now: Now) {
-        let (has_waiting, has_begun) = (self.proposals.has_client_proposals(), self.proposals.has_begun());
-        self.found_next_generation(Some(without), now);
+        let (has_waiting, has_begun) =
+            (self.proposals.has_client_proposals(), self.proposals.is_first_proposal_applied());
+        self.create_next_generation(Some(without), now);
         self.machine.begin_fork(self.setup.node < without);
         self.lineage.usage = if has_waiting {
             Usage::Served
@@ -52,11 +53,12 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     /// Returns the peer of a two-node cluster, if it is silent or its disk is stuck, and there is no quorum without it.
-    /// Returns `None` while the rules of format 1 apply, as such a node could not merge afterwards.
+    /// Returns `None` if the peer runs a release with storage format 1, which cannot merge Raft histories afterwards.
     fn unresponsive_peer(&self, engine: &RaftEngine, now: Now) -> Option<NodeKey> {
         let is_stuck = |status: &Status| status.is_stuck && status.group == Some(engine.group);
-        let may_go_on = !self.is_stopping && !self.is_founding_blocked(now) && self.machine.rules() >= FORMAT_2_RULES;
-        // A leader takes up to two seconds to notice that it has lost its quorum.
+        let may_go_on =
+            !self.is_stopping && !self.is_bootstrap_blocked(now) && self.machine.applied_version() >= FORMAT_2_RULES;
+        // Do not rely on the known leader alone: a leader takes up to two seconds to notice that it has lost its quorum.
         let is_leaderless = engine.leader().is_none() || self.peers.running().next().is_none();
         // A single voter needs no peer: it elects itself when its checkpoint is written, however long that takes.
         let needs_other = is_leaderless && !self.is_only_voter(engine);
@@ -81,29 +83,29 @@ impl<M: Machine, T> Group<M, T> {
         engine.log().replicas.voters == [self.replica]
     }
 
-    /// Returns the generation of a rival history that would replace the local one, although clients have used the rival
-    /// less.
-    pub(super) fn less_used_rival(&self, now: Now) -> Option<u32> {
+    /// Returns the generation of the peer's separate Raft history if that history would replace the local history, although
+    /// clients have used it less.
+    pub(super) fn less_used_peer_generation(&self, now: Now) -> Option<u32> {
         let engine = self.engine.as_ref().filter(|engine| self.is_only_voter(engine))?;
         let rival = self.peers.recent_statuses(now.at).max_by_key(|status| status.group)?;
         let group = rival.group.filter(|group| *group > engine.group)?;
-        // An old copy of the data lacks what clients did before the rival went on alone.
+        // Check that the local log is not an old backup, which would lack entries from before the peer began to run alone.
         let is_ahead = rival.parent.is_some_and(|parent| (engine.group, engine.last_entry_id().1) > parent);
         (is_ahead && rival.usage < self.lineage.usage).then_some(group.generation)
     }
 
-    /// Continues in a generation above that of a rival history, so that nodes of all releases agree on the winner.
-    pub(super) fn outrank_rival(&mut self, rival: u32, now: Now) {
-        // Keep the earlier founding, because it is still the point where the two histories have diverged.
+    /// Starts a Raft log generation above that of the peer's separate history, so that all releases agree on the winner.
+    pub(super) fn outrank_peer_generation(&mut self, rival: u32, now: Now) {
+        // Keep the start point of the earlier generation, because that is still where the two Raft histories diverged.
         let earlier = self.lineage.founding;
-        self.found_generation_above(rival, None, now);
+        self.create_generation_above(rival, None, now);
         self.lineage.founding = earlier.or(self.lineage.founding);
     }
 
     /// Marks this history as used by clients. The mark is written to the journal before the entry that uses the history.
     pub(super) fn mark_history_used(&mut self) {
         if std::mem::replace(&mut self.lineage.usage, Usage::Served) != Usage::Served {
-            self.journal.append_used_mark(&mut self.out);
+            self.journal.append_history_used_marker(&mut self.out);
         }
     }
 }

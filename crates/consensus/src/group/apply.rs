@@ -8,7 +8,7 @@ use crate::clock::LogClock;
 use crate::entry::{EntryApplier, LocalProcess};
 use crate::{Machine, Now, Setup, codec};
 
-/// The size of a span of the archive is [`Setup::log_bytes`] divided by this number.
+/// Each range of archived entries that is read from disk at once has [`Setup::log_bytes`] divided by this number of bytes.
 const SPANS: u64 = 32;
 
 impl<M: Machine, T> Group<M, T> {
@@ -66,7 +66,12 @@ impl<M: Machine, T> Group<M, T> {
     fn apply(&mut self, entry: &Entry, now: Now) -> bool {
         let Some(engine) = &mut self.engine else { return true };
         let Setup { node, run, .. } = self.setup;
-        let own = Some(LocalProcess { node, run, has_begun: self.proposals.has_begun(), term: self.own_term });
+        let own = Some(LocalProcess {
+            node,
+            run,
+            has_begun: self.proposals.is_first_proposal_applied(),
+            term: self.own_term,
+        });
         let (machine, ledger, journal, out) = (&mut self.machine, &mut self.ledger, &mut self.journal, &mut self.out);
         let mut applier = EntryApplier { machine, ledger, log: engine.log_mut(), journal, out, own };
         let earlier = self.progress.take();

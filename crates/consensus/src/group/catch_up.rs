@@ -4,12 +4,12 @@ use super::Group;
 use crate::archive::EntrySpan;
 use crate::{JournalRead, Machine, Now};
 
-/// For a running replica, the log on disk may reach [`crate::Setup::log_bytes`] times this factor, however small the state
-/// is. The log in memory, and the log for an absent replica, get `log_bytes` divided by this factor.
+/// For a running replica that lags, the Raft log on disk may grow to [`crate::Setup::log_bytes`] times this factor. The log
+/// in memory, and the log kept for an absent replica, are limited to `log_bytes` divided by this factor.
 const RUNNING_FACTOR: u64 = 8;
 
 impl<M: Machine, T> Group<M, T> {
-    pub(super) fn send_archived(&mut self, now: Now) {
+    pub(super) fn send_archived_entries(&mut self, now: Now) {
         let (Some(engine), Some(leadership)) = (&mut self.engine, &mut self.leadership) else { return };
         leadership.budget.refill(self.setup.move_rate, now.at, self.journal.end);
         leadership.spans.retain(|(ticket, span)| {
@@ -17,7 +17,7 @@ impl<M: Machine, T> Group<M, T> {
         });
         let group = Some(engine.group);
         let follows = |node| self.peers.status(node, now.at).is_some_and(|s| s.group == group && !s.is_stuck);
-        for span in engine.send_archived(follows) {
+        for span in engine.send_archived_entries(follows) {
             let is_read = |(_, other): &(u64, EntrySpan)| other.entries.start == span.entries.start;
             if leadership.budget.has_credit() && !leadership.spans.iter().any(is_read) {
                 leadership.budget.spend(span.records.end - span.records.start);
@@ -36,7 +36,7 @@ impl<M: Machine, T> Group<M, T> {
             true => [0, unit / RUNNING_FACTOR],
             false => [unit / RUNNING_FACTOR, unit * RUNNING_FACTOR].map(|least| least.max(2 * snapshot)),
         };
-        let by_all = self.peers.applied_by_all(engine.group).min(engine.matched_by_all());
+        let by_all = self.peers.applied_by_all(engine.group).min(engine.lowest_match_index());
         engine.trim_archive(by_all.max(engine.log().archive.withheld), 0);
         if self.leadership.as_ref().is_none_or(|leadership| leadership.snapshots.is_empty()) {
             engine.trim_archive(self.peers.applied_by_running(engine.group), for_absent);

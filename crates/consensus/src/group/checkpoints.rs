@@ -6,8 +6,8 @@ use crate::blob::{merge_extents, total_bytes};
 use crate::journal::{CheckpointHeader, STUCK_MS};
 use crate::{CheckpointStep, Effect, Image, LiveBlobSet, Machine, Now, WorkSinceCheckpoint};
 
-/// The log between two checkpoints is `LOG_PER_IMAGE` times as large as an image, which is written twice. For large images
-/// it is capped at [`crate::Setup::log_bytes`] times `LOG_FACTOR_MAX`, which limits the time of a start.
+/// The Raft log grows to `LOG_PER_IMAGE` times the checkpoint size before the next checkpoint, which is written twice. To
+/// limit the start time, the log never exceeds [`crate::Setup::log_bytes`] times `LOG_FACTOR_MAX`.
 const LOG_PER_IMAGE: u64 = 16;
 const LOG_FACTOR_MAX: u64 = 16;
 /// Milliseconds without a new entry after which a checkpoint is written even if it frees little space.
@@ -31,7 +31,7 @@ pub(super) struct Checkpoints<I> {
     /// True if the membership has changed, which needs a checkpoint: a start with a damaged log reads the members from
     /// there.
     pub is_wanted: bool,
-    /// The address of the last checkpoint, the address before which only its blobs were kept, and the size of these blobs.
+    /// The journal address of the last checkpoint. Before `collected` only its blobs were kept; `live_bytes` is their size.
     address: u64,
     collected: u64,
     live_bytes: u64,
@@ -82,8 +82,8 @@ impl<I> Checkpoints<I> {
         (self.writing, self.step, self.required_since) = (None, None, Some(now.at));
     }
 
-    /// Makes a stop wait for a new checkpoint if later entries use new rules: an earlier release would replay them
-    /// differently.
+    /// Makes a stop wait for a new checkpoint if the entries after the last checkpoint use new state machine behaviour,
+    /// because an earlier release would replay them differently.
     pub fn prepare_stop(&mut self, end: u64) {
         if self.work.has_new_rules || self.writing.as_ref().is_some_and(|writing| writing.work.has_new_rules) {
             self.awaited = Some(end);
@@ -94,7 +94,7 @@ impl<I> Checkpoints<I> {
         self.required_since.is_some()
     }
 
-    pub fn is_waiting(&self, now: Now) -> bool {
+    pub fn is_start_postponed(&self, now: Now) -> bool {
         self.waits_until.is_some_and(|until| now.at < until)
     }
 
@@ -129,8 +129,8 @@ impl<M: Machine, T> Group<M, T> {
 
     /// Asks for the next step of a checkpoint when the last one is done.
     pub(super) fn write_checkpoint(&mut self, now: Now) {
-        let (applied, all) = (self.applied(), &mut self.checkpoints);
-        all.work = all.work + self.machine.take_work();
+        let (applied, all) = (self.applied_index(), &mut self.checkpoints);
+        all.work = all.work + self.machine.take_work_since_checkpoint();
         if all.quiet.0 != applied {
             all.quiet = (applied, now.at);
         }
@@ -186,7 +186,7 @@ impl<M: Machine, T> Group<M, T> {
         [log, snapshot, self.machine.lowest_loadable_address()].into_iter().flatten().fold(self.journal.end, u64::min)
     }
 
-    /// True if the log has outgrown the image or a good part of the disk can be freed, and there is space for a checkpoint.
+    /// True if there is space for a checkpoint, and the Raft log has grown large or a good part of the disk can be freed.
     fn is_checkpoint_due(&self, now: Now) -> bool {
         let (all, unit, image) = (&self.checkpoints, self.setup.log_bytes, self.machine.size().image);
         let interval = (LOG_PER_IMAGE * image).min((LOG_FACTOR_MAX * unit).max(2 * image)).max(unit);

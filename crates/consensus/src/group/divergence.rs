@@ -8,7 +8,7 @@ use crate::journal::SnapshotHead;
 use crate::ledger::ProposalLedger;
 use crate::{Effect, Event, Fork, Machine, Now};
 
-/// Milliseconds for which a leader has to contradict committed entries. A deposed leader may do so too, but steps down sooner.
+/// Milliseconds of conflict with a leader's log that prove a divergence. A deposed leader steps down sooner.
 const CONTRADICTION_MS: u64 = 2_000;
 
 impl<M: Machine, T> Group<M, T> {
@@ -19,7 +19,7 @@ impl<M: Machine, T> Group<M, T> {
             return;
         }
         if regard.applied > engine.last_entry_id().1 {
-            // If this node has led since its start, it has added entries to the old copy, and the log has diverged.
+            // If this node has been leader since its start, it has extended the outdated journal, and the log has diverged.
             if self.own_term == 0 {
                 self.renew_replica_id(Event::OldCopy, now)
             } else {
@@ -38,9 +38,9 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     /// True if a snapshot of this group lacks entries that are applied here.
-    pub(super) fn is_contradicted_by(&self, head: &SnapshotHead) -> bool {
+    pub(super) fn conflicts_with_snapshot(&self, head: &SnapshotHead) -> bool {
         self.engine.as_ref().filter(|engine| engine.group == head.group).is_some_and(|engine| {
-            engine.contradicts(head.term, head.index)
+            engine.conflicts_with_applied(head.term, head.index)
                 || (head.index >= engine.applied && !head.ledger.includes(&self.ledger))
         })
     }

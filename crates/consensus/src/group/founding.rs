@@ -19,7 +19,7 @@ use crate::plan::Change;
 use crate::recovery::RecoveredReplica;
 use crate::{Effect, Event, Machine, MemberState, NodeKey, Now, codec};
 
-/// Milliseconds for which a survivor must have the longest log before it takes over. The other statuses are final by then.
+/// Milliseconds for which a surviving node must have the longest log before it restarts the Raft group without a quorum.
 const HEIR_MS: u64 = 1_200;
 
 impl<M: Machine, T> Group<M, T> {
@@ -40,8 +40,8 @@ impl<M: Machine, T> Group<M, T> {
         self.engine.insert(RaftEngine::new(group, self.replica, log, applied)).wait_for_sync(sync);
     }
 
-    /// Takes a new replica id after a loss of records. The rest of the log is valid, but earlier votes and confirmations are
-    /// not.
+    /// Takes a new replica id after journal records were lost. The rest of the log is valid, but the votes and
+    /// acknowledgements of the old id are not.
     pub(super) fn renew_replica_id(&mut self, why: Event, now: Now) {
         self.finish_entry(now);
         self.replica = ReplicaId::new(self.setup.node, &mut self.dice);
@@ -52,30 +52,30 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     /// Sets whether this node may create a new Raft log. It must not while its cluster may only be unreachable.
-    pub fn set_may_found(&mut self, may_found: bool) {
+    pub fn set_may_bootstrap(&mut self, may_found: bool) {
         self.may_found = may_found;
     }
 
-    /// True while [`Group::set_may_found`] keeps this node without a log, or with a log whose members it has forgotten.
-    pub fn is_founding_blocked(&self, now: Now) -> bool {
+    /// True while this node may not create a Raft log, and so has no log, or a log whose members it has forgotten.
+    pub fn is_bootstrap_blocked(&self, now: Now) -> bool {
         let had_others = |engine: &RaftEngine| engine.log().replicas.all().any(|id| id.node() != self.setup.node);
         let has_lost_members = self.peers.is_empty() && self.engine.as_ref().is_some_and(had_others);
         !self.may_found && (!self.exists(now) || has_lost_members)
     }
 
-    /// True until a new log generation that this node has founded is on disk. Only that write commits the last entries of
-    /// the former generation, so their output has to wait.
-    pub fn is_founding(&self) -> bool {
+    /// True until a new Raft log generation that this node has created is on disk. Only that write commits the last entries
+    /// of the former generation, so their output has to wait.
+    pub fn is_bootstrapping(&self) -> bool {
         self.lineage.founding.is_some() && self.own_term == 0 && self.checkpoints.is_required()
     }
 
-    pub(super) fn found_generation_if_due(&mut self, now: Now) {
+    pub(super) fn create_generation_if_due(&mut self, now: Now) {
         let missed = self.advance_alone_countdown(now);
         let Some(engine) = &self.engine else {
             let is_first = self.peers.members().all(|node| node > self.setup.node);
             if is_first && self.may_found && self.silent_nodes(now).is_empty() && !self.is_superseded(now) {
                 self.clock = LogClock::new(0, 0, now);
-                self.found_history(1, 0, now);
+                self.create_history(1, 0, now);
                 self.proposals.push_salvaged();
                 self.out.push(Effect::Event(Event::Founded));
             }
@@ -95,23 +95,23 @@ impl<M: Machine, T> Group<M, T> {
         if let Some(gone) = gone.filter(|_| is_last || is_over) {
             // A single node that was renamed has a new identity, but still has all its records.
             let is_renamed = self.peers.is_empty() && self.was_only_copy;
-            self.found_next_generation(None, now);
+            self.create_next_generation(None, now);
             self.lineage.usage = Usage::Served;
             self.out.push(Effect::Event(if is_renamed { Event::Founded } else { Event::Recovered { gone } }));
         } else if let Some(without) = missed {
             self.continue_alone(without, now);
-        } else if let Some(rival) = self.less_used_rival(now) {
-            self.outrank_rival(rival, now);
+        } else if let Some(rival) = self.less_used_peer_generation(now) {
+            self.outrank_peer_generation(rival, now);
         }
     }
 
-    /// Founds the next generation of the Raft log, with all entries of the current generation.
-    pub(super) fn found_next_generation(&mut self, without: Option<NodeKey>, now: Now) {
-        self.found_generation_above(0, without, now);
+    /// Creates the next generation of the Raft log, with all entries of the current generation.
+    pub(super) fn create_next_generation(&mut self, without: Option<NodeKey>, now: Now) {
+        self.create_generation_above(0, without, now);
     }
 
-    /// Founds the next generation of the Raft log, with a number that is also higher than `other`.
-    pub(super) fn found_generation_above(&mut self, other: u32, without: Option<NodeKey>, now: Now) {
+    /// Creates the next generation of the Raft log, with a generation number that is also higher than `other`.
+    pub(super) fn create_generation_above(&mut self, other: u32, without: Option<NodeKey>, now: Now) {
         let Some(engine) = &self.engine else { return };
         let (group, last) = (engine.group, engine.last_entry_id());
         let unapplied = engine.log().located_entries_after(engine.applied).next();
@@ -119,18 +119,18 @@ impl<M: Machine, T> Group<M, T> {
         let committed = LogPrefix(group, engine.last_applied());
         self.lineage.record_new_generation(LogPrefix(group, last), GenerationStart { committed, address, without });
         self.apply_remaining_entries(now);
-        self.found_history(group.generation.max(other) + 1, last.1, now);
+        self.create_history(group.generation.max(other) + 1, last.1, now);
     }
 
     /// Returns the voters that are gone for good, if the others are no quorum and this node has the longest log of all survivors.
     fn gone_voters_if_successor(&self, engine: &RaftEngine, now: Now) -> Option<Vec<NodeKey>> {
-        let must_wait = self.is_superseded(now) || self.is_founding_blocked(now) || !self.silent_nodes(now).is_empty();
+        let must_wait = self.is_superseded(now) || self.is_bootstrap_blocked(now) || !self.silent_nodes(now).is_empty();
         if engine.leader().is_some() || must_wait {
             return None;
         }
         let others = || self.peers.recent_statuses(now.at).filter(|status| status.group == Some(engine.group));
-        // If all survivors are damaged, wait for absent nodes: damaged logs may lack the entries that made others voters,
-        // and a node that was cleaned away may be such a voter. Otherwise the longest log has all entries of an intact log.
+        // If the logs of all survivors are damaged, wait for absent nodes: a node removed by autoclean may be a voter that
+        // only the lost entries name. If one log is intact, the longest log has all its entries.
         let mut survivors = others().map(|status| status.replica).chain([self.replica]).chain(self.torn_id);
         let are_all_damaged = survivors.all(|own| engine.log().replicas.all().all(|id| id != own));
         if are_all_damaged && self.peers.absent().next().is_some() {
@@ -141,12 +141,14 @@ impl<M: Machine, T> Group<M, T> {
         is_longest.then(|| self.gone_voters_if_no_quorum(engine, now)).flatten()
     }
 
-    /// Returns the voters that are permanently gone if the others are no quorum, now or after membership changes that each
-    /// leader has to apply. A node that has already applied those could not be elected, and its log is not the longest.
+    /// Returns the permanently gone voters if the rest are no quorum, now or after pending membership changes that every
+    /// leader must apply. A node that has already applied these changes could not be elected, and lacks the longest log.
     fn gone_voters_if_no_quorum(&self, engine: &RaftEngine, now: Now) -> Option<Vec<NodeKey>> {
         let is_gone = |id: &ReplicaId| {
             *id != self.replica
-                && (id.node() == self.setup.node || self.is_forgotten(id.node()) || self.peers.is_gone(*id, now.at))
+                && (id.node() == self.setup.node
+                    || self.is_permanently_gone(id.node())
+                    || self.peers.is_gone(*id, now.at))
         };
         let mut voters = engine.log().replicas.voters.clone();
         let mut changes = engine.log().entries_after(engine.applied).filter(|e| e.entry_type != EntryType::EntryNormal);
@@ -176,11 +178,11 @@ impl<M: Machine, T> Group<M, T> {
         let replicas = self.engine.iter().flat_map(|engine| engine.log().replicas.all());
         let mut nodes: Vec<NodeKey> = replicas.map(ReplicaId::node).chain(self.peers.members()).collect();
         if nodes.is_empty() {
-            // A node without state and without members may be the one that is cut off.
+            // Also count the nodes removed by autoclean: this node has no state and no members, so it may itself be cut off.
             nodes.extend(self.peers.absent());
         }
         nodes.retain(|node| {
-            *node != self.setup.node && !self.is_forgotten(*node) && self.peers.status(*node, now.at).is_none()
+            *node != self.setup.node && !self.is_permanently_gone(*node) && self.peers.status(*node, now.at).is_none()
         });
         nodes.sort_unstable();
         nodes.dedup();
@@ -189,12 +191,12 @@ impl<M: Machine, T> Group<M, T> {
 
     /// True if a node is permanently gone. If this node knows no peer at all, its journal is from an earlier cluster, and
     /// all are gone.
-    fn is_forgotten(&self, node: NodeKey) -> bool {
+    fn is_permanently_gone(&self, node: NodeKey) -> bool {
         self.peers.member_state(node) == MemberState::Gone || self.peers.is_empty()
     }
 
     /// Begins a Raft history with the current state, after the entry `last`, and with this replica as the only member.
-    fn found_history(&mut self, generation: u32, last: u64, now: Now) {
+    fn create_history(&mut self, generation: u32, last: u64, now: Now) {
         let group = GroupId { generation, founded_at: Reverse(now.unix), founder: self.setup.node };
         let log = Log::empty_after(last + 1, 1, Replicas { voters: vec![self.replica], learners: Vec::new() });
         self.engine = Some(RaftEngine::new(group, self.replica, log, last + 1));

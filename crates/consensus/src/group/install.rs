@@ -64,7 +64,7 @@ impl<M: Machine, T> Group<M, T> {
             }
             (SnapshotPart::Piece(piece), Some(mut incoming)) => {
                 incoming.bytes += piece.0.len() as u64;
-                M::load(&mut incoming.loader, piece.0, &incoming.moves).then_some(incoming)
+                M::load_image_piece(&mut incoming.loader, piece.0, &incoming.moves).then_some(incoming)
             }
             (SnapshotPart::End { leader, term }, Some(incoming)) => {
                 return self.install_snapshot(incoming, leader, term, now);
@@ -86,7 +86,7 @@ impl<M: Machine, T> Group<M, T> {
         total: u64,
         now: Now,
     ) -> Option<IncomingSnapshot<M::Loader>> {
-        let stays = Some(head.group) < self.id() || self.less_used_rival(now).is_some();
+        let stays = Some(head.group) < self.id() || self.less_used_peer_generation(now).is_some();
         if stays || self.checkpoints.is_required() || self.capacity.holds_old_state {
             return None;
         }
@@ -97,7 +97,7 @@ impl<M: Machine, T> Group<M, T> {
         let is_other = self.id().is_some_and(|own| own != head.group);
         let fork = self.fork_from_snapshot(&head, &ancestors).filter(|_| is_other);
         let is_obsolete = self.engine.as_ref().is_some_and(|own| match head.group == own.group {
-            true => head.index > own.applied && !self.is_contradicted_by(&head),
+            true => head.index > own.applied && !self.conflicts_with_snapshot(&head),
             false => fork.is_none(),
         });
         if !self.snapshot_fits(total, 0) {
@@ -110,8 +110,8 @@ impl<M: Machine, T> Group<M, T> {
             return None;
         }
         self.unfit_snapshot = None;
-        // The new state is probably as large as the old one, so drop the old one if both do not fit. A small state is not
-        // worth the lost vote.
+        // The new state is probably as large as the old state, so drop the old state if both do not fit. A small state is
+        // kept, because dropping it costs this replica its vote.
         if (is_obsolete || fork.is_some())
             && self.machine.size().memory > self.capacity.memory_free.max(SMALL_STATE_BYTES)
             && self.may_give_up_vote(&head, now)
@@ -142,15 +142,15 @@ impl<M: Machine, T> Group<M, T> {
     /// Keeps the part of the local history that the replacing history has to import.
     fn preserve_for_merge(&mut self, fork: Fork) {
         if self.is_unused_since(fork) {
-            self.proposals.salvaged.extend(self.machine.salvage_output(fork));
+            self.proposals.salvaged.extend(self.machine.salvage_emitted_output(fork));
         } else {
             self.set_aside_for_import(fork);
             self.out.push(Effect::Event(Event::Merged));
         }
     }
 
-    /// True if no client has used this history since the fork. The default fork lies before this node went on alone, so it
-    /// never counts.
+    /// True if no client has used this Raft history since `fork`. Always false for the default fork, which lies before the
+    /// time at which this node began to run alone.
     fn is_unused_since(&self, fork: Fork) -> bool {
         self.lineage.usage == Usage::Unused && fork != Fork::default()
     }
@@ -169,8 +169,8 @@ impl<M: Machine, T> Group<M, T> {
     /// The part of the local history that the history of a snapshot lacks.
     fn fork_from_snapshot(&self, head: &SnapshotHead, ancestors: &[LogPrefix]) -> Option<Fork> {
         let own = self.engine.as_ref()?;
-        // A single voter has confirmed each entry on its disk, but after a start it applies the last entries only as a
-        // leader. The entry that removed the other node's vote may be among them, if that node has got it.
+        // A single voter has committed every entry on its disk, but after a start it applies the last entries only once it
+        // is leader. These may include the entry that removed the other node's vote, if that node has received it.
         let voters = &own.log().replicas.voters;
         let change = own.log().entries_after(own.applied).find(|entry| entry.entry_type != EntryType::EntryNormal);
         let has_changed = change.is_some_and(|it| LogPrefix(own.group, (it.term, it.index)).is_in(ancestors));
@@ -198,7 +198,7 @@ impl<M: Machine, T> Group<M, T> {
 
     fn install_snapshot(&mut self, incoming: IncomingSnapshot<M::Loader>, leader: ReplicaId, term: u64, now: Now) {
         let IncomingSnapshot { head, ancestors, loader, bytes, .. } = incoming;
-        if self.is_contradicted_by(&head) {
+        if self.conflicts_with_snapshot(&head) {
             return self.recover_from_divergence(now);
         }
         let is_sequel = Some(head.group) == self.id();

@@ -19,7 +19,7 @@ use crate::{Effect, Event, Machine, MemberState, NodeKey, Now, codec};
 const UNDER_WAY_MAX: u64 = 2;
 /// Full entries may exceed `UNDER_WAY_MAX` up to this number of bytes in flight, so that the disk has work when a sync ends.
 const UNDER_WAY_BYTES: usize = 4 << 20;
-/// An entry takes no further proposal once it has this number of bytes.
+/// Size at which a Raft log entry is full and takes no further proposal.
 const ENTRY_BYTES: usize = 256 << 10;
 /// Maximum number of bytes of proposals that wait for an entry. Further proposals are dropped, and their nodes repeat them.
 const QUEUE_BYTES_MAX: usize = 32 << 20;
@@ -31,7 +31,7 @@ const DOWN_MS: u64 = 1_000;
 const SILENT_MS: u64 = 5_000;
 /// Milliseconds of silence after which a learner takes the place of a voter.
 const REPLACE_MS: u64 = 10_000;
-/// Milliseconds before a stop changes the voters. Nodes that all stop at once keep their votes, so that any quorum can start again.
+/// Milliseconds before a stopping node loses its vote. Nodes that all stop at once stay voters, so any quorum can restart.
 const STOPS_MS: u64 = 500;
 /// Milliseconds of silence after which a stopping node has probably exited.
 pub(super) const STOPPED_MS: u64 = 300;
@@ -42,9 +42,9 @@ const CAUGHT_UP: u64 = 16;
 pub(super) struct Leadership<I> {
     queue: VecDeque<Proposal<Bytes>>,
     queue_bytes: usize,
-    /// The ledger as it will be when all entries are applied.
+    /// The ledger of applied proposals as it will be once all appended entries are applied.
     ahead: Option<ProposalLedger>,
-    /// The version of the state machine rules that will be in force when all entries are applied.
+    /// The state machine version that will be in force once all appended entries are applied.
     rules: Option<u8>,
     /// True if the last membership plan found something to change, so that the next plan does not wait for a tick.
     is_changing: bool,
@@ -96,7 +96,7 @@ impl<M: Machine, T> Group<M, T> {
         let may_follow = || {
             leadership.queue_bytes >= ENTRY_BYTES
                 && engine.unapplied_bytes() < UNDER_WAY_BYTES
-                && !self.checkpoints.is_waiting(now)
+                && !self.checkpoints.is_start_postponed(now)
         };
         if !engine.may_propose() || (under_way >= UNDER_WAY_MAX && !may_follow()) {
             return;
@@ -107,10 +107,10 @@ impl<M: Machine, T> Group<M, T> {
         for (node, origin) in ahead.origins.iter_mut().filter(|(node, _)| **node != self.setup.node) {
             let standing = self.peers.member_state(*node);
             let limit = if standing == MemberState::Running { SILENT_MS } else { DOWN_MS };
-            // A node with a rival history counts as lost: it answers, but this history does not learn which of its
-            // connections end.
+            // A node that follows a separate Raft history counts as lost: it answers, but this history does not learn which
+            // of its connections end.
             let rival = self.peers.last_status(*node).and_then(|status| status.group);
-            let has_own_history = rival.is_some_and(|rival| self.lineage.is_rival(engine.group, rival));
+            let has_own_history = rival.is_some_and(|rival| self.lineage.is_split_brain_with(engine.group, rival));
             if standing == MemberState::Gone {
                 head.forgotten.push(*node);
             } else if (has_own_history || self.peers.silence_ms(*node, now.at) >= limit)
@@ -120,9 +120,9 @@ impl<M: Machine, T> Group<M, T> {
             }
         }
         let is_due = under_way == 0 && self.machine.due_at().is_some_and(|at| at <= time.time);
-        // The rules version rises when all nodes are known to support it, and falls only for a node that is known to lack
-        // it.
-        let last = leadership.rules.unwrap_or(self.machine.rules());
+        // Raise the state machine version when all nodes are known to support it. Lower it only if a node is known not to
+        // support it.
+        let last = leadership.rules.unwrap_or(self.machine.applied_version());
         let members = self.peers.members().map(|node| self.heard.progress_of(node));
         let replicas = engine.log().replicas.all().filter(|id| *id != self.replica);
         let replicas = replicas.map(|id| self.heard.progress_of(id.node()).filter(|heard| heard.replica == id));
@@ -138,9 +138,9 @@ impl<M: Machine, T> Group<M, T> {
         let mut entry = Vec::with_capacity(leadership.queue.iter().fold(2 * PROPOSAL_BYTES, add));
         let mut settled = Vec::new();
         for node in head.lost.iter().chain(&head.forgotten) {
-            codec::put(&mut settled, &self.peers.settled_time(*node));
+            codec::put(&mut settled, &self.peers.proposals_applied_until(*node));
         }
-        codec::put(&mut entry, &(&head, Proposal::rules_marker(rules, &settled)));
+        codec::put(&mut entry, &(&head, Proposal::version_marker(rules, &settled)));
         while let Some(proposal) = leadership.queue.pop_front_if(|_| entry.len() < ENTRY_BYTES) {
             leadership.queue_bytes -= PROPOSAL_BYTES + proposal.bytes.len();
             if ahead.admit(&proposal) {
@@ -163,7 +163,7 @@ impl<M: Machine, T> Group<M, T> {
         let step = survey.next_step(self.setup.voters);
         let (Some(engine), Some(leadership)) = (&mut self.engine, &mut self.leadership) else { return };
         leadership.is_changing = step.is_some() || survey.learners.iter().any(|(h, _)| *h == Health::Behind);
-        leadership.stops_since = leadership.stops_since.or(Some(now.at)).filter(|_| survey.stop_costs_quorum());
+        leadership.stops_since = leadership.stops_since.or(Some(now.at)).filter(|_| survey.would_stop_break_quorum());
         match step {
             Some(PlanStep::Change(change)) => engine.propose_change(change),
             Some(PlanStep::HandOver(to)) => engine.transfer_leadership(to),
@@ -184,8 +184,8 @@ impl<M: Machine, T> Group<M, T> {
             (_, true) => Health::Stopping,
             _ => Health::Fit,
         };
-        // Add only a replica that supports the current rules version, because it must not get entries that it cannot apply.
-        let rules = self.machine.rules().max(self.leadership.as_ref().and_then(|own| own.rules).unwrap_or(0));
+        // Add only a replica that supports the current state machine version, or it could not apply the entries.
+        let rules = self.machine.applied_version().max(self.leadership.as_ref().and_then(|own| own.rules).unwrap_or(0));
         let mut heard =
             self.peers.recent_statuses(now.at).filter(|status| status.rules >= rules).map(|status| status.replica);
         let joiner = heard.find(|replica| replicas.all().all(|id| id != *replica));

@@ -28,8 +28,8 @@ struct BlobLoad {
     blobs: Vec<Blob>,
     contents: BlobContents,
     stage: LoadStage,
-    /// The receiver of the snapshot, if the load is for one. Any other load waits for all members that are down or behind,
-    /// because they may have the only intact copy.
+    /// The node that receives the snapshot, if the blobs are loaded for a snapshot. Any other load waits for all members
+    /// that are down or behind, because they may have the only intact copy.
     receiver: Option<NodeKey>,
 }
 
@@ -70,8 +70,8 @@ impl<M: Machine, T> Group<M, T> {
         ticket
     }
 
-    /// Starts to load blobs for a snapshot. The only silent member that it waits for is the receiver, whose copy the
-    /// snapshot replaces.
+    /// Starts to load blobs for a snapshot. For a damaged blob, the load waits for no silent member except the receiver,
+    /// whose copy the snapshot will replace.
     pub(super) fn load_for_snapshot(&mut self, receiver: NodeKey, blobs: Vec<Blob>) -> u64 {
         let ticket = self.load_blobs(None, blobs);
         self.loads.own.entry(ticket).and_modify(|load| load.receiver = Some(receiver));
@@ -141,7 +141,7 @@ impl<M: Machine, T> Group<M, T> {
                 self.out.push(Effect::Event(Event::BlobsDamaged(damaged.len())));
             }
             let (applied, sums) = (
-                load.receiver.is_none().then(|| (group, self.applied())),
+                load.receiver.is_none().then(|| (group, self.applied_index())),
                 damaged.iter().map(|blob| blob.sum).collect(),
             );
             let frame = codec::encode(&Frame::Wanted(BlobRequest { ticket, applied, hint: load.hint, sums }));
@@ -155,7 +155,8 @@ impl<M: Machine, T> Group<M, T> {
         node: NodeKey,
         BlobRequest { ticket, applied, hint, sums }: BlobRequest,
     ) {
-        if self.id().map(|group| (group, self.applied())) >= applied && self.loads.for_peers.len() < FOR_PEERS_MAX {
+        if self.id().map(|group| (group, self.applied_index())) >= applied && self.loads.for_peers.len() < FOR_PEERS_MAX
+        {
             let blobs = self.machine.locate_blobs(hint, sums);
             if blobs.iter().map(|blob| u64::from(blob.len)).sum::<u64>() <= FOR_PEER_BYTES_MAX {
                 let read = self.read_blobs(&blobs);

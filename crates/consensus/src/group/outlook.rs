@@ -13,7 +13,7 @@ pub enum CommitOutlook {
     Reachable,
     /// This node is about to continue without its peer in a two-node cluster.
     GoingAlone,
-    /// This node continues without its peer, and its log has no later proposal of that peer.
+    /// This node runs without its peer in a two-node cluster, and its Raft log gets no further proposal from that peer.
     Alone,
 }
 
@@ -21,7 +21,7 @@ impl<M: Machine, T> Group<M, T> {
     pub fn commit_outlook(&self, now: Now) -> CommitOutlook {
         if !self.capacity.is_writable || self.unfit_snapshot.is_some() {
             CommitOutlook::NoQuorum
-        } else if self.countdown.is_some() && !self.is_stuck(now) {
+        } else if self.countdown.is_some() && !self.is_disk_stuck(now) {
             CommitOutlook::GoingAlone
         } else if self.is_alone() && !self.is_superseded(now) {
             CommitOutlook::Alone
@@ -32,10 +32,10 @@ impl<M: Machine, T> Group<M, T> {
         }
     }
 
-    /// True if the leader has this node's history, and the node only waits for its working disk or for a snapshot before it
+    /// True if this node is in the leader's Raft history, and only waits for its own disk or for a snapshot before it
     /// follows.
     pub fn is_catching_up(&self, now: Now) -> bool {
-        let is_busy = self.is_stuck(now) || self.incoming.is_some() || self.checkpoints.is_required();
+        let is_busy = self.is_disk_stuck(now) || self.incoming.is_some() || self.checkpoints.is_required();
         is_busy && self.capacity.is_writable && !self.is_superseded(now)
     }
 

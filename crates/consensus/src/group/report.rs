@@ -2,7 +2,7 @@
 
 use super::Group;
 use crate::id::ReplicaId;
-use crate::{EffectMarks, Machine, NodeKey, Now, Shortage, SlowDisk};
+use crate::{Machine, MarkedEntryProgress, NodeKey, Now, Shortage, SlowDiskSyncTimes};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
@@ -39,12 +39,12 @@ pub struct GroupReport {
     pub is_alone: bool,
     /// True if the disk does not complete journal writes.
     pub is_stuck: bool,
-    /// True while this node may not create a Raft log, see [`Group::is_founding_blocked`].
+    /// True while this node may not create a Raft log, because its cluster may only be unreachable.
     pub is_held_back: bool,
     pub shortage: Option<Shortage>,
-    pub slow_disk: Option<SlowDisk>,
-    /// The voters of a rack whose failure would break the quorum. Empty if the failure of any single voter would break it
-    /// too.
+    pub slow_disk: Option<SlowDiskSyncTimes>,
+    /// The voters of an availability zone whose failure would break the quorum. Empty if the failure of any single voter
+    /// would also break the quorum.
     pub vital_rack: Vec<NodeKey>,
 }
 
@@ -69,9 +69,9 @@ impl<M: Machine, T> Group<M, T> {
         self.lineage.founding.is_some_and(|founding| founding.without.is_some())
     }
 
-    /// True until the proposals that [`Machine::salvage`] has saved from an earlier state are applied.
-    pub fn is_salvaging(&self) -> bool {
-        self.proposals.is_salvaging()
+    /// True until the proposals that [`Machine::salvage`] has saved from a replaced Raft history are applied.
+    pub fn has_unapplied_salvage(&self) -> bool {
+        self.proposals.has_unapplied_salvage()
     }
 
     /// True if most nodes say that they have no replica, and none says otherwise.
@@ -83,7 +83,7 @@ impl<M: Machine, T> Group<M, T> {
 
     /// True once this node has applied everything that was committed before its start.
     pub fn has_caught_up_since_start(&self) -> bool {
-        self.proposals.has_begun()
+        self.proposals.is_first_proposal_applied()
     }
 
     /// True if the group has too few voters, and this node is not a voter yet.
@@ -97,8 +97,8 @@ impl<M: Machine, T> Group<M, T> {
         self.peers.recent_statuses(now.at).any(|status| status.is_wanted)
     }
 
-    /// True if all members are heard, and none asks for a group.
-    pub fn is_unwanted(&self, now: Now) -> bool {
+    /// True if all members have sent their status, and none of them is configured to use a Raft group.
+    pub fn is_disabled_on_all_nodes(&self, now: Now) -> bool {
         let declines = |node| self.peers.status(node, now.at).is_some_and(|status| !status.is_wanted);
         !self.setup.is_wanted && self.peers.members().all(declines)
     }
@@ -113,13 +113,13 @@ impl<M: Machine, T> Group<M, T> {
         self.incoming.is_some() || self.engine.as_ref().is_some_and(|engine| engine.has_work())
     }
 
-    pub fn applied(&self) -> u64 {
+    pub fn applied_index(&self) -> u64 {
         self.engine.as_ref().map_or(0, |engine| engine.applied)
     }
 
     /// The index of the entry that is only partly applied, if there is one.
     pub fn partly_applied_index(&self) -> Option<u64> {
-        self.progress.is_some().then(|| self.applied() + 1)
+        self.progress.is_some().then(|| self.applied_index() + 1)
     }
 
     pub fn leader(&self, now: Now) -> Option<NodeKey> {
@@ -132,15 +132,15 @@ impl<M: Machine, T> Group<M, T> {
         let is_following = self.leader(now).is_some() && !self.journal.is_stuck(now.at);
         !is_following
             && self.peers.recent_statuses(now.at).any(|status| status.has_leader)
-            && self.less_used_rival(now).is_none()
+            && self.less_used_peer_generation(now).is_none()
     }
 
-    /// The progress indices that the other running nodes have reported.
-    pub fn marks_of_others(&self) -> impl Iterator<Item = EffectMarks> {
+    /// The progress with marked entries that each other running node has reported.
+    pub fn marked_progress_of_peers(&self) -> impl Iterator<Item = MarkedEntryProgress> {
         let own = self.id();
         self.peers
             .statuses_of_running()
-            .map(move |status| if status.group < own { EffectMarks::default() } else { status.marks })
+            .map(move |status| if status.group < own { MarkedEntryProgress::default() } else { status.marks })
     }
 
     pub fn report(&self, now: Now) -> GroupReport {
@@ -150,9 +150,9 @@ impl<M: Machine, T> Group<M, T> {
             snapshot_total: self.incoming.as_ref().map(|incoming| incoming.total),
             unfit_snapshot: self.unfit_snapshot,
             is_alone: self.is_alone(),
-            is_stuck: self.is_stuck(now),
+            is_stuck: self.is_disk_stuck(now),
             journal_bytes: self.capacity.journal_bytes,
-            is_held_back: self.is_founding_blocked(now),
+            is_held_back: self.is_bootstrap_blocked(now),
             shortage: self.shortage(now),
             slow_disk: self.detect_slow_disk(now),
             ..GroupReport::default()

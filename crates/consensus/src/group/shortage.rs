@@ -7,8 +7,8 @@ use crate::{Capacity, Machine, Now, Shortage};
 
 /// Disk space in bytes that stays free while a checkpoint is written.
 const SLACK_BYTES: u64 = 2 << 20;
-/// Blobs are too many above 1/`BLOBS_SHARE` of the disk, if less than `EARLY_RESERVES` reserves are free. Freeing them takes
-/// a checkpoint.
+/// Blobs take too much space if they fill more than 1/`BLOBS_SHARE` of the disk while less than `EARLY_RESERVES` times the
+/// disk reserve is free. Only a checkpoint can free them.
 const BLOBS_SHARE: u64 = 10;
 const EARLY_RESERVES: u64 = 3;
 
@@ -37,13 +37,14 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     /// True during a shortage in which the state must not grow at all.
-    pub fn is_exhausted(&self, now: Now) -> bool {
+    pub fn is_capacity_exhausted(&self, now: Now) -> bool {
         let is_exhausted = |status: &Status| (status.lacks_disk || status.lacks_memory) && !status.has_reserve;
-        self.shortage(now).is_some() && (!self.has_reserve() || self.peers.recent_statuses(now.at).any(is_exhausted))
+        self.shortage(now).is_some()
+            && (!self.has_reserve_capacity() || self.peers.recent_statuses(now.at).any(is_exhausted))
     }
 
-    /// The resource that the state machine's backlogs are about to use up on some node. Other programs and clients do not
-    /// cause this.
+    /// Returns the resource, disk or memory, that queued messages are about to use up on some node. A shortage that other
+    /// programs or clients cause is not reported here.
     pub fn backlog_shortage(&self, now: Now) -> Option<Shortage> {
         let find = |own: bool, of_other: fn(&Status) -> bool| {
             let other = || self.peers.recent_statuses(now.at).find(|status| of_other(status));
@@ -59,7 +60,7 @@ impl<M: Machine, T> Group<M, T> {
         others.fold(self.capacity.memory_above_reserve(), u64::min)
     }
 
-    pub(super) fn has_reserve(&self) -> bool {
+    pub(super) fn has_reserve_capacity(&self) -> bool {
         let Capacity { disk_free, disk_reserve, memory_free, .. } = self.capacity;
         disk_free >= disk_reserve - disk_reserve / 4 + self.checkpoint_bytes()
             && (memory_free > 0 || !self.lacks_memory())
@@ -82,7 +83,7 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     pub(super) fn lacks_disk(&self) -> bool {
-        // Without the margin the next estimate would end the shortage, and its alarm would come and go.
+        // Require a margin to end a disk shortage. Otherwise small changes of the estimate would make the alarm flap.
         let margin = if self.lacked_disk { self.capacity.disk_reserve / 4 } else { 0 };
         self.capacity.disk_free < self.capacity.disk_reserve + margin + self.checkpoint_bytes()
     }

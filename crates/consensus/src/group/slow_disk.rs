@@ -12,14 +12,14 @@ const SLOW_FACTOR: u64 = 4;
 
 /// The duration of a disk sync in milliseconds on this node, and on a quorum of the other nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SlowDisk {
+pub struct SlowDiskSyncTimes {
     pub own_ms: u64,
     pub others_ms: u64,
     pub(crate) fastest: ReplicaId,
 }
 
 impl<M: Machine, T> Group<M, T> {
-    pub(super) fn detect_slow_disk(&self, now: Now) -> Option<SlowDisk> {
+    pub(super) fn detect_slow_disk(&self, now: Now) -> Option<SlowDiskSyncTimes> {
         let (own_ms, _) = self.journal.sync_times(now.at).filter(|(shortest, _)| *shortest >= SLOW_MS)?;
         let voters = &self.engine.as_ref()?.log().replicas.voters;
         let working = self
@@ -29,6 +29,6 @@ impl<M: Machine, T> Group<M, T> {
         let mut times: Vec<_> = working.filter_map(|status| Some((status.sync_ms?, status.replica))).collect();
         times.sort_unstable();
         let (others_ms, _) = *times.get(voters.len() / 2)?;
-        (own_ms / SLOW_FACTOR >= others_ms).then(|| SlowDisk { own_ms, others_ms, fastest: times[0].1 })
+        (own_ms / SLOW_FACTOR >= others_ms).then(|| SlowDiskSyncTimes { own_ms, others_ms, fastest: times[0].1 })
     }
 }

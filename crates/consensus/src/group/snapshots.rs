@@ -14,7 +14,7 @@ use crate::id::ReplicaId;
 use crate::journal::SnapshotHead;
 use crate::{Effect, Image, JournalRead, LiveBlobSet, Machine, NodeKey, Now};
 
-/// Maximum number of snapshot parts in flight, and the size in bytes at which a part takes no further extent.
+/// Maximum number of snapshot parts in flight. The next constant is the size in bytes at which a part is full.
 const WINDOW: u64 = 8;
 const PART_BYTES: u64 = 512 << 10;
 /// Milliseconds without progress after which a snapshot begins anew.
@@ -31,7 +31,7 @@ pub(super) struct OutgoingSnapshot<I> {
 }
 
 enum SendStage<I> {
-    /// A first walk through the image finds its blobs and its size.
+    /// A first pass through the state image finds its blobs and its size.
     Walking {
         head: Box<SnapshotHead>,
         walk: I,
@@ -104,7 +104,8 @@ impl<M: Machine, T> Group<M, T> {
         for status in self.peers.recent_statuses(now.at).filter(|status| !status.is_stuck) {
             let (replica, node) = (status.replica, status.replica.node());
             let is_unverified = status.group < Some(engine.group) && engine.match_index(replica) == 0;
-            let is_needed = (is_unverified || engine.needs_snapshot(replica)) && status.rules >= self.machine.rules();
+            let is_needed =
+                (is_unverified || engine.needs_snapshot(replica)) && status.rules >= self.machine.applied_version();
             if !is_needed || self.progress.is_some() || engine.log().replicas.all().all(|id| id != replica) {
                 continue;
             }

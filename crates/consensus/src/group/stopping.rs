@@ -24,7 +24,7 @@ impl<M: Machine, T> Group<M, T> {
         if self.checkpoints.awaited.is_some()
             && self.checkpoint_fits()
             && self.incoming.is_none()
-            && !self.is_stuck(now)
+            && !self.is_disk_stuck(now)
         {
             return false;
         }

@@ -8,7 +8,7 @@ use crate::budget::SendBudget;
 use crate::{Blob, Image, LiveBlobSet, Machine, NodeKey};
 
 const LOAD_BYTES: u64 = 1 << 20;
-/// Verification reads the disk at this multiple of [`crate::Setup::move_rate`], because it sends and writes nothing.
+/// Blob verification may read the disk at this multiple of [`crate::Setup::move_rate`], because it sends and writes nothing.
 const RATE_FACTOR: u64 = 4;
 /// Maximum number of blob addresses that are remembered as verified. Many queues may have the same blob.
 const SEEN_MAX: u64 = 1 << 18;

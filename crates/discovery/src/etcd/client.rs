@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use config::{ClientTls, Secret};
 use hyper::{Method, StatusCode};
-use net::grpc::{Channel, Endpoint, Failure};
+use net::grpc::{CallError, Channel, Endpoint};
 use net::http;
 use net::tls::outbound::OutboundTls;
 use prost::Message;
@@ -41,7 +41,7 @@ impl Client {
         Client { servers, current: Cell::new(0), login, ssl, token: RefCell::default() }
     }
 
-    pub fn servers(&self) -> String {
+    pub fn server_list_text(&self) -> String {
         self.servers.join(", ")
     }
 
@@ -54,7 +54,7 @@ impl Client {
             let request = RangeRequest { key: b"version".to_vec(), range_end: Vec::new() };
             let answer = self.request_v3_with_failover::<Empty>("etcdserverpb.KV/Range", &request, ANSWER_LIMIT).await;
             return match (answer, response) {
-                (Ok(_) | Err(Failure::Refused(..)), _) => Ok(true),
+                (Ok(_) | Err(CallError::Refused(..)), _) => Ok(true),
                 (Err(_), Err(why)) => Err(why),
                 (Err(failure), Ok(_)) => Err(failure.to_string()),
             };
@@ -82,12 +82,12 @@ impl Client {
             }
             match self.request_v3_with_failover(method, request, limit).await {
                 Ok(answer) => return Ok(answer),
-                Err(Failure::Refused(code, words)) if attempt == 0 && needs_new_login(code, &words) => {
+                Err(CallError::Refused(code, words)) if attempt == 0 && needs_new_login(code, &words) => {
                     if self.token.borrow_mut().take().is_none() {
                         return Err(words);
                     }
                 }
-                Err(Failure::Refused(_, words) | Failure::Unreached(words)) => return Err(words),
+                Err(CallError::Refused(_, words) | CallError::Unreached(words)) => return Err(words),
                 Err(other) => return Err(other.to_string()),
             }
         }
@@ -103,8 +103,8 @@ impl Client {
                 Ok(())
             }
             // The operator may configure the credentials before authentication is enabled in etcd.
-            Err(Failure::Refused(_, words)) if words.contains("authentication is not enabled") => Ok(()),
-            Err(Failure::Refused(_, words) | Failure::Unreached(words)) => {
+            Err(CallError::Refused(_, words)) if words.contains("authentication is not enabled") => Ok(()),
+            Err(CallError::Refused(_, words) | CallError::Unreached(words)) => {
                 Err(format!("the login as {name} failed: {words}"))
             }
             Err(other) => Err(other.to_string()),
@@ -117,15 +117,15 @@ impl Client {
         method: &str,
         request: &impl Message,
         limit: Duration,
-    ) -> Result<A, Failure> {
+    ) -> Result<A, CallError> {
         let token = self.token.borrow().clone();
         let token = token.as_deref().map(|token| ("token", token));
         let mut refusal = None;
         let answer = self.try_each_server(async |server| {
-            let channel = Channel::new(Endpoint::new(server, PORT, || OutboundTls::strict(&self.ssl))?);
+            let channel = Channel::new(Endpoint::new(server, PORT, || OutboundTls::with_webpki_checks(&self.ssl))?);
             match channel.call(method, token.as_slice(), &request.encode_to_vec(), limit).await {
-                Err(failure @ (Failure::Unreached(_) | Failure::TimedOut)) => Err(failure.to_string()),
-                Err(Failure::Refused(code, words)) if is_server_specific_error(code, &words) => Err(words),
+                Err(failure @ (CallError::Unreached(_) | CallError::TimedOut)) => Err(failure.to_string()),
+                Err(CallError::Refused(code, words)) if is_server_specific_error(code, &words) => Err(words),
                 Err(refused) => {
                     refusal = Some(refused);
                     Ok(None)
@@ -135,8 +135,8 @@ impl Client {
         });
         match answer.await {
             Ok(Some(answer)) => Ok(answer),
-            Ok(None) => Err(refusal.unwrap_or_else(|| Failure::Unreached("no answer".into()))),
-            Err(why) => Err(Failure::Unreached(why)),
+            Ok(None) => Err(refusal.unwrap_or_else(|| CallError::Unreached("no answer".into()))),
+            Err(why) => Err(CallError::Unreached(why)),
         }
     }
 

@@ -96,7 +96,7 @@ impl Etcd {
             (Some(Api::V2), _) | (None, EtcdVersion::V2) => " v2",
             (None, EtcdVersion::Auto) => "",
         };
-        format!("etcd{api} at {} for {}/nodes", self.client.servers(), self.keys.base)
+        format!("etcd{api} at {} for {}/nodes", self.client.server_list_text(), self.keys.base)
     }
 
     /// Takes the lock and lists the nodes. [`Etcd::finish_round`] releases the lock.
@@ -139,7 +139,7 @@ impl Etcd {
         {
             match register(&self.client, &self.keys, api, self.ttl_secs).await {
                 Ok(registration) => {
-                    tracing::info!(key = %self.keys.node(), ttl_secs = self.ttl_secs, "this node is registered in etcd");
+                    tracing::info!(key = %self.keys.own_node_key(), ttl_secs = self.ttl_secs, "this node is registered in etcd");
                     self.registration = Some(registration);
                 }
                 Err(why) => {
@@ -162,7 +162,7 @@ impl Etcd {
         }
     }
 
-    pub fn remark(&self) -> String {
+    pub fn diagnostic_text(&self) -> String {
         self.remark.clone()
     }
 
@@ -179,7 +179,7 @@ impl Etcd {
         };
         match deleted {
             Ok(()) => {
-                tracing::info!(key = %self.keys.node(), "this node is deregistered from etcd")
+                tracing::info!(key = %self.keys.own_node_key(), "this node is deregistered from etcd")
             }
             Err(why) => tracing::warn!("cannot deregister this node from etcd, its key expires later: {why}"),
         }
@@ -187,15 +187,15 @@ impl Etcd {
 }
 
 impl Keys {
-    fn nodes(&self) -> String {
+    fn nodes_prefix(&self) -> String {
         format!("{}/nodes/", self.base)
     }
 
-    fn node(&self) -> String {
-        format!("{}{}", self.nodes(), self.node)
+    fn own_node_key(&self) -> String {
+        format!("{}{}", self.nodes_prefix(), self.node)
     }
 
-    fn lock(&self) -> String {
+    fn lock_key(&self) -> String {
         format!("{}/lock", self.base)
     }
 }
@@ -236,8 +236,8 @@ async fn renew(client: &Client, keys: &Keys, api: Api, ttl_secs: u64, lease: &Ce
         Some(current) if v3::keep_alive(client, current).await? => current,
         _ => v3::grant_lease(client, ttl_secs).await?,
     };
-    v3::put(client, &keys.node(), &keys.node, valid).await?;
-    // Store the lease only after the key is written: a lease without a key need not be kept alive.
+    v3::put(client, &keys.own_node_key(), &keys.node, valid).await?;
+    // Remember the lease only after the key is written, because a lease without a key need not be kept alive.
     lease.set(Some(valid));
     Ok(())
 }

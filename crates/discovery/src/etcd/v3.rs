@@ -4,15 +4,15 @@ use super::client::Client;
 use super::messages::{Empty, Lease, LeaseGrantRequest, LeaseId, Lock, PutRequest, RangeAnswer, RangeRequest};
 use super::{Keys, LOCK_TTL, LOCK_WAIT};
 
-/// Waits for the lock, and returns the id of its lease. If a server grants the lock but fails before it responds, the next
-/// server grants it to the same lease at once.
+/// Waits for the etcd lock, and returns the id of its lease. Fail-over is safe: if a server grants the lock but fails before
+/// it responds, the next server grants the lock to the same lease at once.
 pub(super) async fn lock(client: &Client, keys: &Keys) -> Result<i64, String> {
     let lease = grant_lease(client, LOCK_TTL.as_secs()).await?;
-    let request = Lock { name: keys.lock().into(), lease };
+    let request = Lock { name: keys.lock_key().into(), lease };
     match client.request_v3::<Empty>("v3lockpb.Lock/Lock", &request, Some(LOCK_WAIT)).await {
         Ok(_) => Ok(lease),
         Err(why) => {
-            // The lock may have been granted after the time limit.
+            // Revoke the lease, because etcd may still grant the lock after the time limit.
             let _ = revoke(client, lease).await;
             Err(why)
         }
@@ -21,7 +21,7 @@ pub(super) async fn lock(client: &Client, keys: &Keys) -> Result<i64, String> {
 
 /// Returns the names of the registered nodes.
 pub(super) async fn list_nodes(client: &Client, keys: &Keys) -> Result<Vec<String>, String> {
-    let key = keys.nodes().into_bytes();
+    let key = keys.nodes_prefix().into_bytes();
     let mut range_end = key.clone();
     if let Some(last) = range_end.last_mut() {
         *last += 1;

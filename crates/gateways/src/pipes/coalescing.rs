@@ -1,21 +1,21 @@
 //! Coalescing of wake-ups (ADR 0055). A message from a device wakes the gateway and a shard, and its acknowledgement wakes
-//! the gateway again. So a gateway pauses between its turns at a much lower load than a shard does, and for longer.
+//! the gateway again. So a gateway pauses between loop iterations at a much lower load than a shard, and for longer.
 
 use std::time::Duration;
 
 use mqtt::Now;
 
-/// Minimum time from the start of one turn of the gateway's loop to the start of the next.
+/// Minimum time between the starts of two iterations of the gateway's event loop, while wake-ups are coalesced.
 const INTERVAL: Duration = Duration::from_millis(1);
 /// The period in milliseconds over which active sessions are counted. The count decides whether the next period has pauses.
 const PERIOD_MS: u64 = 25;
-/// Minimum number of different active sessions in a period for a pause to save wake-ups.
+/// Minimum number of sessions active within `PERIOD_MS` for which pausing the event loop saves wake-ups.
 const SESSIONS_MIN: u32 = 25;
-/// A session with this many round trips in a period may be waiting for each answer, and turns pauses off. They allow only
-/// about 8.
+/// Pausing is switched off if a session makes this many round trips within `PERIOD_MS`, because it may be waiting for each
+/// answer. With pauses, only about 8 round trips fit into that time.
 const ROUND_TRIPS_MAX: u8 = 5;
 
-/// The round trips of one session in the last period in which it was active.
+/// The number of round trips that a session made in the last `PERIOD_MS` interval in which it was active.
 #[derive(Clone, Copy, Default)]
 pub struct SessionActivity {
     period: u8,
@@ -23,7 +23,7 @@ pub struct SessionActivity {
     has_answer: bool,
 }
 
-/// Decides whether a gateway pauses between its turns to save wake-ups.
+/// Decides whether a gateway pauses between the iterations of its event loop to save wake-ups.
 #[derive(Default)]
 pub struct WakeupCoalescer {
     period: u64,
@@ -53,8 +53,8 @@ impl WakeupCoalescer {
         }
     }
 
-    /// Ends a turn. Returns the minimum time from its start to the next turn, if the gateway should pause.
-    pub fn end_turn(&mut self, now: Now) -> Option<Duration> {
+    /// Ends a loop iteration. Returns the minimum time from its start to the next one, if the gateway should pause.
+    pub fn end_iteration(&mut self, now: Now) -> Option<Duration> {
         let period = now.0 / PERIOD_MS;
         if period != self.period {
             let pauses = period == self.period + 1 && self.sessions >= SESSIONS_MIN && !self.has_waiting_client;
@@ -77,9 +77,9 @@ mod tests {
                 gateway.record_request(&mut all[device]);
                 gateway.record_answer(&mut all[device]);
             }
-            pause = gateway.end_turn(Now(now));
+            pause = gateway.end_iteration(Now(now));
         }
-        assert_eq!(gateway.end_turn(Now(2_000)), None, "silence ends the pauses");
+        assert_eq!(gateway.end_iteration(Now(2_000)), None, "silence ends the pauses");
         pause.is_some()
     }
 

@@ -29,7 +29,7 @@ pub fn encode_connect(login: &Login<'_>, zone: &Zone, out: &mut Vec<u8>) -> Resu
     if let Some(messages) = login.inflight_max {
         Property::ReceiveMax(messages).write(&mut list);
     }
-    let (version, clean_start, properties) = (Version::V5, !login.is_persistent, Properties::trusted(&list));
+    let (version, clean_start, properties) = (Version::V5, !login.is_persistent, Properties::from_trusted_bytes(&list));
     Connect { version, clean_start, keep_alive, client_id, username, password, will, properties, bridge: false }
         .encode(out);
     Ok(())
@@ -46,7 +46,13 @@ pub fn encode_request(request: Request<'_>, out: &mut Vec<u8>) {
                 Property::SubscriptionId(id).write(&mut list);
             }
             let filters = [SubscribeFilter { filter, options }];
-            Subscribe::encode_with_filters(Version::V5, packet_id, Properties::trusted(&list), &filters, out);
+            Subscribe::encode_with_filters(
+                Version::V5,
+                packet_id,
+                Properties::from_trusted_bytes(&list),
+                &filters,
+                out,
+            );
         }
         Request::Unsubscribe { packet_id, filter } => {
             Unsubscribe::encode_with_filters(Version::V5, packet_id, &[filter], out)

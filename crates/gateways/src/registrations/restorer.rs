@@ -24,7 +24,7 @@ const FIRST_KEY: &[u8] = b"0";
 /// devices.
 const STAND_IN_DELAY: Duration = Duration::from_secs(5);
 const TICK: Duration = Duration::from_millis(250);
-/// The longest pause between two scans of the records is this time, plus a millisecond for each `BYTES_PER_MS` of records.
+/// Maximum pause between two scans of the stored registrations. A millisecond is added for each `BYTES_PER_MS` stored.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 const BYTES_PER_MS: usize = 3_000;
 /// Maximum number of records that one query to the shards checks, and of pending logins before the next query.
@@ -41,8 +41,8 @@ pub struct RegistrationRestorer {
 type ServingNodes = BTreeSet<u64>;
 
 impl RegistrationRestorer {
-    /// Scans the records repeatedly: often after a change of the cluster, as sessions and records follow it with a delay,
-    /// and then rarely. `first_pass` is dropped after the first scan.
+    /// Scans the stored registrations repeatedly: often after a change of the cluster, because sessions and records catch up
+    /// with a delay, and then rarely. `first_pass` is dropped after the first scan.
     pub async fn run(self, mut member_changes: watch::Receiver<()>, first_pass: oneshot::Sender<()>) {
         let (mut status, mut first_pass) = (self.node.cluster_status().await, Some(first_pass));
         let (mut homes, mut changed_at, mut due) = (ServingNodes::new(), Instant::now(), Instant::now());
@@ -114,7 +114,7 @@ impl RegistrationRestorer {
             self.restore(keys).await?;
             tokio::task::yield_now().await;
         }
-        self.await_logins(0).await
+        self.wait_for_restorations(0).await
     }
 
     /// Restores each of these registrations for which no node has a session.
@@ -125,7 +125,7 @@ impl RegistrationRestorer {
         let asked: Arc<[String]> = keys.clone().into();
         let answers = self
             .node
-            .query(move |view| {
+            .query_all_shards(move |view| {
                 asked.iter().filter(|key| view.knows_session(name_from_key(key))).cloned().collect::<Vec<_>>()
             })
             .await;
@@ -134,13 +134,13 @@ impl RegistrationRestorer {
         keys.retain(|key| !alive.contains(key));
         if !keys.is_empty() {
             self.gateway.ask(|gateway| gateway.restore(keys)).await?;
-            self.await_logins(STEP).await?;
+            self.wait_for_restorations(STEP).await?;
         }
         Some(())
     }
 
     /// Waits until at most `left` restorations are pending.
-    async fn await_logins(&self, left: usize) -> Option<()> {
+    async fn wait_for_restorations(&self, left: usize) -> Option<()> {
         while self.gateway.ask(|gateway| gateway.pending_restorations()).await? > left {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }

@@ -59,7 +59,7 @@ enum Phase {
 enum ReadState {
     Drained,
     Readable,
-    /// The peer has closed. End of file follows the remaining bytes, and no further event announces it.
+    /// The peer has closed its side. Reading must continue until end of file, because no further event will come.
     Closing,
     Ended,
 }

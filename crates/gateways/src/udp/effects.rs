@@ -7,7 +7,7 @@ use config::gateways::Kind;
 use mqtt::{Now, Reason};
 use net::dtls::{AssociationId, EvictionClass};
 use net::tls::identity::Credential;
-use net::udp::Path;
+use net::udp::UdpPath;
 use protocols::allowance::{AmplificationLimiter, HEADER_BYTES};
 use protocols::datagram::{DtlsCredential, Effects, Peer};
 use protocols::session::{EndReason, Login, Request, SessionId, Sessions};
@@ -43,7 +43,7 @@ impl UdpEffects {
         self.association(peer).and_then(|(secure, id)| secure.server.address(id)).unwrap_or(peer.address())
     }
 
-    pub fn detach(&mut self, session: SessionId, standing: EvictionClass) {
+    pub fn detach_from_association(&mut self, session: SessionId, standing: EvictionClass) {
         self.dtls_listeners().for_each(|secure| secure.detach(session, standing));
     }
 
@@ -62,8 +62,8 @@ impl UdpEffects {
         credential: Option<Credential>,
         login: &Login<'_>,
     ) -> Result<(), Reason> {
-        // Refuse: without its credential, the client could freely choose the names that the listener takes from the
-        // credential.
+        // The login is refused if the DTLS credential is gone. Otherwise the client could choose the names that the listener
+        // should take from the credential.
         if peer.credential.is_some() && credential.is_none() {
             return Err(Reason::ServerUnavailable);
         }
@@ -98,7 +98,7 @@ impl Sessions for UdpEffects {
 
     fn close(&mut self, session: SessionId, end: EndReason) {
         self.pipes.close(session, end);
-        self.detach(session, EvictionClass::Known);
+        self.detach_from_association(session, EvictionClass::Known);
     }
 }
 
@@ -128,7 +128,7 @@ impl Effects for UdpEffects {
         SocketAddr::new(path.local.unwrap_or(bound.ip()), bound.port())
     }
 
-    fn closest_listener(&mut self, peer: &Peer, local: SocketAddr) -> Option<u8> {
+    fn best_matching_listener(&mut self, peer: &Peer, local: SocketAddr) -> Option<u8> {
         let suits = |port: &ListeningPort| {
             // A wildcard address of IPv6 also serves IPv4.
             let reaches = port.address.is_ipv4() == peer.ip.is_ipv4()
@@ -143,10 +143,10 @@ impl Effects for UdpEffects {
         let (number, port) = suitable.min_by_key(|(_, port)| distance(port.address))?;
         // The device expects replies from the address that it has sent to, but that address may belong to a node that is
         // gone.
-        let is_own = |ip| self.routes.has_local(ip) || UdpSocket::bind((ip, 0)).is_ok();
+        let is_own = |ip| self.routes.has_local_address(ip) || UdpSocket::bind((ip, 0)).is_ok();
         let local =
             Some(local.ip()).filter(|ip| port.address.ip().is_unspecified() && !ip.is_unspecified() && is_own(*ip));
-        Some(self.routes.peer_for_path(number, &Path { remote: peer.address(), local }).via)
+        Some(self.routes.peer_for_path(number, &UdpPath { remote: peer.address(), local }).via)
     }
 
     fn move_session(&mut self, session: SessionId, peer: &Peer) {
@@ -154,7 +154,10 @@ impl Effects for UdpEffects {
         self.pipes.request(session, Request::Moved(address));
         // An LwM2M device does not return to its old association. A CoAP client may still have observations there.
         let is_abandoned = self.ports[0].listener.kind == Kind::Lwm2m;
-        self.detach(session, if is_abandoned { EvictionClass::Unverified } else { EvictionClass::Known });
+        self.detach_from_association(
+            session,
+            if is_abandoned { EvictionClass::Unverified } else { EvictionClass::Known },
+        );
         if let Some((secure, id)) = self.association(peer) {
             secure.attach(session, id);
             secure.mark_in_use(session);

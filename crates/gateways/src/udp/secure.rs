@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use broker::Pressure;
 use mqtt::Now;
-use net::dtls::{AssociationId, Device, Event, EvictionClass, Server};
+use net::dtls::{AssociationId, AssociationInfo, Event, EvictionClass, Server};
 use net::tls::listener::ServerTls;
 use node::Node;
 use node::listeners::GatewayListener;
 use platform::Clock;
 use protocols::session::{Request, SessionId, Sessions};
 
-/// Maximum time that one turn of the loop spends on handshakes. The datagrams of established devices wait meanwhile.
+/// Maximum time that one loop iteration spends on handshakes. The datagrams of established devices wait meanwhile.
 const HANDSHAKE_BUDGET: Duration = Duration::from_millis(1);
 /// Maximum number of associations without a session that each sweep closes while the node is short of memory.
 const SHED_MAX: usize = 256;
@@ -38,7 +38,7 @@ impl DtlsListener {
         }
     }
 
-    /// Runs the handshakes and the timers of one turn.
+    /// Runs the DTLS handshakes and timers for one iteration of the event loop.
     pub fn run_handshakes_and_timers(&mut self, now: Now) {
         if self.server.has_backlog() {
             let tls = self.listener.current_rules().tls.as_ref().and_then(|tls| tls.load_full());
@@ -49,7 +49,7 @@ impl DtlsListener {
             self.server.advance_handshakes(context, HANDSHAKE_BUDGET, now.0);
         }
         if self.server.wake_at().is_some_and(|at| at <= now.0) {
-            self.server.expire(self.listener.current_rules().handshake_timeout, now.0);
+            self.server.handle_timeouts(self.listener.current_rules().handshake_timeout, now.0);
             if self.node.memory_pressure() > Pressure::None {
                 self.server.free_memory(SHED_MAX);
             }
@@ -58,7 +58,7 @@ impl DtlsListener {
 
     /// Returns a device with its next decrypted datagram, or with `None` if it has just completed a handshake. Handles other
     /// events itself.
-    pub fn next_decrypted(&mut self, sessions: &mut dyn Sessions) -> Option<(Device, Option<Vec<u8>>)> {
+    pub fn next_decrypted(&mut self, sessions: &mut dyn Sessions) -> Option<(AssociationInfo, Option<Vec<u8>>)> {
         loop {
             match self.server.next_event()? {
                 Event::Data(device, text) => return Some((device, Some(text))),
@@ -93,7 +93,7 @@ impl DtlsListener {
         }
     }
 
-    /// Forgets a session. If its association has no other session, the association gets the given `standing`.
+    /// Forgets a session. If its DTLS association has no other session, that association gets the given eviction class.
     pub fn detach(&mut self, session: SessionId, standing: EvictionClass) {
         if let Some(id) = self.associations.remove(&session)
             && self.connected.remove(&(id, session))

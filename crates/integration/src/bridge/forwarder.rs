@@ -7,7 +7,7 @@ use broker::replica::Records;
 use broker::{DropReason, Event, EventKind, Selector, SelectorScope};
 use mqtt::topic::ParsedFilter;
 use mqtt::{Epoch, MessageRef};
-use node::{BackpressureOf, Node, Observer, ObserverHandle, Subscriber};
+use node::{BackpressureLookup, Node, Observer, ObserverHandle, Subscriber};
 
 use super::setup::BridgeSetup;
 use super::status::Counters;
@@ -38,7 +38,7 @@ impl ForwarderRegistration {
                 *place = Some(ForwarderRegistration::Subscribed(subscriber));
             }
         }
-        node.query(|_| ()).await;
+        node.query_all_shards(|_| ()).await;
     }
 }
 
@@ -90,18 +90,18 @@ impl Observer for Forwarder {
     fn on_message(&mut self, message: &MessageRef<'_>, now: Epoch) {
         // If the mount point makes the topic too long, the topic is left empty, and the record later becomes a dead letter.
         let topic = &self.mountpoint.mount(message.topic).unwrap_or_default();
-        if mark::would_return(message, self.broker, Some(&self.name), topic) {
+        if mark::would_cause_loop(message, self.broker, Some(&self.name), topic) {
             self.counters.looped.fetch_add(1, Ordering::Relaxed);
             return;
         }
-        // The order key is the publisher. Only its messages wait after a denied message, or are refused at the dead letter
-        // limit.
+        // Records are ordered per publisher. So a denied message delays only the messages of its own publisher, and only
+        // that publisher is refused at the dead letter limit.
         let key = order_key(message.publisher_id());
         let message = MessageRef { topic, publisher: b"", ..*message };
         let mut data = Vec::with_capacity(message.encoded_bytes());
         message.encode(&mut data);
         let record = Record { key, created: now, data: data.into(), ..Record::default() };
-        self.records.extend(self.queue.replicate(record, &mut self.replicated));
+        self.records.extend(self.queue.try_add_to_raft_batch(record, &mut self.replicated));
         self.counters.queued.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -109,7 +109,7 @@ impl Observer for Forwarder {
         self.queue.replicated_buffer().is_some()
     }
 
-    fn backpressure(&self, event: &Event<'_>, _: Epoch, of: BackpressureOf<'_>) -> Option<DropReason> {
+    fn backpressure(&self, event: &Event<'_>, _: Epoch, of: BackpressureLookup<'_>) -> Option<DropReason> {
         let message =
             event.client_and_message().1.filter(|message| message.publisher != broker::routing::linked::PUBLISHER)?;
         self.queue.backpressure(order_key(message.publisher_id()), of)

@@ -31,7 +31,7 @@ impl Bridge {
         self.stop().await;
         self.setup = setup;
         if !starts {
-            self.renew_forwarder().await;
+            self.replace_forwarder().await;
         } else if let Err(why) = self.start().await {
             self.services.set_alarm(&self.setup.name, Some(&why));
         }
@@ -42,11 +42,11 @@ impl Bridge {
         let queue =
             self.services.delivery.open(&format!("bridge:{}", self.setup.name), self.setup.queue.clone(), sink)?;
         self.queue = Some(queue);
-        self.renew_forwarder().await;
+        self.replace_forwarder().await;
         Ok(())
     }
 
-    async fn renew_forwarder(&mut self) {
+    async fn replace_forwarder(&mut self) {
         if let Some(queue) = self.queue.clone().filter(|_| self.forwarder.is_some() || self.link.is_some()) {
             let forwarder = Forwarder::new(&self.setup, queue, self.services.counters.clone());
             ForwarderRegistration::replace_forwarder(&mut self.forwarder, &self.services.node, forwarder).await;
@@ -81,7 +81,7 @@ impl Bridge {
             }
         }
         match (change, &self.link) {
-            (BridgeChange::AddForward(_) | BridgeChange::DeleteForward(_), _) => self.renew_forwarder().await,
+            (BridgeChange::AddForward(_) | BridgeChange::DeleteForward(_), _) => self.replace_forwarder().await,
             (BridgeChange::AddSubscription(_) | BridgeChange::DeleteSubscription(_), Some(link)) => {
                 link.subscribe(&self.setup.subscriptions)
             }
@@ -103,7 +103,7 @@ impl Bridge {
             subscriptions: subscriptions
                 .map(|(topic, options)| BridgeSubscription { topic: topic.clone(), qos: options.qos as u8 })
                 .collect(),
-            echoes: self.link.as_ref().and_then(|link| link.sink.own_echoes.as_ref()?.broker_echoes()),
+            echoes: self.link.as_ref().and_then(|link| link.sink.own_echoes.as_ref()?.returns_own_messages()),
             queue: self.queue.as_ref().map(Queue::metrics).unwrap_or_default(),
         }
     }

@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::status::Counters;
 use crate::delivery::BoxFuture;
-use crate::sinks::mqtt::echoes::{EchoClaim, EchoListener};
+use crate::sinks::mqtt::echoes::{EchoListener, EchoQuery};
 use crate::sinks::mqtt::mark;
 use crate::sinks::mqtt::own_echoes::{OwnEchoes, own_echo_hash};
 use crate::sinks::mqtt::target::Mountpoint;
@@ -23,7 +23,7 @@ use crate::source::{filter_publishable, publish_until_confirmed};
 
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(2);
 const PEER_LIMIT: Duration = Duration::from_secs(3);
-/// Time during which a peer is not asked about echoes: after it had no sink for this broker, and after it did not answer.
+/// Time for which a peer is left out of echo queries: after it reported no sink for this broker, or did not answer.
 const SKIP_IDLE: Duration = Duration::from_millis(100);
 const SKIP_SILENT: Duration = Duration::from_secs(10);
 
@@ -36,7 +36,7 @@ pub(crate) struct BridgeReceiver {
     counters: Arc<Counters>,
     listener: Mutex<EchoListener>,
     own_echoes: Option<Arc<OwnEchoes>>,
-    /// The running peers, each with the earliest time at which it is asked about echoes again.
+    /// The running peers, each with the earliest time of the next query for echoes (own messages that came back).
     peers: Mutex<BTreeMap<String, Instant>>,
 }
 
@@ -66,15 +66,15 @@ impl BridgeReceiver {
         BridgeReceiver { own_echoes, ..self }
     }
 
-    /// Sets the filters for which echoes are expected. This node uses them at once, the peers after the next announcement.
+    /// Sets the filters through which sent messages may come back. Peers use them after the next announcement.
     pub fn set_echo_filters(&self, filters: Vec<String>) {
         self.listener.lock().filters = filters;
-        self.build_echo_claim(&[]).answer();
+        self.build_echo_query(&[]).answer();
     }
 
-    fn build_echo_claim(&self, messages: &[Message]) -> EchoClaim {
+    fn build_echo_query(&self, messages: &[Message]) -> EchoQuery {
         let listener = self.listener.lock().clone();
-        EchoClaim {
+        EchoQuery {
             broker: self.broker,
             echoes: messages.iter().map(|message| listener.echo_hash(&message.view())).collect(),
             listener,
@@ -83,7 +83,7 @@ impl BridgeReceiver {
 
     /// Announces the subscribed filters to all nodes. The nodes forget the filters unless the announcement is repeated.
     pub async fn announce_filters(&self) {
-        let claim = self.build_echo_claim(&[]);
+        let claim = self.build_echo_query(&[]);
         claim.answer();
         let is_needed = !claim.listener.filters.is_empty() && self.node.has_peers();
         let running = if is_needed { self.node.cluster_status().await.running_nodes } else { Vec::new() };
@@ -101,8 +101,8 @@ impl BridgeReceiver {
         }
     }
 
-    /// Asks a peer which of the received messages are echoes. `admin/src/api/bridges.rs` answers this query.
-    async fn ask_peer_for_echoes(&self, peer: &str, claim: &EchoClaim) -> Option<Vec<bool>> {
+    /// Asks a peer which of the received messages it has sent itself (echoes). `admin/src/api/bridges.rs` answers.
+    async fn ask_peer_for_echoes(&self, peer: &str, claim: &EchoQuery) -> Option<Vec<bool>> {
         let (name, body) = (NodeName::parse(peer).ok()?, json!({"BridgeEchoes": claim}).to_string().into_bytes());
         let asked = self.node.ask_member(name, body, PEER_LIMIT);
         let answer: Option<Option<_>> = asked.await.ok()?.ok().and_then(|body| serde_json::from_slice(&body).ok());
@@ -115,8 +115,8 @@ impl BridgeReceiver {
         answer?
     }
 
-    /// Removes echoes. The nodes are asked in sequence, so that an echo consumes only one of several identical expected
-    /// echoes.
+    /// Removes echoes: received messages that this cluster has sent itself. The nodes are asked one after another, so that
+    /// one echo matches only one of several identical sent messages.
     pub async fn drop_echoes(&self, messages: &mut Vec<Message>) {
         let remove = |messages: &mut Vec<Message>, answer: Option<Vec<bool>>| {
             let (before, mut is_echo) = (messages.len(), answer.into_iter().flatten());
@@ -124,17 +124,17 @@ impl BridgeReceiver {
             self.counters.looped.fetch_add((before - messages.len()) as u64, Ordering::Relaxed);
         };
         let claim_own = |own: &Arc<OwnEchoes>| {
-            let all = messages.iter().zip(self.build_echo_claim(messages).echoes);
+            let all = messages.iter().zip(self.build_echo_query(messages).echoes);
             all.map(|(message, fingerprint)| own.take_if_echo(own_echo_hash(message, fingerprint))).collect()
         };
         let answer = self.own_echoes.as_ref().map(claim_own);
         remove(messages, answer);
-        let answer = self.build_echo_claim(messages).answer();
+        let answer = self.build_echo_query(messages).answer();
         remove(messages, answer);
         let peers = self.peers.lock().clone();
         for (peer, from) in peers {
             if !messages.is_empty() && from <= Instant::now() {
-                let answer = self.ask_peer_for_echoes(&peer, &self.build_echo_claim(messages)).await;
+                let answer = self.ask_peer_for_echoes(&peer, &self.build_echo_query(messages)).await;
                 remove(messages, answer);
             }
         }
@@ -148,7 +148,7 @@ impl BridgeReceiver {
         }
     }
 
-    pub fn mount_and_mark(&self, message: &MessageRef<'_>) -> Result<Message, &'static str> {
+    pub fn add_mountpoint_and_origin(&self, message: &MessageRef<'_>) -> Result<Message, &'static str> {
         let topic = &self.mountpoint.mount(message.topic).ok_or("the mount point makes the topic too long")?;
         let publisher = mark::marked_publisher(self.broker, &self.name, message.topic);
         Ok(MessageRef { topic, publisher: publisher.as_bytes(), ..*message }.to_message())
@@ -162,7 +162,7 @@ impl Consumer for BridgeReceiver {
             let report = |why| self.count_failed(why);
             let messages: Vec<_> = messages
                 .into_iter()
-                .filter_map(|message| self.mount_and_mark(&message.view()).map_err(report).ok())
+                .filter_map(|message| self.add_mountpoint_and_origin(&message.view()).map_err(report).ok())
                 .collect();
             let messages = filter_publishable(&self.node, &messages, |why| self.count_failed(&why));
             publish_until_confirmed(&self.node, &self.publisher, &messages).await;

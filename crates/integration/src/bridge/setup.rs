@@ -60,7 +60,7 @@ impl BridgeSetup {
             name: bridge.name.clone(),
             address: address.0.to_string(),
             broker: address.key(),
-            server: address.server(bridge.tls.clone(), bridge.retry_interval)?,
+            server: address.server_settings(bridge.tls.clone(), bridge.retry_interval)?,
             options,
             starts_itself: bridge.starts_itself,
             has_late_echoes: bridge.has_late_echoes,
@@ -92,7 +92,7 @@ impl BridgeSetup {
             // A shared subscription must not have this option. [MQTT-3.8.3-4]
             no_local: !matches!(parse_filter(filter)?, ParsedFilter::Shared { .. }),
             retain_as_published: self.options.bridge_mode,
-            // Retained messages would arrive before the queued messages are sent, and would replace newer retained messages.
+            // Requested only once: on a reconnect, old retained messages would replace newer, still queued ones.
             retain_handling: mqtt::packet::RetainHandling::IfNew,
         };
         self.subscriptions.insert(filter.to_owned(), options);
@@ -118,7 +118,7 @@ impl BridgeSetup {
 }
 
 fn queue_options(bridge: &config::Bridge) -> QueueOptions {
-    // A batch fills while the previous batch is in flight, so a single message does not have to wait.
+    // No batch delay is needed: the next batch fills while the previous batch is in flight.
     let usual = QueueOptions { batch_size: BATCH_MAX, batch_time: Duration::ZERO, ..QueueOptions::default() };
     let bytes_max = bridge.queue_bytes_max.unwrap_or(DISK_BYTES_DEFAULT);
     match &bridge.queue_dir {
@@ -129,7 +129,7 @@ fn queue_options(bridge: &config::Bridge) -> QueueOptions {
             bytes_max,
             ..usual
         },
-        // EMQ X 4.4 applies this size only to a disk queue, and its configuration file sets 5GB, so it is capped for memory.
+        // The limit is capped for a memory queue: EMQ X 4.4 ships with 5GB, but applies that size only to a disk queue.
         None => QueueOptions { bytes_max: bytes_max.min(usual.bytes_max), ..usual },
     }
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::fault_kind::FaultKind;
 
-/// The alarm `buffer_high` is raised above the first of these fill levels, and cleared below the second.
+/// The alarm `buffer_high` is raised above this fill level, and cleared below the level in the next constant.
 const HIGH_PERCENT: u64 = 80;
 const LOW_PERCENT: u64 = 60;
 /// The alarm `buffer_dropping` is cleared this long after the last dropped record.
@@ -58,7 +58,7 @@ pub(super) struct Alarms {
     subject: Box<dyn Fn() -> Option<AlarmSubject> + Send + Sync>,
     set_alarm: SetAlarm,
     active: BTreeSet<&'static str>,
-    /// The number of dropped records at the last update, and (`dropped_earlier`) before the current alarm was raised.
+    /// The count of dropped records at the last update. `dropped_earlier` is the count before the alarm was raised.
     dropped: u64,
     dropped_earlier: u64,
     dropping_until: Now,
@@ -102,7 +102,7 @@ impl Alarms {
                 format!("The buffer of {title} is {percent} % full"),
             )
         };
-        self.set_or_clear("buffer_high", (percent >= threshold).then(high));
+        self.set_or_clear_alarm("buffer_high", (percent >= threshold).then(high));
 
         if now >= self.dropping_until {
             self.dropped_earlier = self.dropped;
@@ -117,7 +117,7 @@ impl Alarms {
                 format!("{title} has dropped {count} records: {drop_cause}"),
             )
         };
-        self.set_or_clear("buffer_dropping", (count > 0).then(dropping));
+        self.set_or_clear_alarm("buffer_dropping", (count > 0).then(dropping));
 
         let failing = |_| {
             (
@@ -125,7 +125,7 @@ impl Alarms {
                 format!("The receiver of {title} takes no records: {last_error}"),
             )
         };
-        self.set_or_clear(
+        self.set_or_clear_alarm(
             "receiver_failing",
             sample.failing_since.filter(|since| now.since(*since) >= FAILING_MS).map(failing),
         );
@@ -133,12 +133,12 @@ impl Alarms {
         let fault = |error| {
             (json!({ "buffer": name, "error": error }), format!("The buffer of {title} cannot use its disk: {error}"))
         };
-        self.set_or_clear("buffer_disk_failed", sample.disk_fault.as_ref().map(fault));
-        self.update_backlog(sample);
+        self.set_or_clear_alarm("buffer_disk_failed", sample.disk_fault.as_ref().map(fault));
+        self.update_backlog_alarms(sample);
         self.log_failures(sample, now);
     }
 
-    fn update_backlog(&mut self, sample: &QueueSnapshot) {
+    fn update_backlog_alarms(&mut self, sample: &QueueSnapshot) {
         let QueueSnapshot { queued, oldest_ms, batch_time, dead_letters, last_error, .. } = sample;
         let (name, title) = (self.name.clone(), self.title());
 
@@ -149,11 +149,11 @@ impl Alarms {
                 format!("{title} has {queued} waiting records, the oldest for {} s", oldest_ms / 1_000),
             )
         };
-        self.set_or_clear("buffer_late", (*oldest_ms >= threshold + batch_time.as_millis() as u64).then(late));
+        self.set_or_clear_alarm("buffer_late", (*oldest_ms >= threshold + batch_time.as_millis() as u64).then(late));
 
         let refused =
             || (json!({ "buffer": name, "count": dead_letters }), format!("{title} has {dead_letters} dead letters"));
-        self.set_or_clear("dead_letters", (*dead_letters > 0).then(refused));
+        self.set_or_clear_alarm("dead_letters", (*dead_letters > 0).then(refused));
 
         let keys = sample.refused_keys;
         let full = || {
@@ -162,7 +162,7 @@ impl Alarms {
                 format!("The dead letters of {title} are at their limit, so the messages of {keys} keys are refused"),
             )
         };
-        self.set_or_clear("dead_letters_full", (keys > 0).then(full));
+        self.set_or_clear_alarm("dead_letters_full", (keys > 0).then(full));
     }
 
     fn log_failures(&mut self, sample: &QueueSnapshot, now: Now) {
@@ -183,7 +183,7 @@ impl Alarms {
         }
     }
 
-    fn set_or_clear(&mut self, kind: &'static str, mut facts: Option<(Value, String)>) {
+    fn set_or_clear_alarm(&mut self, kind: &'static str, mut facts: Option<(Value, String)>) {
         if let Some((details, _)) = &mut facts
             && let Some(subject) = (self.subject)()
         {
@@ -200,7 +200,7 @@ impl Alarms {
     }
 
     pub fn clear_all(&mut self) {
-        self.active.clone().into_iter().for_each(|kind| self.set_or_clear(kind, None));
+        self.active.clone().into_iter().for_each(|kind| self.set_or_clear_alarm(kind, None));
     }
 }
 

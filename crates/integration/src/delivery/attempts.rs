@@ -30,7 +30,7 @@ impl SendAttempts {
     }
 
     pub fn start(&mut self, sink: &Arc<dyn Sink>, batch: Batch) {
-        self.running.push(attempt(sink.clone(), batch, self.cancel.subscribe()).boxed());
+        self.running.push(run_send_attempt(sink.clone(), batch, self.cancel.subscribe()).boxed());
     }
 
     pub fn is_empty(&self) -> bool {
@@ -49,7 +49,7 @@ impl SendAttempts {
 }
 
 /// Sends a batch, and returns it even if the attempt is cancelled or the sink panics.
-async fn attempt(sink: Arc<dyn Sink>, batch: Batch, mut cancel: watch::Receiver<()>) -> (Batch, Vec<Outcome>) {
+async fn run_send_attempt(sink: Arc<dyn Sink>, batch: Batch, mut cancel: watch::Receiver<()>) -> (Batch, Vec<Outcome>) {
     let all = |outcome| vec![outcome; batch.records.len()];
     let outcomes = {
         let mut sending = pin!(send_or_probe(&*sink, &batch));

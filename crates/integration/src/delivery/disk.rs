@@ -130,8 +130,8 @@ fn append(
 
 fn read(spool: &mut Spool, mut room: u64, out: &mut Vec<(u64, Record)>) -> io::Result<()> {
     spool.read(|number, bytes| {
-        // The checksum is valid, so decoding fails only for bytes from another program. The sink then rejects the empty
-        // record.
+        // The checksum is valid, so decoding fails only for data that another program has written. An empty record is used
+        // then, which the sink rejects.
         let record = decode(bytes).unwrap_or_default();
         room = room.saturating_sub(Pipeline::bytes_needed_for(&record));
         out.push((number, record));

@@ -132,17 +132,17 @@ impl Driver {
         let time = Time { now: Now(self.started.elapsed().as_millis() as u64), epoch: Clock::epoch() };
         let result = step(self, &mut shared.state.lock(), time);
         for (record, cause) in take(&mut self.effects.failed) {
-            // Only constant causes are reasons for drops. The cause of a rejection is a text from the sink.
+            // A constant cause is the reason for a drop. A rejection has an owned text from the sink, and is not kept here.
             if let Cow::Borrowed(cause) = cause {
                 self.drop_cause = cause;
             }
             self.setup.report_failure(&record, &cause);
         }
-        self.forward_finished_to_disk();
+        self.queue_finished_for_disk();
         result
     }
 
-    fn forward_finished_to_disk(&mut self) {
+    fn queue_finished_for_disk(&mut self) {
         match &mut self.disk {
             Some(disk) => disk.next.finished.append(&mut self.effects.finished),
             None => self.effects.finished.clear(),
@@ -160,7 +160,7 @@ impl Driver {
         self.tick(state, time.now);
         // The storage can change only while no batch and no disk job is running, so no new ones are started until then.
         let is_moving = self.needs_storage_change() && time.now >= self.reopen_at && state.phase <= Phase::Closing;
-        if is_moving && self.attempts.is_empty() && !self.has_job() {
+        if is_moving && self.attempts.is_empty() && !self.is_disk_job_running() {
             state.is_loaded = false;
             return NextAction::ChangeStorage;
         }
@@ -172,20 +172,20 @@ impl Driver {
         let may_send = !is_moving && (is_closing || !self.shared.is_paused());
         if (self.disk.is_none() || state.is_doomed) && self.close_at.is_some_and(|at| time.now.plus(CLOSE_MS / 2) >= at)
         {
-            // Stops waiting for earlier events in other buffers, because the records would be lost when the queue closes.
+            // Stops waiting for earlier events in other buffers, because held records would be lost when the queue closes.
             state.machine.turns.stop_waiting();
         }
         if may_send {
             state.machine.set_limits(self.setup.limits());
-            state.machine.advance(time, &mut self.effects);
+            state.machine.run_due_work(time, &mut self.effects);
         }
         for batch in self.effects.batches.drain(..) {
             self.attempts.start(&self.setup.sink, batch);
         }
         state.is_loaded = true;
         self.setup.wake_gate_if_needed(&state.machine);
-        self.start_job(state);
-        self.arm_inbox(state);
+        self.start_disk_job(state);
+        self.update_inbox_limits(state);
         let machine_at = state.machine.wake_at(time).filter(|_| may_send);
         let holds_at = self.holds.release(|| oldest_unanswered(&self.shared, state), time.now);
         NextAction::Wait([machine_at, holds_at, self.fetch_at, self.tick_at, self.close_at].into_iter().flatten().min())
@@ -211,13 +211,13 @@ impl Driver {
         self.disk.as_ref().map(|disk| &disk.buffer.directory) != self.setup.directory.as_ref()
     }
 
-    fn has_job(&self) -> bool {
+    fn is_disk_job_running(&self) -> bool {
         self.disk.as_ref().is_some_and(|disk| disk.running.is_some())
     }
 
     fn is_ready_to_end(&self, state: &QueueState, now: Now) -> bool {
         let Some(close_at) = self.close_at else { return false };
-        let is_empty = state.machine.queued() + state.unread == 0 && self.shared.inbox.lock().records.is_empty();
+        let is_empty = state.machine.queued_count() + state.unread == 0 && self.shared.inbox.lock().records.is_empty();
         // If the records are safe on disk, closing does not wait for a failing receiver.
         let is_stored =
             self.disk.is_some() && !state.is_doomed && self.disk_fault.is_none() && self.attempts.is_empty();
@@ -234,7 +234,7 @@ impl Driver {
         state.machine.stats.dropped += take(&mut inbox.dropped);
         let sync_ms = self.setup.options.sync_timeout.unwrap_or_default().as_millis() as u64;
         self.holds.add(&mut inbox.holds, time.now.plus(sync_ms));
-        if self.has_job() || inbox.records.is_empty() {
+        if self.is_disk_job_running() || inbox.records.is_empty() {
             return;
         }
         inbox.bytes_max = self.setup.inbox_max(state.machine.bytes() + inbox.bytes);
@@ -243,10 +243,10 @@ impl Driver {
         let interval = self.setup.fetch_interval_ms();
         self.fetch_at = self.fetch_at.or((interval > 0).then(|| time.now.plus(interval)));
         self.tick_at.get_or_insert(time.now.plus(TICK_MS));
-        self.store(records, state, time);
+        self.buffer_records(records, state, time);
     }
 
-    fn store(&mut self, mut records: Vec<Record>, state: &mut QueueState, time: Time) {
+    fn buffer_records(&mut self, mut records: Vec<Record>, state: &mut QueueState, time: Time) {
         if let Some(disk) = &mut self.disk {
             state.unread += records.len() as u64;
             return disk.next.new.append(&mut records);
@@ -258,22 +258,24 @@ impl Driver {
     }
 
     /// Sets the size limit of the inbox, and the number of records at which the inbox wakes the driver.
-    fn arm_inbox(&self, state: &QueueState) {
+    fn update_inbox_limits(&self, state: &QueueState) {
         let mut inbox = self.shared.inbox.lock();
         let count = if self.fetch_at.is_some() { self.setup.options.batch_size.max(1) } else { 1 };
         inbox.bytes_max = self.setup.inbox_max(state.machine.bytes());
-        inbox.wake_at = (!self.has_job()).then_some(count);
-        if inbox.take_wake() {
+        inbox.wake_at = (!self.is_disk_job_running()).then_some(count);
+        if inbox.take_wake_request() {
             self.shared.wake.notify_one();
         }
     }
 
     fn complete_batch(&mut self, (batch, outcomes): (Batch, Vec<Outcome>)) {
-        self.with_state(|driver, state, time| state.machine.complete(batch, outcomes, time, &mut driver.effects));
+        self.with_state(|driver, state, time| {
+            state.machine.complete_attempt(batch, outcomes, time, &mut driver.effects)
+        });
     }
 
-    fn start_job(&mut self, state: &QueueState) {
-        self.forward_finished_to_disk();
+    fn start_disk_job(&mut self, state: &QueueState) {
+        self.queue_finished_for_disk();
         let Some(disk) = self.disk.as_mut().filter(|disk| disk.running.is_none()) else { return };
         let room = state.machine.free_window_bytes();
         disk.next.room = if state.unread > 0 && room >= READ_BYTES_MIN { room } else { 0 };
@@ -311,11 +313,11 @@ impl Driver {
             return;
         }
         let (machine, stats) = (&state.machine, &state.machine.stats);
-        let has_records = machine.queued() + state.unread > 0;
+        let has_records = machine.queued_count() + state.unread > 0;
         let sample = QueueSnapshot {
             bytes: state.disk_bytes.unwrap_or(machine.bytes()),
             bytes_max: if self.disk.is_some() { self.setup.options.bytes_max } else { self.setup.memory_max() },
-            queued: machine.queued() + state.unread,
+            queued: machine.queued_count() + state.unread,
             oldest_ms: age_ms(machine.oldest_created_at()),
             batch_time: self.setup.options.batch_time,
             dead_letters: machine.dead_letters().len() as u64,
@@ -354,7 +356,7 @@ impl Driver {
             let records = state.machine.take_waiting();
             (state.unread, state.disk_bytes) = (0, None);
             driver.configure(state, time);
-            driver.store(records, state, time);
+            driver.buffer_records(records, state, time);
         });
         self.sync().await;
         let Some(old) = old else { return };
@@ -364,7 +366,7 @@ impl Driver {
                     .await;
             self.count_drops(&report);
             let records = report.read.into_iter().map(|(_, record)| record).collect();
-            self.with_state(|driver, state, time| driver.store(records, state, time));
+            self.with_state(|driver, state, time| driver.buffer_records(records, state, time));
             self.sync().await;
             if report.unread == 0 {
                 return old.buffer.remove().await;
@@ -395,11 +397,11 @@ impl Driver {
             self.apply_disk_report(await_job(job).await);
         }
         let last = self.shared.inbox.lock().close();
-        self.with_state(|driver, state, time| driver.store(last, state, time));
+        self.with_state(|driver, state, time| driver.buffer_records(last, state, time));
         self.sync().await;
         let (records, is_deleted) = self.with_state(|driver, state, _| {
             let (records, is_deleted) =
-                (state.machine.queued() + take(&mut state.unread), state.phase == Phase::Deleted);
+                (state.machine.queued_count() + take(&mut state.unread), state.phase == Phase::Deleted);
             if is_deleted {
                 state.machine.stats.dropped += records;
                 state.deleted_records = records;

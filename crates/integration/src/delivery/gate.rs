@@ -22,16 +22,16 @@ use platform::abort_on_panic::AbortOnPanic;
 
 use super::options::Storage;
 use super::queue::{Phase, SharedQueue};
-pub use firsts::FirstStamps;
+pub use firsts::OldestStamps;
 pub(super) use peers::Peers;
 use stamps::StampGenerator;
 pub use stamps::StampTiming;
 pub(super) use stamps::stamp_of;
 use survey::LogStampCache;
 
-/// Maximum number of order keys of one pipeline that the gate checks in one round.
+/// Maximum number of order keys (such as client ids) per pipeline that the ordering gate checks in one pass.
 const KEYS_MAX: usize = 2_000;
-/// The pause between rounds of the gate. It doubles while no held record can be released.
+/// Minimum pause between two passes of the ordering gate. The pause doubles while no waiting record can be released.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// Minimum time between two warnings about a pipeline that is still holding records back.
@@ -41,7 +41,7 @@ pub struct OrderingGate {
     resource: String,
     /// The access to the peer nodes. `None` in tests that run without a node.
     peers: Option<Arc<Peers>>,
-    /// All queues that use this gate or have used it earlier.
+    /// All queues that this ordering gate keeps in order, now or earlier.
     queues: Mutex<Vec<Weak<SharedQueue>>>,
     stamps: Mutex<StampGenerator>,
     /// Whether the task of the gate is running. Only the thread `sinks` uses this flag.
@@ -58,10 +58,10 @@ enum PipelineKind {
 /// Identifies a pipeline by the name of its queue and its kind.
 type PipelineId = (String, PipelineKind);
 
-/// The state that the task of the gate keeps between its rounds.
+/// The state that the task of the ordering gate keeps between its passes over the queues.
 #[derive(Default)]
 struct RoundState {
-    /// For each pipeline, the order key at which the next round continues, if the last round did not reach all keys.
+    /// For each pipeline, the order key at which the next pass continues, if the last pass did not check all keys.
     next_keys: BTreeMap<PipelineId, u64>,
     surveys: BTreeMap<String, LogStampCache>,
     warned_at: BTreeMap<PipelineId, Instant>,
@@ -86,10 +86,10 @@ impl OrderingGate {
         push(stamps::with_stamp(record, stamp));
     }
 
-    /// Answers a peer with the oldest unfinished timestamp of each key. The peer reads the records in the Raft log itself.
-    pub(super) async fn first_stamps(&self, keys: &BTreeSet<u64>) -> FirstStamps {
+    /// Returns the timestamp of each key's oldest undelivered record, for a peer. The peer reads the Raft log itself.
+    pub(super) async fn oldest_pending_stamps(&self, keys: &BTreeSet<u64>) -> OldestStamps {
         let mut all = self.stamps_in_transit(keys).await;
-        self.attached_queues().iter().for_each(|queue| all.merge(local_first_stamps(queue, keys)));
+        self.attached_queues().iter().for_each(|queue| all.merge(oldest_local_stamps(queue, keys)));
         all
     }
 
@@ -108,7 +108,7 @@ impl OrderingGate {
             let Some(has_granted) = self.run_round(&mut rounds).await else {
                 return self.is_running.store(false, Ordering::Relaxed);
             };
-            // Pauses longer after slow rounds that release nothing, to leave CPU time for the other buffers and the replica.
+            // Pauses longer after a slow pass that released nothing, to leave CPU time to other buffers and the replica.
             pause = if has_granted { PAUSE_MIN } else { (2 * pause).max(4 * began.elapsed()).min(PAUSE_MAX) };
             tokio::time::sleep(pause).await;
         }
@@ -117,7 +117,7 @@ impl OrderingGate {
     /// Releases the held records that are next in order. Returns whether any was released, or `None` if no record is held.
     async fn run_round(&self, rounds: &mut RoundState) -> Option<bool> {
         let members = self.attached_queues();
-        // Reads the held records first. All records that precede them have reached their buffers by then.
+        // Reads the waiting records first: every earlier record is then already in its buffer, and cannot be missed.
         let pipelines =
             members.iter().flat_map(|queue| [PipelineKind::Local, PipelineKind::Log].map(|side| (queue, side)));
         let held: Vec<_> =
@@ -126,23 +126,23 @@ impl OrderingGate {
             return None;
         }
         let keys = held.iter().flat_map(|(.., keys)| keys).map(|(key, _)| *key).collect();
-        let (mut others, mut firsts) = (FirstStamps::default(), Vec::new());
-        let peers = self.peers.as_ref().filter(|peers| peers.exist());
-        // The Raft log keeps the records of one node in order, so none of them has to wait for a record that is in transit.
+        let (mut others, mut firsts) = (OldestStamps::default(), Vec::new());
+        let peers = self.peers.as_ref().filter(|peers| peers.has_peers());
+        // The Raft log keeps one node's records in order, so these need not wait for records that are still in transit.
         let has_local = held.iter().any(|(_, side, _)| *side == PipelineKind::Local);
         if members.iter().any(|queue| uses_raft_log(queue)) && (peers.is_some() || has_local) {
             others = self.stamps_in_transit(&keys).await;
         }
         if let Some(peers) = peers {
-            others.merge(peers.query_first_stamps(&self.resource, &keys).await);
+            others.merge(peers.query_oldest_stamps(&self.resource, &keys).await);
         }
         for queue in &members {
-            firsts.push((queue, PipelineKind::Local, local_first_stamps(queue, &keys)));
+            firsts.push((queue, PipelineKind::Local, oldest_local_stamps(queue, &keys)));
             if uses_raft_log(queue)
                 && held.iter().any(|(other, side, _)| !is_same_pipeline((queue, PipelineKind::Log), (other, *side)))
             {
                 let survey = rounds.surveys.entry(queue.name.clone()).or_default();
-                firsts.push((queue, PipelineKind::Log, survey.first_stamps(&queue.replicated, &keys).await));
+                firsts.push((queue, PipelineKind::Log, survey.oldest_pending_stamps(&queue.replicated, &keys).await));
             }
         }
         let mut has_granted = false;
@@ -165,7 +165,7 @@ impl OrderingGate {
 
     /// Returns the timestamps of recent records, which may still be in transit. Waits until older records are in their
     /// buffers.
-    async fn stamps_in_transit(&self, keys: &BTreeSet<u64>) -> FirstStamps {
+    async fn stamps_in_transit(&self, keys: &BTreeSet<u64>) -> OldestStamps {
         let recent = self.recent_stamps(keys);
         if let Some(peers) = &self.peers
             && self.attached_queues().iter().any(|queue| uses_raft_log(queue))
@@ -175,8 +175,8 @@ impl OrderingGate {
         recent
     }
 
-    fn recent_stamps(&self, keys: &BTreeSet<u64>) -> FirstStamps {
-        let (mut firsts, mut stamps) = (FirstStamps::default(), self.stamps.lock());
+    fn recent_stamps(&self, keys: &BTreeSet<u64>) -> OldestStamps {
+        let (mut firsts, mut stamps) = (OldestStamps::default(), self.stamps.lock());
         stamps.expire();
         for key in keys {
             stamps.recent_for_key(*key).take(1).for_each(|stamp| firsts.add(*key, stamp));
@@ -192,7 +192,7 @@ impl RoundState {
         let id = (queue.name.clone(), side);
         let from = self.next_keys.remove(&id).unwrap_or(0);
         let may_warn = self.warned_at.get(&id).is_none_or(|at| at.elapsed() >= WARNING_PAUSE);
-        let (keys, overdue) = with_turns(queue, side, |turns| {
+        let (keys, overdue) = with_cross_buffer_order(queue, side, |turns| {
             let keys = || Vec::from_iter(turns.held_keys(from).take(KEYS_MAX));
             let keys = turns.has_held().then(keys);
             let overdue = if may_warn || keys.is_none() { turns.take_overdue_count() } else { 0 };
@@ -211,10 +211,15 @@ impl RoundState {
     }
 }
 
-/// Releases the held records that no other buffer has an earlier record for. Returns whether any record was released.
-fn release_held_records(queue: &SharedQueue, side: PipelineKind, keys: &[(u64, u64)], before: &[&FirstStamps]) -> bool {
+/// Releases each waiting record unless another buffer has an earlier record of its key. Returns true if any was.
+fn release_held_records(
+    queue: &SharedQueue,
+    side: PipelineKind,
+    keys: &[(u64, u64)],
+    before: &[&OldestStamps],
+) -> bool {
     let horizon = before.iter().filter_map(|firsts| firsts.horizon).min();
-    let has_granted = with_turns(queue, side, |turns| {
+    let has_granted = with_cross_buffer_order(queue, side, |turns| {
         turns.ignores_horizons &= horizon.is_some();
         let horizon = horizon.filter(|_| !turns.ignores_horizons).unwrap_or(u64::MAX);
         turns.is_beyond_horizon = keys.iter().any(|(_, newest)| *newest > horizon);
@@ -230,7 +235,11 @@ fn release_held_records(queue: &SharedQueue, side: PipelineKind, keys: &[(u64, u
     has_granted
 }
 
-fn with_turns<T>(queue: &SharedQueue, side: PipelineKind, step: impl FnOnce(&mut CrossBufferOrder) -> T) -> T {
+fn with_cross_buffer_order<T>(
+    queue: &SharedQueue,
+    side: PipelineKind,
+    step: impl FnOnce(&mut CrossBufferOrder) -> T,
+) -> T {
     match side {
         PipelineKind::Local => step(&mut queue.state.lock().machine.turns),
         PipelineKind::Log => step(&mut queue.replicated.consumer.lock().pipeline.turns),
@@ -246,8 +255,8 @@ fn uses_raft_log(queue: &SharedQueue) -> bool {
 }
 
 /// The oldest timestamp of each key among the records that a queue has in the memory and on the disk of this node.
-fn local_first_stamps(queue: &SharedQueue, keys: &BTreeSet<u64>) -> FirstStamps {
-    let (mut firsts, state) = (FirstStamps::default(), queue.state.lock());
+fn oldest_local_stamps(queue: &SharedQueue, keys: &BTreeSet<u64>) -> OldestStamps {
+    let (mut firsts, state) = (OldestStamps::default(), queue.state.lock());
     let turns = &state.machine.turns;
     keys.iter()
         .filter_map(|key| Some((*key, turns.first_unfinished_stamp(*key)?)))

@@ -16,8 +16,8 @@ impl DelayedAcks {
         self.0.extend(new.drain(..).map(|(created, hold)| (created, deadline, hold)));
     }
 
-    /// Releases the acknowledgements that are overdue or older than the oldest `unanswered` record. Returns the next
-    /// deadline.
+    /// Releases each acknowledgement whose deadline has passed, or whose record is older than the oldest record that the
+    /// sink has not answered (`unanswered`). Returns the next deadline.
     pub fn release(&mut self, unanswered: impl Fn() -> Option<Epoch>, now: Now) -> Option<Now> {
         self.0.front()?;
         let oldest = unanswered();

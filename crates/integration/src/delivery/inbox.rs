@@ -19,14 +19,14 @@ pub(super) struct Inbox {
     pub bytes_max: u64,
     /// The number of records in the inbox at which the driver is woken.
     pub wake_at: Option<usize>,
-    /// Drops that the driver has not counted yet.
+    /// The number of dropped records that the driver task has not added to its metrics yet.
     pub dropped: u64,
     pub is_closed: bool,
 }
 
 impl Inbox {
-    /// Adds records, and returns the oldest records that exceed the size limit. A single oversized record is left to the
-    /// driver.
+    /// Adds records. If the inbox then exceeds its size limit, removes and returns the oldest records. A single record above
+    /// the limit stays, and the driver task decides about it.
     pub fn add(&mut self, records: impl Iterator<Item = Record>) -> Vec<Record> {
         self.records.extend(records.inspect(|record| self.bytes += record.memory_bytes()));
         let mut dropped = Vec::new();
@@ -41,7 +41,7 @@ impl Inbox {
     }
 
     /// Returns true if the driver must be woken now, and clears the wake-up request.
-    pub fn take_wake(&mut self) -> bool {
+    pub fn take_wake_request(&mut self) -> bool {
         self.wake_at.take_if(|count| self.records.len() >= *count || self.bytes >= WAKE_BYTES).is_some()
     }
 

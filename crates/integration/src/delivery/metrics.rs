@@ -47,9 +47,9 @@ pub struct QueueMetrics {
 }
 
 impl QueueMetrics {
-    pub(super) fn add_stats(&mut self, machine: &Pipeline) {
+    pub(super) fn add_pipeline_stats(&mut self, machine: &Pipeline) {
         let stats = &machine.stats;
-        self.is_failing |= machine.failing_since().is_some() && machine.queued() > 0;
+        self.is_failing |= machine.failing_since().is_some() && machine.queued_count() > 0;
         self.success += stats.delivered;
         self.failed += stats.rejected + stats.dropped;
         self.retried += stats.retried;

@@ -14,7 +14,7 @@ use super::sink::Sink;
 pub(super) const WINDOW_BYTES: u64 = 8 << 20;
 /// The disk buffer is read only if at least this many bytes are free in the read window.
 pub(super) const READ_BYTES_MIN: u64 = WINDOW_BYTES / 32;
-/// While records keep coming the driver fetches them at this interval, so that a push need not wake it.
+/// While records keep arriving, the driver task polls its inbox at this interval, so that a push need not wake it.
 const FETCH_MS_MAX: u64 = 10;
 /// Memory limit for records that wait for a slow disk. The same limit applies to records that a full disk has refused.
 pub(super) const UNWRITTEN_BYTES_MAX: u64 = 32 << 20;
@@ -30,23 +30,23 @@ pub struct QueueOptions {
     /// A batch is sent when it has this many records, or when its first record has waited for `batch_time`.
     pub batch_size: usize,
     pub batch_time: Duration,
-    /// Maximum number of batches in flight, for a sink that keeps the order by sending one batch at a time per lane.
+    /// Maximum number of batches in flight. Each lane (ordered stream of records) has at most one batch in flight.
     pub lanes_max: usize,
     /// Maximum time for which a `sync` action delays the acknowledgement to the publisher.
     pub sync_timeout: Option<Duration>,
     pub storage: Storage,
     /// Size limit of the buffer in memory or on disk, in bytes. Beyond the limit, the oldest records are dropped.
     pub bytes_max: u64,
-    /// The limit for dead letters in the Raft log. With `None`, the keys that cause dead letters are refused at `bytes_max`.
+    /// The dead letter limit in the Raft log. With `None`, order keys that add dead letters beyond `bytes_max` are refused.
     pub letter_limit: Option<DeadLetterLimit>,
     /// A waiting record is dropped at this age.
     pub ttl: Option<Duration>,
     /// The callback for failed records. Without a callback, rejected records become dead letters.
     pub on_failure: Option<OnFailure>,
-    /// The fallback nesting level. At a stop, lower levels close first, so that fallback queues can still take their
-    /// records.
+    /// The nesting level: 0 for an action, 1 for its fallbacks, and so on. At a stop, lower levels close first, so that the
+    /// queues of fallbacks can still accept their failed records.
     pub level: usize,
-    /// The gate that makes a timestamped record wait for earlier records of its key in the other queues of the resource.
+    /// Makes a timestamped record wait for earlier records of the same client in the other queues of the resource.
     pub gate: Option<Arc<OrderingGate>>,
     /// The action that alarm texts name. With `None`, they show the name of the queue.
     pub subject: Option<AlarmSubject>,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use broker::DropReason;
 use broker::replica::{Buffer, DeadLetterQuery, Records};
 use mqtt::Epoch;
-use node::{AckHold, BackpressureOf, SinkBuffersHandle};
+use node::{AckHold, BackpressureLookup, SinkBuffersHandle};
 use parking_lot::Mutex;
 use pipeline::{BUFFER_FULL, DeadLetter, Pipeline, Record, StampReader, Stats, format};
 use platform::Clock;
@@ -82,13 +82,19 @@ impl Queue {
     /// Adds a record to `out`, the batch for the Raft log. If the queue is not replicated, returns the record for a normal
     /// push.
     #[must_use]
-    pub fn replicate(&self, record: Record, out: &mut Records) -> Option<Record> {
+    pub fn try_add_to_raft_batch(&self, record: Record, out: &mut Records) -> Option<Record> {
         let Record { key, created, data, fallback } = &record;
-        (!self.replicate_parts(*key, *created, [data, fallback], out)).then_some(record)
+        (!self.try_add_parts_to_raft_batch(*key, *created, [data, fallback], out)).then_some(record)
     }
 
-    /// Like [`Queue::replicate`], but takes the parts of a record. Returns false if the queue is not replicated.
-    pub fn replicate_parts(&self, key: u64, created: Epoch, [data, fallback]: [&[u8]; 2], out: &mut Records) -> bool {
+    /// Like [`Queue::try_add_to_raft_batch`], but takes the parts of a record. Returns false if the queue is not replicated.
+    pub fn try_add_parts_to_raft_batch(
+        &self,
+        key: u64,
+        created: Epoch,
+        [data, fallback]: [&[u8]; 2],
+        out: &mut Records,
+    ) -> bool {
         let Some(buffer) = self.replicated_buffer() else { return false };
         out.push(buffer, created, &[&format::encode_header(key, data, fallback), data, fallback]);
         if self.0.shared.replicated.refused.contains(key) {
@@ -98,13 +104,13 @@ impl Queue {
     }
 
     /// Returns false if the queue currently applies no back-pressure to any order key.
-    pub fn may_block(&self, of: BackpressureOf<'_>) -> bool {
+    pub fn may_apply_backpressure(&self, of: BackpressureLookup<'_>) -> bool {
         self.replicated_buffer()
             .is_some_and(|buffer| of(buffer).is_some() || self.0.shared.replicated.refused.has_any())
     }
 
-    /// The reason for back-pressure, if a message that causes a record with this order key has to wait.
-    pub fn backpressure(&self, key: u64, of: BackpressureOf<'_>) -> Option<DropReason> {
+    /// The reason for back-pressure on a message whose record would have this order key. `None` if it need not wait.
+    pub fn backpressure(&self, key: u64, of: BackpressureLookup<'_>) -> Option<DropReason> {
         of(self.replicated_buffer()?).or(self
             .0
             .shared
@@ -191,14 +197,14 @@ impl Queue {
     }
 
     /// The age of the oldest record that this node is sending, in milliseconds.
-    pub fn head_age_ms(&self) -> Option<u64> {
+    pub fn oldest_record_age_ms(&self) -> Option<u64> {
         let own = self.0.shared.state.lock().machine.oldest_created_at();
         let replicated = self.0.shared.replicated.consumer.lock().pipeline.oldest_created_at();
         own.into_iter().chain(replicated).min().map(|created| age_ms(Some(created)))
     }
 
     /// Rejects the oldest record, unless a running attempt delivers it. Returns false if there is no record.
-    pub fn skip_head(&self) -> bool {
+    pub fn reject_oldest_record(&self) -> bool {
         self.0.shared.change(|state| {
             let replicated = &mut self.0.shared.replicated.consumer.lock().pipeline;
             let machines = [&mut state.machine, replicated].into_iter().filter(|it| it.oldest_created_at().is_some());
@@ -222,8 +228,8 @@ impl Queue {
         self.0.change(|state| (state.phase, state.is_doomed) = (state.phase.max(Phase::Closing), true));
         let shared = self.0.shared.clone();
         async move {
-            // A new action of the same name may take over the queue. The queue then stays open, so there is no end to wait
-            // for.
+            // A new action of the same name may have taken over the queue. The queue then stays open, so waiting for its end
+            // would be pointless.
             if !shared.is_open() {
                 let _ = tokio::time::timeout(END_LIMIT, shared.wait_until_ended()).await;
             }
@@ -269,12 +275,12 @@ pub(super) struct QueueState {
     pub is_doomed: bool,
     pub deleted_records: u64,
     generation: u64,
-    /// A replaced setup may own handles of queues, so it is dropped after the lock is released.
+    /// The previous setup. It may own handles of other queues, so it is dropped only after the lock is released.
     replaced: Option<Arc<QueueSetup>>,
     /// Number of records in the disk buffer that have not been read into the pipeline yet.
     pub unread: u64,
-    /// False while files may hold uncounted records: before the files are opened, while they move, and after the queue has
-    /// ended.
+    /// False while the disk buffer may hold records that the metrics do not count: before its files are opened, while they
+    /// are moved, and after the queue has ended.
     pub is_loaded: bool,
     /// `None` while the buffer is in memory.
     pub disk_bytes: Option<u64>,
@@ -328,7 +334,7 @@ impl SharedQueue {
 
     fn push(&self, records: impl Iterator<Item = Record>) {
         let mut inbox = self.inbox.lock();
-        let (dropped, wakes) = (inbox.add(records), inbox.take_wake());
+        let (dropped, wakes) = (inbox.add(records), inbox.take_wake_request());
         let cause = if inbox.is_closed { CLOSED } else { BUFFER_FULL };
         drop(inbox);
         if wakes {
@@ -388,14 +394,14 @@ impl SharedQueue {
             not_utf8: self.not_utf8.load(Ordering::Relaxed),
             ..QueueMetrics::default()
         };
-        metrics.add_stats(machine);
+        metrics.add_pipeline_stats(machine);
         metrics.add_backlog(
             inbox.records.len() as u64,
             inbox.bytes,
             inbox.records.front().map(|record| record.created),
         );
         metrics.add_backlog(
-            machine.queued() + state.unread,
+            machine.queued_count() + state.unread,
             state.disk_bytes.unwrap_or(machine.queued_bytes()),
             machine.oldest_created_at(),
         );

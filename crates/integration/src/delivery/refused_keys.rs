@@ -1,11 +1,11 @@
-//! The order keys that the shards refuse, because their dead letters have exceeded the limit of a buffer (ADR 0067).
+//! The order keys (publishers) whose messages are refused, because they exceeded a buffer's dead letter limit (ADR 0067).
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::RwLock;
 
-/// Maximum number of refused keys. The dead letters of further keys eventually fill the buffer, which then refuses all keys.
+/// Maximum number of refused order keys. Dead letters of further keys fill the buffer, which then refuses all messages.
 const KEYS_MAX: usize = 1_000_000;
 
 #[derive(Default)]

@@ -1,7 +1,7 @@
 //! The records of a queue in the Raft log: `delivery = at_least_once` (ADR 0043).
 //!
 //! ```text
-//! shard: Queue::replicate → Raft log ─ the node with the lease → consumer → machine → Sink::send
+//! shard: batch of records → Raft log ─ the node with the lease → consumer → machine → Sink::send
 //!                               ↑─ finished records, dead letters ──┘
 //! ```
 
@@ -43,7 +43,7 @@ impl ReplicatedState {
 
     pub fn add_to_metrics(&self, metrics: &mut QueueMetrics) {
         let consumer = self.consumer.lock();
-        metrics.add_stats(&consumer.pipeline);
+        metrics.add_pipeline_stats(&consumer.pipeline);
         let status = consumer.status();
         if status.is_reporter {
             metrics.add_backlog(status.records, status.bytes, status.oldest);
@@ -79,7 +79,7 @@ fn decode_page(answer: BufferAnswer, skip: usize, limit: usize) -> Result<(Vec<D
     }
     let letters = reading.records.into_iter().map(|(mark, record)| {
         let id = mark.position + 1;
-        let letter = record.and_then(|(created, bytes)| format::decode_letter(id, created, &bytes));
+        let letter = record.and_then(|(created, bytes)| format::decode_dead_letter(id, created, &bytes));
         letter.unwrap_or_else(|| DeadLetter { id, time: Epoch(0), error: UNREADABLE.into(), record: Record::default() })
     });
     Ok((letters.collect(), count))

@@ -5,7 +5,7 @@ use std::any::Any;
 use futures_util::future::BoxFuture;
 use pipeline::{Outcome, Record, SinkLimits};
 
-/// The information that a successful probe gives about the receiver.
+/// The result of a successful probe (test request) to the receiver of a sink.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProbeResult {
     /// The receiver answers, but may still refuse every record (ADR 0074).
@@ -23,9 +23,9 @@ pub trait Sink: Any + Send + Sync {
     /// Tests the connection, and changes nothing at the receiver.
     fn check(&self) -> BoxFuture<'_, Result<(), String>>;
 
-    /// Tests, without side effects, whether the receiver could accept a valid record now. If the probe fails,
-    /// [`Outcome::Failed`] is not blamed on a record. So it should fail for a server that answers but accepts no records
-    /// (ADR 0066).
+    /// Tests, without side effects, whether the receiver could accept a valid record now. If this probe fails, an
+    /// [`Outcome::Failed`] counts as a fault of the server and not of the record. So the probe should fail for a server that
+    /// answers but accepts no records (ADR 0066).
     fn probe(&self) -> BoxFuture<'_, Result<ProbeResult, String>> {
         Box::pin(async { self.check().await.map(|()| ProbeResult::Answers) })
     }

@@ -136,7 +136,7 @@ fn a_disk_buffer_keeps_a_window_in_memory_and_all_records_over_a_close() {
     push(&queue, 0..6_000);
     until(|| queue.metrics().retried > 0);
     assert_eq!(queue.metrics().queued, 6_000);
-    assert!(rig.delivery.0.queues.lock()[0].state.lock().machine.queued() < 4_000);
+    assert!(rig.delivery.0.queues.lock()[0].state.lock().machine.queued_count() < 4_000);
     drop(queue);
     rig.until_ended();
     assert_eq!(rig.drain(&options), Vec::from_iter(0..6_000));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker::DropReason;
-use node::BackpressureOf;
+use node::BackpressureLookup;
 use platform::log::NOTICE;
 use rules::Value;
 
@@ -48,7 +48,8 @@ impl CompiledAction {
     ) -> Result<(CompiledAction, Params), String> {
         let kind = catalog::action_type(&action.name)?;
         let config = resource.map(|resource| resource.config.clone()).unwrap_or_default();
-        let params = former::apply_legacy_params(kind, &action.params, &config).0.complete(catalog::fields_of(kind))?;
+        let params =
+            former::apply_legacy_params(kind, &action.params, &config).0.complete(catalog::all_action_fields(kind))?;
         let effect = match kind.behaviour {
             Behaviour::Republish => CompiledAction::Republish(Box::new(Republish::compile(&params)?)),
             Behaviour::Inspect => CompiledAction::Inspect,
@@ -80,7 +81,7 @@ impl RunningAction {
     /// Runs the action, and its fallbacks if it fails at once. Returns the error of the action.
     pub fn run(&self, run: &ActionInput<'_>, output: &mut ActionOutput) -> Result<(), String> {
         self.execute(run, output).map(|count| self.counters.count(count)).inspect_err(|error| {
-            // The queue turns the unrendered result into a dead letter, or keeps it until the action is repaired.
+            // The result could not be rendered. It is queued anyway, and becomes a dead letter or waits for a fixed action.
             let keeps = |queue: &&Arc<Queue>| {
                 queue.replicated_buffer().is_some() || (self.fallbacks.is_empty() && self.effect.is_ok())
             };
@@ -95,8 +96,8 @@ impl RunningAction {
     }
 
     /// The reason for back-pressure, if the message that caused this result must wait for the buffer of the action.
-    pub fn backpressure(&self, run: &ActionInput<'_>, of: BackpressureOf<'_>) -> Option<DropReason> {
-        let queue = self.queue.as_ref().filter(|queue| queue.may_block(of))?;
+    pub fn backpressure(&self, run: &ActionInput<'_>, of: BackpressureLookup<'_>) -> Option<DropReason> {
+        let queue = self.queue.as_ref().filter(|queue| queue.may_apply_backpressure(of))?;
         let key = match &self.effect {
             Ok(CompiledAction::Send(sender)) => sender.render(run, RecordId::default(), &mut Vec::new()).ok(),
             _ => None,
@@ -142,7 +143,7 @@ impl RunningAction {
 }
 
 /// All actions, each followed by its fallbacks.
-pub(super) fn with_fallbacks(actions: &[RunningAction]) -> impl Iterator<Item = &RunningAction> {
+pub(super) fn actions_and_fallbacks(actions: &[RunningAction]) -> impl Iterator<Item = &RunningAction> {
     let mut stack: Vec<_> = actions.iter().rev().collect();
     std::iter::from_fn(move || stack.pop().inspect(|action| stack.extend(action.fallbacks.iter().rev())))
 }

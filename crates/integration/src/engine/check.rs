@@ -60,7 +60,7 @@ fn check_actions(actions: &mut [Action], resources: &[Resource], environment: &E
         let kind = catalog::action_type(&action.name)?;
         let named = |why| format!("{}: {why}", kind.name);
         let written = action.params.clone();
-        action.params.check(catalog::fields_of(kind)).map_err(named)?;
+        action.params.check(catalog::all_action_fields(kind)).map_err(named)?;
         if action.params.is_at_least_once() {
             check_at_least_once(action, environment).map_err(|why| named(format!("delivery at_least_once {why}")))?;
         }

@@ -33,19 +33,19 @@ pub(super) enum RunOutcome {
 
 #[derive(Default)]
 #[repr(align(64))]
-struct Stripe([AtomicU64; 4]);
+struct CounterStripe([AtomicU64; 4]);
 
 #[derive(Default)]
 pub(super) struct Counters {
-    stripes: [Stripe; STRIPES],
+    stripes: [CounterStripe; STRIPES],
     rate: Mutex<Rate>,
     /// The last error, and the time at which an error was last logged.
     error: Mutex<Option<(String, Instant)>>,
     outcomes: Mutex<OutcomeTracker>,
 }
 
-/// The times of the last success and error. To save clock reads, a success gets the time of the previous poll, up to 1 s
-/// early.
+/// The times of the last success and the last error. To save clock reads, successes are found by polling a counter, so their
+/// time may be up to 1 s too early.
 #[derive(Default)]
 struct OutcomeTracker {
     times: OutcomeTimes,
@@ -91,7 +91,7 @@ impl Counters {
         self.update_outcome_times(|_, _| ())
     }
 
-    /// Records the time of any successes since the last call, and then applies `outcome` with the current time.
+    /// Records the time of any successes since the last call. Then calls `outcome` to record an event at the current time.
     fn update_outcome_times(&self, outcome: fn(&mut OutcomeTimes, Epoch)) -> OutcomeTimes {
         let (OutcomeTracker { times, successes, looked_at }, now) = (&mut *self.outcomes.lock(), Clock::epoch());
         let ([passed, _, no_result, _], since) = (self.sums(), looked_at.replace(now).unwrap_or(now));

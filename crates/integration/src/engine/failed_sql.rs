@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use broker::replica::RecordTrigger;
 use mqtt::{Epoch, QoS};
-use node::{Admission, Publisher};
+use node::{FullQueuePolicy, Publisher};
 use platform::Clock;
 use rules::{Column, Columns, EventType, Input, Statement, Value};
 use serde_json::json;
@@ -16,7 +16,7 @@ use serde_json::json;
 use super::action::{RunningAction, run_actions};
 use super::host::{EventHost, KeyValueStores};
 use super::output::ActionOutput;
-use super::rule_set::{events_of, filters_of};
+use super::rule_set::{events_matching_topics, message_filters};
 use super::run::ActionInput;
 use crate::definition::OnActionFailed;
 use crate::delivery::{BoxFuture, KeyOrdering, Outcome, Record, Sink, SinkLimits, order_key};
@@ -83,7 +83,7 @@ impl RerunSink {
         let Some(FailedEvent { event, error, time }) = FailedEvent::decode(&record.data) else {
             return Outcome::Rejected(FOREIGN.into());
         };
-        // A resent dead letter has a new creation time. Equal times mean a new record, which must become a dead letter.
+        // Same creation time: a first attempt, rejected so that it becomes a dead letter. A resend has a new time.
         if record.created == time {
             return Outcome::Rejected(error.to_owned());
         }
@@ -105,13 +105,13 @@ impl RerunSink {
         let (columns, origin, now) = (StoredColumns(event.result), event.origin, event.now);
         let (event_type, topics) = (columns.event(), statement.topics());
         let is_selected = match origin.message.filter(|_| event_type == EventType::MessagePublish) {
-            Some(message) => filters_of(topics).any(|filter| mqtt::topic::matches(filter, message.topic)),
-            None => events_of(topics).any(|other| other == event_type),
+            Some(message) => message_filters(topics).any(|filter| mqtt::topic::matches(filter, message.topic)),
+            None => events_matching_topics(topics).any(|other| other == event_type),
         };
         if !is_selected {
             return Err("FROM of the rule no longer selects it".into());
         }
-        let (input, memories) = (Input::new(&columns), &mut self.memories.for_another_shard());
+        let (input, memories) = (Input::new(&columns), &mut self.memories.clone_for_shard());
         let mut host = EventHost { node: &self.node, client_id: origin.client_id, memories };
         let results = statement.run(&input, &self.rule_id, &mut host).map_err(|fault| fault.to_string())?;
         let is_indirect = event_type != EventType::MessagePublish && origin.message.is_some();
@@ -121,8 +121,8 @@ impl RerunSink {
         Ok(())
     }
 
-    /// Passes on the output, and waits for it as for a PUBACK. Records for the Raft log go first, as only they can be
-    /// refused.
+    /// Submits the messages and records of the actions, and waits until they are confirmed, as for a PUBACK. Records for the
+    /// Raft log go first, because only those can be refused.
     async fn submit_and_confirm(&self, mut output: ActionOutput) -> Option<()> {
         let records = std::mem::take(&mut output.replicated);
         if !records.is_empty() {
@@ -134,7 +134,7 @@ impl RerunSink {
             return Some(());
         }
         loop {
-            match self.publisher.publish(messages.clone(), Admission::Accepted).await {
+            match self.publisher.publish(messages.clone(), FullQueuePolicy::Accepted).await {
                 Ok(receipt) => return receipt.confirmed().await.then_some(()),
                 Err(node::Busy) => tokio::time::sleep(BUSY_PAUSE).await,
             }

@@ -6,15 +6,15 @@ use std::time::{Duration, SystemTime};
 
 use broker::Event;
 use parking_lot::Mutex;
-use rules::{Host, Memory, MemoryScope};
+use rules::{Host, KeyValueStore, MemoryScope};
 
 const NODE_MEMORY_BYTES: usize = 64 << 20;
 const CONNECTION_MEMORY_BYTES: usize = 64 << 10;
 
 /// The key-value stores of rules: one for `kv_store_put` that all shards share, and one per client for `proc_dict_put`.
 pub(super) struct KeyValueStores {
-    node: Arc<Mutex<Memory>>,
-    pub connections: HashMap<String, Memory>,
+    node: Arc<Mutex<KeyValueStore>>,
+    pub connections: HashMap<String, KeyValueStore>,
 }
 
 /// The [`Host`] that gives rules the time, random numbers and stored values while they process one event.
@@ -26,10 +26,13 @@ pub(super) struct EventHost<'a> {
 
 impl KeyValueStores {
     pub fn new() -> KeyValueStores {
-        KeyValueStores { node: Arc::new(Mutex::new(Memory::new(NODE_MEMORY_BYTES))), connections: HashMap::new() }
+        KeyValueStores {
+            node: Arc::new(Mutex::new(KeyValueStore::new(NODE_MEMORY_BYTES))),
+            connections: HashMap::new(),
+        }
     }
 
-    pub fn for_another_shard(&self) -> KeyValueStores {
+    pub fn clone_for_shard(&self) -> KeyValueStores {
         KeyValueStores { node: self.node.clone(), connections: HashMap::new() }
     }
 
@@ -67,12 +70,12 @@ impl Host for EventHost<'_> {
         self.node
     }
 
-    fn with_memory(&mut self, scope: MemoryScope, access: &mut dyn FnMut(&mut Memory)) {
+    fn with_memory(&mut self, scope: MemoryScope, access: &mut dyn FnMut(&mut KeyValueStore)) {
         match scope {
             MemoryScope::Node => access(&mut self.memories.node.lock()),
             MemoryScope::Connection => {
                 let entry = self.memories.connections.entry(self.client_id.to_owned());
-                access(entry.or_insert(Memory::new(CONNECTION_MEMORY_BYTES)));
+                access(entry.or_insert(KeyValueStore::new(CONNECTION_MEMORY_BYTES)));
             }
         }
     }

@@ -7,16 +7,17 @@ use crate::delivery::AlarmSubject;
 const DESCRIPTION_CHARS_MAX: usize = 60;
 
 /// Names an action, as in `action 2 (Data to Redis, cache) of rule readings`. A user-chosen id replaces the number.
-pub(super) fn action_subject(rule: &Rule, action: &Action) -> AlarmSubject {
-    let name =
-        position(&rule.actions, &action.id).filter(|_| !action.has_user_chosen_id()).unwrap_or(action.id.clone());
+pub(super) fn action_alarm_subject(rule: &Rule, action: &Action) -> AlarmSubject {
+    let name = action_position_text(&rule.actions, &action.id)
+        .filter(|_| !action.has_user_chosen_id())
+        .unwrap_or(action.id.clone());
     let kind = catalog::action_type(&action.name).map_or(&*action.name, |kind| kind.title[0]);
     let resource = action.resource().unwrap_or_default();
     let title = format!("action {name} ({kind}, {resource}) of rule {}", rule_display_name(rule));
     AlarmSubject { rule: rule.id.clone(), title }
 }
 
-pub(super) fn statement_subject(rule: &Rule) -> AlarmSubject {
+pub(super) fn sql_failure_alarm_subject(rule: &Rule) -> AlarmSubject {
     AlarmSubject { rule: rule.id.clone(), title: format!("the SQL of rule {}", rule_display_name(rule)) }
 }
 
@@ -32,12 +33,12 @@ fn rule_display_name(rule: &Rule) -> String {
 }
 
 /// The position of an action in its rule. For example, `2.1` is the first fallback of the second action.
-fn position(actions: &[Action], id: &str) -> Option<String> {
+fn action_position_text(actions: &[Action], id: &str) -> Option<String> {
     actions.iter().zip(1..).find_map(|(action, number)| {
         if action.id == id {
             return Some(format!("{number}"));
         }
-        Some(format!("{number}.{}", position(&action.fallbacks, id)?))
+        Some(format!("{number}.{}", action_position_text(&action.fallbacks, id)?))
     })
 }
 
@@ -55,7 +56,7 @@ mod tests {
         let mut rule = Rule { id: "rule:1f".into(), description: "Ovens\nand more".into(), actions, ..Rule::default() };
         rule.assign_action_ids(None);
         assert_eq!(
-            Vec::from_iter(rule.all_actions().map(|action| action_subject(&rule, action).title)),
+            Vec::from_iter(rule.all_actions().map(|action| action_alarm_subject(&rule, action).title)),
             ["store", "2", "2.1"].map(|name| format!("action {name} (Data to Redis, db) of rule rule:1f \"Ovens\""))
         );
     }

@@ -10,7 +10,7 @@ use node::AckHold;
 use super::republish::DEPTH_MAX;
 use crate::delivery::{Queue, Record, StampTiming};
 
-/// Maximum number of extra messages that all `republish` chains together may produce, beyond [`DEPTH_MAX`] per chain.
+/// Maximum number of republished messages from fan-out, in addition to the [`DEPTH_MAX`] that each chain may have.
 const BRANCHES_MAX: usize = 10_000;
 /// Memory limit for the republished messages that wait to be published.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
@@ -26,19 +26,19 @@ pub(super) struct ActionOutput {
     pub scratch: Vec<u8>,
     messages: VecDeque<Message>,
     message_bytes: usize,
-    /// Whether a republished message is being published now, so that new messages continue its chain.
+    /// Whether a republished message is being published now. Messages that rules republish from it extend its chain.
     is_in_chain: bool,
-    /// The numbers of messages that started a chain (`roots`) or continued one (`descendants`) since `messages` was last
-    /// empty.
+    /// The number of messages that started a republish chain. `descendants` counts those that continued a chain. Both count
+    /// since `messages` was last empty.
     roots: usize,
     descendants: usize,
     records: Vec<(Arc<Queue>, Vec<Record>)>,
     record_bytes: usize,
-    /// The timing of the ordering timestamp for the next records. `None` if their event is not ordered across actions.
+    /// Whether the next records get a current or a backdated ordering timestamp. `None` if they get no timestamp.
     pub dating: Option<StampTiming>,
     /// The records for the Raft log.
     pub replicated: Records,
-    /// The queues of `sync` actions that must still delay the acknowledgement, each with the creation time of its record.
+    /// The queues of `sync` actions that the current PUBACK must wait for, each with the creation time of its record.
     awaited: Vec<(Arc<Queue>, Epoch)>,
 }
 
@@ -54,7 +54,7 @@ impl ActionOutput {
         Ok(())
     }
 
-    /// Takes the next message to publish. Messages that are added before the next call belong to the chain of this message.
+    /// Takes the next message to publish. Messages added before the next call count as republished from this message.
     #[inline]
     pub fn next_message(&mut self) -> Option<Message> {
         let Some(message) = self.messages.pop_front() else {
@@ -69,7 +69,7 @@ impl ActionOutput {
     /// Sends the record whose data is in `scratch`. A record for the Raft log needs no separate allocation.
     pub fn send_rendered(&mut self, queue: &Arc<Queue>, key: u64, created: Epoch, fallback: Box<[u8]>) {
         let parts = [&self.scratch[..], &fallback[..]];
-        if self.dating.is_some() || !queue.replicate_parts(key, created, parts, &mut self.replicated) {
+        if self.dating.is_some() || !queue.try_add_parts_to_raft_batch(key, created, parts, &mut self.replicated) {
             self.send(queue, Record { fallback, ..Record::new(key, created, &self.scratch) });
         }
     }
@@ -78,11 +78,14 @@ impl ActionOutput {
         if let Some((dating, gate)) = self.dating.and_then(|dating| Some((dating, queue.gate()?))) {
             self.flush();
             let push = |record| {
-                queue.replicate(record, &mut self.replicated).into_iter().for_each(|record| queue.push(record))
+                queue
+                    .try_add_to_raft_batch(record, &mut self.replicated)
+                    .into_iter()
+                    .for_each(|record| queue.push(record))
             };
             return gate.stamp_and_push(record, dating, push);
         }
-        let Some(record) = queue.replicate(record, &mut self.replicated) else { return };
+        let Some(record) = queue.try_add_to_raft_batch(record, &mut self.replicated) else { return };
         self.record_bytes += record.data.len() + record.fallback.len() + ENTRY_BYTES;
         match self.records.iter_mut().find(|(other, _)| Arc::ptr_eq(other, queue)) {
             Some((_, records)) => records.push(record),
@@ -102,13 +105,13 @@ impl ActionOutput {
         }
     }
 
-    pub fn pass_hold_to_queues(&mut self, hold: &Arc<AckHold>) {
+    pub fn delay_ack_in_queues(&mut self, hold: &Arc<AckHold>) {
         self.flush();
         self.awaited.drain(..).for_each(|(queue, created)| queue.delay_ack(created, hold.clone()));
     }
 
-    /// Flushes at the end of a shard's loop iteration. Discards delay requests of messages that have no client to
-    /// acknowledge.
+    /// Flushes the records at the end of a shard's loop iteration. Discards the remaining requests for a delayed
+    /// acknowledgement, because their messages came from no client.
     pub fn end_turn(&mut self) {
         self.flush();
         self.awaited.clear();

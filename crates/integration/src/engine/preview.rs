@@ -63,7 +63,7 @@ impl Previewer<'_> {
     pub fn preview_rule(&self, rule: &Rule, columns: &Object<'_>, results: &[Value<'_>]) -> Vec<ActionPreview> {
         let now = Clock::epoch();
         let client_id = columns.get(b"clientid").and_then(Value::as_str).unwrap_or_default();
-        let origin = ResultOrigin { client_id, message: message_of(columns, now), ..ResultOrigin::default() };
+        let origin = ResultOrigin { client_id, message: example_message(columns, now), ..ResultOrigin::default() };
         let runs: Vec<_> = results
             .iter()
             .take(RESULTS_MAX)
@@ -144,7 +144,7 @@ fn stop_at_first_error(actions: &mut [ActionPreview]) {
 }
 
 /// Builds the message of an example event. Returns `None` if this kind of event has no message.
-fn message_of<'a>(columns: &'a Object<'_>, now: Epoch) -> Option<MessageRef<'a>> {
+fn example_message<'a>(columns: &'a Object<'_>, now: Epoch) -> Option<MessageRef<'a>> {
     let (topic, payload) = (columns.get(b"topic")?.as_str()?, columns.get(b"payload")?.as_bytes());
     let qos = match columns.get(b"qos") {
         Some(Value::Int(1)) => QoS::AtLeastOnce,

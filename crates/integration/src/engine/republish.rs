@@ -39,7 +39,7 @@ impl Republish {
 
     /// Builds the message that the action `id` republishes. `scratch` must be empty.
     pub fn build_message(&self, id: &str, run: &ActionInput<'_>, scratch: &mut Vec<u8>) -> Result<Message, String> {
-        let (&ActionInput { result, origin, now, .. }, mark) = (run, next_loop_marker(id, run)?);
+        let (&ActionInput { result, origin, now, .. }, mark) = (run, loop_detection_suffix(id, run)?);
         let qos = match &self.qos {
             Some(qos) => qos.value(result, scratch)?,
             None => origin.message.map_or(QoS::AtMostOnce, |message| message.qos),
@@ -59,7 +59,7 @@ impl Republish {
 /// Returns the suffix of the publisher name that detects loops across threads and nodes: U+0000, then `i` if the chain has
 /// an indirect step (a delivery or drop event) or else `r`, then the position in the chain as a digit. A second indirect
 /// step is refused, because each such step multiplies the messages by the number of subscribers.
-fn next_loop_marker(id: &str, run: &ActionInput<'_>) -> Result<[u8; 3], String> {
+fn loop_detection_suffix(id: &str, run: &ActionInput<'_>) -> Result<[u8; 3], String> {
     let (earlier, was_indirect, depth) = match run.origin.message.map(|message| message.publisher) {
         Some([earlier @ .., 0, kind @ (b'i' | b'r'), digit @ b'1'..=b'9']) => (earlier, *kind == b'i', digit - b'0'),
         _ => (&[][..], false, 0),

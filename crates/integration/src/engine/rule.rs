@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use rules::Statement;
 
-use super::action::{CompiledAction, RunningAction, run_deferred_fallbacks, with_fallbacks};
+use super::action::{CompiledAction, RunningAction, actions_and_fallbacks, run_deferred_fallbacks};
 use super::counters::Counters;
 use super::failed_sql::{RerunSink, SQL_BUFFER};
 use super::host::KeyValueStores;
 use super::naming;
 use super::output::ActionOutput;
 use super::resource::{RunningResource, UnavailableSink};
-use super::rule_set::{events_of, stamp_timing};
+use super::rule_set::{events_matching_topics, stamp_timing};
 use super::status::{ActionMetrics, RuleMetrics, RuleStatus};
 use crate::definition::{Action, Rule};
 use crate::delivery::{DeadLetterLimit, Delivery, OnFailure, Queue, QueueOptions, Storage};
@@ -49,13 +49,13 @@ struct ActionPosition<'a> {
     rule: &'a Rule,
     /// The fallback nesting level: 0 for an action of the rule, 1 for its fallbacks, and so on.
     level: usize,
-    /// Whether the action gets events that are kept in order across all actions of a resource.
+    /// Whether the action's records get timestamps, which keep a client's events in order across actions.
     has_stamps: bool,
 }
 
 impl RunningRule {
     pub fn all_actions(&self) -> impl Iterator<Item = &RunningAction> {
-        with_fallbacks(&self.actions)
+        actions_and_fallbacks(&self.actions)
     }
 
     pub fn all_counters(&self) -> impl Iterator<Item = &Arc<Counters>> {
@@ -71,9 +71,9 @@ impl RunningRule {
         self.all_actions().find(|action| action.id == id)
     }
 
-    /// Marks the errors of the SQL and of each action as resolved if it differs in `new`, or if its resource is in
-    /// `changed`.
-    pub fn resolve_errors_of_changed(&self, new: &Rule, changed: &BTreeSet<String>) {
+    /// Marks old errors as resolved where the cause may be fixed: for the SQL or an action that differs in `new`, and for an
+    /// action whose resource is in `changed`.
+    pub fn resolve_errors_after_change(&self, new: &Rule, changed: &BTreeSet<String>) {
         let has_new_sql = self.definition.rawsql != new.rawsql;
         if has_new_sql {
             self.counters.mark_errors_resolved();
@@ -108,8 +108,9 @@ impl RuleBuilder<'_> {
         let counters = earlier.map(|rule| rule.counters.clone()).unwrap_or_default();
         let statement = Statement::compile(&definition.rawsql)
             .map_err(|why| counters.record_error(&definition.id, &why.to_string()));
-        let has_stamps =
-            statement.as_ref().is_ok_and(|it| events_of(it.topics()).any(|event| stamp_timing(event).is_some()));
+        let has_stamps = statement
+            .as_ref()
+            .is_ok_and(|it| events_matching_topics(it.topics()).any(|event| stamp_timing(event).is_some()));
         let place = ActionPosition { rule: &definition, level: 0, has_stamps };
         let actions = definition.actions.iter().map(|action| self.build_action(place, action, earlier)).collect();
         let rule =
@@ -117,7 +118,7 @@ impl RuleBuilder<'_> {
         RunningRule { failed_sql: self.open_failed_sql_queue(&rule), ..rule }
     }
 
-    /// Opens the queue for SQL failures. Every rule with a buffer has it, so dead letters survive a change to `best_effort`.
+    /// Opens the queue for SQL failures. It is opened for `best_effort` too, so dead letters survive a change of mode.
     fn open_failed_sql_queue(&self, rule: &RunningRule) -> Option<Arc<Queue>> {
         let queues = || rule.all_actions().filter_map(|action| action.queue.as_ref());
         let bytes_max = queues().map(|queue| queue.options().dead_letter_limit().bytes()).max()?;
@@ -125,7 +126,7 @@ impl RuleBuilder<'_> {
         let options = QueueOptions {
             storage: if is_promised { Storage::Replicated } else { Storage::Memory },
             letter_limit: Some(DeadLetterLimit::KeepNewest(bytes_max)),
-            subject: Some(naming::statement_subject(&rule.definition)),
+            subject: Some(naming::sql_failure_alarm_subject(&rule.definition)),
             ..QueueOptions::default()
         };
         let sink = RerunSink {
@@ -134,7 +135,7 @@ impl RuleBuilder<'_> {
             actions: rule.actions.clone(),
             on_action_failed: rule.definition.on_action_failed,
             node: self.environment.node.clone(),
-            memories: self.memories.for_another_shard(),
+            memories: self.memories.clone_for_shard(),
             publisher: self.publisher.clone(),
         };
         self.delivery.open(&format!("{SQL_BUFFER}{}", rule.definition.id), options, Arc::new(sink)).ok().map(Arc::new)
@@ -152,7 +153,7 @@ impl RuleBuilder<'_> {
         let resource = action.resource().and_then(|id| self.resources.get(id));
         let compiled = CompiledAction::compile(action, resource.map(|resource| &resource.definition), self.environment);
         let (name, mut queue) = (format!("{}/{}", rule.id, action.id), None);
-        let titled = |options| QueueOptions { subject: Some(naming::action_subject(rule, action)), ..options };
+        let titled = |options| QueueOptions { subject: Some(naming::action_alarm_subject(rule, action)), ..options };
         let effect = compiled.and_then(|(effect, params)| {
             if let (CompiledAction::Send(sender), Some(resource)) = (&effect, resource) {
                 let options =
@@ -169,8 +170,8 @@ impl RuleBuilder<'_> {
             Ok(effect)
         });
         let earlier = earlier.and_then(|rule| rule.action(&action.id));
-        // If the action is invalid, its records stay queued until it is repaired, as when a deleted resource is created
-        // again.
+        // If the action is invalid, its earlier queue is kept. So the records are sent once the action works again, for
+        // example after its deleted resource is created again.
         let kept = earlier.and_then(|action| action.queue.as_ref()).map(|queue| queue.options());
         let promised = || {
             action

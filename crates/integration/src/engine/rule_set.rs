@@ -35,14 +35,14 @@ impl Member for RuleIndex {
 }
 
 /// The events other than `message.publish` that the topics of `FROM` match.
-pub(super) fn events_of(topics: &[String]) -> impl Iterator<Item = EventType> {
+pub(super) fn events_matching_topics(topics: &[String]) -> impl Iterator<Item = EventType> {
     let filters: Vec<_> = topics.iter().filter(|filter| filter.starts_with("$events/")).collect();
     let is_named = move |event: &EventType| filters.iter().any(|filter| topic::matches(filter, event.topic()));
     EventType::ALL.into_iter().filter(|event| *event != EventType::MessagePublish).filter(is_named)
 }
 
-/// The timing of the ordering timestamp of an event. `None` for message events, which are ordered only per action (ADR
-/// 0065).
+/// Whether the ordering timestamp of an event is current or backdated. `None` for message events, which need no timestamp
+/// because they are ordered only within one action (ADR 0065).
 pub(super) fn stamp_timing(event: EventType) -> Option<StampTiming> {
     match event {
         EventType::ClientDisconnected => Some(StampTiming::Early),
@@ -59,14 +59,14 @@ pub(super) fn stamp_timing(event: EventType) -> Option<StampTiming> {
     }
 }
 
-/// The filters of `FROM` for published messages. A client cannot forge an event by publishing to its topic.
-pub(super) fn filters_of(topics: &[String]) -> impl Iterator<Item = &String> {
+/// The filters of `FROM` that apply to messages. Event topics are left out, so that a client cannot forge an event.
+pub(super) fn message_filters(topics: &[String]) -> impl Iterator<Item = &String> {
     topics.iter().filter(|filter| !filter.starts_with("$events/") && topic::valid_filter(filter, None))
 }
 
-pub(super) fn selector_of(topics: &[String]) -> Selector {
-    let kinds: Vec<_> = events_of(topics).flat_map(events::event_kinds).copied().collect();
-    Selector::new(&[EventKind::Published], SelectorScope::Topics(filters_of(topics).cloned().collect()))
+pub(super) fn selector_for_topics(topics: &[String]) -> Selector {
+    let kinds: Vec<_> = events_matching_topics(topics).flat_map(events::event_kinds).copied().collect();
+    Selector::new(&[EventKind::Published], SelectorScope::Topics(message_filters(topics).cloned().collect()))
         .and(&kinds, SelectorScope::All)
 }
 
@@ -78,17 +78,17 @@ impl RuleSet {
         let mut all_topics = Vec::new();
         for (at, rule) in rules.iter().enumerate() {
             let topics = rule.statement.as_ref().map_or(&[][..], |statement| statement.topics());
-            filters_of(topics).for_each(|filter| _ = by_topic.insert(&**filter, RuleIndex(at)));
-            events_of(topics).for_each(|event| by_event[event as usize].push(at));
+            message_filters(topics).for_each(|filter| _ = by_topic.insert(&**filter, RuleIndex(at)));
+            events_matching_topics(topics).for_each(|event| by_event[event as usize].push(at));
             all_topics.extend_from_slice(topics);
         }
         let published_events = EventType::ALL.map(|event| {
             let is_its = |(name, _): &&(String, u8)| event.topic().strip_prefix("$events/") == Some(name);
             settings.rule_engine.events.iter().find(is_its).and_then(|(_, qos)| QoS::from_bits(*qos))
         });
-        let needs_publishers = events_of(&all_topics).any(events::needs_publishers);
+        let needs_publishers = events_matching_topics(&all_topics).any(events::needs_publishers);
         let has_connection_memory = rules.iter().any(|rule| rule.definition.rawsql.contains("proc_dict_"));
-        let selector = selector_of(&all_topics)
+        let selector = selector_for_topics(&all_topics)
             .and(needs_publishers.then_some(EventKind::Published).as_slice(), SelectorScope::All)
             .and(has_connection_memory.then_some(EventKind::Disconnected).as_slice(), SelectorScope::All);
         let ignores_sys = settings.rule_engine.ignore_sys_message;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use broker::replica::Records;
 use broker::{DropReason, Event, Selector};
 use mqtt::{Epoch, Message, MessageRef};
-use node::{AckHold, BackpressureOf, Observer};
+use node::{AckHold, BackpressureLookup, Observer};
 use rules::{EventType, Input};
 
 use super::action::{CompiledAction, run_actions};
@@ -27,7 +27,7 @@ pub(super) struct RuleRunner {
     state: EventState,
     memories: KeyValueStores,
     output: ActionOutput,
-    /// The rules that matched the last event. `outcomes` has the number of results or the first error of each.
+    /// The indexes of the rules that matched the last event. `outcomes` has each rule's result count or first error.
     found: Vec<usize>,
     outcomes: Vec<Result<usize, String>>,
 }
@@ -69,7 +69,7 @@ impl Observer for RuleRunner {
     }
 
     /// Checks for back-pressure on the event and on the messages that `republish` would make from it, up to a limit.
-    fn backpressure(&self, event: &Event<'_>, now: Epoch, of: BackpressureOf<'_>) -> Option<DropReason> {
+    fn backpressure(&self, event: &Event<'_>, now: Epoch, of: BackpressureLookup<'_>) -> Option<DropReason> {
         let mut chain = ActionOutput::default();
         let mut reason = self.dry_run_for_backpressure(event, now, of, &mut chain);
         while reason.is_none()
@@ -92,7 +92,7 @@ impl Observer for RuleRunner {
     }
 
     fn on_ack_hold(&mut self, hold: &Arc<AckHold>) {
-        self.output.pass_hold_to_queues(hold);
+        self.output.delay_ack_in_queues(hold);
     }
 
     fn end_turn(&mut self) {
@@ -116,7 +116,7 @@ impl Observer for RuleRunner {
 
 impl RuleRunner {
     pub fn new(set: Arc<RuleSet>, state: EventState, memories: &KeyValueStores) -> RuleRunner {
-        let memories = memories.for_another_shard();
+        let memories = memories.clone_for_shard();
         RuleRunner { set, state, memories, output: ActionOutput::default(), found: Vec::new(), outcomes: Vec::new() }
     }
 
@@ -134,13 +134,13 @@ impl RuleRunner {
                 || (message.topic.starts_with("$events/") && message.publisher == EVENTS_PUBLISHER.as_bytes()))
     }
 
-    /// Dry-runs the rules for a message to find back-pressure, using empty key-value stores. `chain` collects republished
-    /// messages.
+    /// Runs the rules for a message without effects, and with empty key-value stores, to learn whether a buffer that they
+    /// need is full. `chain` collects the messages that they would republish.
     fn dry_run_for_backpressure(
         &self,
         event: &Event<'_>,
         now: Epoch,
-        of: BackpressureOf<'_>,
+        of: BackpressureLookup<'_>,
         chain: &mut ActionOutput,
     ) -> Option<DropReason> {
         let runs_rules =
@@ -153,7 +153,7 @@ impl RuleRunner {
             (Input::new(&columns), ResultOrigin { client_id, message: Some(*message), ..ResultOrigin::default() });
         found.into_iter().map(|at| &self.set.rules[at]).find_map(|rule| {
             let queues = rule.actions.iter().filter_map(|action| action.queue.as_ref());
-            let may_block = queues.chain(&rule.failed_sql).any(|queue| queue.may_block(of));
+            let may_block = queues.chain(&rule.failed_sql).any(|queue| queue.may_apply_backpressure(of));
             let republishing =
                 || rule.actions.iter().filter(|action| matches!(action.effect, Ok(CompiledAction::Republish(_))));
             let statement = rule.statement.as_ref().filter(|_| may_block || republishing().next().is_some())?;

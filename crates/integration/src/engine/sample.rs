@@ -8,7 +8,7 @@ use node::{Node, Observer};
 use rules::{EventType, Input, Statement};
 use tokio::sync::mpsc;
 
-use super::rule_set::{events_of, selector_of};
+use super::rule_set::{events_matching_topics, selector_for_topics};
 use crate::events::{self, EventColumns, EventState};
 
 /// Messages with a larger payload are not captured.
@@ -35,12 +35,13 @@ pub async fn capture_event(node: &Node, statement: &Statement, wait: Duration) -
 
 impl Observer for Sampler {
     fn selector(&self) -> Selector {
-        selector_of(&self.topics)
+        selector_for_topics(&self.topics)
     }
 
     fn on_event(&mut self, event: &Event<'_>, now: Epoch) {
         if let Some(event_type) = events::event_type(event)
-            && (event_type == EventType::MessagePublish || events_of(&self.topics).any(|named| named == event_type))
+            && (event_type == EventType::MessagePublish
+                || events_matching_topics(&self.topics).any(|named| named == event_type))
             && event
                 .client_and_message()
                 .1

@@ -34,12 +34,12 @@ impl RecordRenderer {
         })
     }
 
-    /// Wraps the sink of the resource into the sink for the records of this action.
+    /// Returns the sink for the records of this action, which wraps the sink of the resource.
     pub fn sink(self: &Arc<RecordRenderer>, resource: Arc<dyn Sink>) -> Arc<dyn Sink> {
         Arc::new(LateRenderingSink { sender: self.clone(), sink: self.encoder.sink(resource) })
     }
 
-    /// See [`Encoder::record_details`].
+    /// Describes further parts of a record for a rule test. See [`Encoder::record_details`].
     pub fn details(&self, data: &[u8]) -> serde_json::Value {
         self.encoder.record_details(data)
     }
@@ -81,7 +81,7 @@ pub(super) fn unrendered_record(run: &ActionInput<'_>) -> Record {
     Record::new(order_key(run.origin.client_id.as_bytes()), run.now, &data)
 }
 
-/// A sink wrapper that renders unrendered records with the latest version of their action, or rejects them.
+/// A sink wrapper that retries failed template rendering with the action's current version, or rejects the record.
 struct LateRenderingSink {
     sender: Arc<RecordRenderer>,
     sink: Arc<dyn Sink>,

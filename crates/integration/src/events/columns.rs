@@ -8,7 +8,7 @@ use broker::{ConnectRequest, DropReason, Event, Profile, Protocol, ProtocolVersi
 use mqtt::{Epoch, MessageRef, Properties, Property};
 use rules::{Column, Columns, EventType, Value};
 
-use super::properties::{USER, USER_PAIRS, fields};
+use super::properties::{USER, USER_PAIRS, properties_to_fields};
 use super::state::{EventState, message_drop_reason};
 
 /// The columns of one event. All rules share one instance, so that they see the same `id`.
@@ -35,8 +35,8 @@ impl<'a> Columns<'a> for EventColumns<'a> {
             (Column::Node, _) => self.state.node().into(),
             (Column::ClientId, _) => client.map(|client| client.client_id).or_else(|| publisher_id(message?)).into(),
             (Column::Username, _) => client.and_then(|client| client.username).into(),
-            _ if !self.event_type.has(column) => Value::Missing,
-            (Column::PeerHost, _) => client.map(|client| host(client.peer.ip())).into(),
+            _ if !self.event_type.has_column(column) => Value::Missing,
+            (Column::PeerHost, _) => client.map(|client| format_ip(client.peer.ip())).into(),
             (Column::PeerName, _) => client.map(|client| format_address(client.peer)).into(),
             (_, Some(message)) => self.message_column(message, column),
             (_, None) => client_event_column(self.event, column),
@@ -53,7 +53,7 @@ impl<'a> EventColumns<'a> {
     fn message_column(&self, message: &MessageRef<'a>, column: Column) -> Value<'a> {
         match (column, *self.event) {
             (Column::Id, _) => self.id.get_or_init(|| self.state.message_id(self.event, self.now)).clone().into(),
-            (Column::Qos, _) => number(self.publish_fields(message).qos),
+            (Column::Qos, _) => number_value(self.publish_fields(message).qos),
             (Column::Flags, _) => self.flags(message),
             (Column::Headers, _) => self.headers(message),
             (Column::PubProps, _) => Value::object(self.properties(message)),
@@ -100,7 +100,7 @@ impl<'a> EventColumns<'a> {
             expiry.map(Property::MessageExpiry),
             self.publish_fields(message).subscription_id.map(Property::SubscriptionId),
         ];
-        let mut all = fields(message.properties.iter().chain(added.into_iter().flatten()));
+        let mut all = properties_to_fields(message.properties.iter().chain(added.into_iter().flatten()));
         // In EMQ X 4.4, a message of the REST API always has user properties, even if the list is empty.
         if self.is_published_by_node() && !is_sys(message) && all.iter().all(|(name, _)| *name != USER) {
             all.extend([(USER, properties_object(Properties::NONE)), (USER_PAIRS, Value::array([]))]);
@@ -118,7 +118,7 @@ impl<'a> EventColumns<'a> {
         if let Some(publisher) = self.state.publisher(self.event) {
             headers.extend([
                 ("username", publisher.username.as_deref().map(str::to_owned).into()),
-                ("peerhost", host(publisher.peer).into()),
+                ("peerhost", format_ip(publisher.peer).into()),
                 ("protocol", Protocol::lowercase_name(publisher.protocol.gateway).into()),
                 ("proto_ver", proto_ver(publisher.protocol)),
             ]);
@@ -152,7 +152,9 @@ fn client_event_column<'a>(event: &Event<'a>, column: Column) -> Value<'a> {
         (Event::Subscribed { filter, .. } | Event::Unsubscribed { filter, .. }, Column::Topic) => {
             strip_share_prefix(filter).into()
         }
-        (Event::Subscribed { options, .. } | Event::Unsubscribed { options, .. }, Column::Qos) => number(options.qos),
+        (Event::Subscribed { options, .. } | Event::Unsubscribed { options, .. }, Column::Qos) => {
+            number_value(options.qos)
+        }
         (Event::Subscribed { request, .. }, Column::SubProps) => properties_object(request.properties),
         (Event::Unsubscribed { properties, .. }, Column::UnsubProps) => properties_object(properties),
         (Event::AclChecked { topic, .. }, Column::Topic) => topic.into(),
@@ -172,9 +174,9 @@ fn connect_request_column<'a>(request: &ConnectRequest<'a>, column: Column) -> V
         Column::SockName => format_address(request.local).into(),
         Column::ProtoName => request.protocol.name().into(),
         Column::ProtoVer => proto_ver(request.protocol),
-        Column::Keepalive => number(request.keepalive),
+        Column::Keepalive => number_value(request.keepalive),
         Column::CleanStart => request.clean_start.into(),
-        Column::ExpiryInterval => number(request.expiry),
+        Column::ExpiryInterval => number_value(request.expiry),
         Column::ConnProps => properties_object(request.properties),
         _ => Value::Missing,
     }
@@ -186,10 +188,10 @@ fn connection_column(client: Profile<'_>, column: Column) -> Value<'_> {
         Column::ProtoName => client.protocol().name().into(),
         Column::ProtoVer => proto_ver(client.protocol()),
         Column::Mountpoint => Some(client.mountpoint()).filter(|mount| !mount.is_empty()).into(),
-        Column::Keepalive => number(client.info().keepalive),
+        Column::Keepalive => number_value(client.info().keepalive),
         Column::CleanStart => client.info().clean_start.into(),
-        Column::ExpiryInterval => number(client.info().expiry_interval),
-        Column::ReceiveMaximum => number(client.info().inflight_max as u64),
+        Column::ExpiryInterval => number_value(client.info().expiry_interval),
+        Column::ReceiveMaximum => number_value(client.info().inflight_max as u64),
         Column::IsBridge => client.info().is_bridge.into(),
         Column::ConnectedAt => client.info().connected_at.into(),
         Column::DisconnectedAt => client.info().disconnected_at.into(),
@@ -200,7 +202,7 @@ fn connection_column(client: Profile<'_>, column: Column) -> Value<'_> {
 /// The version of a protocol, which is a number or a text.
 pub fn proto_ver<'a>(protocol: Protocol) -> Value<'a> {
     match protocol.version {
-        ProtocolVersion::Number(level) => number(level),
+        ProtocolVersion::Number(level) => number_value(level),
         ProtocolVersion::Text(text) => text.as_str().to_owned().into(),
     }
 }
@@ -235,14 +237,14 @@ pub fn is_sys(message: &MessageRef<'_>) -> bool {
 }
 
 fn properties_object(properties: Properties<'_>) -> Value<'_> {
-    Value::object(fields(properties.iter()))
+    Value::object(properties_to_fields(properties.iter()))
 }
 
-fn number<'a>(value: impl Into<u64>) -> Value<'a> {
+fn number_value<'a>(value: impl Into<u64>) -> Value<'a> {
     value.into().into()
 }
 
-fn host(ip: IpAddr) -> String {
+fn format_ip(ip: IpAddr) -> String {
     ip.to_canonical().to_string()
 }
 

@@ -10,14 +10,14 @@ pub(crate) const USER_PAIRS: &str = "User-Property-Pairs";
 
 /// Converts properties to object fields. User properties appear twice: as a map (the last value wins) and as a list of
 /// pairs.
-pub(crate) fn fields<'a>(properties: impl Iterator<Item = Property<'a>>) -> Vec<(&'a str, Value<'a>)> {
+pub(crate) fn properties_to_fields<'a>(properties: impl Iterator<Item = Property<'a>>) -> Vec<(&'a str, Value<'a>)> {
     let (mut fields, mut by_name, mut pairs) = (Vec::new(), BTreeMap::new(), Vec::new());
     for property in properties {
         if let Property::User((key, value)) = property {
             by_name.insert(key, Value::from(value));
             pairs.push(Value::object([("key", key.into()), ("value", value.into())]));
         }
-        fields.extend(field(property));
+        fields.extend(property_to_field(property));
     }
     if !pairs.is_empty() {
         fields.extend([(USER, Value::object(by_name)), (USER_PAIRS, Value::array(pairs))]);
@@ -26,7 +26,7 @@ pub(crate) fn fields<'a>(properties: impl Iterator<Item = Property<'a>>) -> Vec<
 }
 
 /// Converts one property to a field. Authentication data is omitted, because it may be a secret.
-fn field(property: Property<'_>) -> Option<(&'static str, Value<'_>)> {
+fn property_to_field(property: Property<'_>) -> Option<(&'static str, Value<'_>)> {
     let number = |value: u32| Value::from(u64::from(value));
     Some(match property {
         Property::PayloadFormat(value) => ("Payload-Format-Indicator", number(value.into())),

@@ -12,11 +12,11 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// Number of cache partitions. Each has its own lock, so that shards rarely wait for each other.
 const PARTS: usize = 64;
-/// Size limit of one generation of one partition. The whole cache takes at most 32 MB.
+/// Size limit of each of the two generations (young and old) in a cache partition. The whole cache is at most 32 MB.
 const GENERATION_BYTES: usize = 256 << 10;
 /// Estimated memory of one `PublishPeriod`, including its share of the hash table but not its strings.
 const PERIOD_BYTES: usize = 176;
-/// Maximum number of periods that are kept for one client id.
+/// Maximum number of `PublishPeriod` entries that are kept for one client id.
 const PERIODS_MAX: usize = 4;
 
 /// The details of the connection that has published a message.

@@ -75,7 +75,7 @@ impl EventState {
     }
 }
 
-/// The publisher that an event names. The outer `None` means that the client of the event is a subscriber.
+/// The client that published an event's message: `Some(None)` if the node did, `None` if the event does not say.
 fn publishing_client<'a>(event: &Event<'a>) -> Option<Option<Profile<'a>>> {
     match *event {
         Event::Publishing { client, .. } => Some(Some(client)),

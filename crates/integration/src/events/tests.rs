@@ -86,7 +86,8 @@ fn silent_publishers_are_forgotten_and_active_ones_stay() {
 fn a_delivery_has_the_fields_of_its_own_packet() {
     let (state, mut raw) = (EventState::new("a"), Vec::new());
     [Property::User(("unit", "C")), Property::User(("unit", "K"))].iter().for_each(|it| it.write(&mut raw));
-    let message = MessageRef { properties: Properties::trusted(&raw), expiry: Some(10), ..message("p", 5_000) };
+    let message =
+        MessageRef { properties: Properties::from_trusted_bytes(&raw), expiry: Some(10), ..message("p", 5_000) };
     let pairs = json!([{"key": "unit", "value": "C"}, {"key": "unit", "value": "K"}]);
     assert_eq!(
         of_delivery(&state, &message, Column::PubProps),

@@ -32,8 +32,8 @@ pub(super) struct EnabledServer {
 }
 
 impl EnabledServer {
-    pub fn wants(&self, hook: Hook, topic: &str) -> bool {
-        self.hooks.as_ref().is_some_and(|hooks| hooks.wants(hook, topic))
+    pub fn has_hook_for(&self, hook: Hook, topic: &str) -> bool {
+        self.hooks.as_ref().is_some_and(|hooks| hooks.has_hook_for(hook, topic))
     }
 }
 
@@ -42,10 +42,10 @@ impl HookChain {
     pub async fn review_message(&self, mut message: Message) -> ReviewResult {
         let (key, mut is_changed) = (order_key(message.from.as_bytes()), false);
         for member in &self.members {
-            if !member.wants(Hook::Publish, &message.topic) {
+            if !member.has_hook_for(Hook::Publish, &message.topic) {
                 continue;
             }
-            match member.server.call(Hook::Publish, key, &self.requests.publish(&message)).await {
+            match member.server.call(Hook::Publish, key, &self.requests.encode_publish_request(&message)).await {
                 Ok(ValuedResponse { kind: kind @ (CONTINUE | STOP_AND_RETURN), message: Some(new), .. }) => {
                     (message, is_changed) = (new, true);
                     if kind == STOP_AND_RETURN {
@@ -77,7 +77,7 @@ impl HookChain {
             if member.hooks.is_none() {
                 return HookAnswer::Failed(format!("the server {name} has not been loaded yet"));
             }
-            match member.server.call(hook, key, &self.requests.access_request(&request)).await {
+            match member.server.call(hook, key, &self.requests.encode_access_request(&request)).await {
                 Ok(ValuedResponse { kind: STOP_AND_RETURN, bool_result: Some(result), .. }) => {
                     return HookAnswer::Final(result);
                 }
@@ -92,9 +92,11 @@ impl HookChain {
         HookAnswer::Provisional(request.is_allowed)
     }
 
-    /// The servers to ask for a decision. If failures deny access, servers that are not loaded yet are included.
+    /// The hook servers to ask for a decision. Servers that are not loaded yet count too, if a failed call denies access.
     fn deciding_servers(&self, hook: Hook) -> impl Iterator<Item = &EnabledServer> {
-        self.members.iter().filter(move |it| it.wants(hook, "") || (it.hooks.is_none() && self.denies_on_failure))
+        self.members
+            .iter()
+            .filter(move |it| it.has_hook_for(hook, "") || (it.hooks.is_none() && self.denies_on_failure))
     }
 
     fn warn_if_value_missing(&self, member: &EnabledServer, hook: Hook, answer: &ValuedResponse) {

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use net::grpc::Failure;
+use net::grpc::CallError;
 
-/// Number of consecutive failures after which the server is blamed, and not the single requests.
+/// Number of consecutive failed calls after which the hook server itself counts as failing.
 const STREAK: usize = 5;
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -15,24 +15,24 @@ pub(super) struct Health {
     pub load_error: Option<String>,
     /// The error of the last call, if that call got no answer.
     unanswered: Option<String>,
-    /// The consecutive failures and last error of each gRPC method, so that other methods cannot hide a method that always
-    /// fails.
+    /// The number of consecutive failures and the last error, for each gRPC method. They are separate, so that successful
+    /// calls of other methods do not hide a method that always fails.
     streaks: BTreeMap<&'static str, (usize, String)>,
-    /// The consecutive timeouts of each method, and the time of the last. Per method, so slow notifications cannot pause
-    /// logins.
+    /// The number of consecutive timeouts and the time of the last timeout, for each gRPC method. They are separate, so that
+    /// slow notifications do not open the circuit breaker for authentication calls.
     timeouts: BTreeMap<&'static str, (usize, Instant)>,
 }
 
 impl Health {
-    pub fn record_call(&mut self, method: &'static str, failure: Option<&Failure>, now: Instant) {
+    pub fn record_call(&mut self, method: &'static str, failure: Option<&CallError>, now: Instant) {
         let earlier = self.timeouts.remove(method).map_or(0, |(count, _)| count);
-        if let Some(Failure::TimedOut) = failure {
+        if let Some(CallError::TimedOut) = failure {
             self.timeouts.insert(method, (earlier + 1, now));
         }
-        self.unanswered = failure.filter(|it| !matches!(it, Failure::Refused(..))).map(Failure::to_string);
+        self.unanswered = failure.filter(|it| !matches!(it, CallError::Refused(..))).map(CallError::to_string);
         match failure {
             None => drop(self.streaks.remove(method)),
-            Some(refusal @ Failure::Refused(..)) => {
+            Some(refusal @ CallError::Refused(..)) => {
                 let streak = self.streaks.entry(method).or_default();
                 *streak = (streak.0 + 1, format!("{method} fails with {refusal}"));
             }
@@ -40,7 +40,7 @@ impl Health {
         }
     }
 
-    pub fn is_paused(&self, method: &str, now: Instant) -> bool {
+    pub fn is_circuit_open(&self, method: &str, now: Instant) -> bool {
         self.timeouts.get(method).is_some_and(|(count, last)| *count >= STREAK && now < *last + PAUSE)
     }
 
@@ -60,7 +60,7 @@ mod tests {
         let (mut health, now) = (Health::default(), Instant::now());
         for _ in 0..STREAK {
             assert_eq!(health.error(), None);
-            health.record_call("A", Some(&Failure::Refused(2, "password=x".into())), now);
+            health.record_call("A", Some(&CallError::Refused(2, "password=x".into())), now);
             health.record_call("B", None, now);
         }
         assert_eq!(health.error().as_deref(), Some("A fails with gRPC status 2"));
@@ -72,10 +72,12 @@ mod tests {
     fn a_method_that_hangs_gets_a_pause() {
         let (mut health, now) = (Health::default(), Instant::now());
         for _ in 0..STREAK {
-            assert!(!health.is_paused("A", now));
-            health.record_call("A", Some(&Failure::TimedOut), now);
+            assert!(!health.is_circuit_open("A", now));
+            health.record_call("A", Some(&CallError::TimedOut), now);
         }
-        assert!(health.is_paused("A", now) && !health.is_paused("A", now + PAUSE) && health.error().is_some());
-        assert!(!health.is_paused("B", now));
+        assert!(
+            health.is_circuit_open("A", now) && !health.is_circuit_open("A", now + PAUSE) && health.error().is_some()
+        );
+        assert!(!health.is_circuit_open("B", now));
     }
 }

@@ -97,7 +97,7 @@ impl RegisteredHooks {
     }
 
     /// Tells whether the server has registered a hook for `topic`. For hooks without a message, `topic` is empty.
-    pub fn wants(&self, hook: Hook, topic: &str) -> bool {
+    pub fn has_hook_for(&self, hook: Hook, topic: &str) -> bool {
         let matches = |filters: &Vec<String>| filters.is_empty() || filters.iter().any(|it| topic::matches(it, topic));
         self.0.get(&hook).is_some_and(matches) && !topic.starts_with("$SYS/")
     }
@@ -116,10 +116,10 @@ mod tests {
 
     #[test]
     fn filters_count_for_messages_only_and_never_include_sys_topics() {
-        let wants = |filters, topic| parse("message.acked", filters).unwrap().wants(Hook::Acked, topic);
+        let wants = |filters, topic| parse("message.acked", filters).unwrap().has_hook_for(Hook::Acked, topic);
         assert!(wants(&[], "$other") && wants(&["a", "b/+"], "b/c"));
         assert!(!wants(&["a"], "b") && !wants(&[], "$SYS/x") && !wants(&["$SYS/#"], "$SYS/x"));
-        assert!(parse("client.connect", &["#/a"]).unwrap().wants(Hook::Connect, ""));
+        assert!(parse("client.connect", &["#/a"]).unwrap().has_hook_for(Hook::Connect, ""));
         assert!(parse("message.acked", &["#/a"]).unwrap_err().contains("#/a"));
         assert!(parse("client.login", &[]).unwrap_err().contains("client.login"));
     }

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use broker::{Event, Profile, Selector, SelectorScope};
 use mqtt::{Epoch, MessageRef};
-use node::{Observer, Review};
+use node::{MessageReviewStarter, Observer};
 
 use super::chain::HookChain;
 use super::hooks::Hook;
-use super::requests::message_of;
-use super::server::record_data;
+use super::requests::event_message_proto;
+use super::server::encode_notification_record;
 use crate::delivery::{Record, order_key};
 use crate::events::EventState;
 
@@ -23,12 +23,12 @@ impl HookObserver {
     fn notify(&self, hook: Hook, event: &Event<'_>, now: Epoch) {
         let (client, message) = event.client_and_message();
         let topic = message.map_or("", |message| message.topic);
-        let mut receivers = self.chain.members.iter().filter(|member| member.wants(hook, topic)).peekable();
+        let mut receivers = self.chain.members.iter().filter(|member| member.has_hook_for(hook, topic)).peekable();
         if receivers.peek().is_some()
-            && let Some(request) = self.chain.requests.notification(event, &self.state, now)
+            && let Some(request) = self.chain.requests.encode_notification(event, &self.state, now)
         {
             let client_id = client.map(|it| it.client_id.as_bytes()).or(message.map(|it| it.publisher_id()));
-            let (key, data) = (order_key(client_id.unwrap_or_default()), record_data(hook, request));
+            let (key, data) = (order_key(client_id.unwrap_or_default()), encode_notification_record(hook, request));
             receivers.for_each(|member| member.notifications.push(Record::new(key, now, &data)));
         }
     }
@@ -52,9 +52,15 @@ impl Observer for HookObserver {
         }
     }
 
-    fn review(&mut self, client: Option<Profile<'_>>, message: &MessageRef<'_>, now: Epoch) -> Option<Review> {
-        self.chain.members.iter().find(|member| member.wants(Hook::Publish, message.topic))?;
-        let (chain, message) = (self.chain.clone(), message_of(&published_event(client, message), &self.state, now)?);
+    fn review(
+        &mut self,
+        client: Option<Profile<'_>>,
+        message: &MessageRef<'_>,
+        now: Epoch,
+    ) -> Option<MessageReviewStarter> {
+        self.chain.members.iter().find(|member| member.has_hook_for(Hook::Publish, message.topic))?;
+        let (chain, message) =
+            (self.chain.clone(), event_message_proto(&published_event(client, message), &self.state, now)?);
         Some(Box::new(move |done| {
             chain.delivery.clone().spawn(async move { done(chain.review_message(message).await) });
         }))

@@ -26,7 +26,7 @@ impl RequestEncoder {
         })
     }
 
-    pub fn provider_loaded(&self, uptime: Duration) -> Vec<u8> {
+    pub fn encode_provider_loaded(&self, uptime: Duration) -> Vec<u8> {
         let (uptime, datetime) = (format::uptime(uptime), format::local_time(Clock::epoch().0));
         self.finish(RequestBuilder::starting_with(&BrokerInfo {
             version: VERSION.into(),
@@ -36,16 +36,16 @@ impl RequestEncoder {
         }))
     }
 
-    pub fn provider_unloaded(&self) -> Vec<u8> {
+    pub fn encode_provider_unloaded(&self) -> Vec<u8> {
         self.finish(RequestBuilder::default())
     }
 
-    pub fn access_request(&self, HookRequest { client, permission, is_allowed }: &HookRequest) -> Vec<u8> {
+    pub fn encode_access_request(&self, HookRequest { client, permission, is_allowed }: &HookRequest) -> Vec<u8> {
         let info = ClientInfo {
             node: self.0.node.clone(),
             clientid: client.client_id.clone(),
             username: client.username.clone().unwrap_or_default(),
-            peerhost: host(client.peer.ip()),
+            peerhost: format_ip(client.peer.ip()),
             sockport: client.listener_port.into(),
             protocol: Protocol::lowercase_name(client.gateway).into(),
             mountpoint: client.mountpoint.clone().unwrap_or_default(),
@@ -68,32 +68,32 @@ impl RequestEncoder {
         self.finish(fields.flag(*is_allowed))
     }
 
-    pub fn publish(&self, message: &Message) -> Vec<u8> {
+    pub fn encode_publish_request(&self, message: &Message) -> Vec<u8> {
         self.finish(RequestBuilder::starting_with(message))
     }
 
     /// Encodes the notification for an event. Returns `None` if the service has no call for the event.
-    pub fn notification(&self, event: &Event<'_>, state: &EventState, now: Epoch) -> Option<Vec<u8>> {
+    pub fn encode_notification(&self, event: &Event<'_>, state: &EventState, now: Epoch) -> Option<Vec<u8>> {
         let about = |client| RequestBuilder::starting_with(&self.client_info(client));
         let filter = |name, qos| TopicFilter { name: strip_share_prefix(name).into(), qos };
         Some(
             self.finish(match *event {
                 Event::Connecting { request } => {
-                    RequestBuilder::starting_with(&self.conn_info(request)).list(props(request.properties))
+                    RequestBuilder::starting_with(&self.conn_info(request)).list(properties_proto(request.properties))
                 }
                 Event::Connack { request, reason } => RequestBuilder::starting_with(&self.conn_info(request))
                     .text(reason.name())
-                    .list(props(Properties::NONE)),
+                    .list(properties_proto(Properties::NONE)),
                 Event::Session { client, change: SessionChange::Terminated(reason) } => about(client).text(reason),
                 Event::Connected { client, .. } | Event::Session { client, .. } => about(client),
                 Event::Disconnected { client, cause, packet } => {
                     about(client).text(cause.name_with_reason_code(packet))
                 }
                 Event::Subscribing { client, filters, properties } => about(client)
-                    .list(props(properties))
+                    .list(properties_proto(properties))
                     .list(filters.iter().map(|it| filter(it.filter, it.options.qos as u32))),
                 Event::Unsubscribing { client, filters, properties } => {
-                    about(client).list(props(properties)).list(filters.iter().map(|it| filter(it, 0)))
+                    about(client).list(properties_proto(properties)).list(filters.iter().map(|it| filter(it, 0)))
                 }
                 Event::Subscribed { client, filter, options, request } => {
                     about(client).text(strip_share_prefix(filter)).message(&SubOpts {
@@ -107,12 +107,13 @@ impl RequestEncoder {
                     })
                 }
                 Event::Unsubscribed { client, filter, .. } => about(client).text(strip_share_prefix(filter)),
-                Event::Published { .. } => RequestBuilder::starting_with(&message_of(event, state, now)?),
+                Event::Published { .. } => RequestBuilder::starting_with(&event_message_proto(event, state, now)?),
                 Event::Delivered { client, sent, .. } | Event::Acknowledged { client, sent, .. } => {
-                    about(client).message(&Message { qos: sent.qos.into(), ..message_of(event, state, now)? })
+                    about(client).message(&Message { qos: sent.qos.into(), ..event_message_proto(event, state, now)? })
                 }
                 Event::Dropped { reason, .. } => {
-                    RequestBuilder::starting_with(&message_of(event, state, now)?).text(message_drop_reason(reason)?)
+                    RequestBuilder::starting_with(&event_message_proto(event, state, now)?)
+                        .text(message_drop_reason(reason)?)
                 }
                 _ => return None,
             }),
@@ -124,7 +125,7 @@ impl RequestEncoder {
             node: self.0.node.clone(),
             clientid: request.client.client_id.into(),
             username: request.client.username.unwrap_or_default().into(),
-            peerhost: host(request.client.peer.ip()),
+            peerhost: format_ip(request.client.peer.ip()),
             sockport: request.local.port().into(),
             proto_name: request.protocol.name().into(),
             proto_ver: request.protocol.version.to_string(),
@@ -140,7 +141,7 @@ impl RequestEncoder {
             clientid: identity.client_id.into(),
             username: identity.username.unwrap_or_default().into(),
             password: String::new(),
-            peerhost: host(identity.peer.ip()),
+            peerhost: format_ip(identity.peer.ip()),
             sockport: client.local_address().port().into(),
             protocol: Protocol::lowercase_name(client.protocol().gateway).into(),
             mountpoint: client.mountpoint().into(),
@@ -157,13 +158,16 @@ impl RequestEncoder {
 }
 
 /// Converts the message of an event to its protobuf form. Returns `None` if the event has no message.
-pub(super) fn message_of(event: &Event<'_>, state: &EventState, now: Epoch) -> Option<Message> {
+pub(super) fn event_message_proto(event: &Event<'_>, state: &EventState, now: Epoch) -> Option<Message> {
     let message = event.client_and_message().1?;
     let headers = state.publisher(event).into_iter().flat_map(|publisher| {
         let username = publisher.username.map(|name| ("username", name.to_string()));
-        [("protocol", Protocol::lowercase_name(publisher.protocol.gateway).into()), ("peerhost", host(publisher.peer))]
-            .into_iter()
-            .chain(username)
+        [
+            ("protocol", Protocol::lowercase_name(publisher.protocol.gateway).into()),
+            ("peerhost", format_ip(publisher.peer)),
+        ]
+        .into_iter()
+        .chain(username)
     });
     Some(Message {
         node: state.node().into(),
@@ -178,8 +182,8 @@ pub(super) fn message_of(event: &Event<'_>, state: &EventState, now: Epoch) -> O
 }
 
 /// Converts MQTT properties to their protobuf form. Values that are not texts are written as JSON.
-fn props(all: Properties<'_>) -> impl Iterator<Item = Property> {
-    properties::fields(all.iter()).into_iter().map(|(name, value)| {
+fn properties_proto(all: Properties<'_>) -> impl Iterator<Item = Property> {
+    properties::properties_to_fields(all.iter()).into_iter().map(|(name, value)| {
         let mut text = Vec::new();
         match value.as_bytes() {
             Some(bytes) => text.extend(bytes),
@@ -189,7 +193,7 @@ fn props(all: Properties<'_>) -> impl Iterator<Item = Property> {
     })
 }
 
-fn host(address: IpAddr) -> String {
+fn format_ip(address: IpAddr) -> String {
     address.to_canonical().to_string()
 }
 

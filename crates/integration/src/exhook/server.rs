@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use net::grpc::{Channel, Endpoint, Failure};
+use net::grpc::{CallError, Channel, Endpoint};
 use net::tls::outbound::OutboundTls;
 use parking_lot::Mutex;
 use serde_json::json;
@@ -42,7 +42,7 @@ impl Server {
     /// Reads the certificate files, and does not connect yet.
     pub fn new(own: &config::HookServer, all: &config::ExHook) -> Result<Server, String> {
         let default_port = if own.url.starts_with("https:") { 443 } else { 80 };
-        let endpoint = Endpoint::new(&own.url, default_port, || OutboundTls::lenient(&own.tls));
+        let endpoint = Endpoint::new(&own.url, default_port, || OutboundTls::with_openssl_checks(&own.tls));
         let mut endpoint = endpoint.map_err(|why| format!("exhook.server.{}: {why}", own.name))?;
         endpoint.socket = Some(own.socket);
         let connections = all.pool_size.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, Into::into));
@@ -77,14 +77,19 @@ impl Server {
     }
 
     /// Calls a hook. `key` selects the connection, so that all calls for one client use the same connection.
-    pub async fn call<A: prost::Message + Default>(&self, hook: Hook, key: u64, request: &[u8]) -> Result<A, Failure> {
-        if self.health.lock().is_paused(hook.method(), Instant::now()) {
-            return Err(Failure::TimedOut);
+    pub async fn call<A: prost::Message + Default>(
+        &self,
+        hook: Hook,
+        key: u64,
+        request: &[u8],
+    ) -> Result<A, CallError> {
+        if self.health.lock().is_circuit_open(hook.method(), Instant::now()) {
+            return Err(CallError::TimedOut);
         }
         self.counts[hook as usize].fetch_add(1, Ordering::Relaxed);
         let answer = self.call_method(hook.method(), key, request).await;
         self.change_health(|health| health.record_call(hook.method(), answer.as_ref().err(), Instant::now()));
-        if let Err(Failure::Unreached(_) | Failure::Refused(UNAVAILABLE, _)) = answer {
+        if let Err(CallError::Unreached(_) | CallError::Refused(UNAVAILABLE, _)) = answer {
             self.lost.notify_waiters();
         }
         answer
@@ -99,10 +104,10 @@ impl Server {
         method: &str,
         key: u64,
         request: &[u8],
-    ) -> Result<A, Failure> {
+    ) -> Result<A, CallError> {
         let channel = &self.channels[(key % self.channels.len() as u64) as usize];
         let answer = channel.call(&format!("{SERVICE}/{method}"), &[], request, self.timeout).await?;
-        A::decode(answer).map_err(|why| Failure::Refused(INTERNAL, why.to_string()))
+        A::decode(answer).map_err(|why| CallError::Refused(INTERNAL, why.to_string()))
     }
 
     fn change_health(&self, change: impl FnOnce(&mut Health)) {
@@ -115,7 +120,7 @@ impl Server {
     }
 
     async fn notify(&self, record: &Record) -> Outcome {
-        let Some((hook, request)) = split_record_data(&record.data) else {
+        let Some((hook, request)) = decode_notification_record(&record.data) else {
             return Outcome::Rejected("it names no hook".into());
         };
         let Err(failure) = self.call::<()>(hook, record.key, request).await else {
@@ -123,20 +128,20 @@ impl Server {
         };
         let why = format!("{}: {failure}", hook.method());
         match failure {
-            Failure::Unreached(_) | Failure::Refused(UNAVAILABLE, _) => Outcome::Retry(why),
-            Failure::TimedOut | Failure::Refused(RESOURCE_EXHAUSTED, _) => Outcome::Failed(why),
-            Failure::Refused(..) => Outcome::Rejected(why),
+            CallError::Unreached(_) | CallError::Refused(UNAVAILABLE, _) => Outcome::Retry(why),
+            CallError::TimedOut | CallError::Refused(RESOURCE_EXHAUSTED, _) => Outcome::Failed(why),
+            CallError::Refused(..) => Outcome::Rejected(why),
         }
     }
 }
 
 /// Encodes a notification as the data of a record. The format need not be stable, as such records are never written to disk.
-pub(super) fn record_data(hook: Hook, mut request: Vec<u8>) -> Vec<u8> {
+pub(super) fn encode_notification_record(hook: Hook, mut request: Vec<u8>) -> Vec<u8> {
     request.push(hook as u8);
     request
 }
 
-fn split_record_data(data: &[u8]) -> Option<(Hook, &[u8])> {
+fn decode_notification_record(data: &[u8]) -> Option<(Hook, &[u8])> {
     let (hook, request) = data.split_last()?;
     Some((*Hook::ALL.get(usize::from(*hook))?, request))
 }
@@ -146,7 +151,7 @@ impl Sink for Server {
         Box::pin(futures_util::future::join_all(batch.iter().map(|record| self.notify(record))))
     }
 
-    /// The service has no call without side effects, so the health check reports the result of the last calls.
+    /// The gRPC service has no call without side effects, so this health check reports the result of the last calls.
     fn check(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async { self.error().map_or(Ok(()), Err) })
     }
@@ -157,7 +162,7 @@ impl Sink for Server {
 
     fn describe(&self, data: &[u8]) -> serde_json::Value {
         let (target, request) =
-            split_record_data(data).map(|(hook, request)| (hook.method(), request)).unwrap_or_default();
+            decode_notification_record(data).map(|(hook, request)| (hook.method(), request)).unwrap_or_default();
         json!({"target": target, "payload": request.escape_ascii().to_string()})
     }
 }

@@ -52,7 +52,7 @@ pub const CLUSTER_LINK: ResourceType = ResourceType {
     open,
 };
 
-/// For a cluster link, *no local* also excludes the messages that the remote FlockMQ has received over its own links.
+/// The options of a link's subscriptions. *No local* also excludes messages that the remote FlockMQ got over its links.
 const OPTIONS: SubscriptionOptions = SubscriptionOptions {
     qos: QoS::ExactlyOnce,
     no_local: true,
@@ -114,14 +114,14 @@ impl ClusterLink {
         let (mut filters, mut digests) = (LingeringFilters::new(self.linger), Vec::new());
         let mut complete_since = Instant::now();
         loop {
-            let (demands, now) = (election.demands(), Instant::now());
+            let (demands, now) = (election.all_wanted_filters(), Instant::now());
             let before = std::mem::replace(&mut digests, demands.iter().map(|demand| demand.digest).collect());
             let wanted = demands.iter().flat_map(|demand| demand.filters.iter());
             let has_new = before != digests && filters.set_wanted(self.topics.filters_or_all(wanted), now);
             if filters.expire(now) || has_new {
                 client.subscribe(filters.all().map(|filter| (filter.clone(), OPTIONS)).collect());
             }
-            // The previously active node may have subscribed for sessions that this node cannot see during a network split.
+            // In a network split, unknown remote subscriptions are kept: they may serve sessions that this node cannot see.
             if election.channel.node.has_unreachable_peer() {
                 complete_since = now;
             }

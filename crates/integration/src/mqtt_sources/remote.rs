@@ -77,7 +77,7 @@ impl RemoteSession {
         if options.session_expiry.as_secs() < 60 {
             return Err("session_expiry must be at least 1m, so that another node can go on".into());
         }
-        let server = address.server(tls, Default::default())?;
+        let server = address.server_settings(tls, Default::default())?;
         Ok(RemoteSession { broker: address.key(), server, options, state: Mutex::new(State::NotRunning) })
     }
 

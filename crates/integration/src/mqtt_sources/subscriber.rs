@@ -132,7 +132,10 @@ impl Consumer for PublishingConsumer {
             self.receiver.drop_echoes(&mut messages).await;
             self.channel.count_skipped(received - messages.len());
             let mount = |message: &Message| {
-                self.receiver.mount_and_mark(&message.view()).map_err(|why| self.channel.count_failed(why.into())).ok()
+                self.receiver
+                    .add_mountpoint_and_origin(&message.view())
+                    .map_err(|why| self.channel.count_failed(why.into()))
+                    .ok()
             };
             self.channel.publish(&messages.iter().filter_map(mount).collect::<Vec<_>>()).await;
         })

@@ -5,7 +5,7 @@ use mqtt::{Epoch, topic};
 use node::Observer;
 use regex::bytes::{Regex, RegexBuilder};
 
-use super::{ModuleObserver, widens_filter};
+use super::{ModuleObserver, could_widen_filter};
 
 /// The rewrite rules for published topics and for subscription filters, each in the order in which they are tried.
 #[derive(Clone)]
@@ -58,7 +58,7 @@ impl Observer for Rewriter {
                 Rewritable::Topic(_) => {
                     (new.is_empty() && text.starts_with('$')) || topic::has_discouraged_characters(text)
                 }
-                Rewritable::Filter(_) => widens_filter(text, new.len()),
+                Rewritable::Filter(_) => could_widen_filter(text, new.len()),
             };
             match part {
                 TargetSegment::Group(number) => new.extend(groups.get(*number).map_or(&[][..], |it| it.as_bytes())),

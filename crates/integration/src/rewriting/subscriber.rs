@@ -7,7 +7,7 @@ use mqtt::topic::ParsedFilter;
 use mqtt::{Epoch, QoS};
 use node::Observer;
 
-use super::{ModuleObserver, widens_filter};
+use super::{ModuleObserver, could_widen_filter};
 
 /// The observer that adds the configured subscriptions to each client that connects.
 #[derive(Clone)]
@@ -57,7 +57,7 @@ struct SubscriptionTemplate {
 
 impl SubscriptionTemplate {
     fn new(settings: &ServerSubscription) -> Result<SubscriptionTemplate, String> {
-        fn pick<T: Copy>(number: i64, values: &[T]) -> Option<T> {
+        fn value_at_index<T: Copy>(number: i64, values: &[T]) -> Option<T> {
             values.get(usize::try_from(number).ok()?).copied()
         }
         let invalid = |what: &str| format!("module.subscription.{}.{what}", settings.id);
@@ -71,11 +71,11 @@ impl SubscriptionTemplate {
         let levels = [QoS::AtMostOnce, QoS::AtLeastOnce, QoS::ExactlyOnce];
         let handlings = [RetainHandling::Always, RetainHandling::IfNew, RetainHandling::Never];
         let options = SubscriptionOptions {
-            qos: pick(settings.qos, &levels).ok_or_else(|| invalid("qos must be 0, 1 or 2"))?,
-            no_local: pick(settings.no_local, &[false, true]).ok_or_else(|| invalid("nl must be 0 or 1"))?,
-            retain_as_published: pick(settings.retain_as_published, &[false, true])
+            qos: value_at_index(settings.qos, &levels).ok_or_else(|| invalid("qos must be 0, 1 or 2"))?,
+            no_local: value_at_index(settings.no_local, &[false, true]).ok_or_else(|| invalid("nl must be 0 or 1"))?,
+            retain_as_published: value_at_index(settings.retain_as_published, &[false, true])
                 .ok_or_else(|| invalid("rap must be 0 or 1"))?,
-            retain_handling: pick(settings.retain_handling, &handlings)
+            retain_handling: value_at_index(settings.retain_handling, &handlings)
                 .ok_or_else(|| invalid("rh must be 0, 1 or 2"))?,
         };
         Ok(SubscriptionTemplate { text, prefix_levels, options })
@@ -90,7 +90,7 @@ impl SubscriptionTemplate {
                 "%u" => names.username,
                 _ => return Some(level),
             };
-            (!name.is_empty() && !widens_filter(name, at.saturating_sub(self.prefix_levels))).then_some(name)
+            (!name.is_empty() && !could_widen_filter(name, at.saturating_sub(self.prefix_levels))).then_some(name)
         });
         Some(levels.collect::<Option<Vec<_>>>()?.join("/")).filter(|text| text.len() <= usize::from(u16::MAX))
     }

@@ -5,8 +5,8 @@
 /// buffered.
 pub const FOREIGN: &str = "the record was made for another type of resource";
 
-/// The format byte of record data, which is stored on disk. A sink that changes its layout adds a number, and still reads
-/// the old.
+/// The format byte of record data, which is stored on disk. A sink that changes its layout must add a new format number, and
+/// still read its old format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
     Kafka = 0x80,

@@ -24,13 +24,13 @@ use tokio::time::timeout;
 
 use crate::delivery::{BoxFuture, KeyOrdering, Outcome, ProbeResult, Record, Sink, SinkLimits, pause_before_waiting};
 pub use action::{DATA_TO_WEBSERVER, WEB_HOOK};
-pub use completing::RequestCompletingSink;
+pub use completing::ConstantHeadersSink;
 use depth::PipelineDepth;
 pub use request::RequestHead;
 use request::{BaseUrlParts, Request};
 
 const POOL_SIZE_MAX: usize = 1_024;
-/// With at least this many responses outstanding, a short sleep is cheaper than a wake-up for each response.
+/// With this many responses outstanding, the thread sleeps briefly, which is cheaper than a wake-up for each response.
 const PAUSE_FROM: usize = 4;
 
 #[derive(Clone)]
@@ -85,7 +85,7 @@ impl HttpSink {
         })
     }
 
-    /// Sends the first records of a batch, and returns their outcomes. The remaining records got no response.
+    /// Sends a prefix of a batch, and returns the outcomes of those records. The remaining records got no response.
     async fn send_first_records(&self, batch: &[Record]) -> Vec<Outcome> {
         let requests: Vec<_> = batch.iter().map_while(|record| Request::parse(&record.data)).collect();
         if requests.is_empty() {
@@ -98,11 +98,11 @@ impl HttpSink {
         let requests = &requests[..requests.len().min(self.limits().batch_max)];
         // Pipelining is used only on a connection that has stayed open after a response.
         if requests.len() > 1
-            && let Some(connection) = self.take_idle()
+            && let Some(connection) = self.take_idle_connection()
         {
             return self.send_pipelined(connection, requests).await;
         }
-        vec![self.send_alone(&requests[0]).await]
+        vec![self.send_unpipelined(&requests[0]).await]
     }
 
     fn check_pause(&self) -> Result<(), String> {
@@ -115,10 +115,10 @@ impl HttpSink {
         let mut outcomes = Vec::with_capacity(requests.len());
         for (answer, request) in answers.iter().zip(requests) {
             let mut outcome = classify_status(answer.status);
-            // A server that does not support pipelining may reject valid pipelined requests as malformed, so the request is
-            // sent alone.
+            // A server that does not support pipelining may reject a valid pipelined request as malformed. So a rejected
+            // request is sent again on its own.
             if matches!(outcome, Outcome::Rejected(_)) && (!is_proven || (answer.status == 400 && answer.is_last)) {
-                outcome = self.send_alone(request).await;
+                outcome = self.send_unpipelined(request).await;
                 if outcome == Outcome::Delivered {
                     self.depth.lock().suspend(Instant::now());
                 }
@@ -127,13 +127,13 @@ impl HttpSink {
         }
         if let Some(why) = ended.err().filter(|_| answers.len() < requests.len()) {
             self.depth.lock().suspend(Instant::now());
-            outcomes.push(Outcome::Retry(self.describe_break(&why)));
+            outcomes.push(Outcome::Retry(self.describe_exchange_error(&why)));
         }
         outcomes
     }
 
-    async fn send_alone(&self, request: &Request<'_>) -> Outcome {
-        let mut idle = self.take_idle();
+    async fn send_unpipelined(&self, request: &Request<'_>) -> Outcome {
+        let mut idle = self.take_idle_connection();
         loop {
             let (connection, is_reused) = match idle.take() {
                 Some(idle) => (idle, true),
@@ -147,15 +147,15 @@ impl HttpSink {
                 (answers, Err(ExchangeError::Closed(_))) if answers.is_empty() && is_reused => {}
                 (answers, Err(why)) if answers.is_empty() => {
                     self.was_silent.store(true, Ordering::Relaxed);
-                    return Outcome::Failed(self.describe_break(&why));
+                    return Outcome::Failed(self.describe_exchange_error(&why));
                 }
                 (answers, _) => return classify_status(answers[0].status),
             }
         }
     }
 
-    /// Probes with `OPTIONS`, which has no side effects (RFC 9110, 9.2.1). Many servers answer it with an error, so most
-    /// statuses pass.
+    /// Tests the server with an `OPTIONS` request, which has no side effects (RFC 9110, 9.2.1). Many healthy servers answer
+    /// it with an error, so most statuses count as success.
     async fn probe_with_options(&self) -> Result<(), String> {
         let mut data = Vec::new();
         RequestHead::new("OPTIONS", [])?.encode(&[], &mut data);
@@ -166,7 +166,7 @@ impl HttpSink {
         match answers.first().map(|answer| classify_status(answer.status)) {
             Some(Outcome::Retry(why)) => Err(why),
             Some(_) => Ok(()),
-            None => ended.map_err(|why| self.describe_break(&why)),
+            None => ended.map_err(|why| self.describe_exchange_error(&why)),
         }
     }
 
@@ -192,14 +192,14 @@ impl HttpSink {
             depth.adapt(count, began, Instant::now(), connection.round_trip);
             self.idle.lock().push(connection);
         } else if ended == Err(ExchangeError::TimedOut) {
-            // The host may be gone, and its name may have another address.
+            // Discards the idle connections: the host may be gone, and its name may resolve to another address now.
             self.idle.lock().clear();
             self.first_address.fetch_max(first_address + 1, Ordering::Relaxed);
         }
         (answers, ended)
     }
 
-    fn take_idle(&self) -> Option<Connection> {
+    fn take_idle_connection(&self) -> Option<Connection> {
         let mut idle = self.idle.lock();
         std::iter::from_fn(|| idle.pop()).find_map(|mut connection| connection.is_reusable().then_some(connection))
     }
@@ -218,7 +218,7 @@ impl HttpSink {
         Err(why)
     }
 
-    fn describe_break(&self, why: &ExchangeError) -> String {
+    fn describe_exchange_error(&self, why: &ExchangeError) -> String {
         let host = &self.endpoint.host;
         match why {
             ExchangeError::TimedOut => {

@@ -33,7 +33,7 @@ struct InfluxSink {
     /// The database or bucket.
     database: String,
     pool_size: usize,
-    /// The last delivered line, which a probe writes again to test the server.
+    /// The last delivered line of line protocol. A probe writes it again to test the server.
     witness: LastDelivered,
 }
 
@@ -70,23 +70,23 @@ impl Sink for InfluxSink {
     fn send<'a>(&'a self, _lane: usize, batch: &'a [Record]) -> BoxFuture<'a, Vec<Outcome>> {
         Box::pin(async move {
             let mut lines = Vec::with_capacity(batch.iter().map(|record| record.data.len()).sum());
-            for line in batch.iter().filter_map(|record| record_line(&record.data)) {
+            for line in batch.iter().filter_map(|record| decode_line(&record.data)) {
                 lines.extend_from_slice(line);
                 lines.push(b'\n');
             }
             let outcome = match self.write(lines).await {
                 Ok(reply) => self.classify(&reply),
-                // After a timeout, a probe can tell a slow point from a slow server only if it has a delivered line to write
-                // again.
+                // A timeout counts as a failure of the record only if a probe can test the server, which needs a previously
+                // delivered line to write again.
                 Err(why) if is_timeout(&why) && self.witness.data().is_some() => Outcome::Failed(why),
                 Err(why) if is_timeout(&why) => Outcome::Blocked(why),
                 Err(why) => Outcome::Retry(why),
             };
             if outcome == Outcome::Delivered {
                 self.witness
-                    .remember(batch.iter().rev().find_map(|record| record_line(&record.data)).unwrap_or_default());
+                    .remember(batch.iter().rev().find_map(|record| decode_line(&record.data)).unwrap_or_default());
             }
-            let of_record = |record: &Record| match record_line(&record.data) {
+            let of_record = |record: &Record| match decode_line(&record.data) {
                 Some(_) => outcome.clone(),
                 None => Outcome::Rejected(FOREIGN.into()),
             };
@@ -127,11 +127,11 @@ impl Sink for InfluxSink {
     }
 
     fn describe(&self, data: &[u8]) -> Value {
-        json!({"target": self.database, "payload": String::from_utf8_lossy(record_line(data).unwrap_or(data))})
+        json!({"target": self.database, "payload": String::from_utf8_lossy(decode_line(data).unwrap_or(data))})
     }
 }
 
-fn record_line(data: &[u8]) -> Option<&[u8]> {
+fn decode_line(data: &[u8]) -> Option<&[u8]> {
     PartReader::new(Format::Influx, data)?.next()
 }
 

@@ -1,6 +1,6 @@
 //! The Kafka sink and source.
 //!
-//! Each action has its own producer, because `acks` is a setting of the producer, and a failure aborts all its batches.
+//! Each action has its own producer, because `acks` is a producer setting, and a failure aborts all batches of a producer.
 
 mod action;
 mod headers;

@@ -26,7 +26,7 @@ pub(crate) struct MqttSink {
     /// The MQTT clients, one for each lane of parallel batches.
     pub clients: Vec<Arc<Client>>,
     pub echoes: Arc<ExpectedEchoes>,
-    /// The name of the bridge that owns this connection, if `echoes` must not expect its messages to return to that bridge.
+    /// The name of the bridge that owns this connection, if the broker does not return the bridge's own messages to it.
     pub no_local: Option<String>,
     /// Tracks the echoes on the bridge's own connection, if the remote broker may send the bridge's messages back.
     pub own_echoes: Option<Arc<OwnEchoes>>,
@@ -35,14 +35,14 @@ pub(crate) struct MqttSink {
 
 impl MqttSink {
     async fn publish(&self, client: &Client, messages: Vec<Message>) -> Vec<Outcome> {
-        // Registers the expected echoes first, because an echo may arrive before the acknowledgement.
-        let expected = self.echoes.expect(&messages, self.no_local.as_deref());
+        // Registers the messages as expected echoes first: the broker may send one back before acknowledging it.
+        let expected = self.echoes.register_expected(&messages, self.no_local.as_deref());
         let own = self.own_echoes.as_ref().zip(self.no_local.as_ref());
         let echoes_at = |bridge: &str| {
             let all = self.echoes.hashes_for_bridge(&messages, bridge).into_iter();
             all.map(|(at, fingerprint)| (at, own_echoes::own_echo_hash(&messages[at], fingerprint))).collect()
         };
-        let sending = own.map(|(own, bridge)| own.expect(|| echoes_at(bridge)));
+        let sending = own.map(|(own, bridge)| own.register_expected(|| echoes_at(bridge)));
         let results = client.publish(messages).await;
         if let Some(sending) = sending {
             sending.finish(|at| results[at].is_ok());
@@ -82,8 +82,8 @@ impl Sink for MqttSink {
         Box::pin(self.clients[0].check_connection())
     }
 
-    /// Always fails: the connection classifies denials itself, and a trial with QoS 0, which gets no answer, would prove
-    /// nothing.
+    /// Always fails, because a broker cannot be probed: a test message with QoS 0 gets no answer. The connection itself
+    /// recognises denied messages.
     fn probe(&self) -> BoxFuture<'_, Result<ProbeResult, String>> {
         Box::pin(async { Err("a broker cannot be asked whether it would accept a message".into()) })
     }

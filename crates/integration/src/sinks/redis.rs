@@ -135,7 +135,7 @@ impl Sink for RedisSink {
                 None => Outcome::Rejected(FOREIGN.into()),
                 Some(None) => Outcome::Skipped,
                 Some(Some(Err(Fault::BadQuery(why)))) if is_denial(&why) => Outcome::Blocked(why),
-                Some(Some(result)) => result.map_or_else(servers::outcome, |()| Outcome::Delivered),
+                Some(Some(result)) => result.map_or_else(servers::outcome_for_fault, |()| Outcome::Delivered),
             };
             batch.iter().map(outcome).collect()
         })

@@ -45,7 +45,7 @@ pub fn servers(addresses: &[ServerAddress], tls: Option<BackEndTls>, limit: Dura
 }
 
 /// Maps the connector error for one record to its delivery outcome.
-pub fn outcome(fault: Fault) -> Outcome {
+pub fn outcome_for_fault(fault: Fault) -> Outcome {
     match fault {
         Fault::NoAnswer(why) => Outcome::Retry(why),
         Fault::BadQuery(why) => Outcome::Failed(why),

@@ -1,4 +1,4 @@
-//! Keeps the last record that the server has accepted. A probe sends it again, which shows more than a ping (ADR 0066).
+//! Keeps the last record that the server has accepted. Sending it again tests the server better than a ping (ADR 0066).
 
 use parking_lot::Mutex;
 

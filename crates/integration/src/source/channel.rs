@@ -127,7 +127,7 @@ impl SourceChannel {
         *self.demand.lock() = WantedFilters { digest, filters: Arc::new(filters) };
     }
 
-    pub(crate) fn report(&self, known: Option<u64>) -> SourceReport {
+    pub(crate) fn report_for_peer(&self, known: Option<u64>) -> SourceReport {
         let demand = self.demand.lock().clone();
         SourceReport {
             is_candidate: self.node.phase() == LifecyclePhase::Running && !*self.is_ending.borrow(),

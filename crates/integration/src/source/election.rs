@@ -41,7 +41,7 @@ impl Election<'_> {
     }
 
     /// The topic filters that are wanted by this node and by each peer.
-    pub fn demands(&self) -> Vec<WantedFilters> {
+    pub fn all_wanted_filters(&self) -> Vec<WantedFilters> {
         self.demands.lock().values().cloned().chain([self.channel.demand.lock().clone()]).collect()
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use broker::delayed;
 use mqtt::Message;
-use node::{Admission, LifecyclePhase, Node, Publisher};
+use node::{FullQueuePolicy, LifecyclePhase, Node, Publisher};
 use tokio::time::sleep;
 
 const BUSY_PAUSE: Duration = Duration::from_millis(20);
@@ -30,22 +30,22 @@ pub(crate) fn filter_publishable(node: &Node, messages: &[Message], mut report: 
     messages.iter().filter(is_publishable).cloned().collect()
 }
 
-/// Publishes until all messages are confirmed. A starting, joining or stopping node accepts none, so the other system keeps
-/// them.
+/// Retries publishing until all messages are confirmed. A starting, joining or stopping node accepts no messages, so the
+/// external system keeps them meanwhile.
 pub(crate) async fn publish_until_confirmed(node: &Node, publisher: &Publisher, mut messages: &[Message]) {
     let mut count = messages.len();
     while !messages.is_empty() {
         let (part, rest) = messages.split_at(count.min(messages.len()));
         if node.phase() != LifecyclePhase::Running || node.is_joining() {
             sleep(BUSY_PAUSE).await;
-        } else if let Ok(receipt) = publisher.publish(part.to_vec(), Admission::New).await {
+        } else if let Ok(receipt) = publisher.publish(part.to_vec(), FullQueuePolicy::New).await {
             if receipt.confirmed().await {
                 (messages, count) = (rest, 2 * part.len());
             } else {
                 sleep(FAILURE_PAUSE).await;
             }
         } else if part.len() > 1 && part.iter().any(|message| delayed::target_topic(message.view().topic).is_some()) {
-            // Halves the batch, because the store of delayed messages may never have capacity for all of them at once.
+            // Halves the batch, because the store of delayed messages may never have capacity for the whole batch.
             count = part.len() / 2;
         } else {
             sleep(BUSY_PAUSE).await;

@@ -25,7 +25,7 @@ pub(super) fn check_action_templates(
             (_, "sql") => sql::templates_in(action, text),
             // Only the key `username` must be selected by the rule. The keys `clientid` and `topic` can come from the event.
             ("data_to_kafka", "key") if text == "username" => vec!["${username}".to_owned()],
-            _ => params.0.get(*name).map(texts_in).unwrap_or_default(),
+            _ => params.0.get(*name).map(strings_in_json).unwrap_or_default(),
         };
         let bodies = match (action, *name) {
             // A MongoDB document is parsed before values are inserted, so it needs no escaping.
@@ -60,11 +60,11 @@ pub(super) fn check_resource_templates(fields: &[Field], config: &Params) -> Vec
 }
 
 /// Returns all strings in a JSON value, including object keys. The recursion is safe, as the JSON parser limits the depth.
-fn texts_in(value: &Value) -> Vec<String> {
+fn strings_in_json(value: &Value) -> Vec<String> {
     match value {
         Value::String(text) => vec![text.clone()],
-        Value::Array(items) => items.iter().flat_map(texts_in).collect(),
-        Value::Object(pairs) => pairs.keys().cloned().chain(pairs.values().flat_map(texts_in)).collect(),
+        Value::Array(items) => items.iter().flat_map(strings_in_json).collect(),
+        Value::Object(pairs) => pairs.keys().cloned().chain(pairs.values().flat_map(strings_in_json)).collect(),
         _ => Vec::new(),
     }
 }
@@ -76,7 +76,7 @@ fn missing_value_warnings(templates: &[String], selection: &Selection, cause: &s
         if name.split('.').any(|key| key.contains('[') && key.ends_with(']')) {
             return Some(format!("`${{{shown}}}` has an index, which a placeholder cannot have"));
         }
-        if selection.covers(name) {
+        if selection.can_have_value(name) {
             return None;
         }
         let hint = most_similar_name(&shown, &known).map(|other| format!("; did you mean `${{{other}}}`?"));

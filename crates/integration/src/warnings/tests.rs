@@ -15,7 +15,10 @@ fn resource(type_name: &str, config: Value) -> Resource {
 fn action(select: &str, name: &str, given: Value) -> Vec<String> {
     let statement = Statement::compile(&format!("SELECT {select} FROM t")).unwrap();
     let actions = [Action { name: name.into(), params: params(given), ..Action::default() }];
-    for_actions(&statement, &actions, &[]).iter().map(|text| text.split_once(": ").unwrap().1.to_owned()).collect()
+    warnings_for_actions(&statement, &actions, &[])
+        .iter()
+        .map(|text| text.split_once(": ").unwrap().1.to_owned())
+        .collect()
 }
 
 fn defaults<'a>(fields: impl IntoIterator<Item = &'a Field>) -> Value {
@@ -34,7 +37,7 @@ fn each_type_takes_its_defaults_and_names_a_typing_error() {
         }
     };
     for kind in ACTION_TYPES {
-        check(catalog::fields_of(kind).copied().collect(), &|given| action("*", kind.name, given));
+        check(catalog::all_action_fields(kind).copied().collect(), &|given| action("*", kind.name, given));
     }
     for kind in RESOURCE_TYPES {
         check(kind.fields.to_vec(), &|given| for_resource(&resource(kind.name, given)));
@@ -44,7 +47,7 @@ fn each_type_takes_its_defaults_and_names_a_typing_error() {
 #[test]
 fn each_template_of_each_action_is_compared_with_the_statement() {
     for kind in ACTION_TYPES {
-        for field in catalog::fields_of(kind).filter(|field| field.name != "$resource") {
+        for field in catalog::all_action_fields(kind).filter(|field| field.name != "$resource") {
             let value = match field.kind {
                 _ if field.name == "sql" => {
                     json!("INSERT INTO t /* ${none} */ VALUES (${celsius}, ${record_id})")

@@ -57,7 +57,7 @@ impl BodyBuilder {
             Event::Subscribed { filter, options, request, .. } if wants(filter) => {
                 let (mut opts, mut props) = (
                     subscription_option_fields(options, request.retain_handling),
-                    properties::fields(request.properties.iter()),
+                    properties::properties_to_fields(request.properties.iter()),
                 );
                 props.retain(|(name, _)| *name != properties::USER_PAIRS);
                 opts.extend([("is_new", request.is_new.into()), ("sub_props", Value::object(props))]);
@@ -95,7 +95,7 @@ impl BodyBuilder {
         let username = state.publisher(event).and_then(|publisher| publisher.username);
         let payload = match self.encoding {
             PayloadEncoding::Plain => message.payload.into(),
-            PayloadEncoding::Base62 => base62(message.payload).into(),
+            PayloadEncoding::Base62 => encode_base62(message.payload).into(),
             PayloadEncoding::Base64 => base64::prelude::BASE64_STANDARD.encode(message.payload).into(),
         };
         vec![
@@ -161,9 +161,9 @@ fn subscription_option_fields<'a>(options: Options, retain_handling: RetainHandl
     numbers.into_iter().map(|(name, number)| (name, number.into())).collect()
 }
 
-/// Encodes in EMQ X 4.4's base 62: 6-bit digits, of which the three highest take two characters. The last digit is not
-/// padded.
-fn base62(bytes: &[u8]) -> String {
+/// Encodes bytes in the base 62 of EMQ X 4.4: each 6-bit group is one character, or two for the three highest values. The
+/// last group is not padded.
+fn encode_base62(bytes: &[u8]) -> String {
     const DIGITS: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz012345678";
     let mut text = String::new();
     for chunk in bytes.chunks(3) {
@@ -202,7 +202,7 @@ mod tests {
         assert_eq!(payloads(PayloadEncoding::Plain, "t", b"\"\xffa"), ["\"\u{fffd}a"]);
         assert_eq!(payloads(PayloadEncoding::Base64, "t", b"\xf7\xef\xfca"), ["9+/8YQ=="]);
         assert_eq!(payloads(PayloadEncoding::Base62, "t", b"\xf7\xef\xfca"), ["9A9B9C8YB"]);
-        assert_eq!([&b""[..], b"ab"].map(base62), ["", "YWC"]);
+        assert_eq!([&b""[..], b"ab"].map(encode_base62), ["", "YWC"]);
     }
 
     #[test]

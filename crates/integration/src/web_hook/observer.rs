@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use broker::replica::Records;
 use broker::{DropReason, Event, EventKind, Selector, SelectorScope};
 use mqtt::Epoch;
-use node::{BackpressureOf, Observer};
+use node::{BackpressureLookup, Observer};
 
 use super::body::BodyBuilder;
 use super::hooks::HOOKS;
@@ -14,13 +14,13 @@ use crate::delivery::{Queue, Record, order_key};
 use crate::events::EventState;
 use crate::not_utf8;
 
-/// A batch above this many bytes is queued before the end of the shard's turn, so that the buffer's size limit applies.
+/// Above this many bytes a batch is queued before the shard's loop iteration ends, so that the buffer limit applies.
 const BATCH_BYTES_MAX: usize = 256 << 10;
 
 /// The number of events for each hook.
 pub(super) type Counts = [AtomicU64; HOOKS.len()];
 
-/// The observer that renders events as request bodies, and queues them once in each turn of the shard's loop.
+/// The observer that renders events as request bodies, and queues them once per iteration of the shard's loop.
 #[derive(Clone)]
 pub(super) struct WebHookObserver {
     bodies: Arc<BodyBuilder>,
@@ -83,7 +83,7 @@ impl Observer for WebHookObserver {
                 self.queue.count_not_utf8();
             }
             let record = Record::new(event_order_key(event), now, &self.json);
-            self.batch.extend(self.queue.replicate(record, &mut self.replicated));
+            self.batch.extend(self.queue.try_add_to_raft_batch(record, &mut self.replicated));
             self.batch_bytes += self.json.len();
             self.json.clear();
         });
@@ -97,7 +97,7 @@ impl Observer for WebHookObserver {
         self.queue.replicated_buffer().is_some()
     }
 
-    fn backpressure(&self, event: &Event<'_>, _: Epoch, of: BackpressureOf<'_>) -> Option<DropReason> {
+    fn backpressure(&self, event: &Event<'_>, _: Epoch, of: BackpressureLookup<'_>) -> Option<DropReason> {
         let is_posted =
             self.bodies.wants_message(self.bodies.hooks.index_for_event(event)?, event.client_and_message().1?);
         self.queue.backpressure(event_order_key(event), of).filter(|_| is_posted)
@@ -113,7 +113,7 @@ impl Observer for WebHookObserver {
     }
 }
 
-/// Flushes the batch, because the plugin may be unloaded in the middle of a shard's turn.
+/// Flushes the batch, because the plugin may be unloaded in the middle of a shard's loop iteration.
 impl Drop for WebHookObserver {
     fn drop(&mut self) {
         self.end_turn();

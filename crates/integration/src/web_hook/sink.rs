@@ -1,14 +1,14 @@
-//! The web hook's sink. A record holds only the body: queued events get a corrected token, and headers never reach the disk.
+//! The web hook's sink. A record holds only the body, so queued events use the current headers, which are never on disk.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::sinks::http::{HttpOptions, HttpSink, RequestCompletingSink, RequestHead};
+use crate::sinks::http::{ConstantHeadersSink, HttpOptions, HttpSink, RequestHead};
 
 /// Timeout for opening a connection, as in EMQ X 4.4.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 
-pub(super) fn open(settings: &config::WebHook) -> Result<RequestCompletingSink, String> {
+pub(super) fn open(settings: &config::WebHook) -> Result<ConstantHeadersSink, String> {
     if settings.request_timeout.is_zero() {
         return Err("web.hook.request_timeout must be longer than 0".into());
     }
@@ -22,7 +22,7 @@ pub(super) fn open(settings: &config::WebHook) -> Result<RequestCompletingSink, 
         request_timeout: settings.request_timeout,
         is_pipelining: settings.pipelining,
     };
-    Ok(RequestCompletingSink {
+    Ok(ConstantHeadersSink {
         head: RequestHead::new("POST", headers).map_err(|why| format!("web.hook.headers: {why}"))?,
         complete: RequestHead::encode,
         http: Arc::new(HttpSink::new(&options).map_err(|why| format!("web.hook.url or web.hook.ssl: {why}"))?),

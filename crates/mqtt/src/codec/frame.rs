@@ -48,7 +48,7 @@ pub fn frame_for_version(version: Version, bytes: &[u8], bytes_max: usize) -> Re
         length |= usize::from(byte & 0x7F) << (7 * (header - 1));
         header += 1;
         if byte & 0x80 == 0 {
-            // Only 5.0 requires the shortest form [MQTT-1.5.5-1]. Some modems always send two bytes.
+            // Only MQTT 5.0 requires the shortest encoding of the length [MQTT-1.5.5-1]. Some modems always use two bytes.
             if byte == 0 && header > 2 && version.is_v5() {
                 return Err(FrameError(Reason::MalformedPacket));
             }

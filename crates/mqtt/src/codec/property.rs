@@ -205,8 +205,8 @@ impl<'a> Properties<'a> {
         while !list.is_empty() {
             let (property, allowed) = Property::read(&mut list)?;
             if allowed & on == 0 {
-                // §2.2.2.2 requires 0x81 here. Other brokers answer 0x82 for packets without a topic, and the test
-                // suites of clients expect that.
+                // §2.2.2.2 requires reason code 0x81 for a misplaced property. Other brokers answer 0x82 for packets without
+                // a topic, and the test suites of clients expect 0x82.
                 let with_topics = self::on::PUBLISH | self::on::SUBSCRIBE | self::on::UNSUBSCRIBE;
                 let is_malformed = on & with_topics != 0;
                 return Err(if is_malformed { Reason::MalformedPacket } else { Reason::ProtocolError });
@@ -223,7 +223,7 @@ impl<'a> Properties<'a> {
     }
 
     /// Wraps a list without a check. It must come from [`Properties::check`] or [`Property::write`].
-    pub fn trusted(raw: &'a [u8]) -> Properties<'a> {
+    pub fn from_trusted_bytes(raw: &'a [u8]) -> Properties<'a> {
         Properties { raw }
     }
 

@@ -227,11 +227,11 @@ impl OwnedConnect {
     pub fn as_connect(&self) -> Connect<'_> {
         let OwnedConnect { version, clean_start, keep_alive, bridge, .. } = *self;
         let will = self.will.as_ref().map(|OwnedWill { topic, payload, qos, retain, properties }| {
-            let properties = Properties::trusted(properties);
+            let properties = Properties::from_trusted_bytes(properties);
             Will { topic, payload, qos: *qos, retain: *retain, properties }
         });
         let (username, password) = (self.username.as_deref(), self.password.as_deref());
-        let (client_id, properties) = (&*self.client_id, Properties::trusted(&self.properties));
+        let (client_id, properties) = (&*self.client_id, Properties::from_trusted_bytes(&self.properties));
         Connect { version, clean_start, keep_alive, client_id, username, password, will, properties, bridge }
     }
 }

@@ -61,8 +61,8 @@ pub enum Packet<'a> {
 }
 
 impl<'a> Packet<'a> {
-    /// Decodes a packet of a connection with this protocol version. `frame` must come from [`crate::frame_of`] with the
-    /// same version. A CONNECT contains its own version; [`Connect::decode`] returns more precise errors for it.
+    /// Decodes a packet of a connection with this protocol version. `frame` must have been read with the same version. A
+    /// CONNECT contains its own version; [`Connect::decode`] returns more precise errors for it.
     #[inline]
     pub fn decode(version: Version, frame: &Frame<'a>) -> Result<Packet<'a>, Reason> {
         if frame.kind == kind::PUBLISH {

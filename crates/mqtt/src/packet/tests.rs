@@ -15,7 +15,7 @@ const VERSIONS: [Version; 3] = [Version::V31, Version::V311, Version::V5];
 fn list(properties: &[Property<'_>]) -> Properties<'static> {
     let mut raw = Vec::new();
     properties.iter().for_each(|p| p.write(&mut raw));
-    Properties::trusted(raw.leak())
+    Properties::from_trusted_bytes(raw.leak())
 }
 
 /// Returns the property list for 5.0, and an empty one for older versions.

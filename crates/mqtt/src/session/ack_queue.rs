@@ -12,7 +12,7 @@ pub struct AckTicket {
     qos: QoS,
     packet_id: u16,
     number: u32,
-    /// Number of directly following tickets that this ticket also covers. See [`AckQueue::defer_batch`].
+    /// Number of following QoS 1 messages that this ticket also acknowledges. See [`AckQueue::defer_batch`].
     followers: u8,
 }
 
@@ -98,7 +98,7 @@ impl AckQueue {
         }
     }
 
-    /// Defers the latest ticket, followed by QoS 1 messages with the packet ids `others`. Returns one ticket for all.
+    /// Defers the acknowledgement `first`, and those of the following QoS 1 packet ids `others`. Returns one ticket for all.
     pub(super) fn defer_batch(&mut self, first: AckTicket, others: impl Iterator<Item = u16>) -> AckTicket {
         let before = self.len();
         self.defer(first);
@@ -139,8 +139,8 @@ impl PendingAcks {
 
     fn find(&self, ticket: AckTicket) -> Option<usize> {
         let first = self.queue.front()?.0.number;
-        // Ticket numbers wrap around. All numbers in the queue are close to the first one, so their distance gives the
-        // order.
+        // Ticket numbers wrap around, so compare them by their distance from the first number in the queue, which is always
+        // small.
         let distance = |t: &AckTicket| t.number.wrapping_sub(first);
         self.queue.binary_search_by_key(&distance(&ticket), |(t, _)| distance(t)).ok()
     }

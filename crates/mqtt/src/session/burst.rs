@@ -114,7 +114,8 @@ impl<'a> Burst<'a> {
     /// can be used unchanged. The caller has to send them after `out`.
     pub fn write(&self, topic: &str, out: &mut Vec<u8>) -> &'a [u8] {
         out.push(u8::from(self.header.is_v5));
-        // Both numbers fit in two bytes because of `BURST_BYTES_MAX` and `LARGE_PAYLOAD_BYTES`.
+        // The packet count and the largest payload size fit in two bytes each, because of `BURST_BYTES_MAX` and
+        // `LARGE_PAYLOAD_BYTES`.
         for number in [self.count, self.payload_max] {
             out.extend_from_slice(&(number as u16).to_be_bytes());
         }

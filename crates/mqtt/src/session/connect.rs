@@ -80,7 +80,8 @@ impl Session {
                 add(Property::ResponseInfo(text));
             }
         }
-        let connack = Connack { session_present, reason: Reason::Success, properties: Properties::trusted(&list) };
+        let connack =
+            Connack { session_present, reason: Reason::Success, properties: Properties::from_trusted_bytes(&list) };
         self.send_packet(out, |bytes| connack.encode(self.version(), bytes));
     }
 }
@@ -166,7 +167,7 @@ pub fn send_auth_packet(
     let mut list = Vec::new();
     Property::AuthMethod(method).write(&mut list);
     Property::AuthData(data).write(&mut list);
-    let auth = Auth { reason, properties: Properties::trusted(&list) };
+    let auth = Auth { reason, properties: Properties::from_trusted_bytes(&list) };
     out.append_packet_within(client.into().packet_bytes_max as usize, |bytes| auth.encode(bytes));
 }
 
@@ -209,6 +210,6 @@ pub(super) fn send_with_server_reference(
     if let Some(reference) = reference.filter(|text| text.len() <= usize::from(u16::MAX)) {
         Property::ServerReference(reference).write(&mut list);
     }
-    out.append_packet_within(bytes_max, |bytes| write(Properties::trusted(&list), bytes))
+    out.append_packet_within(bytes_max, |bytes| write(Properties::from_trusted_bytes(&list), bytes))
         || out.append_packet_within(bytes_max, |bytes| write(Properties::NONE, bytes))
 }

@@ -7,8 +7,8 @@ use crate::message::EncodedMessage;
 use crate::packet::ForwardedPublish;
 use crate::{Epoch, Message, MessageRef, Properties, QoS, Version};
 
-/// Bursts of at least this size are shared by reference if several clients receive them. Copies for all clients would
-/// not fit in the CPU cache.
+/// Minimum size of a burst that several clients share by reference. Separate copies for all clients would not fit in the CPU
+/// cache.
 const SHARED_BYTES_MIN: usize = 4096;
 
 /// Cache of the encodings that all deliveries of one message share. Reuse it for the next message to avoid allocations.
@@ -30,13 +30,13 @@ pub struct EncodeCache {
     payload_bytes: usize,
     /// Position of the packet identifier in `packet`, if it has one.
     packet_id_offset: usize,
-    /// Encoded bursts for clients that cannot receive the original bytes: for 3.x, and for 5.0.
+    /// The burst re-encoded for clients that cannot take the publisher's original bytes: for MQTT 3.x, and for 5.0.
     bursts: [Vec<u8>; 2],
-    /// Bursts that several output buffers hold by reference: for 3.x, and for 5.0.
+    /// The burst as a shared buffer that several clients reference: one for MQTT 3.x, one for 5.0.
     shared: [Option<Message>; 2],
 }
 
-/// Clients with the same key get the same packet, apart from the packet identifier.
+/// The key of a cached PUBLISH packet. Clients with the same key get the same packet, apart from the packet identifier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct CacheKey {
     pub(super) is_v5: bool,
@@ -111,7 +111,7 @@ impl EncodeCache {
     }
 
     /// Lets [`EncodeCache::shared_message`] reuse `buffer` for a large message that is stored in it. `None` ends the reuse.
-    pub fn offer_buffer(&mut self, buffer: Option<Message>) {
+    pub fn set_reusable_buffer(&mut self, buffer: Option<Message>) {
         (self.message, self.offered) = (None, buffer);
     }
 

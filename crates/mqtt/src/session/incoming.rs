@@ -31,7 +31,7 @@ impl Session {
         let topic = self.topic_of(publish)?;
         let topic = if mountpoint.is_empty() { topic } else { &[mountpoint, topic].concat() };
         let (qos, retain, properties) =
-            (self.message_qos(publish.qos), publish.retain, Properties::trusted(&forwarded));
+            (self.message_qos(publish.qos), publish.retain, Properties::from_trusted_bytes(&forwarded));
         let mut head = Vec::new();
         MessageRef { topic, payload: &[], properties, qos, retain, created, expiry, publisher }.encode(&mut head);
         crate::message::decode(&head).is_ok().then_some(head)
@@ -292,7 +292,7 @@ impl super::Session {
     }
 
     /// Returns whether a QoS 2 message of the client waits for its PUBREL.
-    pub fn awaits_rel(&self, packet_id: u16) -> bool {
+    pub fn awaits_pubrel(&self, packet_id: u16) -> bool {
         self.incoming.is_awaiting_rel(packet_id)
     }
 
@@ -328,7 +328,7 @@ mod tests {
             retain: false,
             topic: "t",
             packet_id: 0,
-            properties: Properties::trusted(&raw),
+            properties: Properties::from_trusted_bytes(&raw),
             payload: b"",
         };
         let properties = PublishProperties::split(&publish).unwrap();

@@ -120,7 +120,7 @@ impl InflightState {
     /// Marks all QoS 2 messages as released. They are not sent again, because the client may have received them from
     /// another node. Only a PUBREL is sent for each, which completes the exchange even if the client does not know the
     /// message [MQTT-4.3.3-4].
-    pub fn release_qos2(&mut self) {
+    pub fn mark_qos2_released(&mut self) {
         for entry in self.entries.iter_mut().filter(|entry| entry.qos == QoS::ExactlyOnce) {
             entry.message = None;
         }
@@ -297,7 +297,7 @@ mod tests {
     #[test]
     fn released_qos_2_messages_are_not_sent_again() {
         let mut inflight = sample();
-        inflight.release_qos2();
+        inflight.mark_qos2_released();
         let messages: Vec<_> = inflight.entries.iter().map(|entry| (entry.id, entry.message.is_some())).collect();
         assert_eq!(messages, [(7, true), (8, false), (9, false), (10, true)]);
     }

@@ -84,7 +84,7 @@ impl<'p> AcceptedPublish<'p> {
         MessageRef {
             topic,
             payload: self.payload,
-            properties: Properties::trusted(&self.properties),
+            properties: Properties::from_trusted_bytes(&self.properties),
             qos: self.qos,
             retain: self.retain,
             created,
@@ -405,8 +405,8 @@ impl Session {
         self.acks.defer_batch(first, burst.packet_ids().skip(1))
     }
 
-    /// Continues to wait for the acknowledgement of a PUBLISH from the previous connection. Returns its new ticket, or
-    /// `None` if the client will send the message again as a new one.
+    /// Restores a deferred PUBLISH acknowledgement from the client's previous connection. Returns its new ticket, or `None`
+    /// if the client will resend the message as a new message.
     pub fn restore_deferred_ack(&mut self, previous: AckTicket) -> Option<AckTicket> {
         let packet_id = previous.packet_id();
         if previous.kind() != Some(AckKind::Pubrec) || !self.incoming.is_awaiting_rel(packet_id) {

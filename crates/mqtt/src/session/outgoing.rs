@@ -365,7 +365,7 @@ impl OutgoingState {
         self.last_id
     }
 
-    /// Advances to the next packet identifier and returns whether it is free. Inlining would add loop setup to every call.
+    /// Advances to the next packet identifier and returns whether it is free. Not inlined, to spare callers the loop setup.
     #[inline(never)]
     fn advance_id(&mut self) -> bool {
         self.last_id = self.last_id.checked_add(1).unwrap_or(1);

@@ -77,7 +77,7 @@ impl OutputBuffer {
         }
         head(&mut self.small);
         match message {
-            Some(message) if payload.len() >= LARGE_PAYLOAD_BYTES => self.push_payload(message),
+            Some(message) if payload.len() >= LARGE_PAYLOAD_BYTES => self.append_payload_by_ref(message),
             _ => self.small.extend_from_slice(payload),
         }
     }
@@ -97,19 +97,19 @@ impl OutputBuffer {
             place.copy_from_slice(&id.to_be_bytes());
         }
         if let Some(message) = large {
-            self.push_payload(message);
+            self.append_payload_by_ref(message);
         }
     }
 
     /// Appends by reference the encoded packets that are stored as the payload of `packets`.
     pub(super) fn append_shared(&mut self, packets: &Message) {
         if self.close.is_none() {
-            self.push_payload(packets);
+            self.append_payload_by_ref(packets);
         }
     }
 
     /// Appends the payload of a message by reference.
-    fn push_payload(&mut self, message: &Message) {
+    fn append_payload_by_ref(&mut self, message: &Message) {
         let place = self.small.len();
         let large = self.large.get_or_insert_default();
         large.payloads.push_back((place, message.clone()));

@@ -19,7 +19,7 @@ const BOTH: [Version; 2] = [V311, V5];
 fn properties(list: &[Property<'_>]) -> Properties<'static> {
     let mut raw = Vec::new();
     list.iter().for_each(|p| p.write(&mut raw));
-    Properties::trusted(raw.leak())
+    Properties::from_trusted_bytes(raw.leak())
 }
 
 fn connect(version: Version, list: &[Property<'_>]) -> Connect<'static> {
@@ -381,7 +381,7 @@ fn forwarded_properties_reach_the_subscriber_unchanged_and_in_order() {
     let message = MessageRef {
         topic: &p.topic,
         payload: p.payload,
-        properties: Properties::trusted(&p.properties),
+        properties: Properties::from_trusted_bytes(&p.properties),
         qos: p.qos,
         retain: p.retain,
         created: Epoch(1000),

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::engine::{DecryptOutcome, Engine};
+use super::engine::{DecryptOutcome, DtlsEngine};
 use super::eviction::EvictionOrder;
-use super::output::{AssociationId, Device, Event, Output};
+use super::output::{AssociationId, AssociationInfo, Event, Output};
 use super::record::{ALERT, APPLICATION_DATA, ClientHello, Record};
 use super::roaming::RoamingIndex;
 use crate::tls::weak::TlsWeaknesses;
-use crate::udp::Path;
+use crate::udp::UdpPath;
 
 /// Maximum number of associations in each [`EvictionClass`], and their idle timeouts in milliseconds.
 pub(super) const UNVERIFIED_MAX: usize = 2048;
@@ -17,14 +17,14 @@ const KNOWN_MAX: usize = 65_536;
 pub(super) const KNOWN_MS: u64 = 48 * 3_600_000;
 /// Maximum number of associations that expire in one call of `expire`.
 const EXPIRING_MAX: usize = 512;
-/// Maximum number of associations on one path. A NAT may give a device the port of an idle device. The idle device's
-/// association stays, because the source address of a record proves nothing.
+/// Maximum number of DTLS associations with the same addresses and ports. A NAT may give a device the port of an idle
+/// device. The idle device's association is kept, because a source address can be forged.
 const SHARING_MAX: usize = 4;
 
 /// Decides how long an idle association is kept, and which associations may evict it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EvictionClass {
-    /// No client has authenticated over the association, or its device has left it.
+    /// No client has authenticated over this association, or its device has moved to another association.
     Unverified,
     /// The sessions of the association have ended. Unauthenticated clients cannot evict it.
     Known,
@@ -33,9 +33,9 @@ pub enum EvictionClass {
 }
 
 pub(super) struct Association {
-    device: Device,
-    pub engine: Engine,
-    pub path: Path,
+    device: AssociationInfo,
+    pub engine: DtlsEngine,
+    pub path: UdpPath,
     standing: EvictionClass,
     /// The `random` field of the ClientHello that began the association.
     random: [u8; 32],
@@ -45,7 +45,7 @@ pub(super) struct Association {
 
 pub(super) struct Associations {
     all: BTreeMap<AssociationId, Association>,
-    by_path: BTreeSet<(Path, AssociationId)>,
+    by_path: BTreeSet<(UdpPath, AssociationId)>,
     roaming: RoamingIndex,
     unverified: EvictionOrder<AssociationId>,
     known: EvictionOrder<AssociationId>,
@@ -71,12 +71,12 @@ impl Associations {
     }
 
     /// Returns whether a ClientHello is a late copy from a handshake that is complete.
-    pub fn is_duplicate_hello(&self, path: &Path, hello: &ClientHello<'_>) -> bool {
+    pub fn is_duplicate_hello(&self, path: &UdpPath, hello: &ClientHello<'_>) -> bool {
         associations_on_path(&self.by_path, *path).any(|id| self.all[&id].random == *hello.random)
     }
 
     /// Adds an association, which replaces all associations on the same path (RFC 6347 §4.2.8).
-    pub fn insert(&mut self, path: Path, random: [u8; 32], engine: Engine, now: u64, output: &mut Output) {
+    pub fn insert(&mut self, path: UdpPath, random: [u8; 32], engine: DtlsEngine, now: u64, output: &mut Output) {
         for replaced in associations_on_path(&self.by_path, path).collect::<Vec<_>>() {
             // Send no close_notify: the device could not decrypt it with its new keys.
             self.close(replaced, &mut Output::default());
@@ -87,7 +87,7 @@ impl Associations {
                 break self.last_id;
             }
         };
-        let device = Device { id, origin: path, credential: engine.fingerprint() };
+        let device = AssociationInfo { id, origin: path, credential: engine.credential_fingerprint() };
         let weak = engine.certificate().map(|der| TlsWeaknesses::from_certificate(&der));
         output.events.push_back(Event::Established(device, weak.unwrap_or_default()));
         // The Finished message had the sequence number 0, so data records start at 1.
@@ -98,8 +98,8 @@ impl Associations {
         self.set_eviction_class(id, standing, now, output);
     }
 
-    /// Tries a record on the associations of its path. Returns whether one of them decrypted it, as data or as a close.
-    pub fn receive(&mut self, from: &Path, record: &Record<'_>, now: u64, output: &mut Output) -> bool {
+    /// Tries to decrypt a record with each association of its source address. Returns whether one of them succeeded.
+    pub fn receive(&mut self, from: &UdpPath, record: &Record<'_>, now: u64, output: &mut Output) -> bool {
         if !record.is_encrypted {
             return false;
         }
@@ -110,8 +110,9 @@ impl Associations {
         true
     }
 
-    /// Tries a record on the associations of other paths, in case a device has moved. A replay moves none (RFC 9146 §6).
-    pub fn receive_from_new_path(&mut self, from: &Path, record: &Record<'_>, now: u64, output: &mut Output) {
+    /// Tries to decrypt a record with the associations of other addresses, in case a device has moved. A replayed record
+    /// never changes an association's address (RFC 9146 §6).
+    pub fn receive_from_new_path(&mut self, from: &UdpPath, record: &Record<'_>, now: u64, output: &mut Output) {
         let may_move = record.is_encrypted && matches!(record.kind, APPLICATION_DATA | ALERT);
         if !may_move || associations_on_path(&self.by_path, *from).count() >= SHARING_MAX {
             return;
@@ -132,7 +133,7 @@ impl Associations {
     fn handle_decrypted_record(
         &mut self,
         (id, opened): (AssociationId, DecryptOutcome),
-        from: &Path,
+        from: &UdpPath,
         record: &Record<'_>,
         now: u64,
         output: &mut Output,
@@ -235,6 +236,9 @@ impl Association {
 }
 
 /// Returns the associations of a path.
-fn associations_on_path(by_path: &BTreeSet<(Path, AssociationId)>, path: Path) -> impl Iterator<Item = AssociationId> {
+fn associations_on_path(
+    by_path: &BTreeSet<(UdpPath, AssociationId)>,
+    path: UdpPath,
+) -> impl Iterator<Item = AssociationId> {
     by_path.range((path, AssociationId::MIN)..=(path, AssociationId::MAX)).map(|(_, id)| *id)
 }

@@ -1,11 +1,12 @@
-//! Stateless cookies (RFC 6347 §4.2.1). A client must prove its address before the server allocates memory or sends more.
+//! Stateless cookies (RFC 6347 §4.2.1). A client must prove its address before the server allocates memory or sends large
+//! replies.
 
 use std::net::{IpAddr, SocketAddr};
 
 use super::record::{ClientHello, HELLO_VERIFY_REQUEST, VERSION_1_0, handshake_record};
 use super::secret;
 
-/// Length of a cookie period. A cookie is valid in the period of its creation and in the next.
+/// Cookies change after this many milliseconds. A cookie stays valid for the rest of its interval and for the next interval.
 const PERIOD_MS: u64 = 60_000;
 
 /// Returns whether a ClientHello has a cookie that was sent to this address lately.
@@ -14,7 +15,8 @@ pub fn is_valid(from: SocketAddr, hello: &ClientHello<'_>, now: u64) -> bool {
     [now, now.saturating_sub(PERIOD_MS)].iter().any(|at| openssl::memcmp::eq(shown, &compute_cookie(from, hello, *at)))
 }
 
-/// Returns the HelloVerifyRequest for a ClientHello. Its 44 bytes cannot amplify: a [`ClientHello`] has at least 61.
+/// Returns the HelloVerifyRequest for a ClientHello. It is useless for amplification attacks: it has 44 bytes, and a
+/// [`ClientHello`] has at least 61.
 pub fn hello_verify_request(from: SocketAddr, hello: &ClientHello<'_>, now: u64) -> Vec<u8> {
     let cookie = compute_cookie(from, hello, now);
     let body = [&VERSION_1_0[..], &[cookie.len() as u8], &cookie].concat();
@@ -27,5 +29,5 @@ fn compute_cookie(from: SocketAddr, hello: &ClientHello<'_>, at: u64) -> [u8; 16
         IpAddr::V6(ip) => ip,
     };
     let period = at / PERIOD_MS;
-    secret::hash(&[b"cookie", &period.to_be_bytes(), &ip.octets(), &from.port().to_be_bytes(), hello.random])
+    secret::keyed_hash(&[b"cookie", &period.to_be_bytes(), &ip.octets(), &from.port().to_be_bytes(), hello.random])
 }

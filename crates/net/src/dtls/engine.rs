@@ -13,7 +13,7 @@ use super::record::{CLIENT_HELLO, Record, TEXT_BYTES_MAX, VERSION_1_2, handshake
 use crate::tls::ffi;
 use crate::tls::identity::Credential;
 use crate::tls::openssl_io::{MemoryTransport, describe_failure};
-use crate::udp::Path;
+use crate::udp::UdpPath;
 
 /// Maximum size of a handshake datagram. With all headers it fits into the 1,280 bytes that every IPv6 path carries.
 pub(super) const MTU: usize = 1200;
@@ -24,10 +24,11 @@ thread_local! {
     static TEXT: RefCell<Vec<u8>> = RefCell::new(vec![0; TEXT_BYTES_MAX]);
 }
 
-pub(super) struct Engine {
+pub(super) struct DtlsEngine {
     stream: SslStream<MemoryTransport>,
-    /// The next sequence numbers for records of epoch 0, which are not authenticated. Input is renumbered, as one forged
-    /// number would move the replay window permanently. Output continues after the cookie exchange (RFC 6347 §4.2.1).
+    /// The next sequence numbers for incoming and outgoing epoch 0 records, which are not authenticated. Incoming records
+    /// are renumbered, because one forged number would move the replay window permanently. Outgoing numbers continue those
+    /// of the cookie exchange (RFC 6347 §4.2.1).
     next_in: u64,
     next_out: u64,
 }
@@ -41,15 +42,16 @@ pub(super) enum DecryptOutcome {
     End,
 }
 
-impl Engine {
+impl DtlsEngine {
     /// Creates an engine that expects a ClientHello with these message and record sequence numbers.
-    pub fn new(context: &SslContext, message_sequence: u16, record_sequence: u64) -> Result<Engine, ErrorStack> {
+    pub fn new(context: &SslContext, message_sequence: u16, record_sequence: u64) -> Result<DtlsEngine, ErrorStack> {
         let mut ssl = Ssl::new(context)?;
         ssl.set_accept_state();
         ssl.set_mtu(MTU as u32)?;
         let stream = SslStream::new(ssl, MemoryTransport::default())?;
-        let mut engine = Engine { stream, next_in: message_sequence.into(), next_out: record_sequence };
-        // OpenSSL must count the ClientHellos of the cookie exchange. They are not in the transcript, so dummies are enough.
+        let mut engine = DtlsEngine { stream, next_in: message_sequence.into(), next_out: record_sequence };
+        // Feed OpenSSL one dummy ClientHello per cookie exchange, so that its message sequence number is right. The content
+        // does not matter, because these messages are not part of the handshake transcript.
         let hello = [&VERSION_1_2[..], &[0; 34]].concat();
         for number in 0..message_sequence {
             let record = handshake_record(number.into(), CLIENT_HELLO, number, &hello);
@@ -59,7 +61,8 @@ impl Engine {
         Ok(engine)
     }
 
-    /// Advances the handshake, and returns whether it is complete. Without a record this repeats a flight whose timer has expired.
+    /// Advances the handshake, and returns whether it is complete. With `None`, retransmits the last messages if their timer
+    /// has expired.
     pub fn advance_handshake(&mut self, record: Option<&Record<'_>>) -> Result<bool, String> {
         let mut input = Vec::new();
         if let Some(record) = record {
@@ -89,7 +92,8 @@ impl Engine {
         })
     }
 
-    /// Encrypts one record. Returns false if the text is too long for it, which would be fatal in the library.
+    /// Encrypts one record. Returns false if the plain text is too long for one record, which would be a fatal error in
+    /// OpenSSL.
     pub fn encrypt_record(&mut self, text: &[u8]) -> bool {
         text.len() <= self.text_bytes_max() && self.call_with_input(Vec::new(), |stream| stream.ssl_write(text)).is_ok()
     }
@@ -105,7 +109,7 @@ impl Engine {
     }
 
     /// Packs the records that the library has written into datagrams.
-    pub fn flush(&mut self, to: &Path, output: &mut Output) {
+    pub fn flush(&mut self, to: &UdpPath, output: &mut Output) {
         let (written, mut datagram) = (std::mem::take(self.pending_output()), Vec::new());
         for record in parse_records(&written) {
             if !datagram.is_empty() && datagram.len() + record.bytes.len() > MTU.min(self.text_bytes_max()) {
@@ -133,7 +137,7 @@ impl Engine {
 
     /// Returns a hash of the credential. Stored LwM2M registrations contain it, so it must be equal in all nodes and
     /// releases.
-    pub fn fingerprint(&self) -> Option<NonZeroU64> {
+    pub fn credential_fingerprint(&self) -> Option<NonZeroU64> {
         let hash = sha256(&match self.credential()? {
             Credential::PskIdentity(identity) => [&b"identity"[..], &identity].concat(),
             Credential::Certificate(der) => [&b"certificate"[..], &der].concat(),

@@ -1,4 +1,5 @@
-//! The eviction order of a full table. One IP address may fill three quarters of it, and then evicts only its own entries.
+//! Chooses the entry to evict from a full table. One IP address may fill three quarters of the table; beyond that it evicts
+//! only its own entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr};

@@ -6,12 +6,12 @@ use super::record::{ClientHello, handshake_record, parse_records};
 use super::{Event, Server, cookie};
 use crate::harness::fuzz;
 use crate::tls::listener::{ListenerTls, ServerTls};
-use crate::udp::Path;
+use crate::udp::UdpPath;
 
 const SPECIAL: &[u8] = &[0, 1, 20, 21, 22, 23, 0xfd, 0xfe, 0xff];
 
-fn path() -> Path {
-    Path { remote: ([127, 0, 0, 1], 1).into(), local: None }
+fn path() -> UdpPath {
+    UdpPath { remote: ([127, 0, 0, 1], 1).into(), local: None }
 }
 
 /// A ClientHello for `PSK-AES128-CCM8`.
@@ -58,7 +58,7 @@ fn a_handshake_without_a_key_only_fails() {
             server.receive(&path(), &datagram, 0);
             server.advance_handshakes(Some(&context), Duration::ZERO, 0);
         }
-        server.expire(Duration::from_secs(1), 1000);
+        server.handle_timeouts(Duration::from_secs(1), 1000);
         assert!(std::iter::from_fn(|| server.next_event()).all(|event| matches!(event, Event::Failed(..))));
         assert_eq!((server.wake_at(), server.has_backlog()), (None, false));
     });

@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use openssl::ssl::SslContext;
 
-use super::engine::Engine;
+use super::engine::DtlsEngine;
 use super::eviction::EvictionOrder;
 use super::output::{Event, Output};
 use super::record::{CHANGE_CIPHER_SPEC, CLIENT_HELLO, ClientHello, HANDSHAKE, Record, parse_records};
-use crate::udp::Path;
+use crate::udp::UdpPath;
 
 pub(super) const HANDSHAKES_MAX: usize = 1024;
-/// Number of handshakes kept while memory is short. A device with a session may need a handshake after it wakes up.
+/// Number of handshakes that are still allowed while memory is short, because a sleeping device may need one to reach its
+/// session.
 pub(super) const HANDSHAKES_KEPT: usize = 64;
 /// Maximum number of handshakes that wait for CPU time. Further ClientHellos are ignored, and clients retransmit them.
 const BACKLOG_MAX: usize = 256;
@@ -22,14 +23,14 @@ const UNREAD_BYTES_MAX: usize = 20 << 10;
 const FINISHED_BYTES_MAX: usize = 512;
 /// Maximum number of retransmitted ClientHellos in one handshake that are answered immediately.
 const REPETITIONS_MAX: u8 = 8;
-/// Milliseconds in which an honest client on a slow network completes a handshake.
+/// Milliseconds within which a legitimate client on a slow network completes a handshake.
 const PATIENCE_MS: u64 = 10_000;
 
 pub(super) struct Handshakes {
-    under_way: BTreeMap<Path, Handshake>,
-    order: EvictionOrder<Path>,
+    under_way: BTreeMap<UdpPath, Handshake>,
+    order: EvictionOrder<UdpPath>,
     /// The handshakes with unread records.
-    backlog: VecDeque<Path>,
+    backlog: VecDeque<UdpPath>,
 }
 
 #[derive(Default)]
@@ -39,7 +40,7 @@ struct Handshake {
     message_sequence: u16,
     record_sequence: u64,
     /// `None` until the first record of the handshake is processed.
-    engine: Option<Engine>,
+    engine: Option<DtlsEngine>,
     unread: Vec<u8>,
     /// The server's answer to the ClientHello, and how often a repeated ClientHello has made the server resend it.
     flight: Vec<u8>,
@@ -52,9 +53,9 @@ struct Handshake {
 
 /// A handshake that has succeeded.
 pub(super) struct CompletedHandshake {
-    pub path: Path,
+    pub path: UdpPath,
     pub random: [u8; 32],
-    pub engine: Engine,
+    pub engine: DtlsEngine,
     /// Records for the new association.
     pub unread: Vec<u8>,
 }
@@ -75,7 +76,7 @@ impl Handshakes {
     }
 
     /// Begins a handshake, unless the ClientHello is a repetition.
-    pub fn begin(&mut self, path: &Path, hello: &ClientHello<'_>, now: u64, output: &mut Output) {
+    pub fn begin(&mut self, path: &UdpPath, hello: &ClientHello<'_>, now: u64, output: &mut Output) {
         let ClientHello { record_sequence, message_sequence, random: &random, .. } = *hello;
         if let Some(known) = self.under_way.get_mut(path)
             && known.random == random
@@ -86,10 +87,10 @@ impl Handshakes {
         if self.backlog.len() >= BACKLOG_MAX {
             return;
         }
-        self.abandon(path, "the client has begun another", output);
+        self.fail_stuck_handshake(path, "the client has begun another", output);
         if let Some(rivals) = self.order.eviction_candidates(path.remote.ip()) {
-            // Always evicting the oldest would let no handshake finish in a flood. So evict the median, unless the oldest is
-            // stale.
+            // Evict the handshake of median age, unless the oldest has exceeded `PATIENCE_MS`. If the oldest were always
+            // evicted, no handshake could finish during a flood.
             let stale = rivals.first().filter(|(since, _)| now >= since + PATIENCE_MS);
             if let Some(&(_, evicted)) = stale.or_else(|| rivals.iter().nth(rivals.len() / 2)) {
                 self.fail(&evicted, "too many handshakes are under way".into(), output);
@@ -101,7 +102,7 @@ impl Handshakes {
     }
 
     /// Queues a record. Returns false if the path has no handshake.
-    pub fn enqueue(&mut self, path: &Path, record: &Record<'_>) -> bool {
+    pub fn enqueue(&mut self, path: &UdpPath, record: &Record<'_>) -> bool {
         let Some(Handshake { unread, message_sequence, .. }) = self.under_way.get_mut(path) else {
             return false;
         };
@@ -115,7 +116,11 @@ impl Handshakes {
     }
 
     /// Processes the queued records of the next handshake in the backlog. Returns the handshake if it is now complete.
-    pub fn advance(&mut self, context: Option<&SslContext>, output: &mut Output) -> Option<CompletedHandshake> {
+    pub fn process_next_handshake(
+        &mut self,
+        context: Option<&SslContext>,
+        output: &mut Output,
+    ) -> Option<CompletedHandshake> {
         let path = self.backlog.pop_front()?;
         let handshake = self.under_way.get_mut(&path)?;
         let outcome = handshake.process_queued_records(context);
@@ -129,7 +134,7 @@ impl Handshakes {
 
     pub fn expire(&mut self, timeout: Duration, now: u64, output: &mut Output) {
         while let Some(path) = self.order.oldest_expired(timeout.as_millis() as u64, now) {
-            self.abandon(&path, "timed out", output);
+            self.fail_stuck_handshake(&path, "timed out", output);
         }
         for (path, handshake) in self.under_way.iter_mut().filter(|(_, it)| it.unread.is_empty() && !it.is_answered) {
             if let Some(engine) = &mut handshake.engine {
@@ -140,26 +145,27 @@ impl Handshakes {
         }
     }
 
-    pub fn abort_excess(&mut self, output: &mut Output) {
+    pub fn abort_handshakes_over_limit(&mut self, output: &mut Output) {
         while let Some(path) = self.order.oldest().filter(|_| self.under_way.len() > HANDSHAKES_KEPT) {
             self.fail(&path, "the node is short of memory".into(), output);
         }
     }
 
-    /// Ends a handshake that is stuck. A Finished with a wrong key looks like any damaged record, so it has no error of its own.
-    fn abandon(&mut self, path: &Path, why: &str, output: &mut Output) {
+    /// Ends a stuck handshake. This includes a wrong key: its Finished message looks like any damaged record, and causes no
+    /// error.
+    fn fail_stuck_handshake(&mut self, path: &UdpPath, why: &str, output: &mut Output) {
         let Some(handshake) = self.under_way.get(path) else { return };
-        let has_key = handshake.engine.as_ref().is_some_and(Engine::has_psk_identity);
+        let has_key = handshake.engine.as_ref().is_some_and(DtlsEngine::has_psk_identity);
         let hint = if has_key { "; the pre-shared key may be wrong" } else { "" };
         self.fail(path, format!("{why}{hint}"), output);
     }
 
-    fn fail(&mut self, path: &Path, why: String, output: &mut Output) {
+    fn fail(&mut self, path: &UdpPath, why: String, output: &mut Output) {
         self.remove(path);
         output.events.push_back(Event::Failed(path.remote, why));
     }
 
-    fn remove(&mut self, path: &Path) -> Option<Handshake> {
+    fn remove(&mut self, path: &UdpPath) -> Option<Handshake> {
         let handshake = self.under_way.remove(path)?;
         self.order.remove(*path);
         if !handshake.unread.is_empty() {
@@ -188,8 +194,8 @@ impl Handshake {
         let unread = std::mem::take(&mut self.unread);
         let engine = match &mut self.engine {
             Some(engine) => {
-                // Discard a retransmission that is due: libcoap with GnuTLS stops reading if the old flight precedes the
-                // answer.
+                // Discard a retransmission that is due: libcoap with GnuTLS stops reading if old handshake messages precede
+                // the new answer.
                 let length = engine.pending_output().len();
                 engine.advance_handshake(None)?;
                 engine.pending_output().truncate(length);
@@ -197,7 +203,7 @@ impl Handshake {
             }
             empty => {
                 let context = context.ok_or("the listener has no certificates")?;
-                let engine = Engine::new(context, self.message_sequence, self.record_sequence);
+                let engine = DtlsEngine::new(context, self.message_sequence, self.record_sequence);
                 empty.insert(engine.map_err(|why| why.to_string())?)
             }
         };

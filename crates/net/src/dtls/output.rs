@@ -6,17 +6,17 @@ use std::num::{NonZeroU32, NonZeroU64};
 
 use crate::tls::identity::Credential;
 use crate::tls::weak::TlsWeaknesses;
-use crate::udp::Path;
+use crate::udp::UdpPath;
 
 /// The id of an association in its server. An id is reused only after 2³² others, and is never the maximum value.
 pub type AssociationId = NonZeroU32;
 
-/// The facts about an association that never change.
+/// The properties of a DTLS association that never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Device {
+pub struct AssociationInfo {
     pub id: AssociationId,
     /// The path of the handshake.
-    pub origin: Path,
+    pub origin: UdpPath,
     /// A hash of the PSK identity or the certificate, the same in all nodes.
     pub credential: Option<NonZeroU64>,
 }
@@ -25,11 +25,11 @@ pub struct Device {
 #[derive(Debug, PartialEq, Eq)]
 pub enum Event {
     /// A handshake has succeeded.
-    Established(Device, TlsWeaknesses),
+    Established(AssociationInfo, TlsWeaknesses),
     /// A handshake has failed after the cookie exchange. The text gives the reason.
     Failed(SocketAddr, String),
     /// The plain text of one record.
-    Data(Device, Vec<u8>),
+    Data(AssociationInfo, Vec<u8>),
     /// An association has a new address.
     Moved(AssociationId, SocketAddr),
 }
@@ -37,7 +37,8 @@ pub enum Event {
 #[derive(Default)]
 pub(super) struct Output {
     pub events: VecDeque<Event>,
-    pub datagrams: VecDeque<(Path, Vec<u8>)>,
-    /// The credentials of associations that have ended while events wait. A device may send data and close_notify together.
+    pub datagrams: VecDeque<(UdpPath, Vec<u8>)>,
+    /// The credentials of associations that have ended but still have queued events. A device may send data and close_notify
+    /// together.
     pub ended: BTreeMap<AssociationId, Credential>,
 }

@@ -17,7 +17,8 @@ const TRIALS_MAX: usize = 4096;
 /// A record costs one extra decryption attempt for each block of this many bytes.
 const TRIAL_BYTES: usize = 256;
 
-/// The associations to search: of one IP address, or all. Separate budgets keep a foreign flood from blocking port changes.
+/// The associations to search: those of one IP address, or all. Each scope has its own budget, so that a flood from other
+/// addresses cannot block a device whose port has changed.
 pub(super) type SearchScope = Option<IpAddr>;
 
 #[derive(Default)]
@@ -39,7 +40,8 @@ impl RoamingIndex {
         self.expecting.remove(&(None, next, id));
     }
 
-    /// Tries the associations for which the record would be the newest, likeliest first, until `trial` returns `Some`.
+    /// Calls `trial` for each association whose last sequence number is just below the record's, best match first, until it
+    /// returns `Some`.
     pub fn search<T>(
         &mut self,
         scope: SearchScope,

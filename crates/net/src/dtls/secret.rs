@@ -7,7 +7,7 @@ use openssl::sha::Sha256;
 static KEY: LazyLock<[u8; 32]> = LazyLock::new(platform::random::bytes);
 
 /// Returns a keyed SHA-256, cut to half its length to prevent length extension. The first part names the purpose.
-pub(super) fn hash(parts: &[&[u8]]) -> [u8; 16] {
+pub(super) fn keyed_hash(parts: &[&[u8]]) -> [u8; 16] {
     let mut sha = Sha256::new();
     sha.update(&*KEY);
     for part in parts {

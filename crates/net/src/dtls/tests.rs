@@ -112,7 +112,7 @@ fn a_failed_handshake_names_its_cause() {
     ] {
         lab.rounds(&mut Client::new(&firmware(suite, identity), path(1, 1)), 3);
         lab.now += 60_000;
-        lab.server.expire(MINUTE, lab.now);
+        lab.server.handle_timeouts(MINUTE, lab.now);
         assert_eq!(lab.events().first(), Some(&Event::Failed(path(1, 1).remote, cause.into())));
         assert_eq!(lab.server.wake_at(), None);
     }
@@ -188,7 +188,7 @@ fn strangers_evict_only_strangers_and_a_session_outlasts_all_timers() {
         (UNVERIFIED_MS, [true, true, false, false]),
         (KNOWN_MS, [true, false, false, false]),
     ] {
-        (0..4).for_each(|_| lab.server.expire(MINUTE, now));
+        (0..4).for_each(|_| lab.server.handle_timeouts(MINUTE, now));
         assert_eq!(ids.map(|id| lab.server.address(id).is_some()), left);
     }
     let stranger = connect(&mut lab, 2);

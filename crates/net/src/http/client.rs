@@ -39,7 +39,7 @@ impl Client {
     /// # Errors
     /// The file that cannot be used, and the reason.
     pub fn new(url: &str, files: &ClientTls) -> Result<Client, String> {
-        let tls = url.starts_with("https:").then(|| OutboundTls::strict(files)).transpose()?;
+        let tls = url.starts_with("https:").then(|| OutboundTls::with_webpki_checks(files)).transpose()?;
         Ok(Client { tls, pool: Mutex::default() })
     }
 
@@ -74,7 +74,7 @@ impl Client {
     }
 
     async fn send(&self, url: &Url, mut message: Message) -> Result<Response, String> {
-        let pool = self.pool(url)?;
+        let pool = self.pool_for_url(url)?;
         let host = HeaderValue::from_str(&url[Position::BeforeHost..Position::AfterPort]);
         *message.uri_mut() = parse_uri(&url[Position::BeforePath..Position::AfterQuery])?;
         message.headers_mut().entry(header::ACCEPT).or_insert(HeaderValue::from_static("*/*"));
@@ -90,7 +90,7 @@ impl Client {
         new.send(message).await.map_err(|why| root_cause_text(&why))
     }
 
-    fn pool(&self, url: &Url) -> Result<Arc<Pool>, String> {
+    fn pool_for_url(&self, url: &Url) -> Result<Arc<Pool>, String> {
         if !matches!(url.scheme(), "http" | "https") {
             return Err("URL scheme is not allowed".into());
         }
@@ -99,7 +99,7 @@ impl Client {
             return Ok(pool.clone());
         }
         // A redirect may lead from `http` to `https`.
-        let tls = || self.tls.clone().map_or_else(|| OutboundTls::strict(&ClientTls::default()), Ok);
+        let tls = || self.tls.clone().map_or_else(|| OutboundTls::with_webpki_checks(&ClientTls::default()), Ok);
         let pool = Arc::new(Pool::new(&parse_uri(&origin.ascii_serialization())?, tls)?);
         Ok(last.insert((origin, pool)).1.clone())
     }

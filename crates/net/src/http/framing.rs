@@ -32,7 +32,7 @@ pub(super) enum ResponsePart {
 
 impl ResponsePart {
     /// Parses one part of a response, and returns the number of bytes consumed: 0 if more input is needed.
-    pub fn advance(&mut self, bytes: &[u8], answers: &mut Vec<ResponseHead>) -> Result<usize, &'static str> {
+    pub fn parse_next_part(&mut self, bytes: &[u8], answers: &mut Vec<ResponseHead>) -> Result<usize, &'static str> {
         let all = bytes.len() as u64;
         let (length, next) = match *self {
             ResponsePart::Head => parse_head(bytes, answers)?,
@@ -107,7 +107,7 @@ mod tests {
         let (mut part, mut input, mut answers) = (ResponsePart::Head, Vec::new(), Vec::new());
         for piece in text.as_bytes().chunks(piece) {
             input.extend(piece);
-            while let length @ 1.. = part.advance(&input, &mut answers)? {
+            while let length @ 1.. = part.parse_next_part(&input, &mut answers)? {
                 input.drain(..length);
             }
         }

@@ -52,7 +52,7 @@ impl Endpoint {
             path: url.path().to_owned(),
             query: url.query().map(str::to_owned),
             login: split_credentials(&url[..Position::AfterPort]).1,
-            pool: Pool::new(&origin, || OutboundTls::lenient(tls))?,
+            pool: Pool::new(&origin, || OutboundTls::with_openssl_checks(tls))?,
         })
     }
 
@@ -129,7 +129,7 @@ impl Connection {
             }
             let mut used = 0;
             while let length @ 1.. =
-                part.advance(&self.input[used..self.filled], answers).map_err(ExchangeError::Invalid)?
+                part.parse_next_part(&self.input[used..self.filled], answers).map_err(ExchangeError::Invalid)?
             {
                 used += length;
                 if part == ResponsePart::Head && (answers.len() == requests.count || is_closing(answers)) {
@@ -143,7 +143,8 @@ impl Connection {
             if answers.len() > known {
                 deadline = Instant::now() + if is_closing(answers) { LAST_BODY_LIMIT } else { requests.limit };
             }
-            // A server with Nagle's algorithm holds back the rest until this part is acknowledged, which Linux delays by 40 ms.
+            // Acknowledge at once: a server with Nagle's algorithm sends no more until then, and Linux would delay the ACK
+            // by 40 ms.
             let _ = self.socket.set_tcp_quickack(true);
         }
     }

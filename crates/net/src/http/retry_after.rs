@@ -28,7 +28,7 @@ impl RetryAfterPause {
     }
 
     /// # Errors
-    /// The pause has not ended. The text can follow the name of the server.
+    /// The server's `Retry-After` pause has not ended. The message is worded to follow the server's name.
     pub fn check(&self) -> Result<(), String> {
         let Some((until, status)) = *self.0.lock() else { return Ok(()) };
         match until.saturating_duration_since(Instant::now()).as_millis().div_ceil(1_000) {

@@ -59,7 +59,7 @@ pub struct RevocationLists {
 pub struct FetchedCrls(Mutex<BTreeMap<String, Arc<[u8]>>>);
 
 impl FetchedCrls {
-    pub fn list(&self, url: &str) -> Option<Arc<[u8]>> {
+    pub fn crl_for_url(&self, url: &str) -> Option<Arc<[u8]>> {
         self.0.lock().get(url).cloned()
     }
 
@@ -133,7 +133,7 @@ impl Verifier {
                 Ok(Err(context.error()))
             })
         };
-        run().unwrap_or_else(|_| refuse(sys::X509_V_ERR_UNSPECIFIED))
+        run().unwrap_or_else(|_| verify_error(sys::X509_V_ERR_UNSPECIFIED))
     }
 
     /// Applies the listener's own rules to a certificate path that OpenSSL has found valid.
@@ -141,32 +141,33 @@ impl Verifier {
         let path: Vec<X509> = verified.chain().into_iter().flatten().map(X509Ref::to_owned).collect();
         // The signature on the trust anchor itself is never checked, so it may be weak.
         let (Some(own), Some((_, signed))) = (path.first(), path.split_last()) else {
-            return refuse(sys::X509_V_ERR_UNSPECIFIED);
+            return verify_error(sys::X509_V_ERR_UNSPECIFIED);
         };
         // A client proves possession of its key by a signature (RFC 8446 §4.4.2.2).
         let may_sign = own.key_usage().is_none_or(|usage| usage.contains(X509KeyUsage::DIGITAL_SIGNATURE));
         if !may_sign || !self.has_required_usages(own) {
-            return refuse(sys::X509_V_ERR_INVALID_PURPOSE);
+            return verify_error(sys::X509_V_ERR_INVALID_PURPOSE);
         }
         let hash = |it: &X509| it.signature_algorithm().object().nid().signature_algorithms().map(|it| it.digest);
         if signed.iter().any(|it| matches!(hash(it), Some(Nid::MD2 | Nid::MD4 | Nid::MD5))) {
-            return refuse(sys::X509_V_ERR_CA_MD_TOO_WEAK);
+            return verify_error(sys::X509_V_ERR_CA_MD_TOO_WEAK);
         }
         for der in signed.iter().filter(|_| self.rules.refuse_weak).filter_map(|it| it.to_der().ok()) {
             match TlsWeaknesses::from_certificate(&der) {
-                TlsWeaknesses { signature: true, .. } => return refuse(sys::X509_V_ERR_CA_MD_TOO_WEAK),
-                TlsWeaknesses { key: true, .. } => return refuse(sys::X509_V_ERR_EE_KEY_TOO_SMALL),
+                TlsWeaknesses { signature: true, .. } => return verify_error(sys::X509_V_ERR_CA_MD_TOO_WEAK),
+                TlsWeaknesses { key: true, .. } => return verify_error(sys::X509_V_ERR_EE_KEY_TOO_SMALL),
                 _ => {}
             }
         }
         if self.has_revoked_authority(path) {
-            return refuse(sys::X509_V_ERR_CERT_REVOKED);
+            return verify_error(sys::X509_V_ERR_CERT_REVOKED);
         }
         Ok(())
     }
 
-    /// Looks up the CA certificates of a path in the CRLs (RFC 5280 §6.1.3). `CRL_CHECK_ALL` would demand a CRL of the root,
-    /// which many installations lack, and would stop at the first CA that is in `cacertfile`.
+    /// Returns whether a CRL revokes one of the CA certificates in a chain (RFC 5280 §6.1.3). OpenSSL's `CRL_CHECK_ALL` is
+    /// not used: it demands a CRL of the root, which many installations lack, and stops at the first CA that is in
+    /// `cacertfile`.
     fn has_revoked_authority(&self, mut path: Vec<X509>) -> bool {
         if self.lists.is_empty() {
             return false;
@@ -199,7 +200,7 @@ impl Verifier {
     }
 }
 
-fn refuse(code: i32) -> Result<(), X509VerifyResult> {
+fn verify_error(code: i32) -> Result<(), X509VerifyResult> {
     Err(ffi::verify_result(code))
 }
 

@@ -42,7 +42,7 @@ pub fn server_config(files: &TlsFiles) -> Result<Arc<ServerConfig>, TlsError> {
     let chain = read_chain(&files.certfile)?;
     let key = read_private_key(&files.keyfile)?;
     let builder = ServerConfig::builder_with_provider(crypto_provider())
-        .with_protocol_versions(&versions(&files.versions)?)
+        .with_protocol_versions(&parse_tls_versions(&files.versions)?)
         .map_err(TlsError::config)?;
     let builder = match read_trusted_roots(files)? {
         Some(roots) => {
@@ -60,7 +60,7 @@ pub fn server_config(files: &TlsFiles) -> Result<Arc<ServerConfig>, TlsError> {
 /// nodes still authenticate each other with the cluster cookie.
 pub fn client_config(files: &TlsFiles) -> Result<Arc<ClientConfig>, TlsError> {
     let builder = ClientConfig::builder_with_provider(crypto_provider())
-        .with_protocol_versions(&versions(&files.versions)?)
+        .with_protocol_versions(&parse_tls_versions(&files.versions)?)
         .map_err(TlsError::config)?;
     let builder = match read_trusted_roots(files)? {
         Some(roots) => builder.with_root_certificates(roots),
@@ -82,7 +82,7 @@ fn read_trusted_roots(files: &TlsFiles) -> Result<Option<RootCertStore>, TlsErro
     files.verify_peer.then(|| read_root_store(files.cacertfile.as_ref().ok_or_else(missing)?)).transpose()
 }
 
-fn versions(words: &[String]) -> Result<Vec<&'static SupportedProtocolVersion>, TlsError> {
+fn parse_tls_versions(words: &[String]) -> Result<Vec<&'static SupportedProtocolVersion>, TlsError> {
     if words.is_empty() {
         return Ok(vec![&rustls::version::TLS13, &rustls::version::TLS12]);
     }

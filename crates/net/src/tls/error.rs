@@ -21,7 +21,9 @@ impl TlsError {
 
     /// The error for a file without the expected PEM block. It names the format that the file has instead.
     pub(super) fn not_pem(path: &Path, cause: impl Display) -> TlsError {
-        let foreign = std::fs::read(path).ok().and_then(|bytes| foreign_file::explain(&bytes, ExpectedFormat::Pem));
+        let foreign = std::fs::read(path)
+            .ok()
+            .and_then(|bytes| foreign_file::describe_actual_format(&bytes, ExpectedFormat::Pem));
         TlsError::file(path, foreign.map_or_else(|| cause.to_string(), |why| format!("{cause}: {why}")))
     }
 

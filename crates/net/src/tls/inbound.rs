@@ -15,7 +15,7 @@ use super::listener::StreamTls;
 use super::weak::TlsWeaknesses;
 use crate::pieces;
 use crate::socket::Socket;
-use crate::wire::{invalid_data_error, retry_on_interrupt, write_some};
+use crate::wire::{invalid_data_error, retry_on_interrupt, write_until_blocked};
 use by_openssl::OpensslEngine;
 use by_rustls::RustlsEngine;
 use hello::ClientHelloKind;
@@ -39,7 +39,7 @@ thread_local! {
 
 pub struct InboundTls {
     socket: Socket,
-    state: State,
+    state: InboundTlsState,
     /// Plain text that did not fit into the buffer of the last read.
     unread: Vec<u8>,
     /// Encrypted bytes that the socket has not taken: at most the records of one write, or one flight of the handshake.
@@ -50,8 +50,8 @@ pub struct InboundTls {
     end: Option<io::Result<()>>,
 }
 
-enum State {
-    /// The first record is not complete.
+enum InboundTlsState {
+    /// The client's first TLS record (the ClientHello) has not completely arrived.
     Greeting {
         config: Arc<StreamTls>,
         received: Vec<u8>,
@@ -81,7 +81,7 @@ struct PlainTextSink<'a> {
 
 impl InboundTls {
     pub fn accept(socket: Socket, config: Arc<StreamTls>) -> InboundTls {
-        let state = State::Greeting { config, received: Vec::new() };
+        let state = InboundTlsState::Greeting { config, received: Vec::new() };
         InboundTls { socket, state, unread: Vec::new(), unsent: Vec::new(), is_drained: false, end: None }
     }
 
@@ -90,7 +90,7 @@ impl InboundTls {
     }
 
     fn engine(&self) -> Option<&dyn TlsEngine> {
-        let State::Served(engine) = &self.state else { return None };
+        let InboundTlsState::Served(engine) = &self.state else { return None };
         Some(&**engine)
     }
 
@@ -126,7 +126,8 @@ impl InboundTls {
             let count = buffer.len().min(self.unread.len());
             buffer[..count].copy_from_slice(&self.unread[..count]);
             self.unread = self.unread.split_off(count);
-            // This read may have consumed a readiness event, which is not repeated, so the socket may still have input.
+            // Read the socket again later: this read may have consumed its readiness event, and an edge-triggered event is
+            // not repeated.
             self.is_drained = false;
             return Ok(count);
         }
@@ -202,35 +203,35 @@ impl InboundTls {
     pub fn finish(&mut self) {
         let _ = self.flush_unsent();
         let _ = self.run_and_send(|state, output| {
-            if let State::Served(engine) = state {
+            if let InboundTlsState::Served(engine) = state {
                 engine.close(output);
             }
         });
     }
 
     /// Runs `step`, then sends the TLS records that it has produced, or buffers them. Returns the results of both.
-    fn run_and_send<T>(&mut self, step: impl FnOnce(&mut State, &mut Vec<u8>) -> T) -> (T, io::Result<()>) {
+    fn run_and_send<T>(&mut self, step: impl FnOnce(&mut InboundTlsState, &mut Vec<u8>) -> T) -> (T, io::Result<()>) {
         OUTPUT.with_borrow_mut(|output| {
             output.clear();
             let outcome = step(&mut self.state, output);
-            let sent = if self.has_unsent() { Ok(0) } else { write_some(&mut self.socket, output) };
+            let sent = if self.has_unsent() { Ok(0) } else { write_until_blocked(&mut self.socket, output) };
             (outcome, sent.map(|sent| self.unsent.extend_from_slice(&output[sent..])))
         })
     }
 
     /// Sends unsent bytes. Returns true if none are left.
     pub fn flush_unsent(&mut self) -> io::Result<bool> {
-        if let sent @ 1.. = write_some(&mut self.socket, &self.unsent)? {
+        if let sent @ 1.. = write_until_blocked(&mut self.socket, &self.unsent)? {
             self.unsent = self.unsent.split_off(sent);
         }
         Ok(self.unsent.is_empty())
     }
 }
 
-impl State {
+impl InboundTlsState {
     /// Encrypts a byte range of `pieces`, and appends the TLS records to `output`.
     fn send(&mut self, pieces: &[IoSlice<'_>], range: Range<usize>, output: &mut Vec<u8>) -> io::Result<()> {
-        let State::Served(engine) = self else { return Err(io::ErrorKind::NotConnected.into()) };
+        let InboundTlsState::Served(engine) = self else { return Err(io::ErrorKind::NotConnected.into()) };
         RECORD.with_borrow_mut(|record| {
             range.clone().step_by(RECORD_BYTES).try_for_each(|start| {
                 engine
@@ -241,18 +242,18 @@ impl State {
 
     fn receive(&mut self, input: &mut [u8], text: &mut PlainTextSink<'_>, output: &mut Vec<u8>) -> io::Result<bool> {
         let (config, received) = match self {
-            State::Served(engine) => return engine.receive(input, text, output),
-            State::Greeting { config, received } => (config, received),
+            InboundTlsState::Served(engine) => return engine.receive(input, text, output),
+            InboundTlsState::Greeting { config, received } => (config, received),
         };
         received.extend_from_slice(input);
         match (ClientHelloKind::classify(received), &config.rustls) {
             (ClientHelloKind::Incomplete, _) => return Ok(true),
             (ClientHelloKind::Ordinary, Some(config)) => {
-                // Try rustls first, as only it knows what it refuses. Nothing has been sent yet, so OpenSSL can still take
-                // over.
+                // Try rustls first, because only an attempt shows whether it supports this ClientHello. Nothing has been
+                // sent yet, so OpenSSL can still take over.
                 let mut engine = RustlsEngine::new(config.clone())?;
                 if let Ok(is_open) = engine.receive(&mut received.clone(), text, output) {
-                    *self = State::Served(Box::new(engine));
+                    *self = InboundTlsState::Served(Box::new(engine));
                     return Ok(is_open);
                 }
                 output.clear();
@@ -261,7 +262,7 @@ impl State {
         }
         let mut engine = OpensslEngine::new(&config.openssl)?;
         let outcome = engine.receive(received, text, output);
-        *self = State::Served(Box::new(engine));
+        *self = InboundTlsState::Served(Box::new(engine));
         outcome
     }
 }

@@ -40,7 +40,8 @@ pub struct Certificate {
     pub not_after: u64,
 }
 
-/// Ten years: operators do not expect to renew certificates that they have not created.
+/// Validity of generated certificates: ten years, because operators do not expect to renew certificates that they did not
+/// create.
 const VALID_DAYS: u64 = 3650;
 const AUTHORITY: &str = "FlockMQ installation";
 
@@ -130,8 +131,8 @@ fn issue_certificate(
     Ok((cert.pem(), key.serialize_pem()))
 }
 
-/// Returns an additional self-signed RSA certificate if `own` is a generated test certificate. The test certificate of EMQ X
-/// 4.4 is RSA, and its only pre-shared-key suites for DTLS need an RSA certificate.
+/// Returns an additional self-signed RSA certificate if `own` is a generated test certificate. Devices that worked with the
+/// RSA test certificate of EMQ X 4.4 need it, as the DTLS pre-shared-key suites of 4.4 require RSA.
 pub(super) fn fallback_rsa_certificate(own: &ServerCertificate) -> Option<&'static ServerCertificate> {
     static RSA: LazyLock<Option<ServerCertificate>> = LazyLock::new(|| {
         let key = PKey::from_rsa(Rsa::generate(2048).ok()?).ok()?;

@@ -165,7 +165,8 @@ impl ListenerTls {
         } else if self.is_datagram {
             ServerTls::Datagram(openssl_config::new(self, suites, files)?)
         } else {
-            // rustls would show a certificate to a device that offers a pre-shared key.
+            // Do not use rustls if pre-shared keys are enabled: it would send a certificate to a device that offers such a
+            // key.
             let rustls = rustls.ok().filter(|_| self.psk.is_none()).map(Arc::new);
             ServerTls::Stream(Arc::new(StreamTls { rustls, openssl: openssl_config::new(self, suites, files)? }))
         };

@@ -68,13 +68,13 @@ struct OcspQuery {
 
 impl OcspQuery {
     /// The issuer is identified by SHA-1 hashes, which all responders understand.
-    fn id(&self) -> Result<OcspCertId, ErrorStack> {
+    fn certificate_id(&self) -> Result<OcspCertId, ErrorStack> {
         OcspCertId::from_cert(MessageDigest::sha1(), &self.certificate, &self.issuer)
     }
 
     fn encode_request(&self) -> Result<Vec<u8>, ErrorStack> {
         let mut request = OcspRequest::new()?;
-        request.add_id(self.id()?)?;
+        request.add_id(self.certificate_id()?)?;
         request.to_der()
     }
 
@@ -85,7 +85,7 @@ impl OcspQuery {
         let response = response.basic().map_err(refused)?;
         self.verify_signer(&response)
             .map_err(|why| format!("the issuer has not signed the response: {}", openssl_error_text(&why)))?;
-        let id = self.id().map_err(|why| openssl_error_text(&why))?;
+        let id = self.certificate_id().map_err(|why| openssl_error_text(&why))?;
         let found = response.find_status(&id).ok_or("the response is about another certificate")?;
         if found.status == OcspCertStatus::UNKNOWN {
             return Err("the responder does not know the certificate".into());

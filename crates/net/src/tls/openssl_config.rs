@@ -20,16 +20,18 @@ use super::{ffi, installation};
 const STRONG_SIGNATURES: &str = "ecdsa_secp256r1_sha256:ed25519:rsa_pss_rsae_sha256:rsa_pkcs1_sha256:\
     ecdsa_secp384r1_sha384:rsa_pss_rsae_sha384:rsa_pkcs1_sha384:ecdsa_secp521r1_sha512:rsa_pss_rsae_sha512:rsa_pkcs1_sha512";
 const WEAK_SIGNATURES: &str = "ecdsa_sha1:rsa_pkcs1_sha1";
-/// Key exchange groups. OpenSSL's default list adds finite-field groups, whose CPU cost any unverified peer could impose.
+/// Key exchange groups. OpenSSL's default list adds finite-field groups, which would let any unauthenticated client waste
+/// CPU time.
 const GROUPS: &str = "X25519MLKEM768:SecP256r1MLKEM768:SecP384r1MLKEM1024:X25519:P-256:P-384:P-521";
-/// `make cluster` uses the system's OpenSSL. Versions before 3.5 have no ML-KEM, and name ECDSA with SHA-1 differently.
+/// The version number of OpenSSL 3.5. `make cluster` uses the system's OpenSSL, which may be older: such versions have no
+/// ML-KEM, and name ECDSA with SHA-1 differently.
 const OPENSSL_3_5: i64 = 0x3050_0000;
 const WEAK_SIGNATURES_BEFORE_3_5: &str = "ECDSA+SHA1:rsa_pkcs1_sha1";
 const GROUPS_BEFORE_3_5: &str = "X25519:P-256:P-384:P-521";
 /// `SSL_OP_NO_ENCRYPT_THEN_MAC`, which the crate does not name.
 const NO_ENCRYPT_THEN_MAC: SslOptions = SslOptions::from_bits_retain(1 << 19);
 
-fn is_before_3_5() -> bool {
+fn is_openssl_before_3_5() -> bool {
     openssl::version::number() < OPENSSL_3_5
 }
 
@@ -58,7 +60,8 @@ pub(super) fn new(
             let host = ssl.servername(NameType::HOST_NAME);
             let found = host.and_then(|host| named.iter().position(|it| ffi::is_for_host(it, host)));
             if let Some(context) = found.and_then(|at| others.get(at.checked_sub(1)?)) {
-                // This fails only when out of memory. The client then gets the first certificate.
+                // Switching the context fails only when out of memory. The client then gets the listener's first
+                // certificate.
                 let _ = ssl.set_ssl_context(context);
             }
             Ok(())
@@ -78,7 +81,8 @@ impl SslContextInputs<'_> {
             self.suites.set_versions(&mut context).map_err(to_config_error)?;
         }
         let rsa = self.own.get(at).filter(|_| self.tls.is_datagram).and_then(installation::fallback_rsa_certificate);
-        // The fallback RSA certificate is self-signed, so its suites come last: only for devices without any other suite.
+        // Put the RSA suites last if the self-signed fallback certificate is in use, so that only devices without another
+        // suite get it.
         self.suites.set_ciphers(&mut context, if rsa.is_some() { "+aRSA" } else { "" }).map_err(to_config_error)?;
         if let Some(rsa) = rsa {
             context.set_options(SslOptions::CIPHER_SERVER_PREFERENCE);
@@ -90,12 +94,12 @@ impl SslContextInputs<'_> {
 
     fn apply_settings(&self, context: &mut SslContextBuilder, at: usize) -> Result<(), ErrorStack> {
         let SslContextInputs { tls, .. } = self;
-        // Level 0, as the settings and `Verifier` decide what is too old. Higher levels refuse TLS 1.0, SHA-1, short keys
-        // and CCM8.
+        // Use security level 0, because the settings and `Verifier` decide what is too weak. Higher levels refuse TLS 1.0,
+        // SHA-1, short keys and CCM8.
         context.set_security_level(0);
         context.set_mode(SslMode::RELEASE_BUFFERS | SslMode::NO_AUTO_CHAIN | SslMode::AUTO_RETRY);
         context.set_options(SslOptions::NO_RENEGOTIATION | SslOptions::DONT_INSERT_EMPTY_FRAGMENTS);
-        context.set_groups_list(if is_before_3_5() { GROUPS_BEFORE_3_5 } else { GROUPS })?;
+        context.set_groups_list(if is_openssl_before_3_5() { GROUPS_BEFORE_3_5 } else { GROUPS })?;
         if let Some(own) = self.own.get(at) {
             set_server_certificate(context, own)?;
             // Add a certificate of the other key type for the same host, as old clients may know only RSA.
@@ -114,7 +118,7 @@ impl SslContextInputs<'_> {
             context.set_options(SslOptions::NO_TICKET);
         }
         context.set_num_tickets(tls.resumes_sessions().into())?;
-        let weak = if is_before_3_5() { WEAK_SIGNATURES_BEFORE_3_5 } else { WEAK_SIGNATURES };
+        let weak = if is_openssl_before_3_5() { WEAK_SIGNATURES_BEFORE_3_5 } else { WEAK_SIGNATURES };
         context.set_sigalgs_list(&format!("{STRONG_SIGNATURES}:{weak}"))?;
         if tls.refuse_weak {
             ffi::set_client_signatures(context, STRONG_SIGNATURES)?;
@@ -141,7 +145,7 @@ impl SslContextInputs<'_> {
 fn apply_dtls_options(context: &mut SslContextBuilder) -> Result<(), ErrorStack> {
     // With encrypt-then-MAC the library ends an association at the first forged record.
     context.set_options(NO_ENCRYPT_THEN_MAC | SslOptions::NO_QUERY_MTU | SslOptions::COOKIE_EXCHANGE);
-    // `dtls::cookie` has checked the real cookie before the library sees a client.
+    // A dummy cookie is enough, because `dtls::cookie` has checked the real cookie before OpenSSL sees the client.
     context.set_cookie_generate_cb(|_, _| Ok(1));
     context.set_cookie_verify_cb(|_, _| true);
     ffi::set_chain_bytes_max(context, 16 << 10);

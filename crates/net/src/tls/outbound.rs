@@ -35,7 +35,7 @@ impl OutboundTls {
     ///
     /// # Errors
     /// The file that cannot be used, and the reason.
-    pub fn strict(files: &ClientTls) -> Result<OutboundTls, String> {
+    pub fn with_webpki_checks(files: &ClientTls) -> Result<OutboundTls, String> {
         let config = endpoint::client_config(&TlsFiles {
             certfile: files.certfile.clone().unwrap_or_default(),
             keyfile: files.keyfile.clone().unwrap_or_default(),
@@ -50,7 +50,7 @@ impl OutboundTls {
     ///
     /// # Errors
     /// The file that cannot be used, and the reason.
-    pub fn lenient(settings: &BackEndTls) -> Result<OutboundTls, String> {
+    pub fn with_openssl_checks(settings: &BackEndTls) -> Result<OutboundTls, String> {
         let name = settings.server_name_indication.clone();
         let uses_name = name.as_deref() != Some("disable");
         let cacertfile =

@@ -59,7 +59,8 @@ impl PreSharedKeys {
                 b"[raw]" => form = KeyEncoding::Raw,
                 line => match parse_key_line(line, delimiter, form) {
                     Ok((identity, key)) => drop(all.keys.insert(identity.into(), key)),
-                    // An identity may begin with `#`, so only an invalid line is a comment.
+                    // A line that begins with `#` is a comment only if it is not a valid key line, because an identity may
+                    // begin with `#`.
                     Err(_) if line.starts_with(b"#") => {}
                     Err(cause) if all.faults.len() < FAULTS_MAX => all.faults.push(format!("line {number}: {cause}")),
                     Err(_) => {}
@@ -81,7 +82,8 @@ impl PreSharedKeys {
 /// Returns the identity and the key of a line.
 fn parse_key_line<'a>(line: &'a [u8], delimiter: &str, form: KeyEncoding) -> Result<(&'a [u8], Vec<u8>), String> {
     let mut places = (0..line.len()).filter(|at| line[*at..].starts_with(delimiter.as_bytes()));
-    // A raw key may contain the delimiter. A hexadecimal key cannot, so then the identity may, as in `urn:imei:1`.
+    // Split a raw line at the first delimiter, as the key may contain more. Split a hexadecimal line at the last delimiter,
+    // so that the identity may contain it, as in `urn:imei:1`.
     let at = match form {
         KeyEncoding::Raw => places.next(),
         KeyEncoding::Hex => places.next_back(),

@@ -16,8 +16,8 @@ use super::listener::{ListenerTls, LoadedTlsFiles, OcspStaple, SESSIONS_MAX};
 use super::rustls_verifier::ClientVerifier;
 use super::suites::VersionsAndCiphers;
 
-/// The cipher suites of rustls. TLS 1.2 cannot change its keys, so rustls would disconnect a busy subscriber after 2²⁴ records.
-/// That limit is lifted; OpenSSL has none.
+/// The cipher suites of rustls, without their record limit. TLS 1.2 cannot update its keys, so rustls would otherwise
+/// disconnect a busy subscriber after 2²⁴ records. OpenSSL has no such limit.
 static SUITES: LazyLock<Vec<SupportedCipherSuite>> = LazyLock::new(|| {
     let unlimited = |suite: &SupportedCipherSuite| match *suite {
         SupportedCipherSuite::Tls12(suite) => {

@@ -84,8 +84,8 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         _: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let others = intermediates.iter().map(parse).collect::<Result<_, _>>()?;
-        let Err(refusal) = self.verifier.verify(&parse(own)?, others) else {
+        let others = intermediates.iter().map(parse_certificate).collect::<Result<_, _>>()?;
+        let Err(refusal) = self.verifier.verify(&parse_certificate(own)?, others) else {
             return Ok(ClientCertVerified::assertion());
         };
         // The error variant selects the TLS alert, which is the only diagnosis that the device's owner gets.
@@ -122,7 +122,7 @@ impl ClientCertVerifier for ClientVerifier {
     }
 }
 
-fn parse(der: &CertificateDer<'_>) -> Result<X509, Error> {
+fn parse_certificate(der: &CertificateDer<'_>) -> Result<X509, Error> {
     X509::from_der(der).map_err(|_| CertificateError::BadEncoding.into())
 }
 
@@ -132,7 +132,7 @@ fn verify_signature(
     signed: &DigitallySignedStruct,
     oldest: SchemeClass,
 ) -> Result<HandshakeSignatureValid, Error> {
-    let key: PKey<_> = parse(own)?.public_key().map_err(|_| CertificateError::BadEncoding)?;
+    let key: PKey<_> = parse_certificate(own)?.public_key().map_err(|_| CertificateError::BadEncoding)?;
     let fits = |(scheme, kind, _, age): &Scheme| *scheme == signed.scheme && *kind == key.id() && *age <= oldest;
     let (_, kind, hash, age) =
         SCHEMES.into_iter().find(fits).ok_or(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme)?;

@@ -78,7 +78,7 @@ fn build_trust_store(authorities: Vec<X509>) -> Result<X509Store, ErrorStack> {
     let mut param = X509VerifyParam::new()?;
     // Every certificate of the file is trusted, not only roots: it may be the server's own.
     param.set_flags(X509VerifyFlags::PARTIAL_CHAIN | X509VerifyFlags::TRUSTED_FIRST)?;
-    // A device with a certificate of the same authority must not pass for the server.
+    // Require the server purpose, so that a device with a certificate from the same CA cannot impersonate the server.
     param.set_purpose(X509PurposeId::SSL_SERVER)?;
     store.set_param(&param)?;
     Ok(store.build())
@@ -125,7 +125,7 @@ impl ServerCertVerifier for Verifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let (_, certificate) = parse(cert)?;
+        let (_, certificate) = parse_certificate(cert)?;
         let key = &certificate.public_key().subject_public_key.data;
         let of_scheme = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == dss.scheme);
         let is_valid = |algorithm: &&&dyn SignatureVerificationAlgorithm| {
@@ -144,7 +144,7 @@ impl ServerCertVerifier for Verifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let (_, certificate) = parse(cert)?;
+        let (_, certificate) = parse_certificate(cert)?;
         let key = SubjectPublicKeyInfoDer::from(certificate.public_key().raw);
         rustls::crypto::verify_tls13_signature_with_raw_key(message, &key, dss, &self.algorithms)
     }
@@ -154,6 +154,6 @@ impl ServerCertVerifier for Verifier {
     }
 }
 
-fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<(&'a [u8], X509Certificate<'a>), Error> {
+fn parse_certificate<'a>(der: &'a CertificateDer<'_>) -> Result<(&'a [u8], X509Certificate<'a>), Error> {
     X509Certificate::from_der(der).map_err(|_| Error::InvalidCertificate(CertificateError::BadEncoding))
 }

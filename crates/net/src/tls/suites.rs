@@ -154,7 +154,8 @@ impl VersionsAndCiphers {
     }
 }
 
-/// Returns the PSK cipher suites for DTLS. EMQ X reads two plain PSK names as RSA-PSK, so these enable both variants.
+/// Returns the PSK cipher suites for DTLS. EMQ X reads two of the plain PSK suite names as RSA-PSK, so each of those names
+/// enables both the PSK and the RSA-PSK suite.
 fn dtls_psk_suites(listed: &[String]) -> Vec<String> {
     let aliases = listed.iter().filter(|name| matches!(name.as_str(), "PSK-AES128-CBC-SHA" | "PSK-AES256-CBC-SHA"));
     listed.iter().cloned().chain([COAP_PSK.to_owned()]).chain(aliases.map(|name| format!("RSA-{name}"))).collect()

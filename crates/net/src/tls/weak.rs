@@ -36,7 +36,7 @@ impl TlsWeaknesses {
         }
     }
 
-    fn labelled_flags(self) -> [(bool, &'static str); 3] {
+    fn flags_with_descriptions(self) -> [(bool, &'static str); 3] {
         [
             (self.version, "TLS below 1.2"),
             (self.signature, "a certificate signed with SHA-1"),
@@ -52,7 +52,7 @@ pub struct WeakTlsWarnings([AtomicU64; 3]);
 impl WeakTlsWarnings {
     /// Returns the weaknesses in `weak` that had no warning for at least a day, and records them as warned now.
     pub fn take_due_warnings(&self, weak: TlsWeaknesses, now_ms: u64) -> impl Iterator<Item = &'static str> {
-        let due = weak.labelled_flags().into_iter().zip(&self.0).filter(move |((is_weak, _), last)| {
+        let due = weak.flags_with_descriptions().into_iter().zip(&self.0).filter(move |((is_weak, _), last)| {
             let before = last.load(Ordering::Relaxed);
             *is_weak
                 && (before == 0 || now_ms.saturating_sub(before) >= DAY_MS)

@@ -22,13 +22,14 @@ pub struct OpenWebSocket {
     decoder: Decoder,
     pub writer: Writer,
     compression: Option<Box<Compression>>,
-    /// Input left over after the upgrade, a compressed message or an unauthenticated message, and the length decoded of it.
+    /// Buffered input that follows the upgrade request, a compressed message or a message before authentication. `kept_used`
+    /// is the number of its bytes that are already decoded.
     kept: Vec<u8>,
     kept_used: usize,
     /// The end of input or an error. A read reports it only after all data that came before it.
     end: Option<io::Result<()>>,
     message_bytes_max: usize,
-    /// Until the client is authenticated, a read returns one message only, as the limits for the next are not known yet.
+    /// True once the client is authenticated. Until then a read returns only one message, because the size limit may change.
     pub is_logged_in: bool,
     /// True if the last read has emptied the socket, so new input will trigger a readiness event.
     is_drained: bool,
@@ -51,10 +52,10 @@ impl OpenWebSocket {
     }
 
     pub fn may_have_buffered_input(&self) -> bool {
-        !self.is_drained || self.end.is_some() || self.holds_input()
+        !self.is_drained || self.end.is_some() || self.has_pending_input()
     }
 
-    fn holds_input(&self) -> bool {
+    fn has_pending_input(&self) -> bool {
         !self.kept.is_empty() || self.compression.as_ref().is_some_and(|it| it.inflater.has_message())
     }
 
@@ -70,8 +71,12 @@ impl OpenWebSocket {
     /// Reads like [`crate::stream::Stream::read`], from the wire at most once.
     pub fn read(&mut self, wire: &mut Wire, buffer: &mut [u8]) -> io::Result<usize> {
         self.is_drained = false;
-        let mut count = if self.end.is_some() || self.holds_input() { 0 } else { self.read_wire(wire, buffer)? };
-        while self.holds_input() && self.end.is_none() && count < buffer.len() && (self.is_logged_in || count == 0) {
+        let mut count = if self.end.is_some() || self.has_pending_input() { 0 } else { self.read_wire(wire, buffer)? };
+        while self.has_pending_input()
+            && self.end.is_none()
+            && count < buffer.len()
+            && (self.is_logged_in || count == 0)
+        {
             match self.read_buffered(&mut buffer[count..]) {
                 Ok(more) => count += more,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => break,
@@ -122,7 +127,8 @@ impl OpenWebSocket {
         Ok(data)
     }
 
-    /// Decodes in place, up to the end of `bytes`, or of a message that the caller must handle before the next.
+    /// Decodes in place. Stops at the end of `bytes`, or after a message that the caller must handle before the next is
+    /// decoded.
     fn decode(&mut self, bytes: &mut [u8]) -> DecodeProgress {
         let (mut progress, allowed) = (DecodeProgress::default(), self.message_limits());
         while progress.used < bytes.len() && self.end.is_none() {

@@ -30,8 +30,8 @@ pub(super) enum UpgradeOutcome {
 #[derive(Debug)]
 struct Refusal(u16, &'static str, &'static str);
 
-/// Returns whether the request may be complete now, given that it was not within the first `seen` bytes. This avoids parsing
-/// a request again for each byte that arrives.
+/// Returns whether the HTTP request may be complete, looking only at the input after the first `seen` bytes. This avoids
+/// parsing a request again for each byte that arrives.
 pub(super) fn may_be_complete(bytes: &[u8], seen: usize) -> bool {
     let fresh = &bytes[seen.saturating_sub(2)..];
     seen == 0

@@ -9,7 +9,7 @@ use tungstenite::protocol::frame::coding::{Control, Data, OpCode};
 use super::InnerProtocol;
 use super::deflate::Deflater;
 use crate::pieces;
-use crate::wire::{Wire, write_some};
+use crate::wire::{Wire, write_until_blocked};
 
 /// Maximum length of a message. With its header it fills four TLS records.
 const MESSAGE_BYTES_MAX: usize = (64 << 10) - 4;
@@ -124,7 +124,7 @@ impl Writer {
 
     /// Sends the unsent bytes of this writer and of the TLS layer. Returns true if none are left.
     pub fn flush_unsent(&mut self, wire: &mut Wire) -> io::Result<bool> {
-        if let sent @ 1.. = write_some(wire, &self.unsent)? {
+        if let sent @ 1.. = write_until_blocked(wire, &self.unsent)? {
             self.unsent = self.unsent.split_off(sent);
         }
         Ok(self.unsent.is_empty() && wire.flush_unsent()?)

@@ -7,7 +7,7 @@ use parking_lot::RwLock;
 
 use crate::status::Impact::{self, AtRisk, Loss, RefusesClients, RefusesMessages, Unavailable};
 
-/// Describes an alarm that counts as a problem: its impact and its summary.
+/// Describes an alarm that affects clients or data (a problem): its impact and its summary.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ProblemKind {
     /// The name of the alarm, up to its first `/`.
@@ -40,7 +40,7 @@ pub static ROWS: &[ProblemKind] = &[
     problem_kind("messages_dropped", Loss, "messages are dropped"),
     problem_kind("sessions_diverged", Loss, "acknowledged messages may be lost"),
     problem_kind("sessions_recovered", Loss, "acknowledged messages may be lost"),
-    // The node must stay ready in this case, because only a client's login makes it retry the back end.
+    // The node must stay ready while a login back end is down, because only a client's login retries that back end.
     problem_kind("login_back_end_down", Loss, "a login back end does not answer"),
     problem_kind("hook_server_down", Loss, "a hook server does not answer"),
     problem_kind("buffer_dropping", Loss, "records for other systems are dropped"),

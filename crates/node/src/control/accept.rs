@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use super::bus::{BusSettings, PeerConnection, run_handshake, set_socket_options};
 use super::message::ControlMessage;
 use super::probe;
-use crate::shard::message::LaneOut;
+use crate::shard::message::OutgoingLaneConnection;
 
 /// Maximum number of concurrent handshakes.
 const HANDSHAKES_MAX: usize = 256;
@@ -41,7 +41,7 @@ pub async fn accept_peers(
             }
         };
         handshakes.retain(|handshake| !handshake.is_finished());
-        // Unverified peers may fill all slots and send nothing. Abort the oldest handshake: a real peer finishes quickly.
+        // Unauthenticated connections may fill all slots and send nothing. Abort the oldest: a real peer finishes quickly.
         if handshakes.len() >= HANDSHAKES_MAX
             && let Some(oldest) = handshakes.pop_front()
         {
@@ -96,7 +96,7 @@ async fn handshake_incoming(
         }
         ConnectionPurpose::Reverse(lane) => {
             let (node, incarnation) = (peer.id, peer.incarnation);
-            let made = Some(Box::new(LaneOut { incarnation, wire, rest }));
+            let made = Some(Box::new(OutgoingLaneConnection { incarnation, wire, rest }));
             Some(ControlMessage::LaneOut { node, shard: usize::from(lane), made })
         }
         ConnectionPurpose::Probe => {

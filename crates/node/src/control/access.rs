@@ -10,9 +10,9 @@ impl ClusterEffects {
     /// Disconnects clients that were banned, and has permissions checked again if they have changed.
     pub(super) fn apply_access_changes(&mut self) {
         for (kind, who) in self.data.access.take_banned() {
-            tracing::info!(kind = kind.word(), who, "banned");
-            // For a client id, tell only its home shard. Flapping detection bans many client ids, so this saves many
-            // searches.
+            tracing::info!(kind = kind.as_str(), who, "banned");
+            // For a banned client id, tell only the shard that owns the id. Flapping detection bans many ids, so this saves
+            // many searches.
             let is_client = kind == Kind::ClientId;
             let home = home_shard_index(&who, self.shards.len());
             for shard in if is_client { &self.shards[home..=home] } else { &self.shards } {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::Cause;
-use cluster::bus::handshake::{Handshake, Peer, Progress};
+use cluster::bus::handshake::{Handshake, HandshakeProgress, Peer};
 use config::ssl_dist;
 use net::tls::installation::Certificate;
 use net::tls::{self, TlsFiles};
@@ -91,7 +91,7 @@ pub(super) fn set_socket_options(tcp: &tokio::net::TcpStream) {
     let socket = socket2::SockRef::from(tcp);
     let _ = socket.set_tcp_nodelay(true);
     let _ = socket.set_tcp_thin_linear_timeouts(true);
-    // A firewall may silently drop the packets of an idle connection. The timeout closes that connection, so it is reopened.
+    // A firewall may silently drop an idle connection's packets. This timeout closes it, so that it is reopened.
     let _ = socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX));
 }
 
@@ -142,9 +142,11 @@ pub(super) async fn run_handshake(
                             return Err(Cause::BadCertificate);
                         }
                         match handshake.receive(&buffer[..count], &mut out) {
-                            Progress::More => {}
-                            Progress::Done { peer, used } => end = Some(Ok((peer, buffer[used..count].to_vec()))),
-                            Progress::Close(cause) => end = Some(Err(cause)),
+                            HandshakeProgress::More => {}
+                            HandshakeProgress::Done { peer, used } => {
+                                end = Some(Ok((peer, buffer[used..count].to_vec())))
+                            }
+                            HandshakeProgress::Close(cause) => end = Some(Err(cause)),
                         }
                         continue;
                     }

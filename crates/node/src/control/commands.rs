@@ -27,20 +27,20 @@ impl Control {
                 let id = CommandId(self.command_serial);
                 self.fx.commands.insert(id, reply);
                 let now = self.fx.clock.cluster_now();
-                self.node.command(id, command, now, &mut self.fx);
+                self.node.run_command(id, command, now, &mut self.fx);
             }
             ControlCommand::DiscoveryState(reply) => {
                 let status = self.node.status();
                 let state = discovery::NodeState {
                     rank: self.update_rank(),
                     missed_by: self.node.replaced_member().map(|replaced_member| replaced_member.cluster),
-                    stays_out: self.node.discovery() != cluster::DiscoveryMode::On,
+                    stays_out: self.node.discovery_mode() != cluster::DiscoveryMode::On,
                     running: status.running,
                     stopped: status.stopped,
                 };
                 send_reply(reply, state);
             }
-            ControlCommand::DiscoverySwitch(reply) => send_reply(reply, self.node.discovery()),
+            ControlCommand::DiscoverySwitch(reply) => send_reply(reply, self.node.discovery_mode()),
             ControlCommand::DialDiscovered(name) => {
                 let now = self.fx.clock.cluster_now();
                 self.node.dial_discovered(&name, now, &mut self.fx);
@@ -63,7 +63,7 @@ impl Control {
             }
             ControlCommand::HandoffStatuses(reply) => self.ask_handoff_statuses(reply),
             ControlCommand::HasQueuedHandoffs(reply) => send_reply(reply, !self.fx.handoffs.is_empty()),
-            ControlCommand::CatchUp(reply) => send_reply(reply, self.catch_up_progress()),
+            ControlCommand::CatchUp(reply) => send_reply(reply, self.peer_table_copy_progress()),
             ControlCommand::UnreachedNodes(reply) => send_reply(reply, self.members_with_missing_lanes()),
             ControlCommand::LaneLags(lags) => self.update_lag_alarm(&lags),
             ControlCommand::Links { backlogs, reply } => send_reply(reply, self.member_links(&backlogs)),

@@ -18,7 +18,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 /// # Errors
 /// Fails if the member runs there: the data directory is then a copy, and two processes must not run as one member.
 pub async fn ensure_data_is_not_a_copy(setup: &cluster::Setup, bus: &BusSettings, clock: &Clock) -> Result<(), String> {
-    let Some(was) = setup.renamed_from() else { return Ok(()) };
+    let Some(was) = setup.identity_before_rename() else { return Ok(()) };
     let local = HandshakeIdentity {
         id: was.id,
         name: setup.name.clone(),

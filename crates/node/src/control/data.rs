@@ -106,7 +106,7 @@ impl NodeData {
         self.retained.write().wipe();
         self.access.wipe();
         self.registrations.wipe();
-        // Like replicated sessions, delayed messages with Raft log copies follow a joining node, but not a leaving node.
+        // Delayed messages with copies in the Raft log are kept when the node joins a cluster, and deleted when it leaves.
         if self.delayed.has_copies && matches!(why, cluster::WipeReason::Join(_)) {
             return;
         }

@@ -18,7 +18,9 @@ use super::effects::ClusterEffects;
 use super::message::ControlMessage;
 use super::peers::LaneState;
 use super::wire_ids::CAST_CONNECT_LANE;
-use crate::shard::message::{LaneIn, LaneOut, PeerChange, ShardMessage, send_to_all_shards};
+use crate::shard::message::{
+    IncomingLaneConnection, OutgoingLaneConnection, PeerChange, ShardMessage, send_to_all_shards,
+};
 
 /// Delay before a data lane reconnects after it has lost its connection.
 const RECONNECT_AFTER: Duration = Duration::from_millis(100);
@@ -34,7 +36,7 @@ const ALARM: &str = "data_lane_down";
 /// deactivated below half of that.
 const LAG_ALARM: &str = "data_lane_lag";
 const LAG_MS: u64 = 5_000;
-/// Maximum number of concurrent connection attempts that this node makes on behalf of one peer's data lanes.
+/// Maximum number of data lane connections that this node opens at the same time for a peer that cannot connect to it.
 const PEER_LANES_MAX: usize = 256;
 
 impl ClusterEffects {
@@ -44,7 +46,7 @@ impl ClusterEffects {
         let peer = self.peer(node);
         peer.is_up = true;
         peer.name = Some(name.clone());
-        peer.lanes = vec![LaneState::missing(now); shards];
+        peer.lanes = vec![LaneState::disconnected_since(now); shards];
         let destination = peer.destination;
         self.peers.update_has_peers_flag();
         let key = super::node_key(&name.to_string());
@@ -83,7 +85,7 @@ impl ClusterEffects {
         &mut self,
         node: NodeId,
         shard: usize,
-        made: Option<Box<LaneOut>>,
+        made: Option<Box<OutgoingLaneConnection>>,
         is_running: bool,
     ) {
         let Some(peer) = self.peers.get_mut(node) else { return };
@@ -106,12 +108,19 @@ impl ClusterEffects {
     pub(super) fn handle_incoming_lane(&mut self, peer: &Peer, lane: u16, wire: Wire, rest: Vec<u8>) {
         let destination = self.peer(peer.id).destination;
         let shard = usize::from(lane) % self.shards.len();
-        let lane_in = LaneIn { peer: destination, node: peer.id, incarnation: peer.incarnation, lane, wire, rest };
+        let lane_in = IncomingLaneConnection {
+            peer: destination,
+            node: peer.id,
+            incarnation: peer.incarnation,
+            lane,
+            wire,
+            rest,
+        };
         self.shards[shard].sender.send(ShardMessage::LaneIn(Box::new(lane_in)));
     }
 
     /// Opens the connection for a data lane of a peer that cannot connect to this node. `body` contains the lane number.
-    pub(super) fn connect_peer_lane(&mut self, node: NodeId, body: &[u8]) {
+    pub(super) fn dial_reverse_lane(&mut self, node: NodeId, body: &[u8]) {
         let (Ok(lane), Some(peer)) = (body.try_into().map(u16::from_be_bytes), self.peers.get_mut(node)) else {
             return;
         };
@@ -120,7 +129,7 @@ impl ClusterEffects {
         if peer.connecting_back.len() >= PEER_LANES_MAX || !peer.connecting_back.insert(lane) {
             return;
         }
-        let (dialling, control) = (self.dialer.clone().dial_peer_lane(name, lane), self.control.clone());
+        let (dialling, control) = (self.dialer.clone().dial_reverse_lane(name, lane), self.control.clone());
         tokio::task::spawn_local(async move {
             let made = dialling.await.map(Box::new);
             control.send(ControlMessage::PeerLaneDialled { node, lane, made });
@@ -142,7 +151,7 @@ impl Control {
         let Some(id) = self.fx.peers.node_at(destination) else { return };
         let now = self.fx.clock.now();
         if let Some(lane) = self.fx.peers.get_mut(id).and_then(|peer| peer.lanes.get_mut(shard)) {
-            *lane = LaneState::missing(now);
+            *lane = LaneState::disconnected_since(now);
         }
         if let Some(member) = self.node.member(id)
             && self.node.is_running(id)
@@ -152,7 +161,7 @@ impl Control {
     }
 
     /// Handles the result of an attempt to open a data lane connection on behalf of a peer.
-    pub(super) fn handle_peer_lane_dialled(&mut self, node: NodeId, lane: u16, made: Option<Box<ControlMessage>>) {
+    pub(super) fn handle_reverse_lane_dialled(&mut self, node: NodeId, lane: u16, made: Option<Box<ControlMessage>>) {
         if let Some(peer) = self.fx.peers.get_mut(node) {
             peer.connecting_back.remove(&lane);
         }

@@ -14,7 +14,7 @@ use rustls::pki_types::ServerName;
 
 use super::bus::{BusSettings, PeerConnection, run_handshake, set_socket_options};
 use super::message::ControlMessage;
-use crate::shard::message::LaneOut;
+use crate::shard::message::OutgoingLaneConnection;
 
 /// Time limit for the lookup of a host name, and for a TCP connection.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
@@ -75,14 +75,15 @@ impl Dialer {
     pub(super) async fn dial_lane(self, node: NodeId, name: NodeName, shard: usize) -> ControlMessage {
         let dialled = self.dial(name, ConnectionPurpose::Data(shard as u16)).await;
         let made = dialled.ok().filter(|connection| connection.peer.id == node);
-        let made = made
-            .map(|PeerConnection { peer, wire, rest }| Box::new(LaneOut { incarnation: peer.incarnation, wire, rest }));
+        let made = made.map(|PeerConnection { peer, wire, rest }| {
+            Box::new(OutgoingLaneConnection { incarnation: peer.incarnation, wire, rest })
+        });
         ControlMessage::LaneOut { node, shard, made }
     }
 
     /// Makes the connection for a data lane of a peer that cannot connect to this node. `None` if this node cannot connect
     /// either.
-    pub(super) async fn dial_peer_lane(self, name: NodeName, lane: u16) -> Option<ControlMessage> {
+    pub(super) async fn dial_reverse_lane(self, name: NodeName, lane: u16) -> Option<ControlMessage> {
         let local = self.local_identity().ok()?;
         let own = local.id;
         let dialled = dial(&self.bus, local, name, ConnectionPurpose::Reverse(lane), &self.clock).await;
@@ -132,8 +133,8 @@ async fn handshake_outgoing(
 
 /// Returns the port on which a node listens for peers.
 async fn lookup_peer_port(settings: &BusSettings, host: IpAddr, name: &NodeName) -> Result<u16, Cause> {
-    let Some(epmd) = settings.epmd else { return Ok(cluster::port_of(name.short())) };
-    match discovery::epmd::lookup(host, epmd, name.short()).await {
+    let Some(epmd) = settings.epmd else { return Ok(cluster::port_of(name.short_name())) };
+    match discovery::epmd::lookup(host, epmd, name.short_name()).await {
         Ok(Some(port)) => Ok(port),
         Ok(None) => Err(Cause::NodeDown),
         Err(e) if e.kind() == io::ErrorKind::ConnectionRefused => Err(Cause::NodeDown),

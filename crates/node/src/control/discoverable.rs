@@ -1,6 +1,6 @@
 //! The interface of this node that cluster discovery uses.
 
-use cluster::{Cause, Command, NodeName, Outcome, Rank};
+use cluster::{Cause, ClusterRank, Command, NodeName, Outcome};
 
 use super::dial::Dialer;
 use super::message::{ControlCommand, ControlHandle};
@@ -16,8 +16,8 @@ impl discovery::Node for DiscoveryAdapter {
         self.control.ask(ControlCommand::DiscoveryState).await.ok()
     }
 
-    async fn identify(&self, name: NodeName) -> Result<Rank, Cause> {
-        self.dialer.identify(name).await.map(|peer| peer.rank())
+    async fn query_cluster_rank(&self, name: NodeName) -> Result<ClusterRank, Cause> {
+        self.dialer.probe_identity(name).await.map(|peer| peer.rank())
     }
 
     fn dial(&self, name: NodeName) {

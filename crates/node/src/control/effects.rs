@@ -72,7 +72,7 @@ pub struct ClusterEffects {
 pub(super) struct DeferredEffects {
     pub(super) events: Vec<Event>,
     pub(super) wipe: Option<WipeReason>,
-    /// Encoded notices for all peers that clients of a silent node have connected to this node.
+    /// Encoded reports, for all peers, that clients of an unreachable node have reconnected to this node.
     pub(super) moves: Vec<u8>,
     pub(super) handoff_status_requests: Vec<IncomingRequest>,
     pub(super) api_requests: Vec<(IncomingRequest, Vec<u8>)>,
@@ -125,8 +125,8 @@ impl ClusterEffects {
         });
     }
 
-    /// Sets the information about this node's cluster (`Standing`) that the node presents in handshakes.
-    pub(super) fn set_standing(&self, standing: RankFactors) {
+    /// Sets the factors of the cluster's rank that this node presents in handshakes.
+    pub(super) fn set_rank_factors(&self, standing: RankFactors) {
         if let Some(local) = self.dialer.local.write().as_mut() {
             local.standing = standing;
         }
@@ -160,7 +160,7 @@ impl ClusterEffects {
         }
     }
 
-    /// True if an answer waits for a busy shard to see the latest routes. The shard does not wake this thread when it has.
+    /// True if an answer waits until a busy shard sees the latest routes. Poll this: the shard sends no wake-up.
     pub(super) fn is_waiting_for_shards(&mut self) -> bool {
         self.interest.is_waiting_for_shards() || self.syncs.is_waiting_for_shards()
     }
@@ -196,10 +196,10 @@ impl Effects for ClusterEffects {
     fn own_entries(&mut self, table: TableId, after: Option<&[u8]>, visit: &mut VisitEntries<'_>) {
         if table == EXCLUSIVE {
             let after = after.map(|key| String::from_utf8_lossy(key).into_owned());
-            return self.exclusive.claims.visit(after.as_deref(), visit);
+            return self.exclusive.claims.visit_own_entries(after.as_deref(), visit);
         }
         if table == HOLDERS {
-            return self.holders.visit(after, visit);
+            return self.holders.visit_own_entries(after, visit);
         }
         self.own.visit_table(table, after, visit);
     }
@@ -256,7 +256,7 @@ impl Effects for ClusterEffects {
             AbsenceReason::Ended => Change::Mask { destination },
         });
         if absence == AbsenceReason::OutOfReach {
-            self.count_route_holders(node);
+            self.count_persistent_subscribers(node);
         }
         self.exclusive.claims.mark_unreachable(destination);
         self.handoffs.remove_peer(node);
@@ -270,7 +270,7 @@ impl Effects for ClusterEffects {
         send_to_all_shards(&self.shards, || ShardMessage::Peer(PeerChange::Masked(destination, AbsenceReason::Ended)));
     }
 
-    fn casts_lost(&mut self, node: NodeId) {
+    fn one_way_messages_lost(&mut self, node: NodeId) {
         self.handoffs.restart_transfers(node);
         let destination = self.peer(node).destination;
         send_to_all_shards(&self.shards, || ShardMessage::Peer(PeerChange::Interrupted(destination)));
@@ -289,9 +289,9 @@ impl Effects for ClusterEffects {
         self.data.records(map)
     }
 
-    fn cast(&mut self, from: NodeId, kind: u16, body: &[u8]) {
+    fn receive_one_way_message(&mut self, from: NodeId, kind: u16, body: &[u8]) {
         if kind == CAST_CONNECT_LANE {
-            return self.connect_peer_lane(from, body);
+            return self.dial_reverse_lane(from, body);
         }
         if kind == CAST_MOVES {
             return self.holders.apply_peer_moves(body);
@@ -308,7 +308,7 @@ impl Effects for ClusterEffects {
         }
     }
 
-    fn request(&mut self, asked: IncomingRequest, kind: u16, body: &[u8]) {
+    fn receive_request(&mut self, asked: IncomingRequest, kind: u16, body: &[u8]) {
         match kind {
             REQUEST_SYNC => self.syncs.queue_peer_request(asked, body),
             REQUEST_HANDOFF_STATUS => self.deferred.handoff_status_requests.push(asked),
@@ -318,7 +318,7 @@ impl Effects for ClusterEffects {
         }
     }
 
-    fn response(&mut self, request: RequestId, answer: Result<&[u8], Cause>) {
+    fn receive_response(&mut self, request: RequestId, answer: Result<&[u8], Cause>) {
         if !self.syncs.receive_answer(request, answer)
             && let Some(reply) = self.requests.remove(&request)
         {
@@ -326,13 +326,13 @@ impl Effects for ClusterEffects {
         }
     }
 
-    fn reply(&mut self, command: CommandId, outcome: Outcome) {
+    fn report_command_outcome(&mut self, command: CommandId, outcome: Outcome) {
         if let Some(reply) = self.commands.remove(&command) {
             shard_message::send_reply(reply, outcome);
         }
     }
 
-    fn event(&mut self, event: Event) {
+    fn report_event(&mut self, event: Event) {
         self.deferred.events.push(event);
     }
 }

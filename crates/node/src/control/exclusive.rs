@@ -20,11 +20,11 @@ pub(super) struct ExclusiveFilters {
     /// Effects that are queued but not yet executed.
     pub effects: Vec<Effect>,
     /// Rounds of sync requests for which every peer has answered or failed.
-    pub answered: Vec<AnsweredRound>,
+    pub answered: Vec<AnsweredSyncRound>,
 }
 
-/// A round of sync requests to all peers. It ends when this node's copies of their tables have caught up with the answers.
-pub(super) struct AnsweredRound {
+/// A finished exchange of sync requests with all peers. It waits until the local copies of their tables have caught up.
+pub(super) struct AnsweredSyncRound {
     pub round: RoundId,
     /// Sequence number of each peer's tables when it answered.
     pub sequences: Vec<(NodeId, u64)>,
@@ -69,14 +69,15 @@ impl Control {
         self.execute_exclusive_effects();
         let node = &self.node;
         let is_running = |peer: &NodeId| node.is_running(*peer);
-        // A round need not wait for a peer that is down, because its claims on exclusive filters are ignored.
-        let is_complete = |round: &AnsweredRound| {
-            let is_held =
-                |(peer, sequence): &(NodeId, u64)| node.held_sequence(*peer).is_some_and(|held| held >= *sequence);
+        // Do not wait for a peer that is down, because its claims on exclusive filters are ignored.
+        let is_complete = |round: &AnsweredSyncRound| {
+            let is_held = |(peer, sequence): &(NodeId, u64)| {
+                node.copied_table_sequence(*peer).is_some_and(|held| held >= *sequence)
+            };
             !round.silent.iter().any(is_running)
                 && round.sequences.iter().all(|answer| !is_running(&answer.0) || is_held(answer))
         };
-        let has_ended = |round: &mut AnsweredRound| is_complete(round) || round.deadline <= now.at;
+        let has_ended = |round: &mut AnsweredSyncRound| is_complete(round) || round.deadline <= now.at;
         let ended = self.fx.exclusive.answered.extract_if(.., has_ended);
         let ended: Vec<(RoundId, bool)> = ended.map(|round| (round.round, is_complete(&round))).collect();
         for (round, is_complete) in ended {

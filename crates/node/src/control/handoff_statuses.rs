@@ -53,10 +53,11 @@ impl Control {
         }
     }
 
-    pub(super) fn catch_up_progress(&self) -> CatchUpProgress {
+    pub(super) fn peer_table_copy_progress(&self) -> CatchUpProgress {
         let links = self.node.member_links(self.fx.clock.cluster_now());
-        let lacks_tables =
-            |link: &MemberLink| link.state == LinkState::Connected && self.node.held_sequence(link.id).is_none();
+        let lacks_tables = |link: &MemberLink| {
+            link.state == LinkState::Connected && self.node.copied_table_sequence(link.id).is_none()
+        };
         let is_unknown =
             |link: &MemberLink| link.state != LinkState::Connected && link.failure.is_none() && !link.is_apart;
         let lacks_lanes =

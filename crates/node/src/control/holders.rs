@@ -8,11 +8,11 @@ use super::Control;
 use super::effects::ClusterEffects;
 use super::wire_ids::{CAST_MOVES, HOLDERS, PERSISTENT_GROUPS, ROUTES};
 
-/// Maximum number of client move notices in one message to a peer.
+/// Maximum number of moved clients that one message to a peer reports.
 const MOVES_A_CAST: usize = 4_096;
 
 impl Control {
-    pub(super) fn apply_route_holder_change(&mut self, change: HolderChange) {
+    pub(super) fn apply_subscriber_table_change(&mut self, change: HolderChange) {
         match self.fx.holders.apply_shard_change(change) {
             Some(HolderAnnouncement::Entry { key, was, is }) => {
                 self.node.record_table_change(HOLDERS, &key, was.as_ref().map(|b| &b[..]), is.as_ref().map(|b| &b[..]));
@@ -23,14 +23,14 @@ impl Control {
     }
 
     /// Tells the peers which clients of silent nodes have moved here, and withdraws routes that no session needs any more.
-    pub(super) fn flush_route_holder_changes(&mut self, now: cluster::Now) {
+    pub(super) fn flush_client_moves(&mut self, now: cluster::Now) {
         let moves = std::mem::take(&mut self.fx.deferred.moves);
         if !moves.is_empty() {
-            // The route of a new session has to arrive before the move that withdraws the old route.
+            // Send pending table changes first: a peer must get a new session's route before the old route is withdrawn.
             self.node.expire(now, &mut self.fx);
             for peer in self.fx.peers.ids() {
                 for cast in moves.chunks(MOVES_A_CAST * ClientMove::BYTES) {
-                    // Ignore errors: a peer that misses a move notice keeps more messages than necessary, but loses none.
+                    // Ignore errors: a peer that is not told of a client's move buffers needless messages, but loses none.
                     let _ = self.node.cast_bulk(peer, CAST_MOVES, cast);
                 }
             }
@@ -43,7 +43,7 @@ impl Control {
 
 impl ClusterEffects {
     /// Counts the persistent sessions behind each route of a peer that has become silent.
-    pub(super) fn count_route_holders(&mut self, node: NodeId) {
+    pub(super) fn count_persistent_subscribers(&mut self, node: NodeId) {
         let Some(peer) = self.peers.get_mut(node) else { return };
         let filters = peer.tables.keys(ROUTES).chain(peer.tables.keys(PERSISTENT_GROUPS));
         self.holders.begin_absence(peer.destination, filters, self.clock.now());

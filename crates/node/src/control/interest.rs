@@ -10,7 +10,7 @@ use crate::shard::message::{ShardHandle, ShardMessage};
 /// The only writer of [`Interest`].
 pub(super) struct InterestWriter {
     buffer: DoubleBuffer<Interest, Change>,
-    /// Pending acknowledgements as (edition, shard, ticket). Each is sent once all shards see that edition of the routes.
+    /// Pending answers as (routing table version, shard, ticket). Each is sent once all shards see that version.
     waiting: Vec<(u64, usize, Ticket)>,
 }
 
@@ -24,23 +24,24 @@ impl InterestWriter {
         self.buffer.queue_change(change);
     }
 
-    /// Returns the edition that contains all queued changes. See [`DoubleBuffer::latest_version`].
-    pub(super) fn latest_edition(&self) -> u64 {
+    /// Returns the version of the routing table that contains all queued changes. See [`DoubleBuffer::latest_version`].
+    pub(super) fn latest_version(&self) -> u64 {
         self.buffer.latest_version()
     }
 
-    /// Returns the oldest edition that any shard may still use. See [`DoubleBuffer::version_seen_by_all`].
-    pub(super) fn edition_seen_by_all(&mut self) -> u64 {
+    /// Returns the oldest version of the routing table that any shard may still use. See
+    /// [`DoubleBuffer::version_seen_by_all`].
+    pub(super) fn version_seen_by_all(&mut self) -> u64 {
         self.buffer.version_seen_by_all()
     }
 
     /// Registers a shard's ticket, to be acknowledged once every shard sees all changes queued so far.
-    pub(super) fn answer_when_seen(&mut self, shard: usize, ticket: Ticket) {
+    pub(super) fn answer_when_routes_visible(&mut self, shard: usize, ticket: Ticket) {
         self.waiting.push((self.buffer.latest_version(), shard, ticket));
     }
 
-    /// Makes the queued changes visible, and acknowledges the tickets whose edition every shard sees. A shard that is in a
-    /// long loop iteration still uses an earlier edition.
+    /// Makes the queued route changes visible, and answers the shards that wait for a version which every shard now sees. A
+    /// shard that is in a long loop iteration still uses an earlier version.
     pub(super) fn publish(&mut self, shards: &[ShardHandle]) {
         self.buffer.publish();
         let seen = self.buffer.version_seen_by_all();
@@ -49,7 +50,7 @@ impl InterestWriter {
         }
     }
 
-    /// True if a ticket is still unacknowledged, or if a shard still uses an earlier edition of the routes.
+    /// True if a shard still waits for an answer, or if a shard still uses an earlier version of the routing table.
     pub(super) fn is_waiting_for_shards(&mut self) -> bool {
         !self.waiting.is_empty() || self.buffer.version_seen_by_all() < self.buffer.latest_version()
     }

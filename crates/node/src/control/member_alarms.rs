@@ -23,7 +23,7 @@ const DISCOVERY_GRACE: u64 = 2_000;
 pub(super) struct MemberAlarms {
     /// The absent members that have been reported, each with its name at that time.
     absent: BTreeMap<NodeId, NodeName>,
-    /// Time at which this node started or last got a new member.
+    /// Start of the grace period for absent members: the time at which this node started or last got a new member.
     grace_from: u64,
     /// Time since which this node has been waiting to join a cluster.
     waits_since: Option<u64>,

@@ -19,7 +19,7 @@ use crate::alarms::Alarm;
 use crate::availability::HandoffStatus;
 use crate::records::{RecordSnapshot, RecordWrite};
 use crate::shard::lanes::LaneBacklog;
-use crate::shard::message::{BufferPoolPolicy, LaneOut, Reply, ShardNotification};
+use crate::shard::message::{BufferPoolPolicy, OutgoingLaneConnection, Reply, ShardNotification};
 use crate::status::{ClusterEvent, ClusterStatus, Link};
 
 /// A message to the control thread.
@@ -37,7 +37,7 @@ pub enum ControlMessage {
     /// A connection for a peer's data lane.
     LaneIn { own: NodeId, peer: Box<Peer>, lane: u16, wire: Box<Wire>, rest: Vec<u8> },
     /// A connection for this node's data lane to a peer. `made` is `None` if the connection attempt has failed.
-    LaneOut { node: NodeId, shard: usize, made: Option<Box<LaneOut>> },
+    LaneOut { node: NodeId, shard: usize, made: Option<Box<OutgoingLaneConnection>> },
     /// Result of an attempt to open a data lane for a peer that cannot connect itself. `made` carries the new connection.
     PeerLaneDialled { node: NodeId, lane: u16, made: Option<Box<ControlMessage>> },
     /// Tells the control thread, and then the shards, to free the spare memory left by a load peak.
@@ -116,7 +116,7 @@ pub enum ControlCommand {
     MoveDataAside(cluster::WipeReason, Reply<io::Result<oneshot::Receiver<()>>>),
     /// Restarts the cluster state machine as an empty node, after [`ControlCommand::MoveDataAside`].
     StartAnew,
-    /// Returns the time at which the rule engine's rules arrived after a join, if clients are refused until these rules run.
+    /// Returns when the rule engine's rules arrived after a join; `None` unless clients still wait for these rules to run.
     AwaitedRules(Reply<Option<mqtt::Now>>),
     /// Reports that the rule engine now runs the rules that arrived at the given time, so clients can be admitted.
     RulesRun(mqtt::Now, Reply<()>),

@@ -128,7 +128,7 @@ pub struct Control {
     has_stored_sessions: bool,
     /// True while this node refuses clients because it has the name of an absent member: see [`cluster::ReplacedMember`].
     waits_for_join: bool,
-    joined_rules: wipe::RulesAfterJoin,
+    joined_rules: wipe::RuleEngineJoinState,
 }
 
 impl Control {
@@ -166,10 +166,10 @@ impl Control {
             has_replicated_sessions: parts.shared.has_replicated_sessions.clone(),
             has_stored_sessions: parts.has_stored_sessions,
             waits_for_join: false,
-            joined_rules: wipe::RulesAfterJoin::Running,
+            joined_rules: wipe::RuleEngineJoinState::Running,
         };
         let watchers = control.fx.watchers.clone();
-        control.alarms.on_change(Box::new(move |alarm| watchers.notify(NodeEvent::Alarm(&alarm))));
+        control.alarms.set_change_callback(Box::new(move |alarm| watchers.notify(NodeEvent::Alarm(&alarm))));
         member_alarms::report_damaged_state_file(&parts.saved, &mut control.alarms);
         control.update_rank();
         control.update_client_admission();
@@ -218,7 +218,7 @@ impl Control {
         match message {
             ControlMessage::Notes { shard, notes } => {
                 for note in notes {
-                    self.handle_shard_note(shard, note);
+                    self.handle_shard_notification(shard, note);
                 }
             }
             ControlMessage::LinkUp { dial, own, peer, wire, rest } => {
@@ -247,7 +247,7 @@ impl Control {
                 self.node.link_down(link, now, &mut self.fx);
             }
             ControlMessage::LaneIn { own, peer, lane, wire, rest } => {
-                // Only members may send messages.
+                // Accept a data lane only from a cluster member, and only if this node's identity is unchanged.
                 if own == self.node.identity().id && self.node.member(peer.id).is_some() {
                     self.fx.handle_incoming_lane(&peer, lane, *wire, rest);
                 }
@@ -256,7 +256,7 @@ impl Control {
                 let is_running = self.node.member(node).is_some() && self.node.is_running(node);
                 self.fx.handle_outgoing_lane(node, shard, made, is_running);
             }
-            ControlMessage::PeerLaneDialled { node, lane, made } => self.handle_peer_lane_dialled(node, lane, made),
+            ControlMessage::PeerLaneDialled { node, lane, made } => self.handle_reverse_lane_dialled(node, lane, made),
             ControlMessage::Shrink(pools) => self.release_spare_memory(pools),
             ControlMessage::Command(command) => self.execute(command),
         }
@@ -274,14 +274,14 @@ impl Control {
             self.fx.dialer.bus.old_nodes.update_alarms(&mut self.alarms);
         }
         if !self.fx.handoffs.is_empty() {
-            // A claim has to arrive before the handoff messages about its client id.
+            // Send pending table changes first: a client id claim must precede the handoff messages about that client id.
             self.node.expire(now, &mut self.fx);
             self.fx.handoffs.send(&mut self.node);
         }
         if self.node.wake_at().is_some_and(|at| at <= now.at) {
             self.node.expire(now, &mut self.fx);
         }
-        self.flush_route_holder_changes(now);
+        self.flush_client_moves(now);
         let members_may_differ = !self.fx.deferred.events.is_empty() || self.periodic_at == now.at;
         for event in std::mem::take(&mut self.fx.deferred.events) {
             self.handle_event(event);
@@ -313,15 +313,15 @@ impl Control {
     }
 
     /// Updates the rank of this node's cluster. When two clusters meet, their ranks decide which joins the other.
-    fn update_rank(&mut self) -> cluster::Rank {
+    fn update_rank(&mut self) -> cluster::ClusterRank {
         self.fx.data.release_retained_lock();
         let has_data = self.has_stored_sessions
             || !self.fx.data.access.has_no_operator_writes()
             || self.has_replicated_sessions.load(Ordering::Relaxed)
             || self.fx.data.retained.read().has_messages_of_clients();
         self.node.set_has_data(has_data);
-        let rank = self.node.rank(self.fx.clock.cluster_now());
-        self.fx.set_standing(rank.standing);
+        let rank = self.node.cluster_rank(self.fx.clock.cluster_now());
+        self.fx.set_rank_factors(rank.standing);
         rank
     }
 

@@ -7,7 +7,7 @@ use super::wire_ids::{CLIENTS, GROUPS, PERSISTENT_GROUPS, RETAINED, ROUTES};
 use crate::shard::message::ShardNotification;
 
 impl Control {
-    pub(super) fn handle_shard_note(&mut self, shard: usize, note: ShardNotification) {
+    pub(super) fn handle_shard_notification(&mut self, shard: usize, note: ShardNotification) {
         match note {
             ShardNotification::Route { filter, on } => {
                 if let Some((was, is)) = self.fx.own.set_route(shard, &filter, on) {
@@ -32,7 +32,7 @@ impl Control {
                 let (was, is) = self.fx.own.set_persistent(shard, &key, on);
                 self.node.record_table_change(table, key.as_bytes(), was, is);
             }
-            ShardNotification::Holders(change) => self.apply_route_holder_change(change),
+            ShardNotification::Holders(change) => self.apply_subscriber_table_change(change),
             ShardNotification::Claim { client, stamp } => {
                 let (was, is) = self.fx.own.set_claim(Arc::clone(&client), stamp);
                 if was != is {
@@ -47,7 +47,7 @@ impl Control {
                 }
             }
             ShardNotification::Routes { extent: broker::RouteSyncScope::Node, ticket } => {
-                self.fx.interest.answer_when_seen(shard, ticket);
+                self.fx.interest.answer_when_routes_visible(shard, ticket);
             }
             ShardNotification::Routes { extent: broker::RouteSyncScope::Cluster, ticket } => {
                 self.fx.syncs.shards.push((shard, ticket));
@@ -60,7 +60,7 @@ impl Control {
                     self.fx.sys_filters.apply_replicated_change(&change);
                     self.fx.interest.queue_change(change);
                 }
-                self.fx.interest.answer_when_seen(shard, ticket);
+                self.fx.interest.answer_when_routes_visible(shard, ticket);
             }
             ShardNotification::LanesFlushed(flush) => self.handle_lanes_flushed(flush),
             ShardNotification::AskExclusive { client, filters, ticket } => {

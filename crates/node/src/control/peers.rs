@@ -30,7 +30,7 @@ pub(super) struct PeerState {
     pub(super) is_up: bool,
     /// The state of the data lane from each local shard to the peer.
     pub(super) lanes: Vec<LaneState>,
-    /// Data lanes of the peer for which this node is making the connection.
+    /// Numbers of the peer's data lanes that this node is connecting, because the peer cannot connect to this node.
     pub(super) connecting_back: BTreeSet<u16>,
     pub(super) tables: PeerTables,
 }
@@ -47,7 +47,7 @@ pub(super) enum LaneState {
 }
 
 impl LaneState {
-    pub(super) fn missing(now: Now) -> LaneState {
+    pub(super) fn disconnected_since(now: Now) -> LaneState {
         LaneState::Missing { since: now, asked_at: now }
     }
 }
@@ -117,7 +117,7 @@ impl Peers {
 #[derive(Default)]
 pub(super) struct PeerTables {
     keys: HashMap<TableId, HashSet<Arc<str>>>,
-    /// Known keys that the table snapshot being received has not contained so far.
+    /// Known keys of each table that the snapshot being received has not contained so far. They are removed at its end.
     unconfirmed: HashMap<TableId, HashSet<Arc<str>>>,
 }
 

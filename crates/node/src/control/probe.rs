@@ -43,7 +43,7 @@ impl Dialer {
     ///
     /// # Errors
     /// Fails if no node with that name answers.
-    pub async fn identify(&self, name: NodeName) -> Result<Peer, Cause> {
+    pub async fn probe_identity(&self, name: NodeName) -> Result<Peer, Cause> {
         let peer = self.dial(name.clone(), ConnectionPurpose::Probe).await?.peer;
         if peer.name == name { Ok(peer) } else { Err(Cause::NameMismatch) }
     }
@@ -109,7 +109,7 @@ impl Probe for Dialer {
         match self.send_probe(address, name, ASK_CONNECT_BACK).await {
             Ok((_, ProbeAnswer { trouble: None, .. })) => Ok(()),
             Ok((_, ProbeAnswer { trouble: Some(trouble), .. })) => Err(trouble),
-            Err(cause) => Err(cause.word().to_owned()),
+            Err(cause) => Err(cause.name().to_owned()),
         }
     }
 }
@@ -162,7 +162,7 @@ async fn connect_back(
     clock: &Clock,
 ) -> Result<(), String> {
     let dialled = dial::dial(settings, local, caller.name.clone(), ConnectionPurpose::Probe, clock).await;
-    let peer = dialled.map_err(|cause| cause.word().to_owned())?.peer;
+    let peer = dialled.map_err(|cause| cause.name().to_owned())?.peer;
     if peer.name != caller.name {
         return Err(format!("{} answers in its place", peer.name));
     }

@@ -23,18 +23,18 @@ impl Control {
                 for (key, value) in records {
                     self.node.write_map_record(ACCESS, &key, value.as_deref(), now, &mut self.fx);
                 }
-                self.answer_when_written(reply);
+                self.reply_when_on_disk(reply);
             }
             RecordCommand::WriteRegistration { key, value, reply } => {
                 let now = self.fx.clock.cluster_now();
                 self.node.write_map_record(REGISTRATIONS, &key, value.as_deref(), now, &mut self.fx);
-                self.answer_when_written(reply);
+                self.reply_when_on_disk(reply);
             }
             RecordCommand::ExpireRegistrations { after, reply } => {
                 let (expired, last) =
                     self.fx.data.registrations.scan_expired(after.as_deref(), self.agreed_cluster_time().0);
                 for key in expired {
-                    let stamp = self.fx.data.registrations.remove_low_priority(&key, self.fx.clock.stamp().node);
+                    let stamp = self.fx.data.registrations.remove_with_minimal_stamp(&key, self.fx.clock.stamp().node);
                     self.node.announce_map_record(REGISTRATIONS, &key, stamp, &mut self.fx);
                 }
                 send_reply(reply, last);
@@ -56,7 +56,7 @@ impl Control {
         }
     }
 
-    fn answer_when_written(&self, reply: Reply<bool>) {
+    fn reply_when_on_disk(&self, reply: Reply<bool>) {
         if self.fx.data.disk.is_stuck() {
             send_reply(reply, false);
         } else {

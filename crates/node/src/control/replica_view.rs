@@ -1,6 +1,6 @@
 //! Tells the session replica the identity of this node and the status of the other members.
 
-use broker::replica::member_standings;
+use broker::replica::member_states;
 use consensus::NodeKey;
 
 use super::Control;
@@ -27,7 +27,7 @@ impl Control {
             return;
         }
         let identity = self.node.identity();
-        let others = member_standings(&self.node).map(|(member, standing)| OtherNode {
+        let others = member_states(&self.node).map(|(member, standing)| OtherNode {
             key: NodeKey::from_uuid(member.id.0),
             name: member.name.to_string(),
             standing,

@@ -10,8 +10,8 @@ impl Control {
         self.node.shrink();
         self.fx.interest.shrink();
         self.fx.peers.shrink();
-        // The first caller returns the free pages of all threads to the OS. That is slow, so do it here, before the shards
-        // do.
+        // The first thread to call this returns the free pages of all threads to the OS. That is slow, so call it here
+        // before the shards do.
         release_free_memory();
         release_free_memory_of_libc();
         self.fx.shards.iter().for_each(|shard| shard.tell(ShardCommand::Shrink(pools)));

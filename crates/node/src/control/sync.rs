@@ -9,7 +9,7 @@ use broker::routing::exclusive::RoundId;
 use cluster::{Cause, IncomingRequest, NodeId, RequestId};
 
 use super::Control;
-use super::exclusive::AnsweredRound;
+use super::exclusive::AnsweredSyncRound;
 use super::wire_ids::REQUEST_SYNC;
 use crate::shard::message::ShardMessage;
 use crate::shard::message::send_to_all_shards;
@@ -25,7 +25,7 @@ pub(super) enum SyncWaiter {
     Shards(Vec<(usize, Ticket)>),
     /// Like `Shards`, but the messages that peers have sent using the earlier routes must also have arrived.
     ShardsAfterDelivery(Vec<(usize, Ticket)>),
-    /// A round of requests about exclusive filters.
+    /// A synchronization with all peers that decides claims on exclusive filters.
     Exclusive(RoundId),
 }
 
@@ -68,7 +68,7 @@ struct IncomingSync {
     sequence: u64,
     /// True if the answer must also wait until messages that the local shards sent using earlier routes have arrived.
     after_delivery: bool,
-    /// The edition of the routing table that contains the peer's changes; `None` until the changes have arrived.
+    /// The version of the routing table that contains the peer's changes; `None` until the changes have arrived.
     edition: Option<u64>,
 }
 
@@ -145,7 +145,7 @@ impl Control {
         let own = self.node.identity().id;
         let peers: Vec<NodeId> =
             self.node.members().filter(|(m, running)| *running && m.id != own).map(|(m, _)| m.id).collect();
-        let mut query = self.node.own_sequence().to_be_bytes().to_vec();
+        let mut query = self.node.own_table_sequence().to_be_bytes().to_vec();
         if let SyncWaiter::ShardsAfterDelivery(_) = waiter {
             query.push(1);
         }
@@ -173,7 +173,7 @@ impl Control {
                 SyncWaiter::Shards(tickets) => self.answer_shard_syncs(tickets),
                 SyncWaiter::ShardsAfterDelivery(tickets) => self.flush_lanes(FlushWaiter::Shards(tickets)),
                 SyncWaiter::Exclusive(round) => {
-                    self.fx.exclusive.answered.push(AnsweredRound { round, sequences, silent, deadline });
+                    self.fx.exclusive.answered.push(AnsweredSyncRound { round, sequences, silent, deadline });
                 }
             }
         }
@@ -181,10 +181,10 @@ impl Control {
 
     /// Answers the sync requests of peers whose changes are now visible to every shard.
     pub(super) fn answer_peer_syncs(&mut self) {
-        let (latest, seen) = (self.fx.interest.latest_edition(), self.fx.interest.edition_seen_by_all());
+        let (latest, seen) = (self.fx.interest.latest_version(), self.fx.interest.version_seen_by_all());
         let node = &self.node;
         let is_visible = |incoming: &mut IncomingSync| {
-            if node.held_sequence(incoming.request.from).is_some_and(|held| held >= incoming.sequence) {
+            if node.copied_table_sequence(incoming.request.from).is_some_and(|held| held >= incoming.sequence) {
                 incoming.edition.get_or_insert(latest);
             }
             incoming.edition.is_some_and(|edition| edition <= seen)
@@ -217,14 +217,14 @@ impl Control {
     }
 
     fn answer_peer_sync(&mut self, request: IncomingRequest) {
-        let own = self.node.own_sequence().to_be_bytes();
+        let own = self.node.own_table_sequence().to_be_bytes();
         self.node.respond(request, Ok(&own));
     }
 
     /// Answers shards once every shard sees the changes that have arrived from the peers.
     fn answer_shard_syncs(&mut self, tickets: Vec<(usize, Ticket)>) {
         for (shard, ticket) in tickets {
-            self.fx.interest.answer_when_seen(shard, ticket);
+            self.fx.interest.answer_when_routes_visible(shard, ticket);
         }
     }
 }

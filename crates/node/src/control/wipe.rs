@@ -21,9 +21,9 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Interval of the log lines while the disk delays the deletion.
 const REMIND_EVERY: Duration = Duration::from_secs(10);
 
-/// State of the rule engine's rules after a join. Until they run, the node would acknowledge messages that no sink gets.
+/// Whether the rule engine's rules have arrived after a join. Until they run, acknowledged messages would miss their sinks.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum RulesAfterJoin {
+pub(super) enum RuleEngineJoinState {
     Missing,
     Arrived(Now),
     Running,
@@ -65,16 +65,16 @@ impl Control {
     pub(super) fn update_client_admission(&mut self) {
         let has_waited = std::mem::replace(&mut self.waits_for_join, self.node.replaced_member().is_some());
         if self.node.awaits_map(ACCESS) {
-            self.joined_rules = RulesAfterJoin::Missing;
+            self.joined_rules = RuleEngineJoinState::Missing;
         } else if self.node.members().nth(1).is_none() {
-            self.joined_rules = RulesAfterJoin::Running;
-        } else if self.joined_rules == RulesAfterJoin::Missing {
-            self.joined_rules = RulesAfterJoin::Arrived(self.fx.clock.now());
+            self.joined_rules = RuleEngineJoinState::Running;
+        } else if self.joined_rules == RuleEngineJoinState::Missing {
+            self.joined_rules = RuleEngineJoinState::Arrived(self.fx.clock.now());
             self.fx.watchers.notify(NodeEvent::RecordsReplaced);
         }
         let belongs = |name: &cluster::NodeName| self.discovers || self.node.members().any(|(it, _)| it.name == *name);
         let is_among_old_nodes = self.fx.dialer.bus.old_nodes.any_precedes(self.started, belongs);
-        let is_closed = self.waits_for_join || self.joined_rules != RulesAfterJoin::Running || is_among_old_nodes;
+        let is_closed = self.waits_for_join || self.joined_rules != RuleEngineJoinState::Running || is_among_old_nodes;
         let was_closed = self.fx.is_closed.swap(is_closed, Ordering::AcqRel);
         if self.waits_for_join && !has_waited {
             self.fx.shards.iter().for_each(|shard| shard.tell(ShardCommand::DisconnectAll));
@@ -84,24 +84,24 @@ impl Control {
             self.fx.data.registrations.restore_installation_marker();
             self.fx.watchers.notify(NodeEvent::LeftCluster);
         }
-        self.fx.data.registrations.set_awaited(self.node.awaits_map(REGISTRATIONS));
+        self.fx.data.registrations.set_awaiting_cluster_data(self.node.awaits_map(REGISTRATIONS));
     }
 
     pub(super) fn rules_arrived_at(&self) -> Option<Now> {
-        if let RulesAfterJoin::Arrived(at) = self.joined_rules { Some(at) } else { None }
+        if let RuleEngineJoinState::Arrived(at) = self.joined_rules { Some(at) } else { None }
     }
 
     /// Records that the rules are running. `arrived_at` distinguishes the rules of this join from those of an earlier join.
     pub(super) fn record_rules_running(&mut self, arrived_at: Now) {
-        if self.joined_rules == RulesAfterJoin::Arrived(arrived_at) {
-            self.joined_rules = RulesAfterJoin::Running;
+        if self.joined_rules == RuleEngineJoinState::Arrived(arrived_at) {
+            self.joined_rules = RuleEngineJoinState::Running;
             self.update_client_admission();
         }
     }
 
     /// Ends all clients and sessions, backs up and deletes the data, and then resumes the cluster state machine.
     pub(super) fn begin_wipe(&mut self, why: WipeReason) {
-        log_wipe_reason(&why, rejoin_hint(self.node.discovery(), self.discovers));
+        log_wipe_reason(&why, rejoin_hint(self.node.discovery_mode(), self.discovers));
         // The sessions of a node that leaves stay with its cluster.
         let import = matches!(why, WipeReason::Join(_)).then(consensus::Fork::default);
         let shards = self.fx.shards.clone();
@@ -151,8 +151,8 @@ impl Control {
             // Start discovery now, because the next regular round may be half a minute away.
             self.discovery.start_round();
         }
-        // Announce all own entries, even if their removal is still queued, so that the table digest is right after the
-        // removal.
+        // Announce all entries of this node's tables, even those whose removal is still queued, so that the table digest is
+        // correct after that removal.
         for table in TABLES {
             let mut entries: Vec<(Vec<u8>, Vec<u8>)> = Vec::new();
             cluster::Effects::own_entries(&mut self.fx, table, None, &mut |key, value| {

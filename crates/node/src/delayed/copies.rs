@@ -20,8 +20,8 @@ use crate::shard::message::{ShardHandle, ShardMessage};
 
 /// Interval at which the Raft log is checked for work.
 const STEP: Duration = Duration::from_millis(250);
-/// Safety margin: no other node can have taken over a message that is overdue by less than this, or this soon after a
-/// barrier.
+/// Safety margin: no other node can have taken over a delayed message that is overdue by less than this, or within this time
+/// after a Raft barrier.
 const MARGIN: Duration = Duration::from_millis(INHERIT_MS / 2);
 /// Maximum time that overdue messages wait for a Raft quorum.
 const BARRIER_LIMIT: Duration = Duration::from_secs(4);
@@ -39,15 +39,15 @@ async fn query_keys(shard: &ShardHandle, which: DelayedCopyQuery) -> Option<Vec<
 
 /// Prevents a node that was absent from publishing delayed messages that other nodes have taken over.
 #[derive(Default)]
-pub(super) struct InheritanceFence {
+pub(super) struct DelayedTakeoverGuard {
     /// A Raft barrier that has timed out without a quorum. Later messages do not wait for it again.
     overdue: Option<oneshot::Receiver<DelayedCopyAnswer>>,
     passed_at: Option<Instant>,
 }
 
-impl InheritanceFence {
+impl DelayedTakeoverGuard {
     /// Removes from a batch the messages that other nodes have taken over. Their keys stay, so the records are deleted.
-    pub async fn remove_inherited(&mut self, batch: &mut DueBatch, shard: &ShardHandle) {
+    pub async fn remove_taken_over(&mut self, batch: &mut DueBatch, shard: &ShardHandle) {
         self.overdue.take_if(|barrier| !matches!(barrier.try_recv(), Err(TryRecvError::Empty)));
         let late = batch.keys.first().map_or(0, |first| Clock::epoch().0.saturating_sub(due_time(*first).0));
         if Duration::from_millis(late) >= MARGIN
@@ -68,13 +68,13 @@ impl InheritanceFence {
 
 /// Task that syncs delayed messages with the Raft log. Its methods return `None` if the log or the store is unavailable, and
 /// are retried.
-pub struct CopySynchronizer {
+pub struct DelayedCopySynchronizer {
     pub delayed: Arc<DelayedStore>,
     pub shard: ShardHandle,
     pub clock: Arc<Clock>,
 }
 
-impl CopySynchronizer {
+impl DelayedCopySynchronizer {
     /// Runs until the future is dropped. Does nothing while the delayed publish module is off.
     pub async fn run(self, mut settings: LiveSettings) {
         // Start with a full restore: after a power cut the store may lack messages that were taken over from other nodes.
@@ -103,7 +103,7 @@ impl CopySynchronizer {
         &self,
         DelayedSyncTasks { overdue, orphans, .. }: DelayedSyncTasks,
     ) -> Option<()> {
-        // Find stale copies: a removal may have arrived before its copy, or may have been lost with another Raft history.
+        // Find stale backup copies in the Raft log: their removal came too early, or was lost in a merge of histories.
         let stale = self.keys_missing_from_store(overdue).await?;
         if !stale.is_empty() {
             self.propose(DelayedCopyQuery::Remove(stale)).await?;
@@ -139,7 +139,7 @@ impl CopySynchronizer {
             first = keys.last().and_then(|last| last.checked_add(1));
             let absent = self.keys_missing_from_store(keys).await?;
             if !absent.is_empty() {
-                // Wait for a barrier, so that the copies of just published messages are removed and are not restored.
+                // Wait until all earlier Raft proposals are applied, so that just published messages are not restored.
                 self.propose(DelayedCopyQuery::Barrier).await?;
                 self.restore_from_raft_log(absent).await?;
             }

@@ -11,7 +11,7 @@ use platform::Clock;
 
 use super::{DueBatch, Key, LOG_LIMIT, copies};
 use crate::shard::message::ShardCommand;
-use crate::{Admission, Node, PublishReceipt, Publisher};
+use crate::{FullQueuePolicy, Node, PublishReceipt, Publisher};
 
 /// Maximum bytes of due messages that wait for capacity in the replicated sessions. At this limit all publishing pauses.
 const HELD_BYTES_MAX: usize = 8 << 20;
@@ -28,7 +28,7 @@ pub async fn run(node: Arc<Node>) {
     tokio::time::sleep(SETTLE).await;
     // Batches that wait for capacity in the replicated sessions. Messages for other subscribers overtake them.
     let mut held: VecDeque<DueBatch> = VecDeque::new();
-    let mut fence = copies::InheritanceFence::default();
+    let mut fence = copies::DelayedTakeoverGuard::default();
     loop {
         while let Some(DueBatch { keys, messages }) = held.front_mut()
             && let Some(receipt) = publish_batch(&publisher, messages.clone()).await
@@ -64,7 +64,7 @@ pub async fn run(node: Arc<Node>) {
         if batch.keys.is_empty() {
             continue;
         }
-        fence.remove_inherited(&mut batch, &node.shards[0]).await;
+        fence.remove_taken_over(&mut batch, &node.shards[0]).await;
         let DueBatch { keys, mut messages } = batch;
         messages.retain(|message| !is_publisher_banned(&node.shared.access_control, message));
         let mut refused = Vec::new();
@@ -87,8 +87,8 @@ pub async fn run(node: Arc<Node>) {
     }
 }
 
-/// Removes the records once `receipt` is confirmed. Without a quorum they stay on disk, and later messages are still
-/// published; the shard limits such batches.
+/// Removes published delayed messages from disk once `receipt` is confirmed. Without a Raft quorum they stay on disk while
+/// later messages are still published; the shard limits the number of such batches.
 async fn remove_when_confirmed(receipt: PublishReceipt, node: &Node, keys: Vec<Key>) {
     let (delayed, shard) = (node.shared.delayed.clone(), node.shards[0].clone());
     let removal = tokio::task::spawn_local(async move {
@@ -108,7 +108,7 @@ fn is_publisher_banned(access_control: &AccessControl, message: &Message) -> boo
 
 /// Publishes a batch of due messages. Returns `None` if the node is busy or is stopping.
 async fn publish_batch(publisher: &Publisher, messages: Vec<Message>) -> Option<PublishReceipt> {
-    let receipt = publisher.publish(messages, Admission::Accepted).await.ok()?;
-    // The shard answers the barrier after it has published the messages and sent the resulting output.
+    let receipt = publisher.publish(messages, FullQueuePolicy::Accepted).await.ok()?;
+    // The shard answers this barrier request only after it has published the batch and sent the resulting output.
     publisher.shard.ask(ShardCommand::Barrier).await.ok().map(|()| receipt)
 }

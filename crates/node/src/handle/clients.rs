@@ -90,7 +90,8 @@ impl Node {
         self.home_shard(id).ask(|reply| command(id.to_owned(), reply)).await.unwrap_or_default()
     }
 
-    /// Sends a session command to the client's home shard or, for a disconnected replicated session, to shard 0.
+    /// Sends a command about a session to the client's home shard. If the session is not there, tries the replica on shard
+    /// 0.
     async fn change_session(&self, id: &str, command: impl Fn(String, Reply<bool>) -> ClientCommand) -> bool {
         self.ask_home(id, &command).await || self.shards[0].ask(|reply| command(id.to_owned(), reply)).await == Ok(true)
     }

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use broker::routing::routes::Destination;
-use broker::{EvictionOptions, Occupancy, SessionMoveCounts};
+use broker::{EvictionOptions, RemainingClientCounts, SessionMoveCounts};
 use tokio::time::MissedTickBehavior;
 
 use super::{Node, collect_answers};
@@ -31,9 +31,9 @@ impl Node {
         }
     }
 
-    pub async fn occupancy(&self) -> Occupancy {
-        let of_shards = self.query(|view| view.shard.occupancy()).await;
-        of_shards.iter().fold(Occupancy::default(), |sum, shard| Occupancy {
+    pub async fn occupancy(&self) -> RemainingClientCounts {
+        let of_shards = self.query_all_shards(|view| view.shard.remaining_client_counts()).await;
+        of_shards.iter().fold(RemainingClientCounts::default(), |sum, shard| RemainingClientCounts {
             connections: sum.connections + shard.connections,
             sessions: sum.sessions + shard.sessions,
             wills: sum.wills + shard.wills,
@@ -78,8 +78,8 @@ impl Node {
         moves
     }
 
-    /// Returns the handoff status of the members that may be running. Empty without the session registry: no session can
-    /// move.
+    /// Returns for each peer that may be running whether it accepts sessions. Empty if the session registry is disabled,
+    /// because no session can move then.
     pub(crate) async fn handoff_statuses(&self) -> Vec<PeerHandoffStatus> {
         if !self.settings().broker.enable_session_registry {
             return Vec::new();
@@ -112,8 +112,8 @@ impl Node {
 
     /// Divides `count` among the shards in proportion to the value that `of` selects. The remainder rotates among the
     /// shards.
-    async fn split_among_shards(&self, count: usize, of: fn(Occupancy) -> u64) -> Vec<usize> {
-        let mut shares = self.query(move |view| of(view.shard.occupancy()) as usize).await;
+    async fn split_among_shards(&self, count: usize, of: fn(RemainingClientCounts) -> u64) -> Vec<usize> {
+        let mut shares = self.query_all_shards(move |view| of(view.shard.remaining_client_counts()) as usize).await;
         let mut total: usize = shares.iter().sum();
         let mut left = count.min(total);
         let (first, shards) = (self.turns.fetch_add(1, Ordering::Relaxed), shares.len());

@@ -18,13 +18,13 @@ use crate::listener::Listener;
 use crate::registrations::{NEW_INSTALLATION, Registrations};
 use crate::shard::pending::GatewayLogin;
 
-/// The facts about a gateway's client that its CONNECT cannot carry.
+/// Information about a gateway's client that does not fit into an MQTT CONNECT packet.
 #[derive(Clone, Copy, Debug)]
 pub struct GatewayClient<'a> {
     pub peer: SocketAddr,
     /// The client id of the CONNECT. Here it is only used to choose the shard.
     pub client_id: &'a str,
-    /// The client id to act as if the CONNECT has none: see [`auth::Grant::acts_as`]. Authentication uses this id too.
+    /// The client id to use if the CONNECT has none, also for authentication: see [`auth::Grant::acts_as`].
     pub acts_as: Option<&'a str>,
     /// The version of the gateway protocol that the client speaks.
     pub version: &'a str,
@@ -63,8 +63,8 @@ impl Node {
             acts_as: acts_as.map(Arc::from),
             is_authenticated,
         };
-        // Use the home shard of the client id, because bans of an id go only there. A shard assigns only ids that are its
-        // own.
+        // Use the home shard of the client id, because only that shard is told when the id is banned. For an empty id any
+        // shard will do, because it assigns an id whose home it is.
         let id = acts_as.unwrap_or(client_id);
         let shard = if id.is_empty() { self.next_shard() } else { self.home_shard(id) };
         Ok(shard.connect_via_pipe(listener.clone(), peer, names, Some(gateway)))

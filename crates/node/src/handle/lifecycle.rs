@@ -62,7 +62,7 @@ impl Node {
             // When the barrier is answered, the shard has ended its turn, and so has written the restored sessions.
             let _ = shard.ask(ShardCommand::Barrier).await;
         }
-        if self.shared.stores_sessions || self.shared.session_logs.has_logs_of_earlier_runs() {
+        if self.shared.stores_sessions || self.shared.session_logs.has_logs_from_before_restart() {
             self.shared.session_logs.mark_restore_complete().await;
         }
         if count > 0 {
@@ -85,7 +85,7 @@ impl Node {
             tasks.push(spawn_local(downtime::record_last_run(self.settings().node.data_dir.clone())));
         }
         listeners.open(shards, ready).await;
-        let copies = delayed::copies::CopySynchronizer {
+        let copies = delayed::copies::DelayedCopySynchronizer {
             delayed: shared.delayed.clone(),
             shard: shards[0].clone(),
             clock: shared.clock.clone(),

@@ -10,7 +10,7 @@ use super::Node;
 use crate::shard::message::{ShardCommand, ShardHandle, ShardMessage, send_to_all_shards};
 use crate::shard::observers::{Observer, Observers};
 
-/// Handle for the copies of an observer on all shards. Dropping the handle removes the copies.
+/// Handle for an observer, of which each shard runs one instance. Dropping the handle removes all instances.
 #[must_use]
 pub struct ObserverHandle<O: Observer> {
     id: u64,
@@ -35,7 +35,7 @@ impl Node {
 pub struct Subscriber<O: Observer>(ObserverHandle<O>);
 
 impl<O: Observer + Clone> Subscriber<O> {
-    /// Replaces the observer and its filters, without a gap. Waits as a SUBACK does: until all nodes know the filters.
+    /// Replaces the observer and its filters without losing messages. Returns when all nodes know the new filters.
     pub async fn subscribe(&self, observer: O, filters: Vec<String>) {
         self.0.update(|old| *old = observer);
         let _ = self.0.shards[0].ask(|routed| ShardCommand::Subscribe { id: self.0.id, filters, routed }).await;
@@ -69,7 +69,7 @@ impl<O: Observer> ObserverHandle<O> {
         answers
     }
 
-    /// Applies `change` to the observer's copy on each shard, and reads again which events the observer wants.
+    /// Applies `change` to the observer's instance on each shard, and then reloads the observer's event selection.
     pub fn update(&self, change: impl FnOnce(&mut O) + Clone + Send + 'static) {
         let id = self.id;
         self.change_observers(move |all| change(Self::find_observer(all, id)));

@@ -6,7 +6,7 @@ use broker::replica::{long_wait_ms, short_wait_ms};
 use mqtt::Message;
 use tokio::sync::oneshot;
 
-use crate::shard::message::{Admission, ShardCommand, ShardHandle};
+use crate::shard::message::{FullQueuePolicy, ShardCommand, ShardHandle};
 
 /// Milliseconds between two checks for a Raft quorum while a confirmation is overdue.
 const LOOK_MS: u64 = 250;
@@ -26,7 +26,7 @@ pub struct PublishReceipt(oneshot::Receiver<()>);
 
 impl Publisher {
     /// Publishes all messages or none.
-    pub async fn publish(&self, messages: Vec<Message>, admission: Admission) -> Result<PublishReceipt, Busy> {
+    pub async fn publish(&self, messages: Vec<Message>, admission: FullQueuePolicy) -> Result<PublishReceipt, Busy> {
         let published = self.shard.ask(|reply| ShardCommand::PublishAll { messages, admission, reply });
         published.await.ok().flatten().map(PublishReceipt).ok_or(Busy)
     }
@@ -49,7 +49,7 @@ impl Publisher {
 }
 
 impl PublishReceipt {
-    /// Waits until a client would have received its PUBACK; with [`Admission::Accepted`], waits only for the Raft log.
+    /// Waits until a client would have received its PUBACK; with [`FullQueuePolicy::Accepted`], waits only for the Raft log.
     /// Returns false if a write fails or the node stops first.
     pub async fn confirmed(self) -> bool {
         self.0.await.is_ok()
@@ -67,7 +67,10 @@ impl PublishReceipt {
                 true => view.shard.may_wait_for_log(setting, since, view.now),
                 false => view.now.since(since) < long_wait_ms(setting),
             };
-            if setting.is_some() || node.shared.disk.is_stuck() || !node.query(may_wait).await.contains(&true) {
+            if setting.is_some()
+                || node.shared.disk.is_stuck()
+                || !node.query_all_shards(may_wait).await.contains(&true)
+            {
                 return false;
             }
             wait_ms = LOOK_MS;

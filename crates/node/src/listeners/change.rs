@@ -8,9 +8,11 @@ use net::listen;
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 
-use super::entry::{BoundSockets, ListenerEntry, ListenerState, bind, bind_additional, describe_bind_error, quic_port};
+use super::entry::{
+    BoundSockets, ListenerEntry, ListenerState, bind, bind_replacement_sockets, describe_bind_error, quic_port,
+};
 use super::gateway::GatewayListener;
-use super::settings::{build_listener, have_address_conflict, invalid_gateways, overlap, routing_quotas};
+use super::settings::{addresses_overlap, build_listener, have_address_conflict, invalid_gateways, routing_quotas};
 use super::tls::ListenerTlsState;
 use super::{GenerationState, Listeners, crl, quic};
 use crate::control::message::{AlarmCommand, ControlHandle};
@@ -32,8 +34,8 @@ enum SocketChange {
     /// The listener keeps its sockets, or stays closed.
     Same,
     New(BoundSockets),
-    /// This node already listens on the address. Binding waits for the commit, because a dry run's sockets would steal
-    /// clients.
+    /// This node already listens on the address. The new sockets are bound only at the commit, because sockets of a dry run
+    /// would take clients from the running listener.
     Shared,
 }
 
@@ -130,7 +132,7 @@ impl ListenerChange {
             own.gateway.is_some() == entry.gateway.is_some()
                 && own.listener.protocol.is_over_udp() == entry.listener.protocol.is_over_udp()
                 && own.is_running()
-                && overlap(&own.listener.address, address)
+                && addresses_overlap(&own.listener.address, address)
         };
         if let Some(port) = &entry.gateway {
             // If a running gateway still has the port, only check the IP. `bind_gateways` binds the port after that gateway
@@ -143,7 +145,9 @@ impl ListenerChange {
             _ if !self.listeners.entries().any(has_it) => {
                 bind(&entry.listener, self.shards.len()).map(SocketChange::New)
             }
-            (None, ListenAddress::Socket(address)) => listen::check_additional(*address).map(|()| SocketChange::Shared),
+            (None, ListenAddress::Socket(address)) => {
+                listen::check_reuse_port_bind(*address).map(|()| SocketChange::Shared)
+            }
             (None, ListenAddress::Path(_)) => Ok(SocketChange::Shared),
         }
     }
@@ -201,7 +205,7 @@ async fn install_sockets(entry: &ListenerEntry, sockets: SocketChange, shards: &
     let bound = match sockets {
         SocketChange::Same => return,
         SocketChange::New(bound) => Ok(bound),
-        SocketChange::Shared => bind_additional(&entry.listener, shards.len()),
+        SocketChange::Shared => bind_replacement_sockets(&entry.listener, shards.len()),
     };
     match bound {
         Ok(bound) => *entry.state.lock() = ListenerState::Bound(bound),

@@ -49,8 +49,8 @@ pub async fn refresh_crls_periodically(listeners: Arc<Listeners>, pace: Revocati
     }
 }
 
-/// Loads the revocation lists for new TLS settings; without them valid clients would be refused. Reuses the lists of
-/// `before`.
+/// Loads the revocation lists for new TLS settings, because valid clients would be refused without the lists. Lists that the
+/// old TLS state `before` has are reused.
 pub(super) async fn preload_crls(
     tls: &ListenerTlsState,
     before: Option<&ListenerTlsState>,
@@ -59,7 +59,7 @@ pub(super) async fn preload_crls(
     let Some(lists) = tls.revocation_lists() else { return Ok(()) };
     for url in &lists.urls {
         let failed = |why| format!("the revocation list {} cannot be fetched: {why}", split_credentials(url).0);
-        let list = match before.and_then(|before| before.revocation_lists()?.fetched.list(url)) {
+        let list = match before.and_then(|before| before.revocation_lists()?.fetched.crl_for_url(url)) {
             Some(list) => list,
             None => download(url, limit).await.map_err(failed)?.into(),
         };

@@ -79,7 +79,7 @@ impl ListenerEntry {
         matches!(*self.state.lock(), ListenerState::Bound(_) | ListenerState::Open { .. })
     }
 
-    pub fn is_port_taken(&self) -> bool {
+    pub fn is_port_in_use(&self) -> bool {
         matches!(*self.state.lock(), ListenerState::PortTaken(_))
     }
 
@@ -139,7 +139,7 @@ impl ListenerEntry {
             (ListenerState::Bound(_), ..) => return Ok(()),
             (_, Some(port), _) => port.bind().map(|()| BoundSockets::default()),
             (_, _, Some(port)) => port.bind().map(|()| BoundSockets::default()),
-            (ListenerState::Open { .. }, ..) => bind_additional(&self.listener, shards.len()),
+            (ListenerState::Open { .. }, ..) => bind_replacement_sockets(&self.listener, shards.len()),
             _ => bind(&self.listener, shards.len()),
         };
         self.open(bound.map_err(|why| describe_bind_error(&why, &self.listener.address))?, threads, shards)?;
@@ -205,10 +205,10 @@ pub fn describe_bind_error(why: &io::Error, address: &ListenAddress) -> String {
 }
 
 /// Binds the sockets of a listener that may be open already.
-pub(super) fn bind_additional(listener: &Listener, shards: usize) -> io::Result<BoundSockets> {
+pub(super) fn bind_replacement_sockets(listener: &Listener, shards: usize) -> io::Result<BoundSockets> {
     match &listener.address {
         ListenAddress::Socket(address) => {
-            listen::bind_additional(*address, listener.backlog, shards).map(|sockets| (None, sockets))
+            listen::bind_with_reuse_port(*address, listener.backlog, shards).map(|sockets| (None, sockets))
         }
         ListenAddress::Path(path) => {
             listen::bind_unix_replacing(path, listener.backlog, shards).map(|(file, sockets)| (Some(file), sockets))

@@ -26,7 +26,7 @@ use crate::shard::message::ShardHandle;
 
 /// Maximum bytes of datagrams that are buffered for a connection before its handshake begins.
 const INITIAL_BYTES: u64 = 16 << 10;
-/// Flow control window for a client's input until the node first answers. `WINDOW_BYTES` applies afterwards.
+/// QUIC receive window for a client until the node has sent its first response. `WINDOW_BYTES` applies afterwards.
 const WINDOW_BYTES_UNANSWERED: u32 = 4 << 10;
 const WINDOW_BYTES: u32 = 256 << 10;
 /// Maximum unacknowledged bytes sent to a client. Each chunk of output needs about 64 more bytes of memory.
@@ -165,7 +165,7 @@ impl Drop for QuicPort {
     }
 }
 
-/// Returns the configuration for new connections. `base` holds the key for tokens that clients may still present.
+/// Returns the configuration for new connections. `base` supplies the existing key, so that issued tokens stay valid.
 fn quic_server_config(listener: &Listener, base: Option<&quinn::ServerConfig>) -> Result<quinn::ServerConfig, String> {
     let tls = listener.tls.as_ref().and_then(|tls| tls.load_full());
     let Some(ServerTls::Quic(tls)) = tls.as_deref() else {

@@ -117,10 +117,10 @@ pub(super) fn invalid_gateways(settings: &Settings) -> Vec<(String, String)> {
 pub(super) fn have_address_conflict(a: &config::Listener, b: &config::Listener) -> bool {
     a.full_name() != b.full_name()
         && a.protocol.is_over_udp() == b.protocol.is_over_udp()
-        && overlap(&a.address, &b.address)
+        && addresses_overlap(&a.address, &b.address)
 }
 
-pub(super) fn overlap(a: &ListenAddress, b: &ListenAddress) -> bool {
+pub(super) fn addresses_overlap(a: &ListenAddress, b: &ListenAddress) -> bool {
     match (a, b) {
         (ListenAddress::Socket(a), ListenAddress::Socket(b)) => net::listen::addresses_conflict(*a, *b),
         _ => a == b,

@@ -18,15 +18,15 @@ const RETRY_EVERY: Duration = Duration::from_secs(1);
 impl Listeners {
     /// Runs the background tasks until the future is dropped. Listeners that are added later are included.
     pub async fn run_background_tasks(self: Arc<Self>, shards: Vec<ShardHandle>, control: ControlHandle) {
-        tokio::join!(self.retry_taken_ports(&shards, &control), self.watch_tls(&shards, &control));
+        tokio::join!(self.retry_ports_in_use(&shards, &control), self.watch_tls(&shards, &control));
     }
 
-    async fn retry_taken_ports(&self, shards: &[ShardHandle], control: &ControlHandle) {
+    async fn retry_ports_in_use(&self, shards: &[ShardHandle], control: &ControlHandle) {
         loop {
             let changing = self.changing.lock().await;
             self.retired.lock().retain(|port| port.has_clients());
             for entry in self.entries() {
-                if entry.is_port_taken() && self.reopen(&entry, shards).await.is_ok() {
+                if entry.is_port_in_use() && self.reopen(&entry, shards).await.is_ok() {
                     tracing::info!(listener = %entry.listener.id, "a listener was started");
                     control.tell(AlarmCommand::ListenerFaults(self.faults()));
                 }

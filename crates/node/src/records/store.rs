@@ -11,7 +11,7 @@ use cluster::replica::{BucketDigests, Origin, Stamp};
 use cluster::{Records, VisitRecords};
 use parking_lot::RwLock;
 use platform::Clock;
-use platform::disk::{self, Disk, Write};
+use platform::disk::{self, Disk, RecordWrite};
 use store::{Space, Store, StoreError};
 
 use super::{FeatureRecords, RecordKind, RecordMap, split_key};
@@ -143,7 +143,7 @@ impl RecordStore {
     /// wins. Returns that timestamp.
     pub(crate) fn write_low_priority(&mut self, key: &[u8], value: Option<&[u8]>) -> Stamp {
         let node = self.clock.stamp().node;
-        let stamp = Stamp { time: 0, node }.after(self.stamp(key).unwrap_or_default());
+        let stamp = Stamp { time: 0, node }.advanced_past(self.stamp(key).unwrap_or_default());
         self.apply(key, stamp, value, Origin::Local);
         stamp
     }
@@ -157,7 +157,7 @@ impl RecordStore {
     /// Deletes all records, on disk too.
     pub(crate) fn wipe(&mut self) {
         for key in std::mem::take(&mut self.records).into_keys() {
-            self.disk.write(Write {
+            self.disk.write(RecordWrite {
                 space: self.space.clone(),
                 change: disk::Change::Remove { key: (*key).into() },
                 done: None,
@@ -239,7 +239,7 @@ impl Records for RecordStore {
         self.insert(key, stamp, value);
         let value = [&stamp.encode()[..], value.unwrap_or_default()].concat();
         let change = disk::Change::Put { key: key.into(), value: value.into() };
-        self.disk.write(Write { space: self.space.clone(), change, done: None });
+        self.disk.write(RecordWrite { space: self.space.clone(), change, done: None });
     }
 
     fn read(&self, key: &[u8], visit: &mut dyn FnMut(Stamp, Option<&[u8]>)) {
@@ -264,7 +264,7 @@ impl Records for RecordStore {
                 self.buckets.remove(key, stamp);
             }
             let change = disk::Change::Remove { key: key.into() };
-            self.disk.write(Write { space: self.space.clone(), change, done: None });
+            self.disk.write(RecordWrite { space: self.space.clone(), change, done: None });
         }
     }
 

@@ -1,6 +1,6 @@
-//! Imports a journal that another Raft history has replaced. It waits in `data/replica.import/TIME-INDEX-ADDRESS`, where the
-//! last two numbers are its [`Fork`]. This thread proposes its contents and removes it when all are applied; a crash
-//! restarts the import (ADR 0034).
+//! Imports the sessions of a journal whose Raft log was replaced by another cluster's log. The journal waits in
+//! `data/replica.import/TIME-INDEX-ADDRESS`, where the last two numbers are its [`Fork`]. This thread proposes its contents,
+//! and removes it when all are applied. A crash restarts the import (ADR 0034).
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

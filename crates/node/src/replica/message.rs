@@ -37,7 +37,8 @@ pub enum ReplicaMessage {
     Synced(u64),
     WasRead(u64, Vec<Bytes>),
     CheckpointWritten(u64, bool),
-    /// `BeginImport` and `Import` get `None` while the Raft log accepts no import. `Import` is answered when it is applied.
+    /// Starts an import. This and `Import` reply `None` while the Raft log accepts no import. `Import` replies once it is
+    /// applied.
     BeginImport(Reply<Option<SurvivingQueues>>),
     Import(Vec<u8>, Reply<Option<()>>),
     ImportProgress(Option<ImportCounts>),

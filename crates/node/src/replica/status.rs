@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use broker::replica::{QueueMetrics, ReplicaMetrics};
-use consensus::{Event, NodeKey, Now, Shortage, SlowDisk};
+use consensus::{Event, NodeKey, Now, Shortage, SlowDiskSyncTimes};
 use platform::format::size;
 use serde_json::json;
 
@@ -38,8 +38,8 @@ pub struct ReplicaAlarmState {
     look_at: u64,
     /// The current faults by alarm name, each with the time at which it was first seen.
     faults: BTreeMap<&'static str, u64>,
-    /// The last index of the Raft log at the recent checks, oldest first. A replica that has not reached the oldest is
-    /// lagging.
+    /// The last Raft log index at each of the recent checks, oldest first. A replica counts as lagging if it has not reached
+    /// the oldest of these indexes.
     ends: [u64; (LASTING_MS / LOOK_MS) as usize],
 }
 
@@ -75,7 +75,7 @@ impl ReplicaHost {
         let due = self.alarms.ends[0].min(group.applied + group.lag);
         let current = group.copies.iter().filter(|(_, last)| *last >= due).map(|(node, _)| *node);
         let others = view.others.iter().filter(|o| o.standing.is_member());
-        // A voter that autoclean has removed counts as long as it has its vote.
+        // A Raft voter that `cluster.autoclean` has removed from the cluster counts as a member while it is still a voter.
         let members = group.voters.len().max(1 + others.count());
         Some(ReplicaStatus {
             role: match group.role {
@@ -111,7 +111,8 @@ impl ReplicaHost {
             unfit_snapshot_bytes: group.unfit_snapshot.filter(|_| is_waiting || group.lag > 0),
             import: self.import.map(|import| ImportProgress { done: import.done, total: import.total }),
             is_alone: group.is_alone && members > 1,
-            // A new Raft log reports the old rules until its first entries are applied, so ignore that while waiting.
+            // A new Raft log reports the previous state machine version until its first entries are applied. Ignore this
+            // while waiting.
             has_old_rules: has_old_rules && !is_waiting && members > 1,
         })
     }
@@ -173,8 +174,8 @@ impl ReplicaHost {
         });
         let faults = [
             (NO_QUORUM, self.no_quorum_message(status)),
-            (NO_COPY, no_copy_message(status)),
-            (COPY_MISSING, copy_missing_message(status)),
+            (NO_COPY, no_local_replica_message(status)),
+            (COPY_MISSING, missing_replica_message(status)),
             shortage,
             (DISK_SLOW, group.slow_disk.map(disk_slow_message)),
             (QUEUE_HIGH, queue_high_message(crowded)),
@@ -280,7 +281,7 @@ fn queue_status(queue: QueueMetrics, now: Now) -> QueueStatus {
     QueueStatus { name, messages, bytes, bytes_max, refuses, age_ms: now.unix.saturating_sub(oldest) }
 }
 
-fn disk_slow_message(SlowDisk { own_ms, others_ms, .. }: SlowDisk) -> String {
+fn disk_slow_message(SlowDiskSyncTimes { own_ms, others_ms, .. }: SlowDiskSyncTimes) -> String {
     format!(
         "A sync of this node's disk takes {own_ms} ms, and {others_ms} ms on a quorum of the others. So this node leaves the lead to \
          them, and its own persistent clients wait longer. Check the disk"
@@ -315,7 +316,7 @@ fn running_alone_message(view: &ClusterView) -> String {
     )
 }
 
-fn no_copy_message(status: &ReplicaStatus) -> Option<String> {
+fn no_local_replica_message(status: &ReplicaStatus) -> Option<String> {
     if let Some(bytes) = status.unfit_snapshot_bytes {
         return Some(format!(
             "{REFUSED}: its disk has no room for a copy of {}. Make room there, or end the sessions with the longest queues. \
@@ -332,7 +333,7 @@ fn no_copy_message(status: &ReplicaStatus) -> Option<String> {
     Some(format!("{REFUSED}: {why}. `emqx_ctl durable status` shows the progress"))
 }
 
-fn copy_missing_message(status: &ReplicaStatus) -> Option<String> {
+fn missing_replica_message(status: &ReplicaStatus) -> Option<String> {
     let ReplicaStatus { voters, copies, copies_wanted, unheard, generation, .. } = status;
     if *generation == 0 || copies.len() as u64 >= *copies_wanted {
         return None;

@@ -27,7 +27,7 @@ pub struct ReplicaThread {
 }
 
 impl ReplicaThread {
-    /// Starts the thread. It sends a [`ShardMessage::ReplicaTurnEnded`] to `shard` after each turn.
+    /// Starts the thread. It sends [`ShardMessage::ReplicaTurnEnded`] to `shard` after each processing step of the replica.
     pub fn start(shard: ShardHandle) -> io::Result<ReplicaThread> {
         let (done, results) = channel();
         let run = move |job| match job {
@@ -46,7 +46,7 @@ impl ReplicaThread {
         self.turns.send(Some(turn)).expect("a panic of the thread ends the process");
     }
 
-    /// Takes the replica back, together with its output. Returns `None` while the turn is still running.
+    /// Returns the replica and its output once the thread has finished its processing step; `None` until then.
     pub fn try_take_result(&self) -> Option<(Box<ReplicaHost>, ReplicaOutput)> {
         self.results.try_recv().ok()
     }

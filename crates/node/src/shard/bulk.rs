@@ -1,6 +1,6 @@
-//! The byte budget of each event loop iteration (turn) for bulk transfers: reads of large messages, and long outputs (ADR
-//! 0050). They go in short steps, so small messages pass between them, and a payload is written while it is still in the CPU
-//! cache.
+//! Limits the bytes of bulk transfers (reads of large messages, and long outputs) in each event loop iteration (ADR 0050).
+//! These transfers are split into short steps, so that small messages are served in between and a payload is written while
+//! it is still in the CPU cache.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,7 +14,8 @@ const TURN_BYTES_MIN: usize = 64 << 10;
 /// Bytes whose transfer takes about as long as one small message. Each small message adds this much to the bulk budget.
 const BYTES_PER_MESSAGE: usize = 4 << 10;
 const TURN_BYTES_MAX: usize = 1 << 20;
-/// Maximum bytes that forwarded frames add to the write budgets of later iterations. Their output size is only an estimate.
+/// Maximum write budget in bytes that forwarded frames carry over to later loop iterations, as their output size is
+/// estimated.
 const FRAME_BYTES_MAX: usize = 4 * TURN_BYTES_MAX;
 /// Minimum size of a read for a connection with large payloads to count as a bulk transfer.
 const BULK_READ_BYTES: usize = 16 << 10;
@@ -29,7 +30,8 @@ pub struct BulkScheduler {
     debt: usize,
     /// True if the last loop iteration skipped its bulk reads.
     has_yielded: bool,
-    /// Baseline of the shard's work counter. Work above this baseline increases the bulk budget of the current iteration.
+    /// Value of the shard's work counter at the start of this loop iteration. Work done since then increases the bulk
+    /// budget.
     work: u64,
     read_bytes: usize,
     /// Estimated bytes that forwarded frames have added to the outputs and that are not written yet.
@@ -49,7 +51,8 @@ impl BulkScheduler {
         }
     }
 
-    /// Returns the bulk bytes to read in this iteration. Small messages go first, but never block two iterations in a row.
+    /// Returns the bytes of large messages to read in this loop iteration. Small messages have priority, but never stop bulk
+    /// reads for two iterations in a row.
     pub fn read_budget(&mut self, work: u64) -> usize {
         if self.outputs.is_empty() {
             self.debt = 0;
@@ -65,8 +68,8 @@ impl BulkScheduler {
         self.debt += bytes.max(output_bytes);
     }
 
-    /// Records frames from another shard or node. Frames are not throttled, so the write budget must cover all their
-    /// deliveries.
+    /// Records frames from another shard or node. Such frames cannot be throttled, so the write budget grows by the output
+    /// that they cause.
     pub fn record_forwarded_frames(&mut self, bytes: usize, deliveries: u64) {
         let output_bytes = bytes.saturating_mul(deliveries.max(1) as usize);
         self.frame_bytes = self.frame_bytes.saturating_add(output_bytes).min(FRAME_BYTES_MAX);
@@ -100,11 +103,11 @@ pub struct PausedPublishers {
 
 /// The size of the packets that a connection sends in bulk, rounded down to a power of two.
 #[derive(Clone, Copy, Default)]
-pub struct BulkSize(u8);
+pub struct PacketSizeClass(u8);
 
-impl BulkSize {
-    pub fn of_packet(bytes: usize) -> BulkSize {
-        BulkSize(bytes.max(1).ilog2() as u8)
+impl PacketSizeClass {
+    pub fn of_packet(bytes: usize) -> PacketSizeClass {
+        PacketSizeClass(bytes.max(1).ilog2() as u8)
     }
 
     pub fn is_bulk(self) -> bool {
@@ -126,7 +129,7 @@ impl BulkSize {
         if (self.is_bulk() || bytes.len() >= BULK_READ_BYTES)
             && let Some(first) = mqtt::codec::announced_bytes(bytes).filter(|first| *first <= bytes.len())
         {
-            *self = if first < LARGE_PAYLOAD_BYTES { BulkSize(0) } else { BulkSize::of_packet(first) };
+            *self = if first < LARGE_PAYLOAD_BYTES { PacketSizeClass(0) } else { PacketSizeClass::of_packet(first) };
         }
     }
 }
@@ -183,7 +186,7 @@ mod tests {
 
     #[test]
     fn only_packets_that_have_arrived_change_the_size() {
-        let (mut size, mut read) = (BulkSize::default(), vec![0; BULK_READ_BYTES]);
+        let (mut size, mut read) = (PacketSizeClass::default(), vec![0; BULK_READ_BYTES]);
         read[..4].copy_from_slice(&[0x30, 0x80, 0x80, 0x40]);
         size.update_from_read(&read);
         assert!(!size.is_bulk());

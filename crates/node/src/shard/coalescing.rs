@@ -7,25 +7,25 @@ use std::time::Duration;
 use mqtt::Now;
 use mqtt::packet::kind;
 
-/// Target number of reads per loop iteration. A sleep needs a timer, so it costs as much as two wake-ups by a socket.
+/// Target number of reads per loop iteration. A coalescing sleep needs a timer, so it costs as much as two socket wake-ups.
 const READS_PER_TURN: u64 = 4;
 /// Minimum and maximum time in microseconds from the start of one loop iteration to the start of the next.
 const INTERVAL_US_MIN: u64 = 200;
 const INTERVAL_US_MAX: u64 = 400;
 /// Microseconds that the kernel adds to a sleep.
 const TIMER_SLACK_US: u64 = 50;
-/// Length in milliseconds of the period in which active clients are counted. The count decides whether the next period
-/// sleeps.
+/// Length in milliseconds of the period in which active clients are counted. The count decides whether the shard sleeps
+/// between loop iterations during the next period.
 const PERIOD_MS: u64 = 25;
-/// Minimum number of distinct clients per period (8,000 a second) at which most sleeps save a wake-up.
+/// Minimum number of distinct clients per counting period (8,000 a second) for sleeps between loop iterations to pay off.
 const CLIENTS_MIN: u32 = 200;
 /// Minimum number of loop iterations per request of any one client. A client that sends more often may be waiting for each
 /// answer, so the sleeps are shortened or switched off.
 const TURNS_PER_REQUEST_MIN: u64 = 6;
-/// Milliseconds without sleeps after messages had to wait for a client's inflight window.
+/// Milliseconds for which coalescing sleeps are suspended after messages had to wait for a client's inflight window.
 const STALL_MS: u64 = 2;
 
-/// The number of requests of one connection in the last period in which it sent anything.
+/// The number of requests that one connection sent in the latest counting period (`PERIOD_MS`) in which it was active.
 #[derive(Clone, Copy, Default)]
 pub struct ClientActivity {
     period: u8,
@@ -36,11 +36,11 @@ pub struct ClientActivity {
 #[derive(Default)]
 pub struct WakeupCoalescer {
     period: u64,
-    /// Number of distinct clients that have sent something in the current period.
+    /// Number of distinct clients that have sent something in the current counting period (`PERIOD_MS`).
     clients: u32,
     reads: u64,
     most_requests: u8,
-    /// Time between loop iterations in microseconds, chosen at the end of the last period; `None`: no sleeps.
+    /// Time between loop iterations in microseconds, recomputed every `PERIOD_MS`; `None` if the shard does not sleep.
     interval: Option<u64>,
     stalls: u64,
     stalled_until: Now,
@@ -83,8 +83,8 @@ impl WakeupCoalescer {
         [wanted, INTERVAL_US_MIN].into_iter().find(|it| self.slows_no_client(*it))
     }
 
-    /// Returns whether a period has enough iterations of this length for the busiest client's requests, plus one more
-    /// request.
+    /// Returns whether loop iterations of length `interval` are frequent enough for the request rate of the busiest client,
+    /// with a margin of one request.
     fn slows_no_client(&self, interval: u64) -> bool {
         (u64::from(self.most_requests) + 1) * TURNS_PER_REQUEST_MIN * interval <= PERIOD_MS * 1_000
     }

@@ -9,7 +9,7 @@ use mqtt::session::OutputBuffer;
 use mqtt::{Now, Version};
 use net::stream::Stream;
 
-use super::bulk::BulkSize;
+use super::bulk::PacketSizeClass;
 use super::coalescing::ClientActivity;
 use super::partial::UnhandledInput;
 use super::pending::{PendingConnection, PendingStep};
@@ -27,7 +27,7 @@ const LINGER_BYTES: u32 = 256 << 10;
 pub struct Conn {
     pub stream: Stream,
     pub partial: UnhandledInput,
-    pub bulk_size: BulkSize,
+    pub bulk_size: PacketSizeClass,
     pub phase: ConnectionPhase,
     /// Protocol version, known after the CONNECT.
     pub version: Version,
@@ -36,7 +36,7 @@ pub struct Conn {
     pub watched: Option<Interest>,
     /// True if the socket's send buffer is full. A poll event signals when it is writable again.
     pub write_blocked: bool,
-    /// True if a lot of output was queued. The broker's shard is notified when there is capacity again.
+    /// True if the client's output buffer has grown large. The broker is notified when the buffer has drained.
     pub slow_reader: bool,
     /// True if unhandled input is waiting, in `partial` or in the socket, because the connection was paused.
     pub input_deferred: bool,
@@ -86,7 +86,8 @@ impl Conn {
         }
     }
 
-    /// Returns the gateway of the client, if any. The result includes the client's protocol version only before the login.
+    /// Returns the gateway of the client, if any. The client's protocol version is included only until the client has logged
+    /// in.
     pub fn gateway(&self) -> Option<broker::Gateway> {
         match &self.phase {
             ConnectionPhase::Pending(pending) => pending.endpoint(&self.listener).gateway,
@@ -113,7 +114,7 @@ impl Conn {
     /// Returns the maximum input that is buffered before the login. An already decoded CONNECT counts against this limit.
     pub fn pending_bytes_max(&self) -> usize {
         let decoded =
-            if let ConnectionPhase::Pending(pending) = &self.phase { pending.step.decoded_bytes() } else { 0 };
+            if let ConnectionPhase::Pending(pending) = &self.phase { pending.step.connect_packet_bytes() } else { 0 };
         self.listener.connect_bytes_max().saturating_sub(decoded)
     }
 
@@ -162,7 +163,7 @@ impl Conn {
         ConnectionPhase::Closing { deadline, bytes_left: LINGER_BYTES }
     }
 
-    /// Writes up to one step's worth of `out`. When `out` is empty, its buffer moves to `spare` for reuse.
+    /// Writes at most [`Conn::step_bytes`] of `out`. When `out` is empty, its buffer moves to `spare` for reuse.
     pub fn flush(&mut self, out: &mut OutputBuffer, spare: &mut Vec<u8>) -> FlushOutcome {
         let outcome = self.try_flush(out, spare).unwrap_or_else(|error| match error.kind() {
             io::ErrorKind::WouldBlock => FlushOutcome::Blocked,

@@ -87,7 +87,8 @@ pub fn admit_client(
     if let Some(reason) = shared.service.read().refusal_reason() {
         return Err(reason);
     }
-    // Under memory pressure refuse only clean starts here. A resuming client may empty its queue, so its shard decides.
+    // Under memory pressure, refuse only clean starts here. A client that resumes its session may drain its queue and so
+    // free memory; the broker decides about such a client.
     if connect.clean_start && shared.memory.pressure() >= Pressure::Admission {
         return Err(Reason::ServerBusy);
     }
@@ -154,8 +155,8 @@ pub fn admit_client(
     Ok(Admitted::Now(info, profile))
 }
 
-/// Asks the ACL back ends in advance whether the will may be published, as a due will cannot wait. `None` if they do not
-/// apply.
+/// Asks the ACL back ends at login whether the will may be published, because a will cannot wait for an answer when it is
+/// due. Returns `None` if the back ends do not decide about this will.
 fn request_will_acl(
     connect: &Connect<'_>,
     client: &Arc<ClientProfile>,

@@ -33,7 +33,7 @@ impl DenialTable {
     #[cold]
     pub fn record_denial(&mut self, client: &str, operation: Operation, topic: &str, at: u64) {
         let key = self.hasher.hash_one(client);
-        let mut denials = self.take(key).unwrap_or_default();
+        let mut denials = self.remove_by_hash(key).unwrap_or_default();
         let (count, action, qos, retain) = match operation {
             Operation::Publish { qos, retain } => (&mut denials.publish, DeniedAction::Publish, qos, retain),
             Operation::Subscribe { qos } => (&mut denials.subscribe, DeniedAction::Subscribe, qos, false),
@@ -52,7 +52,7 @@ impl DenialTable {
     /// Forgets the denials of a client's earlier connection.
     pub fn forget(&mut self, client: &str) {
         if !self.recent.is_empty() || !self.older.is_empty() {
-            self.take(self.hasher.hash_one(client));
+            self.remove_by_hash(self.hasher.hash_one(client));
         }
     }
 
@@ -61,7 +61,7 @@ impl DenialTable {
         self.recent.get(&key).or_else(|| self.older.get(&key)).cloned()
     }
 
-    fn take(&mut self, key: u64) -> Option<Denials> {
+    fn remove_by_hash(&mut self, key: u64) -> Option<Denials> {
         self.recent.remove(&key).or_else(|| self.older.remove(&key))
     }
 }

@@ -29,7 +29,7 @@ use super::lanes::Lanes;
 use super::latency::LatencyMeter;
 use super::message::{BufferPoolPolicy, ShardCommand, ShardHandle, ShardMessage, ShardNotification};
 use super::observers::Observers;
-use super::output::{InputPause, Outputs, StoredAfter};
+use super::output::{AwaitedDiskTurn, InputPause, Outputs};
 use super::retaining::RetainedWriteBatch;
 use super::reviews::PendingReviews;
 use crate::shard::traffic::Traffic;
@@ -37,7 +37,8 @@ use crate::shard::traffic::Traffic;
 /// Maximum bytes of records that wait for the disk.
 const DISK_BYTES_MAX: usize = 64 << 20;
 
-/// Client id claims go to the control thread in batches: after this many milliseconds, or when `NOTES_MAX` are queued.
+/// Notifications for the control thread are batched: they are sent after this many milliseconds, or when `NOTES_MAX` are
+/// queued.
 const NOTES_WAIT_MS: u64 = 2;
 const NOTES_MAX: usize = 1024;
 
@@ -75,7 +76,7 @@ pub struct ShardEffects {
     /// The malformed packet that causes the next disconnect, kept for its log line.
     pub(super) bad_packet: Option<BadPacket>,
     pub(super) traffic: Traffic,
-    /// Counts of the messages that the shard thread, rather than the state machine, has dropped or refused.
+    /// Counts of the messages that the shard's I/O code, rather than `broker::Shard`, has dropped or refused.
     pub(super) drops: Drops,
     pub(super) latency: LatencyMeter,
     pub(super) history: ConnectionHistory,
@@ -168,8 +169,8 @@ impl ShardEffects {
         notes.into_iter().chain(self.retaining.due_at()).min()
     }
 
-    /// Sends the collected frames to the siblings, retained messages to the disk and the notes to the control thread, with one
-    /// wake-up for each.
+    /// Sends the collected frames to the sibling shards, retained messages to the disk thread and notifications to the
+    /// control thread. Each receiver is woken once.
     pub(super) fn send_all(&mut self, now: Now) {
         self.send_frames();
         self.retaining.end_turn(&self.shared.disk, &self.siblings[usize::from(self.destination.number())], now);
@@ -226,6 +227,7 @@ impl NodeEffects for ShardEffects {
 }
 
 impl ConnectionEffects for ShardEffects {
+    #[inline(always)]
     fn out(&mut self, conn: ConnId) -> &mut OutputBuffer {
         &mut self.mark_dirty(conn).out
     }
@@ -266,7 +268,9 @@ impl ConnectionEffects for ShardEffects {
     }
 
     fn hold_until_stored(&mut self, conn: ConnId) {
-        if std::mem::replace(&mut self.output(conn).stored_after, StoredAfter::THIS_TURN) != StoredAfter::THIS_TURN {
+        if std::mem::replace(&mut self.output(conn).stored_after, AwaitedDiskTurn::THIS_TURN)
+            != AwaitedDiskTurn::THIS_TURN
+        {
             self.unstored.push(conn.0);
         }
     }
@@ -345,7 +349,7 @@ impl PeerEffects for ShardEffects {
         Completion::Later
     }
 
-    fn claim(&mut self, client: &Arc<str>, stamp: Option<Stamp>) {
+    fn claim_client_id(&mut self, client: &Arc<str>, stamp: Option<Stamp>) {
         self.notes.push(ShardNotification::Claim { client: Arc::clone(client), stamp });
     }
 
@@ -380,8 +384,8 @@ impl StorageEffects for ShardEffects {
         match written {
             Ok(None) => (Completion::Over, None),
             Ok(Some(stamp)) => {
-                // Only running peers need a notification. A peer that comes up later gets the message when digests are
-                // compared.
+                // Notify only running peers. A peer that starts later gets the retained message through anti-entropy (digest
+                // comparison).
                 if self.shared.has_peers.load(Ordering::Relaxed) {
                     self.notes.push(ShardNotification::Retained { topic: topic.into(), stamp });
                 }

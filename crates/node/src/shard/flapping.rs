@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use mqtt::Now;
 
-/// Maximum number of client ids in the current map of counts. A full map becomes the older map and is still searched. This
-/// avoids a scan through all counts while a client waits.
+/// Maximum number of client ids in the current map of connect counts. A full map replaces the previous map, and both are
+/// searched. This avoids scanning all counts for expired entries while a client waits.
 const COUNTED_MAX: usize = 50_000;
 
 /// Thresholds and ban duration for flapping detection.
@@ -41,7 +41,7 @@ struct ConnectCount {
 
 impl FlappingDetector {
     /// Counts a connection. Returns whether the client must be refused.
-    pub fn count_connect_and_check(&mut self, client: &str, policy: FlappingPolicy, now: Now) -> bool {
+    pub fn count_connect_and_is_flapping(&mut self, client: &str, policy: FlappingPolicy, now: Now) -> bool {
         let within = policy.within.as_millis() as u64;
         let client = self.hasher.hash_one(client);
         if self.counts.len() >= COUNTED_MAX {
@@ -82,14 +82,14 @@ mod tests {
         let policy =
             FlappingPolicy { connects_max: 3, within: Duration::from_secs(1), banned_for: Duration::from_secs(9) };
         let mut flapping = FlappingDetector::default();
-        assert!(!flapping.count_connect_and_check("a", policy, Now(1)));
-        assert!(!flapping.count_connect_and_check("a", policy, Now(2)));
-        assert!(!flapping.count_connect_and_check("b", policy, Now(3)));
-        assert!(!flapping.count_connect_and_check("a", policy, Now(1_001)));
-        assert!(!flapping.count_connect_and_check("a", policy, Now(1_002)));
-        assert!(flapping.count_connect_and_check("a", policy, Now(1_003)));
-        assert!(flapping.count_connect_and_check("a", policy, Now(1_004)));
-        assert!(!flapping.count_connect_and_check("a", policy, Now(2_003)));
+        assert!(!flapping.count_connect_and_is_flapping("a", policy, Now(1)));
+        assert!(!flapping.count_connect_and_is_flapping("a", policy, Now(2)));
+        assert!(!flapping.count_connect_and_is_flapping("b", policy, Now(3)));
+        assert!(!flapping.count_connect_and_is_flapping("a", policy, Now(1_001)));
+        assert!(!flapping.count_connect_and_is_flapping("a", policy, Now(1_002)));
+        assert!(flapping.count_connect_and_is_flapping("a", policy, Now(1_003)));
+        assert!(flapping.count_connect_and_is_flapping("a", policy, Now(1_004)));
+        assert!(!flapping.count_connect_and_is_flapping("a", policy, Now(2_003)));
     }
 
     #[test]
@@ -98,12 +98,12 @@ mod tests {
             FlappingPolicy { connects_max: 3, within: Duration::from_secs(60), banned_for: Duration::from_secs(9) };
         let mut flapping = FlappingDetector::default();
         for round in 0..2 {
-            assert!(!flapping.count_connect_and_check("a", policy, Now(round)));
+            assert!(!flapping.count_connect_and_is_flapping("a", policy, Now(round)));
             (0..COUNTED_MAX).for_each(|n| {
-                flapping.count_connect_and_check(&format!("{round}-{n}"), policy, Now(round));
+                flapping.count_connect_and_is_flapping(&format!("{round}-{n}"), policy, Now(round));
             });
             assert!(flapping.counts.len() + flapping.before.len() <= 2 * COUNTED_MAX);
         }
-        assert!(flapping.count_connect_and_check("a", policy, Now(2)));
+        assert!(flapping.count_connect_and_is_flapping("a", policy, Now(2)));
     }
 }

@@ -62,41 +62,41 @@ impl HandshakeThread {
                 self.under_way.shrink();
                 release_free_memory();
             }
-            events.iter().for_each(|event| self.advance(event.token().0));
+            events.iter().for_each(|event| self.continue_handshake(event.token().0));
             self.inbox.take(&mut arrived);
-            arrived.drain(..).for_each(|handshake| self.begin(handshake));
+            arrived.drain(..).for_each(|handshake| self.begin_handshake(handshake));
             let now = self.clock.now();
             if now.since(swept_at) >= SWEEP_MS {
                 swept_at = now;
                 let overdue = self.under_way.iter().filter(|(_, handshake)| now >= handshake.deadline);
                 for at in overdue.map(|(at, _)| at).collect::<Vec<_>>() {
-                    self.end(at, Err(io::ErrorKind::TimedOut.into()));
+                    self.finish_handshake(at, Err(io::ErrorKind::TimedOut.into()));
                 }
             }
         }
     }
 
     /// Registers a new handshake with the poll. A new socket is writable, so an event follows and starts the handshake.
-    fn begin(&mut self, handshake: PendingHandshake) {
+    fn begin_handshake(&mut self, handshake: PendingHandshake) {
         background::yield_if_busy();
         let at = self.under_way.insert(handshake);
         let both = Interest::READABLE | Interest::WRITABLE;
         let socket = self.under_way[at].conn.stream.socket();
         if let Some(Err(error)) = socket.map(|socket| self.poll.registry().register(socket, Token(at), both)) {
-            self.end(at, Err(error));
+            self.finish_handshake(at, Err(error));
         }
     }
 
-    fn advance(&mut self, at: usize) {
+    fn continue_handshake(&mut self, at: usize) {
         background::yield_if_busy();
         match self.under_way.get_mut(at).map(|handshake| handshake.conn.stream.advance_handshake()) {
             Some(Err(error)) if error.kind() == io::ErrorKind::WouldBlock => {}
-            Some(outcome) => self.end(at, outcome),
+            Some(outcome) => self.finish_handshake(at, outcome),
             None => {}
         }
     }
 
-    fn end(&mut self, at: usize, outcome: io::Result<bool>) {
+    fn finish_handshake(&mut self, at: usize, outcome: io::Result<bool>) {
         let mut conn = self.under_way.remove(at).conn;
         if let Some(socket) = conn.stream.socket() {
             // Deregistering fails only if the socket could not be registered.

@@ -1,7 +1,8 @@
 //! The latest connects, disconnects and refusals of each client id, for operators who ask why a client is gone.
 //!
-//! A client id has one home shard, so each shard keeps the history of its own ids. Only a keyed hash of the id is stored: it
-//! selects one of many short lists, and tags the client's events there. A full list drops its oldest event.
+//! A client id has one home shard, so each shard keeps the history of its own ids. Only a keyed hash of the id is stored.
+//! The hash selects one of many short event lists, and marks the client's events in that list. A full list drops its oldest
+//! event.
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
@@ -103,7 +104,7 @@ impl ConnectionHistory {
         marks.iter().zip(events).filter(|(other, _)| **other == mark).map(|(_, event)| event).collect()
     }
 
-    /// Returns the list index and the hash tag of a client id. One lookup in 60 million finds an event of another client.
+    /// Returns the list index and the hash tag of a client id. Hashes collide in one of 60 million lookups.
     fn locate(&self, client: &str) -> (usize, u32) {
         let hash = self.hasher.hash_one(client);
         ((hash >> 32) as usize % self.lists.len(), hash as u32)

@@ -7,7 +7,7 @@ mod kinds;
 mod reader;
 
 use broker::routing::routes::Destination;
-use cluster::bus::lane::{Lane, LaneFull, Limits};
+use cluster::bus::lane::{Lane, LaneFull, LaneLimits};
 use cluster::{Incarnation, NodeId};
 use consensus::Bytes;
 use mio::{Interest, Registry, Token};
@@ -22,9 +22,9 @@ use kinds::{ALIVE, FORWARD, REPLICA};
 use reader::{FrameCollector, LaneReader};
 
 /// Maximum bytes that a lane keeps until its peer acknowledges them.
-const LIMITS: Limits = Limits { buffer_bytes_max: 32 << 20, frame_bytes_max: 64 << 20 };
-/// Publishers to a peer are paused while its connected lane has fewer free bytes than this. This much is enough for any
-/// message.
+const LIMITS: LaneLimits = LaneLimits { buffer_bytes_max: 32 << 20, frame_bytes_max: 64 << 20 };
+/// Publishers are paused while the connected lane to their peer has fewer free bytes than this. Any message fits into this
+/// space.
 const FREE_BYTES_MIN: usize = LIMITS.buffer_bytes_max / 4;
 /// Replica frames up to this size, such as heartbeats and votes, are queued even if the lane is more than half full.
 const REPLICA_SMALL_BYTES: usize = 4 << 10;
@@ -44,7 +44,7 @@ const PEER_UNFINISHED_MAX: usize = 64 << 20;
 /// All data lanes of a shard.
 pub struct Lanes {
     lanes: slab::Slab<DataLane>,
-    /// The outgoing lanes, by the peer's slot.
+    /// For each peer slot, the index of the outgoing data lane to that peer.
     out: Vec<Option<usize>>,
     first_token: usize,
     buffer: Vec<u8>,
@@ -188,7 +188,7 @@ impl Lanes {
             return;
         };
         lane.is_alive_asked = true;
-        if lane.lane.backlog() == 0 {
+        if lane.lane.unacknowledged_bytes() == 0 {
             let _ = lane.lane.push(ALIVE, &[]);
         }
     }
@@ -204,7 +204,7 @@ impl Lanes {
     pub fn take_completed_flushes(&mut self) -> Vec<u64> {
         let lanes = &self.lanes;
         let is_flushed = |(at, pushed): &(usize, u64)| {
-            lanes.get(*at).is_none_or(|l| l.wire.is_none() || l.lane.finished_frames() >= *pushed)
+            lanes.get(*at).is_none_or(|l| l.wire.is_none() || l.lane.acked_or_dropped_frames() >= *pushed)
         };
         let over = self.flush_queries.extract_if(.., |(_, marks)| marks.iter().all(is_flushed));
         over.map(|(query, _)| query).collect()
@@ -233,7 +233,8 @@ impl Lanes {
         lane.is_some_and(|lane| lane.wire.is_some() && !lane.writable && now < lane.written_at + STALLED_MS)
     }
 
-    /// Records that the peer is up, as the process `run`. From now on its frames wait for a connection.
+    /// Records that the peer is up with the incarnation `run`. From now on, frames for the peer are queued until it is
+    /// connected.
     pub fn handle_peer_up(&mut self, peer: Destination, run: Incarnation) {
         let at = self.outgoing_index_or_insert(peer);
         self.set_peer_incarnation(at, run);
@@ -252,7 +253,7 @@ impl Lanes {
         if let Some(at) = self.out[slot] {
             return at;
         }
-        let at = self.insert(peer, None);
+        let at = self.insert_lane(peer, None);
         self.out[slot] = Some(at);
         at
     }
@@ -261,7 +262,7 @@ impl Lanes {
     pub fn attach_outgoing(
         &mut self,
         peer: Destination,
-        mut made: super::message::LaneOut,
+        mut made: super::message::OutgoingLaneConnection,
         registry: &Registry,
         now: cluster::Now,
     ) -> bool {
@@ -269,43 +270,44 @@ impl Lanes {
         let _ = socket2::SockRef::from(&*made.wire.socket()).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
         // A peer sends only acknowledgements on this lane.
         !self.set_peer_incarnation(at, made.incarnation)
-            || self.attach(at, made.wire, &made.rest, registry, now, &mut FrameBatch::default())
+            || self.attach_connection(at, made.wire, &made.rest, registry, now, &mut FrameBatch::default())
     }
 
     /// Attaches a new connection to a peer's lane. Frames that came with it are appended to `frames`.
     pub fn attach_incoming(
         &mut self,
-        lane_in: super::message::LaneIn,
+        lane_in: super::message::IncomingLaneConnection,
         registry: &Registry,
         now: cluster::Now,
         frames: &mut FrameBatch,
     ) {
-        let super::message::LaneIn { peer, node, incarnation, lane, wire, rest } = lane_in;
+        let super::message::IncomingLaneConnection { peer, node, incarnation, lane, wire, rest } = lane_in;
         let known = self.lanes.iter().find(|(_, l)| l.from.is_some_and(|(of, _, number)| of == node && number == lane));
         let known = known.map(|(at, l)| (at, l.from.is_some_and(|(_, of, _)| of == incarnation)));
         let at = match known {
             Some((at, true)) => at,
             Some((at, false)) => {
                 self.lanes.remove(at);
-                self.insert(peer, Some((node, incarnation, lane)))
+                self.insert_lane(peer, Some((node, incarnation, lane)))
             }
             None if self.lanes.iter().filter(|(_, l)| l.is_from(node)).count() >= PEER_LANES_MAX => {
                 tracing::warn!(%node, "a peer has more data lanes than any node has shards: one is closed");
                 return;
             }
-            None => self.insert(peer, Some((node, incarnation, lane))),
+            None => self.insert_lane(peer, Some((node, incarnation, lane))),
         };
-        self.attach(at, wire, &rest, registry, now, frames);
+        self.attach_connection(at, wire, &rest, registry, now, frames);
     }
 
-    fn insert(&mut self, peer: Destination, from: Option<(NodeId, Incarnation, u16)>) -> usize {
+    fn insert_lane(&mut self, peer: Destination, from: Option<(NodeId, Incarnation, u16)>) -> usize {
         let entry = self.lanes.vacant_entry();
         let at = entry.key();
         let token = Token(self.first_token + at);
         entry.insert(DataLane {
             peer,
             from,
-            // Each lane has a random id, so that a peer cannot mistake a new lane for one that has ended here.
+            // Each lane has a random id, so that a peer cannot confuse a new lane with an earlier lane that this node has
+            // closed.
             lane: Lane::new(u64::from_ne_bytes(platform::random::bytes()), LIMITS),
             name: String::new(),
             absence: None,
@@ -322,7 +324,7 @@ impl Lanes {
         at
     }
 
-    fn attach(
+    fn attach_connection(
         &mut self,
         at: usize,
         mut wire: Wire,
@@ -356,7 +358,7 @@ impl Lanes {
     pub fn remove_peer(&mut self, peer: Destination) {
         let gone = self.outgoing_index(peer);
         if let Some(at) = gone {
-            self.count_dropped(peer, broker::DropReason::NodeGone, self.lanes[at].kept_messages());
+            self.count_dropped(peer, broker::DropReason::NodeGone, self.lanes[at].queued_for_unreachable_peer());
         }
         self.flush_queries.iter_mut().for_each(|(_, marks)| marks.retain(|(at, _)| Some(*at) != gone));
         self.lanes.retain(|_, lane| lane.peer != peer);
@@ -395,7 +397,7 @@ impl Lanes {
         }
         let mut more = false;
         self.buffer.resize(READ_BYTES, 0);
-        let waiting = self.read_paused_lanes();
+        let waiting = self.lanes_with_reading_paused();
         for (_, lane) in self.lanes.iter_mut().filter(|(at, lane)| has_input(lane) && !waiting.contains(at)) {
             let (mut batch, before) = (received.spare.pop().unwrap_or_default(), self.bytes.received);
             let mut frames =
@@ -421,7 +423,7 @@ impl Lanes {
 
     /// Returns the lanes that must not be read until another lane of the same peer has completed a large frame. This keeps
     /// the memory for one peer's incomplete frames close to the size of one frame.
-    fn read_paused_lanes(&self) -> Vec<usize> {
+    fn lanes_with_reading_paused(&self) -> Vec<usize> {
         let unfinished = |l: &DataLane| if l.from.is_some() { l.reader.incomplete_frame_bytes(&l.lane) } else { 0 };
         if self.lanes.iter().map(|(_, l)| unfinished(l)).sum::<usize>() <= PEER_UNFINISHED_MAX {
             return Vec::new();
@@ -455,7 +457,7 @@ impl Lanes {
         LaneMetrics {
             bytes_received: self.bytes.received,
             bytes_sent: self.bytes.sent,
-            bytes_waiting: out().map(|lane| lane.lane.backlog() as u64).sum(),
+            bytes_waiting: out().map(|lane| lane.lane.unacknowledged_bytes() as u64).sum(),
             lag_ms: out().map(|lane| lane.lag_ms(now)).max().unwrap_or(0),
         }
     }
@@ -472,7 +474,7 @@ impl Lanes {
         let out = self.lanes.iter().map(|(_, lane)| lane).filter(|lane| lane.from.is_none());
         let backlog = |lane: &DataLane| LaneBacklog {
             peer: lane.peer,
-            bytes: lane.lane.backlog() as u64,
+            bytes: lane.lane.unacknowledged_bytes() as u64,
             frames: lane.lane.unacknowledged_frames(),
         };
         out.map(backlog).collect()

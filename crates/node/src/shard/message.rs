@@ -61,7 +61,8 @@ pub enum ShardMessage {
     PipeReady(u32),
     /// A connection returns from the TLS handshake thread, with the outcome of [`Stream::advance_handshake`] or `TimedOut`.
     HandshakeEnded(Box<TransferredConnection>, std::io::Result<bool>),
-    /// Frames of a sibling shard. The sibling has read their messages at `read_at`.
+    /// Frames forwarded by a sibling shard. `read_at` is the time at which that shard read the messages from their
+    /// publishers.
     Forwards {
         from: Destination,
         frames: FrameBatch,
@@ -70,10 +71,10 @@ pub enum ShardMessage {
     /// The connection of this shard's data lane to a peer.
     LaneOut {
         peer: Destination,
-        made: Box<LaneOut>,
+        made: Box<OutgoingLaneConnection>,
     },
     /// The connection of a peer's data lane to this shard.
-    LaneIn(Box<LaneIn>),
+    LaneIn(Box<IncomingLaneConnection>),
     /// Asks for [`ShardNotification::LanesFlushed`] with this number once peers have received all frames sent so far.
     AwaitFlush(u64),
     /// Asks the shard to probe a peer on the data lane, because its control link is quiet. Success is reported by
@@ -109,11 +110,11 @@ pub enum ShardMessage {
         from: usize,
         ticket: Ticket,
     },
-    /// The given number of awaited changes of this shard's sessions is now on disk.
+    /// Reports the number of this shard's session changes, among those that a response waits for, that are now on disk.
     ChangesStored(u64),
     /// A message for the session replica, which shard 0 drives.
     Replica(ReplicaMessage),
-    /// The session replica has finished a turn on its own thread, and shard 0 can take it back.
+    /// The session replica has finished a processing step on its own thread, and can return to shard 0.
     ReplicaTurnEnded,
     /// Notifications from the session replica to this shard.
     Notices(broker::replica::Notices),
@@ -156,10 +157,10 @@ pub struct CongestedClient {
 
 /// Says whether a full queue that refuses publishers also refuses the messages that a feature publishes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Admission {
-    /// The queue refuses them. Their source still has them.
+pub enum FullQueuePolicy {
+    /// A full queue refuses the messages. Their sender still has them and can retry.
     New,
-    /// The queue takes them, as no source would repeat them.
+    /// A full queue accepts the messages anyway, because no sender would retry them.
     Accepted,
 }
 
@@ -167,7 +168,7 @@ pub enum Admission {
 pub struct BatchUnderReview {
     pub(super) unreviewed: std::vec::IntoIter<Message>,
     pub(super) reviewed: Vec<Message>,
-    pub(super) admission: Admission,
+    pub(super) admission: FullQueuePolicy,
     pub(super) reply: Reply<Option<oneshot::Receiver<()>>>,
 }
 
@@ -182,14 +183,14 @@ pub enum ClientLimitOverride {
 }
 
 /// The permissions that a client got at its login, and its profile for ACL back ends.
-type KnownLogin = (Option<Arc<Grant>>, Option<Arc<ClientProfile>>);
+type LoginPermissions = (Option<Arc<Grant>>, Option<Arc<ClientProfile>>);
 
 /// A command about some clients of a shard.
 pub enum ClientCommand {
     /// Returns details, socket traffic and ACL denials of the listed clients that are on this shard.
     Clients { ids: Arc<[Arc<str>]>, reply: Reply<Vec<(ClientInfo, SocketTraffic, Option<Denials>)>> },
     /// Returns the permissions that a client got at its login, and its profile for ACL back ends.
-    Login { client: String, reply: Reply<KnownLogin> },
+    Login { client: String, reply: Reply<LoginPermissions> },
     /// The latest events of a client id, the oldest first.
     History { client: String, reply: Reply<Vec<PastEvent>> },
     /// Ends a connection and its session; `false` if there is none.
@@ -210,9 +211,9 @@ pub enum ClientCommand {
     Evict { client: Arc<str>, reply: Reply<()> },
     /// Disconnects up to `count` clients during an evacuation or stop. See [`broker::Shard::evict_clients`].
     SendAway { count: usize, eviction: broker::EvictionOptions, reply: Reply<usize> },
-    /// Starts offering up to `count` offline sessions to peers. See [`broker::Shard::begin_push`].
+    /// Starts offering up to `count` offline sessions to peers. See [`broker::Shard::begin_session_push`].
     BeginPush { count: usize, recipients: Vec<Destination> },
-    /// Offers the next batch of offline sessions to peers. See [`broker::Shard::continue_push`].
+    /// Offers the next batch of offline sessions to peers. See [`broker::Shard::continue_session_push`].
     ContinuePush { batch: usize, reply: Reply<Option<broker::SessionMoveCounts>> },
     /// Hands the pending wills of evicted clients to these peers. See [`broker::Shard::pass_on_wills`].
     PassOnWills(Vec<Destination>),
@@ -239,7 +240,7 @@ pub enum ShardCommand {
     RecheckAcl,
     /// Switches to the current sources of authentication and authorization.
     RenewSources(Reply<()>),
-    /// The answers of newly configured ACL back ends about the will of a connected client.
+    /// The answers of newly configured ACL back ends on whether a connected client's will may be published.
     WillAnswered { connection: u32, round: u32, client: Arc<ClientProfile>, answers: Vec<AclAnswer> },
     /// Replaces the settings of the shard's state machine.
     Configure { settings: Box<broker::Settings>, reply: Reply<()> },
@@ -264,9 +265,9 @@ pub enum ShardCommand {
     /// Like `Reviewed`, for one message of a [`ShardCommand::PublishAll`] batch.
     BatchReviewed(Box<(BatchUnderReview, Message, ReviewResult)>),
     /// Publishes all messages or none. See [`crate::Publisher::publish`].
-    PublishAll { messages: Vec<Message>, admission: Admission, reply: Reply<Option<oneshot::Receiver<()>>> },
-    /// Splits the messages into those that the replicated sessions refuse now, and the rest. With `is_behind`, earlier
-    /// messages were refused, so all messages for replicated sessions count as refused, to keep their order.
+    PublishAll { messages: Vec<Message>, admission: FullQueuePolicy, reply: Reply<Option<oneshot::Receiver<()>>> },
+    /// Splits the messages into those that the replicated sessions currently refuse, and the rest. `is_behind` means that
+    /// earlier messages were refused; then all messages for replicated sessions are refused too, to keep their order.
     SortOutRefused { messages: Vec<Message>, is_behind: bool, reply: Reply<(Vec<Message>, Vec<Message>)> },
     /// Returns the routes that only the replicated sessions have. Must be sent to shard 0.
     ReplicatedRoutes(Reply<Option<Routes>>),
@@ -288,7 +289,7 @@ pub enum ShardCommand {
     DisconnectAll,
     /// Ends all clients and sessions.
     Wipe(Reply<()>),
-    /// Answers once the effects of all earlier messages have been handed over.
+    /// Replies once the shard has handled all earlier messages and has sent their effects to the other threads.
     Barrier(Reply<()>),
     /// Returns freed memory to the operating system.
     ReleaseMemory,
@@ -332,7 +333,7 @@ pub struct TransferredConnection {
 }
 
 /// A connection for this node's data lane to a peer.
-pub struct LaneOut {
+pub struct OutgoingLaneConnection {
     /// The incarnation (process) of the peer that answered.
     pub incarnation: Incarnation,
     pub wire: Wire,
@@ -340,7 +341,7 @@ pub struct LaneOut {
 }
 
 /// A connection for a peer's data lane to this node.
-pub struct LaneIn {
+pub struct IncomingLaneConnection {
     pub peer: Destination,
     pub node: NodeId,
     pub incarnation: Incarnation,
@@ -358,7 +359,7 @@ pub enum PeerChange {
     Release { peer: Destination, client: Arc<str> },
     /// The peer is down.
     Masked(Destination, AbsenceReason),
-    /// Messages to the peer may be lost, as it had counted this node as down.
+    /// Messages to the peer may have been lost, because the peer considered this node to be down.
     Interrupted(Destination),
     /// The peer is up, with this incarnation.
     Unmasked(Destination, Incarnation),
@@ -376,7 +377,7 @@ pub enum ShardNotification {
     Members { key: Arc<str>, count: broker::routing::routes::GroupCount },
     /// The shard has got its first persistent session with this filter (`on`), or has lost its last one.
     Lasting { key: Arc<str>, on: bool },
-    /// A change of the persistent sessions that subscribe to this node's routes.
+    /// A change in the set of persistent sessions whose subscriptions keep this node's routes alive.
     Holders(broker::sessions::handoff::holders::HolderChange),
     /// This node claims a client id, or releases it.
     Claim { client: Arc<str>, stamp: Option<Stamp> },

@@ -73,7 +73,7 @@ pub struct SharedNodeState {
     pub stores_sessions: bool,
     /// True if the Raft log has sessions.
     pub has_replicated_sessions: Arc<AtomicBool>,
-    /// True if a Raft log exists and all members support the current version of its state machine rules.
+    /// True if a Raft log exists and all cluster members support the current version of the replicated state machine.
     pub has_current_log: AtomicBool,
     /// Users, ACL rules and bans.
     pub access_control: Arc<AccessControl>,

@@ -13,7 +13,7 @@ use mqtt::packet::SubscriptionOptions;
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message, MessageRef};
 
-use super::reviews::Review;
+use super::reviews::MessageReviewStarter;
 
 /// Maximum milliseconds by which a message's creation time may be ahead of the clock, see
 /// [`Observer::needs_distinct_times`].
@@ -40,7 +40,7 @@ pub trait Observer: Any + Send {
         Vec::new()
     }
 
-    /// True if this observer may have subscribed the client to this filter. Later ACL checks then skip that subscription.
+    /// True if this observer may have subscribed the client to this filter. ACL rechecks skip such a subscription.
     fn may_have_subscribed(&self, _filter: &str, _to: ClientNames<'_>) -> bool {
         false
     }
@@ -48,7 +48,12 @@ pub trait Observer: Any + Send {
     /// Makes a message wait for a check by another process (ADR 0040). Requires selecting
     /// [`Event::Publishing`]. The first observer that returns a review decides. Also called for wills and the messages of
     /// [`crate::Publisher::publish`].
-    fn review(&mut self, _client: Option<Profile<'_>>, _message: &MessageRef<'_>, _now: Epoch) -> Option<Review> {
+    fn review(
+        &mut self,
+        _client: Option<Profile<'_>>,
+        _message: &MessageRef<'_>,
+        _now: Epoch,
+    ) -> Option<MessageReviewStarter> {
         None
     }
 
@@ -68,19 +73,19 @@ pub trait Observer: Any + Send {
         false
     }
 
-    /// Checks back-pressure: returns the first result of `of` for the buffers that would get a record of this
-    /// [`Event::Published`].
-    fn backpressure(&self, _event: &Event<'_>, _now: Epoch, _of: BackpressureOf<'_>) -> Option<DropReason> {
+    /// Checks for back-pressure: calls `of` for each sink buffer that would get a record of this [`Event::Published`], and
+    /// returns the first reason for a refusal.
+    fn backpressure(&self, _event: &Event<'_>, _now: Epoch, _of: BackpressureLookup<'_>) -> Option<DropReason> {
         None
     }
 
-    /// Returns the pending sink records, which the shard takes after events. Their message is acknowledged once a quorum has
-    /// them.
+    /// Returns the sink records that the observer has produced; the shard takes them after events. The message that caused
+    /// them is acknowledged once a Raft quorum has stored them.
     fn pending_records(&mut self) -> Option<&mut Records> {
         None
     }
 
-    /// Receives the guard that delays a message's acknowledgement, if the records of some observer have requested one.
+    /// Receives the guard that delays a message's acknowledgement. Called only if some observer has asked for such a delay.
     fn on_ack_hold(&mut self, _hold: &Arc<AckHold>) {}
 
     /// Handles a message that matches the observer's subscriptions, see [`crate::Node::add_subscriber`].
@@ -102,7 +107,7 @@ pub trait Observer: Any + Send {
 }
 
 /// A function that returns the reason why a sink buffer currently accepts no records (back-pressure), if any.
-pub type BackpressureOf<'a> = &'a dyn Fn(&Buffer) -> Option<DropReason>;
+pub type BackpressureLookup<'a> = &'a dyn Fn(&Buffer) -> Option<DropReason>;
 
 /// Guard that delays the acknowledgement of a message until the guard is dropped, on any thread.
 pub struct AckHold(pub(super) Box<dyn Fn() + Send + Sync>);
@@ -132,8 +137,8 @@ pub struct Observers {
     /// publish.
     pub(super) has_events: bool,
     pub(super) may_follow_up: bool,
-    /// While a lane is full: the topics that observers published because of each connection. They count for its
-    /// back-pressure.
+    /// For each connection, the topics that observers have republished or redirected its messages to while a peer lane is
+    /// full. The connection is also paused if one of these topics is routed to the full lane.
     pub(super) follow_up_topics: BTreeMap<u32, Vec<String>>,
     /// Subscribers that wait until all nodes know their filters.
     pub(super) unrouted: Vec<(broker::Ticket, tokio::sync::oneshot::Sender<()>)>,
@@ -154,8 +159,9 @@ impl Observers {
         let needs_times = observers().any(|observer| observer.needs_distinct_times());
         self.have_buffers = observers().any(|observer| observer.has_buffers());
         self.last_time = needs_times.then(|| self.last_time.unwrap_or(0));
-        self.watch_input = needs_times || self.selection.has(EventKind::PacketsReceived);
-        self.watch_output = self.selection.has(EventKind::PacketsSent) || self.selection.has(EventKind::Closed);
+        self.watch_input = needs_times || self.selection.wants_event_kind(EventKind::PacketsReceived);
+        self.watch_output = self.selection.wants_event_kind(EventKind::PacketsSent)
+            || self.selection.wants_event_kind(EventKind::Closed);
         self.clients.clear();
         self.reported_bytes.retain(|_, _| self.watch_output);
     }
@@ -163,16 +169,16 @@ impl Observers {
     /// Gives an event to the observers that have selected it.
     #[inline(never)]
     pub(super) fn notify(&mut self, event: &Event<'_>, now: Epoch) {
-        if self.selection.has(event.kind()) {
+        if self.selection.wants_event_kind(event.kind()) {
             let (client, message) = event.client_and_message();
-            let selected = self.selection.observers(event.kind(), client, message);
+            let selected = self.selection.matching_observers(event.kind(), client, message);
             for at in &selected {
                 self.list[*at].1.on_event(event, now);
                 (self.has_events, self.may_follow_up) = (true, true);
             }
             if let Event::Published { message, .. } = event
-                && self.selection.has(EventKind::RuleRan)
-                && !self.selection.observers(EventKind::RuleRan, None, Some(message)).is_empty()
+                && self.selection.wants_event_kind(EventKind::RuleRan)
+                && !self.selection.matching_observers(EventKind::RuleRan, None, Some(message)).is_empty()
             {
                 let texts: Vec<_> = selected.iter().flat_map(|at| self.list[*at].1.rule_trace_texts()).collect();
                 texts.iter().for_each(|text| self.notify(&Event::RuleRan { message, text }, now));
@@ -194,10 +200,10 @@ impl Observers {
         next
     }
 
-    pub(super) fn backpressure(&self, event: &Event<'_>, now: Epoch, of: BackpressureOf<'_>) -> Option<DropReason> {
+    pub(super) fn backpressure(&self, event: &Event<'_>, now: Epoch, of: BackpressureLookup<'_>) -> Option<DropReason> {
         let (client, message) = event.client_and_message();
         self.selection
-            .observers(event.kind(), client, message)
+            .matching_observers(event.kind(), client, message)
             .into_iter()
             .find_map(|at| self.list[at].1.backpressure(event, now, of))
     }
@@ -223,19 +229,21 @@ impl Observers {
         client: Option<Profile<'_>>,
         message: &MessageRef<'_>,
         now: Epoch,
-    ) -> Option<Review> {
-        let selected = self.selection.observers(EventKind::Publishing, client.map(Profile::identity), Some(message));
+    ) -> Option<MessageReviewStarter> {
+        let selected =
+            self.selection.matching_observers(EventKind::Publishing, client.map(Profile::identity), Some(message));
         selected.into_iter().find_map(|at| self.list[at].1.review(client, message, now))
     }
 
     pub(super) fn review_skipped(&mut self, client: Option<Profile<'_>>, message: &MessageRef<'_>, now: Epoch) {
-        for at in self.selection.observers(EventKind::Publishing, client.map(Profile::identity), Some(message)) {
+        for at in self.selection.matching_observers(EventKind::Publishing, client.map(Profile::identity), Some(message))
+        {
             self.list[at].1.review_skipped(client, message, now);
         }
     }
 
     pub(super) fn is_event_wanted(&self, kind: EventKind, client: ClientIdentity<'_>) -> bool {
-        !self.selection.observers(kind, Some(client), None).is_empty()
+        !self.selection.matching_observers(kind, Some(client), None).is_empty()
     }
 
     /// Records the client of a connection if an observer wants the event for the closing of its socket.

@@ -21,7 +21,8 @@ pub enum InputPause {
     /// All packets except PINGREQ wait until an external hook has checked a message. The state machine cannot end this
     /// pause.
     Review,
-    /// The deferred input is examined once more, as if with [`AllowedPackets::MessagesAndPings`].
+    /// The pause is relaxed for one more pass over the deferred input, which lets [`AllowedPackets::MessagesAndPings`]
+    /// through.
     Eased,
 }
 
@@ -45,17 +46,17 @@ impl InputPause {
 
 /// The number of the loop iteration whose session changes must be on disk before an output is sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct StoredAfter(pub u32);
+pub struct AwaitedDiskTurn(pub u32);
 
-impl StoredAfter {
-    pub const NOTHING: StoredAfter = StoredAfter(0);
+impl AwaitedDiskTurn {
+    pub const NOTHING: AwaitedDiskTurn = AwaitedDiskTurn(0);
     /// The output waits for the current loop iteration, in which more packets of the connection may still be handled.
-    pub const THIS_TURN: StoredAfter = StoredAfter(u32::MAX);
+    pub const THIS_TURN: AwaitedDiskTurn = AwaitedDiskTurn(u32::MAX);
 
     /// Returns whether the connection waits for the changes of an earlier iteration to reach the disk. It is not read until
     /// then.
     pub fn is_earlier_turn(self) -> bool {
-        self != StoredAfter::NOTHING && self != StoredAfter::THIS_TURN
+        self != AwaitedDiskTurn::NOTHING && self != AwaitedDiskTurn::THIS_TURN
     }
 }
 
@@ -70,9 +71,9 @@ pub struct ConnectionOutput {
     pub(super) pause: InputPause,
     /// Nothing is read before this time, because the client sent too fast or memory is short.
     pub(super) paused_until: Now,
-    /// Sequence number of the wait for route propagation that holds back the output; 0 if there is none.
+    /// Id of the wait for route propagation that holds back the output; 0 if the output does not wait for routes.
     pub(super) hold: u32,
-    pub(super) stored_after: StoredAfter,
+    pub(super) stored_after: AwaitedDiskTurn,
     /// Limit on the messages that the client may publish, if there is one.
     pub(super) quota: Option<Box<PublishQuota>>,
 }
@@ -80,7 +81,7 @@ pub struct ConnectionOutput {
 impl ConnectionOutput {
     /// Returns whether the output must not be sent yet. When the wait ends, the output is marked as dirty again.
     pub(super) fn is_held(&self) -> bool {
-        (self.hold > 0 && self.ended.is_none()) || self.stored_after != StoredAfter::NOTHING
+        (self.hold > 0 && self.ended.is_none()) || self.stored_after != AwaitedDiskTurn::NOTHING
     }
 
     /// Returns whether this output is equivalent to a new one, so that it can be freed.
@@ -92,7 +93,7 @@ impl ConnectionOutput {
             pause: InputPause::None,
             paused_until,
             hold: 0,
-            stored_after: StoredAfter::NOTHING,
+            stored_after: AwaitedDiskTurn::NOTHING,
             quota: None,
         } = self
         else {
@@ -162,7 +163,7 @@ mod tests {
             |output| output.pause = InputPause::Review,
             |output| output.paused_until = Now(11),
             |output| output.hold = 1,
-            |output| output.stored_after = StoredAfter(1),
+            |output| output.stored_after = AwaitedDiskTurn(1),
         ];
         let mut outputs = Outputs::default();
         changes.iter().enumerate().for_each(|(at, change)| change(&mut outputs[at]));

@@ -23,7 +23,7 @@ pub struct PendingConnection {
     pub gateway: Option<GatewayLogin>,
 }
 
-/// The facts that a gateway adds to the CONNECT of its client: see [`crate::GatewayClient`].
+/// Information that a gateway passes in addition to its client's CONNECT: see [`crate::GatewayClient`].
 pub struct GatewayLogin {
     pub endpoint: Arc<broker::Endpoint>,
     pub acts_as: Option<Arc<str>>,
@@ -62,7 +62,8 @@ pub struct Login {
     pub proof: Option<Box<[u8]>>,
     /// The result of [`PendingStep::Check`].
     pub answer: Option<SlowAnswer>,
-    /// Time since which the login waits for hook checks (reviews) of messages from the connection that it replaces.
+    /// The time at which this login began to wait for external hooks to check the last messages of the connection that it
+    /// replaces.
     pub waits_since: Option<Now>,
 }
 
@@ -80,7 +81,7 @@ impl PendingConnection {
         self.gateway.as_ref().map_or(&listener.endpoint, |gateway| &gateway.endpoint)
     }
 
-    /// Returns the client id that a gateway's client acts as. See [`auth::Grant::acts_as`].
+    /// Returns the client id that a gateway's client uses if its CONNECT has none. See [`auth::Grant::acts_as`].
     pub fn acts_as(&self) -> Option<&Arc<str>> {
         self.gateway.as_ref()?.acts_as.as_ref()
     }
@@ -107,7 +108,7 @@ impl PendingStep {
         }
     }
 
-    pub fn decoded_bytes(&self) -> usize {
+    pub fn connect_packet_bytes(&self) -> usize {
         match self {
             PendingStep::Queued(login) | PendingStep::Auth(login, _) | PendingStep::Check { login, .. } => login.bytes,
             PendingStep::ProxyHeader | PendingStep::Tls | PendingStep::Connect => 0,

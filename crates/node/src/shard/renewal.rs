@@ -17,8 +17,8 @@ pub(super) struct SettingsRollout {
     /// The next slot of an offline session to update. These come last, so that a client that disconnects meanwhile is not
     /// missed.
     pub slot: u32,
-    /// Pairs of old and new listener rules, keyed by the memory address of the old rules. Holding the old rules keeps that
-    /// unique.
+    /// Pairs of old and new listener rules, keyed by the memory address of the old rules. The old rules are kept alive here,
+    /// so that their address cannot be reused.
     successors: HashMap<(usize, FixedSettingReasons), [Arc<Listener>; 2]>,
 }
 

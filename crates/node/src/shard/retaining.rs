@@ -18,7 +18,8 @@ pub(super) struct RetainedWriteBatch {
 }
 
 impl RetainedWriteBatch {
-    /// Records that a retained message was queued, with the ticket of the acknowledgement that waits for it, if any.
+    /// Records that a retained message was queued for the disk. `ticket` identifies the acknowledgement that waits for it,
+    /// if any.
     pub(super) fn add(&mut self, ticket: Option<Ticket>) {
         self.has_messages = true;
         self.tickets.extend(ticket);
@@ -29,7 +30,8 @@ impl RetainedWriteBatch {
         self.has_messages.then(|| self.woken_at.plus(WAIT_MS))
     }
 
-    /// Wakes the disk thread if that is due. `shard` gets the tickets back when their messages are committed.
+    /// Wakes the disk thread if the batch is due. `shard` is told to release the acknowledgements once the batch is
+    /// committed.
     pub(super) fn end_turn(&mut self, disk: &Disk, shard: &ShardHandle, now: Now) {
         if !self.tickets.is_empty() {
             let (tickets, sender) = (std::mem::take(&mut self.tickets), shard.sender.clone());

@@ -4,24 +4,24 @@ use std::collections::{BTreeMap, VecDeque};
 
 use broker::{PostponedMessage, ReviewResult};
 
-/// Maximum bytes of messages under review; above it, wills skip the review. Connections need no limit: each has at most one
-/// message here.
+/// Maximum bytes of messages that wait for an external hook; above it, wills skip the hook. Messages from connections need
+/// no limit, because each connection has at most one waiting message.
 const BYTES_MAX: usize = 64 << 20;
-/// Estimated memory in bytes for one pending review, in addition to its message.
+/// Estimated memory in bytes for one pending hook call (review), in addition to its message.
 const REVIEW_BYTES: usize = 4 << 10;
 
 /// Starts the external check of a message without blocking. It must call the given callback within a time limit, on any
 /// thread.
-pub type Review = Box<dyn FnOnce(Box<dyn FnOnce(ReviewResult) + Send>)>;
+pub type MessageReviewStarter = Box<dyn FnOnce(Box<dyn FnOnce(ReviewResult) + Send>)>;
 
 #[derive(Default)]
 pub(super) struct PendingReviews {
-    /// Pending reviews by client id, in order: a will must keep its position relative to the other messages of its client.
+    /// Pending hook calls by client id, oldest first, so that a will stays in order with the other messages of its client.
     open: BTreeMap<Box<[u8]>, VecDeque<PendingReview>>,
     started: u64,
     bytes: usize,
-    /// The connections that wait for the review of a message, or for the ACL check that precedes it.
-    pub conns: BTreeMap<u32, WaitingConn>,
+    /// The connections that wait for an external hook to check a message, or for the ACL check that precedes the hook.
+    pub conns: BTreeMap<u32, ConnectionAwaitingReview>,
 }
 
 struct PendingReview {
@@ -30,23 +30,23 @@ struct PendingReview {
     revision: Option<ReviewResult>,
 }
 
-/// Events of a connection that are postponed until the review of its message has ended.
+/// Events of a connection that are postponed until an external hook has checked its message.
 #[derive(Default)]
-pub(super) struct WaitingConn {
-    /// True if the connection was closed after the message under review was received.
+pub(super) struct ConnectionAwaitingReview {
+    /// True if the client closed the connection while an external hook was checking its message.
     pub is_lost: bool,
-    /// New connections with the same client id that wait for this review, each with the id of its wait.
+    /// New connections with the same client id that wait until the hook has answered, each with the id of its wait.
     pub successors: Vec<(u32, u64)>,
 }
 
-/// Identifies a pending review of a message.
+/// Identifies a pending check of a message by an external hook.
 pub struct ReviewId(Box<[u8]>, u64);
 
 impl PendingReviews {
-    /// Registers a message that waits for a review. Returns `None` if the memory limit is reached.
+    /// Registers a message that waits for an external hook. Returns `None` if the memory limit is reached.
     pub fn start_review(&mut self, postponed: PostponedMessage) -> Option<ReviewId> {
         match postponed.conn() {
-            Some(conn) => drop(self.conns.insert(conn.0, WaitingConn::default())),
+            Some(conn) => drop(self.conns.insert(conn.0, ConnectionAwaitingReview::default())),
             None if self.bytes > BYTES_MAX => return None,
             None => {}
         }
@@ -57,7 +57,7 @@ impl PendingReviews {
         Some(id)
     }
 
-    /// Records the result of a review. Returns the messages of that client that can now be published, in order.
+    /// Records the answer of an external hook. Returns the messages of that client that can now be published, in order.
     pub fn finish_review(
         &mut self,
         ReviewId(client, number): ReviewId,
@@ -76,7 +76,7 @@ impl PendingReviews {
         ready
     }
 
-    /// Gives up all reviews, as if they had timed out.
+    /// Abandons all pending hook calls, as if they had timed out.
     pub fn abandon_all(&mut self) -> Vec<(PostponedMessage, ReviewResult)> {
         self.bytes = 0;
         std::mem::take(&mut self.open).into_values().flatten().map(PendingReview::into_result).collect()

@@ -43,7 +43,7 @@ impl Ring {
             read.flags(libc::MSG_DONTWAIT).build()
         });
         // SAFETY: sockets and buffers are borrowed until this function returns.
-        unsafe { self.run(operations) }
+        unsafe { self.run_operations(operations) }
     }
 
     /// Writes as many bytes to each socket as it accepts without blocking.
@@ -53,14 +53,14 @@ impl Ring {
             write.flags(libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL).build()
         });
         // SAFETY: sockets and buffers are borrowed until this function returns.
-        unsafe { self.run(operations) }
+        unsafe { self.run_operations(operations) }
     }
 
     /// Runs the first [`BATCH_MAX`] operations.
     ///
     /// # Safety
     /// The operations must not wait, and their sockets and buffers must stay valid until this function returns.
-    unsafe fn run(&mut self, operations: impl Iterator<Item = squeue::Entry>) -> BatchByteCounts {
+    unsafe fn run_operations(&mut self, operations: impl Iterator<Item = squeue::Entry>) -> BatchByteCounts {
         let mut counts = [0; BATCH_MAX];
         let Some(ring) = &mut self.0 else { return counts };
         let mut queue = ring.submission();

@@ -48,8 +48,8 @@ impl ShardView<'_> {
         page
     }
 
-    /// Returns whether this shard knows a session of the client. Some shard does if the session exists anywhere in the
-    /// cluster.
+    /// Returns whether this shard has, or knows the location of, a session of the client. If the session exists anywhere in
+    /// the cluster, this is true on at least one shard.
     pub fn knows_session(self, client: &str) -> bool {
         self.shard.is_claimed(client) || self.replica.is_some_and(|replica| replica.knows_session(client))
     }

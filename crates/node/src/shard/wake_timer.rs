@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 use mio::unix::SourceFd;
 use mio::{Interest, Registry, Token};
 
-/// Minimum wait for which the timer is used. Shorter waits use the poll's timeout, because few polls would share the timer.
+/// Minimum wait that uses the timer. Shorter waits use the poll's timeout, because the timer would rarely span several
+/// polls.
 const WAIT_MIN: Duration = Duration::from_millis(10);
 
 /// A timer that wakes a poll. It is never cancelled, so it may cause a loop iteration without work.

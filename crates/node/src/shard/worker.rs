@@ -9,7 +9,7 @@
 //! 2. PROXY header, if a load balancer sends one: [`Worker::read_proxy_header`].
 //! 3. TLS handshake, on another thread: [`Worker::hand_off_handshake`]. Then the upgrade request of a WebSocket: inside
 //!    [`net::stream::Stream::read`].
-//! 4. CONNECT. It is decoded once, and waits in the queue of logins: [`Worker::read_pending`].
+//! 4. CONNECT. It is decoded once, and waits in the queue of logins: [`Worker::decode_login_packet`].
 //! 5. Login: [`Worker::advance_login`]. It may wait for the move to the home shard of the client id, for the client's answer to an
 //!    AUTH, and for a check on another thread. Each of these returns it to the queue with its result.
 //!
@@ -71,7 +71,7 @@ use super::frame_batch::FrameBatch;
 use super::handshakes::{self, PendingHandshake};
 use super::lanes::{Lanes, ReceivedFrames};
 use super::message::{PeerChange, ShardHandle, ShardMessage, ShardNotification, TransferredConnection};
-use super::output::{InputPause, StoredAfter};
+use super::output::{AwaitedDiskTurn, InputPause};
 use super::partial::UnhandledInput;
 use super::pending::{Login, PendingConnection, PendingStep};
 use super::rate_limit::{PublishQuota, RateLimiter};
@@ -82,7 +82,7 @@ use crate::listener::Listener;
 use crate::replica::ReplicaHost;
 use acl::BackendAclClient;
 use pending_conns::PendingConns;
-use replicating::{REPLICA_ROUTES, ReplicaLending, needs_replica};
+use replicating::{REPLICA_ROUTES, ReplicaThreadState, needs_replica};
 use storing::SessionWriteWaits;
 
 pub(super) const WAKE: Token = Token(usize::MAX);
@@ -138,7 +138,7 @@ pub struct Worker {
     login_checks: u64,
     /// The sources of authentication and authorization. A command replaces them here and in the state machine together.
     sources: Arc<auth::Sources>,
-    stale_wills: acl::StaleWills,
+    stale_wills: acl::WillsToReauthorize,
     /// Profiles of the clients whose ACL is checked by back ends, and of clients with certificates.
     asked_clients: HashMap<u32, BackendAclClient>,
     /// Clients that have logged in by AUTH packets.
@@ -148,7 +148,7 @@ pub struct Worker {
     renewal: SettingsRollout,
     /// On shard 0: the session replica, except while it runs on its own thread.
     host: Option<Box<ReplicaHost>>,
-    lending: ReplicaLending,
+    lending: ReplicaThreadState,
     receipts: Vec<receipts::PendingReceipt>,
     stopping: bool,
 }
@@ -190,7 +190,7 @@ impl Worker {
             shard,
             effects,
             sources: shared.access_control.sources(),
-            stale_wills: acl::StaleWills::default(),
+            stale_wills: acl::WillsToReauthorize::default(),
             shared,
             read_buffer: vec![0; PREFIX_BYTES_MAX + BULK_READ_BYTES],
             received_frames: ReceivedFrames::default(),
@@ -212,7 +212,7 @@ impl Worker {
             storing,
             renewal: Default::default(),
             host,
-            lending: ReplicaLending::default(),
+            lending: ReplicaThreadState::default(),
             receipts: Vec::new(),
             stopping: false,
         }
@@ -277,12 +277,12 @@ impl Worker {
     fn run_turn(&mut self, events: &Events, now: Now) -> bool {
         self.effects.epoch = platform::Clock::epoch();
         self.effects.latency.begin_turn(self.shard.stats().messages_sent);
-        self.bulk.begin_turn(self.work_done());
+        self.bulk.begin_turn(self.total_work_units());
         self.effects.interest = Some(self.shared.interest.load_full());
-        self.receive_messages(now);
+        self.drain_inbox(now);
         self.handle_events(events);
         self.resume_reads(now);
-        self.effects.check_siblings();
+        self.effects.update_sibling_backpressure();
         let mut more = self.read_lanes(now);
         if self.effects.accepts_client_messages() {
             more |= self.read_queued(now);
@@ -291,19 +291,19 @@ impl Worker {
             }
         }
         self.serve_pending_conns(now);
-        if self.effects.lanes.has_orphans() {
+        if self.effects.lanes.has_group_frames_to_redirect() {
             self.redirect_group_messages();
         }
         if self.shard.wake_at().is_some_and(|at| at <= now) {
             self.shard.expire(now, &mut self.effects);
         }
         if now.since(self.last_sweep) >= SWEEP_MS {
-            self.sweep(now);
+            self.run_periodic_checks(now);
         }
         if self.effects.observers.may_follow_up {
             self.shard.publish_follow_ups(None, &mut self.effects);
         }
-        self.replicate(now);
+        self.submit_and_run_replica(now);
         self.store_sessions(now);
         self.effects
             .notes
@@ -328,12 +328,12 @@ impl Worker {
         !self.read_queue.is_empty() || !self.bulk.inputs.is_empty()
     }
 
-    fn work_done(&self) -> u64 {
+    fn total_work_units(&self) -> u64 {
         let stats = self.shard.stats();
         BulkScheduler::work_units(stats.messages_received + stats.messages_sent, self.effects.traffic.bytes_received)
     }
 
-    fn receive_messages(&mut self, now: Now) {
+    fn drain_inbox(&mut self, now: Now) {
         let mut messages = std::mem::take(&mut self.messages);
         self.inbox.take(&mut messages);
         self.inbox.suppress_wakes();
@@ -356,7 +356,7 @@ impl Worker {
                 self.queue_login(at, login);
             }
             ShardMessage::PipeReady(at) => self.handle_pipe_ready(at),
-            ShardMessage::HandshakeEnded(conn, outcome) => self.handshake_ended(*conn, outcome, now),
+            ShardMessage::HandshakeEnded(conn, outcome) => self.handle_handshake_result(*conn, outcome, now),
             ShardMessage::Forwards { from, mut frames, read_at } => {
                 let before = self.shard.stats().messages_sent;
                 self.handle_frames(from, &mut frames);
@@ -382,8 +382,8 @@ impl Worker {
                 self.shard.receive_handoff(from, &bytes, now, &mut self.effects);
             }
             ShardMessage::Replica(message) => self.send_to_replica(message, now),
-            ShardMessage::ReplicaTurnEnded => self.take_replica_back(now),
-            ShardMessage::Notices(notices) => self.receive_notices(notices, now),
+            ShardMessage::ReplicaTurnEnded => self.collect_replica_thread_result(now),
+            ShardMessage::Notices(notices) => self.handle_replica_notifications(notices, now),
             ShardMessage::RoutesIn(REPLICA_ROUTES) => {
                 self.replica_mut().map_or((), |replica| replica.on_routes_visible())
             }
@@ -397,11 +397,11 @@ impl Worker {
                 self.shard.exclusive_answered(ticket, &granted, now, &mut self.effects);
             }
             ShardMessage::ExclusiveEnded { ticket, filter } => {
-                self.shard.exclusive_ended(ticket, &filter, &mut self.effects);
+                self.shard.end_exclusive_subscription(ticket, &filter, &mut self.effects);
             }
             ShardMessage::Release(ticket, reason) => {
                 self.shard.release_hold(ticket, reason, now, &mut self.effects);
-                self.end_stored_turns();
+                self.release_outputs_after_write();
                 self.release_receipts(ticket, reason);
             }
             ShardMessage::Retained(tickets) => {
@@ -433,7 +433,7 @@ impl Worker {
                 fx.lanes.handle_peer_down(peer, absence);
                 shard.handle_peer_down(peer, absence, now, fx);
             }
-            PeerChange::Interrupted(peer) => shard.peer_interrupted(peer, fx),
+            PeerChange::Interrupted(peer) => shard.resend_requests_to_peer(peer, fx),
             PeerChange::Unmasked(peer, incarnation) => {
                 fx.lanes.handle_peer_up(peer, incarnation);
                 shard.handle_peer_back(peer, now, fx);
@@ -483,7 +483,7 @@ impl Worker {
     /// Handles a readiness signal of an in-memory pipe. Its connection may have moved or ended since the signal.
     fn handle_pipe_ready(&mut self, at: u32) {
         if let Some(Conn { stream: net::stream::Stream::Pipe(pipe), .. }) = self.conns.get(at as usize) {
-            let has_ended = pipe.rearm();
+            let has_ended = pipe.rearm_ready_callback();
             self.mark_writable(at);
             self.mark_readable(at, has_ended);
         }
@@ -528,8 +528,8 @@ impl Worker {
     /// Redirects messages for shared group members on a lost peer to other members of their groups.
     #[cold]
     fn redirect_group_messages(&mut self) {
-        for (peer, frame) in self.effects.lanes.take_orphans() {
-            self.shard.frame_unacknowledged(peer, &frame, &mut self.effects);
+        for (peer, frame) in self.effects.lanes.take_group_frames_to_redirect() {
+            self.shard.redispatch_unacked_frame(peer, &frame, &mut self.effects);
         }
     }
 
@@ -586,7 +586,7 @@ impl Worker {
     }
 
     /// Ends connections that have exceeded a time limit, and accepts from paused listeners again.
-    fn sweep(&mut self, now: Now) {
+    fn run_periodic_checks(&mut self, now: Now) {
         self.last_sweep = now;
         if std::mem::take(&mut self.has_deadlines) {
             self.end_overdue_connections(now);
@@ -644,7 +644,8 @@ impl Worker {
             let output = &self.effects.outs[*at];
             (conn.is_closing() || output.ended.is_some()) && !output.out.is_empty()
         });
-        let is_regrouping = self.effects.lanes.has_orphans() || self.shard.is_regrouping(&self.effects);
+        let is_regrouping =
+            self.effects.lanes.has_group_frames_to_redirect() || self.shard.has_pending_redispatch(&self.effects);
         ending.count()
             + self.effects.reviews.client_count()
             + self.effects.lanes.unacknowledged_lane_count()

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use auth::{AccessControl, BackEndMetrics, UnansweredAcl};
+use auth::{AccessControl, BackEndMetrics, FailingDefaultAcl};
 use serde_json::{Value, json};
 
 use node::AlarmHandle;
@@ -19,7 +19,7 @@ pub async fn watch(access_control: Arc<AccessControl>, alarms: AlarmHandle) {
         let before = std::mem::take(&mut active);
         let outages = access_control.back_end_metrics().into_iter().filter_map(outage_alarm);
         for (name, details, message) in
-            outages.chain(access_control.unanswered_acls().into_iter().map(unanswered_acl_alarm))
+            outages.chain(access_control.failing_default_acls().into_iter().map(unanswered_acl_alarm))
         {
             alarms.activate(&name, details, message);
             active.insert(name);
@@ -41,7 +41,7 @@ fn outage_alarm(BackEndMetrics { name, down, .. }: BackEndMetrics) -> Option<Ala
     Some((format!("login_back_end_down/{name}"), json!({ "back_end": name, "error": error }), message))
 }
 
-fn unanswered_acl_alarm(UnansweredAcl { back_end, line, error }: UnansweredAcl) -> Alarm {
+fn unanswered_acl_alarm(FailingDefaultAcl { back_end, line, error }: FailingDefaultAcl) -> Alarm {
     let (key, origin) = (line.key, line.origin.to_string());
     let message = format!(
         "{key} has its shipped value and was never answered ({error}), so the other sources decide about rights. If {back_end} is \

@@ -15,7 +15,7 @@ const DAY_MS: u64 = 86_400_000;
 
 /// Activates and deactivates the alarms about certificates, until the future is dropped.
 pub async fn watch(alarms: AlarmHandle, in_use: impl Fn() -> Vec<Certificate>) {
-    // The number of warnings that are due for each certificate.
+    // For each certificate, the number of `WARN_DAYS` thresholds that it has reached so far.
     let mut known: BTreeMap<String, usize> = BTreeMap::new();
     loop {
         let mut ends: BTreeMap<String, u64> = BTreeMap::new();
@@ -24,7 +24,7 @@ pub async fn watch(alarms: AlarmHandle, in_use: impl Fn() -> Vec<Certificate>) {
             *end = certificate.not_after.min(*end);
         }
         for (user, end) in ends {
-            let due = warnings_due(end, Clock::epoch().0);
+            let due = warning_thresholds_reached(end, Clock::epoch().0);
             if known.insert(user.clone(), due).unwrap_or(0) == due {
                 continue;
             }
@@ -38,7 +38,7 @@ pub async fn watch(alarms: AlarmHandle, in_use: impl Fn() -> Vec<Certificate>) {
     }
 }
 
-fn warnings_due(end: u64, now: u64) -> usize {
+fn warning_thresholds_reached(end: u64, now: u64) -> usize {
     WARN_DAYS.iter().filter(|days| end <= now + *days * DAY_MS).count()
 }
 
@@ -61,7 +61,11 @@ mod tests {
     fn a_certificate_is_reported_30_and_7_days_before_its_end_and_after_it() {
         let now = 100 * DAY_MS;
         for (days_left, due) in [(31, 0), (30, 1), (8, 1), (7, 2), (1, 2), (0, 3), (-1, 3)] {
-            assert_eq!(warnings_due(now.saturating_add_signed(days_left * DAY_MS as i64), now), due, "{days_left}");
+            assert_eq!(
+                warning_thresholds_reached(now.saturating_add_signed(days_left * DAY_MS as i64), now),
+                due,
+                "{days_left}"
+            );
         }
     }
 }

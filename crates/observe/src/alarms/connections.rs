@@ -31,8 +31,8 @@ pub async fn watch(node: &Node) {
     }
 }
 
-/// `full` has the listeners with an alarm. An alarm ends only when 1 % of the connections are free, so that it does not
-/// flap.
+/// Raises and clears the alarms about listeners at their connection limit. `full` has the listeners with an alarm. An alarm
+/// ends only when 1 % of the connections are free, so that it does not flap.
 fn check_listeners(full: &mut BTreeSet<Arc<String>>, listeners: &Listeners, alarms: &AlarmHandle) {
     for removed in full.extract_if(.., |id| listeners.all_with_status().all(|(listener, _)| listener.id != *id)) {
         alarms.deactivate(&format!("listener_full/{removed}"));

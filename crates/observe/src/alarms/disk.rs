@@ -15,8 +15,8 @@ use platform::disk::Disk;
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The disk counts as stuck after this many checks in a row without an answer from the disk thread.
 const STUCK_CHECKS: u32 = 3;
-/// The write alarm ends after this many checks in a row without a failed write. A full disk accepts a small record now and
-/// then.
+/// The write alarm ends after this many checks in a row without a failed write. One check is not enough, because a full disk
+/// sometimes accepts a small record.
 const WRITTEN_CHECKS: u32 = 3;
 /// With fewer free bytes than this, a failed sync counts as a full disk and not as a faulty device.
 const FULL_BYTES: u64 = 16 << 20;

@@ -12,8 +12,8 @@ use platform::host::{self, ProcessorTime};
 
 /// Interval at which the free space of the disk is checked.
 const DISK_CHECK_EVERY: Duration = Duration::from_secs(10);
-/// The alarm begins when the free space falls below the disk's size divided by this, or below [`DISK_RESERVE_MAX`] if that
-/// is less.
+/// The disk alarm is raised when the free space falls below the disk's size divided by this number, or below
+/// [`DISK_RESERVE_MAX`] if that is less.
 const DISK_SHARE: u64 = 10;
 const DISK_RESERVE_MAX: u64 = 5 << 30;
 
@@ -45,7 +45,7 @@ async fn watch_memory(settings: HostAlarms, alarms: &AlarmHandle) {
     let groups = CgroupChain::of_this_process();
     loop {
         tokio::time::sleep(settings.mem_check_interval).await;
-        let (total, used) = host::memory_in_use();
+        let (total, used) = host::total_and_used_memory();
         // A container with a limit cannot use the rest of the host's memory.
         let of_group = groups.lowest_limit(total).and_then(|(group, limit)| Some((limit, group.used_bytes()?)));
         let (total, used) = of_group.unwrap_or((total, used));

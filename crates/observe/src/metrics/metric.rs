@@ -31,9 +31,9 @@ pub enum Kind {
 #[derive(Debug, Clone, PartialEq)]
 pub enum Values {
     One(f64),
-    /// The name of a label, and a value for each of the label's fixed texts.
+    /// A metric with one label: the label's name, and a value for each of its fixed label values.
     Labelled(&'static str, Vec<(&'static str, f64)>),
-    /// Values for things that users name, such as rules.
+    /// One time series for each set of labels, for objects that users name, such as rules.
     Series(Vec<(Labels, Values)>),
     /// The number of observations in each bucket, including one above the last bound, and the sum of all observations.
     Histogram {

@@ -63,13 +63,13 @@ impl Snapshot {
         self.add_stats(peaks, &mut all);
         self.add_counters(&mut all);
         self.add_gauges(&mut all);
-        self.add_replica(&mut all);
+        self.add_replica_metrics(&mut all);
         self.add_replica_sizes(&mut all);
-        self.add_problems(&mut all);
+        self.add_problem_metrics(&mut all);
         all
     }
 
-    fn add_problems(&self, all: &mut Vec<Metric>) {
+    fn add_problem_metrics(&self, all: &mut Vec<Metric>) {
         let active = ROWS.iter().map(|row| (row.alarm, f64::from(u8::from(self.problems.contains(&row)))));
         let help = "1 while the node has this alarm, which affects clients or data; otherwise 0.";
         all.push(Metric::new("problems", Kind::Gauge, help, Values::Labelled("alarm", active.collect())));
@@ -109,7 +109,7 @@ impl Snapshot {
         }
     }
 
-    fn add_replica(&self, all: &mut Vec<Metric>) {
+    fn add_replica_metrics(&self, all: &mut Vec<Metric>) {
         let replica = self.replica.clone().unwrap_or(ReplicaStatus { has_quorum: true, ..ReplicaStatus::default() });
         for (name, kind, value, help) in [
             ("count", Kind::Gauge, replica.sessions, "Sessions on a quorum of disks, in the whole cluster."),
@@ -243,8 +243,8 @@ impl Snapshot {
         ] {
             all.push(Metric::new(name, Kind::Gauge, help, Values::One(value)));
         }
-        self.add_tables(all);
-        self.add_back_ends(all);
+        self.add_table_metrics(all);
+        self.add_back_end_metrics(all);
         for (name, histogram, help) in [
             (
                 "publish.latency_seconds",
@@ -260,7 +260,7 @@ impl Snapshot {
     }
 
     /// Adds the metrics of the authentication and ACL back ends.
-    fn add_back_ends(&self, all: &mut Vec<Metric>) {
+    fn add_back_end_metrics(&self, all: &mut Vec<Metric>) {
         type BackEndValueFn = fn(&BackEndMetrics) -> f64;
         let rows: [(&str, Kind, &str, BackEndValueFn); 5] = [
             ("back_end.questions", Kind::Counter, "Authentication and ACL requests.", |of| of.requests as f64),
@@ -279,7 +279,7 @@ impl Snapshot {
         }
     }
 
-    fn add_tables(&self, all: &mut Vec<Metric>) {
+    fn add_table_metrics(&self, all: &mut Vec<Metric>) {
         let by_table = |number: fn(&Digest) -> u64| {
             let ClusterMetrics { retained, access, members, .. } = &self.cluster;
             let tables = [("retained", retained), ("access", access), ("members", members)];

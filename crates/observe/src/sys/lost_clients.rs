@@ -10,7 +10,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use node::replica::is_replication_enabled;
-use node::{Admission, Busy, Node, NodeEvent};
+use node::{Busy, FullQueuePolicy, Node, NodeEvent};
 
 use super::client_topic::client_topic;
 
@@ -23,7 +23,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 const BATCH_MAX: usize = 256;
 
 /// From now on, publishes `disconnected` events for the clients of failed nodes, while the module `emqx_mod_presence` is on.
-pub fn publish_lost_clients(node: &Arc<Node>) {
+pub fn start_lost_client_events(node: &Arc<Node>) {
     if !is_replication_enabled(&node.settings()) {
         return;
     }
@@ -65,7 +65,7 @@ async fn publish_disconnected_events(node: Arc<Node>, name: String, ids: Vec<Arc
     for (shard, ids) in by_home.iter().enumerate() {
         for ids in ids.chunks(BATCH_MAX) {
             loop {
-                // The event must not follow the `connected` of a newer connection.
+                // Skips clients that have reconnected: their `disconnected` event must not follow the new `connected` event.
                 let mut gone = ids.to_vec();
                 let gone = node
                     .query_shard(shard, |view| {
@@ -75,7 +75,7 @@ async fn publish_disconnected_events(node: Arc<Node>, name: String, ids: Vec<Arc
                     .await
                     .ok()?;
                 let messages = gone.iter().map(event).collect();
-                match node.publisher_about(&ids[0]).publish(messages, Admission::Accepted).await {
+                match node.publisher_about(&ids[0]).publish(messages, FullQueuePolicy::Accepted).await {
                     Ok(_) => break,
                     Err(Busy) => pause()?.await,
                 }

@@ -13,7 +13,7 @@ use super::system_message;
 
 /// From now on, publishes `connected` and `disconnected` messages, while the module is on and any client subscribes to
 /// `$SYS` topics.
-pub fn publish_presence(node: &Arc<Node>) {
+pub fn start_presence_events(node: &Arc<Node>) {
     node.add_observer(PresenceObserver(node.clone())).detach();
 }
 

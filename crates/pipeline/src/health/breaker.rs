@@ -4,15 +4,15 @@ use mqtt::Now;
 
 const BACK_OFF_MS_MIN: u64 = 100;
 const BACK_OFF_MS_MAX: u64 = 5_000;
-/// Number of streams in a row whose first failure means an outage. Repeated failures do not count: bad records cause them
-/// too.
+/// An outage is assumed when this many streams (keys or lanes) in a row start to fail. Repeated failures of one stream do
+/// not count, because a bad record causes them too.
 const OUTAGE_AFTER: u32 = 3;
 
 #[derive(Default)]
 pub(crate) struct CircuitBreaker {
     new_failures: u32,
     outage: Option<Outage>,
-    /// True if an outage has begun since a suspect record was last delivered.
+    /// True if an outage has begun since the last successful retry of a record that had failed on its own.
     pub(super) was_down: bool,
     random: u64,
 }
@@ -22,7 +22,8 @@ pub(crate) struct CircuitBreaker {
 struct Outage {
     rounds: u32,
     batches_left: usize,
-    /// True if this round has had a first attempt. Each round allows one, as all retries may be for bad records.
+    /// True if this retry round has sent a batch of new records. One is allowed per round, as all retries may be of bad
+    /// records.
     has_first_attempt: bool,
     next_round: Now,
 }

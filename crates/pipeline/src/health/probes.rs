@@ -10,7 +10,8 @@ pub(crate) struct Probes {
     /// The time for the next probe, and the time of the latest failure that has requested it.
     wanted: Option<(Now, Now)>,
     is_running: bool,
-    /// The latest failure was that of a blocked record, so a passed probe does not end an outage.
+    /// True if the probe was requested for an `Outcome::Blocked` failure. Probes cannot detect those, so passing ends no
+    /// outage.
     pub(super) is_for_blocked: bool,
     pub(super) last: Now,
     /// The start of the last probe that passed; `None` if a later probe has failed.

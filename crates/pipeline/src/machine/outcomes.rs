@@ -3,7 +3,7 @@
 use mqtt::Now;
 
 use super::{Batch, Effects, InflightBatch, Pipeline, next_batch_due};
-use crate::blame::{FailedAttempt, PATIENCE_MS, SLOW_MS, Verdict};
+use crate::blame::{BadRecordVerdict, FailedAttempt, PATIENCE_MS, SLOW_MS};
 use crate::options::KeyOrdering;
 use crate::record::{Outcome, Record, Time};
 use crate::streams::{Phase, Stream, StreamId};
@@ -17,7 +17,7 @@ pub(super) struct Attempt {
     size: usize,
     pub sent: Now,
     pub time: Time,
-    /// True if the buffer or read window has room, so no further key waits outside it.
+    /// True if the buffer or read window has free space, so the pipeline already sees the records of all keys.
     has_room: bool,
 }
 
@@ -37,7 +37,7 @@ pub(super) enum NextStep {
 
 impl Pipeline {
     /// Ends an attempt. There is an outcome for each record; missing ones are [`Outcome::Skipped`].
-    pub fn complete(&mut self, mut batch: Batch, mut outcomes: Vec<Outcome>, time: Time, out: &mut Effects) {
+    pub fn complete_attempt(&mut self, mut batch: Batch, mut outcomes: Vec<Outcome>, time: Time, out: &mut Effects) {
         if batch.is_probe() {
             return self.health.end_probe(outcomes.first(), time.now);
         }
@@ -45,7 +45,7 @@ impl Pipeline {
             return;
         };
         if let Some(number) = self.trial.take() {
-            if self.turns.end_trial(number, outcomes.first().unwrap_or(&Outcome::Skipped), time.now) {
+            if self.turns.record_test_outcome(number, outcomes.first().unwrap_or(&Outcome::Skipped), time.now) {
                 self.health.record_answer();
             }
             return;
@@ -53,20 +53,21 @@ impl Pipeline {
         let attempt = Attempt { size: numbers.len(), sent, time, has_room: self.free_window_bytes() > 0 };
         outcomes.resize(attempt.size, Outcome::Skipped);
         if outcomes.iter().all(|outcome| *outcome == Outcome::Skipped) {
-            // Without a back-off such a sink would be called in a busy loop.
+            // Treat a batch without any attempt as a failure, so that the back-off keeps the sink from being called in a
+            // busy loop.
             outcomes[0] = Outcome::Retry("the sink has made no attempt".into());
         }
         if let Some(scan) = self.scan.take_if(|scan| scan.is_in_flight && scan.stream == stream) {
             self.end_scan_attempt(scan, (numbers[0], batch.records.remove(0)), outcomes.remove(0), attempt, out);
             return self.make_room(out);
         }
-        // The streams are set aside, so that one of them and the machine can be changed together.
+        // Take the streams out of `self`, so that a stream and the pipeline can be borrowed mutably at the same time.
         let mut streams = std::mem::take(&mut self.streams);
         let by_lane = self.limits.order == KeyOrdering::ByLane;
         if let (true, StreamId::Main(_), [Outcome::Failed(_) | Outcome::Blocked(_)]) = (by_lane, stream, &outcomes[..])
         {
-            // Only the failed record leaves the lane now. Later records of its key are moved when they reach the front of
-            // the lane.
+            // Only the failed record moves to its key's own stream now. Later records of that key follow when they reach the
+            // front of the lane.
             streams.edit(stream, |lane| self.schedule_next_batch(lane, NextStep::Answered, attempt));
             stream = StreamId::Parked(batch.records[0].key);
         }
@@ -149,10 +150,11 @@ impl Pipeline {
         };
     }
 
-    /// True if a new dead letter would evict one made since the last delivery, which an undetected outage may have caused.
+    /// Returns true if a new dead letter would evict one that was added since the last delivery. That record may be good,
+    /// and have failed only in an undetected outage.
     fn would_evict_recent_letter(&self, weight: u64) -> bool {
         self.dead.would_evict_oldest(weight, self.dead_letter_bytes_max())
-            && self.health.given_up_since_delivery() >= self.dead.letters.len()
+            && self.health.bad_records_since_delivery() >= self.dead.letters.len()
     }
 
     /// Finishes a record, or returns it to its stream.
@@ -211,13 +213,13 @@ impl Pipeline {
                     patience_ms,
                 };
                 match self.blame.judge_failure(&mut stream.suspicion, &failure, &mut self.health) {
-                    Verdict::Bad => (NextStep::GivenUp, cause),
-                    Verdict::Open => (NextStep::BackOff, cause),
-                    Verdict::Scan => {
+                    BadRecordVerdict::Bad => (NextStep::GivenUp, cause),
+                    BadRecordVerdict::Open => (NextStep::BackOff, cause),
+                    BadRecordVerdict::Scan => {
                         self.begin_scan(record.key, (number, cause.clone()), is_blocked, time.now);
                         (NextStep::BackOff, cause)
                     }
-                    Verdict::RepeatAt(at) => (NextStep::RepeatAt(at), cause),
+                    BadRecordVerdict::RepeatAt(at) => (NextStep::RepeatAt(at), cause),
                 }
             }
         };

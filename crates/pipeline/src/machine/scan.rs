@@ -1,5 +1,5 @@
-//! The scan: if nothing else shows whether the receiver works, the records behind a suspect record are tried in turn (ADR
-//! 0074).
+//! The look-ahead scan: if nothing else shows whether the receiver works, the records behind a failing record are sent one
+//! by one (ADR 0074).
 //!
 //! At the first delivery, the records that have just failed are rejected. They are never resent, so the key keeps its order.
 
@@ -11,7 +11,8 @@ use crate::options::KeyOrdering;
 use crate::record::{Outcome, Record, Time};
 use crate::streams::{Phase, Stream, StreamId};
 
-/// Maximum number of records that one scan tries. Blocked records are usually good, so fewer of them are put at risk.
+/// Maximum number of records that one look-ahead scan tries. The limit is lower after `Outcome::Blocked`, because such
+/// records are usually good and a scan may reject them.
 const RECORDS_MAX: usize = 100;
 const BLOCKED_RECORDS_MAX: usize = 16;
 /// Maximum age of a scan's last failure. An older failure says nothing about the current state of the receiver.
@@ -118,8 +119,9 @@ impl Pipeline {
             stream.suspicion = None;
             self.schedule_next_batch(stream, NextStep::Answered, attempt);
         });
-        // This delivery proves that the receiver works, so retry all other suspect records now to confirm their failures.
-        streams.make_due(time.now);
+        // This delivery proves that the receiver works, so retry all other failing records now, to confirm that they are
+        // bad.
+        streams.make_all_due_now(time.now);
         self.streams = streams;
         self.stats.count_delivery(time.age(&record), time.epoch);
         self.finish_record(number, &record, out);

@@ -114,14 +114,14 @@ impl World {
             let (time, mut out) = (Time { now: Now(self.now), epoch: Epoch(self.now) }, Effects::default());
             while let Some(ended) = self.attempts.first_entry().filter(|it| it.key().0 <= self.now) {
                 let (batch, outcomes) = ended.remove();
-                self.machine.complete(batch, outcomes, time, &mut out);
+                self.machine.complete_attempt(batch, outcomes, time, &mut out);
             }
             while self.machine.free_window_bytes() > 0
                 && let Some((number, record)) = self.stored.pop_front()
             {
                 self.machine.push(number, record, time, &mut out);
             }
-            self.machine.advance(time, &mut out);
+            self.machine.run_due_work(time, &mut out);
             assert!(self.window.is_none_or(|window| self.machine.bytes() < 3 * window + 20_000));
             for (record, _) in out.failed {
                 assert_eq!(self.fates[number(&record)].rejected.replace(self.now), None);
@@ -302,7 +302,7 @@ fn a_receiver_that_only_passes_its_probes_gets_few_records_rejected() {
         }
         world.state = State::Healthy;
         world.run(60_000);
-        assert!(world.rejected() < 800 && world.machine.queued() == 0, "{}", world.rejected());
+        assert!(world.rejected() < 800 && world.machine.queued_count() == 0, "{}", world.rejected());
     }
 }
 

@@ -55,7 +55,7 @@ impl RetainedChange {
 /// Changes that are not in the log yet.
 #[derive(Default)]
 struct PendingChanges {
-    /// The log is emptied before these changes.
+    /// True if the retained log must be emptied before these changes are appended.
     clears: bool,
     changes: Vec<(Stamp, RetainedChange)>,
     bytes: usize,
@@ -100,7 +100,7 @@ pub struct RetainedLog {
     /// The oldest timestamp in the active (unsealed) log file.
     unsealed_since: Option<Stamp>,
     checkpoint: Option<RecordScan>,
-    /// Bytes appended since the last checkpoint step. The next step copies that much more, to keep up with the log.
+    /// Bytes appended to the log since the last checkpoint step. The next step copies this many extra bytes, to keep up.
     appended_bytes: usize,
     paused_until: Instant,
 }
@@ -233,7 +233,7 @@ impl RetainedLog {
     }
 
     /// Returns whether a checkpoint has records to copy now.
-    pub(super) fn is_copying(&self) -> bool {
+    pub(super) fn is_checkpoint_copying(&self) -> bool {
         self.checkpoint.as_ref().is_some_and(|walk| !walk.is_complete) && self.paused_until <= Instant::now()
     }
 

@@ -71,7 +71,7 @@ impl Visit for Fields {
 /// Formats an event: `2026-11-25T03:31:52.123Z [warning] the message, peer=emqx@h tries=3`. Only debug lines name their
 /// module.
 pub(super) fn format_text(level: Level, target: &str, fields: &Fields, chars_limit: Option<usize>) -> String {
-    let mut body = one_line(&fields.message);
+    let mut body = escape_control_chars(&fields.message);
     for (i, (name, value)) in fields.values.iter().enumerate() {
         let comma = if i == 0 && !body.is_empty() { "," } else { "" };
         let (Value::Text(value) | Value::Bare(value)) = value;
@@ -84,13 +84,13 @@ pub(super) fn format_text(level: Level, target: &str, fields: &Fields, chars_lim
         let _ = write!(body, "{comma} {name}={}", truncate_chars(value, Some(FIELD_CHARS_MAX)));
     }
     let module = if level <= Level::Debug { format!("{target}: ") } else { String::new() };
-    format!("{} [{}] {module}{}\n", now(), level_name(level), truncate_chars(body, chars_limit))
+    format!("{} [{}] {module}{}\n", now_as_rfc3339(), level_name(level), truncate_chars(body, chars_limit))
 }
 
 /// Formats an event as a JSON object on one line.
 pub(super) fn format_json(level: Level, target: &str, fields: &Fields, chars_limit: Option<usize>) -> String {
     let mut object = serde_json::Map::new();
-    object.insert("time".into(), now().into());
+    object.insert("time".into(), now_as_rfc3339().into());
     object.insert("level".into(), level_name(level).into());
     object.insert("where".into(), target.into());
     object.insert("msg".into(), truncate_chars(fields.message.clone(), chars_limit).into());
@@ -111,7 +111,7 @@ fn level_name(level: Level) -> &'static str {
 }
 
 /// Escapes line breaks and other control characters. Clients choose some of the texts, and must not be able to forge log lines.
-pub fn one_line(text: &str) -> String {
+pub fn escape_control_chars(text: &str) -> String {
     if !text.contains(char::is_control) {
         return text.to_owned();
     }
@@ -126,7 +126,7 @@ fn truncate_chars(text: String, chars_limit: Option<usize>) -> String {
 }
 
 /// Returns the present time in the format of RFC 3339: UTC, with milliseconds.
-pub fn now() -> String {
+pub fn now_as_rfc3339() -> String {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     rfc3339(since.as_millis() as u64)
 }

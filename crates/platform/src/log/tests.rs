@@ -35,9 +35,9 @@ fn lines_reach_the_files_of_their_level_and_the_level_changes_at_once() {
     tracing::info!("above the level");
     assert_eq!(level(), Level::Info);
     // A lower primary level has no effect while the level of the handlers is higher.
-    set_threshold(Threshold::Primary, Level::Debug);
+    set_threshold(LogLevelScope::Primary, Level::Debug);
     tracing::debug!("below the level");
-    assert_eq!((threshold(Threshold::Primary), threshold(Threshold::Handlers)), (Level::Debug, Level::Info));
+    assert_eq!((threshold(LogLevelScope::Primary), threshold(LogLevelScope::Handlers)), (Level::Debug, Level::Info));
     for n in 0..1000 {
         tracing::warn!(n, "again and again");
     }
@@ -60,7 +60,7 @@ fn a_rare_line_reaches_its_file_while_others_are_written_without_a_pause() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("error.log");
     let by_level = vec![(Level::Error, LogFile::open(&path, None).unwrap())];
-    let sinks = Sinks { console: false, file: None, by_level };
+    let sinks = LogDestinations { console: false, file: None, by_level };
     let (lines, waiting) = sync_channel(8);
     let writer = std::thread::spawn(move || write_lines(&waiting, sinks));
     lines.send(WriterCommand::Line(Level::Error, "lost\n".into())).unwrap();

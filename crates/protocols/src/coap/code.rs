@@ -12,7 +12,7 @@ pub const CREATED: u8 = code(2, 1);
 pub const DELETED: u8 = code(2, 2);
 pub const CHANGED: u8 = code(2, 4);
 pub const CONTENT: u8 = code(2, 5);
-/// From a draft of CoAP publish-subscribe. As in 4.4, it tells a new observer that the value is outdated.
+/// Code 2.07, from a draft of CoAP publish-subscribe. As in 4.4, it tells a new observer that the value is outdated.
 pub const NO_CONTENT: u8 = code(2, 7);
 pub const CONTINUE: u8 = code(2, 31);
 pub const BAD_REQUEST: u8 = code(4, 0);

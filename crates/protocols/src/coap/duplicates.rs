@@ -21,7 +21,7 @@ const TABLE_ENTRIES_MAX: usize = 14_336;
 const SWEEP_INTERVAL_MS: u64 = 1_000;
 /// A sender may reuse the id of a non-confirmable (NON) message after this time (§4.8.2).
 const NON_LIFETIME_MS: u64 = 145_000;
-/// The number of messages in a round: a quarter of all message ids. Rounds reveal that a device's ids have wrapped.
+/// A device's messages are counted in rounds of this size, a quarter of all message ids, to detect wrapped ids.
 const ROUND_MESSAGES: u32 = 1 << 14;
 
 /// The recent messages of all devices of a gateway.
@@ -76,9 +76,9 @@ impl Duplicates {
         self.sweep_at.get_or_insert_with(|| now.plus(EXCHANGE_LIFETIME_MS));
     }
 
-    /// Returns a count for [`Key::with_message_count`] at which this message and nearby ones are new again; 0 if it is
-    /// unknown.
-    pub fn count_after_id_wrap(&self, key: Key) -> u32 {
+    /// Returns a message count, for [`Key::with_message_count`], that is high enough that this message and its neighbours no
+    /// longer count as duplicates. Returns 0 if the message is not in the table.
+    pub fn count_past_duplicates(&self, key: Key) -> u32 {
         let entry = self.tables[usize::from(key.table)].find(key.hash, |entry| entry.hash == key.hash);
         entry.map_or(0, |entry| (u32::from(entry.round) + 2) * ROUND_MESSAGES)
     }
@@ -134,12 +134,12 @@ pub struct Key {
 }
 
 impl Key {
-    /// Makes the same bytes from another port a new message.
+    /// Includes the port in the key, so that the same bytes from another port are not a duplicate.
     pub fn bound_to_port(self) -> Key {
         Key { hash: self.hash ^ u64::from(self.port), ..self }
     }
 
-    /// Records the device's count of earlier messages. A fast device uses all ids, and then repeats identical datagrams.
+    /// Adds the device's message count to the key: after its message ids wrap, identical datagrams are no duplicates.
     pub fn with_message_count(self, messages: u32) -> Key {
         Key { round: messages / ROUND_MESSAGES, ..self }
     }

@@ -1,4 +1,4 @@
-//! The requests and responses of one device, and the state that an idle device does not have.
+//! The requests and responses in progress for one device. An idle device does not have this state.
 
 use std::borrow::Cow;
 
@@ -23,16 +23,16 @@ use crate::session::{EndReason, SessionId};
 pub struct DeviceActivity {
     pub queue: CommandQueue,
     pub receipts: UnconfirmedUplinks,
-    /// The latest login with the same endpoint name. That session inherits the command queue if it takes over.
+    /// The session of a newer login with the same endpoint name. It inherits the command queue if its login succeeds.
     pub successor: Option<SessionId>,
-    /// The mount point of the earlier registration whose queue the device has inherited. Kept until its own mount point is
-    /// known.
+    /// The mount point of the earlier registration whose command queue this device has inherited. It is kept until the mount
+    /// point of the new registration is known.
     pub inherited_mount: Option<Box<str>>,
     pub inflight: Inflight,
     upload: Option<Box<Upload>>,
 }
 
-/// A request of a device.
+/// The kind of request that an LwM2M device sends to the server.
 #[derive(Clone, Copy, PartialEq)]
 pub enum DeviceRequestKind {
     Register,
@@ -80,7 +80,7 @@ impl DeviceActivity {
     pub fn receive_response(&mut self, message: &Message, reply: ReplyTarget, turn: &mut DeviceEnvironment) -> bool {
         let Some(found) = self.inflight.find(message, turn) else { return false };
         if !self.receipts.has_capacity(turn) {
-            // Only a NON is lost for good. Retransmission brings every other kind of message again.
+            // Only a non-confirmable message is lost here, because the device retransmits all other kinds.
             if message.header.kind == Kind::NonConfirmable {
                 turn.drop_uplink("the device sends faster than the broker accepts");
             }
@@ -146,8 +146,8 @@ impl DeviceActivity {
         turn.set_memory_used(0);
     }
 
-    /// Updates the device's state after a reply. Queued commands are released only here, as a device expects its reply
-    /// first.
+    /// Updates the device's state after the gateway has replied to it. Queued commands are released only now, because a
+    /// device expects the reply to its request before any command.
     fn update_after_reply(&mut self, code: u8, turn: &mut DeviceEnvironment) {
         if code == code::CREATED {
             self.queue.begin_auto_observe(turn);

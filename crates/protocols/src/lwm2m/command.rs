@@ -24,7 +24,7 @@ pub struct Command {
     path: Box<str>,
     /// The application's own JSON fields, verbatim, each followed by a comma.
     pub(super) own_fields: Box<str>,
-    /// The length of `own_fields` without a final `seqNum`, which a notification replaces.
+    /// The length of `own_fields` without a trailing `seqNum`, for which each notification has its own value.
     pub(super) notified_bytes: usize,
     /// The JSON of `data`.
     pub(super) data: Box<str>,
@@ -106,7 +106,7 @@ impl Command {
             is_hex: kind.operation != Operation::Create
                 && fields.required_text("encoding").is_ok_and(|name| name == "hex"),
         };
-        let request = Request { observe: kind.observe, ..data.request(kind.operation)? };
+        let request = Request { observe: kind.observe, ..data.build_request(kind.operation)? };
         let path = data.reported_path(kind.operation)?.into();
         let member = |(key, value): (String, &RawValue)| format!("{}:{value},", Json::String(key));
         let sequence = fields.0.remove_entry("seqNum").map(member).unwrap_or_default();
@@ -115,7 +115,7 @@ impl Command {
         Ok((Command { kind, path, own_fields, notified_bytes, data: data_json.into() }, request))
     }
 
-    /// Returns the command that `lwm2m.auto_observe` stands for.
+    /// Returns the `observe` command that `lwm2m.auto_observe` sends for a path.
     pub fn observe(path: &str) -> Result<(Command, Request), InvalidCommand> {
         Command::parse(json!({"msgType": "observe", "data": {"path": path}}).to_string().as_bytes())
     }
@@ -146,7 +146,7 @@ impl Command {
     }
 
     /// Whether both commands are about the same observation.
-    pub fn same_target(&self, other: &Command) -> bool {
+    pub fn has_same_target(&self, other: &Command) -> bool {
         self.kind.operation == other.kind.operation && segments(&self.path).eq(segments(&other.path))
     }
 
@@ -164,19 +164,19 @@ struct CommandData<'a> {
 }
 
 impl CommandData<'_> {
-    fn request(&self, operation: Operation) -> Result<Request, InvalidCommand> {
+    fn build_request(&self, operation: Operation) -> Result<Request, InvalidCommand> {
         let to_path = |method| Request::new(method, &self.fields.required_text("path")?);
         Ok(match operation {
             Operation::Read => Request { accept: self.format()?.map(|format| format as u16), ..to_path(GET)? },
             Operation::Discover => Request { accept: Some(link::FORMAT), ..to_path(GET)? },
-            Operation::Write => self.write_request()?,
+            Operation::Write => self.build_write_request()?,
             Operation::WriteAttributes => Request { query: self.attribute_query()?, ..to_path(PUT)? },
             Operation::Execute => {
                 // EMQ X 4.4 treats the text `undefined` as no arguments.
                 let arguments = self.fields.text("args")?.filter(|text| text != "undefined");
                 to_path(POST)?.with_payload(Format::Text, arguments.unwrap_or_default().into())
             }
-            Operation::Create => self.create_request()?,
+            Operation::Create => self.build_create_request()?,
             Operation::Delete => to_path(DELETE)?,
             Operation::ReadComposite => {
                 let names: Vec<_> = self.paths()?.into_iter().map(|path| (path, Value::Absent)).collect();
@@ -198,7 +198,7 @@ impl CommandData<'_> {
         Ok(self.fields.text("path")?.or(self.fields.text("basePath")?).unwrap_or_else(|| "/".to_owned()))
     }
 
-    fn write_request(&self) -> Result<Request, InvalidCommand> {
+    fn build_write_request(&self) -> Result<Request, InvalidCommand> {
         let base = self.base_path()?;
         let (target, values) = match base.depth() {
             0 => {
@@ -217,7 +217,7 @@ impl CommandData<'_> {
         Ok(Request::new(method, &target.to_string())?.with_payload(format, format.write(target, &values)?))
     }
 
-    fn create_request(&self) -> Result<Request, InvalidCommand> {
+    fn build_create_request(&self) -> Result<Request, InvalidCommand> {
         let (target, content, format) = (self.base_path()?, self.content()?, self.format()?.unwrap_or(Format::Tlv));
         let is_resource_id =
             |entry: &RawJsonFields| entry.required_text("path").is_ok_and(|path| segments(&path).count() == 1);

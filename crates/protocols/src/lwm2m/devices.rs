@@ -81,13 +81,13 @@ impl Devices {
     }
 
     /// Returns a device that waits for its login under this name.
-    pub fn find_logging_in(&self, name: &str) -> Option<SessionId> {
+    pub fn find_pending_login(&self, name: &str) -> Option<SessionId> {
         let tag = name_tag(name);
         let all = self.logging_in.range((tag, SessionId(0))..=(tag, SessionId(u32::MAX)));
         all.map(|(_, it)| *it).find(|it| *self.slots[it.0 as usize].endpoint.name == *name)
     }
 
-    /// Returns the device whose name has this tag and which the peer may act for. Two names may have the same tag.
+    /// Finds the device whose name hash is `tag`, among those that the peer may act for. Two names may have the same hash.
     pub fn find_by_tag(&self, tag: u32, token: Token, from: &Peer) -> Option<SessionId> {
         let device = |it: &SessionId| &self.slots[it.0 as usize];
         let knows = |it: &SessionId| device(it).activity.as_ref().is_some_and(|it| it.inflight.has_token(token));

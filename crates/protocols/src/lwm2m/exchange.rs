@@ -18,10 +18,10 @@ use crate::coap::retransmission::{EXCHANGE_LIFETIME_MS, Retransmission, Retransm
 const WHOLE_BYTES_MAX: usize = 60_000;
 /// The largest payload without block-wise transfer over DTLS. One DTLS record holds 16,384 bytes.
 const WHOLE_DTLS_BYTES_MAX: usize = 16_000;
-/// A payload up to this size fits one Ethernet frame, so a device will answer even if it refuses the unsplit request too.
+/// Maximum payload that is resent without blocks after a 4.00. It fits one Ethernet frame, so the device will answer.
 const FRAME_BYTES_MAX: usize = 1_400;
-/// Extra rounds of five transmissions for each block after the first. Without them, long transfers on lossy links nearly
-/// always fail.
+/// Number of extra retransmission cycles (five transmissions each) for each block after the first. Without them, long
+/// transfers on lossy links nearly always fail.
 const SPARE_ROUNDS: u8 = 2;
 /// Maximum number of restarts. A transfer restarts if the value changes meanwhile, or if the device wants another block
 /// size.
@@ -38,7 +38,7 @@ pub struct Exchange {
     wait: ExchangeWait,
     transfer: TransferState,
     restarts: u8,
-    /// The Accept option: that of the command, or the format of a first block that later ones have lacked.
+    /// The Accept option: from the command, or else the format of the first block if later blocks came in another format.
     accept: Option<u16>,
     /// The bytes that transmissions have charged to the amplification limit, while the device has not answered.
     allowance_bytes: usize,
@@ -53,7 +53,7 @@ enum ExchangeWait {
         copies: Retransmission,
         spare_rounds: u8,
     },
-    /// Waits for the separate response. Other requests wait until `patience`, which becomes `None` after that time.
+    /// Waits for the separate response. Other requests are blocked until the time `patience`; it is `None` afterwards.
     Answer {
         until: Now,
         patience: Option<Now>,
@@ -129,7 +129,7 @@ impl Exchange {
                 (message.with_payload(part), block.number == 0)
             }
             TransferState::Answer(download) => {
-                // The payload of a FETCH selects the answer, so it is repeated unless it went in blocks (§3.3).
+                // A FETCH payload says what to return, so block requests repeat it, unless it was sent in blocks (§3.3).
                 let selection = Some(&*request.payload).filter(|it| it.len() <= Block::FIRST.size());
                 (
                     message.with_block(CoapOption::Block2, download.wanted).with_payload(selection.unwrap_or_default()),
@@ -142,8 +142,8 @@ impl Exchange {
         self.transmit_or_ping(turn);
     }
 
-    /// Transmits the request. A registration's address may be forged, so the amplification limit applies until it answers
-    /// (RFC 7252 §11.3).
+    /// Transmits the request, or a ping if the amplification limit is used up. That limit applies until the device has
+    /// answered, because the address of a registration may be forged (RFC 7252 §11.3).
     fn transmit_or_ping(&mut self, turn: &mut DeviceEnvironment) {
         let ExchangeWait::Ack { copies, .. } = &self.wait else { return };
         let (peer, bytes) = (turn.endpoint.peer, HEADER_BYTES + copies.datagram().len());
@@ -158,13 +158,13 @@ impl Exchange {
     }
 
     /// Refunds the transmitted bytes to the amplification limit, because the device has answered.
-    pub fn refund_allowance(&mut self, turn: &mut DeviceEnvironment) {
+    pub fn refund_amplification_limit(&mut self, turn: &mut DeviceEnvironment) {
         if let bytes @ 1.. = std::mem::take(&mut self.allowance_bytes) {
             turn.shared.allowance.refund(turn.endpoint.peer.ip, bytes);
         }
     }
 
-    /// Handles the answer to a ping. The request keeps its message id, as the device may have an earlier copy.
+    /// Handles the answer to a ping, and sends the request. Its message id stays, as the device may have an earlier copy.
     pub fn receive_pong(&mut self, turn: &mut DeviceEnvironment) {
         self.ping_id = None;
         if let ExchangeWait::Ack { copies, .. } = &mut self.wait {
@@ -187,8 +187,8 @@ impl Exchange {
         matches!(self.wait, ExchangeWait::Ack { .. } | ExchangeWait::Answer { patience: Some(_), .. })
     }
 
-    /// Counts a restart, and returns true if the request may be sent again after a refusal.
-    pub fn try_count_restart(&mut self) -> bool {
+    /// Counts a restart of the transfer, and returns true if the refused request may be sent again.
+    pub fn try_restart(&mut self) -> bool {
         let is_at_start = !matches!(self.transfer, TransferState::Request(block) if block.number > 0);
         self.restarts = self.restarts.saturating_add(1);
         is_at_start && !self.is_downloading() && self.restarts <= RESTARTS_MAX
@@ -232,11 +232,11 @@ impl Exchange {
     /// Returns the uplink message if this response ends the exchange. Otherwise the caller continues with
     /// [`Exchange::send`].
     pub fn receive(&mut self, message: &Message, turn: &mut DeviceEnvironment) -> Option<Uplink> {
-        if let Some(transfer) = self.next_upload(message, turn) {
+        if let Some(transfer) = self.next_upload_state(message, turn) {
             self.transfer = transfer;
             return None;
         }
-        if self.restart_in_one_format(message) {
+        if self.restart_with_accept_option(message) {
             return None;
         }
         let (code, observe) = (message.header.code, message.option_number(CoapOption::Observe));
@@ -246,7 +246,7 @@ impl Exchange {
         let outcome = if !code::is_success(code) {
             Err(code)
         } else if self.unfinished_block().is_some() {
-            // The device has mistaken one block for the whole value.
+            // The device has answered before the last block, so it has taken one block for the whole value.
             Err(code::INCOMPLETE)
         } else if self.is_downloading() || (is_part && reads) {
             self.receive_block(message, turn)
@@ -260,7 +260,7 @@ impl Exchange {
     /// it does so.
     ///
     /// Accept is not simply added to the later requests, because many devices demand the same options in all of them.
-    fn restart_in_one_format(&mut self, response: &Message) -> bool {
+    fn restart_with_accept_option(&mut self, response: &Message) -> bool {
         let TransferState::Answer(download) = &self.transfer else { return false };
         // In a more compact format the body is shorter, so the requested block may be beyond its end.
         let may_differ = matches!(response.header.code, code::BAD_OPTION | code::BAD_REQUEST)
@@ -333,7 +333,7 @@ impl Exchange {
     }
 
     /// Returns the part of the request to send next, if the response asks for another block or a restart.
-    fn next_upload(&mut self, response: &Message, turn: &DeviceEnvironment) -> Option<TransferState> {
+    fn next_upload_state(&mut self, response: &Message, turn: &DeviceEnvironment) -> Option<TransferState> {
         let (code, wish) = (response.header.code, response.block_option(CoapOption::Block1));
         if code == code::CONTINUE || (code::is_success(code) && wish.is_some()) {
             let block = self.unfinished_block()?;

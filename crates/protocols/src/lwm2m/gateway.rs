@@ -117,7 +117,7 @@ impl Machine for Gateway {
                     self.transfer_queued_commands(session, heir, now, fx);
                 }
                 self.remove_device_with(session, refusal_for_reason(reason), now, fx, |turn| {
-                    update_record_at_end(reason, turn)
+                    update_record_on_session_end(reason, turn)
                 });
             }
             Event::Unsubscribed { .. } | Event::Pong | Event::Capacity => {}
@@ -205,13 +205,13 @@ impl Gateway {
             if name.as_ref().is_some_and(|name| self.restore_for_datagram(name, from, datagram, now, fx)) {
                 return;
             }
-            sender = name.filter(|_| path == ["dp"]).and_then(|name| self.find_unindexed_sender(&name, from));
+            sender = name.filter(|_| path == ["dp"]).and_then(|name| self.find_sender_by_name(&name, from));
         }
         let (route, name) = (self.route_request(from, sender, request), endpoint_name(request));
         let mut key = if path.first() == Some(&"rd") {
             self.registration_key(from, datagram)
         } else {
-            // A Send names no device, and two devices behind one NAT may send the same bytes.
+            // The key includes the device name: an LwM2M Send has none, and devices behind one NAT may send equal bytes.
             let sender = sender.and_then(|it| self.devices.endpoint(it)).map_or("", |it| &it.name);
             self.shared.duplicates.key(from, &[datagram, b"\0", sender.as_bytes()].concat())
         };
@@ -221,14 +221,14 @@ impl Gateway {
         let reply = ReplyTarget::new(from, request, key);
         let code = match (route, self.shared.duplicates.find(key, now)) {
             (RequestRoute::Login, _) if self.logins.contains(from) => return,
-            // Repeating the remembered 2.01 would be wrong if the registration has ended since.
+            // A duplicate registration logs in again if its registration has ended. The cached 2.01 response would be wrong.
             (RequestRoute::Login, known) if known.is_none() || self.devices.find_by_name(name).is_none() => {
                 let Err((code, cause)) = self.log_in(from, datagram, request, now, fx) else { return };
                 self.shared.log_refusal(cause, name, from, now);
                 code
             }
             (_, Some(PENDING)) => return,
-            // Repeating the remembered 2.04 would hide that the registration has ended.
+            // The registration has ended, so a duplicate update gets the error and not the cached 2.04 response.
             (RequestRoute::Answer(code), Some(code::CHANGED)) => code,
             (_, Some(code)) | (RequestRoute::Answer(code), None) => code,
             (RequestRoute::Device(session, operation), None) => {
@@ -250,13 +250,13 @@ impl Gateway {
 
     /// Decides how to handle a request. Requests that LwM2M does not define get the same response codes as in EMQ X 4.4.
     fn route_request(&self, from: &Peer, sender: Option<SessionId>, request: &Message) -> RequestRoute {
-        // A registration as the first message over a new association begins a new session.
+        // If the first message over a new DTLS association is a registration, it begins a new session.
         let has_spoken =
             sender.and_then(|it| self.devices.endpoint(it)).is_some_and(|it| it.contact != ContactLevel::Handshake);
         let is_registered = |session: &SessionId| {
             self.devices.endpoint(*session).is_some_and(|it| it.phase == RegistrationPhase::Registered)
         };
-        // An address that belongs to one device must not act for another device.
+        // A request from the address of one device must not change the registration of another device.
         let own = |name| {
             self.devices.find_by_name(name).filter(|&it| {
                 sender.map_or_else(|| self.endpoint_if_movable_to(it, from).is_some(), |sender| sender == it)
@@ -299,7 +299,7 @@ impl Gateway {
             None => self
                 .devices
                 .find_by_peer(from)
-                .or_else(|| self.find_unindexed_sender(&self.endpoint_name_of_peer(from, fx)?, from)),
+                .or_else(|| self.find_sender_by_name(&self.endpoint_name_of_peer(from, fx)?, from)),
         };
         if session.is_none()
             && matches!(header.kind, Kind::Confirmable | Kind::NonConfirmable)
@@ -355,9 +355,9 @@ impl Gateway {
             return Err(refusal_for_reason(Reason::ServerBusy));
         }
         let mut endpoint = Endpoint::new(name, *from, now.plus(EXCHANGE_LIFETIME_MS), &mut self.shared);
-        // A device that repeats an ended registration has restarted its message ids, so its next requests are no duplicates
-        // either.
-        endpoint.messages = self.shared.duplicates.count_after_id_wrap(self.registration_key(from, datagram));
+        // A device that repeats the registration of an ended session has restarted its message ids. The message count is
+        // advanced, so that its next requests are not mistaken for duplicates.
+        endpoint.messages = self.shared.duplicates.count_past_duplicates(self.registration_key(from, datagram));
         let session = self.devices.insert(endpoint);
         if let Err(reason) = fx.open(session, from, &Login { client_id: name, version: &version, ..Login::default() }) {
             self.devices.remove(session);
@@ -373,7 +373,7 @@ impl Gateway {
     /// After the login and the subscription, indexes a device by name and address, and continues with its registration
     /// request.
     fn complete_login(&mut self, session: SessionId, now: Now, fx: &mut dyn Effects) {
-        let Some((peer, datagram)) = self.take_login(session) else { return };
+        let Some((peer, datagram)) = self.take_pending_login(session) else { return };
         if let Some(earlier) = self.devices.endpoint(session).and_then(|it| self.devices.find_by_name(&it.name)) {
             self.transfer_queued_commands(earlier, session, now, fx);
             self.remove_device(earlier, refusal_for_reason(Reason::SessionTakenOver), now, fx);
@@ -425,8 +425,8 @@ impl Gateway {
         last: impl FnOnce(&mut DeviceEnvironment),
     ) {
         if self.restorations.contains(session) {
-            self.refuse_restored(session, (code, cause), now, fx);
-        } else if let Some((peer, datagram)) = self.take_login(session)
+            self.handle_failed_restoration(session, (code, cause), now, fx);
+        } else if let Some((peer, datagram)) = self.take_pending_login(session)
             && let Ok(request) = Message::parse_leniently(&datagram)
         {
             self.shared.log_refusal(cause, endpoint_name(&request), &peer, now);
@@ -463,7 +463,10 @@ impl Gateway {
             return self.devices.remove(session);
         }
         let wake_at = activity.send_due_commands(turn);
-        self.timers.wake_by(session.0, saving::save_if_changed(activity, turn).map_or(wake_at, |at| at.min(wake_at)));
+        self.timers.schedule_at_latest(
+            session.0,
+            saving::save_if_changed(activity, turn).map_or(wake_at, |at| at.min(wake_at)),
+        );
         let (bytes, new) = (activity.shrink_and_count_bytes(), address(turn.endpoint));
         turn.set_memory_used(bytes);
         if bytes == 0 {
@@ -474,7 +477,7 @@ impl Gateway {
         }
     }
 
-    fn take_login(&mut self, session: SessionId) -> Option<(Peer, Box<[u8]>)> {
+    fn take_pending_login(&mut self, session: SessionId) -> Option<(Peer, Box<[u8]>)> {
         let peer = self.devices.endpoint(session).filter(|it| it.phase == RegistrationPhase::LoggingIn)?.peer;
         Some((peer, self.logins.take(&peer)?))
     }
@@ -496,7 +499,7 @@ fn request_path(request: &Message) -> Vec<&str> {
 
 /// Updates the stored registration after the broker has ended the session. The record is removed if an operator ended it, or
 /// access is denied.
-fn update_record_at_end(reason: Reason, turn: &mut DeviceEnvironment) {
+fn update_record_on_session_end(reason: Reason, turn: &mut DeviceEnvironment) {
     if turn.endpoint.phase != RegistrationPhase::Registered {
         return;
     }

@@ -29,14 +29,14 @@ pub fn check_name(
         IdentityCheck::Off => Ok(()),
         IdentityCheck::Warn => {
             shared.warnings.log("an LwM2M device has the name of another", MISMATCH, name, identity, now);
-            shared.storage.store.iter_mut().for_each(|store| store.report_mismatch(name, identity));
+            shared.storage.store.iter_mut().for_each(|store| store.report_identity_mismatch(name, identity));
             Ok(())
         }
     }
 }
 
-/// Stops a device without a credential from taking a name registered with one. `current` is that registration's peer on this
-/// node.
+/// Keeps a device without a DTLS credential from taking an endpoint name that was registered with a credential. `current` is
+/// the peer of that registration on this node.
 pub fn check_without_credential(
     name: &str,
     peer: &Peer,

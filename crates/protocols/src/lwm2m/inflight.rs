@@ -76,7 +76,7 @@ impl Inflight {
             return found.filter(|_| is_accepted);
         }
         let is_observed = self.observations.find(header.token).is_some();
-        // A notification is not the answer to a cancellation, nor to a request whose ACK may still bring the answer.
+        // A notification cannot answer a cancellation, or a request that still awaits its ACK with a piggybacked answer.
         let notifies = is_observed && message.option_number(CoapOption::Observe).is_some_and(|number| number > 0);
         let fits = |it: &Exchange| {
             it.token == header.token
@@ -100,18 +100,20 @@ impl Inflight {
         let header = message.header;
         let number = message.option_number(CoapOption::Observe).filter(|_| code::is_success(header.code));
         turn.record_contact(ContactLevel::Answered);
-        self.exchanges.iter_mut().for_each(|exchange| exchange.refund_allowance(turn));
+        self.exchanges.iter_mut().for_each(|exchange| exchange.refund_amplification_limit(turn));
         let (mut exchange, is_late) = match found {
             ResponseTarget::Ping(index) => {
                 self.exchanges[index].receive_pong(turn);
                 return None;
             }
-            ResponseTarget::Exchange(index) if header.code == code::UNAVAILABLE && self.postpone(index) => {
+            ResponseTarget::Exchange(index)
+                if header.code == code::UNAVAILABLE && self.defer_refused_request(index) =>
+            {
                 reply.send(code::CHANGED, turn);
                 return None;
             }
             ResponseTarget::Exchange(index) if header.code == code::EMPTY => {
-                return self.receive_empty(index, header.kind, turn);
+                return self.receive_empty_message(index, header.kind, turn);
             }
             ResponseTarget::Exchange(index) if self.exchanges[index].is_for_earlier_block(message) => {
                 reply.send(code::CHANGED, turn);
@@ -148,12 +150,12 @@ impl Inflight {
             } else if !is_late {
                 observation.record_value(number, turn.now);
             }
-            // The device serves only the blocks of its current value, so an observation has one download at most.
+            // A device serves blocks only of its current value, so each observation has at most one block-wise download.
             if !is_late || uplink.is_none() {
                 let is_rival = |it: &mut Exchange| {
                     it.is_downloading()
                         && it.order.command.starts_observation()
-                        && it.order.command.same_target(command)
+                        && it.order.command.has_same_target(command)
                 };
                 for _ in self.exchanges.extract_if(.., is_rival) {
                     turn.drop_uplink("another notification has come before its last block");
@@ -184,9 +186,9 @@ impl Inflight {
 
     /// Defers a request that the device has refused because it is sending a notification in blocks. Returns false if there
     /// is no such notification, or if the request may not be repeated.
-    fn postpone(&mut self, index: usize) -> bool {
+    fn defer_refused_request(&mut self, index: usize) -> bool {
         let is_crossed = self.exchanges.iter().any(|it| it.is_deferred() && it.is_downloading());
-        if !is_crossed || !self.exchanges[index].try_count_restart() {
+        if !is_crossed || !self.exchanges[index].try_restart() {
             return false;
         }
         self.exchanges[index].defer_send();
@@ -194,7 +196,7 @@ impl Inflight {
         true
     }
 
-    fn receive_empty(&mut self, index: usize, kind: Kind, turn: &mut DeviceEnvironment) -> Option<Uplink> {
+    fn receive_empty_message(&mut self, index: usize, kind: Kind, turn: &mut DeviceEnvironment) -> Option<Uplink> {
         if kind == Kind::Reset {
             let exchange = self.exchanges.remove(index);
             exchange.report_failure(CommandFailure::RESET, turn);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::datagram::Peer;
 
-/// Only the bytes beyond this size count, so long datagrams of unverified peers cannot keep out ordinary registrations.
+/// Only bytes beyond this datagram size count for the limit, so that long datagrams cannot keep out normal registrations.
 const ORDINARY_BYTES: usize = 1_500;
 const EXCESS_BYTES_MAX: usize = 16 << 20;
 

@@ -46,7 +46,7 @@ impl Objects {
                 objects.resources.insert((object, id), (None, resource));
             }
         }
-        // EMQ X 4.4 ships no file for this object, so its REST API shows the path in place of a name.
+        // EMQ X 4.4 has no definition file for object 4, so its REST API shows the path in place of a name.
         objects.names.remove(&4);
         objects
     }
@@ -62,8 +62,8 @@ impl Objects {
         if added.names.is_empty() {
             return Err("no <Object> in <LWM2M>".to_owned());
         }
-        added.names.into_iter().for_each(|(id, name)| keep_newest(&mut self.names, id, name));
-        added.resources.into_iter().for_each(|(id, one)| keep_newest(&mut self.resources, id, one));
+        added.names.into_iter().for_each(|(id, name)| insert_if_newer_version(&mut self.names, id, name));
+        added.resources.into_iter().for_each(|(id, one)| insert_if_newer_version(&mut self.resources, id, one));
         Ok(())
     }
 
@@ -72,12 +72,12 @@ impl Objects {
         let version = child_text(node, "ObjectVersion");
         let (major, minor) = version.split_once('.').unwrap_or((&version, ""));
         let version = Some((major.parse().unwrap_or(1), minor.parse().unwrap_or(0)));
-        keep_newest(&mut self.names, object, (version, child_text(node, "Name")));
+        insert_if_newer_version(&mut self.names, object, (version, child_text(node, "Name")));
         for item in children(node, "Resources").flat_map(|resources| children(resources, "Item")) {
             let id = parse_id(item, "ID", item.attribute("ID").unwrap_or_default())?;
             let resource =
                 Resource::new(&child_text(item, "Name"), &child_text(item, "Operations"), &child_text(item, "Type"));
-            keep_newest(&mut self.resources, (object, id), (version, resource));
+            insert_if_newer_version(&mut self.resources, (object, id), (version, resource));
         }
         Ok(())
     }
@@ -108,7 +108,7 @@ impl Resource {
     }
 }
 
-fn keep_newest<K: Ord, T>(table: &mut BTreeMap<K, (Version, T)>, key: K, new: (Version, T)) {
+fn insert_if_newer_version<K: Ord, T>(table: &mut BTreeMap<K, (Version, T)>, key: K, new: (Version, T)) {
     if table.get(&key).is_none_or(|(version, _)| *version <= new.0) {
         table.insert(key, new);
     }

@@ -11,7 +11,7 @@ use super::turn::DeviceEnvironment;
 use crate::coap::message::Token;
 
 const OBSERVATIONS_MAX: usize = 1_000;
-/// Observe numbers have 24 bits. They show the order of notifications only within `ORDERED_MS` (§3.4).
+/// Observe sequence numbers have 24 bits. They order only notifications that arrive within `ORDERED_MS` (§3.4).
 const NUMBERS: u32 = 1 << 24;
 const ORDERED_MS: u64 = 128_000;
 
@@ -24,7 +24,7 @@ pub struct Observations {
 }
 
 pub struct Observation {
-    /// The command whose fields the notifications repeat.
+    /// The `observe` command. Each notification repeats its JSON fields.
     pub order: Arc<PreparedCommand>,
     /// The Observe number and the arrival time of the newest notification.
     newest: Option<(u32, Now)>,
@@ -40,7 +40,7 @@ impl Observations {
         let command = &order.command;
         if order.request.observe.is_some()
             && let Some(known) =
-                self.list.iter_mut().find(|it| !it.is_cancelled && it.order.command.same_target(command))
+                self.list.iter_mut().find(|it| !it.is_cancelled && it.order.command.has_same_target(command))
         {
             known.is_cancelled = command.cancels_observation();
             if order.origin.is_some() && known.order.command != *command {

@@ -18,7 +18,7 @@ use super::turn::{DeviceEnvironment, RegistrationPhase};
 const PACE_MS: u64 = 100;
 const AUTO_OBSERVE_DELAY_MS: u64 = 2_000;
 const AUTOMATIC_ORDERS_MAX: usize = 1_024;
-/// A placeholder time for an automatic observation that waits for the device's next contact.
+/// A sentinel time which means that the next automatic observation waits for the device's next message.
 const AT_CONTACT: Now = Now(u64::MAX);
 
 /// The commands of a device that have not been sent.
@@ -90,7 +90,7 @@ impl CommandQueue {
             (self.released, turn.endpoint.awake_until) = (0, turn.now);
             return;
         }
-        // If each overdue command had its own timeout, the last ones would run hours after their senders have given up.
+        // Drops all overdue commands at once. With one timeout after another, the last would run hours too late.
         for _ in 0..self.overdue {
             if let Some(QueuedCommand { order, .. }) = self.pop() {
                 turn.drop_prepared_command(&order, CommandFailure::TIMED_OUT);

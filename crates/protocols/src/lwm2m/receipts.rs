@@ -64,7 +64,7 @@ impl UnconfirmedUplinks {
             _ if !reason.is_error() && receipt.topic == DeviceTopic::Register => code::CREATED,
             _ if !reason.is_error() => code::CHANGED,
             _ if code::is_request(receipt.reply.header.code) => code::UNAVAILABLE,
-            // A reset would end the observation, whereas silence makes the device try again.
+            // Sends no reply, so that the device retransmits. A Reset would end the observation.
             _ => {
                 receipt.kept_until = Some(turn.now.plus(EXCHANGE_LIFETIME_MS));
                 return None;

@@ -19,8 +19,8 @@ pub const LINKS_BYTES_MAX: usize = 64 << 10;
 const PARAMETERS_BYTES_MAX: usize = 4 << 10;
 /// The standard's value for a missing `lt`, in seconds.
 const LIFETIME_DEFAULT: u64 = 86_400;
-/// The size at which the text pool is full. It then still takes short texts, so devices with long ones cannot lock out the
-/// others.
+/// The size limit of the pool of interned registration texts. A full pool still accepts short texts, so that devices with
+/// long texts cannot lock out other devices.
 const POOL_BYTES_MAX: usize = 64 << 20;
 const SHORT_TEXT_BYTES: usize = 1 << 10;
 

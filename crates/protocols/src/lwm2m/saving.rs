@@ -8,8 +8,8 @@ use super::storage::PendingWrite;
 use super::store::{Record, address_hash, record_key};
 use super::turn::DeviceEnvironment;
 
-/// A NAT may give a device a new port for each notification, so only the first address change in this period is written at
-/// once.
+/// Minimum time between two writes of a device's changed address, because a NAT may give the device a new port for each
+/// notification. The first change is written at once.
 const MOVE_PAUSE_SECS: u32 = 3_600;
 
 /// Runs after each input, and starts to write a changed device to the store. Returns the time of a postponed address write,
@@ -34,7 +34,7 @@ pub fn save_if_changed(activity: &DeviceActivity, turn: &mut DeviceEnvironment) 
 fn build_record(activity: &DeviceActivity, turn: &mut DeviceEnvironment) -> Option<Record> {
     let (endpoint, storage) = (&*turn.endpoint, &turn.shared.storage);
     let peer = endpoint.peer;
-    // A device may close its association while it sleeps.
+    // The credential may have to come from the stored record, as a device may close its DTLS association while it sleeps.
     let earlier =
         || storage.find_by_name(&endpoint.name).filter(|(_, it)| it.peer.credential == peer.credential)?.1.proof;
     let proof = if peer.credential.is_some() { Some(turn.fx.dtls_credential(&peer).or_else(earlier)?) } else { None };

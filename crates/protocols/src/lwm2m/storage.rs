@@ -82,7 +82,7 @@ impl Storage {
         }
     }
 
-    /// Schedules the removal of an expired device's record, unless another node or an earlier run may have renewed it.
+    /// Schedules the removal of an expired device's record, unless the device last contacted another node or process.
     pub fn remove_expired_record(&mut self, session: SessionId, name: &str) {
         let home = self.store.as_ref().map(|store| store.home());
         if !self.unheard.contains_key(&session)
@@ -92,7 +92,7 @@ impl Storage {
         }
     }
 
-    /// Records the first contact from a restored device, which makes this node the device's home node.
+    /// Records the first message from a restored device, which makes this node responsible for it (its home node).
     pub fn record_first_contact(&mut self, session: SessionId) {
         let home = self.store.as_ref().map(|store| store.home());
         if self.unheard.remove(&session).is_some_and(|source| Some(source.home) != home) {

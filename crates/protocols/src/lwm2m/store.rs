@@ -10,7 +10,7 @@ const TAG_DIGITS: usize = 8;
 
 /// The store of LwM2M registrations, with one record for each endpoint name.
 pub trait Store: Send {
-    /// The [`Record::home`] of this node.
+    /// The hash of this node's name, as it is stored in [`Record::home`].
     fn home(&self) -> u64;
 
     /// Returns the records that have not expired. This gateway's own writes are visible as soon as they begin.
@@ -28,8 +28,8 @@ pub trait Store: Send {
     /// Returns whether the cluster was first installed with release 0.4 or later; `None` while the node cannot tell.
     fn is_new_installation(&self) -> Option<bool>;
 
-    /// Raises the alarm about a device that has registered under another name than that of its credential.
-    fn report_mismatch(&mut self, endpoint: &str, identity: &str);
+    /// Raises the alarm about a device whose endpoint name differs from the name in its DTLS credential.
+    fn report_identity_mismatch(&mut self, endpoint: &str, identity: &str);
 }
 
 /// A selection of records.

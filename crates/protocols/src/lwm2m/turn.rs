@@ -1,4 +1,4 @@
-//! The surroundings of one device while it handles one input: its registration, its session, and the tables of the gateway.
+//! The environment of one device while it handles one input: its registration, its session, and the gateway's tables.
 
 use std::fmt::Display;
 use std::net::IpAddr;
@@ -156,11 +156,11 @@ pub fn tag_from_token(token: Token) -> Option<u32> {
     token.as_bytes().last_chunk().map(|bytes| u32::from_be_bytes(*bytes))
 }
 
-/// The state that a device also has while it is idle.
+/// The permanent state of a registered device, which exists even while the device is idle.
 pub struct Endpoint {
     pub name: Box<str>,
     pub peer: Peer,
-    /// False during the login, and once a NAT has given the port to another device. Commands then wait.
+    /// Whether the device's address is valid: not during the login, or after a NAT has reassigned it. Commands wait then.
     pub owns_address: bool,
     /// The IP address that replaces `%a` in topics. The topics stay the same when the device moves.
     pub first_ip: IpAddr,
@@ -172,7 +172,7 @@ pub struct Endpoint {
     /// The number of messages from the device, used to distinguish a wrapped message id from a duplicate.
     pub messages: u32,
     pub contact: ContactLevel,
-    /// True if the store has an earlier address. The new address may be written from the second `move_due_secs` on.
+    /// True if the stored address is outdated. The new address may be written at the time `move_due_secs` or later.
     pub has_moved: bool,
     pub move_due_secs: u32,
     held_bytes: u32,

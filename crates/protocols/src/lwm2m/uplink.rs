@@ -94,7 +94,7 @@ pub fn from_send_request(
         return Err(BAD_REQUEST);
     }
     let mut json = br#"{"msgType":"send","data":{"reqPath":"/""#.to_vec();
-    // A Send gets the same fields as a notification, so an application that reads the notify topic can parse it.
+    // A Send operation gets the same JSON fields as a notification, so that readers of the notify topic can parse it.
     append_code(&mut json, CONTENT);
     append_content(&mut json, bytes_max, |out| format.read("/", payload, objects, out))?;
     json.extend(b"}}");

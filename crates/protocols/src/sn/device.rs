@@ -17,12 +17,12 @@ use super::will::WillParts;
 use crate::datagram::Peer;
 use crate::session::{EndReason, Event, LossReason, Request, SessionId};
 
-/// Maximum bytes of all datagrams that wait for logins, and the bytes that each login may use even when that limit is
-/// reached.
+/// Maximum total bytes of the datagrams that wait for pending logins. Each login may use `UNVERIFIED_BYTES_GRANTED` even
+/// when this limit is reached.
 const UNVERIFIED_BYTES_MAX: usize = 16 << 20;
 const UNVERIFIED_BYTES_GRANTED: usize = 1 << 10;
-/// Above this memory use of the gateway, a QoS 1 or 2 message is not dropped but ends the connection, and stays in the
-/// session.
+/// If the gateway uses more memory than this, a new QoS 1 or 2 message closes the device's connection. The message is not
+/// dropped, but stays in the session.
 const INFLIGHT_BYTES_MAX: usize = 4 * GATEWAY_BYTES_MAX;
 
 pub struct Device {
@@ -50,15 +50,15 @@ pub struct Device {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Reachability {
     Attached,
-    /// Another device has sent from that address since.
+    /// Another device has taken over the address of this device.
     Displaced,
-    /// A pseudo-device that stands for all senders of QoS -1 at that IP address. Nothing is sent to it.
+    /// A pseudo-device that stands for all senders of QoS -1 messages at one IP address. Nothing is sent to it.
     Connectionless,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum State {
-    /// The login is pending. `displaced` is the device that had the address before, and gets it back if the login fails.
+    /// The login is pending. `displaced` is the previous owner of the address, which gets it back if the login fails.
     LoggingIn {
         displaced: Option<SessionId>,
     },
@@ -85,7 +85,7 @@ impl State {
 enum PendingMessagesProbe {
     None,
     Sent,
-    /// A message has arrived since the Ping was sent, and more may be queued behind it.
+    /// A message has arrived since the Ping was sent to the broker, so more messages may be queued there.
     Outdated,
 }
 
@@ -121,7 +121,7 @@ impl Device {
         matches!(self.state, State::LoggingIn { .. })
     }
 
-    pub fn is_sleeper(&self) -> bool {
+    pub fn is_in_sleep_mode(&self) -> bool {
         matches!(self.state, State::Asleep { .. } | State::Awake { .. })
     }
 
@@ -132,7 +132,7 @@ impl Device {
     }
 
     /// Answers a CONNECT without a new login.
-    pub fn reconnect(&mut self, handshake: Handshake, io: &mut DeviceIo<'_>) {
+    pub fn reconnect_without_login(&mut self, handshake: Handshake, io: &mut DeviceIo<'_>) {
         if handshake
             .will
             .is_some_and(|will| !io.fx.has_capacity(io.session) || self.set_will(will, io) != code::ACCEPTED)
@@ -153,7 +153,7 @@ impl Device {
     }
 
     /// Sends the datagrams that have waited for a write to disk. A sleep period starts only when its confirmation is sent.
-    pub fn send_withheld(&mut self, held: &[Vec<u8>], io: &mut DeviceIo<'_>) {
+    pub fn send_withheld_datagrams(&mut self, held: &[Vec<u8>], io: &mut DeviceIo<'_>) {
         held.iter().filter_map(|datagram| Packet::decode(datagram)).for_each(|packet| io.send(packet));
         if let State::Asleep { .. } = self.state {
             self.heard_at = io.now;
@@ -198,8 +198,10 @@ impl Device {
             && !io.is_saving()
             && match packet {
                 Packet::Pingreq { .. } => true,
-                // Otherwise the next connection would begin with a PUBREL that the device does not expect.
-                Packet::Disconnect { .. } if self.outgoing.as_deref().is_some_and(OutgoingMessages::owes_pubcomp) => {
+                // A DISCONNECT waits for the broker's PUBREL. Otherwise the next connection would begin with that PUBREL.
+                Packet::Disconnect { .. }
+                    if self.outgoing.as_deref().is_some_and(OutgoingMessages::awaits_broker_pubrel) =>
+                {
                     false
                 }
                 Packet::Disconnect { .. } => self.incoming.is_idle(),
@@ -255,7 +257,7 @@ impl Device {
         if will.bytes() > self.will.as_deref().map_or(0, WillParts::bytes) && !io.has_memory_for(will.bytes()) {
             return code::CONGESTION;
         }
-        io.request(Request::SetWill(will.complete_will()));
+        io.request(Request::SetWill(will.will_if_complete()));
         self.will = will.boxed_unless_empty();
         if let Some(sleep) = self.topics.last_sleep() {
             self.topics.record_sleep(sleep.seconds, self.will.as_deref(), io);
@@ -307,7 +309,7 @@ impl Device {
     }
 
     fn deliver(&mut self, message: &Publish<'_>, io: &mut DeviceIo<'_>) -> Result<(), EndReason> {
-        // In EMQ X 4.4 a PUBACK precedes the echo of its message and any reply. Blocking firmware relies on that.
+        // Messages wait for the PUBACK of the device's own PUBLISH, as in EMQ X 4.4. Blocking firmware relies on that.
         if self.incoming.awaits_publish_ack() {
             if outgoing::has_memory_for(message, io) {
                 let outgoing = self.outgoing.get_or_insert_default();
@@ -441,7 +443,7 @@ impl Device {
             io.send(Packet::DISCONNECT);
         }
         io.peer = None;
-        while self.outgoing.as_mut().is_some_and(|outgoing| outgoing.drop_oldest(LossReason::Expired, io)) {}
+        while self.outgoing.as_mut().is_some_and(|outgoing| outgoing.drop_oldest_qos0(LossReason::Expired, io)) {}
         while !self.is_logging_in()
             && let Some(datagram) = self.backlog.as_deref_mut().and_then(Backlog::pop)
             && let Some(packet) = Packet::decode(&datagram)

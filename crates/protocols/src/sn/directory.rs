@@ -88,7 +88,7 @@ impl DeviceDirectory {
     }
 
     /// Makes a device that has logged in the owner of its client id.
-    pub fn claim_client_id(&mut self, session: SessionId) {
+    pub fn index_by_client_id(&mut self, session: SessionId) {
         let name = |session: &SessionId| self.devices[session.0 as usize].client_id.as_bytes();
         let hash = |session: &SessionId| self.seed.hash_one(name(session));
         if !name(&session).is_empty() {

@@ -58,8 +58,8 @@ impl Gateway {
             Some((_, device)) if device.is_logging_in() => {}
             // Firmware written for EMQ X 4.4 expects a CONNECT to end the sleep and keep the session, whatever its flags
             // say.
-            Some((session, device)) if device.is_sleeper() && device.client_id == new.client_id => {
-                self.run_device(session, now, fx, |device, io| device.reconnect(new, io));
+            Some((session, device)) if device.is_in_sleep_mode() && device.client_id == new.client_id => {
+                self.run_device(session, now, fx, |device, io| device.reconnect_without_login(new, io));
             }
             _ if new.flags.has(Flags::WILL) => {
                 // A duplicate of the CONNECT may arrive after WILLTOPIC, so keep the parts of the will received so far.
@@ -109,13 +109,12 @@ impl Gateway {
 
     fn log_in(&mut self, from: &Peer, new: Handshake, now: Now, fx: &mut dyn Effects) {
         let repeated = self.devices.find_by_peer(from).filter(|(_, device)| device.is_repeated_connect(&new));
-        let woken = self
-            .devices
-            .find_by_client_id(new.client_id.as_bytes())
-            .filter(|(_, device)| device.is_sleeper() && device.peer.may_move_to(from) && !new.flags.has(Flags::CLEAN));
+        let woken = self.devices.find_by_client_id(new.client_id.as_bytes()).filter(|(_, device)| {
+            device.is_in_sleep_mode() && device.peer.may_move_to(from) && !new.flags.has(Flags::CLEAN)
+        });
         if let Some((session, _)) = repeated.or(woken) {
             self.move_to_address(session, from, fx);
-            self.run_device(session, now, fx, |device, io| device.reconnect(new, io));
+            self.run_device(session, now, fx, |device, io| device.reconnect_without_login(new, io));
         } else if let Err(reason) = self.open_session(from, Reachability::Attached, new, now, fx) {
             tracing::debug!(peer = %from.address(), ?reason, "an MQTT-SN device was refused");
             fx.send(from, REFUSAL.encode(&mut self.shared.buffer));
@@ -124,7 +123,7 @@ impl Gateway {
 
     /// Begins the login of a sleeping device whose persistent session may be on any node. Returns false if no login has
     /// begun.
-    fn wake_stored_sleeper(&mut self, from: &Peer, client_id: &str, now: Now, fx: &mut dyn Effects) -> bool {
+    fn log_in_sleeping_device(&mut self, from: &Peer, client_id: &str, now: Now, fx: &mut dyn Effects) -> bool {
         TopicIdTable::stored_sleep(client_id, &self.shared).is_some_and(|sleep| {
             let (client_id, will) = (client_id.into(), Some(sleep.will));
             let new = Handshake { client_id, will, is_wake_up: true, ..Handshake::default() };
@@ -153,7 +152,7 @@ impl Gateway {
             is_persistent: !new.flags.has(Flags::CLEAN) && !new.client_id.is_empty(),
             keep_alive: new.keep_alive,
             inflight_max: Some(1),
-            will: new.will.as_ref().and_then(WillParts::complete_will),
+            will: new.will.as_ref().and_then(WillParts::will_if_complete),
             version: "1",
             ..Login::default()
         };
@@ -177,8 +176,11 @@ impl Gateway {
         if !self.shared.settings.enable_qos3 {
             return None;
         }
-        let own =
-            self.devices.find_by_peer(from).filter(|(_, device)| !device.is_sleeper()).map(|(session, _)| session);
+        let own = self
+            .devices
+            .find_by_peer(from)
+            .filter(|(_, device)| !device.is_in_sleep_mode())
+            .map(|(session, _)| session);
         own.or(self.devices.connectionless_session(from.ip)).or_else(|| {
             topic_name(flags, &topic_id.to_be_bytes(), &TopicIdTable::default(), &self.shared.settings).ok()?;
             if let Some(surplus) = self.devices.connectionless_to_evict(from.ip) {
@@ -203,7 +205,7 @@ impl Gateway {
     }
 
     /// Returns the device that has lost its address to the pending login of `session`.
-    fn displaced_by(&mut self, session: SessionId) -> Option<(SessionId, &mut Device)> {
+    fn device_displaced_by(&mut self, session: SessionId) -> Option<(SessionId, &mut Device)> {
         let Device { state: State::LoggingIn { displaced: Some(old) }, reach: Reachability::Attached, peer, .. } =
             *self.devices.device(session)?
         else {
@@ -213,7 +215,7 @@ impl Gateway {
     }
 
     fn handle_session_end(&mut self, session: SessionId, now: Now, fx: &mut dyn Effects) {
-        let displaced = self.displaced_by(session).map(|(old, _)| old);
+        let displaced = self.device_displaced_by(session).map(|(old, _)| old);
         let Some(device) = self.remove(session).filter(|device| device.reach == Reachability::Attached) else {
             return;
         };
@@ -221,7 +223,7 @@ impl Gateway {
         fx.send(&device.peer, packet.encode(&mut self.shared.buffer));
         if let Some(old) = displaced {
             self.devices.assign_address(old, &device.peer);
-            self.timers.wake_by(old.0, now);
+            self.timers.schedule_at_latest(old.0, now);
         }
     }
 
@@ -256,7 +258,7 @@ impl Gateway {
         *memory_counter(&mut self.shared, state) -= bytes;
         *memory_counter(&mut self.shared, device.state) += device.counted_bytes as usize;
         match outcome {
-            Ok(Some(at)) => self.timers.wake_by(session.0, at),
+            Ok(Some(at)) => self.timers.schedule_at_latest(session.0, at),
             Ok(None) => {}
             Err(_) => drop(self.remove(session)),
         }
@@ -289,7 +291,7 @@ impl Machine for Gateway {
                 self.devices.find_by_client_id(client_id.as_bytes()).filter(|(_, it)| it.peer.may_move_to(from));
             match known.map(|(session, _)| session) {
                 Some(session) => self.move_to_address(session, from, fx),
-                None if self.wake_stored_sleeper(from, &client_id, now, fx) => return,
+                None if self.log_in_sleeping_device(from, &client_id, now, fx) => return,
                 None => {}
             }
         }
@@ -328,9 +330,9 @@ impl Machine for Gateway {
         match event {
             Event::Ended(_) => return self.handle_session_end(session, now, fx),
             Event::Connected { .. } => {
-                self.devices.claim_client_id(session);
+                self.devices.index_by_client_id(session);
                 // A displaced device that sleeps keeps its session, because it may still wake up on another port.
-                if let Some((old, _)) = self.displaced_by(session).filter(|(_, old)| !old.is_sleeper()) {
+                if let Some((old, _)) = self.device_displaced_by(session).filter(|(_, old)| !old.is_in_sleep_mode()) {
                     self.try_run_device(old, now, fx, |_, _| Err(EndReason::Lost));
                 }
             }
@@ -347,8 +349,8 @@ impl Machine for Gateway {
             self.advertise_at = Some(now.plus(u64::from(seconds) * 1_000));
         }
         self.handshakes.expire(now);
-        while let Some((session, held)) = self.shared.storage.next_saved(now) {
-            self.run_device(session, now, fx, |device, io| device.send_withheld(&held, io));
+        while let Some((session, held)) = self.shared.storage.next_finished_write(now) {
+            self.run_device(session, now, fx, |device, io| device.send_withheld_datagrams(&held, io));
         }
         for _ in 0..TIMERS_PER_CALL {
             let Some(key) = self.timers.pop(now) else { break };

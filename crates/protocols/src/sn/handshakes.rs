@@ -10,7 +10,7 @@ use super::packet::Flags;
 use super::will::WillParts;
 use crate::datagram::Peer;
 
-/// The overhead of the tables, which is added to the texts of each handshake when memory is counted.
+/// The fixed memory overhead of one handshake in the tables, which is counted in addition to its texts.
 const ENTRY_BYTES: usize = 512;
 const BYTES_MAX: usize = 32 << 20;
 const ADDRESS_BYTES_MAX: usize = 8 << 20;

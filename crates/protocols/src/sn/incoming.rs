@@ -45,7 +45,7 @@ impl IncomingRequests {
             Packet::Register { id, topic, .. } => {
                 let is_filter = topic.contains(&b'+') || topic.contains(&b'#');
                 let topic_id = if is_filter { 0 } else { topics.register(topic, io).unwrap_or(0) };
-                topics.mark(topic_id, TopicFlag::Known, io);
+                topics.set_flag(topic_id, TopicFlag::Known, io);
                 let code = if topic_id == 0 { code::NOT_SUPPORTED } else { code::ACCEPTED };
                 io.send(Packet::Regack { topic_id, id, code });
             }
@@ -75,7 +75,7 @@ impl IncomingRequests {
                     return io.send(Packet::Unsuback { id });
                 };
                 let packet_id =
-                    self.add_pending(ExpectedAnswer::Unsuback, topics.id(filter.as_bytes(), io).unwrap_or(0), id);
+                    self.add_pending(ExpectedAnswer::Unsuback, topics.topic_id(filter.as_bytes(), io).unwrap_or(0), id);
                 io.request(Request::Unsubscribe { packet_id, filter });
             }
             _ => {}
@@ -138,8 +138,8 @@ impl IncomingRequests {
         } else {
             predefined_id(flags, topic).unwrap_or(0)
         };
-        topics.mark(topic_id, TopicFlag::Known, io);
-        topics.mark(topic_id, TopicFlag::Subscribed, io);
+        topics.set_flag(topic_id, TopicFlag::Known, io);
+        topics.set_flag(topic_id, TopicFlag::Subscribed, io);
         let options = SubscriptionOptions { qos: flags.qos(), ..SubscriptionOptions::default() };
         let packet_id = self.add_pending(ExpectedAnswer::Suback, topic_id, id);
         io.request(Request::Subscribe { packet_id, filter, options, subscription_id: None });
@@ -174,16 +174,16 @@ impl IncomingRequests {
             }
             Event::Ack { .. } => Packet::Puback { topic_id, id, code: code::CONGESTION },
             Event::Subscribed { outcome: Ok(qos), .. } => {
-                topics.mark(topic_id, TopicFlag::Subscribed, io);
+                topics.set_flag(topic_id, TopicFlag::Subscribed, io);
                 Packet::Suback { flags: Flags::new(qos, TopicKind::Normal), topic_id, id, code: code::ACCEPTED }
             }
             Event::Subscribed { .. } => {
-                topics.unmark(topic_id, TopicFlag::Subscribed, io);
-                topics.unmark(topic_id, TopicFlag::Known, io);
+                topics.clear_flag(topic_id, TopicFlag::Subscribed, io);
+                topics.clear_flag(topic_id, TopicFlag::Known, io);
                 Packet::Suback { flags: Flags(0), topic_id, id, code: code::NOT_SUPPORTED }
             }
             _ => {
-                topics.unmark(topic_id, TopicFlag::Subscribed, io);
+                topics.clear_flag(topic_id, TopicFlag::Subscribed, io);
                 Packet::Unsuback { id }
             }
         };
@@ -234,7 +234,7 @@ pub fn topic_name<'a>(
     let name = match flags.topic_kind() {
         TopicKind::Short => field,
         TopicKind::Reserved => return Err(code::NOT_SUPPORTED),
-        kind => topics.name(kind, u16::from_be_bytes(*field), settings).ok_or(code::INVALID_TOPIC_ID)?,
+        kind => topics.topic_name(kind, u16::from_be_bytes(*field), settings).ok_or(code::INVALID_TOPIC_ID)?,
     };
     str::from_utf8(name).ok().filter(|name| mqtt::topic::valid_name(name, None)).ok_or(code::NOT_SUPPORTED)
 }
@@ -243,7 +243,7 @@ pub fn topic_name<'a>(
 fn topic_filter(flags: Flags, field: &[u8], topics: &TopicIdTable, io: &DeviceIo<'_>) -> Result<String, u8> {
     let name = match flags.topic_kind() {
         TopicKind::Normal | TopicKind::Short => Some(field),
-        kind => predefined_id(flags, field).and_then(|id| topics.name(kind, id, &io.shared.settings)),
+        kind => predefined_id(flags, field).and_then(|id| topics.topic_name(kind, id, &io.shared.settings)),
     };
     let filter = str::from_utf8(name.ok_or(code::INVALID_TOPIC_ID)?).map_err(|_| code::NOT_SUPPORTED)?;
     let zone = io.fx.zone();
@@ -258,8 +258,8 @@ fn predefined_id(flags: Flags, field: &[u8]) -> Option<u16> {
     field.try_into().ok().filter(|_| flags.topic_kind() == TopicKind::Predefined).map(u16::from_be_bytes)
 }
 
-/// The MQTT packet id for a message id. It is the same, so a QoS 2 exchange can continue on another node, but MQTT has no id
-/// 0.
+/// The MQTT packet id for an MQTT-SN message id. They are equal, so that a QoS 2 exchange can continue on another node. The
+/// exception is 0, which MQTT does not allow.
 fn to_packet_id(id: u16) -> u16 {
     if id == 0 { 0x8000 } else { id }
 }

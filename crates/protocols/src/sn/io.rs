@@ -28,7 +28,7 @@ pub struct GatewayTables {
     pub bytes: usize,
     pub unverified_bytes: usize,
     pub buffer: Vec<u8>,
-    /// Rate limits for unverified addresses: for the bytes sent to them, and for their wrong answers to challenges.
+    /// Rate limit for the bytes sent to unverified addresses. `guesses` limits their wrong answers to address checks.
     pub allowance: AmplificationLimiter,
     pub guesses: AmplificationLimiter,
     pub random_ids: u64,

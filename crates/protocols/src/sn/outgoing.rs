@@ -16,7 +16,7 @@ const QUEUE_BYTES_MAX: usize = 1 << 20;
 const REGISTER_RETRY_MS: u64 = 5_000;
 /// Maximum number of attempts for a REGISTER, and for a message whose topic id the device rejects.
 const TRIES_MAX: u8 = 4;
-/// The message id of a REGISTER for `subs_resume`.
+/// The message id of the REGISTER packets that the setting `subs_resume` sends when a session is resumed.
 const RESUME_ID: u16 = 0xFFFF;
 /// A device that has woken up gets this many messages at a time, so that its buffers do not overflow.
 const BATCH_MESSAGES: usize = 16;
@@ -25,8 +25,8 @@ const BATCH_PAUSE_MS: u64 = 5;
 /// forever.
 const HOLD_MS: u64 = 500;
 const HOLD_MESSAGES: usize = 8;
-/// The pause in sending when the amplification limit is used up, and the time between two challenges that verify the
-/// address.
+/// The pause in sending while the amplification limit is used up. `CHALLENGE_PAUSE_MS` is the time between two packets that
+/// verify the device's address.
 const UNPAID_PAUSE_MS: u64 = 500;
 const CHALLENGE_PAUSE_MS: u64 = 5_000;
 /// Maximum length of the topic or payload in a packet that verifies the device's address (a challenge).
@@ -50,11 +50,11 @@ pub struct OutgoingMessages {
     /// The REGISTER in flight. All messages wait until it is answered or given up.
     registration: Option<PendingRegister>,
     paused_until: Option<Now>,
-    /// The challenge that verifies the device's address. Set once the amplification limit has delayed a message.
+    /// The pending check of the device's address. It is set once the amplification limit has delayed a message.
     challenge: Option<AddressChallenge>,
 }
 
-/// The REGISTER whose answer proves the address of the device.
+/// A REGISTER with a random message id. An answer to it proves that the device receives at its address.
 #[derive(Clone, Copy)]
 struct AddressChallenge {
     id: u16,
@@ -83,7 +83,7 @@ enum DeliveryState {
     TooLarge,
     /// The device has sent PUBREC, and the broker's PUBREL is awaited.
     Received,
-    /// The broker's PUBREL is awaited, but the device expects none: the message was dropped, or has got a PUBACK.
+    /// Waiting for the broker's PUBREL, which the device does not need: the message was dropped, or it has sent PUBACK.
     Finished,
     Release,
 }
@@ -101,7 +101,7 @@ impl PendingRegister {
         PendingRegister { topic_id, id: RESUME_ID, tries: 0, due: Now(0) }
     }
 
-    /// Some clients fail at message ids above 32,767.
+    /// Creates the REGISTER for a message's topic. Some clients fail at message ids above 32,767, so the id stays lower.
     fn for_message(topic_id: u16, id: u16) -> PendingRegister {
         let id = if id == 0 { topic_id } else { id };
         PendingRegister { topic_id, id: (id & 0x7FFF).max(1), tries: 0, due: Now(0) }
@@ -171,12 +171,12 @@ impl OutgoingMessages {
         let bytes_max = if io.has_memory_for(self.queue_bytes - before) { QUEUE_BYTES_MAX } else { before };
         let length_max = io.fx.zone().max_mqueue_len.unwrap_or(usize::MAX);
         while (self.queue_bytes > bytes_max || self.queue.len() > length_max)
-            && self.drop_oldest(LossReason::QueueFull, io)
+            && self.drop_oldest_qos0(LossReason::QueueFull, io)
         {}
     }
 
     /// Drops the oldest message with QoS 0. Returns false if there is none.
-    pub fn drop_oldest(&mut self, loss: LossReason, io: &mut DeviceIo<'_>) -> bool {
+    pub fn drop_oldest_qos0(&mut self, loss: LossReason, io: &mut DeviceIo<'_>) -> bool {
         let oldest = self.queue.iter().position(Delivery::is_qos0).and_then(|index| self.dequeue(index));
         oldest.map(|delivery| self.discard(delivery, loss, io)).is_some()
     }
@@ -231,7 +231,7 @@ impl OutgoingMessages {
 
     /// Charges a datagram to the amplification limit. If that fails, all messages wait, and the device is asked to prove its
     /// address.
-    fn charge_or_challenge(&mut self, bytes: usize, topics: &TopicIdTable, io: &mut DeviceIo<'_>) -> bool {
+    fn try_charge_or_verify_address(&mut self, bytes: usize, topics: &TopicIdTable, io: &mut DeviceIo<'_>) -> bool {
         let is_paid = io.try_charge_datagram(bytes);
         if !is_paid {
             self.challenge_address(topics, io);
@@ -243,19 +243,19 @@ impl OutgoingMessages {
         self.paused_until = Some(io.now.plus(UNPAID_PAUSE_MS));
         let challenge = self.challenge.get_or_insert_with(|| AddressChallenge { id: io.random_id(), due: io.now });
         let (topic_id, topic) = topics.any_known_topic(CHALLENGE_BYTES_MAX).unwrap_or(CHALLENGE_TOPIC);
-        if challenge.due <= io.now && (io.trust.take_challenge() || io.try_charge_datagram(topic.len())) {
+        if challenge.due <= io.now && (io.trust.take_free_challenge() || io.try_charge_datagram(topic.len())) {
             challenge.due = io.now.plus(CHALLENGE_PAUSE_MS);
             io.send(Packet::Register { topic_id, id: challenge.id, topic });
         }
     }
 
-    /// Charges the first queued message to the amplification limit. A QoS 1 message can be the challenge, for firmware
-    /// without REGISTER.
+    /// Charges the first queued message to the amplification limit. If the limit is used up, a short QoS 1 message may
+    /// itself serve to verify the address, for firmware that does not support REGISTER.
     fn charge_next_message(&mut self, topics: &TopicIdTable, io: &mut DeviceIo<'_>) -> Option<()> {
         let next = self.queue.front()?;
         let (bytes, is_qos1) = (next.payload.len(), next.flags.qos() == QoS::AtLeastOnce);
         let is_paid = io.try_charge_datagram(bytes);
-        if !(is_paid || (is_qos1 && bytes <= CHALLENGE_BYTES_MAX && io.trust.take_challenge())) {
+        if !(is_paid || (is_qos1 && bytes <= CHALLENGE_BYTES_MAX && io.trust.take_free_challenge())) {
             self.challenge_address(topics, io);
             return None;
         }
@@ -287,8 +287,8 @@ impl OutgoingMessages {
     }
 
     fn handle_rejection(&mut self, topic_id: u16, id: u16, code: u8, topics: &mut TopicIdTable, io: &mut DeviceIo<'_>) {
-        let may_register =
-            code == code::INVALID_TOPIC_ID && topics.name(TopicKind::Normal, topic_id, &io.shared.settings).is_some();
+        let may_register = code == code::INVALID_TOPIC_ID
+            && topics.topic_name(TopicKind::Normal, topic_id, &io.shared.settings).is_some();
         if let Some(mut sent) = self.inflight.take_if(|sent| (sent.id, sent.step) == (id, DeliveryState::Publish)) {
             // A duplicate of this PUBACK may arrive while the topic is being registered, and is not counted.
             sent.rejections += u8::from(self.registration.is_none());
@@ -299,7 +299,7 @@ impl OutgoingMessages {
             (self.inflight, self.retry_at) = (Some(sent), io.now);
         }
         if may_register {
-            topics.unmark(topic_id, TopicFlag::Known, io);
+            topics.clear_flag(topic_id, TopicFlag::Known, io);
             self.registration.get_or_insert(PendingRegister::for_message(topic_id, id));
         }
     }
@@ -311,7 +311,7 @@ impl OutgoingMessages {
         };
         let Some(sent) = self.registration.take_if(is_answered) else { return };
         if code == code::ACCEPTED {
-            topics.mark(sent.topic_id, TopicFlag::Known, io);
+            topics.set_flag(sent.topic_id, TopicFlag::Known, io);
         } else if sent.id != RESUME_ID {
             let qos_max = if self.inflight.is_some() { QoS::AtMostOnce } else { QoS::ExactlyOnce };
             self.drop_topic(sent.topic_id, qos_max, LossReason::Rejected, topics, io);
@@ -331,7 +331,7 @@ impl OutgoingMessages {
         io: &mut DeviceIo<'_>,
     ) {
         let settings = io.shared.settings.clone();
-        let name = topics.name(TopicKind::Normal, topic_id, &settings).filter(|name| !name.is_empty());
+        let name = topics.topic_name(TopicKind::Normal, topic_id, &settings).filter(|name| !name.is_empty());
         self.queue_bytes = 0;
         for delivery in std::mem::take(&mut self.queue) {
             if name == Some(delivery.topic.as_bytes()) && delivery.flags.qos() <= qos_max {
@@ -342,8 +342,8 @@ impl OutgoingMessages {
         }
     }
 
-    /// Pauses the queue after [`OutgoingMessages::push`], so that an acknowledgement goes first. A burst ends the pause, to
-    /// avoid drops.
+    /// Pauses the queue after [`OutgoingMessages::push`], so that the acknowledgement of the device's own PUBLISH is sent
+    /// first. A long queue ends the pause, so that no messages are dropped.
     pub fn pause_for_ack(&mut self, io: &DeviceIo<'_>) {
         if self.queue.len() >= io.fx.zone().max_mqueue_len.unwrap_or(usize::MAX).min(HOLD_MESSAGES) {
             self.end_pause();
@@ -378,7 +378,7 @@ impl OutgoingMessages {
                 continue;
             }
             if let Some(inflight) = self.inflight.as_ref().filter(|_| self.retry_at <= io.now) {
-                if !self.charge_or_challenge(inflight.payload.len(), topics, io) {
+                if !self.try_charge_or_verify_address(inflight.payload.len(), topics, io) {
                     break;
                 }
                 self.inflight.iter_mut().for_each(|inflight| inflight.send(io));
@@ -402,9 +402,9 @@ impl OutgoingMessages {
         io: &mut DeviceIo<'_>,
     ) -> Result<(), EndReason> {
         let settings = io.shared.settings.clone();
-        let name = topics.name(TopicKind::Normal, topic_id, &settings);
+        let name = topics.topic_name(TopicKind::Normal, topic_id, &settings);
         if let Some(topic) = name.filter(|name| tries < TRIES_MAX && name.len() <= PAYLOAD_BYTES_MAX) {
-            if !self.charge_or_challenge(topic.len(), topics, io) {
+            if !self.try_charge_or_verify_address(topic.len(), topics, io) {
                 return Ok(());
             }
             io.send(Packet::Register { topic_id, id, topic });
@@ -485,7 +485,7 @@ impl OutgoingMessages {
     }
 
     /// Returns whether the gateway waits for a PUBREL from the broker, which it will answer without the device.
-    pub fn owes_pubcomp(&self) -> bool {
+    pub fn awaits_broker_pubrel(&self) -> bool {
         self.inflight.as_ref().is_some_and(|delivery| delivery.step == DeliveryState::Finished)
     }
 

@@ -7,9 +7,9 @@ use std::collections::VecDeque;
 
 use mqtt::Now;
 
-/// Maximum number of remembered messages. It is below 256, so that ids from a wrapped 8-bit counter are no duplicates.
+/// Maximum number of remembered messages. It is below 256, so a wrapped 8-bit message id is not taken for a duplicate.
 const ENTRIES_MAX: usize = 240;
-/// A device gives up after at most 5 repetitions, 15 s apart (§7.2).
+/// The time in which a retransmission may arrive. A device gives up after at most 5 repetitions, 15 s apart (§7.2).
 const RETRANSMISSION_MS: u32 = 120_000;
 /// The time in which the network may deliver one datagram twice.
 const NETWORK_MS: u32 = 5_000;

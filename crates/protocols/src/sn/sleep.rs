@@ -5,7 +5,7 @@ use super::packet::{Field, Flags};
 use super::will::WillParts;
 use crate::session::Request;
 
-/// Maximum size of the will that is stored with a sleep. A device with a larger will has to connect again.
+/// Maximum size of the will that is stored for a sleeping device. A device with a larger will has to connect again.
 const WILL_BYTES_MAX: usize = 1 << 10;
 
 /// Milliseconds after which a sleeping device counts as lost: its sleep duration plus the tolerance of §7.2.
@@ -23,18 +23,18 @@ pub fn update_expiry(before: u16, after: u16, io: &mut DeviceIo<'_>) {
     }
 }
 
-/// The latest sleep of a device with a persistent session.
+/// The stored duration and will of the latest sleep period of a device with a persistent session.
 pub struct StoredSleep {
     pub seconds: u16,
     pub will: WillParts,
 }
 
 impl StoredSleep {
-    /// Encodes a sleep. The bytes begin with NUL, so they are no valid topic. They are empty if the will is too large.
+    /// Encodes a sleep period. The bytes start with NUL, unlike any topic. They are empty if the will is too large.
     pub fn encode(seconds: u16, will: Option<&WillParts>) -> Vec<u8> {
         let mut bytes = vec![0];
         seconds.write(&mut bytes);
-        if let Some(will) = will.filter(|will| will.complete_will().is_some()) {
+        if let Some(will) = will.filter(|will| will.will_if_complete().is_some()) {
             if will.bytes() > WILL_BYTES_MAX {
                 return Vec::new();
             }

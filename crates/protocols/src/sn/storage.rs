@@ -8,8 +8,8 @@ use mqtt::Now;
 use crate::session::SessionId;
 
 const POLL_MS: u64 = 2;
-/// Maximum number of withheld datagrams. New requests of a device wait during a write, so only answers to earlier ones pile
-/// up.
+/// Maximum number of datagrams that wait for a write to disk. New requests of the device also wait for that write, so only
+/// answers to its earlier requests accumulate.
 const HELD_MAX: usize = 256;
 
 /// The store of topic ids, with one record for each client id. All nodes share it.
@@ -80,7 +80,7 @@ impl Storage {
     }
 
     /// Returns a session whose write has finished, with its withheld datagrams.
-    pub fn next_saved(&mut self, now: Now) -> Option<(SessionId, Vec<Vec<u8>>)> {
+    pub fn next_finished_write(&mut self, now: Now) -> Option<(SessionId, Vec<Vec<u8>>)> {
         self.poll_at = now.plus(POLL_MS);
         while self.store.as_mut()?.poll_written() {
             let (session, number) = (self.writes.pop_front()?, self.written);

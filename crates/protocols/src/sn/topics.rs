@@ -13,7 +13,7 @@ use crate::seed::Seed;
 /// The overhead that is added to the name of each topic when memory is counted.
 const ENTRY_BYTES: usize = 32;
 const BYTES_MAX: usize = 1 << 20;
-/// The size limit for a persistent session. It is lower, because each change writes all topics of the session.
+/// The size limit for the topic table of a persistent session. It is lower, as each change rewrites the whole table.
 const PERSISTENT_BYTES_MAX: usize = 128 << 10;
 const PERSISTENT_IDS_MAX: u16 = (PERSISTENT_BYTES_MAX / ENTRY_BYTES) as u16;
 /// 0xFFFF is reserved (§5.3.11).
@@ -37,7 +37,7 @@ pub struct TopicIdTable {
     bytes: u32,
     last_id: u16,
     is_persistent: bool,
-    /// True if the device may have topic ids that are missing in this table.
+    /// True if the device may use topic ids that this table lacks, for example ids that another node has assigned.
     is_in_doubt: bool,
 }
 
@@ -71,18 +71,18 @@ impl TopicIdTable {
         if stored.is_some() || store.has_capacity() {
             io.shared.storage.schedule_write(io.session);
         }
-        // CONNACK cannot tell a device that its session has ended, so it may still use the old ids.
+        // Keeps `last_id`, as the device may still use its old topic ids: CONNACK cannot say that the session has ended.
         TopicIdTable { last_id: stored.map_or(0, |old| old.last_id), is_in_doubt, ..empty }
     }
 
-    /// Returns the topic of an id. Normal and predefined ids are one space; `kind` matters only if an id is both.
-    pub fn name<'a>(&'a self, kind: TopicKind, id: u16, settings: &'a Sn) -> Option<&'a [u8]> {
+    /// Returns the topic of an id. Normal and predefined ids share one number space; `kind` decides if an id is both.
+    pub fn topic_name<'a>(&'a self, kind: TopicKind, id: u16, settings: &'a Sn) -> Option<&'a [u8]> {
         let own = || self.position(id).ok().filter(|_| id != SLEEP_ID).map(|index| &*self.entries[index].name);
         let predefined = || settings.predefined.get(&id).map(String::as_bytes);
         if kind == TopicKind::Predefined { predefined().or_else(own) } else { own().or_else(predefined) }
     }
 
-    /// Returns how a PUBLISH names a topic to the device; `None` if that needs a REGISTER.
+    /// Returns the id kind and the id for a topic in a PUBLISH to the device; `None` if a REGISTER is needed first.
     pub fn topic_id_for_publish(&self, name: &[u8], io: &DeviceIo<'_>) -> Option<(TopicKind, u16)> {
         match self.find(name, io) {
             Some(entry) => (entry.marks & TopicFlag::Known as u8 != 0).then_some((TopicKind::Normal, entry.id)),
@@ -93,13 +93,13 @@ impl TopicIdTable {
         }
     }
 
-    pub fn id(&self, name: &[u8], io: &DeviceIo<'_>) -> Option<u16> {
+    pub fn topic_id(&self, name: &[u8], io: &DeviceIo<'_>) -> Option<u16> {
         self.find(name, io).map(|entry| entry.id).or_else(|| io.shared.predefined_ids.get(name).copied())
     }
 
     /// Returns the id of a topic, and assigns a new id if needed. Returns `None` if a limit is reached.
     pub fn register(&mut self, name: &[u8], io: &mut DeviceIo<'_>) -> Option<u16> {
-        if let Some(id) = self.id(name, io) {
+        if let Some(id) = self.topic_id(name, io) {
             return Some(id);
         }
         let bytes = ENTRY_BYTES + name.len();
@@ -107,8 +107,8 @@ impl TopicIdTable {
             Some(store) if self.is_persistent => store.has_capacity().then_some(PERSISTENT_BYTES_MAX)?,
             _ => BYTES_MAX,
         };
-        // Topics have their own guaranteed memory. Otherwise a queued message would use up the memory for its id, and be
-        // dropped.
+        // Topic ids have their own guaranteed memory. Otherwise a queued message could use up the memory that its own topic
+        // id needs, and would then be dropped.
         let has_memory = self.bytes() + bytes <= DEVICE_BYTES_GRANTED || io.has_memory_for(bytes);
         if self.bytes() + bytes > bytes_max || name.len() > PAYLOAD_BYTES_MAX || !has_memory {
             return None;
@@ -120,8 +120,8 @@ impl TopicIdTable {
         Some(id)
     }
 
-    /// Returns the next free id above the highest predefined id. If ids may be missing here, it skips all ids that another
-    /// node can have assigned, and a random number more, as that node may have skipped ids too.
+    /// Returns the next free topic id above the highest predefined id. If this table may be incomplete, skips all ids that
+    /// another node may have assigned, and a random number more, as that node may have skipped ids too.
     fn next_id(&self, io: &DeviceIo<'_>) -> Option<u16> {
         let predefined = io.shared.settings.predefined.last_key_value().map_or(0, |(id, _)| *id);
         let ids = u32::from(ID_MAX.saturating_sub(predefined));
@@ -133,12 +133,12 @@ impl TopicIdTable {
         (start..start + ids).map(|step| predefined + 1 + (step % ids) as u16).find(|id| self.position(*id).is_err())
     }
 
-    pub fn mark(&mut self, id: u16, mark: TopicFlag, io: &mut DeviceIo<'_>) {
-        self.update_marks(id, io, |marks| marks | mark as u8);
+    pub fn set_flag(&mut self, id: u16, mark: TopicFlag, io: &mut DeviceIo<'_>) {
+        self.update_flags(id, io, |marks| marks | mark as u8);
     }
 
-    pub fn unmark(&mut self, id: u16, mark: TopicFlag, io: &mut DeviceIo<'_>) {
-        self.update_marks(id, io, |marks| marks & !(mark as u8));
+    pub fn clear_flag(&mut self, id: u16, mark: TopicFlag, io: &mut DeviceIo<'_>) {
+        self.update_flags(id, io, |marks| marks & !(mark as u8));
     }
 
     /// Returns the lowest id above `id` whose topic the device has subscribed.
@@ -147,7 +147,7 @@ impl TopicIdTable {
         later.iter().find(|entry| entry.marks & TopicFlag::Subscribed as u8 != 0).map(|entry| entry.id)
     }
 
-    /// Returns the latest sleep of a client id, if the store has one.
+    /// Returns the stored data of a client id's latest sleep period, if there is any.
     pub fn stored_sleep(client_id: &str, shared: &GatewayTables) -> Option<StoredSleep> {
         TopicIdTable::decode(&shared.storage.store.as_ref()?.read(client_id)?, shared.seed)?.last_sleep()
     }
@@ -156,8 +156,8 @@ impl TopicIdTable {
         StoredSleep::decode(&self.entries[self.position(SLEEP_ID).ok()?].name)
     }
 
-    /// Stores the sleep of a persistent session. To save writes, the stored duration is kept if the new one is up to 50 %
-    /// shorter.
+    /// Stores the sleep duration and the will of a persistent session. To save writes, the stored duration is kept if the
+    /// new duration is at most 50 % shorter.
     pub fn record_sleep(&mut self, seconds: u16, will: Option<&WillParts>, io: &mut DeviceIo<'_>) {
         let Some(store) = io.shared.storage.store.as_ref().filter(|_| self.is_persistent) else { return };
         let stored = self.last_sleep().map(|old| old.seconds).filter(|old| (old / 2..=*old).contains(&seconds));
@@ -180,7 +180,7 @@ impl TopicIdTable {
         }
     }
 
-    /// Removes the stored sleep, so that after a crash the device's next PINGREQ is not mistaken for a wake-up.
+    /// Removes the stored sleep period, so that after a node crash the next PINGREQ is not mistaken for a wake-up.
     pub fn end_sleep(&mut self, io: &mut DeviceIo<'_>) {
         if let Ok(index) = self.position(SLEEP_ID) {
             self.bytes -= (ENTRY_BYTES + self.entries.remove(index).name.len()) as u32;
@@ -237,7 +237,7 @@ impl TopicIdTable {
         Some(())
     }
 
-    fn update_marks(&mut self, id: u16, io: &mut DeviceIo<'_>, change: impl FnOnce(u8) -> u8) {
+    fn update_flags(&mut self, id: u16, io: &mut DeviceIo<'_>, change: impl FnOnce(u8) -> u8) {
         let Ok(index) = self.position(id) else { return };
         let marks = change(self.entries[index].marks);
         if std::mem::replace(&mut self.entries[index].marks, marks) != marks {

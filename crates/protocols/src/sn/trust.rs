@@ -1,6 +1,6 @@
 //! Verifies that a device receives at its address (ADR 0070). Until then, the amplification limit of its network applies.
 //!
-//! The proof is the answer to a REGISTER or a QoS 1 message with a random message id. Anything else could be forged blindly.
+//! The proof is an answer to a REGISTER or a QoS 1 message with a random message id, which a spoofer cannot know.
 
 use std::hash::BuildHasher;
 
@@ -10,11 +10,11 @@ use crate::allowance::{BURST_BYTES, DEVICE_GUESSES_MAX, HEADER_BYTES};
 /// Each datagram from a device allows the gateway to send this many times its size, as in QUIC.
 const CREDIT_FACTOR: usize = 3;
 const CREDIT_BYTES_MAX: u16 = 4 << 10;
-/// The number of challenges that bypass the amplification limit, so that a flood in the same network cannot block
-/// verification.
+/// The number of address checks (challenges) that bypass the amplification limit, so that a flood from the same network
+/// cannot block the verification of a device.
 const CHALLENGES_MAX: u8 = 4;
-/// An address that has ignored all challenges is probably a victim of spoofing, and is charged this many times a datagram's
-/// size.
+/// An address that has ignored all address checks is probably a victim of spoofing. Each datagram to it is charged to the
+/// amplification limit at this multiple of its size.
 const SILENCE_FACTOR: usize = 4;
 
 #[derive(Clone, Copy)]
@@ -44,8 +44,8 @@ impl AddressVerification {
         self.challenges = CHALLENGES_MAX.min(self.challenges + 1);
     }
 
-    /// Uses one of the challenges that bypass the amplification limit. Returns false if none is left.
-    pub fn take_challenge(&mut self) -> bool {
+    /// Uses one of the address checks that bypass the amplification limit. Returns false if none is left.
+    pub fn take_free_challenge(&mut self) -> bool {
         self.challenges.checked_sub(1).map(|left| self.challenges = left).is_some()
     }
 }
@@ -76,7 +76,7 @@ impl DeviceIo<'_> {
         (self.shared.seed.hash_one(("id", self.shared.random_ids)) as u16 & 0x7FFF).max(1)
     }
 
-    /// Records a right or wrong answer to a challenge. A right answer verifies the address.
+    /// Records the answer to an address check (challenge). A right answer verifies the address.
     pub fn record_challenge_answer(&mut self, is_right: bool) {
         if let Some(peer) = self.peer.filter(|_| !self.is_address_verified())
             && let VerificationState::Open(left) = &mut self.trust.proof

@@ -20,13 +20,14 @@ pub struct WillParts {
 
 impl WillParts {
     /// Returns the will if both its topic and its payload have arrived.
-    pub fn complete_will(&self) -> Option<Will<'_>> {
-        self.with_payload(self.payload.as_deref()?)
+    pub fn will_if_complete(&self) -> Option<Will<'_>> {
+        self.will_with_payload(self.payload.as_deref()?)
     }
 
     pub fn is_valid(&self, zone: &Zone) -> bool {
         self.bytes() + HEADER_BYTES <= mqtt::session::packet_bytes_max(zone)
-            && (self.topic.is_empty() || self.with_payload(&[]).is_some_and(|will| check_will(&will, zone).is_ok()))
+            && (self.topic.is_empty()
+                || self.will_with_payload(&[]).is_some_and(|will| check_will(&will, zone).is_ok()))
     }
 
     pub fn bytes(&self) -> usize {
@@ -37,7 +38,7 @@ impl WillParts {
         (!self.topic.is_empty() || self.payload.is_some()).then(|| Box::new(self))
     }
 
-    fn with_payload<'a>(&'a self, payload: &'a [u8]) -> Option<Will<'a>> {
+    fn will_with_payload<'a>(&'a self, payload: &'a [u8]) -> Option<Will<'a>> {
         let topic = str::from_utf8(&self.topic).ok().filter(|topic| !topic.is_empty())?;
         let (qos, retain) = (self.flags.qos(), self.flags.has(Flags::RETAIN));
         Some(Will { topic, payload, qos, retain, properties: Properties::NONE })

@@ -79,7 +79,7 @@ impl Connection {
                 if terms.is_persistent {
                     frame.header("session-present", if session_present { "true" } else { "false" });
                 }
-                frame.header("heart-beat", &terms.beats.connected_header()).finish_with_body(&[]);
+                frame.header("heart-beat", &terms.beats.header_for_connected_frame()).finish_with_body(&[]);
                 self.state = State::Open(Box::new(Session::new(self.id, assigned_id, terms)));
             }
             (State::LoggingIn(_), Event::Ended(reason)) => self.refuse(login::refusal_fault(reason), None, now),

@@ -129,8 +129,8 @@ impl Version {
         self.unescape(value.ok_or(Fault::Missing(name))?)
     }
 
-    /// Escapes a header text. A line break is never sent as it is, because it would begin another header. In a version
-    /// without an escape for it, the client sees a backslash and a letter.
+    /// Escapes a header text. A line break is always escaped, because it would begin another header. If the STOMP version
+    /// has no such escape, the client sees a literal backslash and a letter.
     fn escape(self, mut text: &[u8], colon: &[u8], out: &mut Vec<u8>) {
         while let Some(at) = text.iter().position(|byte| matches!(byte, b'\n' | b'\r' | b':' | b'\\'))
             && let (plain, [special, rest @ ..]) = text.split_at(at)

@@ -26,7 +26,7 @@ impl HeartBeats {
     }
 
     /// The value of the `heart-beat` header for the CONNECTED frame.
-    pub fn connected_header(&self) -> String {
+    pub fn header_for_connected_frame(&self) -> String {
         format!("{},{}", self.outgoing, self.incoming)
     }
 
@@ -41,7 +41,7 @@ impl HeartBeats {
     }
 
     /// The client is lost after 2.75 intervals without input.
-    pub fn give_up_at(&self) -> Option<Now> {
+    pub fn timeout_at(&self) -> Option<Now> {
         (self.incoming > 0).then(|| self.heard_at.plus(self.incoming.saturating_mul(11) / 4))
     }
 }

@@ -12,7 +12,7 @@ use super::fault::Fault;
 use super::frame::{Frame, FrameWriter, Version};
 use crate::session::Request;
 
-/// Repeats are removed only for this many header names, so that the search stays linear. STOMP allows the others to repeat.
+/// Repeated headers are removed only for this many names, so that the search stays linear. STOMP allows repeats.
 const NAMES_COMPARED: usize = 16;
 
 /// The MQTT message that a SEND frame publishes.
@@ -54,7 +54,7 @@ impl<'a> Message<'a> {
 
     pub fn publish_request(&self, packet_id: u16) -> Request<'_> {
         let (topic, payload, qos) = (&*self.topic, &*self.payload, QoS::AtLeastOnce);
-        let properties = Properties::trusted(&self.properties);
+        let properties = Properties::from_trusted_bytes(&self.properties);
         Request::Publish(Publish { dup: false, qos, retain: false, topic, packet_id, properties, payload })
     }
 }
@@ -63,7 +63,7 @@ fn headers_to_properties(frame: &Frame<'_>, version: Version) -> Result<Vec<u8>,
     let (mut list, mut names, mut has_type) = (Vec::new(), [""; NAMES_COMPARED], false);
     for (name, value) in frame.headers() {
         let is_type = name == "content-type" && !std::mem::replace(&mut has_type, true);
-        if !is_type && (is_reserved(name) || names.contains(&name)) {
+        if !is_type && (is_reserved_header(name) || names.contains(&name)) {
             continue;
         }
         if let Some(free) = names.iter_mut().find(|name| name.is_empty()) {
@@ -83,7 +83,7 @@ fn headers_to_properties(frame: &Frame<'_>, version: Version) -> Result<Vec<u8>,
 }
 
 /// Returns whether a header name is reserved by STOMP. Like some clients, the check trims the name and ignores its case.
-fn is_reserved(name: &str) -> bool {
+fn is_reserved_header(name: &str) -> bool {
     let name = name.trim_matches(|c: char| c <= ' ' || c.is_whitespace() || c == '\u{FEFF}');
     ["destination", "content-length", "content-type", "receipt", "transaction", "subscription", "message-id", "ack", ""]
         .iter()
@@ -97,7 +97,7 @@ pub(super) fn finish_message_frame(publish: &Publish<'_>, frame: &mut FrameWrite
     for property in publish.properties.iter() {
         match property {
             Property::ContentType(text) => content_type = text,
-            Property::User((name, value)) if !is_reserved(name) => _ = frame.user_header(name, value),
+            Property::User((name, value)) if !is_reserved_header(name) => _ = frame.user_header(name, value),
             _ => {}
         }
     }

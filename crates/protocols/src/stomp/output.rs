@@ -46,7 +46,7 @@ impl Output {
         frame.header("content-type", "text/plain").finish_with_body(fault.to_string().as_bytes());
     }
 
-    pub fn heart_beat(&mut self) {
+    pub fn write_heart_beat(&mut self) {
         if self.bytes.is_empty() {
             self.bytes.push(b'\n');
         }

@@ -8,7 +8,7 @@ use mqtt::{Now, Properties, QoS};
 
 use super::subscriptions::SHARED;
 
-/// At this number of parked bytes the connection takes no more events from the broker.
+/// At this many bytes of messages that wait for a SUBSCRIBE, the connection takes no more events from the broker.
 const BYTES_MAX: usize = 16 << 20;
 /// Milliseconds for which messages that wait for a SUBSCRIBE may block all others or be kept from their shared group, before the connection ends.
 const STALL_MS: u64 = 30_000;
@@ -34,7 +34,7 @@ pub(super) struct ParkedMessage {
 
 impl ParkedMessage {
     pub fn as_publish(&self) -> Publish<'_> {
-        let properties = Properties::trusted(&self.properties);
+        let properties = Properties::from_trusted_bytes(&self.properties);
         Publish { topic: &self.topic, properties, payload: &self.payload, ..self.head }
     }
 
@@ -44,7 +44,7 @@ impl ParkedMessage {
 }
 
 impl ParkedMessages {
-    /// Parks a message. `window` is the size of the broker's inflight window.
+    /// Keeps a message until the client subscribes again. `window` is the size of the broker's inflight window.
     pub fn add(&mut self, identifier: u32, publish: &Publish<'_>, window: usize, now: Now) {
         let Publish { dup, qos, retain, topic, packet_id, properties, payload } = *publish;
         let head = Publish { dup, qos, retain, topic: "", packet_id, properties: Properties::NONE, payload: &[] };

@@ -19,8 +19,8 @@ use super::transactions::{Transaction, TransactionAction, Transactions};
 use super::unacknowledged::{AckOrNack, UnacknowledgedFrames};
 use crate::session::{Access, EndReason, Event, LossReason, Request, SessionId, Sessions};
 
-/// Messages are dropped when the output exceeds this many bytes plus one message of the largest size. Back-pressure acts
-/// long before that, unless many subscription ids multiply each message.
+/// Messages are dropped when the output exceeds this many bytes plus one message of the largest size. Back-pressure normally
+/// starts much earlier, unless each message is copied for many subscription ids.
 const OUTPUT_BYTES_MAX: usize = 32 << 20;
 /// Milliseconds for which a closing session waits for the broker's last answers.
 const ENDING_MS: u64 = 60_000;
@@ -33,7 +33,7 @@ pub(super) struct Session {
     subscriptions: Subscriptions,
     pub unacknowledged: UnacknowledgedFrames,
     pub parked: ParkedMessages,
-    /// True after a SUBSCRIBE or UNSUBSCRIBE, which may release some of the parked messages.
+    /// True after a SUBSCRIBE or UNSUBSCRIBE, so that the messages that wait for a subscription are checked again.
     has_new_destination: bool,
     transactions: Transactions,
     /// The remaining steps of the current frame. The next frame waits until they are done.
@@ -134,8 +134,8 @@ impl Session {
             }
             Command::Send => {
                 let topic = destination()?;
-                // A name such as `sms/+49` gets an ERROR: EMQ X 4.4 delivers to it, MQTT cannot, and a RECEIPT would hide
-                // that loss.
+                // A destination such as `sms/+49` gets an ERROR. It is valid in EMQ X 4.4 but is no valid MQTT topic, and a
+                // RECEIPT would hide that the message is lost.
                 if !(topic::has_wildcard(&topic) && topic.split('/').any(|level| matches!(level, "+" | "#"))) {
                     let message = Message::new(topic, frame, version, fx.zone())?;
                     fx.request(self.id, message.publish_request(self.receipts.push_pending(receipt)));
@@ -258,7 +258,9 @@ impl Session {
 
     fn deliver_or_park(&mut self, publish: &Publish<'_>, out: &mut Output, now: Now, fx: &mut dyn Sessions) {
         self.deliver_parked(out, fx);
-        match subscription_identifier(publish).filter(|identifier| self.subscriptions.is_inherited(*identifier)) {
+        match subscription_identifier(publish)
+            .filter(|identifier| self.subscriptions.is_from_earlier_connection(*identifier))
+        {
             Some(identifier) => {
                 let window = fx.zone().max_inflight.unwrap_or(u16::MAX).min(PERSISTENT_INFLIGHT_MAX);
                 self.parked.add(identifier, publish, window.into(), now);
@@ -269,13 +271,13 @@ impl Session {
 
     fn deliver_parked(&mut self, out: &mut Output, fx: &mut dyn Sessions) {
         if std::mem::take(&mut self.has_new_destination) {
-            for message in self.parked.take(|identifier| !self.subscriptions.is_inherited(identifier)) {
+            for message in self.parked.take(|identifier| !self.subscriptions.is_from_earlier_connection(identifier)) {
                 self.deliver(&message.as_publish(), out, fx);
             }
         }
     }
 
-    /// Reports the parked QoS 0 messages as dropped, because they are lost with the connection.
+    /// Reports the QoS 0 messages that still wait for a SUBSCRIBE as dropped, because they end with the connection.
     pub fn drop_parked(&mut self, fx: &mut dyn Sessions) {
         for message in self.parked.take(|_| true) {
             if let Publish { qos: qos @ QoS::AtMostOnce, topic, .. } = message.as_publish() {
@@ -288,9 +290,9 @@ impl Session {
         let dropped = |loss| Request::Dropped { topic: publish.topic, qos: publish.qos, loss };
         let identifier = subscription_identifier(publish);
         let stays =
-            publish.qos > QoS::AtMostOnce && identifier.is_some_and(|it| self.subscriptions.keeps_undelivered(it));
+            publish.qos > QoS::AtMostOnce && identifier.is_some_and(|it| self.subscriptions.leaves_unacknowledged(it));
         let receivers = match identifier {
-            Some(identifier) => self.subscriptions.receivers(identifier, publish),
+            Some(identifier) => self.subscriptions.subscriptions_for_message(identifier, publish),
             // A message without an identifier comes from a subscription that the node has made for the client.
             None => &[Subscription { id: publish.topic.into(), mode: AckMode::Auto, identifier: 0 }],
         };
@@ -363,14 +365,14 @@ impl Session {
         }
         self.unacknowledged.auto_ack_oldest(now, fx);
         if self.beats.send_at().is_some_and(|at| now >= at) {
-            out.heart_beat();
+            out.write_heart_beat();
             self.beats.sent_at = now;
         }
         self.deadline().filter(|(_, at)| now >= *at).map(|(end, _)| end)
     }
 
     fn deadline(&self) -> Option<(EndReason, Now)> {
-        self.ending.or(self.beats.give_up_at().map(|at| (EndReason::TimedOut, at)))
+        self.ending.or(self.beats.timeout_at().map(|at| (EndReason::TimedOut, at)))
     }
 
     pub fn wake_at(&self) -> Option<Now> {

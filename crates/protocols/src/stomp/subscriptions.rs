@@ -62,7 +62,7 @@ pub(super) struct Subscriptions {
     destinations: BTreeMap<u32, Destination>,
     by_filter: BTreeMap<Box<str>, u32>,
     by_id: BTreeMap<Box<str>, u32>,
-    /// Destination numbers are not reused until they wrap, so a late message for a removed destination reaches no other one.
+    /// The last destination number. Numbers are reused only after they wrap, so a late message cannot be misrouted.
     last_number: u32,
     bytes: usize,
     is_persistent: bool,
@@ -92,17 +92,17 @@ impl Subscriptions {
 
     /// Returns whether a message is for a destination of an earlier connection that this connection has not (un)subscribed
     /// yet.
-    pub fn is_inherited(&self, identifier: u32) -> bool {
+    pub fn is_from_earlier_connection(&self, identifier: u32) -> bool {
         let number = identifier >> 8;
         self.is_persistent && !self.destinations.contains_key(&number) && !self.left.contains_key(&number)
     }
 
-    /// Returns whether a message without a receiver stays in flight, so that its shared group gets it back.
-    pub fn keeps_undelivered(&self, identifier: u32) -> bool {
+    /// Returns whether a message that no subscription wants stays unacknowledged, so that its shared group gets it back.
+    pub fn leaves_unacknowledged(&self, identifier: u32) -> bool {
         !self.is_persistent || self.left.get(&(identifier >> 8)) == Some(&true)
     }
 
-    /// Adds a subscription. A repeated subscription goes to the broker too, which may have removed it without notice.
+    /// Adds a subscription. A repeated one is sent to the broker again, as the broker may have removed it silently.
     pub fn add(&mut self, id: &str, filter: &str, mode: AckMode) -> Result<AddedSubscription, Fault> {
         let parsed =
             ParsedFilter::parse(filter, None).ok_or(Fault::Rule("The destination is not a valid topic filter"))?;
@@ -188,7 +188,7 @@ impl Subscriptions {
     }
 
     /// Returns the subscriptions that get a message. The ids of a shared destination take turns.
-    pub fn receivers(&mut self, identifier: u32, publish: &Publish<'_>) -> &[Subscription] {
+    pub fn subscriptions_for_message(&mut self, identifier: u32, publish: &Publish<'_>) -> &[Subscription] {
         let Some(Destination { subscriptions, is_shared, .. }) = self.destinations.get_mut(&(identifier >> 8)) else {
             return &[];
         };

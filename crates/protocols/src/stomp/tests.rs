@@ -101,7 +101,7 @@ fn list(properties: &[Property<'_>]) -> Vec<u8> {
 
 fn message(list: &[u8], packet_id: u16) -> Publish<'_> {
     let qos = if packet_id == 0 { QoS::AtMostOnce } else { QoS::AtLeastOnce };
-    let properties = Properties::trusted(list);
+    let properties = Properties::from_trusted_bytes(list);
     Publish { dup: false, qos, retain: false, topic: "t", packet_id, properties, payload: b"x" }
 }
 

@@ -45,7 +45,7 @@ pub(super) struct UnacknowledgedFrames {
 struct SentFrame {
     /// The subscription identifier; `None` if the client had unsubscribed, and so has not got the frame.
     subscription: Option<u32>,
-    /// `None` with QoS 0. Such a frame is tracked only because its cumulative ACK covers earlier frames.
+    /// The packet id; `None` with QoS 0. Such a frame is tracked only because a cumulative ACK of it covers earlier frames.
     packet_id: Option<u16>,
 }
 
@@ -76,8 +76,8 @@ impl UnacknowledgedFrames {
         }
     }
 
-    /// Records a frame that needs ACK or NACK. A message without a subscription stays in flight too, so its shared group
-    /// gets it back.
+    /// Records a frame that needs an ACK or NACK. A message that has no subscription also stays unacknowledged, so that the
+    /// broker returns it to its shared group later.
     pub fn add(&mut self, number: u64, to: Option<&Subscription>, publish: &Publish<'_>) {
         let packet_id = (publish.qos > QoS::AtMostOnce).then_some(publish.packet_id);
         let cumulative = to.filter(|to| to.mode == AckMode::Cumulative).map(|to| to.identifier);

@@ -132,7 +132,8 @@ impl Run {
         let Some(&session) = self.connected.get(random.below(self.connected.len())) else { return };
         let mut list = Vec::new();
         Property::SubscriptionId(1 + random.below(3) as u32).write(&mut list);
-        let (properties, payload) = (Properties::trusted(&list), &[2; 1100][..random.choose(&[0, 20, 1100])]);
+        let (properties, payload) =
+            (Properties::from_trusted_bytes(&list), &[2; 1100][..random.choose(&[0, 20, 1100])]);
         let message =
             Publish { dup: false, qos: QoS::AtMostOnce, retain: false, topic: "a", packet_id: 0, properties, payload };
         self.fx.is_full = random.below(8) == 0;

@@ -82,7 +82,7 @@ impl World {
                 let (mut list, packet_id) = (Vec::new(), 1 + random.below(8) as u16);
                 Property::SubscriptionId(random.choose(&self.identifiers)).write(&mut list);
                 let qos = if self.in_flight.insert(packet_id) { QoS::AtLeastOnce } else { QoS::AtMostOnce };
-                let (properties, retain) = (Properties::trusted(&list), random.below(4) == 0);
+                let (properties, retain) = (Properties::from_trusted_bytes(&list), random.below(4) == 0);
                 let publish = Publish { dup: false, qos, retain, topic: "t", packet_id, properties, payload: b"x" };
                 machine.handle(Event::Message(publish), *now, fx);
             }

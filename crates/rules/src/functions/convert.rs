@@ -11,14 +11,14 @@ use crate::value::{Object, Text, Value, number};
 const DECIMAL_BYTES_MAX: usize = 255;
 
 rows! {
-    "str(x)": "The text that a template would show. A decimal gets up to 17 digits behind the point.", "str(18.3)" => r#""18.30000000000000072""#, str;
+    "str(x)": "The text that a template would show. A decimal gets up to 17 digits behind the point.", "str(18.3)" => r#""18.30000000000000072""#, convert_to_str;
     "str_utf8(x)": "Like `str`, but joins an array of texts and character codes.", "str_utf8([176, 'C'])" => r#""°C""#, str_utf8;
     "float2str(x, digits)": "A decimal with at most so many digits behind the point.", "float2str(18.296, 2)" => r#""18.3""#, float2str;
     "int(x)": "A number, a text with a number or a boolean as an integer. It rounds down.", "int('-4.2')" => "-5",
         |call| if let Value::Bool(it) = call.value(0) { Ok(Value::Int((*it).into())) } else { round_to_integer(&to_number(call.value(0))?, f64::floor) };
     "float(x)": "A number, or a text with a number, as a decimal.", "float('64')" => "64.0", |call| number::checked_float(to_number(call.value(0))?.to_float()?);
-    "bool(x)": "True for `true`, `'true'` and 1; false for `false`, `'false'` and 0.", "bool(3 - 2)" => "true", bool;
-    "map(x)": "An object from a JSON text.", r#"map('{"on": true}')"# => r#"{"on":true}"#, map;
+    "bool(x)": "True for `true`, `'true'` and 1; false for `false`, `'false'` and 0.", "bool(3 - 2)" => "true", convert_to_bool;
+    "map(x)": "An object from a JSON text.", r#"map('{"on": true}')"# => r#"{"on":true}"#, convert_to_map;
     "is_null(x)": "Whether x is missing. JSON `null` is not.", "is_null(payload.other)" => "true", |call| Ok((*call.value(0) == Value::Missing).into());
     "is_not_null(x)": "Whether x is not missing.", "is_not_null(json_decode('null'))" => "true", |call| Ok((*call.value(0) != Value::Missing).into());
     "is_str(x)": "Whether x is a text.", "is_str(topic)" => "true", |call| Ok(call.value(0).as_bytes().is_some().into());
@@ -30,7 +30,7 @@ rows! {
     "is_array(x)": "Whether x is an array.", "is_array([4..6])" => "true", |call| Ok(matches!(call.value(0), Value::Array(_)).into());
 }
 
-fn str<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
+fn convert_to_str<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
     match call.value(0) {
         text @ Value::Text(_) => Ok(text.clone()),
         Value::Float(it) if it.abs() >= 1e237 => Err(decimal_too_long()),
@@ -42,17 +42,17 @@ fn str<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
 fn str_utf8<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
     match call.value(0) {
         array @ Value::Array(_) => Ok(flatten_to_text(array)?.into_owned().into()),
-        Value::Text(_) => call.str(0).and_then(|_| str(call)),
-        _ => str(call),
+        Value::Text(_) => call.str(0).and_then(|_| convert_to_str(call)),
+        _ => convert_to_str(call),
     }
 }
 
 /// Returns a text unchanged, or joins the texts and character codes of an array. Erlang accepts both as a string.
 pub(super) fn flatten_to_text<'v>(value: &'v Value) -> Result<Text<'v>, Fault> {
-    fn join(items: &[Value], out: &mut Vec<u8>) -> Option<()> {
+    fn append_flattened_text(items: &[Value], out: &mut Vec<u8>) -> Option<()> {
         for item in items {
             match item {
-                Value::Array(items) => join(items, out)?,
+                Value::Array(items) => append_flattened_text(items, out)?,
                 Value::Int(code) => {
                     out.extend(char::from_u32((*code).try_into().ok()?)?.encode_utf8(&mut [0; 4]).bytes())
                 }
@@ -64,7 +64,7 @@ pub(super) fn flatten_to_text<'v>(value: &'v Value) -> Result<Text<'v>, Fault> {
     let mut out = Vec::new();
     match value {
         Value::Text(text) => Ok(Text::Borrowed(text)),
-        Value::Array(items) if join(items, &mut out).is_some() => Ok(out.into()),
+        Value::Array(items) if append_flattened_text(items, &mut out).is_some() => Ok(out.into()),
         other => Err(other.type_error("a text")),
     }
 }
@@ -87,7 +87,7 @@ fn to_number<'r>(value: &Value<'r>) -> CallResult<'r> {
     if let Value::Text(text) = value { number::parse(text) } else { Ok(value.clone()) }
 }
 
-fn bool<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
+fn convert_to_bool<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
     match (call.value(0), call.value(0).as_bytes()) {
         (Value::Bool(true) | Value::Int(1) | Value::Float(1.0), _) | (_, Some(b"true")) => Ok(true.into()),
         (Value::Bool(false) | Value::Int(0) | Value::Float(0.0), _) | (_, Some(b"false")) => Ok(false.into()),
@@ -95,7 +95,7 @@ fn bool<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
     }
 }
 
-fn map<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
+fn convert_to_map<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
     let value = match call.value(0) {
         Value::Text(_) => json_decode(call)?,
         Value::Array(items) if items.is_empty() => Value::Object(Object::default()),

@@ -175,7 +175,7 @@ fn split_digits_and_exponent(scientific: &str) -> (String, isize) {
 }
 
 /// Rounds to `count` digits, half up. A carry adds a digit in front.
-fn round(digits: &str, count: usize) -> String {
+fn round_digits(digits: &str, count: usize) -> String {
     match digits.as_bytes().get(count) {
         None => digits.to_owned() + &"0".repeat(count - digits.len()),
         Some(next) => format!("{:0count$}", digits[..count].parse().unwrap_or(0) + u128::from(*next >= b'5')),
@@ -184,13 +184,13 @@ fn round(digits: &str, count: usize) -> String {
 
 fn format_fixed_point(digits: &str, exponent: isize, decimals: isize) -> String {
     let digits = "0".repeat((-exponent).max(0) as usize) + digits;
-    let mut text = round(&digits, (exponent.max(0) + 1 + decimals) as usize);
+    let mut text = round_digits(&digits, (exponent.max(0) + 1 + decimals) as usize);
     text.insert(text.len() - decimals as usize, '.');
     text
 }
 
 fn format_scientific(digits: &str, exponent: isize, count: usize) -> String {
-    let text = round(digits, count);
+    let text = round_digits(digits, count);
     format!("{}.{}e{:+}", &text[..1], &text[1..count], exponent + isize::from(text.len() > count))
 }
 

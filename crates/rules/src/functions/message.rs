@@ -9,19 +9,19 @@ use crate::path::{self, PathSegment};
 use crate::value::{Object, Value};
 
 rows! {
-    "msgid()" [Preparation::Column(Column::Id)]: "The column `id`.", "strlen(msgid())" => "32", column;
-    "qos()" [Preparation::Column(Column::Qos)]: "The column `qos`.", "qos() + 1" => "2", column;
-    "topic()" [Preparation::Column(Column::Topic)]: "The column `topic`.", "topic()" => r#""t/a""#, column;
+    "msgid()" [Preparation::Column(Column::Id)]: "The column `id`.", "strlen(msgid())" => "32", return_column_argument;
+    "qos()" [Preparation::Column(Column::Qos)]: "The column `qos`.", "qos() + 1" => "2", return_column_argument;
+    "topic()" [Preparation::Column(Column::Topic)]: "The column `topic`.", "topic()" => r#""t/a""#, return_column_argument;
     "topic(n)" [Preparation::Column(Column::Topic)]: "Level n of the topic, from 1.", "topic(2)" => r#""a""#, topic_level;
-    "username()" [Preparation::Column(Column::Username)]: "The column `username`.", "username()" => r#""u_emqx""#, column;
-    "peerhost()" [Preparation::Column(Column::PeerHost)]: "The column `peerhost`.", "peerhost()" => r#""192.168.0.10""#, column;
-    "clientip()" [Preparation::Column(Column::PeerHost)]: "The column `peerhost`.", "clientip() = peerhost" => "true", column;
+    "username()" [Preparation::Column(Column::Username)]: "The column `username`.", "username()" => r#""u_emqx""#, return_column_argument;
+    "peerhost()" [Preparation::Column(Column::PeerHost)]: "The column `peerhost`.", "peerhost()" => r#""192.168.0.10""#, return_column_argument;
+    "clientip()" [Preparation::Column(Column::PeerHost)]: "The column `peerhost`.", "clientip() = peerhost" => "true", return_column_argument;
     "clientid()": "Always missing. Use the column `clientid`.", "is_null(clientid())" => "true", |_| Ok(Value::Missing);
-    "payload()" [Preparation::Column(Column::Payload)]: "The column `payload`.", "payload() = payload" => "true", column;
+    "payload()" [Preparation::Column(Column::Payload)]: "The column `payload`.", "payload() = payload" => "true", return_column_argument;
     "payload(path)" [Preparation::Column(Column::Payload)]: "Missing, unless a field has made the payload an object. Use `payload.a.b`.",
         "is_null(payload('msg'))" => "true", payload;
     "flags()" [Preparation::Column(Column::Flags)]: "The column `flags`, or an empty object.", "is_map(flags())" => "true",
-        |call| if *call.value(0) == Value::Missing { Ok(Value::Object(Object::default())) } else { column(call) };
+        |call| if *call.value(0) == Value::Missing { Ok(Value::Object(Object::default())) } else { return_column_argument(call) };
     "flag(name)" [Preparation::Column(Column::Flags)]: "One flag, such as `'retain'`.", "flag('dup') = flags.dup" => "true",
         |call| path::get(call.value(0), &[PathSegment::Key(call.value(1).to_text())], call.budget);
     "contains_topic(array, topic[, qos])": "Whether an array of objects with `topic` and `qos` has the topic.",
@@ -32,7 +32,7 @@ rows! {
     "null()": "A missing value.", "null() = payload.other" => "true", |_| Ok(Value::Missing);
 }
 
-fn column<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
+fn return_column_argument<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
     Ok(call.value(0).clone())
 }
 

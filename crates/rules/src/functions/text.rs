@@ -82,7 +82,7 @@ fn trim<'r>(call: &Call<'r, '_>, side: Side) -> CallResult<'r> {
 
 fn substr<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
     let bytes = call.bytes(0)?;
-    // Binary data may follow the characters that are counted.
+    // Use only the valid UTF-8 prefix, because binary data may follow the characters that are counted.
     let text = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
     let skip = |start: usize, count: usize| {
         let mut ends = text[start..].grapheme_indices(true).map(|(at, _)| start + at).chain([text.len()]);

@@ -87,7 +87,7 @@ struct Parser<'p> {
 impl<'p> Parser<'p> {
     fn parse_alternatives(&mut self) -> ParseResult<Vec<Vec<Node>>> {
         let mut alternatives = vec![self.parse_sequence()?];
-        while self.accept("|") {
+        while self.consume_prefix("|") {
             alternatives.push(self.parse_sequence()?);
         }
         Ok(alternatives)
@@ -99,18 +99,18 @@ impl<'p> Parser<'p> {
             if self.skip_comment()? {
                 continue;
             }
-            if let Some((min, max)) = self.quantifier() {
+            if let Some((min, max)) = self.parse_quantifier() {
                 let node = nodes.pop().filter(|_| can_repeat).ok_or("a quantifier has nothing to repeat")?;
                 nodes.push(self.parse_repetition(node, min, max)?);
                 can_repeat = false;
                 continue;
             }
-            if self.accept("\\Q") {
+            if self.consume_prefix("\\Q") {
                 let quoted = self.take_until("\\E").unwrap_or_else(|_| std::mem::take(&mut self.rest));
-                nodes.extend(quoted.iter().map(|byte| self.literal(*byte)));
+                nodes.extend(quoted.iter().map(|byte| self.literal_node(*byte)));
                 can_repeat |= !quoted.is_empty();
             } else {
-                let atom = self.atom()?;
+                let atom = self.parse_atom()?;
                 can_repeat = !matches!(atom, None | Some(Node::Anchor(_)));
                 nodes.extend(atom);
             }
@@ -130,7 +130,7 @@ impl<'p> Parser<'p> {
     }
 
     /// Parses a quantifier into its minimum and maximum count. A `{` that starts no valid quantifier is left as a literal.
-    fn quantifier(&mut self) -> Option<(usize, Option<usize>)> {
+    fn parse_quantifier(&mut self) -> Option<(usize, Option<usize>)> {
         let (min, max, rest) = match self.rest.split_first()? {
             (b'*', rest) => (0, None, rest),
             (b'+', rest) => (1, None, rest),
@@ -153,51 +153,51 @@ impl<'p> Parser<'p> {
         if max.is_some_and(|max| max < min) {
             return Err("the numbers of a quantifier are out of order");
         }
-        let is_possessive = self.accept("+");
-        let is_lazy = !is_possessive && self.accept("?") != self.flags.is_lazy;
+        let is_possessive = self.consume_prefix("+");
+        let is_lazy = !is_possessive && self.consume_prefix("?") != self.flags.is_lazy;
         let repeat = Node::Repeat { node: node.into(), min, max, is_lazy };
         Ok(if is_possessive { Node::Group(Group::Atomic, vec![vec![repeat]]) } else { repeat })
     }
 
     /// Parses one atom of a pattern. Returns `None` for an option switch such as `(?i)`.
-    fn atom(&mut self) -> ParseResult<Option<Node>> {
+    fn parse_atom(&mut self) -> ParseResult<Option<Node>> {
         Ok(Some(match self.next_byte()? {
-            b'(' if self.accept("?P=") => self.parse_backreference(")")?,
+            b'(' if self.consume_prefix("?P=") => self.parse_backreference(")")?,
             b'(' => return self.parse_group(),
             b'[' => Node::Byte(self.parse_class()?),
             b'.' => Node::Byte(!ByteClass::from_bytes((!self.flags.dot_matches_all).then_some(b'\n'))),
             b'^' => Node::Anchor(if self.flags.is_multiline { Anchor::LineStart } else { Anchor::Start }),
             b'$' => Node::Anchor(if self.flags.is_multiline { Anchor::LineEnd } else { Anchor::LastLineEnd }),
             b'\\' => self.parse_escape()?,
-            byte => self.literal(byte),
+            byte => self.literal_node(byte),
         }))
     }
 
     fn parse_group(&mut self) -> ParseResult<Option<Node>> {
         let outer_flags = self.flags;
-        let Some(group) = self.group_kind()? else { return Ok(None) };
+        let Some(group) = self.parse_group_kind()? else { return Ok(None) };
         if self.depth == NESTING_MAX {
             return Err("its groups are nested too deeply");
         }
         self.depth += 1;
         let alternatives = self.parse_alternatives()?;
         (self.depth, self.flags) = (self.depth - 1, outer_flags);
-        if self.accept(")") { Ok(Some(Node::Group(group, alternatives))) } else { Err("a `(` has no `)`") }
+        if self.consume_prefix(")") { Ok(Some(Node::Group(group, alternatives))) } else { Err("a `(` has no `)`") }
     }
 
-    fn group_kind(&mut self) -> ParseResult<Option<Group>> {
-        if let Some(prefix) = ["?=", "?!", "?<=", "?<!"].into_iter().find(|prefix| self.accept(prefix)) {
+    fn parse_group_kind(&mut self) -> ParseResult<Option<Group>> {
+        if let Some(prefix) = ["?=", "?!", "?<=", "?<!"].into_iter().find(|prefix| self.consume_prefix(prefix)) {
             return Ok(Some(Group::Look { is_behind: prefix.contains('<'), is_negative: prefix.contains('!') }));
         }
-        let name = if self.accept("?>") {
+        let name = if self.consume_prefix("?>") {
             return Ok(Some(Group::Atomic));
-        } else if self.accept("?<") || self.accept("?P<") {
+        } else if self.consume_prefix("?<") || self.consume_prefix("?P<") {
             self.take_until(">")?
-        } else if self.accept("?'") {
+        } else if self.consume_prefix("?'") {
             self.take_until("'")?
-        } else if self.accept("?") {
+        } else if self.consume_prefix("?") {
             return self.parse_options();
-        } else if self.accept("*") {
+        } else if self.consume_prefix("*") {
             return Err(UNSUPPORTED);
         } else {
             b""
@@ -240,10 +240,10 @@ impl<'p> Parser<'p> {
             b'B' => Node::Anchor(Anchor::NoWordBoundary),
             b'N' => Node::Byte(!ByteClass::from_bytes([b'\n'])),
             b'R' => parse(br"(?>\r\n|\v)")?.root,
-            b'g' | b'k' if self.accept("{") => self.parse_backreference("}")?,
-            b'k' if self.accept("<") => self.parse_backreference(">")?,
+            b'g' | b'k' if self.consume_prefix("{") => self.parse_backreference("}")?,
+            b'k' if self.consume_prefix("<") => self.parse_backreference(">")?,
             letter => match self.parse_character_escape(letter)? {
-                ClassMember::Byte(byte) => self.literal(byte),
+                ClassMember::Byte(byte) => self.literal_node(byte),
                 ClassMember::Class(class) => Node::Byte(class),
             },
         })
@@ -271,12 +271,12 @@ impl<'p> Parser<'p> {
             b'e' => 0x1B,
             b'c' => self.next_byte()?.to_ascii_uppercase() ^ 0x40,
             b'0'..=b'7' => self.parse_character_code(letter - b'0', 8, 2)?,
-            b'x' if self.accept("{") => self
+            b'x' if self.consume_prefix("{") => self
                 .parse_character_code(0, 16, 8)
-                .and_then(|code| self.accept("}").then_some(code).ok_or(UNSUPPORTED))?,
+                .and_then(|code| self.consume_prefix("}").then_some(code).ok_or(UNSUPPORTED))?,
             b'x' => self.parse_character_code(0, 16, 2)?,
             b'p' | b'P' => {
-                let class = if self.accept("{") {
+                let class = if self.consume_prefix("{") {
                     ByteClass::from_name(self.take_until("}")?)
                 } else {
                     ByteClass::from_name(&[self.next_byte()?])
@@ -301,12 +301,13 @@ impl<'p> Parser<'p> {
     }
 
     fn parse_class(&mut self) -> ParseResult<ByteClass> {
-        let is_negated = self.accept("^");
+        let is_negated = self.consume_prefix("^");
         // The option `i` adds the other case to single bytes and ranges, but not to classes such as `\p{Lu}`.
         let (mut bytes, mut classes) = (ByteClass::default(), ByteClass::default());
         loop {
             let first = self.parse_class_member()?;
-            let is_range = matches!(first, ClassMember::Byte(_)) && !self.rest.starts_with(b"-]") && self.accept("-");
+            let is_range =
+                matches!(first, ClassMember::Byte(_)) && !self.rest.starts_with(b"-]") && self.consume_prefix("-");
             (bytes, classes) = match (first, is_range.then(|| self.parse_class_member()).transpose()?) {
                 (ClassMember::Class(other), _) => (bytes, classes | other),
                 (ClassMember::Byte(byte), None) => (bytes | ByteClass::from_bytes([byte]), classes),
@@ -318,7 +319,7 @@ impl<'p> Parser<'p> {
                 }
                 _ => return Err("a range is out of order"),
             };
-            if self.accept("]") {
+            if self.consume_prefix("]") {
                 let class = self.apply_ignore_case(bytes) | classes;
                 return Ok(if is_negated { !class } else { class });
             }
@@ -344,7 +345,7 @@ impl<'p> Parser<'p> {
         }
     }
 
-    fn literal(&self, byte: u8) -> Node {
+    fn literal_node(&self, byte: u8) -> Node {
         Node::Byte(self.apply_ignore_case(ByteClass::from_bytes([byte])))
     }
 
@@ -356,7 +357,7 @@ impl<'p> Parser<'p> {
         self.rest.split_off_first().copied().ok_or("it ends too early")
     }
 
-    fn accept(&mut self, prefix: &str) -> bool {
+    fn consume_prefix(&mut self, prefix: &str) -> bool {
         self.rest.strip_prefix(prefix.as_bytes()).inspect(|rest| self.rest = rest).is_some()
     }
 

@@ -13,7 +13,7 @@ use super::parse::{Anchor, Group};
 use crate::fault::{Budget, Fault};
 
 const UNSET: usize = usize::MAX;
-/// Minimum number of failed steps before the search starts to memoize the forks that it has tried.
+/// Number of failed steps after which the search starts to memoize the branch points (forks) that it has tried.
 const FAILURES_MIN: usize = 256;
 
 pub(super) struct Search<'t> {
@@ -24,7 +24,7 @@ pub(super) struct Search<'t> {
     /// The previous match.
     last: Option<Range<usize>>,
     failures: usize,
-    /// A bitmap of the forks already tried at each text position. It is empty until memoization starts.
+    /// A bitmap of the branch points already tried at each text position. It is empty until memoization starts.
     tried: Vec<u64>,
 }
 
@@ -95,7 +95,7 @@ impl<'t> Search<'t> {
                         .filter(|wanted| wanted.iter().zip(&self.text[at..]).all(same))
                         .map(|wanted| (next, at + wanted.len()))
                 }
-                Instruction::Fork { number, .. } if is_outermost && self.test_and_set_tried(number, at) => None,
+                Instruction::Fork { number, .. } if is_outermost && self.test_and_set_visited(number, at) => None,
                 Instruction::Fork { first, second, .. } => {
                     budget.check_bytes(self.stack.len() * size_of::<BacktrackEntry>())?;
                     self.stack.push(BacktrackEntry::Retry { instruction: second as u32, at });
@@ -154,7 +154,7 @@ impl<'t> Search<'t> {
         None
     }
 
-    /// Counts a failure. Allocates the memoization bitmap once the failures have cost as much as the bitmap will.
+    /// Counts a failed step. Allocates the memoization bitmap once backtracking has cost as much as that allocation.
     fn count_failure(&mut self, budget: &Budget) -> Result<(), Fault> {
         self.failures += 1;
         let words = (self.code.forks * (self.text.len() + 1)).div_ceil(64);
@@ -165,7 +165,7 @@ impl<'t> Search<'t> {
         Ok(())
     }
 
-    fn test_and_set_tried(&mut self, fork: usize, at: usize) -> bool {
+    fn test_and_set_visited(&mut self, fork: usize, at: usize) -> bool {
         let bit = at * self.code.forks + fork;
         let mask = 1 << (bit % 64);
         self.tried.get_mut(bit / 64).is_some_and(|word| std::mem::replace(word, *word | mask) & mask != 0)

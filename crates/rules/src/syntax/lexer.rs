@@ -10,7 +10,7 @@ const SYMBOLS: [&str; 19] =
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Token<'s> {
-    /// A symbol, or a keyword in its canonical letter case.
+    /// A token with a fixed text: an operator, punctuation, or a keyword in its canonical letter case.
     Fixed(&'static str),
     /// An identifier, either bare or in double quotes. The quotes are removed.
     Name(&'s str),
@@ -63,8 +63,8 @@ fn first_token(text: &str) -> (Token<'_>, usize) {
         '\'' => quoted_prefix(text, first).map(|all| (Token::Text(all.trim_matches(first)), all.len())),
         '"' => quoted_prefix(text, first).map(|all| (Token::Name(all.trim_matches(first)), all.len())),
         'a'..='z' | 'A'..='Z' => Some(lex_name_or_keyword(text)),
-        '0'..='9' => Some(number(text)),
-        _ => range(text).or_else(symbol),
+        '0'..='9' => Some(lex_number(text)),
+        _ => lex_range(text).or_else(symbol),
     };
     found.unwrap_or((Token::Invalid, first.len_utf8()))
 }
@@ -87,7 +87,7 @@ fn lex_name_or_keyword(text: &str) -> (Token<'_>, usize) {
     (token, length)
 }
 
-fn number(text: &str) -> (Token<'_>, usize) {
+fn lex_number(text: &str) -> (Token<'_>, usize) {
     let rest = skip_digits(text).unwrap_or(text);
     let Some(rest) = rest.strip_prefix('.').and_then(skip_digits) else {
         return (Token::Integer, text.len() - rest.len());
@@ -97,7 +97,7 @@ fn number(text: &str) -> (Token<'_>, usize) {
 }
 
 /// Reads a range such as `[1..5]`, which must not contain white space.
-fn range(text: &str) -> Option<(Token<'_>, usize)> {
+fn lex_range(text: &str) -> Option<(Token<'_>, usize)> {
     let (first, rest) = parse_signed_integer(text.strip_prefix('[')?)?;
     let (last, rest) = parse_signed_integer(rest.strip_prefix("..")?)?;
     Some((Token::Range(first, last), text.len() - rest.strip_prefix(']')?.len()))

@@ -15,7 +15,7 @@ pub(crate) fn parse(sql: &str) -> ParseResult<Query<'_>> {
     if sql.len() > SQL_BYTES_MAX {
         return Err(SyntaxError::new(sql, 0, format!("expected a statement of at most {SQL_BYTES_MAX} bytes")));
     }
-    Parser { sql, lexemes: tokenize(sql), next: 0, depth: 0 }.query()
+    Parser { sql, lexemes: tokenize(sql), next: 0, depth: 0 }.parse_query()
 }
 
 /// Operator precedence levels, from lowest to highest.
@@ -32,7 +32,7 @@ enum Precedence {
 /// The position of an expression in a statement, which decides the forms that the expression may have.
 #[derive(Clone, Copy, PartialEq)]
 enum ExprPosition {
-    /// A field or an operand. Parentheses may contain only arithmetic here.
+    /// The expression is a field or an operand. In this position, parentheses may contain only arithmetic.
     Value,
     /// A function argument. Comparisons and `CASE` are allowed as operands here.
     Argument,
@@ -100,12 +100,12 @@ struct Parser<'s> {
 }
 
 impl<'s> Parser<'s> {
-    fn query(&mut self) -> ParseResult<Query<'s>> {
+    fn parse_query(&mut self) -> ParseResult<Query<'s>> {
         let is_foreach = self.accept("FOREACH");
         if !is_foreach {
             self.expect("SELECT", "SELECT or FOREACH")?;
         }
-        let fields = self.fields()?;
+        let fields = self.parse_fields()?;
         let each = is_foreach.then(|| self.parse_foreach_clauses()).transpose()?;
         let expected = match &each {
             None => "a comma or FROM",
@@ -114,8 +114,8 @@ impl<'s> Parser<'s> {
             Some(_) => "a comma, INCASE or FROM",
         };
         self.expect("FROM", expected)?;
-        let topics = self.comma_separated(Parser::topic)?;
-        let condition = self.optional_clause("WHERE", Parser::condition)?;
+        let topics = self.comma_separated(Parser::parse_topic)?;
+        let condition = self.optional_clause("WHERE", Parser::parse_condition)?;
         match (self.peek().token, &condition) {
             (Token::End, _) => Ok(Query { fields, each, topics, condition }),
             (_, Some(_)) => Err(self.unexpected_token_error("AND, OR or the end")),
@@ -124,50 +124,50 @@ impl<'s> Parser<'s> {
     }
 
     fn parse_foreach_clauses(&mut self) -> ParseResult<ForeachClauses<'s>> {
-        let fields = self.optional_clause("DO", Parser::fields)?.unwrap_or_default();
-        Ok(ForeachClauses { fields, condition: self.optional_clause("INCASE", Parser::condition)? })
+        let fields = self.optional_clause("DO", Parser::parse_fields)?.unwrap_or_default();
+        Ok(ForeachClauses { fields, condition: self.optional_clause("INCASE", Parser::parse_condition)? })
     }
 
-    fn topic(&mut self) -> ParseResult<(usize, &'s str)> {
+    fn parse_topic(&mut self) -> ParseResult<(usize, &'s str)> {
         let (Token::Name(topic) | Token::Text(topic)) = self.peek().token else {
             return Err(self.unexpected_token_error("a topic in quotes"));
         };
         Ok((self.advance().at, topic))
     }
 
-    fn fields(&mut self) -> ParseResult<Vec<Field<'s>>> {
-        let fields = self.comma_separated(Parser::field)?;
+    fn parse_fields(&mut self) -> ParseResult<Vec<Field<'s>>> {
+        let fields = self.comma_separated(Parser::parse_field)?;
         if fields.len() > FIELDS_MAX { Err(self.limit_error(FIELDS_MAX, "fields")) } else { Ok(fields) }
     }
 
-    fn field(&mut self) -> ParseResult<Field<'s>> {
+    fn parse_field(&mut self) -> ParseResult<Field<'s>> {
         if let Token::Fixed("*") | Token::Name("*") = self.peek().token {
             return Ok(Field::Star { at: self.advance().at });
         }
         let brackets = self.lexemes[self.next..].iter().take_while(|it| it.text == "(").count();
         let node = if self.lexemes[self.next + brackets].token == Token::Fixed("CASE") {
             self.next += brackets;
-            let case = self.operand(ExprPosition::Argument)?;
+            let case = self.parse_operand(ExprPosition::Argument)?;
             (0..brackets).try_for_each(|_| self.expect(")", "`)`"))?;
             case
         } else {
-            self.value()?
+            self.parse_value()?
         };
         let has_alias = self.accept("AS")
             || (matches!(self.peek().token, Token::Name(_)) && !matches!(node.kind, ExprKind::Compare(..)));
-        Ok(Field::Value { node, alias: has_alias.then(|| self.path("a name")).transpose()? })
+        Ok(Field::Value { node, alias: has_alias.then(|| self.parse_path("a name")).transpose()? })
     }
 
-    fn condition(&mut self) -> ParseResult<ExprNode<'s>> {
-        self.expression(Precedence::Or, ExprPosition::Condition)
+    fn parse_condition(&mut self) -> ParseResult<ExprNode<'s>> {
+        self.parse_expression(Precedence::Or, ExprPosition::Condition)
     }
 
-    fn value(&mut self) -> ParseResult<ExprNode<'s>> {
-        self.expression(Precedence::Compare, ExprPosition::Value)
+    fn parse_value(&mut self) -> ParseResult<ExprNode<'s>> {
+        self.parse_expression(Precedence::Compare, ExprPosition::Value)
     }
 
-    fn expression(&mut self, power_min: Precedence, place: ExprPosition) -> ParseResult<ExprNode<'s>> {
-        let mut left = self.with_depth_limit(|parser| parser.operand(place))?;
+    fn parse_expression(&mut self, power_min: Precedence, place: ExprPosition) -> ParseResult<ExprNode<'s>> {
+        let mut left = self.with_depth_limit(|parser| parser.parse_operand(place))?;
         // Only `AND` and `OR` can follow a boolean expression.
         let mut is_truth =
             place == ExprPosition::Condition && (left.is_logical() || matches!(left.kind, ExprKind::Compare(..)));
@@ -177,37 +177,38 @@ impl<'s> Parser<'s> {
                 break;
             }
             self.advance();
-            left = ExprNode { at: left.at, kind: self.with_depth_limit(|parser| parser.infix(left, infix, place))? };
+            left =
+                ExprNode { at: left.at, kind: self.with_depth_limit(|parser| parser.parse_infix(left, infix, place))? };
             is_truth = power <= Precedence::Compare;
         }
         Ok(left)
     }
 
-    fn infix(&mut self, left: ExprNode<'s>, infix: Infix, place: ExprPosition) -> ParseResult<ExprKind<'s>> {
+    fn parse_infix(&mut self, left: ExprNode<'s>, infix: Infix, place: ExprPosition) -> ParseResult<ExprKind<'s>> {
         let (_, power) = infix.precedences();
         Ok(match infix {
             Infix::Or => {
                 let mut terms = if let ExprKind::Or(terms) = left.kind { terms } else { vec![left] };
-                terms.push(self.expression(power, place)?);
+                terms.push(self.parse_expression(power, place)?);
                 ExprKind::Or(terms)
             }
             Infix::And => {
                 let mut terms = if let ExprKind::And(terms) = left.kind { terms } else { vec![left] };
-                terms.push(self.expression(power, place)?);
+                terms.push(self.parse_expression(power, place)?);
                 ExprKind::And(terms)
             }
             Infix::In => {
                 self.expect("(", "`(`")?;
-                let values = self.comma_separated(Parser::value)?;
+                let values = self.comma_separated(Parser::parse_value)?;
                 self.expect(")", "a comma or `)`")?;
                 ExprKind::In(left.into(), values)
             }
             Infix::NotIn => {
                 self.expect("IN", "IN")?;
-                ExprKind::Not(ExprNode { at: left.at, kind: self.infix(left, Infix::In, place)? }.into())
+                ExprKind::Not(ExprNode { at: left.at, kind: self.parse_infix(left, Infix::In, place)? }.into())
             }
             Infix::Compare(operator) => {
-                ExprKind::Compare(operator, [left, self.expression(power, place.for_operands())?].into())
+                ExprKind::Compare(operator, [left, self.parse_expression(power, place.for_operands())?].into())
             }
             Infix::Arithmetic(operator) => {
                 let (first, mut rest) = if let ExprKind::Arithmetic(first, rest) = left.kind {
@@ -215,31 +216,31 @@ impl<'s> Parser<'s> {
                 } else {
                     (left.into(), Vec::new())
                 };
-                rest.push((operator, self.expression(power, place.for_operands())?));
+                rest.push((operator, self.parse_expression(power, place.for_operands())?));
                 ExprKind::Arithmetic(first, rest)
             }
         })
     }
 
-    fn operand(&mut self, place: ExprPosition) -> ParseResult<ExprNode<'s>> {
+    fn parse_operand(&mut self, place: ExprPosition) -> ParseResult<ExprNode<'s>> {
         let at = self.peek().at;
         let kind = if self.accept("(") {
-            let inner = self.expression(place.precedence_in_parentheses(), place)?;
+            let inner = self.parse_expression(place.precedence_in_parentheses(), place)?;
             return self.expect(")", "`)`").map(|()| inner);
         } else if self.accept("+") {
-            return self.expression(Precedence::Sign, place.for_operands());
+            return self.parse_expression(Precedence::Sign, place.for_operands());
         } else if self.accept("-") {
-            ExprKind::Negate(self.expression(Precedence::Sign, place.for_operands())?.into())
+            ExprKind::Negate(self.parse_expression(Precedence::Sign, place.for_operands())?.into())
         } else if place == ExprPosition::Condition && self.accept("NOT") {
-            ExprKind::Not(self.expression(Precedence::Compare, place)?.into())
+            ExprKind::Not(self.parse_expression(Precedence::Compare, place)?.into())
         } else if place == ExprPosition::Argument && self.accept("CASE") {
-            self.case()?
+            self.parse_case()?
         } else {
             let element = self.parse_array_element("an expression")?;
             let name = self.sql[at..self.peek().at].trim_end();
             match element.kind {
                 ExprKind::Path(path) if self.accept("(") => {
-                    self.call(if path.segments.is_empty() { path.name } else { name })?
+                    self.parse_call(if path.segments.is_empty() { path.name } else { name })?
                 }
                 other => other,
             }
@@ -247,26 +248,26 @@ impl<'s> Parser<'s> {
         Ok(ExprNode { at, kind })
     }
 
-    fn call(&mut self, name: &'s str) -> ParseResult<ExprKind<'s>> {
+    fn parse_call(&mut self, name: &'s str) -> ParseResult<ExprKind<'s>> {
         let mut arguments = Vec::new();
         if !self.accept(")") {
             arguments =
-                self.comma_separated(|parser| parser.expression(Precedence::Compare, ExprPosition::Argument))?;
+                self.comma_separated(|parser| parser.parse_expression(Precedence::Compare, ExprPosition::Argument))?;
             self.expect(")", "a comma or `)`")?;
         }
         Ok(ExprKind::Call(name, arguments))
     }
 
-    fn case(&mut self) -> ParseResult<ExprKind<'s>> {
-        let subject = (self.peek().token != Token::Fixed("WHEN")).then(|| self.value()).transpose()?;
+    fn parse_case(&mut self) -> ParseResult<ExprKind<'s>> {
+        let subject = (self.peek().token != Token::Fixed("WHEN")).then(|| self.parse_value()).transpose()?;
         self.expect("WHEN", "WHEN")?;
         let mut branches = Vec::new();
         while branches.is_empty() || self.accept("WHEN") {
-            let when = self.condition()?;
+            let when = self.parse_condition()?;
             self.expect("THEN", "THEN")?;
-            branches.push((when, self.value()?));
+            branches.push((when, self.parse_value()?));
         }
-        let otherwise = self.optional_clause("ELSE", Parser::value)?;
+        let otherwise = self.optional_clause("ELSE", Parser::parse_value)?;
         self.expect("END", if otherwise.is_some() { "END" } else { "WHEN, ELSE or END" })?;
         Ok(ExprKind::Case(Case { subject, branches, otherwise }.into()))
     }
@@ -281,8 +282,8 @@ impl<'s> Parser<'s> {
             ),
             Token::Name(_) if matches!(text, "true" | "false") => ExprKind::Constant((text == "true").into()),
             Token::Range(first, last) => ExprKind::Range(first, last),
-            Token::Fixed("[") => return Ok(ExprNode { at, kind: self.with_depth_limit(Parser::array)? }),
-            _ => match (self.path(expected)?, self.peek().token) {
+            Token::Fixed("[") => return Ok(ExprNode { at, kind: self.with_depth_limit(Parser::parse_array)? }),
+            _ => match (self.parse_path(expected)?, self.peek().token) {
                 (path, Token::Range(first, last)) => ExprKind::Slice(path, first, last),
                 (path, _) => return Ok(ExprNode { at, kind: ExprKind::Path(path) }),
             },
@@ -291,7 +292,7 @@ impl<'s> Parser<'s> {
         Ok(ExprNode { at, kind })
     }
 
-    fn array(&mut self) -> ParseResult<ExprKind<'s>> {
+    fn parse_array(&mut self) -> ParseResult<ExprKind<'s>> {
         self.advance();
         let mut items = Vec::new();
         while !self.accept("]") {
@@ -303,15 +304,15 @@ impl<'s> Parser<'s> {
         Ok(ExprKind::Array(items))
     }
 
-    fn path(&mut self, expected: &str) -> ParseResult<Path<'s>> {
+    fn parse_path(&mut self, expected: &str) -> ParseResult<Path<'s>> {
         let Token::Name(name) = self.peek().token else { return Err(self.unexpected_token_error(expected)) };
         self.advance();
         let mut segments = Vec::new();
         while segments.len() <= NESTING_MAX {
             if self.accept(".") {
-                segments.push(self.key()?);
+                segments.push(self.parse_key()?);
             } else if self.accept("[") {
-                segments.push(self.with_depth_limit(Parser::index)?);
+                segments.push(self.with_depth_limit(Parser::parse_index)?);
                 self.expect("]", "`]`")?;
             } else {
                 return Ok(Path { name, segments });
@@ -320,7 +321,7 @@ impl<'s> Parser<'s> {
         Err(self.limit_error(NESTING_MAX, "keys and indices in a path"))
     }
 
-    fn key(&mut self) -> ParseResult<Segment<'s>> {
+    fn parse_key(&mut self) -> ParseResult<Segment<'s>> {
         let key = match self.peek().token {
             Token::Name(key) | Token::Text(key) => key,
             Token::Integer => self.peek().text,
@@ -334,14 +335,14 @@ impl<'s> Parser<'s> {
         Ok(Segment::Fixed(PathSegment::Key(key.as_bytes().to_vec().into())))
     }
 
-    fn index(&mut self) -> ParseResult<Segment<'s>> {
+    fn parse_index(&mut self) -> ParseResult<Segment<'s>> {
         let is_negative = self.accept("-");
         let has_sign = is_negative || self.accept("+");
         if self.peek().token != Token::Integer {
             return if has_sign {
                 Err(self.unexpected_token_error("an integer"))
             } else {
-                self.path("an integer or a name").map(Segment::Variable)
+                self.parse_path("an integer or a name").map(Segment::Variable)
             };
         }
         Ok(Segment::Fixed(match (self.advance().text.parse().unwrap_or(i64::MAX), is_negative) {

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use super::{Host, Memory, MemoryScope};
+use super::{Host, KeyValueStore, MemoryScope};
 
-pub struct TestHost([Memory; 2]);
+pub struct TestHost([KeyValueStore; 2]);
 
 impl TestHost {
     pub fn new() -> TestHost {
-        TestHost([Memory::new(1000), Memory::new(1000)])
+        TestHost([KeyValueStore::new(1000), KeyValueStore::new(1000)])
     }
 }
 
@@ -29,7 +29,7 @@ impl Host for TestHost {
         "emqx@127.0.0.1"
     }
 
-    fn with_memory(&mut self, scope: MemoryScope, access: &mut dyn FnMut(&mut Memory)) {
+    fn with_memory(&mut self, scope: MemoryScope, access: &mut dyn FnMut(&mut KeyValueStore)) {
         access(&mut self.0[scope as usize]);
     }
 }

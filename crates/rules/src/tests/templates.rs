@@ -103,8 +103,8 @@ fn a_statement_knows_which_placeholders_can_have_a_value() {
         ("FOREACH payload.list AS e DO e.a AS a FROM t", "a", "e topic"),
     ] {
         let statement = Statement::compile(sql).unwrap();
-        covered.split(' ').for_each(|name| assert!(statement.selection().covers(name), "{sql}: {name}"));
-        missing.split(' ').for_each(|name| assert!(!statement.selection().covers(name), "{sql}: {name}"));
+        covered.split(' ').for_each(|name| assert!(statement.selection().can_have_value(name), "{sql}: {name}"));
+        missing.split(' ').for_each(|name| assert!(!statement.selection().can_have_value(name), "{sql}: {name}"));
     }
 }
 

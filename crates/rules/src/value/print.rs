@@ -17,7 +17,7 @@ impl Value<'_> {
             Value::Bool(it) => out.extend_from_slice(if *it { b"true" } else { b"false" }),
             Value::Int(it) | Value::Date(it) => write_integer(*it, out),
             Value::BigInt(it) => append_formatted(out, format_args!("{it}")),
-            Value::Float(it) => write_shortest(*it, out),
+            Value::Float(it) => write_shortest_float(*it, out),
             Value::Text(text) => write_quoted(text, out),
             Value::Bits(bytes, _) => write_quoted(bytes, out),
             Value::Array(items) => write_list(b"[]", items, out, Value::write_json),
@@ -130,7 +130,7 @@ fn write_integer(number: i64, out: &mut Vec<u8>) {
 }
 
 /// Writes the shortest digits that parse back to the same float. Uses an exponent in the same cases as JavaScript.
-fn write_shortest(number: f64, out: &mut Vec<u8>) {
+fn write_shortest_float(number: f64, out: &mut Vec<u8>) {
     match number.abs() {
         0.0 => out.extend_from_slice(b"0.0"),
         ..1e-6 => append_formatted(out, format_args!("{number:e}")),
@@ -152,7 +152,7 @@ pub(crate) fn write_decimals(number: f64, decimals: usize, out: &mut Vec<u8>) {
     if decimals > 18 || size > (1_u64 << f64::MANTISSA_DIGITS) as f64 {
         append_formatted(out, format_args!("{size:.decimals$}"));
     } else {
-        // Erlang scales the fraction in floating point, so its last digits differ from the exact ones.
+        // Erlang scales the fraction in floating point. Doing the same here gives the same, slightly inexact, last digits.
         let scale = 10_i64.pow(decimals as u32);
         let fraction = (size.fract() * scale as f64).round() as i64;
         write_integer(size as i64 + fraction / scale, out);

@@ -1,4 +1,4 @@
-//! Checks the arguments of a command. An ignored argument could be a file with settings that restrict access to the broker.
+//! Checks the arguments of a command. Unknown ones are refused, as one could name a file with access restrictions.
 
 /// The advice for a command that was given an argument although it takes none.
 pub(super) const NO_ARGUMENTS: &str = "A node takes its settings from etc/emqx.conf of its installation (`emqx root_dir`) and from \

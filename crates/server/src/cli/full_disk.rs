@@ -14,7 +14,7 @@ const LISTED_MAX: usize = 10;
 
 /// Adds the advice to the error text of a failed start, if the cause is a full disk.
 pub(super) fn with_advice(why: String, data_dir: &Path, log: &config::Log) -> String {
-    // The libraries that write the data report their errors as text.
+    // A full disk is recognised by the error text, because the storage libraries report their errors only as text.
     let is_cause = |code: i32| why.contains(&format!("os error {code})")) || why.contains(&format!("code: {code},"));
     if !is_cause(libc::ENOSPC) && !is_cause(libc::EDQUOT) {
         return why;
@@ -48,20 +48,20 @@ fn deletable_files(data_dir: &Path, log: &config::Log) -> Vec<(u64, PathBuf)> {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         name.starts_with(log.file.as_str()) || name == "stderr.log"
     };
-    let logs = entries(&log.dir).filter(is_log);
-    let all = entries(&data_dir.join("backup")).chain(entries(&data_dir.join("trace"))).chain(logs);
+    let logs = directory_entries(&log.dir).filter(is_log);
+    let all = directory_entries(&data_dir.join("backup")).chain(directory_entries(&data_dir.join("trace"))).chain(logs);
     let here = all.filter(|path| device(path) == device(data_dir));
     here.map(|path| (size_on_disk(&path), path)).filter(|(bytes, _)| *bytes > 0).collect()
 }
 
-fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+fn directory_entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
 /// Returns the bytes that a file, or a directory with its files, takes on disk.
 fn size_on_disk(path: &Path) -> u64 {
     match fs::symlink_metadata(path) {
-        Ok(found) if found.is_dir() => entries(path).map(|path| size_on_disk(&path)).sum(),
+        Ok(found) if found.is_dir() => directory_entries(path).map(|path| size_on_disk(&path)).sum(),
         Ok(found) => found.blocks() * 512,
         Err(_) => 0,
     }

@@ -1,4 +1,4 @@
-//! The directory of a node, which is found from the path of its program. So a copy of an installation is another node.
+//! Finds a node's directory from the path of its program. A copy of an installation is therefore a separate node.
 
 use std::path::{Path, PathBuf};
 
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 /// - `ROOT/bin/emqx` belongs to the installation in ROOT.
 /// - A program outside a `bin` directory has these directories beside itself.
 /// - A program in a `bin` directory without an installation, such as `~/.cargo/bin`, uses `emqx` in the user's data directory.
-pub(super) fn for_program(program: &Path) -> PathBuf {
+pub(super) fn node_dir_for_program(program: &Path) -> PathBuf {
     let beside = program.parent().unwrap_or(Path::new("/"));
     let above = beside.parent().unwrap_or(Path::new("/"));
     match beside.file_name() {
@@ -17,8 +17,8 @@ pub(super) fn for_program(program: &Path) -> PathBuf {
     }
 }
 
-/// Returns whether a directory is an installation. It counts even without its configuration, so it does not start as another
-/// node.
+/// Returns whether a directory is an installation. One that has lost its configuration file counts too, because the program
+/// would otherwise start with a different directory.
 fn is_installation(dir: &Path) -> bool {
     let has = |path| dir.join(path).exists();
     has("etc/emqx.conf") || has("data/lock") || (has("etc") && has("data"))
@@ -39,15 +39,15 @@ mod tests {
     fn a_program_finds_its_installation_or_its_own_directory() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();
-        assert_eq!(for_program(&dir.join("alone/emqx")), dir.join("alone"));
+        assert_eq!(node_dir_for_program(&dir.join("alone/emqx")), dir.join("alone"));
         for file in ["conf/etc/emqx.conf", "lock/data/lock", "empty/etc/x", "empty/data/x"] {
             fs::create_dir_all(dir.join(file).parent().unwrap()).unwrap();
             fs::write(dir.join(file), "").unwrap();
         }
         for root in ["conf", "lock", "empty"] {
-            assert_eq!(for_program(&dir.join(root).join("bin/emqx")), dir.join(root));
+            assert_eq!(node_dir_for_program(&dir.join(root).join("bin/emqx")), dir.join(root));
         }
-        assert!(for_program(&dir.join("usr/bin/emqx")).ends_with("emqx"), "it has a directory of the user");
-        assert_ne!(for_program(&dir.join("usr/bin/emqx")), dir.join("usr"));
+        assert!(node_dir_for_program(&dir.join("usr/bin/emqx")).ends_with("emqx"), "it has a directory of the user");
+        assert_ne!(node_dir_for_program(&dir.join("usr/bin/emqx")), dir.join("usr"));
     }
 }

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use config::text_file;
-use emqx4::{Data, Database};
+use emqx4::{Database, ImportedData};
 
 use super::lock::{self, LockError};
 use super::{Installation, user};
@@ -77,13 +77,13 @@ pub(super) fn import(install: &Installation, words: &[String]) -> ExitCode {
         Err(why) => return super::fail(&why),
     };
     super::print(report.text(arguments.json).trim_end());
-    if report.is_fine() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if report.is_ready_to_start() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// The old settings and data, and the report on them, before anything is changed.
 struct ImportPlan {
     files: Option<ImportedFiles>,
-    data: Data,
+    data: ImportedData,
     report: ImportReport,
 }
 
@@ -115,17 +115,17 @@ fn plan_import(install: &Installation, arguments: &Arguments) -> Result<ImportPl
     let mut report = ImportReport::new(&settings, shown);
     report.installation.clone_from(&install.root);
     report.files = files.as_ref().map_or(0, ImportedFiles::len);
-    let mut data = Data::default();
+    let mut data = ImportedData::default();
     let found = Database::find(database, &settings.node.name)?;
     if let Some(mut database) = found {
         data = database.read_all();
         report.notes.extend(report::missing_list_notes(&settings));
-        // A missing plugin list is no problem for an import in place, because the old node ran without the list too.
+        // A missing plugin list matters only for copied files. In place, the old node also ran without that list.
         report.missing_plugins = files.as_ref().and_then(|_| report::missing_plugins_advice(&settings, data_dir));
         report.notes.extend(database.is_from_emqx5().then(|| OF_5.to_owned()));
         report.running = process_with_open_file(&database.dir.join("LATEST.LOG"));
         report.notes.extend(database.damaged);
-        // Unreadable database files are only a note if there is an export, which has all users, ACL rules and bans.
+        // With an export file, unreadable database files are only a note, as the export has all users, ACL rules and bans.
         let of_export = arguments.export.is_some();
         if of_export { &mut report.notes } else { &mut report.unreadable }.extend(database.unreadable);
         report.database = Some(database.dir);
@@ -135,13 +135,13 @@ fn plan_import(install: &Installation, arguments: &Arguments) -> Result<ImportPl
     if let Some(export) = &arguments.export {
         let failed = |why: String| format!("{} cannot be imported: {why}", export.display());
         let text = text_file::read(export, None).map_err(|error| failed(error.to_string()))?;
-        data.add_missing_from(Data::from_export(&text).map_err(|why| failed(why.to_string()))?);
+        data.add_missing_from(ImportedData::from_export(&text).map_err(|why| failed(why.to_string()))?);
     }
     let etc = arguments.old.as_ref().map_or_else(|| root.join("etc"), |(etc, _)| etc.clone());
     let old = OldDirs { etc: &etc, data: data_dir };
     data.rule_rows.resources.iter_mut().for_each(|resource| old.rewrite_file_fields(resource));
     admin::RuleImport::new(&settings, &std::env::temp_dir()).convert(&mut data);
-    report.filter_and_count(&settings, &mut data);
+    report.drop_unused_data_and_count(&settings, &mut data);
     Ok(ImportPlan { files, data, report })
 }
 
@@ -176,7 +176,7 @@ impl ImportPlan {
         let dir = &settings.node.data_dir;
         let failed = |why: String| format!("The data directory {} cannot be used: {why}", dir.display());
         fs::create_dir_all(dir).map_err(|error| failed(error.to_string()))?;
-        let _lock = lock::take(dir).map_err(|error| match error {
+        let _lock = lock::acquire_data_lock(dir).map_err(|error| match error {
             LockError::Held(_) => failed("another process uses it".to_owned()),
             LockError::Io(error) => failed(error.to_string()),
         })?;

@@ -34,7 +34,7 @@ pub enum LockError {
 ///
 /// # Errors
 /// The lock is held or the file cannot be used. The process id has not been written then.
-pub fn take(data_dir: &Path) -> Result<DataLock, LockError> {
+pub fn acquire_data_lock(data_dir: &Path) -> Result<DataLock, LockError> {
     let path = data_dir.join(NAME);
     // Symbolic links are not followed: with a link, the node's user could make root overwrite any file.
     let mut options = OpenOptions::new();
@@ -75,8 +75,8 @@ pub fn working_dir(data_dir: &Path, pid: u32) -> Option<PathBuf> {
     (!is_foreign_pid(data_dir, pid)).then_some(dir)
 }
 
-/// True if the process with that id is not the holder of the lock. The holder may run in another container, whose process ids
-/// differ.
+/// True if the process with this id does not hold the lock. That happens if the lock's owner runs in another container,
+/// where process ids are different.
 pub fn is_foreign_pid(data_dir: &Path, pid: u32) -> bool {
     let identity = |file: &Path| fs::metadata(file).map(|file| (file.dev(), file.ino())).ok();
     let lock = identity(&data_dir.join(NAME));
@@ -98,14 +98,14 @@ mod tests {
     fn only_one_process_can_lock_a_directory() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(holder_pid(dir.path()), None);
-        let lock = take(dir.path()).unwrap();
+        let lock = acquire_data_lock(dir.path()).unwrap();
         assert_eq!(holder_pid(dir.path()), Some(Some(std::process::id())));
-        assert!(matches!(take(dir.path()), Err(LockError::Held(Some(_)))));
+        assert!(matches!(acquire_data_lock(dir.path()), Err(LockError::Held(Some(_)))));
         assert!(!is_foreign_pid(dir.path(), std::process::id()));
         assert!(is_foreign_pid(dir.path(), std::os::unix::process::parent_id()));
         drop(lock);
         assert_eq!(holder_pid(dir.path()), None);
-        take(dir.path()).unwrap();
+        acquire_data_lock(dir.path()).unwrap();
     }
 
     #[test]
@@ -113,7 +113,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("other"), "kept").unwrap();
         std::os::unix::fs::symlink("other", dir.path().join(NAME)).unwrap();
-        assert!(matches!(take(dir.path()), Err(LockError::Io(why)) if why.to_string().contains("symbolic link")));
+        assert!(
+            matches!(acquire_data_lock(dir.path()), Err(LockError::Io(why)) if why.to_string().contains("symbolic link"))
+        );
         assert_eq!(fs::read_to_string(dir.path().join("other")).unwrap(), "kept");
     }
 }

@@ -37,7 +37,7 @@ pub(super) fn start(install: &Installation) -> ExitCode {
     match outcome {
         Ok(text) if text.ends_with("ready\n") => {
             super::print(&format!("{PRODUCT} {VERSION} is started successfully!"));
-            if shipped::is_used_in(&install.root) {
+            if shipped::uses_built_in_config(&install.root) {
                 super::print(&texts::file_locations(&settings));
             }
             ExitCode::SUCCESS
@@ -55,7 +55,7 @@ pub(super) fn start(install: &Installation) -> ExitCode {
 
 /// The message for a start while the data directory is locked, most likely by the same node.
 fn already_running_message(install: &Installation, pid: Option<u32>) -> String {
-    let node = admin::ctl::running_node(&install.controlled_node());
+    let node = admin::ctl::running_node_name(&install.controlled_node());
     let is_this_node = match pid.and_then(|pid| lock::working_dir(&install.data_dir, pid)) {
         Some(dir) => dir == install.root,
         None => node.as_ref() == Some(&install.node_name),
@@ -168,7 +168,7 @@ pub(super) fn run_in_foreground(install: &Installation, node: RunNodeFn) -> Exit
     match config::load(&install.root, &install.environment) {
         Ok(settings) => {
             print_warnings(&settings);
-            if shipped::is_used_in(&install.root) {
+            if shipped::uses_built_in_config(&install.root) {
                 super::print(&texts::file_locations(&settings));
             }
         }
@@ -186,8 +186,8 @@ fn print_warnings(settings: &Settings) {
         super::warn(&text);
     }
     let exposures = settings.exposures().into_iter().map(|exposure| exposure.text);
-    // An invalid ACL file ends the start later, with its own message. A named pipe is skipped: it could block before `emqx
-    // stop` works.
+    // Errors are ignored, because an invalid ACL file ends the start later with its own message. A named pipe is not read,
+    // because that could block at a time when `emqx stop` does not work yet.
     let of_acl = auth::acl_file(settings)
         .filter(|file| file.is_file())
         .and_then(|file| auth::read_rules(&file).ok())
@@ -243,10 +243,10 @@ fn prepare_and_run(
         |error: io::Error| StartError(format!("The data directory {} cannot be used: {error}", data_dir.display()));
     fs::create_dir_all(data_dir).map_err(unusable)?;
     // The directory stays locked until the process ends, also if the node ends with an error.
-    let lock = match lock::take(data_dir) {
+    let lock = match lock::acquire_data_lock(data_dir) {
         Ok(lock) => lock,
         Err(LockError::Held(pid)) => {
-            let node = admin::ctl::running_node(&install.controlled_node());
+            let node = admin::ctl::running_node_name(&install.controlled_node());
             return Err(StartError(data_dir_in_use_message(install, pid, node)));
         }
         Err(LockError::Io(error)) => return Err(unusable(error)),
@@ -279,8 +279,8 @@ fn make_certificates(settings: &mut Settings) {
     let host = rustix::system::uname();
     let names = [settings.node.host().to_owned(), host.nodename().to_string_lossy().into_owned()];
     let mut dir = &usual;
-    // Do not create etc/ while the built-in configuration is in use, because that directory would switch it off.
-    let made = if shipped::is_used_in(&settings.root) {
+    // Do not create etc/ while the built-in configuration is in use, because an existing etc/ disables that configuration.
+    let made = if shipped::uses_built_in_config(&settings.root) {
         Err(io::ErrorKind::NotFound.into())
     } else {
         net::tls::installation::create_if_missing(&usual, &names)
@@ -288,7 +288,7 @@ fn make_certificates(settings: &mut Settings) {
     let made = made.or_else(|error| {
         // In a container, or for a user without rights, etc/ may be read-only.
         let made = net::tls::installation::create_if_missing(&fallback, &names).map_err(|_| error)?;
-        settings.take_certificates_from(&fallback);
+        settings.redirect_certificate_dir(&fallback);
         dir = &fallback;
         Ok::<_, io::Error>(made)
     });
@@ -320,7 +320,7 @@ pub(super) fn stop(install: &Installation) -> Result<(), String> {
     let began = std::time::Instant::now();
     while lock::holder_pid(data_dir) == Some(Some(pid)) {
         progress.read_changed_text().into_iter().for_each(super::warn);
-        // A slow disk may delay the end of the process beyond the limit of the node.
+        // Waits 120 s longer than the node's own stop timeout, because a slow disk may delay the end of the process.
         let seconds = chosen.unwrap_or(progress.limit_secs.saturating_add(120));
         if began.elapsed().as_secs() >= seconds {
             super::print(&format!("ERROR: {pid} is still around"));

@@ -92,7 +92,7 @@ pub(super) fn usage() -> String {
 }
 
 /// The message for a command that does not exist.
-pub(super) fn unknown_command(command: &str) -> String {
+pub(super) fn unknown_command_message(command: &str) -> String {
     let commands = COMMANDS.iter().filter_map(|help| help.words.split(' ').next());
     let hint = match command {
         option if option.starts_with('-') => format!(" {NO_ARGUMENTS}"),
@@ -153,7 +153,7 @@ pub(super) fn start_timeout_message(seconds: u64, log_dir: &Path) -> String {
 }
 
 /// The message `etc/emqx.conf is ok`, which also lists the included files.
-pub(super) fn conf_is_ok(settings: &Settings) -> String {
+pub(super) fn conf_ok_message(settings: &Settings) -> String {
     let included = settings.files.get(1..).unwrap_or_default();
     let include = if included.is_empty() { String::new() } else { format!("(include {})", included.join(" ")) };
     format!("{}{include} is ok", settings.root.join("etc/emqx.conf").display())

@@ -1,12 +1,12 @@
-//! Keeps a node from starting with weaker access control than the EMQX 5 whose environment variables or data directory it
-//! has got.
+//! Refuses a start with the environment variables or the data directory of EMQX 5, if the node would then have weaker access
+//! control than that EMQX 5 had.
 
 use std::path::Path;
 
 use config::{Settings, UnappliedAccessSetting};
 use emqx4::Database;
 
-/// Returns the settings and tables of EMQX 5 that keep clients out, and that the node would not apply.
+/// Returns the access control settings and tables of EMQX 5 that this node would ignore.
 pub fn unapplied_access_control(settings: &Settings, data_dir: &Path) -> Vec<UnappliedAccessSetting> {
     let mut found = settings.unapplied_access_settings(data_dir);
     for mut database in Database::find_all(data_dir) {
@@ -32,15 +32,15 @@ pub(super) fn describe_findings(found: &[UnappliedAccessSetting]) -> Vec<String>
     found.iter().map(|it| format!("{} {}", it.source, it.cause)).collect()
 }
 
-/// Checks for unapplied EMQX 5 access control. A node with its own data only gets lines for an alarm, so an upgrade does not
-/// stop it.
+/// Fails if the node would ignore access control of EMQX 5. If the node already has its own data, returns the findings for
+/// an alarm instead, so that an upgrade does not keep it from starting.
 ///
 /// # Errors
 /// A text for the operator.
 pub fn check(settings: &Settings) -> Result<Vec<String>, String> {
     let data_dir = &settings.node.data_dir;
     let found = unapplied_access_control(settings, data_dir);
-    if found.is_empty() || super::own_data::exists(data_dir) {
+    if found.is_empty() || super::own_data::has_own_data(data_dir) {
         Ok(describe_findings(&found))
     } else {
         Err(refusal_message(&found))

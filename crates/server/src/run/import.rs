@@ -12,7 +12,7 @@ use broker::Stamp;
 use cluster::replica::Origin;
 use cluster::{NodeId, Records};
 use config::Settings;
-use emqx4::{Data, Database};
+use emqx4::{Database, ImportedData};
 use mqtt::Epoch;
 use platform::Clock;
 use platform::disk::{self, Disk};
@@ -71,7 +71,7 @@ pub(super) fn check_no_import_pending(settings: &Settings) -> Result<(), String>
             data.join(UNFINISHED).display()
         ));
     }
-    if own_data::exists(data) {
+    if own_data::has_own_data(data) {
         return Ok(());
     }
     let all = Database::find_all(data);
@@ -91,7 +91,7 @@ pub(super) fn check_no_import_pending(settings: &Settings) -> Result<(), String>
 ///
 /// # Errors
 /// A text for the operator: the store cannot be written. The node then does not start until the import is repeated.
-pub fn import(settings: &Settings, data: &Data) -> Result<RecordCounts, String> {
+pub fn import(settings: &Settings, data: &ImportedData) -> Result<RecordCounts, String> {
     let dir = &settings.node.data_dir;
     let failed = |error: io::Error| format!("{} cannot be written: {error}", dir.display());
     fs::write(dir.join(UNFINISHED), "").map_err(failed)?;
@@ -100,9 +100,9 @@ pub fn import(settings: &Settings, data: &Data) -> Result<RecordCounts, String> 
     Ok(stored)
 }
 
-fn store_all(settings: &Settings, data: &Data) -> Result<RecordCounts, String> {
+fn store_all(settings: &Settings, data: &ImportedData) -> Result<RecordCounts, String> {
     let text = |error: store::StoreError| error.to_string();
-    let (dir, is_new) = (&settings.node.data_dir.join("store"), !own_data::exists(&settings.node.data_dir));
+    let (dir, is_new) = (&settings.node.data_dir.join("store"), !own_data::has_own_data(&settings.node.data_dir));
     own_data::mark_as_used(&settings.node.data_dir)?;
     let clock = Arc::new(Clock::new(NodeId::default()));
     let store = Store::open(dir).map_err(text)?;
@@ -152,7 +152,7 @@ fn store_all(settings: &Settings, data: &Data) -> Result<RecordCounts, String> {
 /// milliseconds since 1970. Returns the number of records written: 0 or 1.
 fn put_if_newer(records: &mut dyn Records, key: &[u8], written_at: u64, value: &[u8]) -> usize {
     let Epoch(now) = Clock::epoch();
-    // The old cluster counts as the writer, so a record gets the same stamp on whichever node it is imported.
+    // The stamp has the old write time and node 0, so that a record gets the same stamp on any node that imports it.
     let stamp = Stamp { time: written_at.clamp(1, now) << 16, node: 0 };
     let is_news = records.stamp(key).is_none_or(|known| known < stamp);
     if is_news {

@@ -7,15 +7,15 @@ use std::path::Path;
 /// A marker file that exists from the creation of the store until a node runs on the store, or an import fills it.
 const UNUSED: &str = "store-unused";
 
-pub(super) fn exists(data_dir: &Path) -> bool {
-    // A backup may have been copied over the remains of such a start.
+pub(super) fn has_own_data(data_dir: &Path) -> bool {
+    // The marker is ignored if there is a cluster state: a backup may have been restored after a failed first start.
     let is_unused = data_dir.join(UNUSED).exists() && !data_dir.join("cluster.state").exists();
     data_dir.join("store").exists() && !is_unused
 }
 
 /// Marks the store as unused if the directory has no data yet. Must be called before a start opens the store.
 pub(super) fn mark_unused_if_new(data_dir: &Path) -> Result<(), String> {
-    if exists(data_dir) {
+    if has_own_data(data_dir) {
         return Ok(());
     }
     fs::write(data_dir.join(UNUSED), "").map_err(|error| format!("{} cannot be written: {error}", data_dir.display()))

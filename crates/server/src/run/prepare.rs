@@ -47,7 +47,7 @@ pub(super) struct PreparedNode {
     pub bell: Arc<Notify>,
     pub discovery: Arc<DiscoveryHandle>,
     pub replica: Box<ReplicaHost>,
-    /// Sessions of the last run.
+    /// The persistent sessions that were stored before the node was restarted.
     pub stored_sessions: Vec<StoredSession>,
     /// The time that clients wait at the first start of a node. See [`first_start::client_delay`].
     pub first_wait: Duration,
@@ -91,7 +91,7 @@ impl PreparedNode {
             has_current_log: false.into(),
             disk: disk.disk(),
             access_control,
-            registrations: registrations.shared(),
+            registrations: registrations.shared_registrations(),
             memory: Arc::new(MemoryGauge::new(settings.node.max_memory)),
             clock: clock.clone(),
             control: ControlHandle { sender },

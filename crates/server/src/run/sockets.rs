@@ -72,7 +72,7 @@ async fn register_with_epmd(
     let Some(epmd) = settings.node.epmd else { return Ok(None) };
     let port = socket.local_addr().map_err(|e| StartError(format!("The cluster port: {e}")))?.port();
     let ipv6 = settings.cluster.proto_dist == config::ProtoDist::Inet6Tcp;
-    match Registration::new(name.short(), port, epmd, ipv6).await {
+    match Registration::new(name.short_name(), port, epmd, ipv6).await {
         Ok(registration) => Ok(Some(registration)),
         Err(epmd::RegisterError::NameTaken) => {
             Err(StartError(format!("Protocol 'inet_tcp': the name {name} seems to be in use by another Erlang node")))

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use node::{Occupancy, hand_over, service_manager};
+use node::{RemainingClientCounts, hand_over, service_manager};
 use platform::log::NOTICE;
 use tokio::task::spawn_local;
 use tokio::time::Instant;
@@ -11,7 +11,7 @@ use super::RunningNode;
 use crate::stop;
 use crate::stop_progress::ProgressWriter;
 
-/// Time limits for moving sessions into the Raft log at a switch to `quorum`, and for clients to read their last bytes.
+/// Time limit for moving sessions into the Raft log at a switch to `quorum`. `FLUSH_LIMIT` is for clients' last reads.
 const ADOPT_LIMIT: Duration = Duration::from_secs(4);
 const FLUSH_LIMIT: Duration = Duration::from_secs(4);
 
@@ -31,7 +31,7 @@ impl RunningNode {
         let wait = settings.node.stop_wait_health_check;
         if was_serving && !wait.is_zero() {
             stop::set_current_step("the load balancer to take this node out");
-            progress.show(format!("Waiting {wait:?} for the load balancer to take this node out"));
+            progress.set_text(format!("Waiting {wait:?} for the load balancer to take this node out"));
             tokio::time::sleep(wait).await;
         }
 
@@ -48,9 +48,10 @@ impl RunningNode {
         self.node.set_replica_stopping(true).await;
 
         stop::set_current_step("other nodes to take over clients and sessions");
-        let show = |Occupancy { connections, sessions, wills }| {
-            progress
-                .show(format!("Handing over: {connections} clients, {sessions} sessions and {wills} wills are left"));
+        let show = |RemainingClientCounts { connections, sessions, wills }| {
+            progress.set_text(format!(
+                "Handing over: {connections} clients, {sessions} sessions and {wills} wills are left"
+            ));
         };
         let left = time_left();
         let loss = hand_over::run(&self.node, left - stop::LAST_STEPS.min(left / 3), &show).await;

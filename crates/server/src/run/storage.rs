@@ -38,7 +38,7 @@ impl Storage {
         let unreadable = |e: store::StoreError| StartError(e.to_string());
         let clock = Arc::new(Clock::new(NodeId::default()));
         let data_dir = &settings.node.data_dir;
-        let is_new = !own_data::exists(data_dir);
+        let is_new = !own_data::has_own_data(data_dir);
         own_data::mark_unused_if_new(data_dir).map_err(StartError)?;
         let store = Store::open(&data_dir.join("store")).map_err(unreadable)?;
         let disk = disk::start(store.clone()).map_err(|e| StartError(format!("The disk thread: {e}")))?;

@@ -6,7 +6,7 @@ mod ports;
 use broker::{ClientNames, Event, EventKind, InvalidRewrite, Rewritable, Rewritten, Selector, SelectorScope};
 use mqtt::{Epoch, Message, MessageRef, Properties, QoS};
 use net::pipe::{ClientEnd, Closed};
-use node::{Admission, Observer};
+use node::{FullQueuePolicy, Observer};
 use platform::Clock;
 
 use super::*;
@@ -78,11 +78,11 @@ fn every_shard_confirms_messages_for_a_replicated_session() {
         let client = connect(node, b'c').await;
         exchange(&client, b"\x82\x06\0\x01\0\x01t\x01", b"\x90\x03\0\x01\x01").await;
         for n in 1..=3 {
-            let receipt = node.publisher().publish(vec![message("t", &[n])], Admission::New).await;
+            let receipt = node.publisher().publish(vec![message("t", &[n])], FullQueuePolicy::New).await;
             assert!(receipt.expect("the node has capacity").confirmed().await);
             exchange(&client, b"", &[0x32, 6, 0, 1, b't', 0, n, n]).await;
         }
-        let published = node.query(|view| view.shard.stats().messages_publish).await;
+        let published = node.query_all_shards(|view| view.shard.stats().messages_publish).await;
         assert!(published.len() == 3 && !published.contains(&0), "{published:?}");
     });
 }
@@ -92,7 +92,7 @@ fn sessions_without_a_socket_count_for_their_listener_and_end_with_a_drain() {
     with_node(async |node| {
         let clients = [connect(node, b'a').await, connect(node, b'b').await];
         assert_eq!(open(node).err(), Some(mqtt::Reason::ServerBusy));
-        assert_eq!(node.query(|view| view.gauges().connections).await.iter().sum::<u64>(), 2);
+        assert_eq!(node.query_all_shards(|view| view.gauges().connections).await.iter().sum::<u64>(), 2);
         node.drain(Duration::from_secs(4)).await;
         for client in clients {
             assert_eq!(client.receive().await, Err(Closed));
@@ -134,7 +134,7 @@ fn an_observer_decides_about_each_message_of_its_topics_also_in_a_burst() {
         exchange(&publisher, &packets(&[b"ip", b"xa", b"xb", b"ra", b"rb", b"wa", b"ux"]), b"").await;
         exchange(&subscriber, b"", &packets(&[b"ip", b"oa", b"ob", b"ux"])).await;
         drop(filter);
-        node.query(|_| ()).await;
+        node.query_all_shards(|_| ()).await;
         exchange(&publisher, &packets(&[b"xa"]), b"").await;
         exchange(&subscriber, b"", &packets(&[b"xa"])).await;
     });

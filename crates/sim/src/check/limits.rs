@@ -24,8 +24,8 @@ pub fn now(world: &mut World) {
                 }
             }
             for lane in worker.io.lanes_out.values() {
-                if lane.lane.backlog() > LANE_LIMITS.buffer_bytes_max + LANE_LIMITS.frame_bytes_max {
-                    found = Some(format!("the lane from n{n} holds {} bytes", lane.lane.backlog()));
+                if lane.lane.unacknowledged_bytes() > LANE_LIMITS.buffer_bytes_max + LANE_LIMITS.frame_bytes_max {
+                    found = Some(format!("the lane from n{n} holds {} bytes", lane.lane.unacknowledged_bytes()));
                 }
             }
             if worker.shard.stats().frames_bad > 0 {
@@ -33,7 +33,7 @@ pub fn now(world: &mut World) {
             }
         }
         for (member, _) in process.node.members() {
-            if process.node.backlog(member.id) > CONTROL_LANE_MAX {
+            if process.node.queued_bytes_for(member.id) > CONTROL_LANE_MAX {
                 found = Some(format!("the control lane from n{n} to {} is too long", member.name));
             }
         }

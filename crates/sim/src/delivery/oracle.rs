@@ -114,13 +114,13 @@ impl Oracle {
     pub fn check_step(&mut self, machine: &Pipeline, capacity: Capacity, now: u64) {
         let limit = match capacity {
             Capacity::Buffer(bytes) => {
-                assert_eq!(machine.queued(), self.open.len() as u64, "the count of queued records is wrong");
+                assert_eq!(machine.queued_count(), self.open.len() as u64, "the count of queued records is wrong");
                 bytes
             }
             Capacity::Window(bytes) => 3 * bytes + RECORD_BYTES_MAX,
         };
         assert!(machine.bytes() <= limit, "{} bytes exceed {capacity:?}", machine.bytes());
-        self.healthy_since.take_if(|_| machine.queued() == 0);
+        self.healthy_since.take_if(|_| machine.queued_count() == 0);
         assert!(
             self.healthy_since.is_none_or(|since| now - since <= PROGRESS_WITHIN),
             "no batch since the receiver is back, at {now}"

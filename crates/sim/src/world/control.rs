@@ -44,7 +44,7 @@ impl World {
             }
             ControlMessage::AskExclusive { client, filters, ticket } => {
                 let control = &mut process.control;
-                let stamp = control.clock.tick(process.node.identity().id, None, now);
+                let stamp = control.clock.next_stamp(process.node.identity().id, None, now);
                 let asker = ClaimRequester { shard: shard as u16, ticket };
                 control.exclusive.request_filters(asker, &client, filters, stamp, &mut control.exclusive_effects);
             }

@@ -407,7 +407,7 @@ impl World {
         (0..process.workers.len()).all(|shard| {
             process.shard_input(shard, now, |shard, _, fx| {
                 let mut lanes = fx.io.lanes_out.values().filter(|l| fx.control.serving.contains_key(&l.peer));
-                lanes.all(|l| l.lane.backlog() == 0) && !shard.is_regrouping(fx)
+                lanes.all(|l| l.lane.unacknowledged_bytes() == 0) && !shard.has_pending_redispatch(fx)
             })
         })
     }
@@ -442,7 +442,7 @@ impl World {
         let id = CommandId(self.last_id);
         self.log(|| format!("-- n{host}: {command:?}"));
         match self.process(host) {
-            Some((process, now)) => process.node_input(now, |node, fx| node.command(id, command, now, fx)),
+            Some((process, now)) => process.node_input(now, |node, fx| node.run_command(id, command, now, fx)),
             None => drop(self.outcomes.insert(id, Outcome::Failed(Cause::NodeDown))),
         }
         self.drain(host);

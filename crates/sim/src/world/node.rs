@@ -55,7 +55,7 @@ impl World {
             ShardMessage::Exclusive { ticket, granted } => {
                 shard.exclusive_answered(ticket, &granted, now, fx);
             }
-            ShardMessage::ExclusiveEnded { ticket, filter } => shard.exclusive_ended(ticket, &filter, fx),
+            ShardMessage::ExclusiveEnded { ticket, filter } => shard.end_exclusive_subscription(ticket, &filter, fx),
             ShardMessage::Stored(ticket) => shard.release_hold(ticket, mqtt::Reason::Success, now, fx),
             ShardMessage::Notices(notices) => shard.receive_notices(notices.0, now, fx),
             ShardMessage::Handoff { from, bytes } => shard.receive_handoff(from, &bytes.0, now, fx),
@@ -63,12 +63,12 @@ impl World {
                 shard.handle_peer_claim(peer, &client.as_str().into(), stamp, now, fx)
             }
             ShardMessage::PeerRelease { peer, client } => shard.handle_peer_release(peer, &client, now),
-            ShardMessage::PeerInterrupted(peer) => shard.peer_interrupted(peer, fx),
+            ShardMessage::PeerInterrupted(peer) => shard.resend_requests_to_peer(peer, fx),
             ShardMessage::PeerMasked(peer, absence) => {
                 shard.handle_peer_down(peer, absence, now, fx);
                 let frames = fx.io.lanes_out.get(&peer.number()).into_iter().flat_map(|out| out.lane.frames());
                 for frame in frames.map(|(_, body)| body.concat()).collect::<Vec<_>>() {
-                    shard.frame_unacknowledged(peer, &frame, fx);
+                    shard.redispatch_unacked_frame(peer, &frame, fx);
                 }
             }
             ShardMessage::PeerUnmasked(peer, incarnation) => {

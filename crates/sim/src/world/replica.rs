@@ -1,6 +1,6 @@
 //! Shard 0 drives the replica of its node: between the shards, the members that control sees, the data lanes and the journal.
 
-use broker::replica::{BufferAnswer, ReplicaOutput, member_standings};
+use broker::replica::{BufferAnswer, ReplicaOutput, member_states};
 use cluster::{LinkState, WipeReason};
 use consensus::{Effect, Fork, NodeKey};
 use pipeline::Time;
@@ -74,8 +74,7 @@ impl World {
         if !std::mem::take(&mut own.members_may_differ) && own.told.is_some() {
             return;
         }
-        let (identity, others) =
-            (node.identity(), member_standings(node).map(|(member, standing)| (member.id, standing)));
+        let (identity, others) = (node.identity(), member_states(node).map(|(member, standing)| (member.id, standing)));
         let view = View { own: identity.id, incarnation: identity.incarnation, others: others.collect() };
         if own.told.replace(view.clone()).as_ref() != Some(&view) {
             self.tell_replica(host, self.shards, ReplicaInput::View(view));
@@ -272,7 +271,7 @@ impl World {
             return;
         }
         own.is_open = node.member_links(now).iter().all(|link| match link.state {
-            LinkState::Connected => node.held_sequence(link.id).is_some(),
+            LinkState::Connected => node.copied_table_sequence(link.id).is_some(),
             LinkState::Silent | LinkState::Down => link.failure.is_some() || now.at >= own.started_at + CONNECT_MS,
         });
     }

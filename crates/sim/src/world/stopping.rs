@@ -76,7 +76,7 @@ impl World {
             process.shard_input(shard, now, |shard, now, fx| {
                 shard.evict_clients(usize::MAX, &eviction, now, fx);
                 shard.pass_on_wills(&recipients, now, fx);
-                let left = shard.occupancy();
+                let left = shard.remaining_client_counts();
                 left.connections + left.sessions + left.wills
             })
         });

@@ -1,7 +1,7 @@
 //! Streams between nodes: dials, handshakes, arriving segments, and the end of a stream.
 
 use broker::routing::routes::Destination;
-use cluster::bus::handshake::{ConnectionPurpose, Handshake, HandshakeIdentity, Peer, Progress};
+use cluster::bus::handshake::{ConnectionPurpose, Handshake, HandshakeIdentity, HandshakeProgress, Peer};
 use cluster::bus::lane::Lane;
 use cluster::{Cause, DialId, Identity, LinkId, NodeName, Now};
 use rand::RngExt;
@@ -174,10 +174,10 @@ impl World {
             there.clear();
             let by_a = a.receive(&std::mem::take(&mut back), &mut there);
             match (by_a, &by_b) {
-                (Progress::Done { peer: dialled, .. }, Progress::Done { peer: dialling, .. }) => {
+                (HandshakeProgress::Done { peer: dialled, .. }, HandshakeProgress::Done { peer: dialling, .. }) => {
                     return Ok(Handshaken { to, dialled, dialling: dialling.clone() });
                 }
-                (Progress::Close(cause), _) => return Err(cause),
+                (HandshakeProgress::Close(cause), _) => return Err(cause),
                 _ => by_b = b.receive(&there, &mut back),
             }
         }

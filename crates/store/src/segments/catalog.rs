@@ -129,7 +129,7 @@ impl Catalog {
         spare.iter().try_for_each(|path| remove(path))
     }
 
-    /// Removes all files. The checkpoint goes first, as it must not outlast its records.
+    /// Removes all files. The checkpoint is removed first, so that a crash cannot leave it without its records.
     pub(super) fn clear(&self) -> io::Result<()> {
         if !self.dir.exists() {
             return Ok(());

@@ -45,7 +45,8 @@ impl Catalog {
                 continue;
             }
             let stays = 2 * bytes >= entry.bytes && entry.bytes >= SMALL_BYTES;
-            // Do not merge across a lost file with live bytes: its address range must stay free for a repair.
+            // Do not merge files across the address range of a lost file with live data: a repair must be able to fill that
+            // range.
             let gap = live.partition_point(|extent| extent.end <= last_end);
             let follows_loss = last_end < entry.start && live.get(gap).is_some_and(|extent| extent.start < entry.start);
             last_end = entry.end;
@@ -94,7 +95,8 @@ impl Catalog {
         {
             let (_no_readers, mut files) = (self.reading.write(), self.files.lock());
             old.iter().for_each(|entry| _ = files.remove(&entry.start));
-            // Drop the files that filled a gap in this range during the compaction. The next start deletes them from disk.
+            // Forget the files that a repair has added in this range during the compaction. The next start deletes them from
+            // disk.
             new.iter().for_each(|new| files.retain(|start, _| !(new.start..new.end).contains(start)));
             files.extend(new.map(|new| (new.start, new)));
         }

@@ -101,7 +101,7 @@ impl SortOrder {
     }
 }
 
-/// Keeps the first `depth` clients, in sort order, of all clients that were offered so far.
+/// Keeps the first `depth` clients in sort order (top-k selection), among all clients that were added so far.
 struct TopClients {
     node: String,
     order: SortOrder,
@@ -111,7 +111,7 @@ struct TopClients {
 }
 
 impl TopClients {
-    fn offer(&mut self, client: &ClientListFields<'_>) {
+    fn add_candidate(&mut self, client: &ClientListFields<'_>) {
         self.offered += 1;
         let ((number, text), id) = (self.order.sort_value(&self.node, client), client.identity.client_id);
         if self.ranks.len() >= self.depth {
@@ -143,7 +143,7 @@ pub(super) async fn local_sort_keys(
             let step = node.query_shard(shard, move |view| {
                 let next = view.visit_clients(from, |client| {
                     if filter.matches(client) {
-                        ranking.offer(client);
+                        ranking.add_candidate(client);
                     }
                 });
                 (ranking, next)

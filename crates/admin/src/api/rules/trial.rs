@@ -16,12 +16,12 @@ use crate::state::Admin;
 
 /// Tests a rule on the event in `ctx`. Event and result stay JSON text, because integers may have more than 64 bits.
 pub(super) async fn run(admin: &Admin, rule: Rule, request: Request, warnings: Vec<String>) -> Result<Answer> {
-    let (engine, rule) = (admin.integration.engine.clone(), secrets::hide_in_rule(rule));
+    let (engine, rule) = (admin.integration.engine.clone(), secrets::mask_rule_secrets(rule));
     let test = move || {
         let (statement, ctx) = (Statement::compile(&rule.rawsql).map_err(syntax_error)?, request.raw_field("ctx"));
         let refusal = match engine.test_rule(&statement, &rule, ctx.as_ref().map_or("{}", |ctx| ctx.get())) {
             Ok(Some((data, mut actions))) => {
-                secrets::hide_in_previews(&mut actions);
+                secrets::mask_preview_secrets(&mut actions);
                 let rest = json_member_suffix("actions", &actions) + &json_member_suffix("warnings", &warnings);
                 return Ok(Answer::Json(format!(r#"{{"code":0,"data":{data}{rest}}}"#).into_bytes()));
             }
@@ -43,9 +43,9 @@ pub(super) fn syntax_error(error: SyntaxError) -> Refusal {
 }
 
 /// The OpenAPI answer type of an endpoint that returns either `T` or the result of a rule test.
-pub(super) struct OrTested<T>(PhantomData<T>);
+pub(super) struct AnswerOrTestResult<T>(PhantomData<T>);
 
-impl<T: JsonSchema> AnswerSchema for OrTested<T> {
+impl<T: JsonSchema> AnswerSchema for AnswerOrTestResult<T> {
     fn content(schemas: &mut SchemaGenerator) -> Value {
         let data = json!({"anyOf": [schemas.subschema_for::<T>(), {"description": "The result of a test."}]});
         let mut content = envelope_schema(

@@ -49,10 +49,11 @@ impl RuleView {
         by_node: &[(String, BTreeMap<String, RuleStatus>)],
     ) -> RuleView {
         let statement = admin.integration.engine.statement(&rule.id);
-        let mut warnings = statement.as_deref().map(|it| warnings_of(it, &rule.actions, resources)).unwrap_or_default();
+        let mut warnings =
+            statement.as_deref().map(|it| rule_warnings(it, &rule.actions, resources)).unwrap_or_default();
         let unrecorded = disabled_rule_warning(&rule);
         let Rule { id, rawsql, actions, enabled, on_action_failed, description, created_at } =
-            secrets::hide_in_rule(rule);
+            secrets::mask_rule_secrets(rule);
         let statuses: Vec<_> = by_node.iter().filter_map(|(node, all)| Some((node, all.get(&id)?))).collect();
         let topics = statement.as_deref().map(Statement::topics).unwrap_or_default().to_vec();
         if !admin.node.settings().modules.plugins.is_on(PLUGIN) {
@@ -66,8 +67,8 @@ impl RuleView {
 }
 
 /// The warnings about a statement, and about the actions that get its results.
-pub(super) fn warnings_of(statement: &Statement, actions: &[Action], resources: &[Resource]) -> Vec<String> {
-    [statement.warnings(), &integration::warnings::for_actions(statement, actions, resources)].concat()
+pub(super) fn rule_warnings(statement: &Statement, actions: &[Action], resources: &[Resource]) -> Vec<String> {
+    [statement.warnings(), &integration::warnings::warnings_for_actions(statement, actions, resources)].concat()
 }
 
 /// Returns a warning if the rule is disabled although it has an action with `at_least_once`.

@@ -87,7 +87,7 @@ impl Requester {
 pub(super) async fn change(admin: &Admin, request: Request) -> Result<Answer> {
     // The error message of the JSON parser is replaced, because it may quote a secret.
     let form = |_| {
-        refusal(Fault::single(
+        refusal_from_faults(Fault::list_of_one(
             r#"the body must be JSON with some of these fields: {"set": {"KEY": "VALUE"}, "unset": ["KEY"], "remove": ["KEY"], "dry_run": true}"#,
         ))
     };
@@ -95,12 +95,12 @@ pub(super) async fn change(admin: &Admin, request: Request) -> Result<Answer> {
     let text = |(key, value): (String, Value)| match value {
         Value::String(text) => Ok((key, text)),
         Value::Bool(_) | Value::Number(_) => Ok((key, value.to_string())),
-        _ => Err(refusal(Fault::single(
+        _ => Err(refusal_from_faults(Fault::list_of_one(
             "a value must be a text, a number or a boolean. The items of a list have commas between them",
         ))),
     };
     let edits = EditRequest { set: set.into_iter().map(text).collect::<Result<_>>()?, unset, remove };
-    answer(edit_settings(admin, edits, Requester::from_request(&request), dry_run.into()).await)
+    outcome_to_answer(edit_settings(admin, edits, Requester::from_request(&request), dry_run.into()).await)
 }
 
 async fn edit_settings(admin: &Admin, request: EditRequest, requester: Requester, mode: ApplyMode) -> Outcome {
@@ -120,12 +120,12 @@ pub async fn import(admin: &Admin, set: ClusterValues, requester: Requester) -> 
 
 pub(super) async fn undo(admin: &Admin, request: Request) -> Result<Answer> {
     let UndoBody { id, dry_run } = request.body()?;
-    answer(rollout::submit_change(admin, ChangeRequest::Undo(id), request.account, dry_run.into()).await)
+    outcome_to_answer(rollout::submit_change(admin, ChangeRequest::Undo(id), request.account, dry_run.into()).await)
 }
 
 pub(super) async fn reload(admin: &Admin, request: Request) -> Result<Answer> {
     let ReloadBody { dry_run } = request.body()?;
-    answer(rollout::reload(admin, request.scope(), dry_run.into()).await)
+    outcome_to_answer(rollout::reload(admin, request.scope(), dry_run.into()).await)
 }
 
 pub(super) async fn history(admin: &Admin, _: Request) -> Result<Answer> {
@@ -186,11 +186,11 @@ pub async fn reload_on_sighup(mut hangup: Signal, admin: Arc<Admin>) {
     }
 }
 
-fn answer(outcome: Outcome) -> Result<Answer> {
-    Answer::data(&outcome.map_err(refusal)?)
+fn outcome_to_answer(outcome: Outcome) -> Result<Answer> {
+    Answer::data(&outcome.map_err(refusal_from_faults)?)
 }
 
-fn refusal(faults: Faults) -> Refusal {
+fn refusal_from_faults(faults: Faults) -> Refusal {
     let mut lines = fault_lines(&faults);
     lines.extend(faults.iter().all(|fault| !fault.may_have_changed).then(|| "Nothing has changed.".to_owned()));
     Refusal::new(Code::BadRequest, "settings_refused", lines.join("\n")).with_field("problems", json!(faults))

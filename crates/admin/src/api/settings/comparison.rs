@@ -43,7 +43,7 @@ pub struct NodeValue {
     pub after_restart: Option<SourcedValue>,
 }
 
-/// The settings of a node by key. A secret comes with two bytes of its hash: enough to compare, too few to confirm a guess.
+/// A node's settings by key. A secret has two bytes of its hash, which allow comparing it but not guessing it.
 pub type ComparableSettings = BTreeMap<String, (SettingJson, Option<[u8; 2]>)>;
 
 pub(super) fn local_comparable_settings(settings: &Settings, prefix: &str) -> ComparableSettings {
@@ -58,15 +58,15 @@ pub(super) fn local_comparable_settings(settings: &Settings, prefix: &str) -> Co
 
 pub(super) async fn compare_nodes(admin: &Admin, request: Request) -> Result<Answer> {
     let prefix = request.query("prefix").unwrap_or_default();
-    let members = Members::survey(admin, Scope::Cluster).await;
-    silent::record_nodes([members.silent, members.away].concat());
+    let members = Members::query_cluster(admin, Scope::Cluster).await;
+    silent::record_missing_nodes([members.silent, members.away].concat());
     let mut all: Vec<(String, ComparableSettings)> = Vec::new();
     for (node, outcome) in
-        query::try_each(admin, members.running, query::TIMEOUT, ListCompared(prefix.to_owned())).await
+        query::query_nodes_outcomes(admin, members.running, query::TIMEOUT, ListCompared(prefix.to_owned())).await
     {
         match outcome {
             Some(Ok(rows)) => all.push((node, rows)),
-            _ => silent::record_nodes([node]),
+            _ => silent::record_missing_nodes([node]),
         }
     }
     all.sort_by_key(|(node, _)| *node != admin.node.name());

@@ -29,7 +29,7 @@ const POLL: Duration = Duration::from_millis(10);
 
 query_table! {
     /// `None` while the node stops.
-    "SettingsDigest" ReadDigest -> Option<[u8; 32]> = |admin| (admin.node.phase() != LifecyclePhase::Stopping).then(|| digest(admin));
+    "SettingsDigest" ReadDigest -> Option<[u8; 32]> = |admin| (admin.node.phase() != LifecyclePhase::Stopping).then(|| settings_history_digest(admin));
     "SettingsJob" Perform(job: SettingsJob) -> Outcome = |admin| admin.plugins.run_settings_job(job).await;
     "ChangeSettings" Coordinate(order: ChangeRequest, author: Author, mode: ApplyMode) -> Outcome = |admin| coordinate_change(admin, order, author, mode).await;
 }
@@ -43,41 +43,37 @@ pub enum ChangeRequest {
     Undo(Option<String>),
 }
 
-/// Sends a change to the running node with the lowest name. It makes all changes in turn, so each check sees earlier ones.
+/// Sends a change to the running node with the lowest name. That node serializes all changes, so checks do not race.
 pub async fn submit_change(admin: &Admin, order: ChangeRequest, account: String, mode: ApplyMode) -> Outcome {
-    let first = Members::survey(admin, Scope::Cluster).await.require_all_answers()?.running.into_iter().min();
-    let first = first.ok_or_else(|| Fault::single("the node stops"))?;
+    let first = Members::query_cluster(admin, Scope::Cluster).await.require_all_answers()?.running.into_iter().min();
+    let first = first.ok_or_else(|| Fault::list_of_one("the node stops"))?;
     let query = Coordinate(order, Author { node: admin.node.name().to_owned(), account }, mode);
     let reply =
         query_nodes(admin, std::slice::from_ref(&first), CHANGE_LIMIT, query).await.pop().and_then(|(_, reply)| reply);
     reply.ok_or_else(|| {
-        vec![Fault::after_possible_change(format!(
-            "{first} does not answer. The history shows whether it has made the change"
-        ))]
+        vec![Fault::maybe_applied(format!("{first} does not answer. The history shows whether it has made the change"))]
     })?
 }
 
 /// Makes the nodes reload their configuration files, but only if the files of all of them are valid.
 pub async fn reload(admin: &Admin, scope: Scope, mode: ApplyMode) -> Outcome {
-    let Members { running, away, .. } = Members::survey(admin, scope).await.require_all_answers()?;
+    let Members { running, away, .. } = Members::query_cluster(admin, scope).await.require_all_answers()?;
     if running.is_empty() {
-        return Err(Fault::single("the node stops"));
+        return Err(Fault::list_of_one("the node stops"));
     }
     let has_two_steps = mode == ApplyMode::Apply && running.len() > 1;
     if has_two_steps {
         run_job_on_nodes(admin, &running, SettingsJob::Reload(ApplyMode::DryRun)).await?;
     }
     let report = run_job_on_nodes(admin, &running, SettingsJob::Reload(mode)).await.map_err(|mut faults| {
-        faults.extend(
-            has_two_steps.then(|| Fault::after_possible_change("The other nodes have read their files".to_owned())),
-        );
+        faults.extend(has_two_steps.then(|| Fault::maybe_applied("The other nodes have read their files".to_owned())));
         faults
     })?;
     Ok(Report { away, dry_run: mode == ApplyMode::DryRun, ..report })
 }
 
 /// Waits until this node has applied the changes of settings that the running members know, but at most a few seconds.
-pub async fn catch_up(admin: &Admin) {
+pub async fn catch_up_with_settings(admin: &Admin) {
     const FIRST_LINK_LIMIT: Duration = Duration::from_millis(300);
     const LIMIT: Duration = Duration::from_secs(3);
     let first_link = async {
@@ -91,7 +87,7 @@ pub async fn catch_up(admin: &Admin) {
     };
     // The timeout is ignored, because the first node of a cluster has no other node to connect to.
     let _ = timeout(FIRST_LINK_LIMIT, first_link).await;
-    if timeout(LIMIT, Members::survey_until_in_sync(admin)).await.is_err() {
+    if timeout(LIMIT, Members::query_until_in_sync(admin)).await.is_err() {
         tracing::warn!("clients are let in although other nodes may have newer settings");
     }
     apply_received_changes(admin).await;
@@ -105,21 +101,21 @@ pub async fn apply_received_changes(admin: &Admin) {
 
 async fn coordinate_change(admin: &Admin, order: ChangeRequest, author: Author, mode: ApplyMode) -> Outcome {
     let turn = timeout(2 * STEP_LIMIT, admin.settings_turn.lock()).await;
-    let _turn = turn.map_err(|_| Fault::single("other changes are in progress: try again"))?;
-    let Members { running, away, digests, .. } = Members::survey_until_in_sync(admin).await.require_all_answers()?;
+    let _turn = turn.map_err(|_| Fault::list_of_one("other changes are in progress: try again"))?;
+    let Members { running, away, digests, .. } = Members::query_until_in_sync(admin).await.require_all_answers()?;
     if digests.len() > 1 {
-        return Err(Fault::single("the nodes still exchange earlier changes: try again"));
+        return Err(Fault::list_of_one("the nodes still exchange earlier changes: try again"));
     }
     let history = History::of_node(&admin.node);
     let (undoes, edits) = match &order {
-        ChangeRequest::Edit(request) => (None, request.edits(&history.values(), &admin.node.settings())?),
+        ChangeRequest::Edit(request) => (None, request.to_edits(&history.values(), &admin.node.settings())?),
         ChangeRequest::Undo(id) => {
-            history.plan_undo(id.as_deref()).map(|(id, edits)| (Some(id), edits)).map_err(Fault::single)?
+            history.plan_undo(id.as_deref()).map(|(id, edits)| (Some(id), edits)).map_err(Fault::list_of_one)?
         }
     };
     let checked = run_job_on_nodes(admin, &running, SettingsJob::Check(edits.clone())).await?;
     if let ChangeRequest::Edit(request) = &order {
-        check_removed(request, &edits, &checked)?;
+        check_removed_names_exist(request, &edits, &checked)?;
     }
     let report = Report { away, dry_run: mode == ApplyMode::DryRun, ..checked };
     if report.dry_run || edits.is_empty() {
@@ -134,7 +130,7 @@ async fn coordinate_change(admin: &Admin, order: ChangeRequest, author: Author, 
 }
 
 /// Refuses the removal of a listener or zone that no node has: its name is probably mistyped.
-fn check_removed(request: &EditRequest, edits: &Edits, report: &Report) -> Result<(), Faults> {
+fn check_removed_names_exist(request: &EditRequest, edits: &Edits, report: &Report) -> Result<(), Faults> {
     let is_known = |name: &str| {
         report.changes.iter().any(|change| config::cluster_values::object_prefix(&change.name) == Some(name))
     };
@@ -142,7 +138,7 @@ fn check_removed(request: &EditRequest, edits: &Edits, report: &Report) -> Resul
     let unknown = removed.find(|object| {
         request.remove.iter().any(|name| removed_object(name).unwrap_or(name.as_str()) == *object) && !is_known(object)
     });
-    unknown.map_or(Ok(()), |object| Err(Fault::single(format!("no running node has {object}"))))
+    unknown.map_or(Ok(()), |object| Err(Fault::list_of_one(format!("no running node has {object}"))))
 }
 
 /// Writes a change, and waits until the nodes use it. Rolls it back if a port or file has become unavailable since the
@@ -152,7 +148,7 @@ async fn commit(admin: &Admin, record: ChangeRecord, mut report: Report) -> Outc
     let confirm = Perform(SettingsJob::Confirm(record.edits.clone()));
     let written = records::write(&admin.node, vec![(key.clone(), Some(json!(record)))]).await;
     report.warnings.extend(written.err().map(|refusal| refusal.message));
-    let Members { running, digests, .. } = Members::survey_until_in_sync(admin).await;
+    let Members { running, digests, .. } = Members::query_until_in_sync(admin).await;
     let replies = query_nodes(admin, &running, STEP_LIMIT, confirm.clone()).await;
     let outcomes: Vec<_> = replies.into_iter().filter_map(|(node, reply)| Some((node, reply?))).collect();
     for node in report.nodes.iter().filter(|node| outcomes.iter().all(|(other, _)| other != *node)) {
@@ -163,11 +159,9 @@ async fn commit(admin: &Admin, record: ChangeRecord, mut report: Report) -> Outc
         return Ok(Report { id: Some(record.id), ..report });
     };
     let removed = records::write(&admin.node, vec![(key, None)]).await;
-    Members::survey_until_in_sync(admin).await;
+    Members::query_until_in_sync(admin).await;
     if run_job_on_nodes(admin, &running, confirm.0).await.is_err() || removed.is_err() {
-        faults.push(Fault::after_possible_change(
-            "The change is taken back, but not all nodes have confirmed that".to_owned(),
-        ));
+        faults.push(Fault::maybe_applied("The change is taken back, but not all nodes have confirmed that".to_owned()));
     }
     Err(faults)
 }
@@ -185,12 +179,12 @@ async fn query_nodes<Q: Query>(
     limit: Duration,
     query: Q,
 ) -> Vec<(String, Option<Q::Reply>)> {
-    let outcomes = query::try_each(admin, nodes.to_vec(), limit, query).await;
+    let outcomes = query::query_nodes_outcomes(admin, nodes.to_vec(), limit, query).await;
     outcomes.into_iter().map(|(node, outcome)| (node, outcome.and_then(Result::ok))).collect()
 }
 
 /// Returns a digest of this node's settings history. A record never changes, so only the ids are hashed.
-fn digest(admin: &Admin) -> [u8; 32] {
+fn settings_history_digest(admin: &Admin) -> [u8; 32] {
     let records = admin.node.records(SETTINGS_CHANGES).all();
     records.keys().fold(Sha256::new(), |hash, id| hash.chain_update(id.as_bytes())).finalize().into()
 }
@@ -206,7 +200,7 @@ pub(super) struct Members {
 }
 
 impl Members {
-    pub async fn survey(admin: &Admin, scope: Scope) -> Members {
+    pub async fn query_cluster(admin: &Admin, scope: Scope) -> Members {
         let mut members = Members::default();
         if scope == Scope::Cluster {
             members.away = admin.node.cluster_status().await.stopped_nodes;
@@ -223,11 +217,11 @@ impl Members {
         members
     }
 
-    /// Repeats the survey until all nodes have the same settings history, but at most for a few seconds.
-    async fn survey_until_in_sync(admin: &Admin) -> Members {
+    /// Queries the members until all have the same settings history, but at most for a few seconds.
+    async fn query_until_in_sync(admin: &Admin) -> Members {
         let end = Instant::now() + TIMEOUT;
         loop {
-            let members = Members::survey(admin, Scope::Cluster).await;
+            let members = Members::query_cluster(admin, Scope::Cluster).await;
             if members.digests.len() <= 1 || Instant::now() >= end {
                 return members;
             }

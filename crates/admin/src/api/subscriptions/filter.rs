@@ -58,12 +58,12 @@ impl SubscriptionFilter {
                 || is(&self.topic, &subscription.emqx4_topic()))
             && self.share.as_ref().is_none_or(|wanted| Some(wanted.as_str()) == group)
             && self.qos.is_none_or(|wanted| wanted == subscription.qos)
-            && self.match_topic.as_ref().is_none_or(|wanted| is_match(wanted, filter))
+            && self.match_topic.as_ref().is_none_or(|wanted| matches_topic_query(wanted, filter))
     }
 }
 
-/// Wildcards in `wanted` match the text of a subscription's filter, as in 4.4. A plain topic finds the filters that match it.
-fn is_match(wanted: &str, filter: &str) -> bool {
+/// Matches a subscription's filter as in 4.4: as plain text if `wanted` has wildcards, and else against the topic `wanted`.
+fn matches_topic_query(wanted: &str, filter: &str) -> bool {
     if wanted.contains(['+', '#']) {
         mqtt::topic::matches(wanted, filter)
     } else {

@@ -1,7 +1,8 @@
 //! Parses the body of a response with status 200. In EMQ X 4.4 the status decides; a service for EMQX 5 puts its verdict in
 //! the body.
 //!
-//! The content type is ignored, as many services send a wrong one. A body can only restrict what the status grants.
+//! The content type is ignored, as many services send a wrong one. A body can deny a client, but cannot overrule a denying
+//! status.
 
 use std::borrow::Cow;
 
@@ -114,7 +115,8 @@ fn fields_of_broken_json(text: &str) -> Map<String, Value> {
     [RESULT, IS_SUPERUSER].into_iter().chain(FLAGS).filter_map(field).collect()
 }
 
-/// Finds the verdict in XML, or in a JSON object after other output. It sets no mountpoint. A JSON list has no verdict.
+/// Finds the verdict in XML, or in a JSON object that follows other output. A mountpoint in such a body is ignored, and a
+/// JSON list has no verdict.
 fn fields_in_mixed_output(text: &str) -> Map<String, Value> {
     if let Some((word, _)) = text.split_once("<result>").and_then(|(_, rest)| rest.split_once('<')) {
         return Map::from_iter([(RESULT.to_owned(), word.into())]);

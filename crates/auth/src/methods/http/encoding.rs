@@ -17,7 +17,7 @@ const ZSTD: &[u8] = b"\x28\xb5\x2f\xfd";
 ///
 /// # Errors
 /// The body cannot be decompressed, so its verdict is unknown. The error is the name of the encoding.
-pub(super) fn decode(mut body: Bytes, encoding: &[u8]) -> Result<Bytes, String> {
+pub(super) fn decompress_body(mut body: Bytes, encoding: &[u8]) -> Result<Bytes, String> {
     let names = String::from_utf8_lossy(encoding).to_ascii_lowercase();
     // Some services also put character sets into `Content-Encoding`, so keep only the names of compressions.
     let mut names = names.rsplit(',').map(str::trim).filter(|name| is_compression(name));
@@ -78,9 +78,9 @@ mod tests {
             (DENY.into(), "UTF-8"),
             (DENY.into(), "gzip"),
         ] {
-            assert_eq!(decode(body, header.as_bytes()), Ok(DENY.into()), "{header}");
+            assert_eq!(decompress_body(body, header.as_bytes()), Ok(DENY.into()), "{header}");
         }
-        assert_eq!(decode(Bytes::new(), b"br"), Ok(Bytes::new()));
+        assert_eq!(decompress_body(Bytes::new(), b"br"), Ok(Bytes::new()));
     }
 
     #[test]
@@ -91,7 +91,7 @@ mod tests {
             (Bytes::from_static(b"\x0b\x08\x80deny\x03"), "br", "br"),
             (Bytes::from_static(b"\x28\xb5\x2f\xfd\0"), "", "zstd"),
         ] {
-            assert_eq!(decode(body, header.as_bytes()), Err(name.to_owned()));
+            assert_eq!(decompress_body(body, header.as_bytes()), Err(name.to_owned()));
         }
     }
 }

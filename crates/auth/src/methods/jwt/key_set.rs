@@ -60,7 +60,8 @@ impl KeySet {
     pub fn new(url: &Secret, interval: Duration, timeout: Duration) -> Result<KeySet, String> {
         let text = url.reveal();
         let client = Client::new(text, &ClientTls::default());
-        // The query may hold a secret. An `@` after the `?` may be in the query or end a password, so then show nothing.
+        // Hide the URL's query, which may hold a secret. If it contains `@`, that may be the end of a password, so hide the
+        // whole URL.
         let (address, query) = text.split_once('?').unwrap_or((text, ""));
         let shown =
             if query.contains('@') { "auth.jwt.jwks".to_owned() } else { config::value::split_credentials(address).0 };
@@ -160,7 +161,7 @@ impl KeySetFetcher {
                 problems.insert((id.to_owned(), format!("it is not used: {why}")));
                 Vec::new()
             });
-            if found.iter().any(Key::is_weak) {
+            if found.iter().any(Key::is_short_rsa_key) {
                 problems.insert((id.to_owned(), "it has less than 2,048 bits and should be replaced".into()));
             }
             keys.entry(id.to_owned()).or_default().extend(found);

@@ -28,7 +28,8 @@ static PUBLIC_ALGORITHMS: [(&str, &dyn VerificationAlgorithm); 11] = [
     ("ES256K", &signature::ECDSA_P256K1_SHA256_FIXED),
     ("EdDSA", &signature::ED25519),
 ];
-/// Lengths of RSA keys. RFC 7518 §3.3 demands 2,048 bits, but 4.4 accepts shorter keys, and devices have tokens of them.
+/// Accepted lengths of RSA keys. RFC 7518 §3.3 demands 2,048 bits, but EMQ X 4.4 accepts shorter keys, and devices still use
+/// tokens signed with them.
 const RSA_BITS: RangeInclusive<u32> = 1024..=8192;
 const RSA_BITS_SAFE: u32 = 2048;
 
@@ -52,11 +53,11 @@ impl Key {
         self.algorithm == if matches!(algorithm, "Ed25519" | "Ed448") { "EdDSA" } else { algorithm }
     }
 
-    pub fn is_weak(&self) -> bool {
+    pub fn is_short_rsa_key(&self) -> bool {
         matches!(self.material, KeyMaterial::ShortRsa(_))
     }
 
-    pub fn has_signed(&self, message: &[u8], signature: &[u8]) -> bool {
+    pub fn verify_signature(&self, message: &[u8], signature: &[u8]) -> bool {
         match &self.material {
             KeyMaterial::Secret(key) => hmac::verify(key, message, signature).is_ok(),
             KeyMaterial::Public(key) => key.verify_sig(message, signature).is_ok(),
@@ -102,11 +103,11 @@ pub(crate) fn read(path: &Path) -> Result<Vec<Key>, String> {
     let private = || PKey::private_key_from_pem_passphrase(&text, b"")?.public_key_to_der();
     let public = || PKey::public_key_from_pem(&text).or_else(|_| rsa()).or_else(|_| certificate())?.public_key_to_der();
     let no_key = |_| {
-        foreign_file::explain(&text, ExpectedFormat::Pem)
+        foreign_file::describe_actual_format(&text, ExpectedFormat::Pem)
             .unwrap_or_else(|| "it has no public key in PEM format".to_owned())
     };
     let keys = from_public_key(&public().or_else(|_| private()).map_err(no_key)?)?;
-    if keys.iter().any(Key::is_weak) {
+    if keys.iter().any(Key::is_short_rsa_key) {
         tracing::warn!(file = %path.display(), "auth.jwt.pubkey has less than 2,048 bits and should be replaced");
     }
     Ok(keys)

@@ -67,7 +67,7 @@ fn rule_from_row(row: &[Value]) -> Result<Rule, String> {
 /// Reads the QoS and the retain flag that a row applies to. NULL and the empty text stand for any.
 fn parse_conditions(qos: &Value, retain: &Value, conditions: &mut Conditions) -> Option<()> {
     let mut add = |qos: i64| {
-        conditions.add(QoS::from_bits(u8::try_from(qos).ok()?)?);
+        conditions.add_qos(QoS::from_bits(u8::try_from(qos).ok()?)?);
         Some(())
     };
     match qos {

@@ -9,10 +9,10 @@ use mqtt::Message;
 use super::{Mailbox, QueuedMessage};
 use crate::clients::will::client_hash;
 
-/// Stands for all clients, in a queue whose messages are unknown. Only retained messages wait for this entry, as they carry
-/// state.
+/// Wildcard client hash, for a queue whose contents are unknown and may include the will of any client. Only retained
+/// messages wait for such a possible will, because they carry state.
 pub(crate) const ANY_CLIENT: u64 = 0;
-/// Maximum number, and maximum bytes, of the QoS 0 messages that are queued behind wills in one mailbox.
+/// Maximum number and total bytes of the QoS 0 messages in one mailbox that wait for their publisher's queued will.
 const FOLLOWERS_MAX: usize = 65_536;
 const FOLLOWER_BYTES_MAX: usize = 8 << 20;
 
@@ -21,8 +21,8 @@ const FOLLOWER_BYTES_MAX: usize = 8 << 20;
 pub(super) struct QueuedWills {
     /// The wills in the mailbox, and the messages of QoS 0 behind them, each with its options.
     queued: BTreeMap<u64, VecDeque<(Message, u32)>>,
-    /// Number and bytes of the QoS 0 messages that are queued behind wills. They delay no other publisher, and have their
-    /// own limit.
+    /// Number and bytes of the QoS 0 messages that wait for their publisher's queued will. These messages delay no other
+    /// publisher, and have their own limit.
     pub followers: usize,
     pub follower_bytes: usize,
     /// For a replicated session: the queue position just after each will.

@@ -24,7 +24,7 @@ enum Format1Record<'a> {
     Items(ItemRun),
 }
 
-/// A run of queue items with consecutive positions and consecutive message numbers.
+/// A sequence of queue items with consecutive positions and consecutive message numbers.
 #[derive(Clone, Copy, Deserialize)]
 struct ItemRun {
     position: u64,
@@ -36,7 +36,7 @@ struct ItemRun {
 }
 
 impl ItemRun {
-    /// Returns a run that has only the n-th item of this run.
+    /// Returns a sequence that contains only the n-th item of this sequence.
     fn nth(self, n: u32) -> ItemRun {
         let [position, message] = [self.position, self.message].map(|first| first.wrapping_add(n.into()));
         ItemRun { position, message, count: 1, ..self }

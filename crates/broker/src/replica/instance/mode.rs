@@ -7,7 +7,7 @@ use crate::replica::notice::{Notice, ReplicaMode};
 use crate::replica::patience::LONG_MS;
 use crate::replica::route_feed::RouteSourceState;
 
-/// Milliseconds for which a node may lack a subscription that another one has, before it sends all messages to the Raft log.
+/// Milliseconds that this node may lag behind another node's subscriptions before it sends all messages to the Raft log.
 const BEHIND_MS: u64 = 500;
 
 /// Milliseconds after which a node that cannot follow the leader disconnects its clients, so that they use other nodes. Time
@@ -19,16 +19,16 @@ impl Replica {
     pub fn is_ready(&self, now: Now) -> bool {
         let waits = self.is_starting(now) || (self.group.awaits_promotion() && now.at < self.starts_until);
         // Seed nodes that do not answer must not delay the start.
-        self.feed.has_begun && (!waits || self.group.is_founding_blocked(now))
+        self.feed.has_begun && (!waits || self.group.is_bootstrap_blocked(now))
     }
 
     pub(super) fn is_starting(&self, now: Now) -> bool {
         self.mode != ReplicaMode::Off && !self.group.has_caught_up_since_start() && now.at < self.starts_until
     }
 
-    /// True while the cluster may have sessions that this replica is about to get.
+    /// True while this replica may still lack sessions that the cluster has.
     pub(super) fn is_incomplete(&self, now: Now) -> bool {
-        (self.is_starting(now) && !self.group.is_founding_blocked(now)) || self.group.is_salvaging()
+        (self.is_starting(now) && !self.group.is_bootstrap_blocked(now)) || self.group.has_unapplied_salvage()
     }
 
     pub(super) fn update_mode(&mut self, now: Now) {
@@ -92,14 +92,15 @@ impl Replica {
 
     pub(super) fn route_source_state(&mut self, now: Now) -> RouteSourceState {
         let own = self.last_subscription_index();
-        let latest = self.group.marks_of_others().map(|marks| marks.applied).max().unwrap_or(0);
+        let latest = self.group.marked_progress_of_peers().map(|marks| marks.applied).max().unwrap_or(0);
         self.behind.take_if(|(entry, _)| *entry <= own || latest <= own);
         if latest > own {
             self.behind.get_or_insert((latest, now.at));
         }
         let is_behind =
             self.behind.is_some_and(|(_, since)| self.mode != ReplicaMode::Ready || now.at >= since + BEHIND_MS);
-        let is_empty = self.mode != ReplicaMode::Off && (self.group.applied() == 0 || self.group.is_salvaging());
+        let is_empty =
+            self.mode != ReplicaMode::Off && (self.group.applied_index() == 0 || self.group.has_unapplied_salvage());
         match self.is_starting(now) {
             true if self.group.is_applying() => RouteSourceState::Busy,
             is_starting if is_starting || is_behind || is_empty => RouteSourceState::Behind,

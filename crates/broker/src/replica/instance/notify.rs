@@ -6,7 +6,7 @@ use crate::replica::id_filter::IdFilter;
 use crate::replica::instance::Replica;
 use crate::replica::notice::{Notice, ReplicaMode, ResyncedSession};
 use crate::replica::request::{AttachmentToken, Request};
-use crate::replica::session::Presence;
+use crate::replica::session::SessionPresence;
 use crate::replica::sessions::Sessions;
 
 impl Replica {
@@ -30,10 +30,12 @@ impl Replica {
         }
     }
 
-    /// Must run after [`Replica::notify_reads_and_backlogs`], as a shard has to know the backlogs at the end of its flush.
+    /// Tells the shards whether sessions move back into memory. Call it after [`Replica::notify_reads_and_backlogs`], as
+    /// shards need the backlogs first.
     pub(super) fn notify_switch_back(&mut self, now: Now) {
-        let is_unwanted =
-            self.group.is_unwanted(now) && self.mode == ReplicaMode::Ready && self.sessions().has_rules_3();
+        let is_unwanted = self.group.is_disabled_on_all_nodes(now)
+            && self.mode == ReplicaMode::Ready
+            && self.sessions().has_rules_3();
         if std::mem::replace(&mut self.is_unwanted, is_unwanted) != is_unwanted {
             self.notify_all_shards(|| Notice::Unwanted(is_unwanted));
         }
@@ -62,7 +64,7 @@ impl Replica {
 
     pub(super) fn reset_connections(&mut self) {
         self.notify_all_shards(|| Notice::Reset);
-        // The snapshot may have attached sessions to connections that were never told about it.
+        // The snapshot may list sessions as attached to connections of this node that never got the attach answer.
         if self.sessions().has_clients(self.node) {
             self.propose(&Request::Reset);
         }
@@ -74,7 +76,7 @@ impl Replica {
         let mut all: Vec<Vec<ResyncedSession>> = sessions.notices.iter().map(|_| Vec::new()).collect();
         for &(_, slot) in sessions.attached.range((self.node, 0)..=(self.node, u32::MAX)) {
             let (session, queue) = (&sessions.table[slot], sessions.table[slot].queue());
-            if let Presence::Attached { address, attachment } = session.presence
+            if let SessionPresence::Attached { address, attachment } = session.presence
                 && let Some(of_shard) = all.get_mut(usize::from(address.shard))
             {
                 let items = queue.window.iter().copied().collect();

@@ -8,7 +8,7 @@ use super::Sessions;
 use crate::replica::item::QueueItem;
 use crate::replica::lazy::LazyList;
 use crate::replica::queue::FlowControl;
-use crate::replica::request::{AdoptedSession, SessionTerms, Subscription};
+use crate::replica::request::{AdoptedSession, SessionParameters, Subscription};
 use crate::replica::session::DetachReason;
 use crate::replica::unreleased::AwaitingRel;
 
@@ -18,11 +18,11 @@ impl Sessions {
     pub(in crate::replica) fn prepare_adoption(
         &mut self,
         node: NodeKey,
-        terms: SessionTerms<'_>,
+        terms: SessionParameters<'_>,
         subscriptions: Vec<Subscription>,
     ) -> u32 {
         let slot = self.table.find(terms.id).unwrap_or_else(|| self.begin_session(node, terms, DetachReason::Prepared));
-        if self.table[slot].is_prepared() {
+        if self.table[slot].is_still_in_node_memory() {
             subscriptions.into_iter().for_each(|subscription| self.subscribe(slot, subscription));
         }
         slot
@@ -34,7 +34,7 @@ impl Sessions {
         let (items, AdoptedSession { terms, subscriptions, will, awaiting_rel, .. }) =
             (adopted_items(&adopted, proposal), adopted);
         let slot = self.prepare_adoption(node, terms, subscriptions);
-        let is_prepared = self.table[slot].is_prepared();
+        let is_prepared = self.table[slot].is_still_in_node_memory();
         self.change_queue(slot, |editor| {
             let (logged, queue) = (std::mem::take(&mut editor.queue.backlog), &mut *editor.queue);
             for &(id, item) in &items {

@@ -15,7 +15,7 @@ use crate::replica::session::Session;
 
 /// Maximum number of records that are queued in one step.
 const RUN_MAX: usize = 256;
-/// Prefix of an encoded lease. It is invalid as connection facts, whose second byte is a Boolean, so lists omit the session.
+/// Prefix of an encoded lease. It is invalid as `ConnectionFacts`, so client lists omit the buffer's session.
 const LEASE_TAG: &[u8] = &[0xff, 0xff];
 
 /// The right to send the records of a buffer to its sink. It is stored in the `facts` field of the buffer's session.
@@ -51,7 +51,7 @@ impl Sessions {
         let Ok(encoded) = EncodedMessage::check(first) else { return };
         let (proposal, head) = (others.whole, &first[..first.len() - encoded.message().payload.len()]);
         let read = |next: &'a [u8]| next.starts_with(head).then_some(next);
-        let run = from_fn(|| others.next_message_in_run(first, read)).take(RUN_MAX - 1);
+        let run = from_fn(|| others.next_message_in_series(first, read)).take(RUN_MAX - 1);
         let mut count = 0;
         self.change_queue(slot, |editor| {
             for bytes in once(first).chain(run) {

@@ -49,8 +49,8 @@ impl Sessions {
         }
     }
 
-    /// The client's profile for the events of its will, if this node reports them.
-    pub(super) fn will_owner(&self, session: &Session) -> Option<OwnedProfile> {
+    /// Returns the client's profile for the observer events about its will, if this node reports those events.
+    pub(super) fn profile_for_will_events(&self, session: &Session) -> Option<OwnedProfile> {
         (self.wanted.wills && self.at.is_author).then(|| session_profile(session)).flatten()
     }
 

@@ -19,8 +19,8 @@ use crate::routing::frame::{FrameRecipients, HOPS_MAX};
 use crate::routing::groups::{MemberSelector, group_tag};
 use crate::routing::subscription::Target;
 
-/// Upper bound for the inflight limit in a member's capacity. A member gets twice its inflight limit, and more if it is
-/// fast.
+/// Upper bound for the inflight limit from which a shared group member's capacity is computed. A member gets twice its
+/// inflight limit, and more if it acknowledges quickly.
 const IN_FLIGHT_MAX: u16 = 256;
 /// Maximum number of messages that one request moves from a work queue to members.
 const SERVED_MAX: usize = 8_192;
@@ -50,8 +50,8 @@ impl Sessions {
         };
         let (mut like, mut own) = (QueueItem { group: group_tag(key), ..QueueItem::default() }, None);
         let member = match pick {
-            MemberSelector::Index(index) if !self.has_current_rules() => Some(members.nth(index.into())),
-            MemberSelector::Sticky(token) if !self.has_current_rules() => Some(members.nth_connected(token)),
+            MemberSelector::Index(index) if !self.supports_extensions() => Some(members.nth(index.into())),
+            MemberSelector::Sticky(token) if !self.supports_extensions() => Some(members.nth_connected(token)),
             MemberSelector::Sticky(token) => {
                 like.affinity = (token % u64::from(u32::MAX)) as u32 + 1;
                 own = members.connected_from(like.affinity - 1).next();
@@ -94,7 +94,7 @@ impl Sessions {
     fn member_has_capacity(&self, member: Target) -> bool {
         let session = &self.table[member.session()];
         let queue = session.queue();
-        let limits = if queue.has_limits() { queue.limits } else { session.limits() };
+        let limits = if queue.has_limits() { queue.limits } else { session.queue_limits() };
         let in_flight = u64::from(limits.in_flight.wrapping_sub(1).min(IN_FLIGHT_MAX - 1)) + 1;
         let ahead = in_flight.max(queue.pace.recent_count(self.at.time).min(AHEAD) as u64);
         queue.shared_group_count() < in_flight + ahead.min(limits.count.wrapping_sub(1))
@@ -151,7 +151,7 @@ impl Sessions {
     }
 
     /// Hands some messages of a group's work queue to a shard, for members without replicated sessions.
-    pub(super) fn yield_work_to_shard(&mut self, node: NodeKey, shard: u16, key: &str) {
+    pub(super) fn hand_group_messages_to_shard(&mut self, node: NodeKey, shard: u16, key: &str) {
         let (key, mut bytes): (Arc<str>, _) = (key.into(), 0);
         let taken: Vec<QueueItem> = self.change_work_queue(&key, |editor| {
             let next =
@@ -170,7 +170,7 @@ impl Sessions {
     /// non-replicated members.
     pub(super) fn return_to_groups(&mut self, slot: u32, with_members: Option<&str>) {
         let session = &self.table[slot];
-        if session.is_attached() || !self.has_current_rules() || session.queue().shared_group_count() == 0 {
+        if session.is_attached() || !self.supports_extensions() || session.queue().shared_group_count() == 0 {
             return;
         }
         let (sent, mut groups) = (session.qos2_sent_until(self.at.unix), BTreeMap::new());
@@ -202,7 +202,7 @@ impl Sessions {
     /// Redispatches the shared-group messages that a session still had when it ended.
     pub(super) fn redispatch_session_messages(&mut self, session: &Session) {
         let queue = session.queue();
-        let sent = if self.has_current_rules() { session.qos2_sent_until(self.at.unix) } else { queue.handed };
+        let sent = if self.supports_extensions() { session.qos2_sent_until(self.at.unix) } else { queue.handed };
         let items = (queue.shared_group_count() > 0).then(|| queue.iter(0)).into_iter().flatten();
         for item in items.filter(|item| item.group != 0 && item.qos() > 0 && item.stored.is_some()) {
             match session.subscriptions.iter().find(|s| group_tag(&s.filter) == item.group) {

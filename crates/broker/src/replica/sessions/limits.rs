@@ -13,7 +13,7 @@ impl Sessions {
         };
         self.work.has_new_rules = true;
         let limits = self.update_session(slot, |session| {
-            // Unpack the queue before the limits change, as it must get the old limits by which it was accounted.
+            // Unpack the queue before its limits change, because its size was accounted under the old limits.
             session.queue_mut();
             let mut bytes = Vec::new();
             if let Some(mut facts) = codec::take::<ConnectionFacts<'_>>(&mut &*session.facts) {
@@ -21,7 +21,7 @@ impl Sessions {
                 codec::put(&mut bytes, &facts);
                 (session.facts, session.rules.expiry) = (bytes.into(), expiry);
             }
-            session.limits()
+            session.queue_limits()
         });
         self.change_queue(slot, |editor| editor.queue.limits = limits);
     }

@@ -9,8 +9,8 @@ use super::adoption::adopted_items;
 use crate::replica::item::{JournalMessage, QueueItem};
 use crate::replica::lazy::LazyList;
 use crate::replica::queue::{FlowControl, packet_id, position_of};
-use crate::replica::request::{AdoptedSession, ImportedSessionState, Recipient, SessionTerms, Subscription, Will};
-use crate::replica::session::{DetachReason, Presence, Session};
+use crate::replica::request::{AdoptedSession, ImportedSessionState, Recipient, SessionParameters, Subscription, Will};
+use crate::replica::session::{DetachReason, Session, SessionPresence};
 use crate::replica::unreleased::AwaitingRel;
 use crate::routing::frame::{FrameRecipients, HOPS_MAX};
 use crate::routing::groups::MemberSelector;
@@ -21,11 +21,11 @@ pub(super) struct SessionImport<'a> {
     pub from: NodeKey,
     pub adopted: AdoptedSession<'a>,
     pub subscribes: bool,
-    /// Further state of the imported session; `None` with version 2 of the rules.
+    /// Further state of the imported session; `None` with state machine version 2.
     pub past: Option<ImportedSessionState>,
 }
 
-/// Says in which Raft histories the client has had a connection since the fork. "There" is the imported history.
+/// Says in which of two diverged Raft histories the client has connected. "There" in a variant means the imported history.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ClientActivity {
     NotThere,
@@ -41,28 +41,27 @@ impl Sessions {
         let Session {
             // The client id is the same in both sessions.
             id: _,
-            // These four fields come from the session that expires later.
+            // These four fields are taken from whichever of the two merged sessions expires later.
             rules: _,
             facts: _,
             node,
             presence,
-            // The creation time stays. A new session gets the time of the import, which tells `import.rs` that it lacks all
-            // messages.
+            // The local creation time is kept. A newly created session gets the time of the import, from which `import.rs`
+            // sees that all messages must be imported.
             created_at: _,
-            // The value stays, as it is the index of an entry in this Raft history.
+            // The local value is kept, because it is the index of an entry in this Raft history.
             attached_in: _,
             // The filters of both sessions. A filter gets the options that the client has set last, or else the options with
             // the higher QoS.
             subscriptions,
-            // The will of a connection of the other history, unless the client is connected here.
+            // The will is taken from the imported session, unless the client is connected in this Raft history.
             will,
-            // All ids that await PUBREL become uncertain. They come from the other history if the client has connected only
-            // there.
+            // All packet ids that await PUBREL are marked as doubtful. They are taken from the imported session if the
+            // client has connected only in the imported history.
             awaiting_rel,
-            // The higher of the two counts, as both include the drops before the fork.
+            // The higher of the two drop counts is kept, because both include the drops from before the histories diverged.
             dropped,
-            // The messages of this history, followed by the messages that it lacks. These arrive later, in separate
-            // requests.
+            // The local queue is kept. Imported messages that it lacks are appended later, by separate requests.
             queue: _,
         } = imported.into_session(self.at);
         self.work.has_new_rules |= has_past;
@@ -73,13 +72,15 @@ impl Sessions {
             self.add_subscriptions(slot, &subscriptions, has_past.then_some(seen));
         }
         let slot = self.prepare_adoption(node, terms, subscriptions.into());
-        self.release_held_ids(slot, &held_ids);
+        self.queue_imported_items(slot, &held_ids);
         if has_past {
             self.merge_packet_ids(slot, awaiting_rel, seen);
             self.table[slot].dropped = self.table[slot].dropped.max(dropped);
         }
         let has_will = will.is_some();
-        if known.is_none() || (has_will && !self.table[slot].is_attached() && !self.table[slot].is_prepared()) {
+        if known.is_none()
+            || (has_will && !self.table[slot].is_attached() && !self.table[slot].is_still_in_node_memory())
+        {
             self.detach_merged_session(slot, will);
         }
         if known.is_none() && !has_will && has_past && !self.table[slot].is_buffer() {
@@ -101,24 +102,30 @@ impl Sessions {
         }
     }
 
-    /// Takes the settings and the presence of the imported session if it expires later. The client may have left a
-    /// connection in this history long ago, and the end of that connection would start a shorter expiry.
-    fn extend_expiry_from_import(&mut self, slot: u32, node: NodeKey, terms: SessionTerms<'_>, mut presence: Presence) {
+    /// Takes the settings and the connection state of the imported session if that session expires later. The client may
+    /// have abandoned its local connection long ago, and the end of that connection would start a shorter expiry.
+    fn extend_expiry_from_import(
+        &mut self,
+        slot: u32,
+        node: NodeKey,
+        terms: SessionParameters<'_>,
+        mut presence: SessionPresence,
+    ) {
         let (own, unix) = (&self.table[slot], self.at.unix);
-        if let Presence::Detached { how, .. } = &mut presence
-            && own.is_prepared()
+        if let SessionPresence::Detached { how, .. } = &mut presence
+            && own.is_still_in_node_memory()
         {
             *how = DetachReason::Prepared;
         }
         let ends_later = match own.is_attached() {
             true => terms.rules.expiry > own.rules.expiry,
-            false => own.ends_at().is_some_and(|own| presence.ends_at(terms.rules).is_none_or(|it| it > own)),
+            false => own.expires_at().is_some_and(|own| presence.expires_at(terms.rules).is_none_or(|it| it > own)),
         };
         if !ends_later || own.is_buffer() {
             return;
         }
         let limits = self.update_session(slot, |session| {
-            // Unpack the queue before the limits change, as it must get the old limits by which it was accounted.
+            // Unpack the queue before its limits change, because its size was accounted under the old limits.
             session.queue_mut();
             session.facts =
                 session.facts_with_wider_window(terms.facts.0, unix).unwrap_or_else(|| terms.facts.0.into());
@@ -126,13 +133,13 @@ impl Sessions {
             if !session.is_attached() {
                 (session.node, session.presence) = (node, presence);
             }
-            session.limits()
+            session.queue_limits()
         });
         self.change_queue(slot, |editor| editor.queue.limits = limits);
         self.force_reconnect(slot);
     }
 
-    /// Adds the imported subscriptions. With version 2 of the rules `seen` is `None`, and an existing filter keeps its
+    /// Adds the imported subscriptions. With state machine version 2, `seen` is `None` and an existing filter keeps its
     /// options.
     fn add_subscriptions(&mut self, slot: u32, others: &[Subscription], seen: Option<ClientActivity>) {
         let (session, qos) = (&self.table[slot], |of: &Subscription| Options::unpack(of.options).qos);
@@ -163,15 +170,15 @@ impl Sessions {
 
     /// Queues the imported items. An item without a message causes a PUBREL, so that the client releases its packet
     /// identifier.
-    fn release_held_ids(&mut self, slot: u32, items: &[(u16, QueueItem)]) {
+    fn queue_imported_items(&mut self, slot: u32, items: &[(u16, QueueItem)]) {
         self.change_queue(slot, |editor| {
             let (own_id, queue) = (packet_id(editor.queue.next), &mut *editor.queue);
             for (id, item) in items.iter().filter(|(_, item)| item.stored.is_none()) {
                 queue.next = position_of(*id, queue.next);
                 queue.push(*item, FlowControl::Stopped);
             }
-            // The client may hold further packet identifiers of the other history, so new messages continue with the
-            // identifiers of this history.
+            // Restore the local packet id counter. The client may still remember further packet ids of the imported history,
+            // so new messages must not continue with those ids.
             queue.next = position_of(own_id, queue.next);
             for (_, item) in items.iter().filter(|(_, item)| item.stored.is_some()) {
                 queue.push(*item, FlowControl::Stopped);
@@ -200,7 +207,7 @@ impl Sessions {
 impl SessionImport<'_> {
     fn client_activity(&self, own: Option<&Session>) -> ClientActivity {
         let is_only_there = |past: &ImportedSessionState| own.is_none_or(|own| !own.has_been_attached_since(past.fork));
-        // A restart of the other node has ended the connections that it had since before the fork.
+        // If the client's last connection was on the importing node, it has ended since the Raft histories diverged.
         let has_lost_connection = |past: &ImportedSessionState| past.used_on == Some(self.from);
         if !self.subscribes && !self.past.as_ref().is_some_and(has_lost_connection) {
             ClientActivity::NotThere
@@ -219,7 +226,7 @@ impl SessionImport<'_> {
         if let Some(ImportedSessionState { is_disconnected, absent_ms, fingerprints, dropped, .. }) = past {
             let how = if is_disconnected { DetachReason::Disconnected } else { DetachReason::NodeLost };
             let [time, unix] = [at.time, at.unix].map(|now| now.saturating_sub(absent_ms));
-            session.presence = Presence::detached(how, EntryInfo { time, unix, ..at });
+            session.presence = SessionPresence::detached(how, EntryInfo { time, unix, ..at });
             (session.awaiting_rel, session.dropped) =
                 (LazyList::new(AwaitingRel { ids: Vec::new(), fingerprints }), dropped);
         }

@@ -15,7 +15,7 @@ use crate::replica::notice::{LoggedWill, Notice};
 use crate::replica::queue::Queue;
 use crate::replica::request::{CheckedMessageBytes, Publisher};
 use crate::replica::run::RequestReader;
-use crate::replica::session::{DetachReason, Presence, Session};
+use crate::replica::session::{DetachReason, Session, SessionPresence};
 use crate::routing::frame::{self, FrameRecipients};
 use crate::routing::groups::{MemberSelector, shared_key};
 use crate::routing::linked;
@@ -27,12 +27,12 @@ use crate::{Options, OwnedProfile};
 const RUN_MAX: usize = 64;
 /// Minimum number of target queues at which a fan-out deduplicates their blocks.
 const SHARING_TARGETS_MIN: usize = 64;
-/// With rules version 3, a will that matches more subscriptions than this is published after its request, in slices.
+/// A will that matches more subscriptions than this is delivered in several time slices (from state machine version 3 on).
 const WILL_TARGETS_MAX: usize = 1_024;
 
 /// Messages that differ only in their payloads, with the decoded fields of one of them.
 #[derive(Clone, Copy)]
-struct MessageRun<'a> {
+struct MessageSeries<'a> {
     messages: &'a [ArrivingMessage<'a>],
     view: &'a MessageRef<'a>,
     /// The index of the last Raft log entry that the publisher's node had seen.
@@ -63,8 +63,11 @@ impl Sessions {
         let (proposal, head) = (others.whole, &bytes[..bytes.len() - encoded.message().payload.len()]);
         let read = |next: &'a [u8]| next.starts_with(head).then(|| &next[bytes.len() - frame.message.len()..]);
         // A shared group gets one message at a time.
-        let run =
-            from_fn(|| others.next_frame_in_run(bytes, read)).take(if frame.has_picks() { 0 } else { RUN_MAX - 1 });
+        let run = from_fn(|| others.next_frame_in_series(bytes, read)).take(if frame.has_selected_members() {
+            0
+        } else {
+            RUN_MAX - 1
+        });
         let mut messages = SmallVec::<[_; RUN_MAX]>::new();
         messages.extend(
             once(frame.message)
@@ -76,18 +79,20 @@ impl Sessions {
             let (view, is_ordered) = (encoded.message(), frame.head.is_ordered && self.has_rules_3());
             self.work.has_new_rules |= is_ordered && view.qos == QoS::AtMostOnce;
             let affinity = if is_ordered && view.qos > QoS::AtMostOnce { self.will_marker(WILL) } else { 0 };
-            self.fan_out = self
-                .fan_out_to_subscribers(MessageRun { messages: &messages, view, seen, is_ordered, affinity }, earlier);
+            self.fan_out = self.fan_out_to_subscribers(
+                MessageSeries { messages: &messages, view, seen, is_ordered, affinity },
+                earlier,
+            );
             if self.fan_out.is_some() {
                 return;
             }
         }
-        for (name, filter, pick) in frame.picks() {
+        for (name, filter, pick) in frame.selected_members() {
             self.queue_shared(&shared_key(name, filter), pick, frame.head.reach, &messages[0]);
         }
     }
 
-    /// The marker for a will's queue item. It is 0 unless this node runs alone, as only a later import needs the marker.
+    /// The value that marks a queue item as a will, for a later import. It is 0 unless this node runs without its peer.
     fn will_marker(&self, kind: u32) -> u32 {
         if self.has_rules_3() && self.counters.forked_until == u64::MAX { kind } else { 0 }
     }
@@ -97,7 +102,8 @@ impl Sessions {
         let (renumbers, mut has_moved) = (self.has_rules_3(), false);
         self.remove_and_refill(slot, |queue| {
             for id in ids {
-                has_moved |= queue.remove(id).is_some_and(|position| renumbers && queue.renumber_before(position));
+                has_moved |=
+                    queue.remove_by_packet_id(id).is_some_and(|position| renumbers && queue.renumber_before(position));
             }
         });
         self.notify_renumbered(has_moved.then_some(slot));
@@ -123,7 +129,7 @@ impl Sessions {
     }
 
     fn remove_and_refill(&mut self, slot: u32, remove: impl FnOnce(&mut Queue)) {
-        let time = self.has_current_rules().then_some(self.at.time);
+        let time = self.supports_extensions().then_some(self.at.time);
         self.change_queue(slot, |editor| {
             let before = editor.queue.len();
             remove(editor.queue);
@@ -151,8 +157,8 @@ impl Sessions {
         while !is_deferred && !self.deliver_wills() {}
     }
 
-    /// Queues the pending wills. It runs before each request and timer, so slicing does not change the result. False if the
-    /// budget ran out.
+    /// Adds the pending wills to their subscribers' queues. Runs before each request and timer, so that an interruption does
+    /// not change the result. Returns false if the work budget ran out.
     #[inline]
     pub(super) fn deliver_wills(&mut self) -> bool {
         while let Some(mut will) = self.due_wills.pop_front() {
@@ -174,7 +180,7 @@ impl Sessions {
         let is_presumed = self.has_rules_3() && self.delayed.lost.contains_key(node);
         let affinity = self.will_marker(if is_presumed { PRESUMED_WILL } else { WILL });
         let is_ordered = view.qos > QoS::AtMostOnce;
-        let publication = MessageRun { messages: &arrival, view, seen: u64::MAX, is_ordered, affinity };
+        let publication = MessageSeries { messages: &arrival, view, seen: u64::MAX, is_ordered, affinity };
         *fan_out = self.fan_out_to_subscribers(publication, fan_out.take());
         if fan_out.is_some() {
             return;
@@ -182,7 +188,7 @@ impl Sessions {
         let matches = |key: &&Arc<str>| {
             split_shared_filter(key).is_some_and(|(_, filter)| mqtt::topic::matches(filter, encoded.message().topic))
         };
-        let pick = if self.has_current_rules() {
+        let pick = if self.supports_extensions() {
             MemberSelector::Index(self.at.index as u32)
         } else {
             MemberSelector::Sticky(self.at.index)
@@ -222,17 +228,18 @@ impl Sessions {
     }
 
     /// Begins or continues the fan-out to non-shared subscriptions. Returns the unfinished part if the work budget ran out.
-    fn fan_out_to_subscribers(&mut self, publication: MessageRun<'_>, earlier: Option<FanOut>) -> Option<FanOut> {
+    fn fan_out_to_subscribers(&mut self, publication: MessageSeries<'_>, earlier: Option<FanOut>) -> Option<FanOut> {
         let mut own = earlier.unwrap_or_else(|| {
             let mut targets = std::mem::take(&mut self.targets);
             let filters = self.filters.matches(publication.view.topic, &mut targets);
             self.work.effort += (16 * targets.len() * publication.messages.len()) as u64;
-            // A session with several filters gets all copies of a message before the next one.
+            // If several filters match, queue one message at a time: a session must get all its copies before the next
+            // message.
             FanOut { targets, chunk_len: if filters > 1 { 1 } else { RUN_MAX }, chunk: 0, target: 0 }
         });
         for messages in publication.messages.chunks(own.chunk_len).skip(own.chunk) {
             while let Some(target) = own.targets.get(own.target) {
-                self.queue_for_target(*target, MessageRun { messages, ..publication }, own.targets.len());
+                self.queue_for_target(*target, MessageSeries { messages, ..publication }, own.targets.len());
                 self.spend_budget(messages.len() as u64);
                 own.target += 1;
                 if !self.has_budget() && own.target < own.targets.len() {
@@ -260,20 +267,22 @@ impl Sessions {
     fn queue_for_target(
         &mut self,
         target: Target,
-        MessageRun { messages, view, seen, is_ordered, affinity }: MessageRun<'_>,
+        MessageSeries { messages, view, seen, is_ordered, affinity }: MessageSeries<'_>,
         targets: usize,
     ) {
         let session = &self.table[target.session()];
         let options = delivery_options(target, session, &messages[0].stored);
         let is_logged = options.qos > 0 || (is_ordered && target.options().qos > 0);
-        // A shard makes the other deliveries to non-shared subscriptions itself, or may have made them while it had the
-        // session.
+        // Queue the message only if no shard delivers it directly. A shard does that for QoS 0 to a connected client, and
+        // may have done it while it still had the session.
         let is_wanted = match session.presence {
             _ if options.no_local && view.publisher == session.id.as_bytes() => false,
-            _ if options.no_local && self.has_current_rules() && linked::is_own_message(view, &session.id) => false,
-            Presence::Attached { .. } => is_logged,
-            Presence::Detached { .. } if options.qos == 0 && !session.rules.keeps_qos0 => false,
-            Presence::Detached { how, index, .. } => index <= seen || (is_logged && how != DetachReason::Prepared),
+            _ if options.no_local && self.supports_extensions() && linked::is_own_message(view, &session.id) => false,
+            SessionPresence::Attached { .. } => is_logged,
+            SessionPresence::Detached { .. } if options.qos == 0 && !session.rules.keeps_qos0 => false,
+            SessionPresence::Detached { how, index, .. } => {
+                index <= seen || (is_logged && how != DetachReason::Prepared)
+            }
         };
         if is_wanted {
             let like = QueueItem { options: options.pack(), affinity, ..QueueItem::default() };

@@ -8,8 +8,8 @@ use crate::clients::ownership::{Claimant, OwnerIdentity, TakeoverDecision};
 use crate::clients::will::ConnectionEnd;
 use crate::replica::notice::{AttachAnswer, AttachedSession, CountedSessionEvent, Notice};
 use crate::replica::pace::DeliveryRate;
-use crate::replica::request::{ATTACHES_PER_ENTRY, AttachRequest, AttachmentToken, ConnectionFacts, SessionTerms};
-use crate::replica::session::{DetachReason, Presence, Session, connected_at};
+use crate::replica::request::{ATTACHES_PER_ENTRY, AttachRequest, AttachmentToken, ConnectionFacts, SessionParameters};
+use crate::replica::session::{DetachReason, Session, SessionPresence, connected_at};
 use crate::{ConnectionEndCause, SessionChange};
 
 impl Sessions {
@@ -24,8 +24,8 @@ impl Sessions {
         }
         attach.clean_start |= admission == TakeoverDecision::BeginAnew;
         self.wills.cancel_on_attach(attach.terms.id, seen);
-        if self.has_current_rules() {
-            // The number depends only on the position of the request in the Raft log, so the loss of an entry gives it to no other session.
+        if self.supports_extensions() {
+            // Derive the attachment number from the Raft log index, so no other session gets it even if an entry is lost.
             self.counters.attachments = (self.counters.attachments + 1).max(self.at.index * ATTACHES_PER_ENTRY);
         }
         let answer = self.attach_and_answer(node, seen, attach);
@@ -34,15 +34,15 @@ impl Sessions {
             self.notify_shard(address.shard, Notice::Answer(address, answer));
         }
         if let Some(slot) = slot {
-            let limits = self.table[slot].limits();
+            let limits = self.table[slot].queue_limits();
             self.change_queue(slot, |editor| editor.queue.limits = limits);
             self.refill_from_work_queues(slot);
         }
     }
 
-    /// Decides whether the client may take over the session. The shard has already asked its replica, which may have lacked
-    /// the latest entries.
-    fn decide_takeover(&self, terms: SessionTerms<'_>) -> TakeoverDecision {
+    /// Decides whether the client may take over the session. The shard has checked this before, but its replica may then
+    /// have lacked the latest Raft log entries.
+    fn decide_takeover(&self, terms: SessionParameters<'_>) -> TakeoverDecision {
         let slot = self.table.find(terms.id).filter(|_| self.has_rules_3());
         let judge = |slot: u32| {
             let new = codec::take::<ConnectionFacts<'_>>(&mut &*terms.facts.0)?;
@@ -77,24 +77,24 @@ impl Sessions {
                 .into_iter()
                 .for_each(|node| self.count_session_event(node, CountedSessionEvent::TakenOver));
         }
-        self.counters.attachments += u64::from(!self.has_current_rules());
+        self.counters.attachments += u64::from(!self.supports_extensions());
         self.slots_after_gap.iter_mut().for_each(|slots| _ = slots.insert(self.counters.attachments, slot));
         let (attachment, index) = (self.counters.attachments, self.at.index);
-        let (unix, counts_sent, forked_until) = (self.at.unix, self.has_current_rules(), self.counters.forked_until);
+        let (unix, counts_sent, forked_until) = (self.at.unix, self.supports_extensions(), self.counters.forked_until);
         self.update_session(slot, |session| {
-            // Unpack the queue before the limits change, as it must get the old limits by which it was accounted.
+            // Unpack the queue before its limits change, because its size was accounted under the old limits.
             session.queue_mut();
             let facts = counts_sent.then(|| session.facts_with_wider_window(terms.facts.0, unix)).flatten();
             if (1..forked_until).contains(&session.attached_in) {
                 session.forget_awaiting_rel_ids();
             }
-            session.presence = Presence::Attached { address, attachment };
+            session.presence = SessionPresence::Attached { address, attachment };
             (session.node, session.attached_in) = (node, index);
             (session.rules, session.facts, session.will) =
                 (terms.rules, facts.unwrap_or_else(|| terms.facts.0.into()), will.map(Box::new));
         });
         if self.has_rules_3() {
-            // The queue may have dropped a whole cycle of packet identifiers while the client was offline.
+            // Renumber old inflight messages, as the queue may have used up a whole cycle of packet ids while offline.
             self.work.has_new_rules |= self.table[slot].queue_mut().renumber_before(u64::MAX);
         }
         let session @ Session { created_at, subscriptions, awaiting_rel, .. } = &self.table[slot];
@@ -138,12 +138,12 @@ impl Sessions {
         }
         // Only a will with a delay is dropped when the client is back in time. [MQTT-3.1.3-9]
         if session.will.as_ref().is_some_and(|will| will.delay == 0) {
-            self.fire_will(slot);
+            self.publish_session_will(slot);
         }
         true
     }
 
-    pub(super) fn begin_session(&mut self, node: NodeKey, terms: SessionTerms<'_>, how: DetachReason) -> u32 {
+    pub(super) fn begin_session(&mut self, node: NodeKey, terms: SessionParameters<'_>, how: DetachReason) -> u32 {
         let slot = self.table.lowest_free_slot();
         self.insert(slot, Session::new(node, terms, how, self.at));
         slot
@@ -159,7 +159,7 @@ impl Sessions {
 
     /// Marks a session as offline. No message at or after position `sent` has been sent.
     pub(super) fn detach(&mut self, slot: u32, how: DetachReason, sent: u64, change: impl FnOnce(&mut Session)) {
-        let presence = Presence::detached(how, self.at);
+        let presence = SessionPresence::detached(how, self.at);
         self.parted.extend((self.at.own == Some(self.table[slot].node)).then_some(slot));
         self.update_session(slot, |session| {
             change(session);
@@ -177,11 +177,11 @@ impl Sessions {
 
     pub(super) fn expire_session(&mut self, slot: u32) {
         let session = &self.table[slot];
-        if session.ends_at().is_some_and(|at| at <= self.at.time) {
+        if session.expires_at().is_some_and(|at| at <= self.at.time) {
             self.report_change(self.reporting_shard(), slot, SessionChange::EXPIRED);
             self.end_session(slot);
-        } else if session.will_at().is_some_and(|at| at <= self.at.time) {
-            self.fire_will(slot);
+        } else if session.will_due_at().is_some_and(|at| at <= self.at.time) {
+            self.publish_session_will(slot);
         }
     }
 
@@ -191,9 +191,9 @@ impl Sessions {
         }
     }
 
-    fn fire_will(&mut self, slot: u32) {
+    fn publish_session_will(&mut self, slot: u32) {
         if let Some(will) = self.update_session(slot, Session::take_will) {
-            self.publish_will(&will.message.0, self.table[slot].node, self.will_owner(&self.table[slot]));
+            self.publish_will(&will.message.0, self.table[slot].node, self.profile_for_will_events(&self.table[slot]));
         }
     }
 
@@ -201,7 +201,7 @@ impl Sessions {
         let mut session = self.remove(slot);
         self.count_session_event(session.node, CountedSessionEvent::Terminated);
         if let Some(will) = session.take_will() {
-            self.publish_will(&will.message.0, session.node, self.will_owner(&session));
+            self.publish_will(&will.message.0, session.node, self.profile_for_will_events(&session));
         }
         self.redispatch_session_messages(&session);
     }

@@ -91,15 +91,16 @@ impl Sessions {
     /// to the limits.
     pub(super) fn change_queue<R>(&mut self, slot: u32, change: impl FnOnce(&mut QueueEditor<'_>) -> R) -> R {
         let mut reported = self.reports_drops().then(Vec::new);
-        let (is_current, limits_qos0, session) = (self.has_current_rules(), self.has_rules_3(), &mut self.table[slot]);
+        let (is_current, limits_qos0, session) =
+            (self.supports_extensions(), self.has_rules_3(), &mut self.table[slot]);
         let (is_attached, time) = (session.is_attached(), self.at.time);
         let flow_of = |queue: &Queue| match (is_attached, is_current) {
             (false, _) => FlowControl::Stopped,
             (true, false) => FlowControl::Unlimited,
-            (true, true) => queue.windowed_flow(time),
+            (true, true) => queue.windowed_flow_control(time),
         };
         if !session.queue_mut().has_limits() {
-            session.queue_mut().limits = session.limits();
+            session.queue_mut().limits = session.queue_limits();
         }
         let (address, queue_max, queue) =
             (session.local_conn_address(self.at.own), session.rules.queue_max, session.queue_mut());
@@ -150,7 +151,7 @@ impl Sessions {
         let (key, mut queue) = self.work_queues.remove_entry(key).unwrap_or_else(|| (key.into(), Queue::default()));
         let (before, earlier_qos0) = (QueueFill::from_queue(&queue), queue.backlog.qos0);
         queue.limits = self.filters.groups.get(&key).map_or(QueueLimits::default(), |members| {
-            let limits = self.table[members.nth(0).session()].limits();
+            let limits = self.table[members.nth(0).session()].queue_limits();
             QueueLimits { count: limits.count * u64::from(members.count().members), ..limits }
         });
         // Positions have no meaning in a work queue, and are not stored in snapshots.
@@ -202,7 +203,7 @@ impl Sessions {
             QueueOwner::Group(key) => self.change_work_queue(key, |editor| add(editor.queue)),
             QueueOwner::Session(slot) => {
                 let session = &mut self.table[*slot];
-                let (limits, queue) = (session.limits(), session.queue_mut());
+                let (limits, queue) = (session.queue_limits(), session.queue_mut());
                 let before = QueueFill::from_queue(queue);
                 queue.limits = limits;
                 add(queue);
@@ -230,7 +231,7 @@ impl Sessions {
         self.used_queues = self.used_queues + u64::from(after.len > 0) - u64::from(before.len > 0);
         self.work.freed += before.bytes.saturating_sub(after.bytes);
         if (before.is_crowded, before.is_full) != (after.is_crowded, after.is_full) {
-            self.update_crowded_state(owner, after);
+            self.update_nearly_full_queues(owner, after);
         }
         self.count_drops(owner, DropReason::QueueFull, dropped);
     }
@@ -250,7 +251,7 @@ impl Sessions {
     }
 
     #[cold]
-    fn update_crowded_state(&mut self, owner: &QueueOwner, QueueFill { is_crowded, is_full, .. }: QueueFill) {
+    fn update_nearly_full_queues(&mut self, owner: &QueueOwner, QueueFill { is_crowded, is_full, .. }: QueueFill) {
         let was_full = self.crowded.remove(owner) == Some(true);
         self.crowded.extend(is_crowded.then(|| (owner.clone(), is_full)));
         let filters = match owner {
@@ -263,12 +264,12 @@ impl Sessions {
                 .collect(),
             QueueOwner::Group(key) => vec![key.clone()],
         };
-        filters.iter().for_each(|filter| self.count_refusing(filter, if is_full { 1 } else { -1 }));
+        filters.iter().for_each(|filter| self.adjust_full_queue_count(filter, if is_full { 1 } else { -1 }));
     }
 
     /// Updates the number of full queues that subscribe to a filter. The shards refuse messages for the filter while it is
     /// above 0.
-    pub(super) fn count_refusing(&mut self, filter: &str, change: i32) {
+    pub(super) fn adjust_full_queue_count(&mut self, filter: &str, change: i32) {
         let filter: Arc<str> = split_shared_filter(filter).map_or(filter, |(_, filter)| filter).into();
         let before = self.refusing.remove(&filter).unwrap_or(0);
         let after = before.saturating_add_signed(change);
@@ -305,8 +306,8 @@ impl Sessions {
     }
 }
 
-/// The lowest journal addresses of messages that shards may still read although no queue has them: in this period and in the
-/// last.
+/// Keeps the journal from freeing messages that have left their queues but that shards may still read. Holds their lowest
+/// address for the current interval of `LOAN_MS` milliseconds, and for the previous interval.
 #[derive(Clone, Copy, Default)]
 pub(in crate::replica) struct PinnedAddresses([Option<u64>; 2]);
 
@@ -319,7 +320,7 @@ impl PinnedAddresses {
         self.0.into_iter().flatten().min()
     }
 
-    pub fn begin_period(&mut self) {
+    pub fn rotate_interval(&mut self) {
         self.0 = [None, self.0[0]];
     }
 }

@@ -6,7 +6,7 @@ use consensus::NodeKey;
 
 use super::Sessions;
 use crate::replica::notice::{FlushBarrier, Notice};
-use crate::replica::session::{DetachReason, Presence};
+use crate::replica::session::{DetachReason, SessionPresence};
 use crate::routing::groups::group_tag;
 
 impl Sessions {
@@ -26,7 +26,7 @@ impl Sessions {
         }
     }
 
-    /// Notifies the waiting shards of each flush that all these nodes have answered.
+    /// Ends each flush barrier that all `members` have confirmed, and notifies the shard that waits for it.
     pub(in crate::replica) fn end_flushes(&mut self, members: impl Iterator<Item = NodeKey> + Clone) {
         let is_over = |_: &u16, flush: &mut FlushBarrier| {
             members.clone().all(|node| flush.awaited.get(&node).is_some_and(BTreeSet::is_empty))
@@ -36,12 +36,12 @@ impl Sessions {
         }
     }
 
-    /// Removes a session without its will and without an event. Later messages of its groups go to other members.
+    /// Removes a session that has moved back into memory, with no will or event. Its groups now serve other members.
     pub(super) fn release_to_memory(&mut self, from: NodeKey, id: &str, attachment: u64, received: u64) {
         let is_released = |slot: &u32| match self.table[*slot].presence {
             _ if self.table[*slot].node != from => false,
-            Presence::Attached { attachment: own, .. } => own == attachment,
-            Presence::Detached { how, .. } => how == DetachReason::NodeLost,
+            SessionPresence::Attached { attachment: own, .. } => own == attachment,
+            SessionPresence::Detached { how, .. } => how == DetachReason::NodeLost,
         };
         let Some(slot) = self.table.find(id).filter(is_released) else { return };
         self.work.has_new_rules = true;

@@ -9,7 +9,7 @@ use crate::replica::item::QueueItem;
 use crate::replica::queue::packet_id;
 use crate::replica::request::{
     AdoptedSession, AttachRequest, CheckedMessage, CheckedMessageBytes, ConnAddress, ImportedSessionState, Publisher,
-    SessionRules, SessionTerms, Will,
+    SessionParameters, SessionRules, Will,
 };
 use crate::replica::unreleased::Fingerprint;
 use crate::routing::frame::{self, FrameHeader, FrameRecipients, PublicationId};
@@ -41,7 +41,7 @@ fn body(rng: &mut Rng) -> CheckedMessage {
 fn request(rng: &mut Rng, sessions: &Sessions) -> Vec<u8> {
     let (slot, id, packet_id) = (rng.below(4) as u32, one_of(rng, &["w", "x", "y", "z"]), rng.below(12) as u16);
     let attachment = match sessions.table.pages.get(slot).map(|session| session.presence) {
-        Some(Presence::Attached { attachment, .. }) => attachment,
+        Some(SessionPresence::Attached { attachment, .. }) => attachment,
         _ => 0,
     };
     let change = |change| Request::Session(AttachmentToken { slot, attachment }, change);
@@ -53,7 +53,7 @@ fn request(rng: &mut Rng, sessions: &Sessions) -> Vec<u8> {
         upgrades_qos,
     };
     let (terms, filter) =
-        (SessionTerms { id, rules, facts: Raw(&[]) }, one_of(rng, &["a/b", "a/+", "#", "$share/g/#"]));
+        (SessionParameters { id, rules, facts: Raw(&[]) }, one_of(rng, &["a/b", "a/+", "#", "$share/g/#"]));
     let subscription = Subscription { filter: filter.into(), options: rng.below(64) as u32, is_exclusive: false };
     let will = Some(Will { message: body(rng), delay: rng.below(3) as u32 });
     let (mut frame, mut bytes) = (Vec::new(), Vec::new());
@@ -67,7 +67,7 @@ fn request(rng: &mut Rng, sessions: &Sessions) -> Vec<u8> {
             is_ordered: false,
         },
     );
-    frame::append_pick(
+    frame::append_selected_member(
         &mut frame,
         "g",
         "#",
@@ -217,7 +217,7 @@ fn apply(sessions: &mut Sessions, journal: &mut Vec<u8>, seen: u64, bytes: &[u8]
 fn copy_of(sessions: &Sessions, seed: u64) -> Sessions {
     let (mut loader, mut image) = (Sessions::new(1, seed).loader(), sessions.image());
     let mut pieces = from_fn(|| image.next_piece(&mut LiveBlobSet::default()));
-    assert!(pieces.all(|piece| Sessions::load(&mut loader, &piece, &AddressMap::default())));
+    assert!(pieces.all(|piece| Sessions::load_image_piece(&mut loader, &piece, &AddressMap::default())));
     loader.sessions
 }
 
@@ -264,7 +264,7 @@ fn run(rng: &mut Rng, sessions: &Sessions) -> Vec<Vec<u8>> {
     let (slot, are_messages, mut head) = (rng.below(4) as u32, rng.below(2) == 0, Vec::new());
     let session = sessions.table.pages.get(slot);
     let handle = match session.map(|session| session.presence) {
-        Some(Presence::Attached { attachment, .. }) => AttachmentToken { slot, attachment },
+        Some(SessionPresence::Attached { attachment, .. }) => AttachmentToken { slot, attachment },
         _ => AttachmentToken { slot, attachment: 0 },
     };
     let first = session.and_then(|session| session.queue().window.front().copied()).map_or(0, |item| item.position);
@@ -279,7 +279,7 @@ fn run(rng: &mut Rng, sessions: &Sessions) -> Vec<Vec<u8>> {
         },
     );
     if rng.below(8) == 0 {
-        frame::append_pick(&mut head, "g", "#", MemberSelector::Index(slot));
+        frame::append_selected_member(&mut head, "g", "#", MemberSelector::Index(slot));
     }
     head.extend_from_slice(body(rng).0.as_bytes());
     let by = one_of(rng, &[Publisher::Any, Publisher::Connection(200), Publisher::Once(1, handle, 5)]);
@@ -358,7 +358,7 @@ fn long_queues_make_small_images() {
     for id in ["a", "b", "c", "d"] {
         let slot = sessions.prepare_adoption(
             NodeKey::from_uuid([1; 16]),
-            SessionTerms { id, rules, facts: Raw(&[]) },
+            SessionParameters { id, rules, facts: Raw(&[]) },
             Vec::new(),
         );
         sessions.restore_items(&QueueOwner::Session(slot), items.clone());

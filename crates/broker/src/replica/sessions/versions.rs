@@ -18,13 +18,13 @@ impl Sessions {
         self.counters.rules >= RULES_3
     }
 
-    pub fn has_current_rules(&self) -> bool {
+    pub fn supports_extensions(&self) -> bool {
         self.counters.rules >= FORMAT_2_RULES
     }
 
-    /// Converts the state to another version of the replication rules.
+    /// Converts the state to another version of the state machine.
     #[cold]
-    pub(super) fn change_rules(&mut self, rules: u8) {
+    pub(super) fn change_machine_version(&mut self, rules: u8) {
         self.counters.rules = rules;
         if !self.has_rules_3() {
             self.forget_fingerprints();
@@ -35,7 +35,7 @@ impl Sessions {
             .filter(|(_, session)| session.queue().len() > 0 || session.is_attached())
             .map(|(slot, _)| slot)
             .collect();
-        if self.has_current_rules() {
+        if self.supports_extensions() {
             return slots.into_iter().for_each(|slot| self.return_to_groups(slot, None));
         }
         self.counters.forked_until = 0;
@@ -72,7 +72,7 @@ impl Sessions {
     ) {
         let unix = self.at.unix;
         match extension {
-            _ if !self.has_current_rules() => {}
+            _ if !self.supports_extensions() => {}
             Extension::Passed(handle, end) => {
                 if let Some(slot) = self.attached_slot(from, handle) {
                     self.remove_sent_qos0(slot, end);
@@ -86,7 +86,7 @@ impl Sessions {
                     recipients.iter().for_each(|recipient| self.queue_imported(stored, recipient));
                 }
             }
-            Extension::Yield(key, shard) => self.yield_work_to_shard(from, shard, key),
+            Extension::Yield(key, shard) => self.hand_group_messages_to_shard(from, shard, key),
             Extension::Abandon(key) if !self.filters.groups.contains_key(key) => drop(self.take_work_queue(key)),
             Extension::Expire(slot) if self.table.pages.get(slot).is_some() => {
                 self.report_expired(slot);

@@ -20,7 +20,7 @@ use crate::replica::session::{DetachReason, Session};
 /// Milliseconds before the wills of a lost node are published. In this time its clients can reconnect, or the node can
 /// return.
 const GRACE_MS: u64 = 7_000;
-/// Minimum grace period for wills when one of two nodes continues alone. That node has already waited for the other node.
+/// Minimum delay of a lost peer's wills in a two-node cluster. It is short, as the survivor has already waited.
 const GRACE_ALONE_MS: u64 = 2_000;
 /// Approximate bytes of a will copy in a snapshot, without its client id and its message.
 const COPY_BYTES: usize = 24;
@@ -111,8 +111,8 @@ impl ReplicatedWills {
         self.published.get(&node).is_some_and(|last| stamp <= *last)
     }
 
-    /// Cancels the will copy of a client that attaches, unless its CONNECT was delayed by a split and is older than the
-    /// will.
+    /// Cancels the stored will of a client that reconnects, unless a network split has delayed the CONNECT so that it is
+    /// older than the will.
     pub fn cancel_on_attach(&mut self, id: &str, seen: u64) {
         if self.copies.get(id).is_some_and(|copy| copy.due_at.is_some() || copy.kept_in <= seen) {
             self.remove(id);
@@ -161,8 +161,8 @@ impl Sessions {
             }
             WillRequest::Published(node, stamp) if !wills.has_published(node, stamp) => {
                 wills.published.insert(node, stamp);
-                // A will with timestamp 0 no longer belongs to a connection, and the other history did not have it. The
-                // import omits the wills of a lost node, so the wills that are also due here are kept.
+                // Keep two kinds of wills. A will with timestamp 0 belongs to no connection, so the other Raft history did
+                // not have it. A will that is due here must stay, because an import omits the wills of a lost node.
                 let is_kept = |copy: &WillCopy| copy.stamp == 0 || copy.due_at.is_some();
                 let has_rules_3 = self.counters.rules >= RULES_3;
                 self.work.has_new_rules |= has_rules_3;
@@ -174,7 +174,7 @@ impl Sessions {
                 let has_left = |slot: &u32| self.table[*slot].node == from && !self.table[*slot].is_attached();
                 let slot = self.table.find(id).filter(has_left);
                 if let Some(will) = slot.and_then(|slot| self.update_session(slot, Session::take_will)) {
-                    self.start_will(from, id, *will);
+                    self.schedule_will(from, id, *will);
                 }
             }
             WillRequest::Start { .. } | WillRequest::Lost { .. } if self.counters.rules < RULES_3 => {}
@@ -184,7 +184,7 @@ impl Sessions {
                 if wills.copies.get(id).is_none_or(|other| other.stamp <= stamp)
                     && !self.table.find(id).is_some_and(has_returned)
                 {
-                    self.start_will(from, id, will);
+                    self.schedule_will(from, id, will);
                 }
             }
             WillRequest::Lost { node, for_ms, entry } => self.close_if_will_published(node, for_ms, entry),
@@ -206,15 +206,16 @@ impl Sessions {
         for (_, slot) in self.attached.range((node, 0)..=(node, u32::MAX)).copied().collect::<Vec<_>>() {
             let session = &self.table[slot];
             if (entry == 0 || session.attached_in <= entry) && session.has_will_due_after_loss(for_ms) {
-                // The import omits that will, so this history publishes it unless the client reconnects.
+                // An import omits the will that the other Raft history published, so publish it here unless the client
+                // reconnects in time.
                 self.table[slot].will.iter_mut().for_each(|will| will.delay = RETURN_SECS);
                 self.evict_connection(slot, ConnectionEndCause::NoQuorum, DetachReason::Disconnected);
             }
         }
     }
 
-    /// Returns a proposal with the will state for a Raft history that replaces this history. Both are equal up to the index
-    /// `entry`.
+    /// Returns a proposal that carries the state of the wills into the Raft history that replaces this history. Both
+    /// histories are equal up to the index `entry`.
     pub(super) fn salvage_wills(&self, entry: u64) -> Option<Vec<u8>> {
         let published = self.wills.published.iter().map(|(node, stamp)| WillRequest::Published(*node, *stamp));
         let lost = self.delayed.lost.iter().map(|(node, since)| WillRequest::Lost {
@@ -227,7 +228,7 @@ impl Sessions {
         Some(requests).filter(|requests| !requests.is_empty())
     }
 
-    fn start_will(&mut self, node: NodeKey, id: &str, will: Will) {
+    fn schedule_will(&mut self, node: NodeKey, id: &str, will: Will) {
         let due_at = Some(self.at.time + u64::from(will.delay) * 1_000);
         // The timestamp is 0, so that publishing this will does not mark the wills of the node's other connections as
         // published.
@@ -251,7 +252,7 @@ impl Sessions {
         self.wills.is_renewed &= self.at.own != Some(node);
     }
 
-    /// Publishes one will copy that is due. Returns false if none is due.
+    /// Publishes one due will of a lost node or an evicted client. Returns false if no such will is due.
     pub(super) fn publish_orphaned_will(&mut self) -> bool {
         let due = self.wills.timers.first().filter(|(at, _)| *at <= self.at.time).cloned();
         let Some(copy) = due.and_then(|(_, id)| self.wills.remove(&id)) else { return false };

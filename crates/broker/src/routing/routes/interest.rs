@@ -50,7 +50,7 @@ pub enum Change {
 pub struct GroupCount {
     /// The number of all members, connected or not.
     pub members: u32,
-    /// The number of preferred members: the connected members with `broker.shared_dispatch_ack_enabled`, otherwise all.
+    /// Number of preferred members: the connected ones with `broker.shared_dispatch_ack_enabled`, else all.
     pub online: u32,
 }
 
@@ -90,7 +90,7 @@ enum InterestEntry {
         destination: Destination,
         /// See [`Change::Persistent`].
         is_persistent: bool,
-        /// The number of the destination's outage during which the entry was abandoned; 0 if it never was.
+        /// Sequence number of the destination's outage in which no persistent session needed this route any more; 0 if none.
         abandoned_in: u32,
     },
     Group(NonZeroU32),
@@ -367,7 +367,7 @@ struct DestinationMembers {
     count: GroupCount,
     /// See [`Change::Persistent`].
     is_persistent: bool,
-    /// The number of the destination's outage during which the entry was abandoned; 0 if it never was.
+    /// Sequence number of the destination's outage in which no persistent session needed this route any more; 0 if none.
     abandoned_in: u32,
 }
 

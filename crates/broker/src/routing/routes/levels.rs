@@ -32,7 +32,7 @@ impl LevelInterner {
     /// Adds a reference to a text, and returns its number.
     pub(super) fn intern(&mut self, text: &str) -> u32 {
         if let Some(number) = self.find(text) {
-            *self.levels[number as usize].references() += 1;
+            *self.levels[number as usize].reference_count_mut() += 1;
             return number;
         }
         let number = self.levels.insert(Level::new(text.as_bytes())) as u32;
@@ -42,7 +42,7 @@ impl LevelInterner {
     }
 
     pub(super) fn release(&mut self, number: u32) {
-        let references = self.levels[number as usize].references();
+        let references = self.levels[number as usize].reference_count_mut();
         *references -= 1;
         if *references == 0 {
             let rehash = |&n: &u32| self.hasher.hash_one(self.levels[n as usize].text());
@@ -83,7 +83,7 @@ impl Level {
         }
     }
 
-    fn references(&mut self) -> &mut u32 {
+    fn reference_count_mut(&mut self) -> &mut u32 {
         let (Level::Inline { references, .. } | Level::Boxed { references, .. }) = self;
         references
     }

@@ -64,7 +64,7 @@ impl<T: Member> Set<T> {
                     return Some(std::mem::replace(&mut items[at], member));
                 }
                 if items.len() == items.capacity() {
-                    // Doubling the capacity would waste a third of the memory of all these lists.
+                    // Grow by a quarter. Doubling the capacity would waste a third of the memory of all subscriber lists.
                     items.reserve_exact(items.len() / 4 + 2);
                 }
                 items.push(member);

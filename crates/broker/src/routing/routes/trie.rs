@@ -33,7 +33,7 @@ struct Node {
     level: u32,
     /// The child node for `+`.
     plus: u32,
-    /// The filter that ends with this level.
+    /// The id of the filter that ends at this trie node.
     here: u32,
     /// The filter that ends with `/#` below this level.
     rest: u32,

@@ -58,13 +58,13 @@ impl Shard {
                 }
             }
             Changed::Permission => {
-                outbox.attachment(slot).into_iter().for_each(|own| own.has_lost_permission = true);
+                outbox.attachment_mut(slot).into_iter().for_each(|own| own.has_lost_permission = true);
                 session_log.mark_changed(slot, client, false);
             }
             Changed::WillVerdict => outbox.schedule_will_copy(slot, client),
             // The Raft log would otherwise learn the expiry only with the end of the connection, which a crash does not report.
             Changed::Expiry(expiry) => {
-                if let Some(attached_in) = outbox.attachment(slot).map(|own| own.handle.entry_index()) {
+                if let Some(attached_in) = outbox.attachment_mut(slot).map(|own| own.handle.entry_index()) {
                     let queue = QueueRules::from_zone(&client.zone);
                     outbox.push_extension(&Extension::Limit { id: &client.id, attached_in, queue, expiry });
                 }
@@ -77,7 +77,9 @@ impl Shard {
         let client = &self.clients[slot];
         if !client.is_replicated() {
             self.report_subscribed(slot, group, filter, fx);
-        } else if let Some(own) = self.subscriptions.key(group, filter).and_then(|key| client.subscription(key)) {
+        } else if let Some(own) =
+            self.subscriptions.subscription_key(group, filter).and_then(|key| client.subscription(key))
+        {
             let subscription = self.subscription_for_log(slot, own);
             self.sessions.outbox.push_session_change(slot, SessionUpdate::Subscribe(subscription));
         }

@@ -30,7 +30,7 @@ impl Client {
         earlier(state, self.arriving.as_ref().map(|a| a.give_up_at))
     }
 
-    /// The place for a connection that waits for the session. `None` if the session is here, so that no connection can wait.
+    /// The field for a connection that waits for this client's session. `None` if the session is not in transit.
     pub(crate) fn waiting_conn_mut(&mut self) -> Option<&mut Option<WaitingConn>> {
         Some(match self.state.transit_mut()? {
             Transit::Fetching(fetching) => &mut fetching.waiting,

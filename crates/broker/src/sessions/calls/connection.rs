@@ -46,7 +46,7 @@ impl Shard {
         if let Some(waiting) = self.clients[slot].waiting_conn_mut() {
             *waiting = None;
         }
-        self.clients.unbind(conn);
+        self.clients.unbind_conn(conn);
     }
 
     /// The connection of a session has ended: the session is kept, goes back to the Raft log, or ends too.
@@ -83,7 +83,7 @@ impl Shard {
             if client.subscriptions.is_some() {
                 client.announce_lifetime(fx);
             }
-            self.give_back_to_left_groups(slot, fx);
+            self.redispatch_for_left_groups(slot, fx);
         }
         self.session_changed(slot, Changed::State);
         self.expire_disconnected(slot, end, now, fx);
@@ -102,15 +102,15 @@ impl Shard {
         if cause == ConnectionEndCause::Kicked {
             client.expiry = 0;
         }
-        // The Raft log may have considered the connection lost long ago, and so have published its will already.
+        // The Raft log may have counted this node as lost for longer than the will delay, and published the will.
         let waited = self.sessions.outbox.wills.outage.1.unwrap_or(now).since(self.sessions.outbox.wills.outage.0);
         let is_due = client.will.as_ref().is_some_and(|will| u64::from(will.delay) * 1_000 <= waited);
         if is_due && (cause == ConnectionEndCause::NoQuorum || !self.sessions.outbox.is_ready()) {
             self.retain_published_will(slot, now, fx);
         }
         let client = &self.clients[slot];
-        // The Raft log does not know why the connection ended, so it reports only the end of sessions that have outlived
-        // their connections.
+        // Report the end of a session without expiry here. The Raft log does not know why the connection ended, so it
+        // reports only sessions that have outlived their connections.
         if client.expiry == 0 {
             self.report_session(slot, end, fx);
         }
@@ -147,7 +147,7 @@ impl Shard {
             fx.report_event(Event::Session { client: Profile(&client), change: end });
         }
         for queued in &group_messages {
-            self.give_back_to_group(queued, fx);
+            self.return_message_to_group(queued, fx);
         }
         if let Some(Transit::Leaving(leaving)) = client.state.into_transit()
             && let Some(waiting) = leaving.next
@@ -199,7 +199,8 @@ impl Shard {
     pub(in crate::sessions) fn will_was_published(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         if self.clients[slot].is_connected() {
             self.retain_published_will(slot, now, fx);
-            // The merge of the Raft histories may lose the published will, so publish it again unless the client returns.
+            // A merge of the Raft histories may lose the published will, so schedule the will again unless the client
+            // reconnects in time.
             if let Some(will) = self.clients[slot].will.as_mut().filter(|_| self.sessions.outbox.is_alone) {
                 will.delay = RETURN_SECS;
                 self.hold_will(slot, now, fx);

@@ -15,7 +15,7 @@ impl Shard {
         self.has_raft_log() && publisher.map_or(self.settings.replicates, of_client)
     }
 
-    /// True if a delayed message cannot be acknowledged, as the Raft log has no capacity for its copy, or for the backlogs of its topic.
+    /// True if a delayed message must be refused, as the Raft log has no space for its copy or its subscribers' queues.
     pub(crate) fn refuses_delayed(&self, publisher: Option<u32>, message: &MessageRef<'_>) -> bool {
         let (scarcity, topic) =
             (&self.sessions.outbox.scarcity, crate::delayed::target_topic(message.topic).unwrap_or_default());

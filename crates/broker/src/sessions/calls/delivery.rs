@@ -43,8 +43,8 @@ impl ShardSessions {
         cache: &mut EncodeCache,
     ) -> bool {
         let is_logged = client.is_replicated() && may_use_log;
-        if is_logged && self.outbox.holds_live_copies() && options.qos > 0 {
-            self.outbox.hold_live_copy(slot, options, message, cache);
+        if is_logged && self.outbox.needs_direct_messages() && options.qos > 0 {
+            self.outbox.hold_direct_message(slot, options, message, cache);
         }
         is_logged
     }
@@ -58,11 +58,11 @@ impl ShardSessions {
     /// Decides how a subscription gets a burst that was published with `qos`.
     #[inline(always)]
     pub(crate) fn burst_delivery(&self, target: Target, client: &Client, qos: QoS) -> BurstDelivery {
-        // A session from another node may have had some of the messages there.
+        // A session that has just moved from another node may already have received some of these messages there.
         if self.dedup.has_history(target.session()) {
             BurstDelivery::OneByOne
         } else if client.is_replicated() && delivery_qos(target.options().qos, qos, &client.zone) > 0 {
-            if self.outbox.holds_live_copies() { BurstDelivery::OneByOne } else { BurstDelivery::ThroughLog }
+            if self.outbox.needs_direct_messages() { BurstDelivery::OneByOne } else { BurstDelivery::ThroughLog }
         } else if client.arriving.is_some() {
             BurstDelivery::OneByOne
         } else {
@@ -93,7 +93,7 @@ impl ShardSessions {
         if client.is_replicated()
             && (queued.options().qos > 0 || queued.publication != LIVE)
             && let State::Connected { session, .. } = &mut client.state
-            && let Some(attachment) = self.outbox.attachment(slot)
+            && let Some(attachment) = self.outbox.attachment_mut(slot)
         {
             attachment.sent = attachment.sent.max(queued.publication.0 + 1);
             session.set_next_packet_id(packet_id(queued.publication.0));
@@ -111,7 +111,7 @@ impl ShardSessions {
         fx: &mut impl Effects,
     ) {
         if outcome != DeliveryOutcome::Sent {
-            self.outbox.log_dropped(slot, queued);
+            self.outbox.report_drop_to_raft_log(slot, queued);
         } else if client.is_stored() && queued.options().qos == 2 {
             self.session_log.store_before_output(slot, client, fx);
         }
@@ -119,7 +119,7 @@ impl ShardSessions {
 
     /// True if further retained messages have to wait: earlier ones are in the Raft log, or the session is leaving that log.
     pub(crate) fn delays_retained(&mut self, slot: u32) -> bool {
-        self.outbox.attachment(slot).is_some_and(|own| own.awaits_retained || own.switch.is_some())
+        self.outbox.attachment_mut(slot).is_some_and(|own| own.awaits_retained || own.switch.is_some())
     }
 
     /// Queues a retained message for a new subscription. The caller has checked the capacity of the mailbox.

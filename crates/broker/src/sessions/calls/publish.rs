@@ -63,7 +63,7 @@ impl ShardSessions {
     /// Takes the frame of a message whose destination is the Raft log.
     #[inline(always)]
     pub(crate) fn stage(&mut self, frame: [&[u8]; 2]) {
-        self.outbox.stage(frame);
+        self.outbox.stage_frame(frame);
     }
 
     /// Like `stage`, for a frame of `head` and a large message.
@@ -160,15 +160,15 @@ impl Shard {
                     && targets.groups.is_empty() =>
             {
                 let names = LOGGED_NAMES_BYTES_MAX / (topic.len() + client.id.len());
-                let by_weight = self.sessions.outbox.capacity_for(self.sessions.outbox.weight_of(topic));
+                let by_weight = self.sessions.outbox.capacity_for(self.sessions.outbox.fan_out_weight(topic));
                 session.capacity_for_pending_acks().min(AckTicket::MESSAGES_MAX).min(names).min(by_weight)
             }
             _ => 0,
         }
     }
 
-    /// Fingerprints a QoS 2 message. If it repeats an in-doubt message that the Raft log already has, answers it and returns
-    /// true.
+    /// Computes the fingerprint of a QoS 2 message. If the message is a retransmission of one that the Raft log already has,
+    /// acknowledges it and returns true.
     #[inline(always)]
     pub(crate) fn answer_if_qos2_duplicate(
         &mut self,
@@ -177,7 +177,7 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) -> bool {
-        self.sessions.outbox.attachment(slot).is_some() && self.answer_if_in_raft_log(slot, published, now, fx)
+        self.sessions.outbox.attachment_mut(slot).is_some() && self.answer_if_in_raft_log(slot, published, now, fx)
     }
 
     #[inline(never)]
@@ -189,13 +189,13 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> bool {
         let (ack, staged) = (published.ticket, self.sessions.outbox.staged_count);
-        let Some((id, own)) = ack.qos2_packet_id().zip(self.sessions.outbox.attachment(slot)) else { return false };
+        let Some((id, own)) = ack.qos2_packet_id().zip(self.sessions.outbox.attachment_mut(slot)) else { return false };
         own.last_published = Fingerprint::new(id, published);
         let is_repeated = published.dup && own.doubtful.contains(&own.last_published);
         if own.doubtful.iter().any(|old| old.id == id) {
             own.doubtful = own.doubtful.iter().filter(|old| old.id != id).copied().collect();
         }
-        // Log only the packet identifier, without the message. The identifier is then no longer in doubt.
+        // Write only the packet identifier to the Raft log, without the message. It then awaits PUBREL again.
         is_repeated && self.log_publish(slot, ack, Reason::Success, None, staged, now, fx)
     }
 

@@ -20,7 +20,7 @@ impl Shard {
             SessionStep::SettleStored { slot, request } => self.announce_settled(slot, request, fx),
             SessionStep::Decline { client, request } => request.refuse(&client, fx),
             SessionStep::Adopt { slot, serial } => self.on_adoption_routes_synced(slot, serial, now),
-            SessionStep::LiveCopies => self.sessions.outbox.live_copies_arrived(now),
+            SessionStep::LiveCopies => self.sessions.outbox.on_direct_messages_arrived(now),
             SessionStep::Release(switched) => self.sessions.outbox.release_switched_sessions(switched),
         }
     }
@@ -40,7 +40,7 @@ impl Shard {
         }
     }
 
-    /// Sends step 5 only when a stored session is on the local disk: the old node removes it from its own disk in step 6.
+    /// Confirms a handoff (step 5) once a stored session is on disk here, as the old node then deletes its own copy.
     fn settle_when_stored(&mut self, slot: u32, request: u64, fx: &mut impl Effects) {
         if self.clients.get(slot).is_some_and(|client| client.is_stored()) {
             let ticket = self.pending.next_ticket();

@@ -51,7 +51,7 @@ impl Shard {
     fn expire_connected(&mut self, slot: u32, logged: Vec<u16>, now: Now, fx: &mut impl Effects) {
         self.run_connection_timers(slot, now, fx);
         let State::Connected { conn, session } = &self.clients[slot].state else { return };
-        for id in logged.into_iter().filter(|id| !session.awaits_rel(*id)) {
+        for id in logged.into_iter().filter(|id| !session.awaits_pubrel(*id)) {
             self.sessions.outbox.push_session_change(slot, SessionUpdate::Released(id));
         }
         if fx.out(*conn).close_cause().is_some() {

@@ -16,9 +16,9 @@ impl Shard {
             return;
         }
         let holder = ClientIdHash::from_client_id(&client.id);
-        self.report_holder_move(client, holder.session_key(), client.info.discards_older, fx);
+        self.report_persistent_session_move(client, holder.session_key(), client.info.discards_older, fx);
         for subscription in client.subscriptions() {
-            self.report_holder_move(
+            self.report_persistent_session_move(
                 client,
                 holder.subscription_key(&self.subscriptions.filter_text(*subscription)),
                 false,
@@ -41,7 +41,7 @@ impl Shard {
             let client = &self.clients[slot];
             let shared = group.map(|name| crate::routing::groups::shared_key(name, filter));
             let key = ClientIdHash::from_client_id(&client.id).subscription_key(shared.as_deref().unwrap_or(filter));
-            self.report_holder_move(client, key, false, fx);
+            self.report_persistent_session_move(client, key, false, fx);
         }
     }
 
@@ -49,12 +49,12 @@ impl Shard {
     /// nodes are back.
     #[cold]
     pub(in crate::sessions) fn report_moved_session_end(&self, client: &Client, fx: &mut impl Effects) {
-        self.report_holder_move(client, ClientIdHash::from_client_id(&client.id).session_key(), true, fx);
+        self.report_persistent_session_move(client, ClientIdHash::from_client_id(&client.id).session_key(), true, fx);
     }
 
-    fn report_holder_move(&self, client: &Client, key: HolderKey, ends_older: bool, fx: &mut impl Effects) {
+    fn report_persistent_session_move(&self, client: &Client, key: HolderKey, ends_older: bool, fx: &mut impl Effects) {
         // The older session may belong to another user, and then still needs its messages.
-        if client.restriction(self.settings.session_owner) == TakeoverRestriction::SameUserAndProtocol {
+        if client.takeover_restriction(self.settings.session_owner) == TakeoverRestriction::SameUserAndProtocol {
             return;
         }
         for destination in self.sessions.registry.unreachable_older_claimants(&client.id, client.stamp) {

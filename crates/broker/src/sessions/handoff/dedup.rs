@@ -53,8 +53,8 @@ struct ReceivedIds {
     all: HashSet<PublicationId, FixedState>,
     /// The latest publication. It is no duplicate if it comes again, as several subscriptions of the session may match it.
     latest: PublicationId,
-    /// True if the set covers the whole time since the node became unreachable, and not only what the older session
-    /// received.
+    /// True if the set has all publications since the node became unreachable. False if it has only the publications that
+    /// the client's older session received.
     is_whole: bool,
 }
 
@@ -66,15 +66,15 @@ impl MigrationDedup {
     }
 
     /// Remembers all publications of a session from now on, as an unreachable node may have another session of the client.
-    pub(crate) fn remember_all(&mut self, slot: u32) {
-        self.remember(slot, []);
+    pub(crate) fn track_all_publications(&mut self, slot: u32) {
+        self.track_publications(slot, []);
         if let Some(receipts) = self.sessions.get_mut(&slot).and_then(|past| past.receipts.as_mut()) {
             receipts.is_whole = true;
         }
     }
 
     /// Remembers that the session has received these publications, and those that it receives from now on.
-    pub(crate) fn remember(&mut self, slot: u32, received: impl IntoIterator<Item = PublicationId>) {
+    pub(crate) fn track_publications(&mut self, slot: u32, received: impl IntoIterator<Item = PublicationId>) {
         let past = self.sessions.entry(slot).or_default();
         past.forget_at = None;
         let receipts = past.receipts.get_or_insert_default();
@@ -84,7 +84,7 @@ impl MigrationDedup {
         receipts.latest = PublicationId::default();
     }
 
-    /// Publications that the session has received since [`MigrationDedup::remember`], sorted.
+    /// Returns, sorted, the publications that the session has received since tracking began.
     pub(crate) fn received_publications(&self, slot: u32) -> Vec<PublicationId> {
         let receipts = self.sessions.get(&slot).and_then(|past| past.receipts.as_ref());
         let mut all: Vec<_> = receipts.into_iter().flat_map(|receipts| &receipts.all).copied().collect();
@@ -109,7 +109,7 @@ impl MigrationDedup {
     }
 
     /// The QoS 2 messages that were stored by [`MigrationDedup::keep_in_doubt`].
-    pub(crate) fn in_doubt(&self, slot: u32) -> &[QueuedMessage] {
+    pub(crate) fn in_doubt_messages(&self, slot: u32) -> &[QueuedMessage] {
         self.sessions.get(&slot).map_or(&[], |past| &past.in_doubt)
     }
 

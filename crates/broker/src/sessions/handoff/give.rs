@@ -52,7 +52,7 @@ impl Shard {
                 return self.send_session_snapshot(slot, request, fx);
             }
             if matches!(leaving.step, LeavingStep::Settled { .. }) {
-                // The session had arrived on the requesting node, and has ended there since.
+                // The requesting node got the session in an earlier handoff, and the session has ended there.
                 self.finish_outgoing_handoff(slot, now, fx);
                 return request.refuse(client, fx);
             }
@@ -77,7 +77,7 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        // After a network split, the request may arrive before the client id claim of its connection.
+        // After a network split, a session request may precede the client id claim, so reconcile the wills here too.
         self.reconcile_wills(request.from, client, request.stamp, fx);
         self.close_taken_over(
             slot,
@@ -161,10 +161,10 @@ impl Shard {
         let (conn, client) = (pending.conn, &mut self.clients[slot]);
         let Some(Transit::Leaving(leaving)) = client.state.transit_mut() else { return };
         let claimed = self.sessions.registry.owner(&client.id).map(|(_, stamp)| stamp).unwrap_or_default();
-        let since = fx.next_stamp().after(claimed.max(leaving.stamp));
+        let since = fx.next_stamp().advanced_past(claimed.max(leaving.stamp));
         let last = leaving.next.replace(WaitingConn { pending, since });
         fx.pause(conn);
-        self.clients.bind(conn, slot);
+        self.clients.bind_conn(conn, slot);
         self.refuse_replaced(last, fx);
     }
 
@@ -179,7 +179,7 @@ impl Shard {
         let client = &mut self.clients[slot];
         let Some(Transit::Leaving(leaving)) = client.state.transit_mut() else { return };
         let (late, waiting) = (std::mem::take(&mut leaving.late), leaving.next.take());
-        // A client gets no message before all nodes know the claim of its connection.
+        // If the new node has claimed the session only for an offline move, no client has got any of its messages there.
         let had_no_client = absence == Some(AbsenceReason::Ended)
             && self.sessions.registry.claim_of(leaving.to, &client.id) == Some(claim_for_pushed_session(client.stamp));
         client.state = State::Disconnected(Box::new(std::mem::take(&mut leaving.kept)));
@@ -200,7 +200,7 @@ impl Shard {
     /// Connects a client that has waited for a handoff of its session, after the handoff was cancelled.
     fn connect_to_kept_session(&mut self, slot: u32, waiting: WaitingConn, now: Now, fx: &mut impl Effects) {
         let conn = waiting.pending.conn;
-        self.clients.unbind(conn);
+        self.clients.unbind_conn(conn);
         fx.resume(conn);
         self.connect_known(slot, waiting.pending, now, fx);
     }
@@ -208,7 +208,7 @@ impl Shard {
 
 /// Step 6: the old node sends late messages and forgets the session.
 impl Shard {
-    /// The new node reports that all nodes know its routes. Frames sent by the old routes are still accepted for a moment.
+    /// Handles the new node's report that all nodes know its routes. Messages in flight are still accepted briefly.
     pub(super) fn session_settled(
         &mut self,
         slot: u32,
@@ -242,8 +242,8 @@ impl Shard {
         }
     }
 
-    /// Handles a timeout of handoff step 5. If the new node claims the client id, it has the session and gets the late
-    /// messages.
+    /// Handles a new node that has not confirmed a handoff in time. If that node claims the client id, it has the session
+    /// and gets the messages that have arrived here since.
     pub(in crate::sessions) fn handle_settle_timeout(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         let Some(Transit::Leaving(leaving)) = client.state.transit() else { return };
@@ -261,10 +261,10 @@ impl Shard {
         if self.sessions.registry.owner(&pending.info.client_id).is_some_and(|(_, claimed)| claimed > *since) {
             return self.refuse_replaced(Some(waiting), fx);
         }
-        self.clients.unbind(pending.conn);
+        self.clients.unbind_conn(pending.conn);
         fx.resume(pending.conn);
-        // Claim with the connection's arrival time: the client may have connected to another node since, unknown to this
-        // node.
+        // Claim the client id with the connection's arrival time, not the current time: the client may since have connected
+        // to another node.
         self.connect_unknown_client(waiting.pending, waiting.since, now, fx);
     }
 }

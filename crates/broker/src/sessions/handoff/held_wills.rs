@@ -22,7 +22,7 @@ pub(crate) struct HeldWills {
     in_transit: BTreeMap<Arc<str>, Destination>,
 }
 
-/// A will that the ACL has allowed.
+/// The will of an evicted client, which the ACL has allowed and which waits for the client to reconnect.
 pub(crate) struct HeldWill {
     /// Timestamp of the ownership claim of the connection that has ended.
     pub(crate) stamp: Stamp,

@@ -23,7 +23,7 @@ use absence::PeerHolders;
 
 /// The first byte of each key. It is not valid UTF-8, so earlier releases do not store the entries.
 const KEY_MARK: u8 = 0xff;
-/// Replaces the filter hash in the key of the entry for a session itself. Real filter hashes are odd, so they are never 0.
+/// Stands in place of a filter hash in the key of a session's own table entry. Real filter hashes are odd, and so never 0.
 const SESSION: u64 = 0;
 
 /// The persistent sessions of this node and of its peers, with their subscriptions.
@@ -63,7 +63,7 @@ pub struct ClientMove {
     pub(crate) ends_older: bool,
 }
 
-/// A report of a shard to the [`Holders`] of its node.
+/// A shard's report to the node's table of persistent sessions and their subscriptions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HolderChange {
     /// An entry of this node is set or removed.
@@ -78,8 +78,7 @@ pub enum HolderChange {
 pub enum HolderAnnouncement {
     /// A change of the owned table.
     Entry { key: [u8; 17], was: Option<[u8; 5]>, is: Option<[u8; 5]> },
-    /// An encoded move for [`Holders::apply_peer_moves`] of all running peers. It must not overtake earlier changes of the
-    /// routes.
+    /// An encoded [`ClientMove`] that is sent to all running peers. It must not overtake earlier changes of the routes.
     Move([u8; ClientMove::BYTES]),
 }
 
@@ -88,7 +87,7 @@ pub enum HolderAnnouncement {
 struct HolderEntry {
     key: [u8; 16],
     lifetime: SessionLifetime,
-    /// The second at which this node learned of the entry. The clock of its owner is not used.
+    /// The time in seconds at which this node learned of the entry, by the local clock and not that of the entry's owner.
     since_secs: u32,
 }
 
@@ -116,7 +115,7 @@ impl Holders {
     }
 
     /// Scans the entries of this node by ascending key, starting after `after`.
-    pub fn visit(&self, after: Option<&[u8]>, visit: &mut cluster::VisitEntries<'_>) {
+    pub fn visit_own_entries(&self, after: Option<&[u8]>, visit: &mut cluster::VisitEntries<'_>) {
         let from = after.and_then(|key| key.get(1..)).map_or(Bound::Unbounded, Bound::Excluded);
         let _ = self.own.iter_from(from).all(|entry| visit(&with_key_prefix(&entry.key), &entry.lifetime.encode()));
     }
@@ -124,17 +123,17 @@ impl Holders {
     /// An entry of a peer was set or removed. Malformed entries are ignored.
     pub fn update_peer_entry(&mut self, destination: Destination, key: &[u8], value: Option<&[u8]>, now: Now) {
         let Some(key) = key.strip_prefix(&[KEY_MARK]).and_then(HolderKey::decode) else { return };
-        self.peer(destination).set(key, value.and_then(SessionLifetime::decode), now);
+        self.peer_table_mut(destination).set(key, value.and_then(SessionLifetime::decode), now);
     }
 
     /// A snapshot of a peer's table begins.
     pub fn begin_peer_snapshot(&mut self, destination: Destination) {
-        self.peer(destination).reset();
+        self.peer_table_mut(destination).reset();
     }
 
     /// The snapshot of a peer's table is complete.
     pub fn finish_peer_snapshot(&mut self, destination: Destination) {
-        self.peer(destination).is_complete = true;
+        self.peer_table_mut(destination).is_complete = true;
     }
 
     /// Applies the bytes of one or more [`HolderAnnouncement::Move`] from a peer.
@@ -147,7 +146,7 @@ impl Holders {
 
     /// Sets the key of a peer's node, see [`Change::NodeKey`].
     pub fn set_node_key(&mut self, destination: Destination, node_key: u64) {
-        self.peer(destination).node_key = node_key;
+        self.peer_table_mut(destination).node_key = node_key;
     }
 
     /// Marks a peer as unreachable. `filters` are the plain and shared filters of its routes.
@@ -157,12 +156,12 @@ impl Holders {
         filters: impl Iterator<Item = &'a Arc<str>>,
         now: Now,
     ) {
-        self.peer(destination).begin_absence(filters, now);
+        self.peer_table_mut(destination).begin_absence(filters, now);
     }
 
     /// A peer serves again, or its process has ended.
     pub fn end_absence(&mut self, destination: Destination) {
-        self.peer(destination).end_absence();
+        self.peer_table_mut(destination).end_absence();
     }
 
     /// Removes a peer that is no longer a member.
@@ -185,7 +184,7 @@ impl Holders {
         self.peers.values().filter_map(PeerHolders::wake_at).min()
     }
 
-    fn peer(&mut self, destination: Destination) -> &mut PeerHolders {
+    fn peer_table_mut(&mut self, destination: Destination) -> &mut PeerHolders {
         self.peers.entry(destination).or_default()
     }
 

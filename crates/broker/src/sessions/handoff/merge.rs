@@ -28,8 +28,8 @@ use crate::shard::Shard;
 use crate::shard::deliver::delivery_qos;
 
 impl Shard {
-    /// Requests an older session of the client from another node, if there is any. Skips `done`, whose session was just
-    /// received.
+    /// Requests an older session of the client from another node, if one exists. The node `done` is skipped, because its
+    /// session was just received.
     pub(super) fn merge_next_older_session(
         &mut self,
         slot: u32,
@@ -60,7 +60,7 @@ impl Shard {
         fx.send_handoff(from, &client.id, &message.encode(&client.id, request));
         let arriving = ArrivingSession::new(from, request, ArrivingStep::Asked, now.plus(ARRIVING_LIMIT_MS));
         client.arriving = Some(Box::new(arriving));
-        self.sessions.dedup.remember(slot, []);
+        self.sessions.dedup.track_publications(slot, []);
         self.clients.arm_timer(slot);
     }
 
@@ -96,7 +96,7 @@ impl Shard {
         messages.retain(|queued| older.received.binary_search(&queued.publication).is_err());
         messages.extend(unacknowledged_messages(&inflight).chain(older.messages));
         let messages = self.select_undelivered(slot, messages, fx);
-        self.sessions.dedup.remember(slot, older.received);
+        self.sessions.dedup.track_publications(slot, older.received);
         self.enqueue_all(slot, messages, fx);
         self.send_queued(slot, fx);
         self.after_routes_synced(RouteSyncScope::Delivered, SessionStep::Settle { slot, request }, now, fx);
@@ -118,7 +118,7 @@ impl Shard {
         let mut owed = Vec::new();
         for queued in messages {
             let is_owed = if queued.group != 0 {
-                tags.contains(&queued.group) || !self.give_back_to_group(&queued, fx)
+                tags.contains(&queued.group) || !self.return_message_to_group(&queued, fx)
             } else {
                 // If it is unknown whether the newer session also has the message, a duplicate is accepted only for QoS 1.
                 match (self.sessions.dedup.has_received(slot, queued.publication), queued.options().qos) {
@@ -131,18 +131,18 @@ impl Shard {
                 owed.push(queued);
             }
         }
-        self.sessions.dedup.remember(slot, owed.iter().map(|queued| queued.publication));
+        self.sessions.dedup.track_publications(slot, owed.iter().map(|queued| queued.publication));
         owed
     }
 
-    /// True for a QoS 2 message that arrived during a merge, but was published before the newer session began, and so has
-    /// come through the older session. QoS 1 messages may be delivered twice.
+    /// True for a QoS 2 message that arrived while two sessions were merged, but was published before the newer session
+    /// began. The older session already supplies such a message. QoS 1 messages may be delivered twice.
     pub(super) fn is_for_older_session(&self, slot: u32, queued: &QueuedMessage) -> bool {
         let view = queued.message.view();
         queued.group == 0 && view.qos == QoS::ExactlyOnce && view.created.0 < self.clients[slot].info.created_at
     }
 
-    /// Matches late messages against the current subscriptions, which the client has changed since it left its old node.
+    /// Matches the messages that reached the old node during a handoff against the client's changed subscriptions.
     pub(super) fn rematch_late_messages(&self, slot: u32, late: Vec<QueuedMessage>) -> Vec<QueuedMessage> {
         let client = &self.clients[slot];
         let (mut messages, mut seen) = (Vec::new(), BTreeSet::new());
@@ -177,8 +177,8 @@ impl Shard {
     pub(in crate::sessions) fn track_received_messages(&mut self, slot: u32) {
         let client = &self.clients[slot];
         if !client.is_replicated() && (client.expiry > 0 || !client.info.discards_older) {
-            self.sessions.dedup.remember_all(slot);
-            self.sessions.dedup.remember(slot, client.mailbox.iter().map(|queued| queued.publication));
+            self.sessions.dedup.track_all_publications(slot);
+            self.sessions.dedup.track_publications(slot, client.mailbox.iter().map(|queued| queued.publication));
         }
     }
 
@@ -188,13 +188,13 @@ impl Shard {
         self.session_changed(slot, Changed::State);
         let client = &mut self.clients[slot];
         if let State::Disconnected(kept) = &mut client.state {
-            kept.inflight.release_qos2();
+            kept.inflight.mark_qos2_released();
         }
         let in_doubt = client.mailbox.take_qos2();
         let publications: Vec<PublicationId> = client.mailbox.iter().map(|queued| queued.publication).collect();
         if absence == AbsenceReason::OutOfReach {
-            self.sessions.dedup.remember_all(slot);
-            self.sessions.dedup.remember(slot, publications);
+            self.sessions.dedup.track_all_publications(slot);
+            self.sessions.dedup.track_publications(slot, publications);
             self.sessions.dedup.keep_in_doubt(slot, in_doubt);
         } else {
             self.record_drops(Some(slot), in_doubt.len(), crate::DropReason::NodeLost, fx);

@@ -26,7 +26,7 @@ const OFFER_DECLINED: u8 = 7;
 const WILL: u8 = 8;
 const WILL_ANSWER: u8 = 9;
 const WILL_CANCELLED: u8 = 10;
-// Earlier releases ignore this kind.
+// Earlier releases ignore this kind of handoff message.
 const WILL_PUBLISHED: u8 = 11;
 // This kind is sent only to a node that has asked about the owner of a session.
 const ADMISSION: u8 = 20;
@@ -134,7 +134,7 @@ impl MovingSession {
         for _ in 0..reader.u32()? {
             session.marks.push(PublicationId(reader.u64()?));
         }
-        // The first releases end here. Bytes that later releases append are skipped.
+        // Sessions encoded by the first releases end here. Extra bytes that later releases append are skipped.
         if reader.0.is_empty() {
             return Some(session);
         }
@@ -182,17 +182,17 @@ pub(crate) enum HandoffMessage<'a> {
         discard: bool,
         stamp: Stamp,
     },
-    /// Like `Ask`, with an encoded [`crate::clients::ownership::Claimant`]. Earlier releases ignore the claimant; an empty one makes
-    /// this an `Ask`.
+    /// Like `Ask`, with the identity of the client as an encoded [`crate::clients::ownership::Claimant`]. Earlier releases
+    /// ignore the identity. If it is empty, the message is a plain `Ask`.
     AskAs {
         discard: bool,
         stamp: Stamp,
         claimant: &'a [u8],
     },
-    /// The answer to an `AskAs` that carries no ownership claim: it says whether the client may take the session.
+    /// Says whether the client may take over the session. It answers an `AskAs` that only queries the session's owner.
     Admission(TakeoverDecision),
-    /// A forwarded request from the node with this key. That node had asked the sender, which had given the session to the
-    /// receiver.
+    /// A session request that is passed on for the node with this key. That node asked the sender, but the sender had
+    /// already handed the session to the receiver.
     AskFor {
         key: u64,
         discard: bool,
@@ -217,8 +217,8 @@ pub(crate) enum HandoffMessage<'a> {
     },
     /// The client has reconnected with this ownership claim while its will was in transit.
     WillCancelled(Stamp),
-    /// A will of the client was published on the other side of a network split, while the client was connected with this
-    /// claim.
+    /// The client's will was published on the other side of a network split, although the client was still connected with
+    /// this ownership claim.
     WillPublished {
         claim: Stamp,
         /// True if the will was published only because the receiving node seemed to be lost.
@@ -226,8 +226,8 @@ pub(crate) enum HandoffMessage<'a> {
     },
 }
 
-/// The details of an offered session, which a CONNECT supplies in other handoffs. Timers are relative, as node clocks may
-/// differ.
+/// The details of an offline session that a node offers to another node. In other handoffs the CONNECT supplies them. Timers
+/// are relative, as node clocks may differ.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SessionOffer<'a> {
     pub(crate) ends_in_ms: Option<u64>,

@@ -16,8 +16,8 @@ use crate::sessions::owner_checks::OwnerQueryTarget;
 use crate::sessions::transit::{ArrivingStep, LeavingStep, SessionRequest, Transit};
 use crate::shard::Shard;
 
-/// Milliseconds that a session is kept after the new node has released its client id: the notice of its end may be in
-/// flight.
+/// Milliseconds that the old node keeps a handed-off session after the new node has released its client id. The message that
+/// the session has ended there may still be in flight.
 const RELEASED_MS: u64 = 1_000;
 impl Shard {
     /// Handles a message that a peer has sent with [`crate::PeerEffects::send_handoff`], for a client id whose home is this shard.
@@ -62,9 +62,9 @@ impl Shard {
                 };
                 match slot.filter(is_expected) {
                     Some(slot) => self.finish_incoming_handoff(slot, messages, now, fx),
-                    // The session has ended, or no longer waits for the late messages.
+                    // The session has ended, or no longer waits for messages that reached its old node late.
                     None => messages.iter().for_each(|queued| {
-                        self.give_back_to_group(queued, fx);
+                        self.return_message_to_group(queued, fx);
                     }),
                 }
             }
@@ -78,8 +78,8 @@ impl Shard {
             }
             (HandoffMessage::WillCancelled(stamp), _) => self.cancel_held_will(client, stamp, fx),
             (HandoffMessage::WillPublished { claim, is_presumed }, slot) => {
-                // For a presumed loss, the Raft log itself ends a replicated connection, so that the client reconnects only
-                // once.
+                // Skip a replicated session if its will was published only because this node seemed lost. The Raft log
+                // closes that connection itself, so that the client reconnects only once.
                 let is_it = |own: &Client| own.stamp == claim && !(is_presumed && own.is_replicated());
                 if let Some(slot) = slot.filter(|slot| is_it(&self.clients[*slot])) {
                     self.will_was_published(slot, now, fx);
@@ -107,8 +107,8 @@ impl Shard {
     /// A peer has released a client id.
     pub fn handle_peer_release(&mut self, peer: Destination, client: &str, now: Now) {
         let released = self.sessions.registry.release(peer, client);
-        // The peer was given the session, and no longer wants it. Or the session has ended there, and another message
-        // follows.
+        // The peer got the session in a handoff, but has released its client id. Wait briefly before taking the session
+        // back: if it has ended there, a message that says so follows.
         if let Some(slot) = self.clients.find(client)
             && let Some(Transit::Leaving(leaving)) = self.clients[slot].state.transit_mut()
             && (leaving.to, Some(leaving.stamp)) == (peer, released)
@@ -121,7 +121,7 @@ impl Shard {
 
     /// Repeats the unanswered requests to a peer that had wrongly counted this node as down, so that messages to it were
     /// lost. Duplicate requests do no harm.
-    pub fn peer_interrupted(&mut self, peer: Destination, fx: &mut impl Effects) {
+    pub fn resend_requests_to_peer(&mut self, peer: Destination, fx: &mut impl Effects) {
         self.sessions.pushes.give_up_on(peer);
         self.sessions.held_wills.abort_transfers_to(Some(peer));
         self.resend_owner_checks(peer, fx);
@@ -225,7 +225,7 @@ impl Shard {
         self.clients.arm_timer(slot);
     }
 
-    /// Tells the deduplication whether the cluster is partitioned, after a peer is lost, is back, or has left.
+    /// Tells the duplicate detection for moved sessions whether any node is unreachable. Called when a peer's state changes.
     fn update_partition_state(&mut self, now: Now) {
         if self.sessions.registry.has_unreachable_peer() {
             self.sessions.dedup.on_split_started();

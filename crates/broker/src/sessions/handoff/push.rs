@@ -19,19 +19,24 @@ use crate::sessions::local::session_log::{SessionHeader, encode_header};
 use crate::sessions::transit::{FetchingSession, Transit};
 use crate::shard::Shard;
 
-/// Maximum number of client slots that one step of a session push examines.
+/// Maximum number of client slots that are examined in one step of moving offline sessions to other nodes.
 const SLOTS_A_STEP: usize = 4_096;
 
-/// Session push on the node that gives the sessions away.
+/// Moving offline sessions to other nodes: the side of the node that gives the sessions away.
 impl Shard {
-    /// Begins to push up to `count` sessions, each to a random recipient. The attempts of an earlier push are not counted any more.
-    pub fn begin_push(&mut self, count: usize, recipients: Vec<Destination>) {
+    /// Begins to move up to `count` offline sessions, each to a random recipient. Earlier attempts are no longer counted.
+    pub fn begin_session_push(&mut self, count: usize, recipients: Vec<Destination>) {
         self.sessions.pushes.begin(count, recipients, self.clients.slot_end());
     }
 
-    /// Offers up to `batch` more sessions. Returns the attempts that have ended since the last call, or `None` if the push
-    /// is over.
-    pub fn continue_push(&mut self, batch: usize, now: Now, fx: &mut impl Effects) -> Option<SessionMoveCounts> {
+    /// Offers up to `batch` more offline sessions to other nodes. Returns the attempts that have ended since the last call,
+    /// or `None` when the move is over.
+    pub fn continue_session_push(
+        &mut self,
+        batch: usize,
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> Option<SessionMoveCounts> {
         if self.sessions.pushes.is_over() {
             return None;
         }
@@ -90,7 +95,7 @@ impl Shard {
     }
 }
 
-/// Session push on the node that receives the sessions.
+/// Moving offline sessions between nodes: the side of the node that receives the sessions.
 impl Shard {
     pub(in crate::sessions) fn can_accept_offer(&self, bytes: u64, fx: &impl Effects) -> bool {
         self.settings.registry && !self.is_stopping && fx.accepts_offer(bytes)
@@ -139,8 +144,8 @@ impl Shard {
 }
 
 impl Client {
-    /// Sets the timers of a pushed session that has arrived. The old node has authorized the will, as only it knew the
-    /// login.
+    /// Sets the expiry and will timers of an offline session that has moved here. The old node has already authorized the
+    /// will, because only that node knew the client's login.
     pub(super) fn continue_timers(&mut self, timers: DisconnectedSession) {
         self.will.take_if(|_| timers.will_at.is_none());
         if let Some(will) = &mut self.will {

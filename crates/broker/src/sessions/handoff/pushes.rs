@@ -30,15 +30,15 @@ pub struct SessionMoveCounts {
 pub(crate) struct SessionPush {
     recipients: Vec<Destination>,
     offers_left: usize,
-    /// Number of client slots that are still to be examined. Each slot is examined at most once in a push.
+    /// Number of client slots that are still to be examined for movable sessions. Each slot is examined at most once.
     slots_left: u32,
-    /// The next slot to examine. It carries over to the next push, so that sessions that cannot move do not block the
-    /// others.
+    /// The next client slot to examine. It is kept for the next move of sessions, so that sessions that cannot move do not
+    /// block the others.
     cursor: u32,
     /// The unfinished handoff attempts, by client slot.
     open: BTreeMap<u32, HandoffAttempt>,
     open_bytes: usize,
-    /// Sessions that only wait for late messages, the oldest first.
+    /// Handoffs that the recipient has confirmed, and that only wait for messages still in flight. The oldest is first.
     settled: VecDeque<(u32, HandoffAttempt)>,
 }
 
@@ -104,7 +104,7 @@ impl SessionPush {
         }
     }
 
-    /// Fails all open attempts with a recipient, and offers that recipient no more sessions in this push.
+    /// Fails all open handoff attempts with a recipient, and offers that recipient no further sessions.
     pub(crate) fn give_up_on(&mut self, peer: Destination) {
         self.recipients.retain(|to| *to != peer);
         self.open.values_mut().for_each(|attempt| attempt.has_failed |= attempt.to == peer);

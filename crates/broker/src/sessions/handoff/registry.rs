@@ -15,15 +15,15 @@ use crate::collections::shrink::remove_and_shrink;
 use crate::collections::split_table::SplitTable;
 use crate::routing::routes::Destination;
 
-/// Maximum number of client ids that [`ClaimRegistry::defer_ending_older`] records. Beyond that, older sessions live until
-/// they expire.
+/// Maximum number of client ids that [`ClaimRegistry::defer_ending_older`] records. For further clients, older sessions on
+/// unreachable nodes live until they expire.
 const ENDED_MAX: usize = 100_000;
 
-/// Milliseconds for which a split or a stall may last before this node notices it.
+/// Milliseconds for which a network split or a stalled node may go unnoticed by this node.
 const UNNOTICED_MS: u64 = 5_000;
 
-/// The ownership claim of a node that takes over an offline session. It sorts after the old node's claim but has the same
-/// time, so every later connection of the client wins against it, whatever the clocks say.
+/// Returns the ownership claim for a node that takes over an offline session. It sorts just after the old node's claim and
+/// has the same time, so any later connection of the client wins against it, even with clock skew.
 pub(crate) fn claim_for_pushed_session(old: Stamp) -> Stamp {
     Stamp { node: old.node.wrapping_add(1 << 16), ..old }
 }
@@ -123,8 +123,8 @@ impl ClaimRegistry {
         self.record_peer_return(destination, now)
     }
 
-    /// Records the return of a peer that had considered this node down. Returns its claims; none while it is marked as
-    /// absent.
+    /// Records the return of a peer that had considered this node down. Returns the peer's client id claims, or an empty
+    /// list while the peer is marked as absent.
     pub(crate) fn record_peer_return(&mut self, destination: Destination, now: Stamp) -> Vec<(Arc<str>, Stamp)> {
         self.reunited = now;
         let of_destination =
@@ -188,8 +188,8 @@ impl ClaimRegistry {
         is_noted
     }
 
-    /// Takes the claim and the claimant of the client's last session, if that session has ended here and is newer than
-    /// `stamp`.
+    /// If the client's last session has ended on this node and is newer than `stamp`, takes that session's ownership claim
+    /// and encoded client identity.
     pub(crate) fn take_ended_since(&mut self, client: &Arc<str>, stamp: Stamp) -> Option<(Stamp, Vec<u8>)> {
         self.ended.remove(client).filter(|(ended, _)| *ended > stamp)
     }
@@ -210,7 +210,7 @@ impl ClaimRegistry {
         }
     }
 
-    /// Treats the recent wills as published during a split or stall that was just noticed. Returns false if there are none.
+    /// Marks the recent wills as published during a network split that was just noticed. False if there are none.
     pub(crate) fn assign_recent_wills_to_split(&mut self, at: Epoch) -> bool {
         self.forget_old_wills(at);
         let recent = std::mem::take(&mut self.recent_wills);
@@ -223,8 +223,8 @@ impl ClaimRegistry {
         while self.recent_wills.pop_front_if(|(at, _)| now.0.abs_diff(at.0) > UNNOTICED_MS).is_some() {}
     }
 
-    /// True if a claim is older than the end of the last network split. A much later claim shows that all such claims have
-    /// arrived.
+    /// True if a client id claim is older than the end of the last network split. A much later claim shows that all claims
+    /// from the split have arrived, and clears the records of published wills.
     #[inline]
     pub(crate) fn is_from_split(&mut self, claim: Stamp) -> bool {
         if !self.wills.is_empty()
@@ -237,9 +237,9 @@ impl ClaimRegistry {
         claim < self.reunited
     }
 
-    /// Takes the record of a published will of the client: true if the only cause was the loss of the client's node. The
-    /// will's subscribers have missed all that the client announced on the other side of the split, even after the will.
-    pub(crate) fn take_will(&mut self, client: &str) -> Option<bool> {
+    /// Takes the record that a client's will was published during a network split. The value is true if the only cause was
+    /// the loss of the client's node. The will's subscribers have missed the client's later messages on the other side.
+    pub(crate) fn take_published_will(&mut self, client: &str) -> Option<bool> {
         self.wills.remove(&self.hasher.hash_one(client.as_bytes()))
     }
 

@@ -22,7 +22,14 @@ impl Shard {
         let mut session = MovingSession {
             created_at: client.info.created_at,
             expiry_secs: client.expiry,
-            messages: self.sessions.dedup.in_doubt(slot).iter().chain(client.mailbox.iter()).cloned().collect(),
+            messages: self
+                .sessions
+                .dedup
+                .in_doubt_messages(slot)
+                .iter()
+                .chain(client.mailbox.iter())
+                .cloned()
+                .collect(),
             will: allowed_will.map(|will| (will.message.clone(), will.delay)),
             replays: client.mailbox.replays().cloned().collect(),
             marks: self.publications.recent_marks(now.0 / 1000),
@@ -63,9 +70,9 @@ impl Shard {
         self.sessions.outbox.has_unadopted |= self.sessions.outbox.should_replicate(client);
         self.session_changed(slot, Changed::State);
         self.sessions.dedup.begin_handoff(slot, session.marks);
-        self.sessions.dedup.remember_all(slot);
-        self.sessions.dedup.remember(slot, session.received);
-        self.sessions.dedup.remember(slot, session.messages.iter().map(|queued| queued.publication));
+        self.sessions.dedup.track_all_publications(slot);
+        self.sessions.dedup.track_publications(slot, session.received);
+        self.sessions.dedup.track_publications(slot, session.messages.iter().map(|queued| queued.publication));
         let mut exclusive = Vec::new();
         for (text, options) in session.subscriptions {
             let (group, filter) = match (split_shared_filter(&text), exclusive_filter(&text)) {
@@ -85,7 +92,7 @@ impl Shard {
         // Claim exclusive filters before the routes are announced: a node that knows a route must also know who holds its
         // filter.
         self.reclaim_exclusive_filters(slot, exclusive, fx);
-        // Add the in-doubt messages that an older session has left on this node.
+        // Add the QoS 2 messages of an older local session that a lost node may already have delivered.
         let older = self.sessions.dedup.take_in_doubt(slot);
         let older = self.select_undelivered(slot, older, fx);
         let client = &mut self.clients[slot];

@@ -31,8 +31,8 @@ use crate::sessions::durability::Durability;
 pub(crate) use stored::{SessionHeader, encode_header};
 pub use stored::{StoredSession, StoredSessions};
 
-/// Bytes that the session log may have beyond twice the size of its sessions. The store's compaction copies the kept entries
-/// again and again: with 64 MiB that took more than half of the time of a busy node.
+/// Bytes by which the session log may exceed twice the size of its sessions. It is small because the store's compaction
+/// copies kept entries repeatedly: with 64 MiB that took more than half of a busy node's time.
 const SPARE_BYTES: usize = 1 << 20;
 /// Maximum number of sessions that are rewritten in full in one turn, so that old entries can be removed.
 const RENEWED_A_TURN: usize = 64;
@@ -186,8 +186,8 @@ impl SessionLog {
         changed
     }
 
-    /// Forces the next entry to rewrite a session's header. The hash does not detect a new address, or a new will in the
-    /// memory of an old will.
+    /// Forces the next log entry to rewrite a session's header. Needed because the header hash does not detect a new client
+    /// address, or a new will at the memory address of the old will.
     pub(crate) fn invalidate_header(&mut self, slot: u32) {
         if let Some(known) = self.known.get_mut(&slot) {
             known.header = 0;
@@ -353,7 +353,7 @@ fn header_hash(client: &Client) -> u64 {
     (client.stamp.time, client.stamp.node, client.expiry, &*client.zone.name).hash(&mut hasher);
     (info.created_at, info.connected_at, info.disconnected_at, info.discards_older).hash(&mut hasher);
     client.will.as_ref().map(|will| will.message.as_bytes().as_ptr()).hash(&mut hasher);
-    awaiting_rel(client).hash(&mut hasher);
+    awaiting_pubrel_ids(client).hash(&mut hasher);
     for replay in client.mailbox.replays() {
         (&replay.filter, replay.options.pack(), &replay.after).hash(&mut hasher);
     }
@@ -361,7 +361,7 @@ fn header_hash(client: &Client) -> u64 {
 }
 
 /// Packet identifiers of QoS 2 messages from the client that wait for PUBREL.
-fn awaiting_rel(client: &Client) -> SmallVec<[u16; 8]> {
+fn awaiting_pubrel_ids(client: &Client) -> SmallVec<[u16; 8]> {
     match &client.state {
         State::Connected { session, .. } if session.awaiting_rel_count() > 0 => session.awaiting_rel_ids().into(),
         State::Disconnected(kept) => kept.inflight.awaiting_rel().into(),
@@ -412,7 +412,7 @@ impl MessageDiffWriter<'_> {
     fn write(&mut self, client: &Client) {
         let (sent, queue) = (inflight_entries(client), &client.mailbox);
         for (at, entry) in sent.iter().enumerate() {
-            self.write_one(at, CurrentMessage::Sent(entry));
+            self.write_message_at(at, CurrentMessage::Sent(entry));
         }
         // Usually messages were only appended to the queue. Then the session log already has the front of the queue.
         let rest = self.known.len() - sent.len();
@@ -422,14 +422,14 @@ impl MessageDiffWriter<'_> {
         };
         let count = if rest > 0 && is_same(0) && is_same(rest - 1) { rest } else { 0 };
         for (n, queued) in queue.iter().enumerate().skip(count) {
-            self.write_one(sent.len() + n, CurrentMessage::Waiting(queued));
+            self.write_message_at(sent.len() + n, CurrentMessage::Waiting(queued));
         }
         let end = sent.len() + queue.len();
         self.remove(end, self.known.len() - end);
     }
 
     /// Writes the message at position `at`. The session log is already up to date for the earlier positions.
-    fn write_one(&mut self, at: usize, present: CurrentMessage<'_>) {
+    fn write_message_at(&mut self, at: usize, present: CurrentMessage<'_>) {
         let gone = self.known.iter().skip(at).take_while(|known| !present.matches_logged(known)).count();
         self.remove(at, gone);
         let now = LoggedMessage {

@@ -23,7 +23,7 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) -> usize {
-        self.log_ack(slot, ack, now, fx);
+        self.commit_ack_before_reply(slot, ack, now, fx);
         let is_puback = |next: &Ack<'_>| next.kind == AckKind::Puback && ack.kind == AckKind::Puback;
         let mut used = 0;
         while let Some(next) = Ack::decode_plain(&rest[used..]).filter(is_puback) {
@@ -37,7 +37,7 @@ impl Shard {
 
     /// PUBREL and PUBCOMP let the client reuse a packet identifier. So they are sent only after the commit, when no node can
     /// confuse a new message with the old one.
-    fn log_ack(&mut self, slot: u32, ack: &Ack<'_>, now: Now, fx: &mut impl Effects) {
+    fn commit_ack_before_reply(&mut self, slot: u32, ack: &Ack<'_>, now: Now, fx: &mut impl Effects) {
         let (kind, id) = (ack.kind, ack.packet_id);
         let change = match kind {
             AckKind::Pubrec if !ack.reason.is_error() => {

@@ -52,28 +52,29 @@ impl Shard {
 
     /// True if the replicated sessions have to keep a message, but disk or memory do not allow that now.
     pub fn lacks_capacity_for(&self, message: &Message, fx: &impl Effects) -> bool {
-        self.sessions.outbox.lacks_capacity_for(message.view().topic) && self.is_for_log(message, fx)
+        self.sessions.outbox.lacks_capacity_for(message.view().topic) && self.is_for_replicated_sessions(message, fx)
     }
 
     /// True if these messages together would go to more replicated queues than the Raft log accepts now.
     pub fn exceed_fan_out_limit(&self, messages: &[Message], fx: &impl Effects) -> bool {
         let weight = |message: &Message| {
-            Some(self.sessions.outbox.weight_of(message.view().topic))
-                .filter(|weight| *weight > 0 && self.is_for_log(message, fx))
+            Some(self.sessions.outbox.fan_out_weight(message.view().topic))
+                .filter(|weight| *weight > 0 && self.is_for_replicated_sessions(message, fx))
         };
         !self.sessions.outbox.admits_weight(messages.iter().filter_map(weight).sum())
     }
 
-    /// True if the replicated sessions have to keep a message, but a disk, a memory or a queue is full.
+    /// True if a message is for replicated sessions, but the Raft log refuses it because a disk, memory or a queue is full.
     pub fn is_refused_by_log(&self, message: &Message, fx: &impl Effects) -> bool {
         if self.settings.is_delayed(message.view().topic) {
             return self.refuses_delayed(None, &message.view());
         }
-        self.sessions.outbox.refusal_reason(message.view().topic).is_some() && self.is_for_log(message, fx)
+        self.sessions.outbox.refusal_reason(message.view().topic).is_some()
+            && self.is_for_replicated_sessions(message, fx)
     }
 
     /// True if the replicated sessions have to keep a message.
-    pub fn is_for_log(&self, message: &Message, fx: &impl Effects) -> bool {
+    pub fn is_for_replicated_sessions(&self, message: &Message, fx: &impl Effects) -> bool {
         let (mut targets, view) = (Targets::default(), message.view());
         self.subscriptions.look_up(&mut targets, view.topic, fx.interest());
         view.qos > QoS::AtMostOnce && targets.has_log

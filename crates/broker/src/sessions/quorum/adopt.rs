@@ -19,9 +19,9 @@ use crate::sessions::quorum::wait::AfterCommit;
 use crate::sessions::transit::{AdoptingSession, Transit};
 use crate::shard::Shard;
 
-/// Number of client slots that one sweep examines, which makes 10,000 per second.
+/// Number of client slots that one periodic sweep examines for sessions to move into the Raft log: 10,000 per second.
 const SLOTS_A_SWEEP: u32 = 500;
-/// A request takes no further queued message once it has this many bytes.
+/// Size at which a request that moves queued messages into the Raft log is full.
 const PART_BYTES: usize = 4 << 20;
 /// Bytes by which a request may exceed `PART_BYTES`: the first request also has the inflight window, and no message is
 /// split.
@@ -56,14 +56,14 @@ impl Shard {
             };
             let is_contested = client.arriving.is_some() || self.sessions.registry.owner(&client.id).is_some();
             if client.is_here() && !is_contested && fits_adoption_requests(client) {
-                self.prepare_adoption(slot, now, fx);
+                self.prepare_move_to_log(slot, now, fx);
             } else {
                 self.sessions.outbox.has_unadopted |= !matches!(client.state.transit(), Some(Transit::Attaching(_)));
             }
         }
     }
 
-    fn prepare_adoption(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    fn prepare_move_to_log(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         if self.clients[slot].is_connected() {
             self.clients[slot].will = None;
             self.disconnect_with_reason(slot, Reason::ServerBusy, ConnectionEndCause::Adopted, now, fx);
@@ -103,7 +103,7 @@ impl Shard {
             (inflight.awaiting_rel().to_vec(), inflight.entries().map(adopted_inflight_entry).collect());
         let mut first =
             Some(AdoptedSession { terms, subscriptions: subscriptions.clone(), will, awaiting_rel, messages });
-        // The replica inserts each part between the window and the queued messages, so the last part is sent first.
+        // Send the last part of the queue first, because the replica inserts each part before the queued messages.
         for part in split_into_parts(&client.mailbox.iter().collect::<Vec<_>>()).into_iter().rev() {
             let mut adopted = first.take().unwrap_or_else(|| {
                 self.sessions.outbox.close_batch();

@@ -13,7 +13,7 @@ use crate::clients::client::{Client, ConnId};
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::{Effects, Pressure};
 use crate::replica::request::{
-    AttachRequest, ConnAddress, ConnectionFacts, QueueRules, Request, SessionProbe, SessionRules, SessionTerms,
+    AttachRequest, ConnAddress, ConnectionFacts, QueueRules, Request, SessionParameters, SessionProbe, SessionRules,
     SessionUpdate,
 };
 use crate::sessions::quorum::attachment::Attachment;
@@ -22,7 +22,7 @@ use crate::sessions::transit::{AttachingSession, SessionRequest, Transit};
 use crate::shard::Shard;
 
 impl Client {
-    pub(super) fn session_terms<'a>(&'a self, buffer: &'a mut Vec<u8>) -> SessionTerms<'a> {
+    pub(super) fn session_terms<'a>(&'a self, buffer: &'a mut Vec<u8>) -> SessionParameters<'a> {
         let (info, zone) = (&self.info, &self.zone);
         let mut facts = ConnectionFacts {
             level: info.version.level(),
@@ -52,12 +52,12 @@ impl Client {
             SessionRules { expiry: self.expiry, queue_max: 0, keeps_qos0: false, upgrades_qos: zone.upgrade_qos };
         QueueRules::from_zone(zone).write_into(&mut rules, &mut facts);
         codec::put(buffer, &facts);
-        SessionTerms { id: &self.id, rules, facts: Raw(buffer) }
+        SessionParameters { id: &self.id, rules, facts: Raw(buffer) }
     }
 }
 
 impl Shard {
-    /// True if a CONNECT has to ask the Raft log. It is false for a clean session that has no replicated session to end.
+    /// True if a CONNECT must consult the Raft log. False for a clean session whose client id has no replicated session.
     #[inline]
     pub(in crate::sessions) fn needs_raft_log(&self, pending: &PendingConn, fx: &impl Effects) -> bool {
         pending.expiry_secs() > 0
@@ -74,14 +74,14 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         fx.pause(pending.conn);
-        self.clients.bind(pending.conn, slot);
+        self.clients.bind_conn(pending.conn, slot);
         let client = &mut self.clients[slot];
         (client.info, client.zone) = (pending.latest_connection(fx.epoch()), Arc::clone(&pending.info.zone));
         (client.names, client.expiry) = (pending.login_attributes().map(Box::new), pending.expiry_secs());
         client.will = pending.will(client.mountpoint(), fx.epoch()).map(Box::new);
         let probe = if fx.pressure() >= Pressure::Admission { SessionProbe::Queue } else { SessionProbe::Session };
         let (window, waiting) = (pending.inflight_max(), Some(WaitingConn { pending, since: client.stamp }));
-        let restriction = client.restriction(self.settings.session_owner);
+        let restriction = client.takeover_restriction(self.settings.session_owner);
         client.state =
             Transit::Attaching(AttachingSession { waiting, serial: 0, since: now, window, probe, restriction })
                 .into_state();
@@ -155,10 +155,10 @@ impl Shard {
         self.remove_client(slot, fx)
     }
 
-    /// Tells a node that there is no session in memory here, once the Raft log has committed this shard's requests for the
-    /// session.
+    /// Answers another node's session request with "no session in memory", once the Raft log has committed this shard's
+    /// requests for that session.
     pub(in crate::sessions) fn refuse_session(&mut self, client: &str, request: SessionRequest, fx: &mut impl Effects) {
-        // Waiting for the commit costs nothing during an election, as the new connection has to wait for its end anyway.
+        // Wait for the commit even during a Raft election, because the new connection has to wait for the election anyway.
         let expects_commit = self.sessions.outbox.is_ready() || self.sessions.outbox.patience.reaches_quorum();
         match self.sessions.outbox.releasing.get_mut(client) {
             Some(release) if expects_commit => release.requests.push(request),

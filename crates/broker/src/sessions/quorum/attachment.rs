@@ -12,8 +12,8 @@ pub(crate) struct Attachment {
     pub handle: AttachmentToken,
     /// The serial number in the connection's [`crate::replica::request::ConnAddress`].
     pub serial: u64,
-    /// The queue position after the last message received from the Raft log. `sent` is after the last one that may have been
-    /// sent.
+    /// The queue position after the last message received from the Raft log. `sent` is the position after the last message
+    /// that may have been sent to the client.
     pub received: u64,
     pub sent: u64,
     /// Retained messages are in transit through the Raft log.
@@ -24,7 +24,7 @@ pub(crate) struct Attachment {
     pub spared: u8,
     pub feed: Option<Box<DeliveryFeed>>,
     pub backlog: BacklogSummary,
-    /// True if the client has got messages of a shared group, which sends more as the client acknowledges them.
+    /// True if the client has got shared group messages. The Raft log sends more of them as the client acknowledges.
     pub is_member: bool,
     /// True if the Raft log must be told when the client's QoS 0 messages have been sent.
     pub has_qos0: bool,

@@ -32,8 +32,8 @@ impl Shard {
                 self.on_attach_answer(slot, serial, AttachAnswer::NoSession, now, fx)
             }
             (AfterCommit::Attach, _) => {
-                // A Raft snapshot has skipped the answer. After a reset, a second attach would publish the will of the first
-                // attach.
+                // The answer to the attach request was lost in a Raft snapshot. Retry only if this CONNECT is still the
+                // newest: after a reset, a second attach would publish the will of the first attach.
                 match self.attaching_state(slot, serial).map(|attaching| attaching.since) {
                     Some(since) if self.is_still_newest(slot, since, None, now) => {
                         self.on_attach_answer(slot, serial, AttachAnswer::AskAgain { rival_at: None }, now, fx)
@@ -42,7 +42,7 @@ impl Shard {
                     None => {}
                 }
             }
-            (AfterCommit::Publish { ticket, .. }, _) => _ = self.end_hold(ticket, Reason::Success, fx),
+            (AfterCommit::Publish { ticket, .. }, _) => _ = self.end_ack_wait(ticket, Reason::Success, fx),
             (AfterCommit::Ack { kind, id }, Some(_)) => {
                 self.apply_replicated_ack(slot, &Ack::new(kind, id, Reason::Success), now, fx)
             }
@@ -53,7 +53,7 @@ impl Shard {
                     self.send_queued(slot, fx);
                 }
             }
-            (AfterCommit::Retained, _) => self.confirm_retained(slot, serial, fx),
+            (AfterCommit::Retained, _) => self.resume_after_retained_commit(slot, serial, fx),
             (_, None) => {}
         }
         if let Some(conn) = conn {
@@ -61,9 +61,9 @@ impl Shard {
         }
     }
 
-    fn confirm_retained(&mut self, slot: u32, serial: u64, fx: &mut impl Effects) {
+    fn resume_after_retained_commit(&mut self, slot: u32, serial: u64, fx: &mut impl Effects) {
         if self.clients.conn_with_serial(slot, serial).is_some()
-            && let Some(attachment) = self.sessions.outbox.attachment(slot)
+            && let Some(attachment) = self.sessions.outbox.attachment_mut(slot)
         {
             attachment.awaits_retained = false;
             self.send_queued(slot, fx);
@@ -87,8 +87,8 @@ impl Shard {
     pub(in crate::sessions) fn expire_waits(&mut self, now: Now, fx: &mut impl Effects) {
         if self.sessions.outbox.start_sweep_if_due(now) {
             let overdue = self.sessions.outbox.take_overdue(now);
-            // These waits have left the outbox, and the first refusal may end the connection. So forget their QoS 2 ids
-            // first.
+            // Forget the QoS 2 packet ids of all timed-out waits first. The waits have left the outbox, and the first
+            // refusal may close the connection.
             for wait in &overdue {
                 self.clients.get_mut(wait.slot).into_iter().for_each(|client| forget_uncommitted_qos2(client, [wait]));
             }
@@ -126,7 +126,7 @@ impl Shard {
                 self.give_up_attaching(slot, Reason::QuotaExceeded, fx)
             }
             AfterCommit::Suback { .. } | AfterCommit::Unsuback { .. } => self.pending.remove_suback(serial),
-            AfterCommit::Retained => return self.confirm_retained(slot, serial, fx),
+            AfterCommit::Retained => return self.resume_after_retained_commit(slot, serial, fx),
             _ => {}
         }
         if let AfterCommit::Publish { ack, ticket } = then {
@@ -140,7 +140,7 @@ impl Shard {
         let client = &mut self.clients[slot];
         client.publisher.iter_mut().for_each(|publisher| publisher.routes.trail.clear());
         match then {
-            // A QoS 2 message of a replicated session comes exactly once only if the client repeats it with its packet identifier.
+            // Refuse by reason code, except QoS 2 in a replicated session: the client must resend the same packet id.
             AfterCommit::Publish { ack, .. }
                 if client.info.version.is_v5() && !(client.is_replicated() && ack.qos2_packet_id().is_some()) =>
             {

@@ -12,7 +12,7 @@ use crate::replica::notice::FetchPurpose;
 
 /// Maximum number of bytes that a shard has in running reads from the Raft journal.
 const READING_BYTES: u64 = 4 << 20;
-/// Bytes that all connections of a shard read ahead together. `SHARE_BYTES` is the minimum and maximum for one connection.
+/// Total bytes that the connections of a shard prefetch from disk. `SHARE_BYTES` is the allowed range for one connection.
 const AHEAD_BYTES: usize = 8 << 20;
 const SHARE_BYTES: (usize, usize) = (4 << 10, 512 << 10);
 /// Minimum size of a message that connections share in memory after it was read.
@@ -24,13 +24,13 @@ pub(crate) struct DeliveryFeed {
     pub unread: VecDeque<Delivery>,
     /// True if the connection is in [`MessageFetches::waiting`], or its read is in progress.
     pub is_fetching: bool,
-    /// An earlier connection may have sent the messages before this position. It has certainly tried those before
-    /// `tried_until`.
+    /// An earlier connection may have sent the messages before this queue position. It has certainly tried to send the
+    /// messages before `tried_until`.
     pub repeats_until: u64,
     pub tried_until: u64,
     /// True if some of the repeated QoS 2 messages need only their PUBREL.
     pub has_pubrels: bool,
-    /// New QoS 0 messages bypass the Raft log. They wait in `late` for the older messages before this position.
+    /// New QoS 0 messages, which bypass the Raft log, wait in `late` until all before this queue position are sent.
     pub late_until: u64,
     /// The waiting QoS 0 messages, each with the value that `late_until` had at its arrival.
     pub late: VecDeque<(u64, QueuedMessage)>,
@@ -56,7 +56,7 @@ pub(crate) struct MessageFetches {
     new_bytes: u64,
     /// The number of connections with a [`DeliveryFeed`].
     pub feeds: usize,
-    /// Messages that the shard has to read for other purposes than a connection. The first entry is always being read.
+    /// Messages that the shard must read from disk but not for a connection. The first is being read.
     pub errands: VecDeque<(FetchPurpose, Delivery)>,
 }
 
@@ -65,7 +65,7 @@ impl MessageFetches {
         (AHEAD_BYTES / self.feeds.max(1)).clamp(SHARE_BYTES.0, SHARE_BYTES.1)
     }
 
-    pub fn next_reader(&mut self) -> Option<FetchRequester> {
+    pub fn next_waiting_requester(&mut self) -> Option<FetchRequester> {
         self.waiting.pop_front_if(|_| self.bytes < READING_BYTES)
     }
 

@@ -24,7 +24,7 @@ use crate::shard::deliver::{OUTPUT_HIGH_BYTES, to_delivery_options};
 const MAILBOX_BYTES: usize = 128 << 10;
 /// Replaces `MAILBOX_BYTES` in zones with `mqueue_priorities`, because priorities reorder only the messages in the mailbox.
 const RANKED_BYTES: usize = 32 << 20;
-/// Maximum number of unread messages behind which a new message is still kept in memory.
+/// A new message is kept in memory only if at most this many earlier messages must still be read from disk.
 const UNREAD_FEW: usize = 256;
 /// Maximum number of bytes of new QoS 0 messages that wait behind older messages.
 const LATE_BYTES_MAX: usize = 8 << 20;
@@ -33,7 +33,7 @@ pub(in crate::sessions) const LIVE: PublicationId = PublicationId(u64::MAX);
 
 impl Shard {
     pub(super) fn deliver_from_raft_log(&mut self, slot: u32, serial: u64, mut next: Delivery, fx: &mut impl Effects) {
-        let Some(attachment) = self.sessions.outbox.attachment(slot).filter(|a| a.serial == serial) else {
+        let Some(attachment) = self.sessions.outbox.attachment_mut(slot).filter(|a| a.serial == serial) else {
             return self.sessions.outbox.unopened.get_mut(&serial).map_or((), |unopened| unopened.items.push(next));
         };
         attachment.received = next.item.position + 1;
@@ -51,22 +51,22 @@ impl Shard {
         if unread.is_none() && next.message.is_some() && next.item.qos() > 0 {
             return self.enqueue_from_raft_log(slot, next, fx);
         }
-        if let Some(feed) = self.sessions.outbox.open_feed(slot) {
+        if let Some(feed) = self.sessions.outbox.ensure_delivery_feed(slot) {
             if next.item.qos() == 0 && next.item.group == 0 {
                 feed.late_until = feed.late_until.max(next.item.position + 1);
             }
             feed.unread.push_back(next);
         }
-        self.sessions.outbox.schedule_feed(slot);
+        self.sessions.outbox.schedule_mailbox_refill(slot);
     }
 
     pub(super) fn update_backlog(&mut self, slot: u32, serial: u64, backlog: BacklogSummary) {
-        if let Some(attachment) = self.sessions.outbox.attachment(slot).filter(|a| a.serial == serial) {
+        if let Some(attachment) = self.sessions.outbox.attachment_mut(slot).filter(|a| a.serial == serial) {
             attachment.backlog = backlog;
             if backlog.has_qos0 {
-                self.sessions.outbox.hold_live_until(slot, backlog.end);
+                self.sessions.outbox.delay_direct_messages_until(slot, backlog.end);
             }
-            self.sessions.outbox.schedule_feed(slot);
+            self.sessions.outbox.schedule_mailbox_refill(slot);
             self.sessions.outbox.mark_urgent();
         } else if let Some(unopened) = self.sessions.outbox.unopened.get_mut(&serial) {
             unopened.attached.backlog = backlog;
@@ -76,12 +76,12 @@ impl Shard {
     /// Records that inflight messages have got new queue positions before `end`. They must not count as unsent, or be sent
     /// again.
     pub(super) fn record_inflight_moved(&mut self, slot: u32, serial: u64, end: u64) {
-        if let Some(attachment) = self.sessions.outbox.attachment(slot).filter(|a| a.serial == serial) {
+        if let Some(attachment) = self.sessions.outbox.attachment_mut(slot).filter(|a| a.serial == serial) {
             (attachment.received, attachment.sent) = (attachment.received.max(end), attachment.sent.max(end));
         }
     }
 
-    /// Feeds the connections that have got new messages, so that one disk read serves all new messages of each.
+    /// Refills the mailboxes of the connections that have got new messages, with one disk read for each connection.
     pub(super) fn feed_touched_mailboxes(&mut self, fx: &mut impl Effects) {
         std::mem::take(&mut self.sessions.outbox.touched).into_iter().for_each(|slot| self.feed_mailbox(slot, fx));
     }
@@ -89,7 +89,7 @@ impl Shard {
     /// Moves the loaded messages of a connection to its mailbox, and requests the next messages from disk.
     #[inline(never)]
     pub(in crate::sessions) fn feed_mailbox(&mut self, slot: u32, fx: &mut impl Effects) {
-        let Some(attachment) = self.sessions.outbox.attachment(slot) else { return };
+        let Some(attachment) = self.sessions.outbox.attachment_mut(slot) else { return };
         let (mut fed, backlog, serial, mut feed) =
             (attachment.received, attachment.backlog, attachment.serial, attachment.feed.take());
         if let Some(feed) = &mut feed {
@@ -101,7 +101,7 @@ impl Shard {
                     feed.late_bytes -= queued_message_bytes(&queued);
                     self.enqueue_held_message(slot, queued, fx);
                 }
-                if !self.feed_next(slot, feed, fx) {
+                if !self.deliver_next_from_feed(slot, feed, fx) {
                     break;
                 }
             }
@@ -128,7 +128,7 @@ impl Shard {
         let (unread, holds_qos0) = feed.as_ref().map_or((0, false), |feed| (feed.unread.len(), feed.late_until > 0));
         let mailbox = &mut self.clients[slot].mailbox;
         mailbox.set_raft_log_backlog(unread + backlog.len as usize, holds_qos0);
-        let Some(attachment) = self.sessions.outbox.attachment(slot) else { return };
+        let Some(attachment) = self.sessions.outbox.attachment_mut(slot) else { return };
         attachment.feed = feed;
         if !mailbox.has_qos0_in_memory() && std::mem::take(&mut attachment.has_qos0) {
             let passed = Extension::Passed(attachment.handle, fed);
@@ -137,8 +137,8 @@ impl Shard {
         self.start_fetches();
     }
 
-    /// Delivers or drops the first unread message. Returns false if that message has to wait.
-    fn feed_next(&mut self, slot: u32, feed: &mut DeliveryFeed, fx: &mut impl Effects) -> bool {
+    /// Delivers or drops the connection's next message from the Raft log. Returns false if that message has to wait.
+    fn deliver_next_from_feed(&mut self, slot: u32, feed: &mut DeliveryFeed, fx: &mut impl Effects) -> bool {
         let (State::Connected { conn, session }, Some(first)) = (&self.clients[slot].state, feed.unread.front()) else {
             return false;
         };
@@ -149,7 +149,7 @@ impl Shard {
             self.record_drops(Some(slot), 1, DropReason::Expired, fx);
             if self.wants_event(EventKind::DroppedOnDisk) {
                 let errand = FetchPurpose::Dropped(OwnedProfile::from_client(&self.clients[slot]), DropReason::Expired);
-                self.sessions.outbox.queue_errand(errand, item.into());
+                self.sessions.outbox.queue_fetch_task(errand, item.into());
             }
             self.sessions.outbox.mark_item_skipped(slot, &item);
             return feed.unread.pop_front().is_some();
@@ -173,7 +173,7 @@ impl Shard {
             self.resend_inflight(slot, next, fx);
         } else {
             // The Raft log has already applied the queue limits, so the mailbox may exceed its own limit.
-            self.allow_inherited(slot);
+            self.raise_mailbox_limit(slot);
             self.enqueue_from_raft_log(slot, next, fx);
         }
         true
@@ -197,7 +197,7 @@ impl Shard {
     /// Sends or queues a message from the Raft log. In a replicated session, its queue position serves as its publication
     /// id.
     fn enqueue_from_raft_log(&mut self, slot: u32, next: Delivery, fx: &mut impl Effects) {
-        let (Some(queued), Some(attachment)) = (next.into_queued(), self.sessions.outbox.attachment(slot)) else {
+        let (Some(queued), Some(attachment)) = (next.into_queued(), self.sessions.outbox.attachment_mut(slot)) else {
             return;
         };
         attachment.has_qos0 |= queued.options().qos == 0;
@@ -205,25 +205,25 @@ impl Shard {
             mqtt::topic::matches(self.subscriptions.index.filter(s.filter), queued.message.view().topic)
         };
         if attachment.has_lost_permission && !self.clients[slot].subscriptions().iter().any(is_subscribed) {
-            return self.sessions.outbox.log_dropped(slot, &queued);
+            return self.sessions.outbox.report_drop_to_raft_log(slot, &queued);
         }
         self.stats.messages_delivered += 1;
         self.send_or_enqueue(slot, queued, fx);
     }
 
     pub(super) fn enqueue_held_message(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
-        self.allow_inherited(slot);
+        self.raise_mailbox_limit(slot);
         self.send_or_enqueue(slot, queued, fx);
     }
 
     /// Queues a QoS 0 message that has bypassed the Raft log, behind older messages from the log.
     pub(in crate::sessions) fn enqueue_live_qos0(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
         let (queued, client) = (QueuedMessage { publication: LIVE, ..queued }, &mut self.clients[slot]);
-        // A QoS 0 message must not push an acknowledged message out of the mailbox.
-        client.mailbox.allow_inherited();
+        // Raise the mailbox limit, because a QoS 0 message must not displace a QoS 1 or 2 message.
+        client.mailbox.raise_limit_by_one();
         let fits = client.mailbox.bytes() < RANKED_BYTES + LATE_BYTES_MAX
             && client.mailbox.has_capacity(queued.message.view().topic, &client.zone);
-        match self.sessions.outbox.feed(slot).filter(|feed| feed.late_until > 0) {
+        match self.sessions.outbox.delivery_feed_mut(slot).filter(|feed| feed.late_until > 0) {
             None if fits => self.enqueue(slot, queued, fx),
             Some(feed) if feed.late_bytes < LATE_BYTES_MAX => {
                 feed.late_bytes += queued_message_bytes(&queued);
@@ -236,7 +236,9 @@ impl Shard {
 
     /// Handles a PUBREC. If it is for a message that an earlier connection has sent, that message must not be sent again.
     pub(super) fn cancel_resend_on_pubrec(&mut self, slot: u32, id: u16) {
-        let Some(DeliveryFeed { unread, repeats_until, .. }) = self.sessions.outbox.feed(slot) else { return };
+        let Some(DeliveryFeed { unread, repeats_until, .. }) = self.sessions.outbox.delivery_feed_mut(slot) else {
+            return;
+        };
         let position = position_of(id, unread.front().map_or(0, |first| first.item.position));
         if let Ok(at) = unread.binary_search_by_key(&position, |next| next.item.position)
             && position < *repeats_until
@@ -269,7 +271,7 @@ impl Shard {
     }
 
     pub(super) fn start_fetches(&mut self) {
-        while let Some(reader) = self.sessions.outbox.fetches.next_reader() {
+        while let Some(reader) = self.sessions.outbox.fetches.next_waiting_requester() {
             let (hint, blobs) = match reader {
                 FetchRequester::Errands => (
                     None,
@@ -280,7 +282,8 @@ impl Shard {
                 ),
                 FetchRequester::Connection { slot, serial } => {
                     let share = self.fetch_budget_bytes(slot);
-                    let Some(attachment) = self.sessions.outbox.attachment(slot).filter(|a| a.serial == serial) else {
+                    let Some(attachment) = self.sessions.outbox.attachment_mut(slot).filter(|a| a.serial == serial)
+                    else {
                         continue;
                     };
                     (
@@ -289,7 +292,7 @@ impl Shard {
                     )
                 }
             };
-            self.sessions.outbox.fetch(reader, hint, blobs);
+            self.sessions.outbox.request_journal_read(reader, hint, blobs);
         }
     }
 
@@ -318,7 +321,7 @@ impl Delivery {
 
 impl RaftOutbox {
     /// Tells the Raft log that a queued message of a replicated session was dropped.
-    pub(crate) fn log_dropped(&mut self, slot: u32, queued: &QueuedMessage) {
+    pub(crate) fn report_drop_to_raft_log(&mut self, slot: u32, queued: &QueuedMessage) {
         self.mark_item_skipped(
             slot,
             &QueueItem { position: queued.publication.0, options: queued.options, ..QueueItem::default() },
@@ -326,7 +329,7 @@ impl RaftOutbox {
     }
 
     pub(super) fn mark_item_skipped(&mut self, slot: u32, item: &QueueItem) {
-        match self.attachment(slot) {
+        match self.attachment_mut(slot) {
             Some(attachment) if item.qos() == 0 => attachment.has_qos0 = true,
             _ => self.push_session_change(slot, SessionUpdate::Taken(packet_id(item.position))),
         }

@@ -49,11 +49,15 @@ impl Shard {
                 }
                 Notice::Answer(to, answer) => self.on_attach_answer(to.slot, to.serial, answer, now, fx),
                 Notice::Owner(serial, facts) => self.receive_owner_from_replica(serial, &facts, now, fx),
-                Notice::Inherits(to) => self.allow_inherited(to.slot),
+                Notice::Inherits(to) => self.raise_mailbox_limit(to.slot),
                 Notice::Deliver(to, item) => self.deliver_from_raft_log(to.slot, to.serial, item, fx),
                 Notice::Displaced(to, cause) => {
                     self.open_session_by_serial(to.serial, now, fx);
-                    if self.sessions.outbox.attachment(to.slot).is_some_and(|attachment| attachment.serial == to.serial)
+                    if self
+                        .sessions
+                        .outbox
+                        .attachment_mut(to.slot)
+                        .is_some_and(|attachment| attachment.serial == to.serial)
                     {
                         let reason = if cause == ConnectionEndCause::NoQuorum {
                             Reason::ServerBusy
@@ -74,7 +78,7 @@ impl Shard {
                 Notice::Moved(to, end) => self.record_inflight_moved(to.slot, to.serial, end),
                 Notice::Fetched(number, contents) => self.handle_fetch_result(number, contents, fx),
                 Notice::Refusing(filter, refuses) => {
-                    self.sessions.outbox.set_refusing(filter, refuses, self.rng.next())
+                    self.sessions.outbox.set_filter_refused(filter, refuses, self.rng.next())
                 }
                 Notice::FullBuffers(ids) => self.sessions.outbox.full_buffers = ids,
                 Notice::Expired(count) => self.record_drops(None, count as usize, DropReason::Expired, fx),
@@ -126,7 +130,7 @@ impl Shard {
         while self.open_next_session(now, fx) {}
         let mut kept = BTreeSet::new();
         for ResyncedSession { address: ConnAddress { slot, serial, .. }, handle, expiry, items } in held {
-            let Some(own) = self.sessions.outbox.attachment(slot).filter(|own| own.handle == handle) else {
+            let Some(own) = self.sessions.outbox.attachment_mut(slot).filter(|own| own.handle == handle) else {
                 // The connection does not know that it is attached to this session, or has already detached.
                 let detach = SessionUpdate::Detach { sent: u64::MAX, expiry, will: None };
                 self.sessions.outbox.push_request(&request::Request::Session(handle, detach));
@@ -148,7 +152,7 @@ impl Shard {
             }
         }
         for slot in self.clients.slots() {
-            if self.sessions.outbox.attachment(slot).is_some() && !kept.contains(&slot) {
+            if self.sessions.outbox.attachment_mut(slot).is_some() && !kept.contains(&slot) {
                 self.disconnect_with_reason(slot, Reason::ServerBusy, ConnectionEndCause::NoQuorum, now, fx);
             }
         }

@@ -15,8 +15,8 @@ use crate::sessions::quorum::attachment::{Attachment, UnopenedSession};
 use crate::sessions::transit::AttachingSession;
 use crate::shard::Shard;
 
-/// Milliseconds for which a CONNECT may retry to take the session from a connection that it did not know of. After that, the
-/// other connection is probably the newer one, unless the delay comes only from a slow disk.
+/// Milliseconds for which a CONNECT may retry to take over a session from a competing connection that it did not know of.
+/// After that the competing connection is probably newer, unless only a slow disk has caused the delay.
 const RETRY_MS: u64 = 1_000;
 
 impl Shard {
@@ -35,14 +35,14 @@ impl Shard {
 
     pub(super) fn open_session_by_serial(&mut self, serial: u64, now: Now, fx: &mut impl Effects) {
         if let Some(UnopenedSession { slot, mut attached, items }) = self.sessions.outbox.unopened.remove(&serial) {
-            // The items count as backlog until they are delivered. Otherwise new QoS 0 messages, which bypass the Raft log,
-            // would overtake them.
+            // Count the messages from the Raft log as backlog until they are delivered. Otherwise new QoS 0 messages, which
+            // bypass the Raft log, would overtake them.
             let backlog = attached.backlog;
             attached.backlog.len += items.len() as u64;
             self.on_attach_answer(slot, serial, AttachAnswer::Attached(attached), now, fx);
             self.sessions
                 .outbox
-                .attachment(slot)
+                .attachment_mut(slot)
                 .into_iter()
                 .filter(|own| own.serial == serial)
                 .for_each(|own| own.backlog = backlog);
@@ -98,10 +98,9 @@ impl Shard {
         self.complete_connect(slot, &pending, is_present, now, fx);
     }
 
-    /// True if a waiting CONNECT is still the newest of its client id. That holds if this node has reached all others since,
-    /// as a newer claim would have ended it. It also holds if this node runs alone, as the other node's connections are
-    /// lost. Otherwise the clocks decide, as between claims: `rival_at` is the time of the CONNECT that has got the session
-    /// meanwhile.
+    /// True if a waiting CONNECT is still the newest of its client id. It is if all nodes were reachable since it arrived,
+    /// as a newer claim would have ended it. It also is if this node runs alone, as the other node's connections are lost.
+    /// Otherwise its time is compared with `rival_at`, the time of the CONNECT that has got the session meanwhile.
     pub(super) fn is_still_newest(&self, slot: u32, since: Now, rival_at: Option<Epoch>, now: Now) -> bool {
         let may_wait = self.may_wait_for_log(self.clients[slot].zone.session_quorum_wait, since, now);
         let is_steady = self.sessions.outbox.mode == ReplicaMode::Ready && self.sessions.outbox.disturbed_at < since;
@@ -153,7 +152,7 @@ impl Shard {
         };
         self.sessions.outbox.set_attachment(slot, Some(attachment));
         if late_until > 0
-            && let Some(feed) = self.sessions.outbox.open_feed(slot)
+            && let Some(feed) = self.sessions.outbox.ensure_delivery_feed(slot)
         {
             // After the loss of a node the whole window counts as sent, although only its first messages can really have
             // been sent.
@@ -166,8 +165,8 @@ impl Shard {
         // The session log may still have an earlier session in this slot, whose end it has to write.
         self.sessions.session_log.mark_changed(slot, client, false);
         (client.durability.0, client.info.created_at) = (Durability::Quorum, created_at);
-        // Any backlog message may be a will. The backlog also has the offline QoS 0 messages, so if those are many, new ones
-        // wait for it anyway.
+        // Treat the backlog as if it contained a will of any client. If it has many QoS 0 messages from the offline time,
+        // new QoS 0 messages must wait for the backlog anyway.
         if backlog.len > 0 && client.zone.mqueue_store_qos0 {
             client.mailbox.record_replicated_will(ANY_CLIENT, sent..backlog.end);
             client.mailbox.set_raft_log_backlog(backlog.len as usize, false);
@@ -185,7 +184,7 @@ impl Shard {
             fx,
         );
         if is_announced {
-            // Messages of QoS 0 that are published after the CONNACK need the routes.
+            // Delay the CONNACK until all nodes know the routes, or the client could miss later QoS 0 messages.
             fx.hold_until_routed(pending.conn);
         }
         is_present

@@ -23,22 +23,22 @@ impl Shard {
             fx.pause(conn);
             let serial = client.serial;
             self.sessions.outbox.pause(serial);
-            self.when_applied(slot, AfterCommit::Read(serial), now);
+            self.run_when_applied_by_all(slot, AfterCommit::Read(serial), now);
         }
     }
 
     /// Keeps a client id claimed until all nodes have applied its will from the Raft log. A CONNECT on another node waits
     /// that long.
     pub(in crate::sessions) fn claim_until_applied(&mut self, id: Arc<str>, now: Now) -> &mut PendingClaimRelease {
-        let serial = self.when_applied(0, AfterCommit::ReleaseApplied(Arc::clone(&id)), now);
+        let serial = self.run_when_applied_by_all(0, AfterCommit::ReleaseApplied(Arc::clone(&id)), now);
         let release = self.sessions.outbox.releasing.entry(id).or_default();
         release.serial = serial;
         release
     }
 
-    /// Runs `then` when all nodes have applied the requests so far. Returns a new serial number, so a timeout refuses no
-    /// connection.
-    fn when_applied(&mut self, slot: u32, then: AfterCommit, now: Now) -> u64 {
+    /// Runs `then` when all nodes have applied this shard's Raft requests so far. The wait gets its own serial number, which
+    /// is returned, so that its timeout refuses no connection.
+    fn run_when_applied_by_all(&mut self, slot: u32, then: AfterCommit, now: Now) -> u64 {
         let (serial, until) = (self.clients.next_serial(), now.plus(LAG_MS));
         self.sessions.outbox.push_extension(&Extension::Barrier);
         self.sessions.outbox.push_wait(CommitWait {
@@ -56,7 +56,7 @@ impl Shard {
     /// Records that the queue of a replicated session contains the will of `client` before the position `end`.
     pub(super) fn record_queued_will(&mut self, to: ConnAddress, client: u64, end: u64) {
         if let Some(own) =
-            self.sessions.outbox.attachment(to.slot).filter(|own| own.serial == to.serial && own.sent < end)
+            self.sessions.outbox.attachment_mut(to.slot).filter(|own| own.serial == to.serial && own.sent < end)
         {
             self.clients[to.slot].mailbox.record_replicated_will(client, own.sent..end);
         }

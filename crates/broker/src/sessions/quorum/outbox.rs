@@ -40,8 +40,8 @@ const BYTES_MANY: usize = 8 << 20;
 const BYTES_MAX: usize = 32 << 20;
 /// Approximate memory overhead of a batch or of a waiting answer, in bytes.
 const OVERHEAD_BYTES: usize = 96;
-/// Milliseconds that requests may stay unsent if nobody waits for them. `SWEEP_MS` is the time between two checks of the
-/// deadlines.
+/// Milliseconds that Raft requests may stay unsent, for batching, if no client waits for them. `SWEEP_MS` is the interval at
+/// which deadlines are checked.
 const LAZY_MS: u64 = 20;
 const SWEEP_MS: u64 = 50;
 
@@ -54,7 +54,7 @@ pub(crate) struct WillCopies {
     /// The timestamp with which each will was sent to the Raft log, by client slot.
     pub stamps: BTreeMap<u32, u64>,
     pub published: PublishedWills,
-    /// A stamp from the start of this process.
+    /// A timestamp taken at the start of this process.
     pub started: Stamp,
     /// The beginning and the end of the last time without a leader.
     pub outage: (Now, Option<Now>),
@@ -66,7 +66,7 @@ pub(crate) struct RaftOutbox {
     pub has_rules_3: bool,
     pub is_alone: bool,
     pub patience: QuorumWaitPolicy,
-    /// The last change of the mode, or loss of notices.
+    /// The time at which the replica's mode last changed, or at which this shard last missed updates from the replica.
     pub disturbed_at: Now,
     /// Bloom filters of the client ids that have a replicated session, and of those that have a will copy.
     pub ids: Option<[IdFilter; 2]>,
@@ -88,7 +88,7 @@ pub(crate) struct RaftOutbox {
     used_buffers: BTreeSet<Arc<str>>,
     pub fetches: MessageFetches,
     pub wills: WillCopies,
-    /// Slots of the clients whose [`DeliveryFeed`] has work to do.
+    /// Slots of the clients whose mailbox must be refilled from their [`DeliveryFeed`].
     pub touched: Vec<u32>,
     /// The replicated sessions of connected clients, by client slot.
     attachments: Slots<Attachment, 64>,
@@ -102,11 +102,11 @@ pub(crate) struct RaftOutbox {
     /// True if the current batch has a request that must be sent without a batching delay.
     is_urgent: bool,
     send_at: Option<Now>,
-    /// The frame of the last message. It stays here until the publisher is known.
+    /// The frame of the message that is being published. It waits here until the publishing connection is known.
     staged: Vec<u8>,
     /// A large message whose payload completes the frame in `staged`.
     staged_large: Option<Message>,
-    /// Counts the messages that were staged.
+    /// Number of message frames that have been put into `staged` so far.
     pub staged_count: u64,
     /// Size and weight of each uncommitted batch. `bytes` is the sum of the sizes.
     sizes: VecDeque<(usize, u64)>,
@@ -118,8 +118,8 @@ pub(crate) struct RaftOutbox {
     pub releasing: BTreeMap<Arc<str>, PendingClaimRelease>,
     /// The PINGREQ packets of gateway clients that wait for an answer, by the serial number of the connection.
     pub pings: BTreeMap<u64, DeferredPings>,
-    /// The next slot to check for an in-memory session that belongs in the Raft log. With `has_unadopted`, another pass must
-    /// follow.
+    /// The next client slot to check for an in-memory session that belongs in the Raft log. If `has_unadopted` is set,
+    /// another pass through all slots must follow.
     pub adopting_from: Option<u32>,
     pub has_unadopted: bool,
     /// The persistent sessions of all zones belong in the Raft log.
@@ -167,13 +167,13 @@ impl RaftOutbox {
         (begins || step != SwitchBackStep::Idle).then_some(due_at).filter(|at| at.0 < u64::MAX)
     }
 
-    /// True while some replicated sessions need the copies of their messages that come directly from the publishers' shards.
+    /// True while sessions that move back into memory need the messages that come directly from the publishers' shards.
     #[inline]
-    pub fn holds_live_copies(&self) -> bool {
+    pub fn needs_direct_messages(&self) -> bool {
         self.switch_back.step >= SwitchBackStep::Flushing
     }
 
-    pub fn attachment(&mut self, slot: u32) -> Option<&mut Attachment> {
+    pub fn attachment_mut(&mut self, slot: u32) -> Option<&mut Attachment> {
         self.attachments.get_mut(slot as usize)
     }
 
@@ -186,11 +186,11 @@ impl RaftOutbox {
         former.inspect(|former| former.feed.iter().for_each(|_| self.fetches.end_feed()))
     }
 
-    pub fn feed(&mut self, slot: u32) -> Option<&mut DeliveryFeed> {
-        self.attachment(slot)?.feed.as_deref_mut()
+    pub fn delivery_feed_mut(&mut self, slot: u32) -> Option<&mut DeliveryFeed> {
+        self.attachment_mut(slot)?.feed.as_deref_mut()
     }
 
-    pub fn open_feed(&mut self, slot: u32) -> Option<&mut DeliveryFeed> {
+    pub fn ensure_delivery_feed(&mut self, slot: u32) -> Option<&mut DeliveryFeed> {
         let feed = &mut self.attachments.get_mut(slot as usize)?.feed;
         self.fetches.feeds += usize::from(feed.is_none());
         Some(feed.get_or_insert_default())
@@ -200,36 +200,36 @@ impl RaftOutbox {
     #[cold]
     pub fn must_delay_qos0(&mut self, slot: u32, mailbox: &Mailbox, message: &MessageRef<'_>) -> bool {
         let client = client_hash(message.publisher);
-        let Some(&mut Attachment { sent, .. }) = self.attachment(slot) else {
+        let Some(&mut Attachment { sent, .. }) = self.attachment_mut(slot) else {
             return mailbox.has_qos0() || mailbox.has_will_of(client);
         };
         let Some(end) = mailbox.position_after_will(client, message.retain).filter(|end| sent < *end) else {
             return mailbox.has_qos0();
         };
-        self.hold_live_until(slot, end);
+        self.delay_direct_messages_until(slot, end);
         true
     }
 
     /// Delays messages that bypass the Raft log until the mailbox has all messages of the Raft log before position `end`.
-    pub fn hold_live_until(&mut self, slot: u32, end: u64) {
-        if let Some(feed) = self.open_feed(slot) {
+    pub fn delay_direct_messages_until(&mut self, slot: u32, end: u64) {
+        if let Some(feed) = self.ensure_delivery_feed(slot) {
             feed.late_until = feed.late_until.max(end);
-            self.schedule_feed(slot);
+            self.schedule_mailbox_refill(slot);
         }
     }
 
-    pub fn schedule_feed(&mut self, slot: u32) {
+    pub fn schedule_mailbox_refill(&mut self, slot: u32) {
         if self.touched.last() != Some(&slot) {
             self.touched.push(slot);
         }
     }
 
     /// Requests a read of messages from the journal. `slot` is the slot of the session that has the messages.
-    pub fn fetch(&mut self, reader: FetchRequester, slot: Option<u32>, blobs: Vec<Blob>) {
+    pub fn request_journal_read(&mut self, reader: FetchRequester, slot: Option<u32>, blobs: Vec<Blob>) {
         self.batch.fetches.push((self.fetches.begin_read(reader, &blobs), slot, blobs));
     }
 
-    pub fn set_refusing(&mut self, filter: Arc<str>, refuses: bool, seed: u64) {
+    pub fn set_filter_refused(&mut self, filter: Arc<str>, refuses: bool, seed: u64) {
         let table = self.refusing.get_or_insert_with(|| Box::new(Table::new(seed)));
         if refuses {
             table.insert(filter, Target::new(0, 0));
@@ -240,7 +240,7 @@ impl RaftOutbox {
     }
 
     #[inline]
-    pub fn weight_of(&self, topic: &str) -> u64 {
+    pub fn fan_out_weight(&self, topic: &str) -> u64 {
         self.weights.as_ref().map_or(0, |weights| weights.sum_for_topic(topic))
     }
 
@@ -253,12 +253,12 @@ impl RaftOutbox {
         self.allowance.admits(weight, self.weight)
     }
 
-    /// The number of messages of this weight that may come before their publishers are slowed.
+    /// Number of further messages with this fan-out weight that are accepted before publishers get back-pressure.
     pub fn capacity_for(&self, weight: u64) -> usize {
         self.allowance.many.saturating_sub(self.weight).checked_div(weight).map_or(usize::MAX, |count| count as usize)
     }
 
-    /// Applies back-pressure to a connection that has published messages of this weight, if no further such message fits.
+    /// Applies back-pressure to a connection if no further message with this fan-out weight fits into the outbox.
     #[inline]
     pub fn slow_down(&mut self, serial: u64, weight: u64) {
         if self.capacity_for(weight) == 0 {
@@ -286,7 +286,7 @@ impl RaftOutbox {
 
     /// True if disk or memory do not allow a message to this topic now.
     pub fn lacks_capacity_for(&self, topic: &str) -> bool {
-        self.scarcity.refuses_topic(topic) || !self.admits_weight(self.weight_of(topic))
+        self.scarcity.refuses_topic(topic) || !self.admits_weight(self.fan_out_weight(topic))
     }
 
     /// Returns the reason why the Raft log now refuses messages to this topic, if it does.
@@ -319,8 +319,8 @@ impl RaftOutbox {
         extension.encode_into(&mut self.batch.requests);
     }
 
-    /// Requests to append a record to a sink buffer; this is never withdrawn. Each batch creates its buffers, as it may be
-    /// applied in another history.
+    /// Adds a request that appends a record to a sink buffer; it is never withdrawn. Each batch also creates the buffers
+    /// that it uses, because it may be applied in another Raft history that lacks them.
     pub fn append_record(&mut self, buffer: &Buffer, message: &[u8]) {
         if !self.used_buffers.contains(&buffer.id) {
             self.used_buffers.insert(buffer.id.clone());
@@ -332,7 +332,7 @@ impl RaftOutbox {
         self.is_urgent = true;
     }
 
-    /// True if wills can be sent to the Raft log. Without a quorum they stay with their clients, and take no further memory.
+    /// True if wills can be sent to the Raft log now. Without a quorum wills stay with their clients, to save memory.
     pub fn has_wills_to_send(&self) -> bool {
         !self.wills.unsent.is_empty() && self.mode == ReplicaMode::Ready
     }
@@ -351,7 +351,7 @@ impl RaftOutbox {
 
     /// Requests a change of a client's session, if that is replicated.
     pub fn push_session_change(&mut self, slot: u32, change: SessionUpdate<'_>) {
-        if let Some(&mut Attachment { handle, backlog, is_member, .. }) = self.attachment(slot) {
+        if let Some(&mut Attachment { handle, backlog, is_member, .. }) = self.attachment_mut(slot) {
             // The change is urgent if further messages wait for the acknowledgements.
             self.is_urgent |= backlog.len > 0 || is_member;
             self.push_request(&Request::Session(handle, change));
@@ -361,7 +361,7 @@ impl RaftOutbox {
     /// Requests to queue a retained message for the connection with this serial number, as only the Raft log assigns packet
     /// identifiers.
     pub fn queue_retained(&mut self, slot: u32, serial: u64, message: &Message, options: u32) {
-        let Some(attachment) = self.attachment(slot) else { return };
+        let Some(attachment) = self.attachment_mut(slot) else { return };
         let since = attachment.received.max(attachment.backlog.end);
         if !std::mem::replace(&mut attachment.awaits_retained, true) {
             let (batch, never) = (self.next_batch(), Now(u64::MAX));
@@ -385,9 +385,9 @@ impl RaftOutbox {
         self.batch.probes.push((address, id, probe));
     }
 
-    /// Stages the frame of a message. No publisher waits for its commit, unless [`RaftOutbox::publish`] is called next.
+    /// Stages a message frame for the Raft log. No publisher waits for its commit, unless [`RaftOutbox::publish`] follows.
     #[cold]
-    pub fn stage(&mut self, frame: [&[u8]; 2]) {
+    pub fn stage_frame(&mut self, frame: [&[u8]; 2]) {
         self.flush_staged();
         frame.iter().for_each(|piece| self.staged.extend_from_slice(piece));
         self.staged_count += 1;
@@ -396,19 +396,19 @@ impl RaftOutbox {
     /// Stages a frame that consists of `head` and a large message, without copying the payload.
     pub fn stage_shared(&mut self, head: &[u8], message: &Message) {
         let bytes = message.as_bytes();
-        self.stage([head, &bytes[..bytes.len() - message.payload().len()]]);
+        self.stage_frame([head, &bytes[..bytes.len() - message.payload().len()]]);
         self.staged_large = Some(message.clone());
     }
 
-    /// Adds the staged message to the batch, or only its packet identifier if none is staged. Returns false if the outbox is
-    /// full.
+    /// Adds the staged message to the batch of Raft requests. If no message is staged, only the publisher's packet
+    /// identifier is recorded. Returns false if the outbox is full.
     pub fn publish(&mut self, by: Publisher) -> bool {
         let has_capacity = self.admits_messages();
         if has_capacity {
             self.add_weight(self.weight_of_staged());
             let out = &mut self.batch.requests;
             match &self.staged_large {
-                Some(large) => run::encode_publish_run(out, by, &self.staged, std::iter::once(large.payload())),
+                Some(large) => run::encode_publish_series(out, by, &self.staged, std::iter::once(large.payload())),
                 None => codec::put(out, &Request::Publish { by, frame: Raw(&self.staged) }),
             }
             self.discard_staged();
@@ -429,7 +429,7 @@ impl RaftOutbox {
         self.staged_count += 1;
         let has_capacity = self.admits_messages();
         if has_capacity {
-            run::encode_publish_run(&mut self.batch.requests, by, head, ends);
+            run::encode_publish_series(&mut self.batch.requests, by, head, ends);
         }
         has_capacity
     }
@@ -449,8 +449,8 @@ impl RaftOutbox {
         // Only QoS 0 messages are refused here. The others are wills, or messages that were already acknowledged.
         let refusal = refusal.filter(|_| self.staged_message().is_some_and(|m| m.qos == mqtt::QoS::AtMostOnce));
         if refusal.is_some() || !self.publish(Publisher::Any) {
-            let publisher =
-                crate::routing::frame::message([&self.staged, &[]]).map_or(&[][..], |message| message.publisher);
+            let publisher = crate::routing::frame::decode_frame_message([&self.staged, &[]])
+                .map_or(&[][..], |message| message.publisher);
             self.drops.add(&String::from_utf8_lossy(publisher), refusal.unwrap_or(DropReason::NoCapacity), 1);
             self.dropped += 1;
             self.discard_staged();
@@ -505,8 +505,8 @@ impl RaftOutbox {
         })
     }
 
-    /// Closes the current batch, so that later requests go into a new one. Another request must follow, so that the driver
-    /// takes both.
+    /// Closes the current batch, so that later requests go into a new batch. The caller must add another request, so that
+    /// the driver takes both batches.
     pub fn close_batch(&mut self) {
         let batch = self.seal_batch();
         self.closed.push_back(batch);
@@ -535,8 +535,7 @@ impl RaftOutbox {
         self.slowed.retain(|_, awaited| *awaited > batch);
     }
 
-    /// Takes all waiting answers of each connection that has an overdue one, and withdraws the requests of those
-    /// connections.
+    /// For each connection with a timed-out wait for a Raft commit, takes all its waits and withdraws its requests.
     pub fn take_overdue(&mut self, now: Now) -> VecDeque<CommitWait> {
         let is_overdue =
             |w: &&CommitWait| w.until <= now && !(w.is_patient && self.patience.may_wait_longer(w.since, now));

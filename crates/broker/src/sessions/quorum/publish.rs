@@ -29,7 +29,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> bool {
         let (client, is_staged) = (&mut self.clients[slot], self.sessions.outbox.staged_count != staged);
-        let by = match (ack.qos2_packet_id(), self.sessions.outbox.attachment(slot)) {
+        let by = match (ack.qos2_packet_id(), self.sessions.outbox.attachment_mut(slot)) {
             (Some(id), Some(attachment)) => Publisher::Once(client.serial, attachment.handle, id),
             _ if is_staged => publisher_for_log(client),
             _ => return false,
@@ -43,7 +43,7 @@ impl Shard {
         let refusal = self.sessions.outbox.refusal_of_staged();
         let refusal = refusal.filter(|_| {
             !self.sessions.outbox.admits_weight(weight)
-                || !use_shortage_allowance(session, self.sessions.outbox.attachment(slot))
+                || !use_shortage_allowance(session, self.sessions.outbox.attachment_mut(slot))
         });
         if refusal.is_some() || !self.sessions.outbox.publish(by) {
             self.sessions.outbox.discard_staged();
@@ -53,14 +53,14 @@ impl Shard {
         }
         session.defer_ack(ack);
         if let Publisher::Once(_, handle, id) = by
-            && let Some(last) = self.sessions.outbox.attachment(slot).map(|own| own.last_published)
+            && let Some(last) = self.sessions.outbox.attachment_mut(slot).map(|own| own.last_published)
             && last.id == id
         {
             self.sessions.outbox.push_lazy_extension(&Extension::Fingerprint(handle, last));
         }
         self.sessions.outbox.slow_down(client.serial, weight);
         let ticket = self.tickets.add_hold(ticket);
-        self.await_ticket(slot, conn, ack, reason, ticket, fx);
+        self.defer_ack_to_ticket(slot, conn, ack, reason, ticket, fx);
         self.answer_after_log(slot, AfterCommit::Publish { ack, ticket }, now, fx);
         true
     }
@@ -97,17 +97,17 @@ impl Shard {
             self.record_drops(Some(slot), ack.message_count(), DropReason::NoCapacity, fx);
             return self.refuse_publish(slot, conn, ack, fx);
         }
-        let weight = self.sessions.outbox.weight_of(first.topic);
+        let weight = self.sessions.outbox.fan_out_weight(first.topic);
         self.sessions.outbox.add_weight(weight * ack.message_count() as u64);
         self.sessions.outbox.slow_down(client.serial, weight);
         let ticket = self.tickets.add_hold(None);
-        self.await_ticket(slot, conn, ack, Reason::Success, ticket, fx);
+        self.defer_ack_to_ticket(slot, conn, ack, Reason::Success, ticket, fx);
         self.answer_after_log(slot, AfterCommit::Publish { ack, ticket }, now, fx);
     }
 }
 
-/// True if a consumer may publish a few messages in spite of a shortage, because it has some to acknowledge. Before MQTT 5.0
-/// a refusal ends the connection and the client repeats its PUBLISH first, so it would never empty its queue.
+/// True if a consumer with unacknowledged messages may publish a few messages despite a shortage. Before MQTT 5.0 a refusal
+/// closes the connection, and the client resends its PUBLISH first, so it could never empty its queue.
 fn use_shortage_allowance(session: &Session, attachment: Option<&mut Attachment>) -> bool {
     let is_consuming =
         |own: &Attachment| !session.version().is_v5() && (session.inflight_count() > 0 || own.feed.is_some());
@@ -116,8 +116,8 @@ fn use_shortage_allowance(session: &Session, attachment: Option<&mut Attachment>
 
 /// Identifies the publisher to the Raft log, for a message whose packet identifier no replicated session records.
 fn publisher_for_log(client: &Client) -> Publisher {
-    // A persistent MQTT 5.0 connection outlives a refusal. Its client may miss that and repeat the message, which later ones
-    // must not overtake.
+    // Never withdraw the message of a persistent MQTT 5.0 session, whose connection stays open after a refusal. The client
+    // may miss the refusal and resend the message, and later messages must not overtake it.
     let outlives = client.expiry > 0 && client.info.version.is_v5();
     if outlives { Publisher::Any } else { Publisher::Connection(client.serial) }
 }

@@ -12,11 +12,11 @@ use crate::replica::short_wait_ms;
 use crate::shard::Shard;
 
 impl Shard {
-    /// False if [`Shard::backpressure`] returns `None` for every buffer.
+    /// False if [`Shard::backpressure`] returns `None` for every sink buffer.
     pub fn has_backpressure(&self) -> bool {
         !self.sessions.outbox.full_buffers.is_empty()
             || self.sessions.outbox.scarcity.is_active()
-            || self.log_backpressure().is_some()
+            || self.raft_log_backpressure().is_some()
     }
 
     /// The reason why a message with a record for this buffer has to wait.
@@ -26,13 +26,13 @@ impl Shard {
             .full_buffers
             .contains(&buffer.id)
             .then_some(DropReason::BufferFull)
-            .or(self.log_backpressure())
+            .or(self.raft_log_backpressure())
             .or(self.sessions.outbox.scarcity.refuses_buffer(&buffer.id).then_some(DropReason::NoCapacity))
     }
 
     /// True if a PUBLISH that has met back-pressure at `since` may keep waiting. `setting` is `session_quorum_wait`.
     pub fn may_wait_for_buffer(&self, setting: Option<Duration>, since: Now, now: Now) -> bool {
-        match self.log_backpressure() {
+        match self.raft_log_backpressure() {
             Some(_) => self.may_wait_for_log(setting, since, now),
             None => now.since(since) < short_wait_ms(setting),
         }
@@ -43,7 +43,7 @@ impl Shard {
         self.sessions.outbox.latest_batch()
     }
 
-    fn log_backpressure(&self) -> Option<DropReason> {
+    fn raft_log_backpressure(&self) -> Option<DropReason> {
         if self.sessions.outbox.mode != ReplicaMode::Ready {
             return Some(DropReason::NoQuorum);
         }
@@ -68,7 +68,7 @@ impl Shard {
         let is_too_much = self.sessions.outbox.is_full() || records.has_overflowed();
         records.drain(|buffer, trigger, message, is_refused| {
             let is_of_message = trigger != RecordTrigger::Event;
-            // Subscribers get a will or the message of a feature in any case, so its records may exceed the buffer limit.
+            // A will or a feature's message is delivered in any case, so its sink records may exceed the buffer limit.
             let (is_refusable, is_last_copy) = match (self.source.recording.root, trigger) {
                 (_, RecordTrigger::Event) => (false, false),
                 (PublishOrigin::Client(qos), _) => (qos > QoS::AtMostOnce, false),
@@ -77,7 +77,7 @@ impl Shard {
                 }
             };
             let outbox = &mut self.sessions.outbox;
-            // Observers learn a little later than the shard that the dead letters are below their limit again.
+            // Ignore an observer's refusal if the dead letters are below their limit again: observers learn that late.
             let is_refused = is_refused && outbox.full_buffers.contains(&buffer.dead_id);
             let failure = match message {
                 _ if outbox.mode == ReplicaMode::Off || (is_refusable && outbox.mode != ReplicaMode::Ready) => {

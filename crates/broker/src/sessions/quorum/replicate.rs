@@ -56,7 +56,7 @@ impl Shard {
     /// Runs `then` when all Raft requests so far are on a quorum of disks.
     pub(super) fn wait_for_log(&mut self, slot: u32, serial: u64, then: AfterCommit, now: Now) {
         let setting = self.clients[slot].zone.session_quorum_wait;
-        // These waits only block a client id or a connection. Their timeout refuses no client.
+        // These kinds of waits only hold back a client id or a connection. When they time out, no client is refused.
         let is_hold = matches!(
             then,
             AfterCommit::Release(_) | AfterCommit::ReleaseApplied(_) | AfterCommit::Read(_) | AfterCommit::Adopt

@@ -31,11 +31,11 @@ use crate::sessions::quorum::switch_back_state::{SwitchBackStep, SwitchedSession
 use crate::sessions::step::SessionStep;
 use crate::shard::Shard;
 
-/// Maximum number of clients in one switch-back round, and of slots that are searched for them.
+/// Maximum number of clients whose sessions move from the Raft log back into memory together, and of slots scanned.
 const CLIENTS_MAX: usize = 1_000;
 const SLOTS_MAX: u32 = 16_384;
 const HELD_BYTES_MAX: usize = 64 << 20;
-/// Milliseconds after which frames that have reached this node have reached this shard.
+/// Milliseconds within which a message that has reached this node also reaches this shard.
 const SETTLE_MS: u64 = 100;
 /// Milliseconds between two searches through all slots, and the time limit of a flush.
 const PAUSE_MS: u64 = 250;
@@ -71,7 +71,8 @@ impl Shard {
         while slot < end.min(first + SLOTS_MAX) && slots.len() < CLIENTS_MAX {
             let is_for_memory =
                 self.clients.get(slot).is_some_and(|it| it.zone.session_durability == SessionDurability::Memory);
-            if let Some(attachment) = self.sessions.outbox.attachment(slot).filter(|it| is_for_memory && is_drained(it))
+            if let Some(attachment) =
+                self.sessions.outbox.attachment_mut(slot).filter(|it| is_for_memory && is_drained(it))
             {
                 attachment.switch = Some(Box::default());
                 slots.push(slot);
@@ -82,17 +83,17 @@ impl Shard {
         (state.next_slot, state.due_at) = if slot < end { (slot, now) } else { (0, now.plus(PAUSE_MS)) };
         if !slots.is_empty() {
             (state.round, state.slots, state.held_bytes) = (state.round + 1, slots, 0);
-            self.await_live_copies(SwitchBackStep::Recording, now, fx);
+            self.await_direct_messages(SwitchBackStep::Recording, now, fx);
         }
     }
 
-    fn await_live_copies(&mut self, step: SwitchBackStep, now: Now, fx: &mut impl Effects) {
+    fn await_direct_messages(&mut self, step: SwitchBackStep, now: Now, fx: &mut impl Effects) {
         (self.sessions.outbox.switch_back.step, self.sessions.outbox.switch_back.due_at) = (step, Now(u64::MAX));
         self.after_routes_synced(RouteSyncScope::Delivered, SessionStep::LiveCopies, now, fx);
     }
 
-    /// Ends the flush step. A shared group member stays replicated until its groups are drained: the Raft log keeps no queue
-    /// for members that are only in memory.
+    /// Ends the flush step of moving sessions back into memory. A shared group member stays replicated until its groups'
+    /// queues are empty, because the Raft log keeps no queue for members that are only in memory.
     pub(super) fn finish_switch_back_flush(
         &mut self,
         round: u64,
@@ -111,19 +112,19 @@ impl Shard {
             let has_queue = |own: &Subscription| {
                 own.group().is_some() && queued_groups.contains(&*self.subscriptions.filter_text(*own))
             };
-            if !self.sessions.outbox.attachment(slot).is_some_and(is_ready)
+            if !self.sessions.outbox.attachment_mut(slot).is_some_and(is_ready)
                 || self.clients[slot].subscriptions().iter().any(has_queue)
             {
                 self.stay_replicated(slot, fx);
             }
         }
-        self.await_live_copies(SwitchBackStep::Draining, now, fx);
+        self.await_direct_messages(SwitchBackStep::Draining, now, fx);
     }
 
-    /// Removes a client from the switch-back round, so that its session stays replicated.
+    /// Cancels the move of a client's session back into memory, so that the session stays replicated.
     fn stay_replicated(&mut self, slot: u32, fx: &mut impl Effects) {
-        if self.sessions.outbox.attachment(slot).and_then(|own| own.switch.take()).is_some() {
-            // Send the retained messages that were held back during the round.
+        if self.sessions.outbox.attachment_mut(slot).and_then(|own| own.switch.take()).is_some() {
+            // Send the retained messages that were held back while the session was moving back into memory.
             self.send_queued(slot, fx);
         }
     }
@@ -131,16 +132,16 @@ impl Shard {
     fn finish_switch_back(&mut self, now: Now, fx: &mut impl Effects) {
         self.sessions.outbox.switch_back.step = SwitchBackStep::Idle;
         let slots = std::mem::take(&mut self.sessions.outbox.switch_back.slots);
-        let switched = slots.into_iter().filter_map(|slot| self.switch_back(slot, now, fx)).collect();
+        let switched = slots.into_iter().filter_map(|slot| self.move_session_to_memory(slot, now, fx)).collect();
         self.after_routes_synced(RouteSyncScope::Cluster, SessionStep::Release(switched), now, fx);
     }
 
-    fn switch_back(&mut self, slot: u32, now: Now, fx: &mut impl Effects) -> Option<SwitchedSession> {
-        let own = self.sessions.outbox.attachment(slot)?;
+    fn move_session_to_memory(&mut self, slot: u32, now: Now, fx: &mut impl Effects) -> Option<SwitchedSession> {
+        let own = self.sessions.outbox.attachment_mut(slot)?;
         let overlap = own.switch.take()?;
-        // The switch fails if live copies are missing, or if shared group messages may still have to be read from disk.
+        // The move into memory fails if direct messages were dropped, or shared group messages may still be on disk.
         if overlap.is_incomplete || own.feed.is_some() {
-            // Disconnect the client. Its next connection gets the messages that this connection has ignored.
+            // Disconnect the client. Its next connection gets the Raft log's messages that the move has skipped.
             self.clients[slot].will = None;
             self.disconnect_with_reason(slot, Reason::ServerBusy, ConnectionEndCause::Adopted, now, fx);
             return None;
@@ -178,7 +179,7 @@ impl RaftOutbox {
     #[cold]
     pub(crate) fn skips_item_during_switch(&mut self, slot: u32, item: &QueueItem) -> bool {
         let step = self.switch_back.step;
-        let overlap = self.attachment(slot).and_then(|own| own.switch.as_mut());
+        let overlap = self.attachment_mut(slot).and_then(|own| own.switch.as_mut());
         let is_doubled = item.group == 0 && item.qos() > 0;
         if is_doubled && step < SwitchBackStep::Draining {
             overlap.zip(item.stored).into_iter().for_each(|(overlap, stored)| overlap.add_from_raft_log(stored.blob));
@@ -187,7 +188,7 @@ impl RaftOutbox {
     }
 
     #[cold]
-    pub(crate) fn hold_live_copy(
+    pub(crate) fn hold_direct_message(
         &mut self,
         slot: u32,
         options: Options,
@@ -195,7 +196,7 @@ impl RaftOutbox {
         cache: &mut EncodeCache,
     ) {
         let has_capacity = self.switch_back.held_bytes < HELD_BYTES_MAX;
-        let Some(overlap) = self.attachment(slot).and_then(|own| own.switch.as_mut()) else { return };
+        let Some(overlap) = self.attachment_mut(slot).and_then(|own| own.switch.as_mut()) else { return };
         overlap.is_incomplete |= !has_capacity;
         if has_capacity {
             let message = cache.shared_message(message).clone();
@@ -205,7 +206,7 @@ impl RaftOutbox {
         }
     }
 
-    pub(crate) fn live_copies_arrived(&mut self, now: Now) {
+    pub(crate) fn on_direct_messages_arrived(&mut self, now: Now) {
         let state = &mut self.switch_back;
         state.step =
             if state.step == SwitchBackStep::Recording { SwitchBackStep::Recorded } else { SwitchBackStep::Drained };

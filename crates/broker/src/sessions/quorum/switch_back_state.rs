@@ -14,9 +14,9 @@ pub(crate) struct SwitchBack {
     pub is_wanted: bool,
     pub round: u64,
     pub step: SwitchBackStep,
-    /// The end of the present step, or its time limit.
+    /// The time at which the current step ends or times out.
     pub due_at: Now,
-    /// The clients of this round, and the slot at which the search for the next ones begins.
+    /// Slots of the clients whose sessions are moving back into memory. The next field is the search cursor.
     pub slots: Vec<u32>,
     pub next_slot: u32,
     /// Total bytes of the messages that these clients have got directly from publishers and hold back during the switch.

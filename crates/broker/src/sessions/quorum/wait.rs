@@ -23,7 +23,7 @@ pub(crate) struct CommitWait {
 }
 
 pub(crate) enum AfterCommit {
-    /// End the wait for the Raft log on the acknowledgement ticket of a PUBLISH.
+    /// Release the hold that this Raft commit has on the PUBACK or PUBREC of a PUBLISH.
     Publish {
         ack: AckTicket,
         ticket: Ticket,
@@ -70,13 +70,13 @@ impl AfterCommit {
 pub(crate) struct PendingClaimRelease {
     /// The serial number of the [`CommitWait`] that releases the claim.
     pub serial: u64,
-    /// True if the batch leaves a session or a will in the Raft log, which the next connection has to find.
+    /// True if the batch leaves a session or a will in the Raft log, so that the client's next CONNECT must consult the log.
     pub asks_log: bool,
     /// The nodes that have asked for the client id.
     pub(in crate::sessions) requests: Vec<SessionRequest>,
 }
 
-/// The PINGREQ packets of a gateway's client that wait for its next message.
+/// PINGREQ packets of a gateway's client whose answers are delayed until the client's next queued message has arrived.
 #[derive(Clone, Copy)]
 pub(crate) struct DeferredPings {
     pub slot: u32,

@@ -22,7 +22,7 @@ impl Shard {
         if self.sessions.outbox.fetches.errands.is_empty() && next.missing_blob().is_none() {
             return self.run_errand(errand, next, fx);
         }
-        self.sessions.outbox.queue_errand(errand, next);
+        self.sessions.outbox.queue_fetch_task(errand, next);
         self.start_fetches();
     }
 
@@ -50,7 +50,7 @@ impl Shard {
             FetchPurpose::Dropped(client, reason) => {
                 fx.report_event(Event::DroppedOnDisk { client: client.view(), message: &queued.message.view(), reason })
             }
-            FetchPurpose::Stray => _ = self.give_back_to_group(&queued, fx),
+            FetchPurpose::Stray => _ = self.return_message_to_group(&queued, fx),
             FetchPurpose::Left(id) => {
                 if let Some(key) = self.group_key(&queued, fx) {
                     self.sessions.outbox.push_request(&Request::Absent(&id, SessionUpdate::Unsubscribe(&key)));
@@ -92,7 +92,7 @@ impl Shard {
         match self.sessions.outbox.fetches.finish_read(number, contents) {
             Some((FetchRequester::Connection { slot, serial }, read)) => {
                 let (attachment, mut lost) =
-                    (self.sessions.outbox.attachment(slot).filter(|a| a.serial == serial), Vec::new());
+                    (self.sessions.outbox.attachment_mut(slot).filter(|a| a.serial == serial), Vec::new());
                 if let Some(feed) = attachment.and_then(|attachment| attachment.feed.as_mut()) {
                     feed.is_fetching = false;
                     feed.unread.retain_mut(|next| {
@@ -126,7 +126,7 @@ impl Shard {
 
 impl RaftOutbox {
     /// Queues a task on a message of the Raft log until that message has been read from disk.
-    pub(crate) fn queue_errand(&mut self, errand: FetchPurpose, next: Delivery) {
+    pub(crate) fn queue_fetch_task(&mut self, errand: FetchPurpose, next: Delivery) {
         let fetches = &mut self.fetches;
         if fetches.errands.is_empty() {
             fetches.waiting.push_back(FetchRequester::Errands);

@@ -152,7 +152,7 @@ fn qos_1_messages_picked_for_a_node_before_it_counts_as_silent_go_to_live_member
     let live = subscriber(&mut harness, 1, "live", &["$share/g/t"]);
     let m = &mut harness.machines[1];
     for (peer, frame) in unacknowledged {
-        m.shard.frame_unacknowledged(peer, &frame, &mut m.driver);
+        m.shard.redispatch_unacked_frame(peer, &frame, &mut m.driver);
     }
     harness.wait(100);
     assert_eq!(harness.read_all(live), ["q1"]);

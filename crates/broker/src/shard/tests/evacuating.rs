@@ -35,8 +35,8 @@ fn absent(harness: &mut Harness, id: &str, options: ConnectOptions<'_>) {
 /// Node 0 offers sessions to node 1. Nothing is delivered yet.
 fn offer(harness: &mut Harness, count: usize) {
     let m = &mut harness.machines[0];
-    m.shard.begin_push(count, vec![Destination::peer(1)]);
-    m.shard.continue_push(count, Now(harness.now), &mut m.driver);
+    m.shard.begin_session_push(count, vec![Destination::peer(1)]);
+    m.shard.continue_session_push(count, Now(harness.now), &mut m.driver);
 }
 
 /// Lets time pass until the push is over. Returns the sessions that have moved, and those that have not.
@@ -46,7 +46,8 @@ fn outcome(harness: &mut Harness) -> (u64, u64) {
         harness.settle();
         harness.wait(100);
         let m = &mut harness.machines[0];
-        let Some(SessionMoveCounts { moved, failed }) = m.shard.continue_push(10, Now(harness.now), &mut m.driver)
+        let Some(SessionMoveCounts { moved, failed }) =
+            m.shard.continue_session_push(10, Now(harness.now), &mut m.driver)
         else {
             return sum;
         };

@@ -204,7 +204,7 @@ impl Access for Nobody {
         Verdict::Deny
     }
 
-    fn uniform_verdict(&self, _: &AclSubject<'_>, _: Operation) -> Option<Verdict> {
+    fn verdict_for_all_topics(&self, _: &AclSubject<'_>, _: Operation) -> Option<Verdict> {
         Some(Verdict::Deny)
     }
 

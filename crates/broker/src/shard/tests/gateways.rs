@@ -56,7 +56,7 @@ impl Access for Narrow {
         }
     }
 
-    fn uniform_verdict(&self, _: &AclSubject<'_>, _: Operation) -> Option<Verdict> {
+    fn verdict_for_all_topics(&self, _: &AclSubject<'_>, _: Operation) -> Option<Verdict> {
         None
     }
 
@@ -202,9 +202,9 @@ fn the_verdict_of_a_back_end_stays_with_a_new_will() {
     for (verdict, wills) in [(Verdict::Allow, 1), (Verdict::Deny, 0)] {
         let (mut harness, device, watcher) = with_acl(Kind::Sn);
         let (shard, request) = (&mut harness.machines[0].shard, set_will("remote", "x"));
-        let (operation, topic) = shard.missing_verdicts_of_control(device.conn, &request, Now(0)).remove(0);
+        let (operation, topic) = shard.missing_gateway_verdicts(device.conn, &request, Now(0)).remove(0);
         shard.store_verdicts(device.conn, vec![AclAnswer { operation, topic, verdict, may_be_cached: true }]);
-        assert_eq!(shard.missing_verdicts_of_control(device.conn, &request, Now(0)), []);
+        assert_eq!(shard.missing_gateway_verdicts(device.conn, &request, Now(0)), []);
         control(&mut harness, device, request);
         harness.wait(3_600_000);
         harness.lose(device);

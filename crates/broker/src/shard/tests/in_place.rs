@@ -21,7 +21,7 @@ fn subscribers_get_the_very_buffer_unless_its_head_is_outdated() {
             harness.subscribe(subscriber, "t", qos);
         }
         // An expiry and a payload format.
-        let (properties, packet_id) = (Properties::trusted(&[2, 0, 0, 0, 9, 1, 1]), qos.into());
+        let (properties, packet_id) = (Properties::from_trusted_bytes(&[2, 0, 0, 0, 9, 1, 1]), qos.into());
         let publish =
             Publish { dup: false, qos: q(qos), retain: false, topic: "t", packet_id, properties, payload: &[] };
         let m = &mut harness.machines[0];

@@ -336,7 +336,11 @@ fn clients_that_connect_and_disconnect_leave_no_timers_behind() {
         harness.lose(c);
         harness.wait(1);
     }
-    assert!(harness.machines[0].shard.clients.timers() < 1_100, "{}", harness.machines[0].shard.clients.timers());
+    assert!(
+        harness.machines[0].shard.clients.timer_count() < 1_100,
+        "{}",
+        harness.machines[0].shard.clients.timer_count()
+    );
 }
 
 #[test]
@@ -599,7 +603,12 @@ fn a_ban_also_ends_a_client_that_waits_for_its_session() {
     let waits = harness.connect(1, "x", PERSISTENT);
     harness.got(other);
     let m = &mut harness.machines[1];
-    m.shard.ban(None, |client| client.client_id == "x" || client.client_id == "y", Now(0), &mut m.driver);
+    m.shard.disconnect_banned_clients(
+        None,
+        |client| client.client_id == "x" || client.client_id == "y",
+        Now(0),
+        &mut m.driver,
+    );
     assert_eq!(harness.got(waits), ["CONNACK banned"]);
     assert_eq!(harness.closed(waits), Some(ConnectionEndCause::Refused(Reason::Banned)));
     assert_eq!(harness.got(other), ["DISCONNECT administrative_action"]);
@@ -615,7 +624,7 @@ fn a_ban_applies_to_the_user_name_of_a_waiting_client_unless_its_zone_has_no_ban
     harness.zone.enable_ban = false;
     let stays = harness.connect(1, "y", joe);
     let m = &mut harness.machines[1];
-    m.shard.ban(None, |client| client.username == Some("joe"), Now(0), &mut m.driver);
+    m.shard.disconnect_banned_clients(None, |client| client.username == Some("joe"), Now(0), &mut m.driver);
     assert_eq!(harness.got(waits), ["CONNACK banned"]);
     assert_eq!(harness.closed(stays), None);
 }

@@ -150,7 +150,7 @@ impl PeerEffects for Driver {
         Completion::Later
     }
 
-    fn claim(&mut self, _: &Arc<str>, _: Option<Stamp>) {}
+    fn claim_client_id(&mut self, _: &Arc<str>, _: Option<Stamp>) {}
 
     fn request_exclusive(&mut self, _: &Arc<str>, filters: &[Arc<str>], ticket: Ticket) {
         self.exclusive_requests.push((ticket, filters.len()));

@@ -36,7 +36,7 @@ pub(super) fn hello(id: &str, options: &ConnectOptions) -> Vec<u8> {
         payload: payload.as_bytes(),
         qos: qos(will.qos),
         retain: will.retain,
-        properties: Properties::trusted(&of_will),
+        properties: Properties::from_trusted_bytes(&of_will),
     });
     let connect = Connect {
         version: if options.v5 { Version::V5 } else { Version::V311 },
@@ -46,7 +46,7 @@ pub(super) fn hello(id: &str, options: &ConnectOptions) -> Vec<u8> {
         username: None,
         password: None,
         will,
-        properties: Properties::trusted(&asked),
+        properties: Properties::from_trusted_bytes(&asked),
         bridge: false,
     };
     let mut bytes = Vec::new();
@@ -73,7 +73,7 @@ pub(super) fn encoded(op: &Op, version: Version, payload: &str) -> Vec<u8> {
                 retain_handling,
             };
             let filters = [SubscribeFilter { filter, options }];
-            Subscribe::encode_with_filters(version, 7, Properties::trusted(&list), &filters, &mut bytes);
+            Subscribe::encode_with_filters(version, 7, Properties::from_trusted_bytes(&list), &filters, &mut bytes);
         }
         Op::Unsubscribe { filter, .. } => Unsubscribe::encode_with_filters(version, 7, &[filter], &mut bytes),
         Op::Publish { topic, packet_id, options, .. } => {
@@ -86,7 +86,7 @@ pub(super) fn encoded(op: &Op, version: Version, payload: &str) -> Vec<u8> {
                 retain: options.retain,
                 topic: if is_by_alias { "" } else { topic },
                 packet_id: if options.qos > 0 { packet_id } else { 0 },
-                properties: Properties::trusted(&list),
+                properties: Properties::from_trusted_bytes(&list),
                 payload: if options.empty { b"" } else { payload.as_bytes() },
             };
             Packet::Publish(publish).encode(version, &mut bytes);
@@ -103,7 +103,7 @@ pub(super) fn encoded(op: &Op, version: Version, payload: &str) -> Vec<u8> {
         Op::Disconnect { reason, expiry, .. } => {
             let list = list(&[expiry.map(Property::SessionExpiry)]);
             let reason = Reason::from_code(reason).unwrap();
-            Disconnect { reason, properties: Properties::trusted(&list) }.encode(version, &mut bytes);
+            Disconnect { reason, properties: Properties::from_trusted_bytes(&list) }.encode(version, &mut bytes);
         }
         Op::Connect { .. }
         | Op::Answer { .. }

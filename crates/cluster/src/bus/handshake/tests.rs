@@ -17,20 +17,25 @@ fn name(text: &str) -> NodeName {
 }
 
 /// Runs both sides against each other, `step` bytes at a time.
-fn run(a: HandshakeIdentity, b: HandshakeIdentity, dialled_name: &str, step: usize) -> (Progress, Progress) {
+fn run(
+    a: HandshakeIdentity,
+    b: HandshakeIdentity,
+    dialled_name: &str,
+    step: usize,
+) -> (HandshakeProgress, HandshakeProgress) {
     let mut to_b = Vec::new();
     let mut to_a = Vec::new();
     let mut a = Handshake::dial(a, name(dialled_name), ConnectionPurpose::Data(3), [1; 32], Now::default(), &mut to_b);
     let mut b = Handshake::accept(b, [2; 32], Now::default());
-    let (mut seen_a, mut seen_b) = (Progress::More, Progress::More);
+    let (mut seen_a, mut seen_b) = (HandshakeProgress::More, HandshakeProgress::More);
     while !to_a.is_empty() || !to_b.is_empty() {
         for chunk in std::mem::take(&mut to_b).chunks(step) {
-            if seen_b == Progress::More {
+            if seen_b == HandshakeProgress::More {
                 seen_b = b.receive(chunk, &mut to_a);
             }
         }
         for chunk in std::mem::take(&mut to_a).chunks(step) {
-            if seen_a == Progress::More {
+            if seen_a == HandshakeProgress::More {
                 seen_a = a.receive(chunk, &mut to_b);
             }
         }
@@ -42,7 +47,8 @@ fn run(a: HandshakeIdentity, b: HandshakeIdentity, dialled_name: &str, step: usi
 fn both_sides_identify_each_other_for_any_size_of_reads() {
     for step in [1, 7, 5_000] {
         let (a, b) = run(local("a@h", 1, &["s"]), local("b@h", 2, &["s"]), "b@h", step);
-        let (Progress::Done { peer: b_seen, .. }, Progress::Done { peer: a_seen, .. }) = (a, b) else {
+        let (HandshakeProgress::Done { peer: b_seen, .. }, HandshakeProgress::Done { peer: a_seen, .. }) = (a, b)
+        else {
             panic!("not done")
         };
         assert_eq!((b_seen.name.as_str(), b_seen.id), ("b@h", NodeId([2; 16])));
@@ -54,7 +60,7 @@ fn both_sides_identify_each_other_for_any_size_of_reads() {
 #[test]
 fn a_wrong_cookie_is_reported_on_both_sides() {
     let (a, b) = run(local("a@h", 1, &["s"]), local("b@h", 2, &["other"]), "b@h", 100);
-    assert_eq!((a, b), (Progress::Close(Cause::BadCookie), Progress::Close(Cause::BadCookie)));
+    assert_eq!((a, b), (HandshakeProgress::Close(Cause::BadCookie), HandshakeProgress::Close(Cause::BadCookie)));
 }
 
 #[test]
@@ -81,8 +87,12 @@ fn a_node_before_0_3_is_refused_and_only_a_dialled_link_names_it_without_the_coo
         b.receive(&std::mem::take(&mut to_b), &mut to_a);
         a.receive(&std::mem::take(&mut to_a), &mut to_b);
         let end_of_b = b.receive(&to_b, &mut to_a);
-        assert_eq!(a.receive(&to_a, &mut to_b), Progress::Close(cause), "{is_dialler_old} {purpose:?} {cookie}");
-        assert!(purpose == Probe || end_of_b == Progress::Close(cause), "{end_of_b:?}");
+        assert_eq!(
+            a.receive(&to_a, &mut to_b),
+            HandshakeProgress::Close(cause),
+            "{is_dialler_old} {purpose:?} {cookie}"
+        );
+        assert!(purpose == Probe || end_of_b == HandshakeProgress::Close(cause), "{end_of_b:?}");
         let new = if is_dialler_old { &b } else { &a };
         assert_eq!(new.refused_old_peer(), (cause == Cause::IncompatibleVersion).then_some(&old_name));
     }
@@ -92,21 +102,21 @@ fn a_node_before_0_3_is_refused_and_only_a_dialled_link_names_it_without_the_coo
 fn a_further_cookie_is_enough_in_both_directions() {
     for (one, two) in [(["new", "old"].as_slice(), ["old"].as_slice()), (&["old"], &["new", "old"])] {
         let (a, b) = run(local("a@h", 1, one), local("b@h", 2, two), "b@h", 100);
-        assert!(matches!(a, Progress::Done { .. }), "{a:?}");
-        assert!(matches!(b, Progress::Done { .. }), "{b:?}");
+        assert!(matches!(a, HandshakeProgress::Done { .. }), "{a:?}");
+        assert!(matches!(b, HandshakeProgress::Done { .. }), "{b:?}");
     }
 }
 
 #[test]
 fn a_node_refuses_connections_for_another_name() {
     let (a, b) = run(local("a@h", 1, &["s"]), local("b@h", 2, &["s"]), "c@h", 100);
-    assert_eq!((a, b), (Progress::Close(Cause::NameMismatch), Progress::Close(Cause::NameMismatch)));
+    assert_eq!((a, b), (HandshakeProgress::Close(Cause::NameMismatch), HandshakeProgress::Close(Cause::NameMismatch)));
 }
 
 #[test]
 fn a_connection_to_the_node_itself_is_detected() {
     let (a, _) = run(local("a@h", 1, &["s"]), local("a@h", 1, &["s"]), "a@h", 100);
-    assert_eq!(a, Progress::Close(Cause::Myself));
+    assert_eq!(a, HandshakeProgress::Close(Cause::Myself));
 }
 
 #[test]
@@ -123,8 +133,8 @@ fn a_proof_is_invalid_on_another_tls_channel() {
         sent.clear();
         dialler.receive(&answer, &mut sent);
         let end = acceptor.receive(&sent, &mut answer);
-        assert_eq!(matches!(end, Progress::Done { .. }), fits, "{end:?}");
-        assert!(fits || end == Progress::Close(Cause::BadCookie));
+        assert_eq!(matches!(end, HandshakeProgress::Done { .. }), fits, "{end:?}");
+        assert!(fits || end == HandshakeProgress::Close(Cause::BadCookie));
     }
 }
 
@@ -138,8 +148,8 @@ fn a_probe_learns_the_name_of_the_node_that_answers() {
     acceptor.receive(&sent, &mut answer);
     sent.clear();
     dialler.receive(&std::mem::take(&mut answer), &mut sent);
-    assert!(matches!(acceptor.receive(&sent, &mut answer), Progress::Done { .. }));
-    let Progress::Done { peer, .. } = dialler.receive(&answer, &mut sent) else { panic!("refused") };
+    assert!(matches!(acceptor.receive(&sent, &mut answer), HandshakeProgress::Done { .. }));
+    let HandshakeProgress::Done { peer, .. } = dialler.receive(&answer, &mut sent) else { panic!("refused") };
     assert_eq!(peer.name.as_str(), "b@h");
 }
 
@@ -157,13 +167,13 @@ fn reflected_and_replayed_proofs_are_refused() {
     );
     let mut acceptor = Handshake::accept(local("b@h", 2, &["s"]), [2; 32], Now::default());
     let mut answer = Vec::new();
-    assert_eq!(acceptor.receive(&sent, &mut answer), Progress::More);
+    assert_eq!(acceptor.receive(&sent, &mut answer), HandshakeProgress::More);
     let mut proof = Vec::new();
     dialler.receive(&answer, &mut proof);
     let mut second = Handshake::accept(local("b@h", 2, &["s"]), [3; 32], Now::default());
     let mut out = Vec::new();
     second.receive(&sent, &mut out);
-    assert_eq!(second.receive(&proof, &mut out), Progress::Close(Cause::BadCookie));
+    assert_eq!(second.receive(&proof, &mut out), HandshakeProgress::Close(Cause::BadCookie));
     // A proof reflected to its own dialler is not an acceptance.
     let (mut to, mut out) = (Vec::new(), Vec::new());
     let mut dialler = Handshake::dial(
@@ -175,7 +185,7 @@ fn reflected_and_replayed_proofs_are_refused() {
         &mut to,
     );
     dialler.receive(&answer, &mut out);
-    assert!(matches!(dialler.receive(&proof, &mut out), Progress::Close(_)));
+    assert!(matches!(dialler.receive(&proof, &mut out), HandshakeProgress::Close(_)));
 }
 
 #[test]
@@ -190,11 +200,11 @@ fn other_protocols_are_refused_at_once_and_use_little_memory() {
     ] {
         let mut handshake = Handshake::accept(local("b@h", 2, &["s"]), [2; 32], Now::default());
         let mut out = Vec::new();
-        assert!(matches!(handshake.receive(&noise, &mut out), Progress::Close(_)));
+        assert!(matches!(handshake.receive(&noise, &mut out), HandshakeProgress::Close(_)));
         assert!(out.len() + handshake.partial.capacity() < 64 * 1024);
     }
     let mut slow = Handshake::accept(local("b@h", 2, &["s"]), [2; 32], Now::default());
-    assert_eq!(slow.receive(&MAGIC[..5], &mut Vec::new()), Progress::More);
+    assert_eq!(slow.receive(&MAGIC[..5], &mut Vec::new()), HandshakeProgress::More);
     assert_eq!(slow.wake_at(), Some(TIME_LIMIT));
     assert_eq!(slow.expire(Now::new(TIME_LIMIT - 1, 0)), None);
     assert_eq!(slow.expire(Now::new(TIME_LIMIT, 0)), Some(Cause::TimedOut));
@@ -222,7 +232,7 @@ fn any_altered_byte_fails_the_handshake() {
             let mut bad = whole.clone();
             bad[at] ^= flip;
             let mut acceptor = Handshake::accept(local("b@h", 2, &["s"]), [2; 32], Now::default());
-            assert!(!matches!(acceptor.receive(&bad, &mut Vec::new()), Progress::Done { .. }), "byte {at}");
+            assert!(!matches!(acceptor.receive(&bad, &mut Vec::new()), HandshakeProgress::Done { .. }), "byte {at}");
         }
     }
 }
@@ -244,6 +254,6 @@ fn bytes_after_the_handshake_are_left_to_the_lane() {
     dialler.receive(&answer, &mut proof);
     let length = proof.len();
     proof.extend_from_slice(&[7; 20_000]);
-    let Progress::Done { used, .. } = acceptor.receive(&proof, &mut answer) else { panic!("not done") };
+    let HandshakeProgress::Done { used, .. } = acceptor.receive(&proof, &mut answer) else { panic!("not done") };
     assert_eq!(used, length);
 }

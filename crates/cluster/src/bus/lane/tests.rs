@@ -26,7 +26,7 @@ struct Pair {
 }
 
 impl Pair {
-    fn new(limits: Limits) -> Self {
+    fn new(limits: LaneLimits) -> Self {
         Self { a: Lane::new(1, limits), b: Lane::new(2, limits), at_a: Seen::default(), at_b: Seen::default() }
     }
 
@@ -67,7 +67,7 @@ impl Pair {
 
 #[test]
 fn frames_arrive_in_order_and_are_dropped_once_acknowledged() {
-    let mut pair = Pair::new(Limits::default());
+    let mut pair = Pair::new(LaneLimits::default());
     pair.a.push(20, b"before the first connection").expect("capacity");
     pair.connect();
     for i in 0..1000u32 {
@@ -78,14 +78,14 @@ fn frames_arrive_in_order_and_are_dropped_once_acknowledged() {
     assert_eq!(pair.at_b.frames.len(), 1001);
     assert_eq!(pair.at_b.frames[1000], (16, 999u32.to_be_bytes().to_vec()));
     assert_eq!(pair.at_a.frames.len(), 1000);
-    assert_eq!((pair.a.backlog(), pair.b.backlog()), (0, 0));
+    assert_eq!((pair.a.unacknowledged_bytes(), pair.b.unacknowledged_bytes()), (0, 0));
 }
 
 /// A peer that was slow for a moment must not cost memory forever, neither on an idle lane nor on one that is always
 /// busy.
 #[test]
 fn the_memory_of_a_backlog_is_freed_once_it_is_sent() {
-    let mut pair = Pair::new(Limits::default());
+    let mut pair = Pair::new(LaneLimits::default());
     pair.connect();
     let full = |lane: &mut Lane| while lane.push(16, &[0; 1000]).is_ok() {};
     full(&mut pair.a);
@@ -97,7 +97,7 @@ fn the_memory_of_a_backlog_is_freed_once_it_is_sent() {
         // There is no capacity at first.
         let _ = pair.a.push(16, &[0; 1000]);
     }
-    assert!(pair.a.backlog() > 0);
+    assert!(pair.a.unacknowledged_bytes() > 0);
     assert!(pair.a.buffer.capacity() <= 2 * CAPACITY_KEPT, "{}", pair.a.buffer.capacity());
 }
 
@@ -105,7 +105,7 @@ fn the_memory_of_a_backlog_is_freed_once_it_is_sent() {
 fn broken_connections_neither_lose_nor_duplicate_frames() {
     for seed in 0..300 {
         let mut rng = StdRng::seed_from_u64(seed);
-        let mut pair = Pair::new(Limits { buffer_bytes_max: 2_000, frame_bytes_max: 1_000 });
+        let mut pair = Pair::new(LaneLimits { buffer_bytes_max: 2_000, frame_bytes_max: 1_000 });
         let (mut sent_a, mut sent_b) = (Vec::new(), Vec::new());
         let mut up = false;
         for now in 0..2_000u64 {
@@ -138,7 +138,7 @@ fn broken_connections_neither_lose_nor_duplicate_frames() {
                 }
                 _ => {}
             }
-            assert!(pair.a.backlog() < 2_000 + 1_000, "bounded");
+            assert!(pair.a.unacknowledged_bytes() < 2_000 + 1_000, "bounded");
         }
         if !up {
             pair.connect();
@@ -153,7 +153,7 @@ fn broken_connections_neither_lose_nor_duplicate_frames() {
 
 #[test]
 fn frames_for_a_replaced_process_are_dropped_and_counted() {
-    let mut pair = Pair::new(Limits::default());
+    let mut pair = Pair::new(LaneLimits::default());
     pair.connect();
     pair.settle();
     for _ in 0..3 {
@@ -162,7 +162,7 @@ fn frames_for_a_replaced_process_are_dropped_and_counted() {
     }
     pair.disconnect();
     pair.a.push(16, b"to the old one").expect("capacity");
-    pair.b = Lane::new(3, Limits::default());
+    pair.b = Lane::new(3, LaneLimits::default());
     pair.at_b.frames.clear();
     pair.connect();
     pair.a.push(16, b"also, it may be").expect("capacity");
@@ -176,13 +176,13 @@ fn frames_for_a_replaced_process_are_dropped_and_counted() {
 
 #[test]
 fn frames_pushed_for_a_new_process_before_it_connects_reach_it() {
-    let mut pair = Pair::new(Limits::default());
+    let mut pair = Pair::new(LaneLimits::default());
     assert_eq!(pair.a.update_peer_incarnation(7), Ordering::Greater);
     pair.connect();
     pair.settle();
     pair.disconnect();
     pair.a.push(16, b"to the old one").expect("capacity");
-    pair.b = Lane::new(3, Limits::default());
+    pair.b = Lane::new(3, LaneLimits::default());
     assert_eq!(pair.a.update_peer_incarnation(8), Ordering::Greater);
     pair.a.push(16, b"to the new one").expect("capacity");
     pair.connect();
@@ -198,12 +198,12 @@ fn frames_pushed_for_a_new_process_before_it_connects_reach_it() {
 /// This happens if a virtual machine is reset to a snapshot.
 #[test]
 fn an_end_that_was_reset_to_a_snapshot_can_send_again() {
-    let mut pair = Pair::new(Limits::default());
+    let mut pair = Pair::new(LaneLimits::default());
     pair.connect();
     (0..9).for_each(|_| pair.a.push(16, b"before").expect("capacity"));
     pair.settle();
     pair.disconnect();
-    pair.a = Lane::new(1, Limits::default());
+    pair.a = Lane::new(1, LaneLimits::default());
     pair.a.push(16, b"after").expect("capacity");
     pair.connect();
     let greeting = pair.b.to_write().to_vec();
@@ -216,12 +216,12 @@ fn an_end_that_was_reset_to_a_snapshot_can_send_again() {
 
 #[test]
 fn a_full_lane_refuses_frames_and_counts_them() {
-    let mut lane = Lane::new(1, Limits { buffer_bytes_max: 100, frame_bytes_max: 1_000 });
+    let mut lane = Lane::new(1, LaneLimits { buffer_bytes_max: 100, frame_bytes_max: 1_000 });
     lane.push(16, &[0; 70]).expect("capacity");
     lane.push(16, &[0; 500]).expect("a quarter is free");
     assert_eq!(lane.push(16, &[0; 1]), Err(LaneFull));
     assert_eq!(lane.stats().refused, 1);
-    assert_eq!(Lane::new(1, Limits::default()).push(16, &vec![0; 17 << 20]), Err(LaneFull));
+    assert_eq!(Lane::new(1, LaneLimits::default()).push(16, &vec![0; 17 << 20]), Err(LaneFull));
 }
 
 #[test]
@@ -235,13 +235,13 @@ fn malformed_bytes_are_reported_and_never_panic() {
         &[0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 0, 9],
     ];
     for bytes in bad {
-        let mut lane = Lane::new(1, Limits::default());
+        let mut lane = Lane::new(1, LaneLimits::default());
         lane.connected();
         assert!(lane.receive(bytes, Now::default(), &mut Seen::default()).is_err(), "{bytes:?}");
     }
     for seed in 0..2_000 {
         let mut rng = StdRng::seed_from_u64(seed);
-        let mut pair = Pair::new(Limits::default());
+        let mut pair = Pair::new(LaneLimits::default());
         pair.connect();
         pair.settle();
         let noise: Vec<u8> = (0..rng.random_range(0..60)).map(|_| rng.random_range(0..20)).collect();
@@ -251,7 +251,7 @@ fn malformed_bytes_are_reported_and_never_panic() {
 
 #[test]
 fn a_stream_of_frames_keeps_the_buffer_small() {
-    let mut pair = Pair::new(Limits { buffer_bytes_max: 200_000, frame_bytes_max: 1_000 });
+    let mut pair = Pair::new(LaneLimits { buffer_bytes_max: 200_000, frame_bytes_max: 1_000 });
     pair.connect();
     let mut pushed = 0;
     for now in 0..5_000 {
@@ -267,12 +267,12 @@ fn a_stream_of_frames_keeps_the_buffer_small() {
 
 #[test]
 fn a_peer_that_never_reads_does_not_make_buffers_grow() {
-    let mut pair = Pair::new(Limits::default());
+    let mut pair = Pair::new(LaneLimits::default());
     pair.b.push(16, b"is never acknowledged").expect("capacity");
     pair.connect();
     pair.settle();
     pair.b.push(16, b"stays").expect("capacity");
-    let backlog = pair.b.backlog();
+    let backlog = pair.b.unacknowledged_bytes();
     let mut stream = Vec::new();
     for _ in 0..1_000 {
         write_header(&mut stream, 16, 1_000);
@@ -284,7 +284,7 @@ fn a_peer_that_never_reads_does_not_make_buffers_grow() {
         // The socket accepts part of a frame, then nothing for a long time.
         let some = pair.b.to_write().len().min(3);
         pair.b.wrote(if now == 50 { some } else { 0 });
-        assert_eq!(pair.b.backlog(), backlog);
+        assert_eq!(pair.b.unacknowledged_bytes(), backlog);
         assert!(pair.b.ack.len() <= HEADER + 8 && pair.b.partial_frame_bytes() == 0);
     }
     assert_eq!(pair.at_b.frames.len(), 100_000);
@@ -292,14 +292,17 @@ fn a_peer_that_never_reads_does_not_make_buffers_grow() {
 
 #[test]
 fn acknowledgements_are_sent_between_frames_for_any_size_of_writes() {
-    let mut pair = Pair::new(Limits::default());
+    let mut pair = Pair::new(LaneLimits::default());
     pair.connect();
     for n in 0..200u32 {
         pair.a.push(16, &vec![1; 3_000 + n as usize]).expect("capacity");
         pair.b.push(17, &vec![2; 2_000 + n as usize]).expect("capacity");
     }
     let mut now = 0;
-    while pair.a.backlog() + pair.b.backlog() > 0 || pair.a.wake_at().is_some() || pair.b.wake_at().is_some() {
+    while pair.a.unacknowledged_bytes() + pair.b.unacknowledged_bytes() > 0
+        || pair.a.wake_at().is_some()
+        || pair.b.wake_at().is_some()
+    {
         now += 3;
         pair.step(7 + now as usize % 900, now);
         assert!(now < 3_000_000, "does not settle");
@@ -310,7 +313,7 @@ fn acknowledgements_are_sent_between_frames_for_any_size_of_writes() {
 
 #[test]
 fn the_memory_of_a_large_frame_is_freed() {
-    let mut pair = Pair::new(Limits { buffer_bytes_max: 8 << 20, frame_bytes_max: 8 << 20 });
+    let mut pair = Pair::new(LaneLimits { buffer_bytes_max: 8 << 20, frame_bytes_max: 8 << 20 });
     pair.connect();
     pair.a.push(16, &vec![0; 4 << 20]).expect("capacity");
     pair.settle();
@@ -321,7 +324,7 @@ fn the_memory_of_a_large_frame_is_freed() {
 #[test]
 fn a_lane_can_be_renewed_after_any_number_of_bytes() {
     for bytes in 0..200 {
-        let mut pair = Pair::new(Limits { buffer_bytes_max: 1 << 20, frame_bytes_max: 1 << 17 });
+        let mut pair = Pair::new(LaneLimits { buffer_bytes_max: 1 << 20, frame_bytes_max: 1 << 17 });
         pair.connect();
         pair.settle();
         // The later frames are not at the beginning of the queue.
@@ -333,7 +336,7 @@ fn a_lane_can_be_renewed_after_any_number_of_bytes() {
         pair.step(bytes, 1);
         assert_eq!(pair.a.update_peer_incarnation(1), Ordering::Greater);
         pair.a.push(16, b"for the new one").expect("capacity");
-        pair.b = Lane::new(3, Limits::default());
+        pair.b = Lane::new(3, LaneLimits::default());
         pair.at_b = Seen::default();
         pair.connect();
         pair.settle();
@@ -345,7 +348,7 @@ fn a_lane_can_be_renewed_after_any_number_of_bytes() {
 fn a_lane_without_a_connection_can_drop_its_oldest_frames_and_resumes_behind_them() {
     // The other side has received two frames without acknowledging them.
     for (dropped, expected, missed) in [(1, vec![0, 1, 2, 3, 4], 0), (3, vec![0, 1, 3, 4], 1)] {
-        let mut pair = Pair::new(Limits::default());
+        let mut pair = Pair::new(LaneLimits::default());
         pair.connect();
         (0..2).for_each(|n| pair.a.push(KIND_MIN, &[n]).expect("room in the lane"));
         while pair.step(100, 0) {}
@@ -363,7 +366,7 @@ fn a_lane_without_a_connection_can_drop_its_oldest_frames_and_resumes_behind_the
 
 #[test]
 fn a_shared_tail_is_written_from_its_buffer_and_held_until_it_is_acknowledged() {
-    let (mut pair, tail) = (Pair::new(Limits::default()), Bytes::from(vec![7; 1_000]));
+    let (mut pair, tail) = (Pair::new(LaneLimits::default()), Bytes::from(vec![7; 1_000]));
     pair.connect();
     pair.settle();
     pair.a.push(16, b"before").expect("capacity");

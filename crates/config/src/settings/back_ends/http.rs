@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::server::BackEndTls;
-use crate::reader::{Setting, http_url, milliseconds, positive, secret, string};
+use crate::reader::{Setting, http_url, milliseconds, positive_number, secret, string};
 use crate::table::{Row, rows, settings};
 use crate::value::Secret;
 
@@ -11,7 +11,7 @@ settings! {
     /// `auth.http.*`.
     #[derive(Debug, Clone)]
     pub struct HttpBackEnd(reader) @ AtOnce {
-        login: Option<HttpRequest> = request, {
+        login: Option<HttpRequest> = read_http_request, {
             /// URL that is asked whether a client may connect, with `http` or `https`. Without it, no client is asked about.
             "auth.http.auth_req.url": Text;
             /// Method of this request: `post` sends the parameters in the body, `get` behind the path.
@@ -24,7 +24,7 @@ settings! {
             /// certificate, `%m` mountpoint.
             "auth.http.auth_req.params": Text;
         };
-        superuser: Option<HttpRequest> = request, {
+        superuser: Option<HttpRequest> = read_http_request, {
             /// URL that is asked whether a client that may connect is a superuser. Without it there are none.
             "auth.http.super_req.url": Text;
             /// Method of this request.
@@ -34,7 +34,7 @@ settings! {
             /// Parameters of this request, as for `auth_req`.
             "auth.http.super_req.params": Text;
         };
-        acl: Option<HttpRequest> = request, {
+        acl: Option<HttpRequest> = read_http_request, {
             /// URL that is asked whether a client may publish or subscribe. Without it, nobody is asked.
             "auth.http.acl_req.url": Text;
             /// Method of this request.
@@ -50,7 +50,7 @@ settings! {
         /// Time limit for a new connection.
         connect_timeout: Duration = time_limit, ["auth.http.connect_timeout": IntegerOrDuration = "5s"];
         /// Most connections for each of the three requests. They stay open. Each has one request at a time.
-        pool_size: usize = positive, ["auth.http.pool_size": Integer = "8"];
+        pool_size: usize = positive_number, ["auth.http.pool_size": Integer = "8"];
         tls: BackEndTls = |it| BackEndTls::read(it.each_ref()), {
             /// Certificates of the authorities that may vouch for the service. Without a file, those of the system count.
             "auth.http.ssl.cacertfile": Text;
@@ -92,7 +92,7 @@ fn time_limit(setting: &Setting) -> Duration {
 }
 
 /// Reads the settings of one HTTP request. Returns `None` if no URL is set.
-fn request([url, method, fields, pairs]: &[Setting; 4]) -> Option<HttpRequest> {
+fn read_http_request([url, method, fields, pairs]: &[Setting; 4]) -> Option<HttpRequest> {
     let is_post = !method.has_value("get");
     let (headers, params) = (headers(fields, is_post), params(pairs));
     url.text()?;

@@ -16,7 +16,7 @@ settings! {
         /// key or a key set.
         secret: Option<Secret> = nonempty_secret, ["auth.jwt.secret": Text];
         /// URL of a key set, and the time after which it is fetched again.
-        jwks: Option<(Secret, Duration)> = key_set, {
+        jwks: Option<(Secret, Duration)> = read_jwks_settings, {
             /// URL of a key set (JWKS). Tokens that name one of its keys (`kid`) are checked with that key.
             "auth.jwt.jwks": Text;
             /// Time after which the node fetches the key set again. It also does so when a token names an unknown key.
@@ -25,11 +25,11 @@ settings! {
         /// Time limit for fetching the key set, with DNS and TLS.
         jwks_timeout: Duration = time_limit, ["auth.jwt.jwks.timeout": Duration = "10s"];
         /// Field of the CONNECT packet with the token: `password` or `username`.
-        from_username: bool = from_username, ["auth.jwt.from": Atom = "password"];
+        from_username: bool = is_token_in_username, ["auth.jwt.from": Atom = "password"];
         /// File with the public key of tokens that are signed with RSA, ECDSA or EdDSA, in PEM format.
         pubkey: Option<PathBuf> = optional(path), ["auth.jwt.pubkey": Text];
         /// Claims with the texts that they must have, or `%u` or `%c`.
-        claims: Vec<(String, String)> = claims, {
+        claims: Vec<(String, String)> = read_required_claims, {
             /// `on`: a token must have the claims of the lines `auth.jwt.verify_claims.NAME`.
             "auth.jwt.verify_claims": Flag = "off";
             /// Text that the claim of this name must have. `%u` is the user name of the client, `%c` its client id. `aud` may be
@@ -58,18 +58,18 @@ pub(crate) fn rows() -> Vec<Row> {
     [JwtBackEnd::rows(), IGNORED.to_vec()].concat()
 }
 
-fn key_set([url, refresh]: &[Setting; 2]) -> Option<(Secret, Duration)> {
+fn read_jwks_settings([url, refresh]: &[Setting; 2]) -> Option<(Secret, Duration)> {
     let (url, interval) = (optional(http_url)(url), duration(refresh));
     refresh.require(!interval.is_zero(), "must be more than 0");
     Some((Secret::new(url?), interval))
 }
 
-fn from_username(setting: &Setting) -> bool {
+fn is_token_in_username(setting: &Setting) -> bool {
     setting.require(setting.has_value("password") || setting.has_value("username"), "must be password or username");
     setting.has_value("username")
 }
 
-fn claims([on, claims]: &[Setting; 2]) -> Vec<(String, String)> {
+fn read_required_claims([on, claims]: &[Setting; 2]) -> Vec<(String, String)> {
     let checked = claims.instances().into_iter().filter(|_| flag(on));
     checked.map(|(name, text)| (name.replace("\\.", "."), string(&text))).collect()
 }

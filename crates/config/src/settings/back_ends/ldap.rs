@@ -29,7 +29,7 @@ settings! {
         /// Time limit for a new connection, with DNS, TLS and the authentication of the node.
         connect_timeout: Duration = time_limit, ["auth.ldap.connect_timeout": Duration = "5s"];
         /// `None`: the connections are not encrypted.
-        tls: Option<BackEndTls> = tls, {
+        tls: Option<BackEndTls> = read_tls, {
             /// `true`: TLS from the first byte (`ldaps`). STARTTLS is not available.
             "auth.ldap.ssl": Boolean = "false";
             /// Certificate of the node, if the servers want one.
@@ -50,7 +50,7 @@ settings! {
         /// `${username_attr}` and `${device_dn}` are these settings.
         base_dn: String = string, ["auth.ldap.custom_base_dn": Text = "${username_attr}=${user},${device_dn}"];
         /// At least one.
-        filters: Vec<LdapFilter> = filters, {
+        filters: Vec<LdapFilter> = read_search_filters, {
             /// Object class of the clients' entries, unless there are `auth.ldap.filters`.
             "auth.ldap.match_objectclass": Text = "mqttUser";
             /// Attribute that a client's entry must have with the value of the same number. The numbers are sorted as text: 10 comes
@@ -84,12 +84,12 @@ fn servers([hosts, port]: &[Setting; 2]) -> Vec<ServerAddress> {
     addresses(hosts, port).into_iter().map(|address| ServerAddress { port, ..address }).collect()
 }
 
-fn tls([on, cert, key, ca, verify, name]: &[Setting; 6]) -> Option<BackEndTls> {
+fn read_tls([on, cert, key, ca, verify, name]: &[Setting; 6]) -> Option<BackEndTls> {
     flag(on).then_some(BackEndTls::read([ca, cert, key, verify, name]))
 }
 
 /// Reads the LDAP search conditions. As in 4.4, their numbers are sorted as strings: 10 comes before 2.
-fn filters([class, keys, values, operators]: &[Setting; 4]) -> Vec<LdapFilter> {
+fn read_search_filters([class, keys, values, operators]: &[Setting; 4]) -> Vec<LdapFilter> {
     let mut keys = keys.instances();
     keys.sort_by_key(|(number, _)| *number);
     let (mut filters, mut is_alternative) = (Vec::new(), false);

@@ -23,7 +23,7 @@ settings! {
         replica_set: Option<String> = |it| replica_set(it, &topology, &servers), ["auth.mongo.rs_set_name": Text];
         /// Most connections to each server.
         pool: u32 = number, ["auth.mongo.pool": Integer = "8"];
-        account: Option<(String, Secret)> = |[older, name, password]| Some((name.or(older).text()?.to_owned(), secret(password))), {
+        account: Option<(String, Secret)> = |[older, name, password]| Some((name.or_legacy(older).text()?.to_owned(), secret(password))), {
             /// Older name of `auth.mongo.username`.
             "auth.mongo.login": Text;
             /// Name of the node's user.
@@ -36,7 +36,7 @@ settings! {
         /// Database with the node's user. Without a line: `admin`.
         auth_source: Option<String> = optional(string), ["auth.mongo.auth_source": Text];
         /// `None`: the connections are not encrypted.
-        tls: Option<BackEndTls> = tls, {
+        tls: Option<BackEndTls> = read_tls, {
             /// `on` or `true`: the connections use TLS.
             "auth.mongo.ssl": OneOf["on", "off", "true", "false"] = "off";
             /// Private key of the node's certificate, unless it is in the file of the certificate.
@@ -60,7 +60,7 @@ settings! {
         prefers_secondary: bool = |it| it.has_value("slave_ok"), ["auth.mongo.r_mode": OneOf["master", "slave_ok", "undef"] = "undef"];
         /// Time for an answer. Without a line: 5 seconds.
         answer_limit: Duration = time_limit, ["auth.mongo.query_timeout": Text];
-        auth: MongoQuery = query, {
+        auth: MongoQuery = read_query, {
             /// Collection with the clients' passwords.
             "auth.mongo.auth_query.collection": Text = "mqtt_user";
             /// Fields that a client's document must have, as in `username=%u, clientid=%c`. A value is a text or a placeholder: `%u`
@@ -72,7 +72,7 @@ settings! {
         password_fields: Vec<String> = list, ["auth.mongo.auth_query.password_field": Text = "password"];
         /// Form of the stored passwords, as in `auth.redis.password_hash`.
         password_hash: String = |it| password_hash_scheme(it, "sha256"), ["auth.mongo.auth_query.password_hash": Text];
-        superuser: MongoQuery = query, {
+        superuser: MongoQuery = read_query, {
             /// Collection with the superusers.
             "auth.mongo.super_query.collection": Text = "mqtt_user";
             /// Fields that the document must have, as for passwords. Without a line nobody is a superuser.
@@ -137,11 +137,17 @@ fn replica_set(setting: &Setting, topology: &str, servers: &MongoServers) -> Opt
     optional(string)(setting).filter(|_| topology != "single")
 }
 
-fn tls([on, key, cert, ca, verify, name, old_key, old_cert, old_ca]: &[Setting; 9]) -> Option<BackEndTls> {
-    flag(on).then_some(BackEndTls::read([ca.or(old_ca), cert.or(old_cert), key.or(old_key), verify, name]))
+fn read_tls([on, key, cert, ca, verify, name, old_key, old_cert, old_ca]: &[Setting; 9]) -> Option<BackEndTls> {
+    flag(on).then_some(BackEndTls::read([
+        ca.or_legacy(old_ca),
+        cert.or_legacy(old_cert),
+        key.or_legacy(old_key),
+        verify,
+        name,
+    ]))
 }
 
-fn query([collection, only]: &[Setting; 2]) -> MongoQuery {
+fn read_query([collection, only]: &[Setting; 2]) -> MongoQuery {
     MongoQuery { collection: string(collection), selectors: selector(only).into_iter().collect() }
 }
 

@@ -11,7 +11,7 @@ settings! {
     /// `auth.redis.*`.
     #[derive(Debug, Clone)]
     pub struct RedisBackEnd(reader) @ AtOnce {
-        servers: RedisServers = servers, {
+        servers: RedisServers = read_topology, {
             /// Arrangement of the servers: `single`, `sentinel` for a master that sentinels name, or `cluster`.
             "auth.redis.type": OneOf["single", "sentinel", "cluster"] = "single";
             /// With `type = sentinel`: the sentinels' name of the master.
@@ -27,7 +27,7 @@ settings! {
         /// Password of the servers. It is not sent to sentinels.
         password: Option<Secret> = nonempty_secret, ["auth.redis.password": Text];
         /// `None`: the connections are not encrypted.
-        tls: Option<BackEndTls> = tls, {
+        tls: Option<BackEndTls> = read_tls, {
             /// `on`: all connections use TLS, also those to sentinels.
             "auth.redis.ssl": Flag = "off";
             /// Certificates of the authorities that may vouch for the servers. Without a file, those of the system count.
@@ -63,11 +63,11 @@ settings! {
         /// Command that returns the password hash of a client, or a list with the hash and its salt. These placeholders may be anywhere
         /// in a word: `%u` user name, `%c` client id, `%C` common name and `%d` subject of the client's certificate. Without a line, no
         /// client is asked about.
-        auth: Option<Vec<String>> = optional(command), ["auth.redis.auth_cmd": Text];
+        auth: Option<Vec<String>> = optional(read_command_words), ["auth.redis.auth_cmd": Text];
         /// Command that returns `1` for a superuser. A list, as from `HMGET`, makes none.
-        superuser: Option<Vec<String>> = optional(command), ["auth.redis.super_cmd": Text];
+        superuser: Option<Vec<String>> = optional(read_command_words), ["auth.redis.super_cmd": Text];
         /// Command that returns the ACL of a client: topic filters, each with 1 (subscribe), 2 (publish) or 3 (both).
-        acl: Option<Vec<String>> = optional(command), ["auth.redis.acl_cmd": Text];
+        acl: Option<Vec<String>> = optional(read_command_words), ["auth.redis.acl_cmd": Text];
     }
 }
 
@@ -84,7 +84,7 @@ pub enum RedisServers {
     Cluster,
 }
 
-fn servers([kind, master]: &[Setting; 2]) -> RedisServers {
+fn read_topology([kind, master]: &[Setting; 2]) -> RedisServers {
     match kind.text() {
         Some("sentinel") => {
             master.require(master.written.is_some(), "must be the sentinels' name of the master");
@@ -95,12 +95,18 @@ fn servers([kind, master]: &[Setting; 2]) -> RedisServers {
     }
 }
 
-fn tls([on, ca, cert, key, verify, name, old_ca, old_cert, old_key]: &[Setting; 9]) -> Option<BackEndTls> {
-    flag(on).then_some(BackEndTls::read([ca.or(old_ca), cert.or(old_cert), key.or(old_key), verify, name]))
+fn read_tls([on, ca, cert, key, verify, name, old_ca, old_cert, old_key]: &[Setting; 9]) -> Option<BackEndTls> {
+    flag(on).then_some(BackEndTls::read([
+        ca.or_legacy(old_ca),
+        cert.or_legacy(old_cert),
+        key.or_legacy(old_key),
+        verify,
+        name,
+    ]))
 }
 
 /// Splits a command into words. Placeholders are filled in later, so a space in a client's name cannot add a word.
-fn command(setting: &Setting) -> Vec<String> {
+fn read_command_words(setting: &Setting) -> Vec<String> {
     string(setting).split_whitespace().map(str::to_owned).collect()
 }
 

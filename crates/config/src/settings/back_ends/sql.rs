@@ -38,7 +38,7 @@ settings! {
         /// Time limit for a new connection, with DNS, TLS and the authentication of the node.
         connect_timeout: Duration = time_limit, ["auth.{mysql,pgsql}.connect_timeout": Duration = "5s"];
         /// `None`: the connections are not encrypted.
-        tls: Option<BackEndTls> = tls, {
+        tls: Option<BackEndTls> = read_tls, {
             /// `on`: the connections are encrypted. A server without TLS is refused.
             "auth.mysql.ssl": Flag = "off";
             /// `on`: the connections are encrypted. A server without TLS is refused.
@@ -91,11 +91,11 @@ pub(crate) fn rows() -> Vec<Row> {
     [SqlBackEnd::rows(), IGNORED.to_vec()].concat()
 }
 
-pub(super) fn mysql(reader: &Reader) -> SqlBackEnd {
+pub(super) fn read_mysql(reader: &Reader) -> SqlBackEnd {
     SqlBackEnd::read(&reader.with_scope(&["auth", "mysql"]), 3306)
 }
 
-pub(super) fn pgsql(reader: &Reader) -> SqlBackEnd {
+pub(super) fn read_pgsql(reader: &Reader) -> SqlBackEnd {
     let settings = SqlBackEnd::read(&reader.with_scope(&["auth", "pgsql"]), 5432);
     if settings.username.is_empty() {
         reader.report_invalid("auth.pgsql.username", "must be set");
@@ -103,10 +103,16 @@ pub(super) fn pgsql(reader: &Reader) -> SqlBackEnd {
     settings
 }
 
-fn tls(settings: &[Setting; 11]) -> Option<BackEndTls> {
-    // Both keys get the name of the database that is being read, so the first two settings are the same.
+fn read_tls(settings: &[Setting; 11]) -> Option<BackEndTls> {
+    // The MySQL key and the PostgreSQL key both resolve to the back end that is being read, so ignore the second of them.
     let [on, _, cafile, ca, cert, key, verify, name, old_key, old_cert, old_ca] = settings;
-    let tls = BackEndTls::read([ca.or(cafile).or(old_ca), cert.or(old_cert), key.or(old_key), verify, name]);
+    let tls = BackEndTls::read([
+        ca.or_legacy(cafile).or_legacy(old_ca),
+        cert.or_legacy(old_cert),
+        key.or_legacy(old_key),
+        verify,
+        name,
+    ]);
     flag(on).then_some(tls)
 }
 

@@ -40,7 +40,7 @@ back_ends! {
     "jwt" Jwt(jwt::JwtBackEnd) = jwt::JwtBackEnd::read, jwt::rows, "JWT", "Authentication and ACL by JSON Web Tokens";
     "ldap" Ldap(ldap::LdapBackEnd) = ldap::LdapBackEnd::read, ldap::LdapBackEnd::rows, "LDAP", "Authentication and ACL from LDAP";
     "mongo" Mongo(mongo::MongoBackEnd) = mongo::MongoBackEnd::read, mongo::rows, "MongoDB", "Authentication and ACL from MongoDB";
-    "mysql" Mysql(sql::SqlBackEnd) = sql::mysql, sql::rows, "MySQL", "Authentication and ACL from MySQL";
-    "pgsql" Pgsql(sql::SqlBackEnd) = sql::pgsql, sql::rows, "PostgreSQL", "Authentication and ACL from PostgreSQL";
+    "mysql" Mysql(sql::SqlBackEnd) = sql::read_mysql, sql::rows, "MySQL", "Authentication and ACL from MySQL";
+    "pgsql" Pgsql(sql::SqlBackEnd) = sql::read_pgsql, sql::rows, "PostgreSQL", "Authentication and ACL from PostgreSQL";
     "redis" Redis(redis::RedisBackEnd) = redis::RedisBackEnd::read, redis::rows, "Redis", "Authentication and ACL from Redis";
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::kind::Kind;
-use crate::reader::{Reader, Setting, choice, duration, flag, list, number, optional, path, size, string};
+use crate::reader::{Reader, Setting, choice_converter, duration, flag, list, number, optional, path, size, string};
 use crate::settings::listener::{Listener, OriginCheck, Protocol, WebSocket};
 use crate::settings::tls::{self, CertPart, ListenerTls, Psk};
 use crate::settings::zone::{AnonymousPolicy, Zone, Zones};
@@ -192,7 +192,7 @@ fn read_bindings([sn, stomp, ssl, web, web_ssl, udp, dtls]: &[Setting; 7], kind:
 }
 
 fn read_cert_name_part(setting: &Setting) -> CertPart {
-    choice([CertPart::CommonName, CertPart::DistinguishedName])(setting)
+    choice_converter([CertPart::CommonName, CertPart::DistinguishedName])(setting)
 }
 
 fn read_gateway_zone(setting: &Setting, kind: Kind, zones: &Zones) -> Zone {
@@ -203,7 +203,8 @@ fn read_gateway_zone(setting: &Setting, kind: Kind, zones: &Zones) -> Zone {
         _ => Zone { enable_acl: true, enable_ban: true, ignore_loop_deliver: false, ..Zone::clone(&zones[""]) },
     };
     if kind == Kind::Stomp {
-        // The gateway itself admits anonymous clients. A user name that no back end knows is refused, as in EMQ X 4.4.
+        // Refuse a user name that no back end knows, as EMQ X 4.4 does. Anonymous clients are admitted by the gateway
+        // itself.
         zone.allow_anonymous = AnonymousPolicy::Deny;
         zone.bypass_auth_plugins = false;
     }

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::reader::{
-    Reader, Setting, choice, duration, flag, list, number, optional, path, positive, secret, size, string,
+    Reader, Setting, choice_converter, duration, flag, list, number, optional, path, positive_number, secret, size,
+    string,
 };
 use crate::table::settings;
 use crate::value::Secret;
@@ -46,20 +47,20 @@ settings! {
         /// Accepts clients without a login. The node's `allow_anonymous` does not count for STOMP.
         allow_anonymous: bool = flag, ["stomp.allow_anonymous": Boolean = "true"];
         /// Maximum number of headers in a frame.
-        max_headers: usize = positive, ["stomp.frame.max_headers": Integer = "10"];
+        max_headers: usize = positive_number, ["stomp.frame.max_headers": Integer = "10"];
         /// Maximum length of a header, in bytes.
-        max_header_length: usize = positive, ["stomp.frame.max_header_length": Integer = "1024"];
+        max_header_length: usize = positive_number, ["stomp.frame.max_header_length": Integer = "1024"];
         /// Maximum length of a body, in bytes.
-        max_body_length: usize = positive, ["stomp.frame.max_body_length": Integer = "8192"];
+        max_body_length: usize = positive_number, ["stomp.frame.max_body_length": Integer = "8192"];
         /// QoS of the messages that its clients publish. With 1 they get the guarantees of QoS 1 on their way to subscribers.
-        publish_qos: u8 = choice([0, 1]), ["stomp.publish_qos": OneOf["0", "1"] = "0"];
+        publish_qos: u8 = choice_converter([0, 1]), ["stomp.publish_qos": OneOf["0", "1"] = "0"];
     }
 
     /// `coap.*`.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct Coap(reader) @ AtOnce {
         /// QoS of the messages that its clients publish. With 1 they get the guarantees of QoS 1 on their way to subscribers.
-        publish_qos: u8 = choice([0, 1]), ["coap.publish_qos": OneOf["0", "1"] = "0"];
+        publish_qos: u8 = choice_converter([0, 1]), ["coap.publish_qos": OneOf["0", "1"] = "0"];
     }
 
     /// `lwm2m.*`.
@@ -86,15 +87,15 @@ settings! {
         /// Topic of the updates of a registration.
         update: String = topic_name, ["lwm2m.topics.update": Text = "lwm2m/%e/up/resp"];
         /// Updates that are published: those with a list of objects, or all.
-        update_msg_publish_condition: UpdateCondition = choice([UpdateCondition::ContainsObjectList, UpdateCondition::Always]),
+        update_msg_publish_condition: UpdateCondition = choice_converter([UpdateCondition::ContainsObjectList, UpdateCondition::Always]),
             ["lwm2m.update_msg_publish_condition": OneOf["contains_object_list", "always"] = "contains_object_list"];
         /// Directory of OMA object definitions, which give resources their types. The objects 0 to 7 are built in.
         xml_dir: PathBuf = path, ["lwm2m.xml_dir": File = "etc/lwm2m_xml"];
         /// QoS of the messages that its clients publish. With 1 they get the guarantees of QoS 1 on their way to subscribers.
-        publish_qos: u8 = choice([0, 1]), ["lwm2m.publish_qos": OneOf["0", "1"] = "0"];
+        publish_qos: u8 = choice_converter([0, 1]), ["lwm2m.publish_qos": OneOf["0", "1"] = "0"];
         /// Compares the endpoint name of a device with its PSK identity or the common name of its certificate. `on` refuses a
         /// mismatch, and `warn` raises an alarm. `auto` is `warn` in a cluster that began with release 0.3 or earlier, and else `on`.
-        check_identity: IdentityCheck = choice([IdentityCheck::Auto, IdentityCheck::On, IdentityCheck::Warn, IdentityCheck::Off]),
+        check_identity: IdentityCheck = choice_converter([IdentityCheck::Auto, IdentityCheck::On, IdentityCheck::Warn, IdentityCheck::Off]),
             ["lwm2m.check_identity": OneOf["auto", "on", "warn", "off"] = "auto"];
         /// Memory on each node for the stored registrations of the whole cluster. Further registrations end with their gateway.
         /// 0 stores none.
@@ -127,7 +128,7 @@ pub enum AutoObserve {
 /// The reaction to an endpoint name that differs from the name in the DTLS credential.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IdentityCheck {
-    /// `On` in a new installation, and `Warn` in an upgraded one.
+    /// The check acts as `On` in a new installation, and as `Warn` in an upgraded installation.
     Auto,
     On,
     Warn,

@@ -10,7 +10,7 @@ use node::Node;
 use parking_lot::Mutex;
 use serde_json::json;
 
-use super::firsts::{ANSWER_LIMIT, FirstStamps};
+use super::firsts::{ANSWER_LIMIT, OldestStamps};
 
 /// Time for which a peer is skipped after it did not answer. A peer of an earlier release never answers.
 const SILENCE: Duration = Duration::from_secs(10);
@@ -25,17 +25,17 @@ impl Peers {
         Peers { node: node.clone(), silent_since: Mutex::default() }
     }
 
-    pub(super) fn exist(&self) -> bool {
+    pub(super) fn has_peers(&self) -> bool {
         self.node.has_peers()
     }
 
-    pub(super) async fn query_first_stamps(&self, resource: &str, keys: &BTreeSet<u64>) -> FirstStamps {
+    pub(super) async fn query_oldest_stamps(&self, resource: &str, keys: &BTreeSet<u64>) -> OldestStamps {
         let mut peers = self.node.cluster_status().await.running_nodes;
         self.silent_since.lock().retain(|peer, since| since.elapsed() < SILENCE && peers.contains(peer));
         peers.retain(|peer| *peer != self.node.name() && !self.silent_since.lock().contains_key(peer));
         // `admin/src/api/resources.rs` answers this query.
         let body = json!({"FirstStamps": [resource, keys]}).to_string().into_bytes();
-        let mut all = FirstStamps::default();
+        let mut all = OldestStamps::default();
         for (peer, answer) in peers.iter().zip(join_all(peers.iter().map(|peer| self.query_peer(peer, &body))).await) {
             match answer {
                 Some(firsts) => all.merge(firsts),
@@ -45,7 +45,7 @@ impl Peers {
         all
     }
 
-    async fn query_peer(&self, peer: &str, body: &[u8]) -> Option<FirstStamps> {
+    async fn query_peer(&self, peer: &str, body: &[u8]) -> Option<OldestStamps> {
         let asked = self.node.ask_member(NodeName::parse(peer).ok()?, body.to_vec(), ANSWER_LIMIT);
         serde_json::from_slice(&asked.await.ok()?.ok()?).ok()
     }

@@ -47,7 +47,7 @@ impl StampGenerator {
         stamp
     }
 
-    /// The recent timestamps of an order key, as of the last call of [`StampGenerator::expire`].
+    /// The recently issued timestamps of an order key that [`StampGenerator::expire`] has not removed yet.
     pub fn recent_for_key(&self, key: u64) -> impl DoubleEndedIterator<Item = u64> {
         self.recent.range((key, 0)..=(key, u64::MAX)).map(|(_, stamp)| *stamp)
     }

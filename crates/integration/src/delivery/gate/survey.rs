@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use broker::replica::{BufferAnswer, BufferQuery, BufferReadResult, BufferRecordId};
 use pipeline::format;
 
-use super::firsts::{ANSWER_LIMIT, FirstStamps};
+use super::firsts::{ANSWER_LIMIT, OldestStamps};
 use super::stamps::stamp_of;
 use crate::delivery::replicated::ReplicatedState;
 
@@ -26,14 +26,14 @@ struct CachedStamp {
 }
 
 impl LogStampCache {
-    pub async fn first_stamps(&mut self, of: &ReplicatedState, keys: &BTreeSet<u64>) -> FirstStamps {
-        let Some(log) = &of.log else { return FirstStamps::default() };
+    pub async fn oldest_pending_stamps(&mut self, of: &ReplicatedState, keys: &BTreeSet<u64>) -> OldestStamps {
+        let Some(log) = &of.log else { return OldestStamps::default() };
         let asked = log.ask(BufferQuery::Survey(of.buffer.clone(), self.next));
         let reading = match tokio::time::timeout(ANSWER_LIMIT, asked).await {
             Ok(Ok(BufferAnswer::Read(reading))) => Some(reading),
             _ => None,
         };
-        let mut firsts = FirstStamps::default();
+        let mut firsts = OldestStamps::default();
         firsts.horizon = reading.map_or(Some(0), |reading| self.update(reading));
         for entry in self.known.values().filter(|entry| keys.contains(&entry.key)) {
             entry.stamp.into_iter().for_each(|stamp| firsts.add(entry.key, stamp));

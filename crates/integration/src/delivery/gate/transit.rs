@@ -14,8 +14,8 @@ const POLL: Duration = Duration::from_millis(5);
 pub(super) async fn wait_for_log(node: &Node) {
     let began = Instant::now();
     let _ = timeout(LIMIT, join_all((0..node.shard_count()).map(|shard| wait_until_logged(node, shard)))).await;
-    // Other replicas and consumers get the records a little later. After a short sleep, the recent timestamps cover that
-    // delay.
+    // Other replicas and consumers get the records a little later. This sleep covers a part of that delay, and the list of
+    // recently issued timestamps covers the rest.
     sleep(began.elapsed() / 4).await;
 }
 

@@ -62,7 +62,7 @@ impl ConsumerTask {
             }
             let limits = self.setup.limits();
             let (wake_at, is_closed) = self.with_consumer(|consumer, time, out| {
-                consumer.advance(limits, time, out);
+                consumer.run_due_work(limits, time, out);
                 (consumer.wake_at(time), consumer.is_closed())
             });
             self.setup.wake_gate_if_needed(&shared.replicated.consumer.lock().pipeline);
@@ -75,7 +75,7 @@ impl ConsumerTask {
             }
             tokio::select! {
                 Some((batch, outcomes)) = self.attempts.next() => {
-                    self.with_consumer(|consumer, time, out| consumer.complete(batch, outcomes, time, out));
+                    self.with_consumer(|consumer, time, out| consumer.complete_attempt(batch, outcomes, time, out));
                 }
                 Some((query, answer)) = self.queries.next() => {
                     self.with_consumer(|consumer, time, out| consumer.handle_answer(query, answer, time, out));
@@ -130,7 +130,7 @@ impl ConsumerTask {
     fn queue_snapshot(&self) -> QueueSnapshot {
         let consumer = self.shared.replicated.consumer.lock();
         let owned = Some(consumer.status()).filter(|status| status.is_reporter).unwrap_or_default();
-        let ((dropped, drop_cause), stats) = (consumer.drops(), &consumer.pipeline.stats);
+        let ((dropped, drop_cause), stats) = (consumer.drop_count_and_cause(), &consumer.pipeline.stats);
         QueueSnapshot {
             bytes: owned.bytes,
             queued: owned.records,

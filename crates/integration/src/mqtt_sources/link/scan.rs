@@ -16,7 +16,7 @@ const PAUSE_FACTOR: u32 = 4;
 pub(super) async fn track_wanted_filters(channel: &SourceChannel, topics: &LinkTopics) {
     let mut scanned = Vec::new();
     loop {
-        let (versions, began) = (channel.node.query(|view| view.filters_version()).await, Instant::now());
+        let (versions, began) = (channel.node.query_all_shards(|view| view.filters_version()).await, Instant::now());
         if versions != scanned {
             channel.set_wanted_filters(scan_filters(&channel.node, topics).await.unwrap_or_else(|| topics.all()));
             scanned = versions;
@@ -29,7 +29,7 @@ pub(super) async fn track_wanted_filters(channel: &SourceChannel, topics: &LinkT
 async fn scan_filters(node: &Node, topics: &LinkTopics) -> Option<BTreeSet<String>> {
     let mut found = BoundedFilterSet::default();
     for number in 0.. {
-        let pages = node.query(move |view| view.filter_page(number)).await;
+        let pages = node.query_all_shards(move |view| view.filter_page(number)).await;
         for filter in pages.iter().flat_map(|page| &page.filters) {
             topics.intersect(filter).try_for_each(|common| found.insert(common))?;
         }

@@ -9,8 +9,8 @@ use mqtt::topic::{ParsedFilter, has_discouraged_characters, matches};
 
 use crate::sinks::mqtt::target::parse_filter;
 
-/// Above these limits, a link subscribes to all its configured topics. The byte limit lets the filters fit into one peer
-/// reply.
+/// Maximum number of filters. With more filters or more bytes, a link subscribes to all its configured topics instead. The
+/// byte limit ensures that the filters fit into one reply between nodes.
 const FILTERS_MAX: usize = 10_000;
 const FILTERS_BYTES_MAX: usize = 480 << 10;
 const TOPICS_MAX: usize = 100;
@@ -136,7 +136,7 @@ impl LingeringFilters {
         new > 0
     }
 
-    /// Removes expired filters, and returns true if any was removed. If too many linger, the oldest are removed early.
+    /// Removes expired filters, and returns true if any was removed. With too many unused filters, the oldest go early.
     pub fn expire(&mut self, now: Instant) -> bool {
         let before = self.leaving.len();
         self.leaving.retain(|_, end| *end > now);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use rules::{Escape, Template, Value};
 
-use super::completing::RequestCompletingSink;
+use super::completing::ConstantHeadersSink;
 use super::request::RequestHead;
 use super::{HttpOptions, HttpSink, POOL_SIZE_MAX};
 use crate::component::{ActionType, Behaviour, Encoder, ResourceType, ResultOrigin};
@@ -140,7 +140,7 @@ fn normalize_path(text: &str) -> String {
 }
 
 impl RequestTemplates {
-    fn render_name(&self, template: &Template, result: &Value<'_>) -> Result<String, String> {
+    fn render_header_name(&self, template: &Template, result: &Value<'_>) -> Result<String, String> {
         let mut bytes = Vec::new();
         template.render(result, &mut bytes)?;
         let name = normalize_header_name(&String::from_utf8_lossy(&bytes));
@@ -150,11 +150,7 @@ impl RequestTemplates {
 
 impl Encoder for RequestTemplates {
     fn sink(&self, http: Arc<dyn Sink>) -> Arc<dyn Sink> {
-        Arc::new(RequestCompletingSink {
-            head: self.constant.clone(),
-            complete: RequestHead::add_constant_headers,
-            http,
-        })
+        Arc::new(ConstantHeadersSink { head: self.constant.clone(), complete: RequestHead::add_constant_headers, http })
     }
 
     fn record_details(&self, data: &[u8]) -> serde_json::Value {
@@ -166,11 +162,11 @@ impl Encoder for RequestTemplates {
     fn encode(&self, result: &Value<'_>, origin: &ResultOrigin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
         self.head.begin(out);
         self.path.render(result, out)?;
-        self.head.end_path(out);
+        self.head.finish_request_line(out);
         for (name, value) in &self.headers {
             let name = match name {
                 HeaderName::Constant(name) => name,
-                HeaderName::Template(template) => &self.render_name(template, result)?,
+                HeaderName::Template(template) => &self.render_header_name(template, result)?,
             };
             if self.head.allows_header(name.as_bytes()) {
                 out.extend(name.bytes().chain(*b": "));

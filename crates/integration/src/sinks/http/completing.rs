@@ -6,26 +6,28 @@ use std::sync::Arc;
 use super::request::RequestHead;
 use crate::delivery::{BoxFuture, Outcome, ProbeResult, Record, Sink, SinkLimits};
 
-pub struct RequestCompletingSink {
+pub struct ConstantHeadersSink {
     pub head: RequestHead,
     /// Builds the full request from the data of a record, and appends it to the buffer.
     pub complete: fn(&RequestHead, &[u8], &mut Vec<u8>),
     pub http: Arc<dyn Sink>,
 }
 
-impl RequestCompletingSink {
-    fn request<'a>(&self, data: &[u8], buffer: &'a mut Vec<u8>) -> &'a [u8] {
+impl ConstantHeadersSink {
+    fn build_full_request<'a>(&self, data: &[u8], buffer: &'a mut Vec<u8>) -> &'a [u8] {
         buffer.clear();
         (self.complete)(&self.head, data, buffer);
         buffer
     }
 }
 
-impl Sink for RequestCompletingSink {
+impl Sink for ConstantHeadersSink {
     fn send<'a>(&'a self, lane: usize, batch: &'a [Record]) -> BoxFuture<'a, Vec<Outcome>> {
         let mut buffer = Vec::new();
-        let requests: Vec<_> =
-            batch.iter().map(|it| Record::new(it.key, it.created, self.request(&it.data, &mut buffer))).collect();
+        let requests: Vec<_> = batch
+            .iter()
+            .map(|it| Record::new(it.key, it.created, self.build_full_request(&it.data, &mut buffer)))
+            .collect();
         Box::pin(async move { self.http.send(lane, &requests).await })
     }
 
@@ -42,6 +44,6 @@ impl Sink for RequestCompletingSink {
     }
 
     fn describe(&self, data: &[u8]) -> serde_json::Value {
-        self.http.describe(self.request(data, &mut Vec::new()))
+        self.http.describe(self.build_full_request(data, &mut Vec::new()))
     }
 }

@@ -14,7 +14,7 @@ const LONG_SUSPENSION: Duration = Duration::from_secs(3_600);
 
 pub(super) struct PipelineDepth {
     pub requests: usize,
-    /// Whether the server has handled pipelined requests successfully since the last suspension.
+    /// Whether the server has answered pipelined requests correctly since pipelining was last switched off.
     pub is_proven: bool,
     suspended_until: Option<Instant>,
     /// The shortest round-trip time that was measured on any connection.

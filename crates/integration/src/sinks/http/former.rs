@@ -1,7 +1,7 @@
 //! Request parameters that have legacy names, or are set in the resource. EMQ X 4.x merges the resource into the action.
 //!
-//! A resource value applies only if the action has none. Release 0.3 also stored defaults, so its actions send the same as
-//! before.
+//! A value from the resource applies only if the action has none. Actions saved by release 0.3 contain their defaults, so
+//! their requests do not change.
 
 use std::collections::BTreeSet;
 
@@ -67,7 +67,7 @@ pub fn merge_legacy_params(own: &Params, resource: &Params) -> (Params, Vec<Stri
     (params, warnings)
 }
 
-/// Removes the defaults that validation has added to the `written` parameters, where they would override a legacy parameter.
+/// Removes defaults that validation added and that the user has not `written`, if they would override a legacy parameter.
 pub fn remove_overriding_defaults(checked: &mut Params, written: &Params, resource: &Params) {
     let wanted = merge_legacy_params(written, resource).0;
     let is_hiding =

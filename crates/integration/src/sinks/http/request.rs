@@ -60,7 +60,7 @@ impl RequestHead {
     /// Appends the record data for a request to the resource's URL, without an additional path.
     pub fn encode(&self, body: &[u8], out: &mut Vec<u8>) {
         self.begin(out);
-        self.end_path(out);
+        self.finish_request_line(out);
         let start = out.len();
         out.extend_from_slice(body);
         self.finish_request(start, out);
@@ -96,7 +96,7 @@ impl RequestHead {
     }
 
     /// Ends the request line and writes the constant headers. The caller may append more headers, and then the body.
-    pub(super) fn end_path(&self, out: &mut Vec<u8>) {
+    pub(super) fn finish_request_line(&self, out: &mut Vec<u8>) {
         append(out, [b"\r\n", &self.headers]);
     }
 

@@ -16,12 +16,12 @@ const RESERVED: [&[u8]; 3] = [b"time", b"_field", b"_measurement"];
 
 /// The compiled templates of an InfluxDB action, which turn a result into one point.
 pub(super) struct PointTemplate {
-    measurement: Slot,
+    measurement: TemplateSlot,
     tags: Vec<TagOrField>,
     fields: Vec<TagOrField>,
-    timestamp: Slot,
-    /// The placeholders of all [`Slot::Placeholder`] in line order, joined in one template so that they share one payload
-    /// scan.
+    timestamp: TemplateSlot,
+    /// The placeholders of all [`TemplateSlot::Placeholder`] in line order, joined in one template so that the payload is
+    /// scanned only once.
     placeholders: Template,
     /// The field type for integer values whose template has no type suffix.
     whole_numbers: ValueType,
@@ -31,12 +31,12 @@ pub(super) struct PointTemplate {
 struct TagOrField {
     /// The name of the tag or field in error messages, such as `fields.celsius`.
     label: String,
-    name: Slot,
-    value: Slot,
+    name: TemplateSlot,
+    value: TemplateSlot,
     kind: ValueType,
 }
 
-enum Slot {
+enum TemplateSlot {
     Constant(Value<'static>),
     /// A single placeholder, whose value keeps its type.
     Placeholder,
@@ -53,7 +53,7 @@ enum ValueType {
     String,
 }
 
-/// Supplies the values of the slots for one result. Each slot must be read exactly once, in line order.
+/// Supplies the values of a point's templates for one result. Each must be read exactly once, in line order.
 struct SlotValues<'a, 'i> {
     /// The result of the rule. With `None`, each template gets a sample value from `placeholders`.
     result: Option<&'a Value<'a>>,
@@ -64,10 +64,10 @@ impl PointTemplate {
     pub fn new(params: &Params, resource: &Params) -> Result<PointTemplate, String> {
         let mut placeholders = String::new();
         let point = PointTemplate {
-            measurement: Slot::new(params.text("measurement").trim(), &mut placeholders)?,
+            measurement: TemplateSlot::new(params.text("measurement").trim(), &mut placeholders)?,
             tags: compile_pairs(params, "tags", &mut placeholders)?,
             fields: compile_pairs(params, "fields", &mut placeholders)?,
-            timestamp: Slot::new(params.text("timestamp").trim(), &mut placeholders)?,
+            timestamp: TemplateSlot::new(params.text("timestamp").trim(), &mut placeholders)?,
             placeholders: Template::new(&placeholders, Escape::Plain)?,
             whole_numbers: match params.text("int_suffix") {
                 "float" => ValueType::OfValue,
@@ -101,7 +101,8 @@ impl PointTemplate {
         values: &mut SlotValues<'a, '_>,
         out: &mut Vec<u8>,
     ) -> Result<(), String> {
-        let (names_vary, mut names) = (pairs.iter().any(|pair| !matches!(pair.name, Slot::Constant(_))), Vec::new());
+        let (names_vary, mut names) =
+            (pairs.iter().any(|pair| !matches!(pair.name, TemplateSlot::Constant(_))), Vec::new());
         for pair in pairs {
             let (name, value) = (values.next_value(&pair.name)?, values.next_value(&pair.value)?);
             if is_absent(&value) || (pair.kind == ValueType::Tag && value.as_bytes() == Some(b"")) {
@@ -130,12 +131,12 @@ impl Encoder for PointTemplate {
 
 fn compile_pairs(params: &Params, list: &str, placeholders: &mut String) -> Result<Vec<TagOrField>, String> {
     let pair = |(name, text): (&str, &str)| {
-        let (label, name) = (format!("{list}.{name}"), Slot::new(name, placeholders)?);
+        let (label, name) = (format!("{list}.{name}"), TemplateSlot::new(name, placeholders)?);
         let (text, kind) = if list == "tags" { (text, ValueType::Tag) } else { split_type_marker(text) };
         let value = match (kind, text.parse::<f64>(), text.parse()) {
-            (ValueType::OfValue, Ok(number), _) if number.is_finite() => Slot::Constant(Value::Float(number)),
-            (ValueType::OfValue, _, Ok(flag)) => Slot::Constant(Value::Bool(flag)),
-            _ => Slot::new(text, placeholders)?,
+            (ValueType::OfValue, Ok(number), _) if number.is_finite() => TemplateSlot::Constant(Value::Float(number)),
+            (ValueType::OfValue, _, Ok(flag)) => TemplateSlot::Constant(Value::Bool(flag)),
+            _ => TemplateSlot::new(text, placeholders)?,
         };
         Ok(TagOrField { label, name, value, kind })
     };
@@ -161,24 +162,24 @@ fn is_placeholder(text: &str) -> bool {
     text.strip_prefix("${").and_then(|rest| rest.strip_suffix('}')).is_some_and(|name| !name.contains(['}', '\n']))
 }
 
-impl Slot {
-    fn new(text: &str, placeholders: &mut String) -> Result<Slot, String> {
+impl TemplateSlot {
+    fn new(text: &str, placeholders: &mut String) -> Result<TemplateSlot, String> {
         if is_placeholder(text) {
             placeholders.push_str(text);
-            Ok(Slot::Placeholder)
+            Ok(TemplateSlot::Placeholder)
         } else if text.contains("${") {
-            Template::new(text, Escape::Plain).map(Slot::Text)
+            Template::new(text, Escape::Plain).map(TemplateSlot::Text)
         } else {
-            Ok(Slot::Constant(text.to_owned().into()))
+            Ok(TemplateSlot::Constant(text.to_owned().into()))
         }
     }
 }
 
 impl<'a> SlotValues<'a, '_> {
-    fn next_value(&mut self, slot: &'a Slot) -> Result<Cow<'a, Value<'a>>, String> {
+    fn next_value(&mut self, slot: &'a TemplateSlot) -> Result<Cow<'a, Value<'a>>, String> {
         match (slot, self.result) {
-            (Slot::Constant(value), _) => Ok(Cow::Borrowed(value)),
-            (Slot::Text(template), Some(result)) => {
+            (TemplateSlot::Constant(value), _) => Ok(Cow::Borrowed(value)),
+            (TemplateSlot::Text(template), Some(result)) => {
                 let mut text = Vec::new();
                 template.render(result, &mut text).map(|()| Cow::Owned(text.into()))
             }

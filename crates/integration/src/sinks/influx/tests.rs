@@ -12,7 +12,7 @@ fn point(changes: Value) -> Result<PointTemplate, String> {
 }
 
 fn render(point: &PointTemplate, payload: &str) -> Result<String, String> {
-    record(point, payload).map(|record| str::from_utf8(record_line(&record.data).unwrap()).unwrap().to_owned())
+    record(point, payload).map(|record| str::from_utf8(decode_line(&record.data).unwrap()).unwrap().to_owned())
 }
 
 #[test]

@@ -10,7 +10,7 @@ use crate::form::Params;
 
 /// The placeholders for the node's own timestamps. They are milliseconds with any `precision`, so messages may share a value.
 const NODE_TIMES: [&str; 2] = ["${timestamp}", "${publish_received_at}"];
-/// If the system clock is set back by more nanoseconds than this, the timestamps of points go back with it.
+/// Timestamps of points normally only grow. They follow the system clock if it is set back by more nanoseconds than this.
 const STEP_BACK_MAX: i64 = 1_000_000_000;
 
 /// The latest result of [`unique_now_ns`]. It is global, because several actions may write to the same series.

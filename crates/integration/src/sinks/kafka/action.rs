@@ -9,7 +9,7 @@ use rules::{Escape, Template, Value};
 use super::headers::Headers;
 use super::mark::OriginMarker;
 use super::producing::KafkaSink;
-use super::resource::{BRIDGE_KAFKA, check_topic, cluster, producer_options, servers};
+use super::resource::{BRIDGE_KAFKA, check_topic, cluster_from_config, producer_options, servers};
 use crate::component::{ActionType, Behaviour, Encoder, ResultOrigin};
 use crate::delivery::Sink;
 use crate::environment::Environment;
@@ -102,7 +102,7 @@ pub(super) fn compile(
     let (topic, mut sample) = (Template::new(name, Escape::Plain)?, Vec::new());
     topic.render(&Value::Missing, &mut sample).and_then(|()| check_topic(&sample))?;
     Ok(Box::new(KafkaEncoder {
-        cluster: cluster(resource, environment).ok(),
+        cluster: cluster_from_config(resource, environment).ok(),
         options,
         mark: OriginMarker::new(&servers(resource)?),
         topic,
@@ -167,7 +167,7 @@ impl KafkaEncoder {
         if topic.starts_with(b"_") && !self.allows_internal_topic {
             return Err("a value would begin the Kafka topic with \"_\"".into());
         }
-        if origin.message.is_some_and(|message| self.mark.came_from(&message, topic)) {
+        if origin.message.is_some_and(|message| self.mark.is_from_kafka_topic(&message, topic)) {
             return Err("the message came from this Kafka topic, and would loop".into());
         }
         check_topic(topic)

@@ -87,8 +87,8 @@ impl Headers {
         }
     }
 
-    /// Writes a header whose name a device may control. Skips names that the action sets, as consumers would trust the
-    /// second value.
+    /// Writes a header whose name a device may control. Skips a name that the action itself sets, because consumers would
+    /// use the second, forged value.
     fn write_untrusted_header(&self, name: &[u8], value: &Value<'_>, parts: &mut PartWriter<'_>) -> Result<(), String> {
         // Kafka clients written in C would cut a header name off at U+0000.
         let name = str::from_utf8(name).ok().filter(|name| !name.contains('\0'));

@@ -5,8 +5,8 @@ use config::ServerAddress;
 use mqtt::MessageRef;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The client id that rules see, and the version of the marker format. A hash of the servers and the Kafka topic are
-/// appended.
+/// The start of the publisher name: the client id that rules see, and the version of the marker format. A hash of the Kafka
+/// servers and the Kafka topic follow.
 const PREFIX: &str = "kafka_consumer\u{0}1";
 
 /// The origin marker for the messages from one Kafka cluster.
@@ -23,7 +23,7 @@ impl OriginMarker {
         format!("{}{topic}", self.0)
     }
 
-    pub fn came_from(&self, message: &MessageRef<'_>, topic: &[u8]) -> bool {
+    pub fn is_from_kafka_topic(&self, message: &MessageRef<'_>, topic: &[u8]) -> bool {
         message.publisher.strip_prefix(self.0.as_bytes()) == Some(topic)
     }
 }

@@ -14,7 +14,7 @@ use crate::sinks::witness::LastDelivered;
 
 /// Maximum number of parallel batches. They share the connections, so in practice only `batch_pool_size` limits them.
 const LANES_MAX: usize = 64;
-/// Time before a missing topic is tried again. Each attempt needs a new producer, which delays the other topics.
+/// Time before a missing Kafka topic is tried again. Each attempt needs a new producer, which delays other topics.
 const MISSING_FOR: Duration = Duration::from_secs(1);
 
 pub struct KafkaSink {
@@ -32,7 +32,7 @@ impl KafkaSink {
         KafkaSink { producer, probe, witness: LastDelivered::default(), missing: Mutex::default() }
     }
 
-    /// Sends the messages, and returns outcomes for those at the start that were attempted. `messages` must not be empty.
+    /// Sends the messages, and returns outcomes for the prefix that was attempted. `messages` must not be empty.
     async fn produce(&self, messages: &[OutgoingMessage<'_, HeaderParts<'_>>]) -> Vec<Outcome> {
         let known = {
             let mut missing = self.missing.lock();
@@ -48,10 +48,14 @@ impl KafkaSink {
         if let Some(last) = reports.iter().rposition(|report| *report == DeliveryReport::Delivered) {
             self.witness.remember(messages[last].topic.as_bytes());
         }
-        reports.into_iter().zip(messages).map(|(report, message)| self.outcome(report, message.topic)).collect()
+        reports
+            .into_iter()
+            .zip(messages)
+            .map(|(report, message)| self.outcome_for_report(report, message.topic))
+            .collect()
     }
 
-    fn outcome(&self, report: DeliveryReport, topic: &str) -> Outcome {
+    fn outcome_for_report(&self, report: DeliveryReport, topic: &str) -> Outcome {
         match report {
             DeliveryReport::Delivered => Outcome::Delivered,
             DeliveryReport::Unavailable(why) => Outcome::Retry(why),
@@ -66,7 +70,7 @@ impl KafkaSink {
         }
     }
 
-    /// The outcome for a missing topic. The record is blamed only if the action has already written to a different topic.
+    /// The outcome for a missing topic. It counts as the record's fault only if the action has written to another topic.
     fn missing_topic_outcome(&self, topic: &str, why: String) -> Outcome {
         match self.witness.data() {
             Some(other) if other != topic.as_bytes() => Outcome::Failed(why),

@@ -61,11 +61,11 @@ pub const BROKER_NAME: Field = Field {
 pub const REQUEST_TIMEOUT: Field = servers::REQUEST_TIMEOUT.default("4s");
 
 fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
-    Ok(Arc::new(KafkaSink::new(cluster(config, environment)?, producer_options(config)?)))
+    Ok(Arc::new(KafkaSink::new(cluster_from_config(config, environment)?, producer_options(config)?)))
 }
 
 /// Builds the Kafka cluster settings from the fields that sink and source share, and reads the TLS files.
-pub fn cluster(config: &Params, environment: &Environment) -> Result<Cluster, String> {
+pub fn cluster_from_config(config: &Params, environment: &Environment) -> Result<Cluster, String> {
     let (request_timeout, send_buffer) = (config.duration(REQUEST_TIMEOUT.name), config.bytes("send_buffer"));
     if !(2_000..=300_000).contains(&request_timeout.as_millis()) {
         return Err("request_timeout must be from 2s to 5m".into());
@@ -75,7 +75,7 @@ pub fn cluster(config: &Params, environment: &Environment) -> Result<Cluster, St
     }
     Cluster::new(&Options {
         servers: servers(config)?,
-        login: login(config)?,
+        login: sasl_credentials(config)?,
         tls: tls(config, environment)?,
         send_buffer,
         has_keepalive: !config.duration(KEEPALIVE.name).is_zero(),
@@ -88,7 +88,7 @@ pub fn servers(config: &Params) -> Result<Vec<ServerAddress>, String> {
 }
 
 /// Reads the SASL credentials. The mechanism may be missing, as in exports of early releases of EMQ X 4.4.
-fn login(config: &Params) -> Result<Option<Login>, String> {
+fn sasl_credentials(config: &Params) -> Result<Option<Login>, String> {
     let (username, password) = (config.text(USERNAME.name), config.text(PASSWORD.name));
     let mechanism = match (config.text(MECHANISM.name), username) {
         ("NONE", _) | ("" | "PLAIN", "") => return Ok(None),

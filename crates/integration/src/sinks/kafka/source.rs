@@ -11,7 +11,8 @@ use rules::{Escape, Template, Value};
 
 use super::mark::OriginMarker;
 use super::resource::{
-    BRIDGE_KAFKA, BROKER_NAME, KEEPALIVE, MECHANISM, REQUEST_TIMEOUT, SERVERS, USERNAME, check_topic, cluster, servers,
+    BRIDGE_KAFKA, BROKER_NAME, KEEPALIVE, MECHANISM, REQUEST_TIMEOUT, SERVERS, USERNAME, check_topic,
+    cluster_from_config, servers,
 };
 use crate::component::ResourceType;
 use crate::delivery::{BoxFuture, Sink};
@@ -67,7 +68,7 @@ struct TopicMapping {
 }
 
 fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
-    let (cluster, mark) = (cluster(config, environment)?, OriginMarker::new(&servers(config)?));
+    let (cluster, mark) = (cluster_from_config(config, environment)?, OriginMarker::new(&servers(config)?));
     let mappings: Result<Arc<[_]>, _> =
         config.rows("topic_mapping").map(|row| TopicMapping::new(&row, &mark)).collect();
     let mappings = mappings.map_err(|why| format!("topic_mapping: {why}"))?;
@@ -91,7 +92,7 @@ impl Source for KafkaSource {
     fn run<'a>(&'a self, channel: &'a Arc<SourceChannel>) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             loop {
-                match Consumer::start(&self.cluster, &self.group, self.converter(channel.clone())) {
+                match Consumer::start(&self.cluster, &self.group, self.message_converter(channel.clone())) {
                     Ok(consumer) => self.consume(consumer, channel).await,
                     Err(why) => self.set_group_error(Some(why), channel),
                 }
@@ -142,12 +143,15 @@ impl KafkaSource {
         }
     }
 
-    fn converter(&self, channel: Arc<SourceChannel>) -> impl FnMut(&IncomingMessage<'_>, &mut Vec<Message>) + use<> {
+    fn message_converter(
+        &self,
+        channel: Arc<SourceChannel>,
+    ) -> impl FnMut(&IncomingMessage<'_>, &mut Vec<Message>) + use<> {
         let (mappings, mut scratch) = (self.mappings.clone(), Vec::new());
         move |record, messages| {
-            let (columns, IncomingMessage { topic, partition, offset, .. }) = (columns(record), record);
+            let (columns, IncomingMessage { topic, partition, offset, .. }) = (record_columns(record), record);
             for mapping in mappings.iter().filter(|mapping| mapping.kafka_topic == *topic) {
-                match mapping.message(&columns, &mut scratch) {
+                match mapping.build_message(&columns, &mut scratch) {
                     Ok(message) => messages.push(message),
                     Err(why) => channel.count_failed(format!("{topic}, partition {partition}, offset {offset}: {why}")),
                 }
@@ -169,7 +173,7 @@ impl TopicMapping {
         })
     }
 
-    fn message(&self, columns: &Value<'_>, scratch: &mut Vec<u8>) -> Result<Message, String> {
+    fn build_message(&self, columns: &Value<'_>, scratch: &mut Vec<u8>) -> Result<Message, String> {
         scratch.clear();
         self.topic.render(columns, scratch)?;
         let topic_bytes = scratch.len();
@@ -190,7 +194,7 @@ impl TopicMapping {
 }
 
 /// The columns of a Kafka record for templates. A missing key or value becomes an empty text.
-fn columns<'a>(record: &IncomingMessage<'a>) -> Value<'a> {
+fn record_columns<'a>(record: &IncomingMessage<'a>) -> Value<'a> {
     let text = |bytes: &'a [u8]| Value::Text(bytes.into());
     Value::object([
         ("key", text(record.key.unwrap_or_default())),

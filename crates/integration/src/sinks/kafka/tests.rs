@@ -5,7 +5,7 @@ use serde_json::{Value as Json, json};
 use super::mark::OriginMarker;
 use super::producing::decode;
 use super::*;
-use crate::catalog::fields_of;
+use crate::catalog::all_action_fields;
 use crate::component::{ResourceType, ResultOrigin};
 use crate::delivery::{Outcome, Record};
 use crate::environment::Environment;
@@ -28,7 +28,7 @@ fn config(kind: &ResourceType, changes: Json) -> Result<Params, String> {
 fn encoded(changes: Json, payload: &str) -> Result<String, String> {
     let params = merged(json!({"$resource": "r", "topic": "t", "payload_tmpl": "v"}), changes);
     let config = config(&BRIDGE_KAFKA, json!({}))?;
-    let encoder = action::compile(&params.complete(fields_of(&DATA_TO_KAFKA))?, &config, &environment())?;
+    let encoder = action::compile(&params.complete(all_action_fields(&DATA_TO_KAFKA))?, &config, &environment())?;
     let publisher = OriginMarker::new(&resource::servers(&config)?).publisher("in");
     let message = MessageRef {
         topic: "a/b",

@@ -6,7 +6,7 @@ use serde_json::Value as Json;
 use super::bson::{self, BsonTypeResult, DEPTH_MAX, OBJECT_ID};
 use crate::record_id::RecordId;
 
-/// The first character of a JSON string that represents placeholders which had no quotes in the template.
+/// Marks a JSON string, as its first character, as standing for placeholders that had no quotes in the template.
 const UNQUOTED: char = '\0';
 
 pub(super) enum DocumentTemplate {
@@ -30,7 +30,7 @@ pub(super) enum TemplateNode {
     Constant(Value<'static>),
     Quoted(Template),
     Unquoted(Template),
-    /// Writes `null` if the template is a single placeholder whose value is missing, and otherwise the inner node.
+    /// Writes `null` if the template is a single placeholder without a value. Otherwise writes the inner node.
     OrNull(Template, Box<TemplateNode>),
     Array(Vec<TemplateNode>),
     Object(Vec<(String, TemplateNode)>),
@@ -84,7 +84,7 @@ impl DocumentTemplate {
                 }
                 DocumentTemplate::Members(members, _) => write_members(members, result, depth, out),
                 DocumentTemplate::Placeholder(template) => {
-                    with_value(template, result, |value| match value.get("_id") {
+                    with_placeholder_value(template, result, |value| match value.get("_id") {
                         Some(_) => Err("a value would set _id".into()),
                         None => bson::write_object_members(as_object(value)?, depth, out),
                     })
@@ -138,7 +138,7 @@ impl TemplateNode {
             TemplateNode::Constant(value) => bson::write_value(value, depth, out),
             TemplateNode::Quoted(template) => bson::write_text(out, |out| template.render(result, out)),
             TemplateNode::Unquoted(template) => {
-                with_value(template, result, |value| bson::write_value(value, depth, out))
+                with_placeholder_value(template, result, |value| bson::write_value(value, depth, out))
             }
             TemplateNode::OrNull(template, part) => match template.value(result)? {
                 Value::Missing => bson::write_value(&Value::Null, depth, out),
@@ -165,7 +165,7 @@ fn write_members(
 
 /// Passes the value of an unquoted placeholder to `write`. As in other JSON templates, a text that holds JSON is parsed
 /// first.
-fn with_value<T>(
+fn with_placeholder_value<T>(
     template: &Template,
     result: &Value<'_>,
     write: impl FnOnce(&Value<'_>) -> Result<T, String>,

@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 
 use crate::delivery::{BoxFuture, KeyOrdering, Outcome, Record, Sink, SinkLimits};
 use crate::sinks::data::{FOREIGN, Format, PartReader};
-use crate::sinks::servers::outcome;
+use crate::sinks::servers::outcome_for_fault;
 
 /// MongoDB's limit for the number of documents in one insert.
 const BATCH_MAX: usize = 100_000;
@@ -60,7 +60,7 @@ impl MongoSink {
                 Err(InsertError::At { index, is_duplicate_id: true, .. }) if inserts[done + index].has_own_id => {
                     (index + 1, None)
                 }
-                Err(InsertError::At { index, fault, .. }) => (index, Some(outcome(fault))),
+                Err(InsertError::At { index, fault, .. }) => (index, Some(outcome_for_fault(fault))),
                 // The server does not say which document caused the error, so the next insert has only one document.
                 Err(InsertError::Unconfirmed(Fault::BadAnswer(_))) if next.len() > 1 => (0, None),
                 Err(InsertError::TimedOut(why)) => {
@@ -69,7 +69,7 @@ impl MongoSink {
                 }
                 // The server has refused the command, not a document.
                 Err(InsertError::Unconfirmed(Fault::BadQuery(why))) => (0, Some(Outcome::Blocked(why))),
-                Err(InsertError::Unconfirmed(fault)) => (0, Some(outcome(fault))),
+                Err(InsertError::Unconfirmed(fault)) => (0, Some(outcome_for_fault(fault))),
             };
             // Each error aborts an insert, and duplicates are often consecutive. So the insert after an error is kept small.
             size = 2 * written + 1;
@@ -83,8 +83,8 @@ impl MongoSink {
     }
 }
 
-/// Selects the records for the first record's collection, keeping the order within each key. Returns them with their
-/// indexes.
+/// Selects the records that go to the same collection as the first record, keeping the order within each order key. Returns
+/// them with their indexes in the batch.
 fn select_first_collection(batch: &[Record]) -> (Vec<usize>, Vec<Insert<'_>>) {
     let (mut first, mut waiting_keys) = (None, HashSet::new());
     let all = batch.iter().map_while(|record| Insert::parse(&record.data)).enumerate();

@@ -85,7 +85,7 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
     let address = Address::parse(config.text("address"))?;
     Mountpoint::new(config.text("mountpoint"), &environment.node)?;
     let tls = config.flag("ssl").then(|| environment.tls(config)).transpose()?;
-    let server = address.server(tls, config.duration("retry_interval"))?;
+    let server = address.server_settings(tls, config.duration("retry_interval"))?;
     let (client_id, appends) = (config.text("clientid").replace("${node}", &environment.node), config.flag("append"));
     let client = |_| {
         let options = Options {
@@ -157,7 +157,7 @@ impl Encoder for MqttForwardEncoder {
         }
         let topic = &self.mountpoint.mount(&String::from_utf8_lossy(out)).ok_or("the topic is too long")?;
         out.clear();
-        if original.is_some_and(|message| mark::would_return(message, self.broker, None, topic)) {
+        if original.is_some_and(|message| mark::would_cause_loop(message, self.broker, None, topic)) {
             return Ok(());
         }
         // The properties of the original message are not copied, because they describe a different payload.

@@ -12,15 +12,15 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// An echo is expected for one to two periods. A bridge that has sent no query for one period is forgotten.
+/// A sent message is expected back (as an echo) for one to two periods. A bridge without a query for a period is forgotten.
 const PERIOD: Duration = Duration::from_secs(15);
-/// A period ends early when it has this many distinct expected echoes.
+/// Maximum number of distinct expected echoes in one expiry period. At this number the next period starts early.
 const PERIOD_ECHOES_MAX: usize = 200_000;
 
 /// The expected echoes of each remote broker, by its key. It is global, because rules and bridges share no other state.
 static BROKERS: Mutex<BTreeMap<u64, Arc<ExpectedEchoes>>> = Mutex::new(BTreeMap::new());
 
-/// A bridge of this cluster with its subscriptions at the other broker.
+/// A bridge of this cluster, with the remote subscriptions through which this cluster's messages may come back.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct EchoListener {
     /// The name of the bridge, in the form `NODE/BRIDGE`.
@@ -29,8 +29,8 @@ pub struct EchoListener {
 }
 
 impl EchoListener {
-    /// Returns the receiver of a topic: the name of this bridge, or the filter of a shared subscription at the remote
-    /// broker.
+    /// Returns the name of the subscriber that gets a topic from the remote broker: this bridge, or the filter of its shared
+    /// subscription.
     fn receiver_name(&self, topic: &str) -> Option<&str> {
         self.filters.iter().find_map(|text| match ParsedFilter::parse(text, None)? {
             parsed if !matches(parsed.filter(), topic) => None,
@@ -41,11 +41,11 @@ impl EchoListener {
 
     /// The hash under which a received message is registered if it is an echo.
     pub(crate) fn echo_hash(&self, message: &MessageRef<'_>) -> u64 {
-        fingerprint(self.receiver_name(message.topic).unwrap_or(&self.name), message)
+        message_fingerprint(self.receiver_name(message.topic).unwrap_or(&self.name), message)
     }
 }
 
-fn fingerprint(receiver: &str, message: &MessageRef<'_>) -> u64 {
+fn message_fingerprint(receiver: &str, message: &MessageRef<'_>) -> u64 {
     [receiver.as_bytes(), message.topic.as_bytes(), message.payload]
         .iter()
         .fold(0, |seed, part| xxh3_64_with_seed(part, seed))
@@ -53,22 +53,23 @@ fn fingerprint(receiver: &str, message: &MessageRef<'_>) -> u64 {
 
 /// A query by which a bridge asks a node which received messages are echoes. It also announces the bridge's subscriptions.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct EchoClaim {
+pub struct EchoQuery {
     pub broker: u64,
     pub listener: EchoListener,
     pub echoes: Vec<u64>,
 }
 
-impl EchoClaim {
-    /// Tells for each hash whether this node expected it, and consumes the match. `None` if the node has no sink for the
-    /// broker.
+impl EchoQuery {
+    /// Tells for each message hash whether this node has sent that message, and removes the matching entry. Returns `None`
+    /// if the node has no sink for the broker.
     pub fn answer(&self) -> Option<Vec<bool>> {
         let (echoes, now) = (ExpectedEchoes::for_broker(self.broker), Instant::now());
         let mut state = echoes.0.lock();
         state.expire(now);
         state.listeners.insert(self.listener.name.clone(), (self.listener.clone(), now));
         // `BROKERS` and this function hold one reference each, so any further reference belongs to a sink.
-        (Arc::strong_count(&echoes) > 2).then(|| self.echoes.iter().map(|echo| state.take(*echo)).collect())
+        (Arc::strong_count(&echoes) > 2)
+            .then(|| self.echoes.iter().map(|echo| state.take_expected_echo(*echo)).collect())
     }
 }
 
@@ -77,7 +78,7 @@ pub(crate) struct ExpectedEchoes(Mutex<State>);
 
 struct State {
     listeners: BTreeMap<String, (EchoListener, Instant)>,
-    /// The number of expected copies of each message hash, for the previous and the current period.
+    /// The number of expected echoes for each message hash, in the previous and the current expiry `PERIOD`.
     periods: [HashMap<u64, u32>; 2],
     period_began: Instant,
 }
@@ -94,15 +95,15 @@ impl ExpectedEchoes {
         all.entry(broker).or_insert_with(|| Arc::new(ExpectedEchoes(Mutex::new(new())))).clone()
     }
 
-    /// Registers the messages as expected echoes for each receiver except `no_local`. Returns each message index with its
-    /// hash.
-    pub fn expect(&self, messages: &[Message], no_local: Option<&str>) -> Vec<(usize, u64)> {
+    /// Records that the messages may come back (as echoes) to each subscribed bridge except `no_local`. Returns the index
+    /// and the hash of each such message.
+    pub fn register_expected(&self, messages: &[Message], no_local: Option<&str>) -> Vec<(usize, u64)> {
         let (mut state, mut expected) = (self.0.lock(), Vec::new());
         state.expire(Instant::now());
         for (at, message) in messages.iter().map(Message::view).enumerate() {
             let receivers = state.listeners.values().filter_map(|(listener, _)| listener.receiver_name(message.topic));
             let receivers: BTreeSet<_> = receivers.filter(|receiver| Some(*receiver) != no_local).collect();
-            expected.extend(receivers.into_iter().map(|receiver| (at, fingerprint(receiver, &message))));
+            expected.extend(receivers.into_iter().map(|receiver| (at, message_fingerprint(receiver, &message))));
         }
         expected.iter().for_each(|(_, echo)| *state.periods[1].entry(*echo).or_default() += 1);
         expected
@@ -117,13 +118,13 @@ impl ExpectedEchoes {
             .map(Message::view)
             .enumerate()
             .filter(|(_, message)| listener.receiver_name(message.topic) == Some(name));
-        own.map(|(at, message)| (at, fingerprint(name, &message))).collect()
+        own.map(|(at, message)| (at, message_fingerprint(name, &message))).collect()
     }
 
     pub fn cancel_expected(&self, echoes: impl Iterator<Item = u64>) {
         let mut state = self.0.lock();
         for echo in echoes {
-            state.take(echo);
+            state.take_expected_echo(echo);
         }
     }
 }
@@ -140,7 +141,7 @@ impl State {
         }
     }
 
-    fn take(&mut self, echo: u64) -> bool {
+    fn take_expected_echo(&mut self, echo: u64) -> bool {
         self.periods.iter_mut().any(|period| {
             let copies = period.remove(&echo).unwrap_or(0);
             period.extend((copies > 1).then(|| (echo, copies - 1)));
@@ -171,15 +172,15 @@ mod tests {
         let claims = [("own", "t"), ("plain", "#"), ("a", "$share/g/t"), ("b", "$share/g/t"), ("other", "u")].map(
             |(name, filter)| {
                 let listener = EchoListener { name: name.into(), filters: vec![filter.into()] };
-                EchoClaim { broker: 1, echoes: vec![listener.echo_hash(&message); 3], listener }
+                EchoQuery { broker: 1, echoes: vec![listener.echo_hash(&message); 3], listener }
             },
         );
         let claimed = || claims.each_ref().map(|claim| Some(claim.answer()?.into_iter().filter(|it| *it).count()));
         assert_eq!(claimed(), [None; 5]);
         let (echoes, twice) = (ExpectedEchoes::for_broker(1), vec![message.to_message(); 2]);
-        echoes.expect(&twice, Some("own"));
+        echoes.register_expected(&twice, Some("own"));
         assert_eq!(claimed(), [0, 2, 2, 0, 0].map(Some));
-        echoes.expect(&twice, None);
+        echoes.register_expected(&twice, None);
         echoes.0.lock().expire(Instant::now() + 2 * PERIOD);
         assert_eq!(claimed(), [Some(0); 5]);
     }

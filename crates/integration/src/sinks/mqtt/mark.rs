@@ -5,11 +5,11 @@ use broker::routing::linked;
 use mqtt::{MessageRef, Properties, Property};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// The client id that EMQ X 4.4 uses, and the version of the marker format. Two hashes of 16 hexadecimal digits are
-/// appended.
+/// The start of the publisher name: the client id that EMQ X 4.4 uses, and the version of the marker format. Two hashes of
+/// 16 hexadecimal digits follow.
 const PREFIX: &str = "bridge\u{0}1";
-/// A user property that keeps cluster links from fetching a pushed message back (ADR 0044). Its value is a hash of topic and
-/// payload, because applications may copy the properties of a request into their response.
+/// A user property that keeps a cluster link from fetching back a message that this cluster has sent (ADR 0044). Its value
+/// is a hash of topic and payload, because applications may copy a request's properties into their response.
 const LINK_PROPERTY: &str = "flockmq-link";
 
 /// Returns the publisher name, with the marker, for a bridged message. `topic` is its topic at the remote broker.
@@ -19,7 +19,7 @@ pub fn marked_publisher(broker: u64, bridge: &str, topic: &str) -> String {
 
 /// True if forwarding a message could cause a loop: it would leave through the bridge that brought it, or return to its
 /// broker with the same topic. A message from a cluster link is never forwarded.
-pub fn would_return(message: &MessageRef<'_>, broker: u64, bridge: Option<&str>, topic: &str) -> bool {
+pub fn would_cause_loop(message: &MessageRef<'_>, broker: u64, bridge: Option<&str>, topic: &str) -> bool {
     let is = |digits: &[u8], text| digits == format!("{:016x}", hash(broker, text)).as_bytes();
     let mark = message.publisher.strip_prefix(PREFIX.as_bytes()).and_then(|mark| mark.split_at_checked(16));
     message.publisher == linked::PUBLISHER
@@ -29,7 +29,7 @@ pub fn would_return(message: &MessageRef<'_>, broker: u64, bridge: Option<&str>,
 pub fn encode_with_link_property(message: &MessageRef<'_>, out: &mut Vec<u8>) {
     let mut list = message.properties.raw().to_vec();
     Property::User((LINK_PROPERTY, &digest(message))).write(&mut list);
-    MessageRef { properties: Properties::trusted(&list), ..*message }.encode(out);
+    MessageRef { properties: Properties::from_trusted_bytes(&list), ..*message }.encode(out);
 }
 
 pub fn has_link_property(message: &MessageRef<'_>) -> bool {

@@ -14,17 +14,17 @@ use pipeline::order_key;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-/// Extra wait for the echoes of a broker that is known to return them, because it may have to read them from disk.
+/// Extra wait for echoes (own messages sent back) from a broker that returns them, as it may read them from disk.
 const GRACE: Duration = Duration::from_millis(500);
 /// Maximum time to wait until the broker has sent all its pending messages.
 const DRAIN_LIMIT: Duration = Duration::from_secs(15);
-/// Time after each check during which echoes are not tracked for a broker that returns none. This saves pings.
+/// Pause in echo tracking after each check, for a broker that does not send own messages back. The pause saves pings.
 const REST: Duration = Duration::from_secs(1);
-/// Maximum number of consecutive checks with a missing echo that are tolerated, for example because an ACL drops a topic.
+/// Maximum number of consecutive checks in which an echo may be missing before the broker counts as returning none.
 const CREDIT_MAX: u32 = 32;
 /// Number of distinct messages that must return in a row before a broker without echoes is reclassified as echoing.
 const RETURNS_MIN: usize = 8;
-/// Maximum number of distinct messages tracked in one check. The echoes of further messages are delivered as duplicates.
+/// Maximum number of distinct sent messages tracked at a time. Further messages that come back arrive as duplicates.
 const ROUND_MAX: usize = 200_000;
 /// Maximum number of topics that are tracked individually, and the time until a topic with a missing echo is tracked again.
 const TOPICS_MAX: usize = 10_000;
@@ -38,13 +38,13 @@ pub(crate) struct OwnEchoes {
 
 #[derive(Default)]
 struct State {
-    /// The expected echoes: for the running check (`due`), for the next check (`sent`), and for unacknowledged messages.
+    /// Sent messages that the current check expects back. `sent` is for the next check; `in_flight` is unacknowledged.
     due: EchoCounts,
     sent: EchoCounts,
     in_flight: EchoCounts,
     broker: EchoBehaviour,
-    /// The topics whose echoes have returned on this connection, and the topics without echoes, which the broker's ACL may
-    /// drop.
+    /// The hashes of the topics whose messages have come back on this connection. `missing` has the topics whose messages
+    /// have not, perhaps because the broker's ACL drops them.
     returning: HashSet<u32>,
     missing: HashMap<u32, Instant>,
 }
@@ -56,7 +56,7 @@ enum EchoBehaviour {
     Unknown,
     /// The broker returns echoes. Each echo increases `credit`, and each check with a missing echo decreases it.
     Echoing { credit: u32 },
-    /// The broker returns no echoes. `returned` has the messages that have come back anyway since the last missing echo.
+    /// The broker sends no own messages back. `returned` has those that came back anyway, since the last that did not.
     Silent { returned: HashSet<u64>, rests_until: Instant },
 }
 
@@ -77,11 +77,11 @@ fn topic_hash(echo: u64) -> u32 {
 }
 
 impl OwnEchoes {
-    pub(super) fn expect(&self, echoes: impl FnOnce() -> Vec<(usize, u64)>) -> InFlightEchoes<'_> {
+    pub(super) fn register_expected(&self, echoes: impl FnOnce() -> Vec<(usize, u64)>) -> InFlightEchoes<'_> {
         let rests = matches!(self.state.lock().broker, EchoBehaviour::Silent { rests_until, .. } if Instant::now() < rests_until);
         let mut echoes = if rests { Vec::new() } else { echoes() };
         let mut state = self.state.lock();
-        echoes.retain(|(_, echo)| state.may_return(topic_hash(*echo)));
+        echoes.retain(|(_, echo)| state.expects_echo_for_topic(topic_hash(*echo)));
         echoes.iter().for_each(|(_, echo)| state.in_flight.add(*echo));
         InFlightEchoes(self, echoes)
     }
@@ -109,7 +109,7 @@ impl OwnEchoes {
     }
 
     /// Whether the broker returns the messages of this connection. `None` while that is not known yet.
-    pub fn broker_echoes(&self) -> Option<bool> {
+    pub fn returns_own_messages(&self) -> Option<bool> {
         let state = self.state.lock();
         match state.broker {
             EchoBehaviour::Unknown => (!state.missing.is_empty()).then_some(false),
@@ -123,15 +123,15 @@ impl OwnEchoes {
         let rounds = async {
             loop {
                 self.has_sent.notified().await;
-                self.state.lock().begin_round();
-                if self.broker_echoes() == Some(true) {
+                self.state.lock().begin_echo_check();
+                if self.returns_own_messages() == Some(true) {
                     sleep(GRACE).await;
                 }
                 let is_waiting = !self.state.lock().due.0.is_empty();
                 if is_waiting {
                     let _ = timeout(DRAIN_LIMIT, client.wait_drained()).await;
                 }
-                self.state.lock().end_round(Instant::now());
+                self.state.lock().end_echo_check(Instant::now());
             }
         };
         // The broker may have other settings on the next connection.
@@ -149,11 +149,11 @@ impl OwnEchoes {
 }
 
 impl State {
-    fn begin_round(&mut self) {
+    fn begin_echo_check(&mut self) {
         self.due = std::mem::take(&mut self.sent);
     }
 
-    fn may_return(&self, topic: u32) -> bool {
+    fn expects_echo_for_topic(&self, topic: u32) -> bool {
         self.missing.get(&topic).is_none_or(|since| match self.broker {
             EchoBehaviour::Unknown => false,
             EchoBehaviour::Echoing { .. } => since.elapsed() >= RETRY_TOPIC,
@@ -161,9 +161,9 @@ impl State {
         })
     }
 
-    /// Ends a check. A topic that never returned is blamed alone, unless it is the second such topic and no topic has
-    /// returned.
-    fn end_round(&mut self, now: Instant) {
+    /// Ends a check for missing echoes. If a topic has never returned an echo, only that topic is marked as having none. But
+    /// with two such topics and no returning topic, the missing echoes count against the whole broker.
+    fn end_echo_check(&mut self, now: Instant) {
         let mut blames_broker = false;
         for topic in std::mem::take(&mut self.due).0.into_keys().map(topic_hash) {
             let is_alone = !self.returning.contains(&topic) && self.missing.len() < TOPICS_MAX;
@@ -194,7 +194,7 @@ impl EchoCounts {
 }
 
 impl InFlightEchoes<'_> {
-    /// Moves the echoes of the messages that the broker has accepted to the next check.
+    /// Passes the messages that the broker has accepted on to the next check, which expects their echoes.
     pub fn finish(mut self, is_taken: impl Fn(usize) -> bool) {
         let mut state = self.0.state.lock();
         for (at, echo) in self.1.drain(..) {
@@ -221,10 +221,10 @@ mod tests {
 
     /// Sends a message, and returns whether an equal one within its round is dropped.
     fn round(own: &OwnEchoes, echo: u64, comes_back: bool) -> bool {
-        own.expect(|| vec![(0, echo)]).finish(|_| true);
-        own.state.lock().begin_round();
+        own.register_expected(|| vec![(0, echo)]).finish(|_| true);
+        own.state.lock().begin_echo_check();
         let is_dropped = comes_back && own.take_if_echo(echo);
-        own.state.lock().end_round(Instant::now() - REST);
+        own.state.lock().end_echo_check(Instant::now() - REST);
         is_dropped
     }
 
@@ -233,8 +233,8 @@ mod tests {
         let own = OwnEchoes::default();
         assert_eq!([round(&own, 1, true), own.take_if_echo(1)], [true, false]);
         assert_eq!([round(&own, 2, false), own.take_if_echo(2), round(&own, 3, true)], [false, false, true]);
-        own.expect(|| vec![(0, 4)]).finish(|_| false);
-        drop(own.expect(|| vec![(0, 5)]));
+        own.register_expected(|| vec![(0, 4)]).finish(|_| false);
+        drop(own.register_expected(|| vec![(0, 5)]));
         assert_eq!([own.take_if_echo(4), own.take_if_echo(5)], [false; 2]);
     }
 
@@ -243,7 +243,7 @@ mod tests {
         let own = OwnEchoes::default();
         [0, 1 << 32].into_iter().for_each(|echo| _ = round(&own, echo, false));
         assert!((0..100).all(|number| !round(&own, number % 2, true)));
-        assert_eq!(own.broker_echoes(), Some(false));
+        assert_eq!(own.returns_own_messages(), Some(false));
         assert!((2..8).all(|number| !round(&own, number, true)));
         assert!(round(&own, 8, true));
     }
@@ -252,7 +252,7 @@ mod tests {
     fn a_topic_that_never_returns_says_nothing_about_the_others() {
         let (own, denied) = (OwnEchoes::default(), 1 << 32);
         round(&own, denied, false);
-        assert_eq!((own.broker_echoes(), round(&own, denied, true)), (Some(false), false));
+        assert_eq!((own.returns_own_messages(), round(&own, denied, true)), (Some(false), false));
         for number in 0..100 {
             assert!(round(&own, number % 2, true));
             (2..5).for_each(|topic| _ = round(&own, (topic << 32) + number, false));

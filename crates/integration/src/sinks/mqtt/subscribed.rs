@@ -19,7 +19,7 @@ pub(crate) struct RemoteFilterFile {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Content {
+struct SavedFilters {
     format: u32,
     filters: BTreeSet<String>,
 }
@@ -30,7 +30,7 @@ impl RemoteFilterFile {
         let file = format!("remote_subscriptions/{:016x}.json", xxh3_64(name.as_bytes()));
         let path = node.settings().node.data_dir.join(file);
         let copy = path.clone();
-        let read = spawn_blocking(|| serde_json::from_slice::<Content>(&fs::read(copy).ok()?).ok());
+        let read = spawn_blocking(|| serde_json::from_slice::<SavedFilters>(&fs::read(copy).ok()?).ok());
         let content = read.await.ok().flatten().filter(|content| content.format == FORMAT);
         let mut subscribed = RemoteFilterFile { path, filters: content.map(|it| it.filters).unwrap_or_default() };
         subscribed.store(subscribed.filters.iter().chain(wanted.keys()).cloned().collect()).await;
@@ -60,7 +60,7 @@ impl RemoteFilterFile {
         let (path, draft) = (self.path.clone(), self.path.with_extension("new"));
         let write = move || {
             path.parent().map(fs::create_dir_all).transpose()?;
-            fs::write(&draft, serde_json::to_vec(&Content { format: FORMAT, filters })?)?;
+            fs::write(&draft, serde_json::to_vec(&SavedFilters { format: FORMAT, filters })?)?;
             fs::rename(draft, path)
         };
         if let Ok(Err(why)) = spawn_blocking(write).await {

@@ -35,7 +35,7 @@ impl Address {
     }
 
     /// Builds the connection settings for the broker, and reads the TLS files.
-    pub fn server(&self, mut tls: Option<BackEndTls>, retry_interval: Duration) -> Result<Server, String> {
+    pub fn server_settings(&self, mut tls: Option<BackEndTls>, retry_interval: Duration) -> Result<Server, String> {
         let is_missing_example =
             |file: &mut PathBuf| EXAMPLE_FILES.iter().any(|example| file.ends_with(example)) && !file.exists();
         if let Some(tls) = &mut tls {

@@ -124,7 +124,7 @@ impl Directory {
     }
 
     fn put(&self, object: Object) -> io::Result<Outcome> {
-        let (unfinished, path) = (self.unfinished_path()?, self.path.join(&object.name));
+        let (unfinished, path) = (self.new_temporary_path()?, self.path.join(&object.name));
         let folder = path.parent().unwrap_or(&self.path);
         if let Err(why) = create_folder(folder) {
             use io::ErrorKind::{AlreadyExists, InvalidFilename, NotADirectory};
@@ -148,7 +148,7 @@ impl Directory {
     }
 
     /// Returns a temporary path for a new file, and removes unfinished files that crashes have left.
-    fn unfinished_path(&self) -> io::Result<PathBuf> {
+    fn new_temporary_path(&self) -> io::Result<PathBuf> {
         let folder = self.path.join(UNFINISHED);
         create_folder(&folder)?;
         let age = |entry: &fs::DirEntry| entry.metadata().ok()?.modified().ok()?.elapsed().ok();

@@ -22,7 +22,7 @@ pub(super) struct RabbitEncoder {
 impl RabbitEncoder {
     pub fn new(params: &Params) -> Result<RabbitEncoder, String> {
         let (exchange, routing_key) = (params.text("exchange"), params.text("routing_key"));
-        if exchange.contains("${") || !is_name(exchange) {
+        if exchange.contains("${") || !is_valid_amqp_name(exchange) {
             return Err(format!(
                 "exchange must have up to {NAME_BYTES_MAX} bytes, without placeholders and control characters"
             ));
@@ -51,7 +51,7 @@ impl RabbitEncoder {
             Ok(key) if key.starts_with('$') && self.key_begins_with_value => {
                 Err("a value would begin the routing key with \"$\"".into())
             }
-            Ok(key) if is_name(key) && !key.contains("..") => Ok(()),
+            Ok(key) if is_valid_amqp_name(key) && !key.contains("..") => Ok(()),
             _ => Err(format!(
                 "the routing key must be up to {NAME_BYTES_MAX} bytes of UTF-8, without \"..\" and control characters"
             )),
@@ -59,7 +59,7 @@ impl RabbitEncoder {
     }
 }
 
-fn is_name(text: &str) -> bool {
+fn is_valid_amqp_name(text: &str) -> bool {
     text.len() <= NAME_BYTES_MAX && !text.contains(char::is_control)
 }
 

@@ -11,8 +11,8 @@ use super::message::PublishRecord;
 use crate::delivery::{BoxFuture, KeyOrdering, Outcome, ProbeResult, Record, Sink, SinkLimits};
 use crate::sinks::data::FOREIGN;
 
-/// Time after a refusal during which each order key has only one message in flight, as a full queue could otherwise reorder
-/// them.
+/// Time after RabbitMQ has refused a message during which each order key has only one message in flight. Otherwise a full
+/// queue could reorder the messages of a key.
 const ONE_BY_ONE_FOR: Duration = Duration::from_secs(15);
 
 pub(super) struct RabbitSink {
@@ -48,7 +48,7 @@ impl RabbitSink {
         match self.client.publish(any.exchange, &messages).await {
             Ok(confirms) => {
                 for ((index, publish), confirm) in chosen.iter().zip(confirms) {
-                    outcomes[*index] = self.outcome(publish, confirm);
+                    outcomes[*index] = self.outcome_for_confirm(publish, confirm);
                 }
             }
             Err(Error::Connection(why)) => outcomes.fill(Outcome::Retry(why)),
@@ -61,7 +61,7 @@ impl RabbitSink {
         outcomes
     }
 
-    fn outcome(&self, publish: &PublishRecord<'_>, confirm: Confirm) -> Outcome {
+    fn outcome_for_confirm(&self, publish: &PublishRecord<'_>, confirm: Confirm) -> Outcome {
         let (exchange, key) = (publish.exchange.name, publish.message.routing_key);
         let unroutable = || format!("RabbitMQ: 312 NO_ROUTE - the exchange {exchange:?} has no queue for {key:?}");
         let repeated = match confirm {

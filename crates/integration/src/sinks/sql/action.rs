@@ -71,7 +71,7 @@ impl<T: SqlDatabase> Encoder for SqlEncoder<T> {
             record.write_part_with(|out| match source {
                 ParameterSource::Value(place) => {
                     let value = values.next().transpose().map_err(|fault| fault.to_string())?;
-                    self.write(&value.unwrap_or_default(), *place, out);
+                    self.write_parameter(&value.unwrap_or_default(), *place, out);
                     Ok(())
                 }
                 ParameterSource::Text(template) => {
@@ -89,14 +89,14 @@ impl<T: SqlDatabase> Encoder for SqlEncoder<T> {
     fn sink(&self, resource: Arc<dyn Sink>) -> Arc<dyn Sink> {
         match (&*resource as &dyn Any).downcast_ref::<SqlSink<T>>() {
             Some(sink) => Arc::new(sink.for_action(self.latest.clone())),
-            // The resource could not be opened.
+            // Keeps the placeholder sink of a resource that could not be opened.
             None => resource,
         }
     }
 }
 
 impl<T> SqlEncoder<T> {
-    fn write(&self, value: &Value<'_>, place: ParameterPosition, out: &mut Vec<u8>) {
+    fn write_parameter(&self, value: &Value<'_>, place: ParameterPosition, out: &mut Vec<u8>) {
         let kind = match (value, place) {
             (Value::Null, _) => ParameterKind::Null,
             (Value::Missing, _) if self.is_missing_null => ParameterKind::Null,

@@ -3,8 +3,8 @@
 //! A ClickHouse `INSERT` takes no parameters, so values are escaped: as `JSONEachRow`, or as `Values` if the row has
 //! expressions.
 //!
-//! A table may skip an insert that equals an earlier insert. A token from the record ids limits that to real retries (ADR
-//! 0068).
+//! ClickHouse may deduplicate an insert that equals an earlier insert. A deduplication token made from the record ids limits
+//! that to real retries (ADR 0068).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -98,14 +98,14 @@ impl SqlDatabase for ClickHouse {
         let is_old = self.found_old.lock().is_some_and(|at| at.elapsed() < OLD_SERVER_TIME);
         if !is_old {
             let reply = self.post(&self.target, with_deduplication_token(rows, &body)).await?;
-            if !may_be_old_server(&reply) {
+            if !may_lack_dedup_tokens(&reply) {
                 return self.check_reply(&reply, "").map(|()| rows.count());
             }
         }
         let reply = self.post(&format!("{}&insert_deduplicate=0", self.target), body).await?;
-        // The server counts as old only if the insert without a token gets past the error. A faulty statement fails in both
-        // forms.
-        if !is_old && !may_be_old_server(&reply) {
+        // The server counts as too old for deduplication tokens only if the error disappears without the token. A faulty
+        // statement fails with and without it.
+        if !is_old && !may_lack_dedup_tokens(&reply) {
             *self.found_old.lock() = Some(Instant::now());
         }
         self.check_reply(&reply, "").map(|()| rows.count())
@@ -138,7 +138,7 @@ impl ClickHouse {
     }
 }
 
-fn may_be_old_server(reply: &Reply) -> bool {
+fn may_lack_dedup_tokens(reply: &Reply) -> bool {
     parse_error_code(&reply.body).is_some_and(|code| OF_OLD_SERVER.contains(&code))
 }
 

@@ -16,17 +16,17 @@ use crate::sinks::witness::LastDelivered;
 pub(super) struct RowProbe {
     witness: LastDelivered,
     is_tested: AtomicBool,
-    /// Whether the server refuses a repeated row even when it is healthy, for example by a trigger against outdated
-    /// readings.
+    /// Whether probing is useless, because even a healthy server refuses a repeated row, for example by a trigger that
+    /// rejects outdated readings.
     is_useless: AtomicBool,
 }
 
 impl RowProbe {
-    /// Remembers a row that the server has just accepted. The first row is probed at once, to test that a healthy server
-    /// passes.
+    /// Remembers a row that the server has just accepted, for later probes. With the first row, a probe runs at once, to
+    /// learn whether a healthy server accepts a repeated row.
     pub async fn remember_row<T: SqlDatabase>(&self, target: &T, latest: &CurrentStatement, data: &[u8]) {
         self.witness.remember(data);
-        if self.trial_row::<T>(latest).is_some() && !self.is_tested.swap(true, Ordering::Relaxed) {
+        if self.row_for_probe::<T>(latest).is_some() && !self.is_tested.swap(true, Ordering::Relaxed) {
             // Boxing keeps the state of a second write out of the future of each batch.
             let class = Box::pin(self.run(target, latest)).await.err().map(|error| error.class);
             let is_useless = !matches!(
@@ -38,7 +38,7 @@ impl RowProbe {
     }
 
     /// The record to write in a probe, if there is one and the server can roll it back.
-    pub fn trial_row<T: SqlDatabase>(&self, latest: &CurrentStatement) -> Option<Vec<u8>> {
+    pub fn row_for_probe<T: SqlDatabase>(&self, latest: &CurrentStatement) -> Option<Vec<u8>> {
         // ClickHouse has no rollback, and a procedure may commit by itself.
         let first_word = latest.statement.split_whitespace().next();
         let has_rollback =
@@ -48,19 +48,19 @@ impl RowProbe {
 
     /// Runs the probe. If no row is available, the server only checks the statement.
     pub async fn run<T: SqlDatabase>(&self, target: &T, latest: &CurrentStatement) -> Result<ProbeResult, WriteError> {
-        let (data, new_id) = (self.trial_row::<T>(latest), RecordId::next(Clock::epoch()).to_string());
+        let (data, new_id) = (self.row_for_probe::<T>(latest), RecordId::next(Clock::epoch()).to_string());
         let stored = leading_rows(T::FORMAT, data.as_deref().into_iter());
         let mut rows = Rows::new(Statement(&latest.statement));
         rows.is_trial = true;
         for row in stored.iter().filter(|it| it.statement.0 == latest.statement).flat_map(Rows::iter_rows) {
-            // With its old id, the row would be skipped as a duplicate, and no `AFTER` trigger would run.
+            // The probe uses a new record id. With the old id the row would be skipped, and no `AFTER` trigger would run.
             let bytes = |at: usize| if latest.id_places.contains(&at) { new_id.as_bytes() } else { row[at].bytes };
             rows.push((0..row.len()).map(|at| Parameter { kind: row[at].kind, bytes: bytes(at) }));
         }
         match target.write(&rows).await {
             Ok(1..) => Ok(ProbeResult::Writes),
-            // A value error still passes: the row may violate a unique key, which is checked after privileges, locks and
-            // `BEFORE` triggers.
+            // An invalid-value error counts as success: the repeated row may violate a unique key, which the server checks
+            // only after privileges, locks and `BEFORE` triggers.
             Err(error) if error.class != ErrorClass::Value => Err(error),
             _ => Ok(ProbeResult::Answers),
         }

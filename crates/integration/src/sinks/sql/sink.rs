@@ -19,8 +19,8 @@ use crate::sinks::data::{FOREIGN, Format, PartReader};
 const SERIAL_TIME: Duration = Duration::from_secs(600);
 /// Maximum length of an error text, which could otherwise quote a whole payload.
 const CAUSE_CHARACTERS_MAX: usize = 400;
-/// The first two bytes of the last part of a ClickHouse record. The first is not a valid parameter kind, so that release 0.3
-/// ends the row there. The second is the format version: in version 1 the record id follows, and other versions are ignored.
+/// The two bytes that precede the record id in a ClickHouse record. The first is no valid parameter kind, so that release
+/// 0.3 stops reading the row there. The second is the format version; versions other than 1 are ignored.
 pub(super) const ID_HEAD: [u8; 2] = [0xff, 1];
 
 /// The connections to a database.
@@ -111,7 +111,7 @@ impl<T: SqlDatabase> SqlSink<T> {
             error.why.chars().take(CAUSE_CHARACTERS_MAX).map(|it| if it.is_control() { ' ' } else { it }).collect();
         match error.class {
             ErrorClass::Value => Outcome::BatchRejected(cause),
-            ErrorClass::Statement if self.is_corrected(rows.statement).await => {
+            ErrorClass::Statement if self.is_statement_corrected(rows.statement).await => {
                 Outcome::Rejected(format!("an earlier statement of the action fails: {cause}"))
             }
             ErrorClass::Conflict => {
@@ -124,7 +124,7 @@ impl<T: SqlDatabase> SqlSink<T> {
             ErrorClass::Statement | ErrorClass::Denied | ErrorClass::Timeout => Outcome::Blocked(cause),
             // Only a probe with a delivered row tells a bad row from a table that refuses all rows.
             ErrorClass::RowSecurity
-                if self.latest.as_ref().is_none_or(|latest| self.probe.trial_row::<T>(latest).is_none()) =>
+                if self.latest.as_ref().is_none_or(|latest| self.probe.row_for_probe::<T>(latest).is_none()) =>
             {
                 Outcome::Blocked(cause)
             }
@@ -134,9 +134,9 @@ impl<T: SqlDatabase> SqlSink<T> {
         }
     }
 
-    /// True if the action now has a different statement that the server accepts. Records with the old typo would block
-    /// forever.
-    async fn is_corrected(&self, failed: Statement<'_>) -> bool {
+    /// True if the action now has a different statement that the server accepts. Without this check, records with the old,
+    /// faulty statement would block the queue forever.
+    async fn is_statement_corrected(&self, failed: Statement<'_>) -> bool {
         match self.latest.as_ref().map(|latest| Statement(&latest.statement)) {
             Some(latest) if latest != failed => self.target.write(&Rows::new(latest)).await.is_ok(),
             _ => false,

@@ -40,7 +40,7 @@ pub(super) fn parse(sql: &str, dialect: Dialect) -> Result<ParsedSql, String> {
     let mut syntax = SqlTokens { tokens: tokenize(sql, dialect)?, dialect };
     while syntax.tokens.pop_if(|token| token.is_any_of(&[";"])).is_some() {}
     syntax.check()?;
-    let parameters: Vec<_> = (0..syntax.tokens.len()).filter_map(|at| syntax.parameter(at)).collect();
+    let parameters: Vec<_> = (0..syntax.tokens.len()).filter_map(|at| syntax.parameter_at(at)).collect();
     if parameters.len() > PARAMETERS_MAX {
         return Err(format!("the statement has more than {PARAMETERS_MAX} placeholders"));
     }
@@ -80,7 +80,7 @@ impl SqlTokens<'_> {
             if is_name {
                 return Err(format!("{text} stands for a name, but only values can come from placeholders"));
             }
-            if token.is_parameter() && self.is_joined(at) {
+            if token.is_parameter() && self.touches_adjacent_token(at) {
                 return Err(format!(
                     "{text} is a part of a name or a value; only a value in quotes can have parts, as in 'dev-${{clientid}}'"
                 ));
@@ -98,7 +98,7 @@ impl SqlTokens<'_> {
     }
 
     /// True if the token is directly attached to a word or another value, without a space.
-    fn is_joined(&self, at: usize) -> bool {
+    fn touches_adjacent_token(&self, at: usize) -> bool {
         let touch = |pair: &[Token]| !pair[1].is_spaced && pair.iter().all(|token| token.kind != TokenKind::Symbol);
         match self.tokens[at].kind {
             TokenKind::Placeholder => self.tokens[at - 1..].windows(2).take(2).any(touch),
@@ -107,7 +107,7 @@ impl SqlTokens<'_> {
         }
     }
 
-    fn parameter(&self, at: usize) -> Option<(String, ParameterPosition)> {
+    fn parameter_at(&self, at: usize) -> Option<(String, ParameterPosition)> {
         let (template, place) = match &self.tokens[at].kind {
             TokenKind::Placeholder => (self.tokens[at].text, ParameterPosition::Bare),
             TokenKind::Template(content) => (content.as_str(), ParameterPosition::Quoted),
@@ -161,7 +161,7 @@ impl SqlTokens<'_> {
         let can_repeat = match self.dialect {
             // One statement cannot update a row twice.
             Dialect::Postgresql => is_plain && !has(tail, "UPDATE"),
-            // `RETURNING` is not batched, because a result that is too long to be read must end in a rollback.
+            // A statement with `RETURNING` is not batched: if its result is too long to read, the write must be rolled back.
             Dialect::Mysql => is_plain && !has(tail, "RETURNING"),
             Dialect::ClickHouse => tail.is_empty(),
         };

@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use openssl::ssl::{Ssl, SslContext, SslMethod, SslOptions, SslStream};
 
-use crate::dtls::{Device, Event, Server};
+use crate::dtls::{AssociationInfo, Event, Server};
 use crate::tls::listener::{ListenerTls, ServerTls};
 use crate::tls::openssl_io::MemoryTransport;
-use crate::udp::Path;
+use crate::udp::UdpPath;
 
 pub const CCM8: &str = "PSK-AES128-CCM8";
 
-pub fn path(host: u8, port: u16) -> Path {
-    Path { remote: ([127, 0, 0, host], port).into(), local: None }
+pub fn path(host: u8, port: u16) -> UdpPath {
+    UdpPath { remote: ([127, 0, 0, host], port).into(), local: None }
 }
 
 pub struct Lab {
@@ -46,13 +46,13 @@ impl Lab {
     }
 
     /// Delivers a datagram, and returns the answers.
-    pub fn ask(&mut self, from: Path, datagram: &[u8]) -> Vec<u8> {
+    pub fn ask(&mut self, from: UdpPath, datagram: &[u8]) -> Vec<u8> {
         self.server.receive(&from, datagram, self.now);
         self.server.advance_handshakes(Some(&self.context), Duration::MAX, self.now);
         self.sent_to(from)
     }
 
-    pub fn sent_to(&mut self, path: Path) -> Vec<u8> {
+    pub fn sent_to(&mut self, path: UdpPath) -> Vec<u8> {
         let all = std::iter::from_fn(|| self.server.next_datagram()).filter(|(to, _)| *to == path);
         all.map(|(_, it)| it).inspect(|it| assert!(it.len() <= 1200)).collect::<Vec<_>>().concat()
     }
@@ -69,7 +69,7 @@ impl Lab {
         }
     }
 
-    pub fn connect(&mut self, client: &mut Client) -> Device {
+    pub fn connect(&mut self, client: &mut Client) -> AssociationInfo {
         self.rounds(client, 3);
         match self.events().pop() {
             Some(Event::Established(device, _)) if client.stream.ssl().is_init_finished() => device,
@@ -102,13 +102,13 @@ pub fn firmware(suite: &str, identity: &'static str) -> SslContext {
 
 pub struct Client {
     pub stream: SslStream<MemoryTransport>,
-    pub path: Path,
+    pub path: UdpPath,
     /// The reason why the last read returned nothing.
     pub error: String,
 }
 
 impl Client {
-    pub fn new(firmware: &SslContext, path: Path) -> Client {
+    pub fn new(firmware: &SslContext, path: UdpPath) -> Client {
         let mut ssl = Ssl::new(firmware).unwrap();
         ssl.set_connect_state();
         ssl.set_mtu(256).unwrap();

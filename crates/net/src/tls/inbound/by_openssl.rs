@@ -30,8 +30,8 @@ impl OpensslEngine {
         })
     }
 
-    /// Lends the buffers to the library for one call.
-    fn with_pipes<T>(&mut self, input: &[u8], output: &mut Vec<u8>, call: impl FnOnce(&mut Self) -> T) -> T {
+    /// Makes `input` and `output` available to OpenSSL for the duration of `call`.
+    fn with_io_buffers<T>(&mut self, input: &[u8], output: &mut Vec<u8>, call: impl FnOnce(&mut Self) -> T) -> T {
         // Clear this thread's error queue, or OpenSSL would report an old error as a failure of this connection.
         drop(ErrorStack::get());
         *self.stream.get_mut() = MemoryTransport { input: Cursor::new(input.to_vec()), output: std::mem::take(output) };
@@ -40,7 +40,7 @@ impl OpensslEngine {
         outcome
     }
 
-    /// Reads until the library stops, and returns the reason.
+    /// Reads plain text until OpenSSL needs more input or fails, and returns that reason.
     fn read_all(&mut self, text: &mut PlainTextSink<'_>) -> Error {
         if self.is_handshaking
             && let Err(error) = self.stream.do_handshake()
@@ -62,7 +62,7 @@ impl OpensslEngine {
 impl TlsEngine for OpensslEngine {
     fn receive(&mut self, input: &mut [u8], text: &mut PlainTextSink<'_>, output: &mut Vec<u8>) -> io::Result<bool> {
         self.idle_bytes += input.len();
-        let stop = self.with_pipes(input, output, |engine| engine.read_all(text));
+        let stop = self.with_io_buffers(input, output, |engine| engine.read_all(text));
         match stop.code() {
             ErrorCode::WANT_READ if self.idle_bytes > IDLE_BYTES_MAX => {
                 Err(invalid_data_error("too many records without data"))
@@ -74,11 +74,11 @@ impl TlsEngine for OpensslEngine {
     }
 
     fn send(&mut self, text: &[u8], output: &mut Vec<u8>) -> io::Result<()> {
-        self.with_pipes(&[], output, |engine| engine.stream.ssl_write(text)).map(drop).map_err(invalid_data_error)
+        self.with_io_buffers(&[], output, |engine| engine.stream.ssl_write(text)).map(drop).map_err(invalid_data_error)
     }
 
     fn close(&mut self, output: &mut Vec<u8>) {
-        let _ = self.with_pipes(&[], output, |engine| engine.stream.shutdown());
+        let _ = self.with_io_buffers(&[], output, |engine| engine.stream.shutdown());
     }
 
     fn is_handshaking(&self) -> bool {

@@ -34,7 +34,7 @@ impl RustlsEngine {
     }
 
     /// Processes all complete records. Returns the number of bytes consumed; `None` after close_notify.
-    fn process(
+    fn process_records(
         &mut self,
         input: &mut [u8],
         text: &mut PlainTextSink<'_>,
@@ -112,7 +112,7 @@ impl TlsEngine for RustlsEngine {
         } else {
             input
         };
-        let error = match self.process(input, text, output) {
+        let error = match self.process_records(input, text, output) {
             Ok(None) => return Ok(false),
             Ok(Some(used)) if input.len() - used > PARTIAL_BYTES_MAX => {
                 invalid_data_error("a handshake message is too long")

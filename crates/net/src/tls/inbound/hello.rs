@@ -10,7 +10,7 @@ const MAX_FRAGMENT_LENGTH: [u8; 2] = [0, 1];
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum ClientHelloKind {
     Incomplete,
-    /// A whole ClientHello, which rustls either serves properly or refuses.
+    /// A complete ClientHello, which rustls either handles correctly or refuses.
     Ordinary,
     /// A request for short records, a ClientHello in several records, or no TLS at all.
     Special,

@@ -41,8 +41,8 @@ pub(super) fn run(data_dir: &Path, catalog: &Catalog, inbox: &Receiver<JournalJo
     }
 }
 
-/// Waits for the next job. Frees memory only when idle, because that also unmaps the shards' free pages, which a busy node
-/// needs.
+/// Waits for the next job. Releases memory only when no job is waiting, because releasing also unmaps free pages that busy
+/// shards would need again.
 fn next_job(inbox: &Receiver<JournalJob>) -> Option<JournalJob> {
     inbox.recv_timeout(IDLE_AFTER).ok().or_else(|| {
         platform::allocator::release_free_memory();

@@ -12,7 +12,7 @@ use store::segments::{Catalog, Segments, format_1};
 use super::{DIR, checkpoints, create_backup_dir, random, recover, stamp};
 use crate::replica::imports;
 
-/// After a crash at any step the next call begins anew or completes it.
+/// Converts a journal of format 1 to format 2. After a crash, the next call restarts or completes the conversion.
 pub(super) fn convert_old_journal(data_dir: &Path) -> io::Result<()> {
     let dir = data_dir.join(DIR);
     let new = dir.with_extension("new");
@@ -36,8 +36,8 @@ pub(super) fn convert_old_journal(data_dir: &Path) -> io::Result<()> {
 fn convert(from: &Path, to: &Path) -> io::Result<()> {
     let mut conversion = Format1Converter::default();
     let is_torn = format_1::read(from, |number, record| conversion.add_record(number, record))?;
-    // The old release did not see the format 2 journal and has run with a new or restored log. Set that journal aside for
-    // import.
+    // After a downgrade, the old release has ignored the format 2 journal and run with a new or restored log. Set the format
+    // 2 journal aside for import.
     if conversion.differs_from(&recover(from, 1, || Ok(()))?.1) {
         imports::set_aside_for_import(from, Fork::default())?;
     }

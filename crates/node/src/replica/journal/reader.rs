@@ -11,8 +11,8 @@ use store::segments::Catalog;
 use crate::replica::message::{ReplicaMessage, ReplicaSender};
 
 const RETRY_AFTER: Duration = Duration::from_millis(200);
-/// Number of read attempts after which an I/O error (EIO) counts as damage. Other errors, such as too many open files, never
-/// do.
+/// Number of failed read attempts after which an I/O error (EIO) counts as file damage. Other errors, such as too many open
+/// files, never count as damage.
 const ATTEMPTS: u32 = 25;
 
 pub(super) fn run(catalog: &Catalog, inbox: Receiver<Effect>, tell: &ReplicaSender) {

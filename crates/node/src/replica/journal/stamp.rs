@@ -9,7 +9,8 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
-/// Returns whether the journal is a copy. False if there is no stamp file, or the file system has no creation times.
+/// Returns whether the journal was copied, for example from a backup. False if there is no stamp file, or the file system
+/// has no creation times.
 pub fn is_copy(journal: &Path) -> bool {
     let stamp = journal.with_extension("stamp");
     match (fs::read_to_string(&stamp), stamp_file_contents(&stamp, journal)) {

@@ -52,7 +52,7 @@ pub(super) struct JournalWriter {
     /// Bytes written since the last check of the free disk space.
     unseen_bytes: usize,
     stamp_at: Instant,
-    /// True once this process has synced the journal. `has_appended` is true once it has appended after that.
+    /// True once this process has synced the journal. `has_appended` is true if a record was appended after that first sync.
     has_synced: bool,
     has_appended: bool,
 }
@@ -173,8 +173,8 @@ impl JournalWriter {
         self.retry_until_written(Segments::sync);
         self.has_synced = true;
         (others.replica)(ReplicaMessage::Synced(address));
-        // Renew the stamp only after an append that follows a sync: a replica that started from a copy has its new id on
-        // disk by then.
+        // Rewrite the stamp file (which detects copied journals) only after an append that follows a sync. Only then is the
+        // new id of a replica that started from a copied journal on disk.
         if self.has_appended && Instant::now() >= self.stamp_at {
             self.stamp_at = Instant::now() + STAMP_EVERY;
             // Ignore errors: without a stamp file, the other nodes can still detect a copy.

@@ -12,9 +12,10 @@ use crate::shard::output::ConnectionOutput;
 const SPARES_MAX: usize = 256;
 const SPARE_BYTES_MAX: usize = 64 << 10;
 
-/// Flag bit in the tickets that hold back a connection's output. The state machine's own tickets count from 1 and lack it.
+/// Flag bit that marks a ticket (wait id) as one that holds back a connection's output. The broker's tickets count from 1
+/// and never have this bit.
 const HOLD: u64 = 1 << 63;
-/// The sequence number of output holds wraps around at this value.
+/// The sequence number of the waits that hold back an output wraps around at this value.
 const HOLDS_MAX: u32 = (1 << 31) - 1;
 
 impl ShardEffects {
@@ -43,7 +44,8 @@ impl ShardEffects {
         self.notes.push(ShardNotification::Routes { extent, ticket });
     }
 
-    /// Releases the output that `ticket` holds back. Returns false if the ticket belongs to the state machine instead.
+    /// Ends the wait `ticket` and lets the output that it held back be sent. Returns false if the ticket belongs to the
+    /// broker.
     pub(in crate::shard) fn release_output(&mut self, ticket: Ticket) -> bool {
         if ticket.0 & HOLD == 0 {
             return false;

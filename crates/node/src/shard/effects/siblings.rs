@@ -10,8 +10,8 @@ use crate::shard::message::{ShardHandle, ShardMessage};
 
 /// Maximum bytes of frames that wait for a sibling shard. Further frames are dropped and counted.
 const SIBLING_BYTES_MAX: usize = 64 << 20;
-/// Publishers are paused while more bytes than this are queued for a sibling shard, which handles all of them in one
-/// iteration.
+/// Publishers are paused while more bytes than this are queued for a sibling shard, because that shard handles its whole
+/// queue in one loop iteration.
 const SIBLING_BYTES_MANY: usize = 8 << 20;
 /// Maximum number of received batch buffers that are kept for outgoing batches. The next constant limits their size.
 const SPARE_BATCHES_MAX: usize = 4;
@@ -19,7 +19,7 @@ const SPARE_BATCH_BYTES_MAX: usize = 256 << 10;
 
 impl ShardEffects {
     /// Clears `siblings_are_behind` if all sibling shards have caught up.
-    pub(in crate::shard) fn check_siblings(&mut self) {
+    pub(in crate::shard) fn update_sibling_backpressure(&mut self) {
         let is_behind = |shard: &ShardHandle| shard.sender.bytes_waiting() > SIBLING_BYTES_MANY;
         self.siblings_are_behind = self.siblings_are_behind && self.siblings.iter().any(is_behind);
     }
@@ -141,10 +141,10 @@ mod tests {
         }
         assert!(sent <= 10, "{sent} MB in one turn");
         fx.send_frames();
-        fx.check_siblings();
+        fx.update_sibling_backpressure();
         assert!(!fx.accepts_client_messages());
         shards[1].inbox.take(&mut Vec::new());
-        fx.check_siblings();
+        fx.update_sibling_backpressure();
         assert!(fx.accepts_client_messages() && fx.traffic.dropped == 0);
         thread.stop();
     }

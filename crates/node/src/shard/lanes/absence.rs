@@ -43,8 +43,8 @@ impl Lanes {
     pub(super) fn make_room_while_disconnected(&mut self, at: usize, frame: [&[u8]; 2]) {
         let lane = &mut self.lanes[at];
         let (peer, mut dropped) = (lane.peer, 0);
-        // Routes may still pick group members on a peer that has just gone down; redirect these. `frame[0]` lists the picked
-        // members.
+        // Routing may still choose shared group members on a peer that has just gone down. Redirect such messages to other
+        // members. `frame[0]` lists the chosen members.
         if lane.absence.is_some() && frame_has_picks(frame[0]) {
             self.orphans.push((peer, frame.concat()));
         }
@@ -60,7 +60,7 @@ impl Lanes {
     /// `run` is older than the known incarnation.
     pub(super) fn set_peer_incarnation(&mut self, at: usize, run: Incarnation) -> bool {
         let lane = &mut self.lanes[at];
-        let (peer, kept) = (lane.peer, lane.kept_messages());
+        let (peer, kept) = (lane.peer, lane.queued_for_unreachable_peer());
         let order = lane.lane.update_peer_incarnation(run);
         if order == Ordering::Greater {
             lane.wire = None;
@@ -69,12 +69,12 @@ impl Lanes {
         order != Ordering::Less
     }
 
-    pub fn has_orphans(&self) -> bool {
+    pub fn has_group_frames_to_redirect(&self) -> bool {
         !self.orphans.is_empty()
     }
 
     /// Takes the unacknowledged frames for shared group members on peers that are down.
-    pub fn take_orphans(&mut self) -> Vec<(Destination, Vec<u8>)> {
+    pub fn take_group_frames_to_redirect(&mut self) -> Vec<(Destination, Vec<u8>)> {
         std::mem::take(&mut self.orphans)
     }
 
@@ -85,9 +85,9 @@ impl Lanes {
         self.dropped.recent.add(name, reason, count);
     }
 
-    /// Counts the messages that are still queued for silent peers as dropped, when this node stops.
+    /// Counts the messages that are still queued for unreachable peers as dropped. Called when this node stops.
     pub fn count_queued_as_dropped(&mut self) {
-        let kept: Vec<_> = self.lanes.iter().map(|(_, lane)| (lane.peer, lane.kept_messages())).collect();
+        let kept: Vec<_> = self.lanes.iter().map(|(_, lane)| (lane.peer, lane.queued_for_unreachable_peer())).collect();
         kept.into_iter().for_each(|(peer, count)| self.count_dropped(peer, DropReason::NodeStopped, count));
     }
 
@@ -103,8 +103,9 @@ impl Lanes {
 }
 
 impl DataLane {
-    /// The number of messages that wait for sessions of a silent peer. QoS 1 messages of shared groups go to other members.
-    pub(super) fn kept_messages(&self) -> u64 {
+    /// Returns the number of messages queued for an unreachable peer, except QoS 1 messages of shared groups, which are
+    /// redirected.
+    pub(super) fn queued_for_unreachable_peer(&self) -> u64 {
         if self.absence != Some(AbsenceReason::OutOfReach) {
             return 0;
         }

@@ -23,7 +23,7 @@ pub(super) struct DataLane {
     pub lane: Lane,
     /// The name of the peer of an outgoing lane, for alarms.
     pub name: String,
-    /// The kind of absence while the peer of an outgoing lane is down; otherwise `None`.
+    /// The reason why the peer of an outgoing lane is down; `None` while the peer is up.
     pub absence: Option<AbsenceReason>,
     pub wire: Option<Wire>,
     pub reader: LaneReader,
@@ -43,14 +43,14 @@ pub(super) struct DataLane {
 impl DataLane {
     /// Samples the last queued frame for the lag measurement, unless an earlier sample is still unacknowledged.
     pub fn update_lag_sample(&mut self, now: cluster::Now) {
-        if self.mark.is_none_or(|(frame, _)| self.lane.finished_frames() >= frame) {
-            self.mark = (self.lane.backlog() > 0).then(|| (self.lane.stats().pushed, now));
+        if self.mark.is_none_or(|(frame, _)| self.lane.acked_or_dropped_frames() >= frame) {
+            self.mark = (self.lane.unacknowledged_bytes() > 0).then(|| (self.lane.stats().pushed, now));
         }
     }
 
     /// Returns how many milliseconds the sampled frame has been waiting for its acknowledgement.
     pub fn lag_ms(&self, now: cluster::Now) -> u64 {
-        let waiting = self.mark.filter(|(frame, _)| self.lane.finished_frames() < *frame);
+        let waiting = self.mark.filter(|(frame, _)| self.lane.acked_or_dropped_frames() < *frame);
         waiting.map_or(0, |(_, since)| now.at.saturating_sub(since.at))
     }
 

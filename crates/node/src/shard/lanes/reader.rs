@@ -15,9 +15,9 @@ use net::wire::{Wire, retry_on_interrupt};
 use super::kinds::{FORWARD, REPLICA};
 use crate::shard::frame_batch::FrameBatch;
 
-/// Maximum size of a frame whose buffer is allocated in advance. A longer frame gets its memory only as its bytes arrive.
+/// Maximum size of a frame whose buffer is allocated in advance. The buffer of a longer frame grows as its bytes arrive.
 const IN_PLACE_BYTES_MAX: usize = 16 << 20;
-/// Number of bytes to read past the end of a large frame. They must be copied if they belong to another large frame.
+/// Number of bytes to read past the end of a large frame. Small, because the start of another large frame must be copied.
 const LOOK_AHEAD_BYTES: usize = 4 << 10;
 
 /// The state of one connection between its reads.
@@ -130,7 +130,7 @@ impl LargeFrame {
         }
         match Message::from_buffer(rest) {
             Ok(message) => frames.forwarded.push_shared(head, message),
-            // Pass on only the head: the state machine counts a frame without a message as malformed.
+            // The message is invalid, so pass on only the frame head. The broker counts such a frame as malformed.
             Err(_) => frames.forwarded.push([head, &[]]),
         }
     }

@@ -1,7 +1,7 @@
 use mqtt::{Epoch, MessageRef, Properties, QoS};
 
 use super::*;
-use crate::shard::message::{LaneIn, LaneOut};
+use crate::shard::message::{IncomingLaneConnection, OutgoingLaneConnection};
 
 /// The head of a frame without picks.
 const HEAD: [u8; 12] = [1, 0, 0, 0, 0, 0, 0, 0, 0, 9, 0, 0];
@@ -9,7 +9,7 @@ const HEAD: [u8; 12] = [1, 0, 0, 0, 0, 0, 0, 0, 0, 9, 0, 0];
 /// Adds an incoming lane whose peer has sent that many bytes of a large frame.
 fn begun(lanes: &mut Lanes, peer: u16, number: u16, bytes: usize) -> usize {
     let node = NodeId([peer as u8; 16]);
-    let at = lanes.insert(Destination::peer(peer), Some((node, 1, number)));
+    let at = lanes.insert_lane(Destination::peer(peer), Some((node, 1, number)));
     let lane = &mut lanes.lanes[at].lane;
     lane.connected();
     let mut said = Vec::new();
@@ -37,12 +37,12 @@ fn a_peer_must_complete_one_large_frame_before_its_others_are_read() {
     let mut lanes = Lanes::new(0);
     let first = begun(&mut lanes, 0, 0, 40 << 20);
     let other = begun(&mut lanes, 1, 0, 1 << 20);
-    assert!(lanes.read_paused_lanes().is_empty(), "one is no more than it may be");
+    assert!(lanes.lanes_with_reading_paused().is_empty(), "one is no more than it may be");
     let second = begun(&mut lanes, 0, 1, 30 << 20);
     let idle = begun(&mut lanes, 0, 2, 4);
-    assert_eq!(lanes.read_paused_lanes(), [second, idle]);
+    assert_eq!(lanes.lanes_with_reading_paused(), [second, idle]);
     lanes.lanes.remove(first);
-    assert!(lanes.read_paused_lanes().is_empty());
+    assert!(lanes.lanes_with_reading_paused().is_empty());
     assert!(lanes.lanes.contains(other));
 }
 
@@ -85,10 +85,10 @@ impl Link {
         let (here, there) = mio::net::UnixStream::pair().unwrap();
         socket2::SockRef::from(&here).set_send_buffer_size(32 << 10).unwrap();
         let (poll, peer, now) = (mio::Poll::new().unwrap(), self.peer, cluster::Now::new(1, 1));
-        let out = LaneOut { incarnation: 1, wire: Wire::plain(here), rest: Vec::new() };
+        let out = OutgoingLaneConnection { incarnation: 1, wire: Wire::plain(here), rest: Vec::new() };
         assert!(self.own.attach_outgoing(peer, out, poll.registry(), now));
         let (node, wire) = (NodeId([1; 16]), Wire::plain(there));
-        let lane_in = LaneIn { peer, node, incarnation: 1, lane: 0, wire, rest: Vec::new() };
+        let lane_in = IncomingLaneConnection { peer, node, incarnation: 1, lane: 0, wire, rest: Vec::new() };
         self.other.attach_incoming(lane_in, poll.registry(), now, &mut FrameBatch::default());
     }
 

@@ -3,7 +3,7 @@
 use super::*;
 
 impl Worker {
-    pub(super) fn listen(&mut self, listener: Arc<Listener>, mut socket: ListenSocket) {
+    pub(super) fn open_listener(&mut self, listener: Arc<Listener>, mut socket: ListenSocket) {
         listener.set_socket_options(&socket);
         self.close_listener(&listener.id);
         let entry = self.listeners.vacant_entry();
@@ -14,8 +14,8 @@ impl Worker {
         }
     }
 
-    /// Accepts one waiting client within the listener's limits. Returns whether more may wait, as no new poll event will say
-    /// so.
+    /// Accepts one waiting client within the listener's limits. Returns whether more clients may be waiting, because the
+    /// edge-triggered poll does not report them again.
     pub(super) fn accept_client(&mut self, at: usize, now: Now) -> bool {
         let Some(open) = self.listeners.get_mut(at) else { return false };
         let was_paused = std::mem::replace(&mut open.paused, !open.listener.may_accept(self.effects.epoch.0 / 1000));

@@ -13,9 +13,9 @@ use crate::shard::message::{AclAnswers, ShardCommand};
 /// Maximum concurrent ACL requests about wills after the ACL sources change. Asking about all at once would delay logins.
 const WILLS_AT_A_TIME: usize = 8;
 
-/// Connections whose wills were authorized by earlier ACL sources and must be checked again.
+/// Connections whose wills were authorized before the ACL sources changed, and must be authorized again.
 #[derive(Default)]
-pub(super) struct StaleWills {
+pub(super) struct WillsToReauthorize {
     /// Counter that is incremented each time the ACL sources change.
     round: u32,
     waiting: Vec<u32>,
@@ -58,7 +58,7 @@ impl Worker {
             Ok(packet) => self.shard.missing_verdicts(ConnId(at), packet, now),
             Err(_) => {
                 let Some(control) = self.decode_gateway_control(at, frame) else { return false };
-                self.shard.missing_verdicts_of_control(ConnId(at), &control, now)
+                self.shard.missing_gateway_verdicts(ConnId(at), &control, now)
             }
         };
         if wanted.is_empty() {
@@ -69,9 +69,11 @@ impl Worker {
         if let Some(client) = self.asked_clients.get_mut(&at) {
             client.awaited = query.map(|query| AwaitedAclRequest { query, is_message });
         }
-        // A hook review may follow the ACL check. A new connection of this client must wait from now on, or it would cut off
-        // the message.
-        if frame.kind == kind::PUBLISH && self.effects.observers.selection.has(broker::EventKind::Publishing) {
+        // An external hook may check this message after the ACL does. From now on a new connection of the same client must
+        // wait, because its session takeover would discard the message.
+        if frame.kind == kind::PUBLISH
+            && self.effects.observers.selection.wants_event_kind(broker::EventKind::Publishing)
+        {
             self.effects.reviews.conns.entry(at).or_default();
         }
         true
@@ -119,7 +121,7 @@ impl Worker {
             }
         }
         let waiting = if self.sources.has_remote_acl() { open } else { Vec::new() };
-        self.stale_wills = StaleWills { round: self.stale_wills.round.wrapping_add(1), waiting };
+        self.stale_wills = WillsToReauthorize { round: self.stale_wills.round.wrapping_add(1), waiting };
         (0..WILLS_AT_A_TIME).for_each(|_| self.request_next_will_acl());
     }
 
@@ -181,7 +183,7 @@ impl Worker {
     fn end_acl_wait(&mut self, at: u32, now: Now) {
         if self.effects.reviews.conns.contains_key(&at) {
             let is_lost = self.end_review_wait(at);
-            self.read_after_wait(at, is_lost, now);
+            self.resume_reading_after_review(at, is_lost, now);
         } else {
             self.queue_deferred_input(at);
         }

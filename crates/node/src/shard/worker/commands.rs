@@ -7,7 +7,7 @@ use mqtt::{Message, Now};
 use tokio::sync::oneshot;
 
 use super::Worker;
-use crate::shard::message::{Admission, ClientCommand, CongestedClient, ShardCommand, ShardMetrics, send_reply};
+use crate::shard::message::{ClientCommand, CongestedClient, FullQueuePolicy, ShardCommand, ShardMetrics, send_reply};
 use crate::shard::reviews::PendingReviews;
 use crate::shard::traffic::Traffic;
 use crate::shard::view::ShardView;
@@ -36,7 +36,7 @@ impl Worker {
             }
             ShardCommand::RecheckAcl => self.recheck_acl(now),
             ShardCommand::Renew(generation) => self.begin_settings_renewal(generation),
-            ShardCommand::RenewSome(reply) => send_reply(reply, self.renew_next_clients(now)),
+            ShardCommand::RenewSome(reply) => send_reply(reply, self.apply_settings_to_next_clients(now)),
             ShardCommand::RenewSources(reply) => {
                 self.reload_access_sources();
                 send_reply(reply, ());
@@ -58,10 +58,13 @@ impl Worker {
                 self.begin_batch_review(messages, admission, reply)
             }
             ShardCommand::BatchReviewed(result) => self.resume_batch_review(*result),
-            ShardCommand::Reviewed(result) => self.end_reviews(|all| all.finish_review(result.0, result.1), now),
+            ShardCommand::Reviewed(result) => {
+                self.publish_finished_reviews(|all| all.finish_review(result.0, result.1), now)
+            }
             ShardCommand::SortOutRefused { messages, is_behind, reply } => {
                 let refuses = |message: &Message| {
-                    (is_behind && shard.is_for_log(message, fx)) || shard.lacks_capacity_for(message, fx)
+                    (is_behind && shard.is_for_replicated_sessions(message, fx))
+                        || shard.lacks_capacity_for(message, fx)
                 };
                 send_reply(reply, messages.into_iter().partition(refuses));
             }
@@ -70,7 +73,7 @@ impl Worker {
                 self.close_listener(&listener);
                 send_reply(reply, ());
             }
-            ShardCommand::Listen(listener, socket) => self.listen(listener, socket),
+            ShardCommand::Listen(listener, socket) => self.open_listener(listener, socket),
             ShardCommand::UnlistenAll(reply) => {
                 self.listeners.clear();
                 send_reply(reply, ());
@@ -83,7 +86,7 @@ impl Worker {
             ShardCommand::Abandon => {
                 shard.abandon_group_backlog(fx);
                 fx.lanes.count_queued_as_dropped();
-                self.end_reviews(PendingReviews::abandon_all, now);
+                self.publish_finished_reviews(PendingReviews::abandon_all, now);
             }
             ShardCommand::Unflushed(reply) => send_reply(reply, self.unflushed_count()),
             ShardCommand::Restore { sessions, reply } => {
@@ -99,7 +102,7 @@ impl Worker {
             }
             ShardCommand::Barrier(reply) => send_reply(reply, ()),
             ShardCommand::LogRecords(mut records) => self.shard.log_records(&mut records),
-            ShardCommand::LogAllRecords(records, reply) => send_reply(reply, self.log_with_receipt(records)),
+            ShardCommand::LogAllRecords(records, reply) => send_reply(reply, self.append_records_with_receipt(records)),
             ShardCommand::Shrink(pools) => self.shrink(pools, now),
             ShardCommand::ReleaseMemory => self.release_memory(),
         }
@@ -169,9 +172,9 @@ impl Worker {
             }
             ClientCommand::Ban { kind, who } => {
                 let client_id = (kind == Kind::ClientId).then_some(&*who);
-                shard.ban(client_id, |client| ban_matches_client(kind, &who, client), now, fx);
+                shard.disconnect_banned_clients(client_id, |client| ban_matches_client(kind, &who, client), now, fx);
                 if let Some(replica) = replica {
-                    replica.ban(client_id, |client| ban_matches_client(kind, &who, client));
+                    replica.end_banned_sessions(client_id, |client| ban_matches_client(kind, &who, client));
                 }
             }
             ClientCommand::Evict { client, reply } => {
@@ -181,8 +184,10 @@ impl Worker {
             ClientCommand::SendAway { count, eviction, reply } => {
                 send_reply(reply, shard.evict_clients(count, &eviction, now, fx))
             }
-            ClientCommand::BeginPush { count, recipients } => shard.begin_push(count, recipients),
-            ClientCommand::ContinuePush { batch, reply } => send_reply(reply, shard.continue_push(batch, now, fx)),
+            ClientCommand::BeginPush { count, recipients } => shard.begin_session_push(count, recipients),
+            ClientCommand::ContinuePush { batch, reply } => {
+                send_reply(reply, shard.continue_session_push(batch, now, fx))
+            }
             ClientCommand::PassOnWills(recipients) => shard.pass_on_wills(&recipients, now, fx),
             ClientCommand::LargestClients { count, reply } => {
                 send_reply(reply, shard.top_memory_users(count, |conn| fx.outs[conn.0 as usize].out.len()));
@@ -210,9 +215,13 @@ impl Worker {
     }
 
     /// Publishes all messages, see [`ShardCommand::PublishAll`].
-    pub(super) fn publish_all(&mut self, messages: &[Message], admission: Admission) -> Option<oneshot::Receiver<()>> {
+    pub(super) fn publish_all(
+        &mut self,
+        messages: &[Message],
+        admission: FullQueuePolicy,
+    ) -> Option<oneshot::Receiver<()>> {
         let delayed = messages.iter().filter(|message| self.shard.would_delay(message)).count() as u64;
-        if admission == Admission::New
+        if admission == FullQueuePolicy::New
             && (delayed > self.effects.shared.delayed.remaining_capacity()
                 || messages.iter().any(|message| self.shard.is_refused_by_log(message, &self.effects))
                 || self.shard.exceed_fan_out_limit(messages, &self.effects))

@@ -13,7 +13,7 @@ use crate::shard::history::PastEventKind;
 impl Worker {
     /// Decodes the packet that a pending connection waits for. Returns its length; 0 if nothing was consumed or the
     /// connection ended.
-    pub(super) fn read_pending(&mut self, at: u32, bytes: &[u8], now: Now) -> usize {
+    pub(super) fn decode_login_packet(&mut self, at: u32, bytes: &[u8], now: Now) -> usize {
         let conn = &mut self.conns[at as usize];
         let bytes_max = conn.pending_bytes_max();
         let read = match conn.pending().map(|pending| &pending.step) {
@@ -75,11 +75,11 @@ impl Worker {
     /// Continues a queued login until it has to wait again or is finished.
     pub(super) fn advance_login(&mut self, at: u32, now: Now) {
         // Apply the current settings first: the connection may have been on another thread while they changed.
-        self.renew_connection(at, now);
+        self.apply_settings_to_connection(at, now);
         if !self.effects.reviews.conns.is_empty() && self.awaits_previous_connection(at, now) {
             return;
         }
-        if self.effects.observers.selection.has(EventKind::Connecting) {
+        if self.effects.observers.selection.wants_event_kind(EventKind::Connecting) {
             self.report_connecting(at);
         }
         // The slot may belong to another connection by now.
@@ -127,7 +127,7 @@ impl Worker {
             let (clientid, peer) = (&*info.client_id, info.peer);
             tracing::warn!(clientid, %peer, kind, "a client's TLS is out of date");
         }
-        if self.effects.observers.selection.has(EventKind::Connecting) && info.listener.gateway.is_none() {
+        if self.effects.observers.selection.wants_event_kind(EventKind::Connecting) && info.listener.gateway.is_none() {
             info.listener = Arc::new(Endpoint { address: conn.local_address(), ..(*info.listener).clone() });
         }
         conn.phase = ConnectionPhase::Open;
@@ -145,9 +145,9 @@ impl Worker {
             self.authenticated.insert(at, client);
         }
         let is_persistent = connect.session_expiry().map_or(!connect.clean_start, |seconds| seconds > 0);
-        let awaited = self.shard.awaited_changes();
+        let awaited = self.shard.changes_awaiting_disk();
         self.shard.connect(ConnId(at), &connect, info, now, &mut self.effects);
-        if self.shard.awaited_changes() != awaited {
+        if self.shard.changes_awaiting_disk() != awaited {
             // A clean start has deleted a stored session. Hold the CONNACK until that is on disk, so that the session cannot
             // return.
             self.effects.hold_until_stored(ConnId(at));
@@ -158,14 +158,14 @@ impl Worker {
         if is_persistent {
             self.effects.hold_output(ConnId(at));
         }
-        self.process_partial(at, now);
+        self.process_buffered_input(at, now);
     }
 
-    /// Counts a login and returns whether the client is flapping. A login that still needs the check of the client id's
-    /// owner counts only after passing it. Otherwise another user could get the owner banned.
+    /// Counts a login and returns whether the client is flapping. If it is not yet known whether this user owns the client
+    /// id, the login is counted only after that check. Otherwise another user could get the owner banned.
     fn is_flapping(&mut self, info: &ConnInfo, is_clean_start: bool, policy: FlappingPolicy, now: Now) -> bool {
         self.shard.take_checked_logins().iter().for_each(|id| self.flapping.adjust_count(id, 1));
-        let is_too_often = self.flapping.count_connect_and_check(&info.client_id, policy, now);
+        let is_too_often = self.flapping.count_connect_and_is_flapping(&info.client_id, policy, now);
         if self.shard.needs_owner_check(info, is_clean_start) {
             self.flapping.adjust_count(&info.client_id, -1);
         }

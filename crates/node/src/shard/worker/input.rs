@@ -23,7 +23,7 @@ const DELIVERIES_PER_CLOCK_READ: u64 = 1_000;
 const UNREAD_MAX: usize = 2 << 20;
 /// Pause of a connection when there is no queue capacity for its message or for the responses to it.
 const FULL_PAUSE_MS: u64 = 50;
-/// Pause of a publisher when the send queue (lane) to a peer is full. Even the fastest network needs longer to drain it.
+/// Pause of a publisher when the send queue to a peer is full. No network can drain the queue in less time.
 const FULL_LANE_PAUSE_MS: u64 = 10;
 
 /// The next step with the input of a connection.
@@ -54,7 +54,8 @@ struct TimeSlice {
 }
 
 impl TimeSlice {
-    /// Counts a packet. Returns true if the slice is used up. The work of observers, such as rules, may take any time.
+    /// Counts a packet, and returns true if the time slice is used up. After any observer event the clock is always read,
+    /// because observers such as rules may be slow.
     fn count_packet_and_check_end(&mut self, deliveries: u64, observers: &Observers, clock: &platform::Clock) -> bool {
         self.packets += 1;
         let reads_clock = observers.has_events
@@ -175,7 +176,7 @@ impl Worker {
         let is_paused = pause == InputPause::All || (stays_deferred && conn.input_deferred);
         let awaits_check = conn.pending().is_some_and(|pending| matches!(pending.step, PendingStep::Check { .. }));
         if is_paused || (awaits_check && !conn.read_closed) {
-            // The broker, or the result of the authentication check, ends the pause.
+            // Reading resumes when the broker ends the pause, or when the authentication result arrives.
             conn.in_read_queue = false;
             conn.input_deferred = true;
             return false;
@@ -189,7 +190,7 @@ impl Worker {
             return false;
         }
         if std::mem::take(&mut conn.input_deferred) {
-            self.process_partial(at, now);
+            self.process_buffered_input(at, now);
         }
         let Some(conn) = self.conns.get_mut(at as usize) else { return false };
         if conn.input_deferred {
@@ -198,7 +199,8 @@ impl Worker {
         }
         let Some(pending) = conn.pending() else { return true };
         if let PendingStep::Queued(_) = pending.step {
-            // The client may have closed already. A read would find the end of the stream and drop it before the login.
+            // Do not read before the queued login has run: if the client has closed already, the read would drop the
+            // connection.
             self.read_queue.push(at);
             return false;
         }
@@ -273,7 +275,7 @@ impl Worker {
         if !conn.partial.is_empty() {
             conn.buffer_partial_input(bytes);
             self.shard.on_partial_packet(ConnId(at), now);
-            self.process_partial(at, now);
+            self.process_buffered_input(at, now);
             return;
         }
         conn.bulk_size.update_from_read(bytes);
@@ -285,7 +287,7 @@ impl Worker {
     }
 
     /// Handles the complete packets in the connection's buffered input.
-    pub(super) fn process_partial(&mut self, at: u32, now: Now) {
+    pub(super) fn process_buffered_input(&mut self, at: u32, now: Now) {
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
         if conn.partial.incomplete_large_buffer().is_some() {
             return;
@@ -318,7 +320,7 @@ impl Worker {
             let Some(conn) = self.conns.get_mut(at as usize) else { return bytes.len() };
             match &conn.phase {
                 ConnectionPhase::Closing { .. } => return bytes.len(),
-                ConnectionPhase::Pending(_) => return self.read_pending(at, bytes, now),
+                ConnectionPhase::Pending(_) => return self.decode_login_packet(at, bytes, now),
                 ConnectionPhase::Open => {
                     let packet = match self.next_packet(at, &bytes[used..], frame_for_version, now) {
                         NextPacket::Handle(packet) => packet,
@@ -375,7 +377,7 @@ impl Worker {
         }
         if is_message && !self.effects.accepts_client_messages() {
             // Earlier messages of this loop iteration have filled the queue to another shard.
-            self.yield_turn(at, now);
+            self.yield_to_other_connections(at, now);
             return NextPacket::Wait;
         }
         if is_message && !self.effects.lanes.have_capacity() && self.pause_if_lane_full(at, version, &frame, now) {
@@ -425,7 +427,7 @@ impl Worker {
         }
         let input =
             PacketInput { bytes: if *is_single { &bytes[..frame.length] } else { bytes }, packet: frame.length };
-        let awaited = self.shard.awaited_changes();
+        let awaited = self.shard.changes_awaiting_disk();
         match Packet::decode_from_client(*version, frame) {
             Ok(packet) => used += self.shard.handle_packets(ConnId(at), packet, input, now, &mut self.effects),
             Err(reason) => self.handle_rejected_packet(at, frame, reason, bytes, now),
@@ -433,19 +435,20 @@ impl Worker {
         if self.effects.observers.watch_input {
             self.report_received(at, *version, &bytes[frame.length..used]);
         }
-        self.end_packet(at, packet, awaited);
+        self.pause_after_packet_if_needed(at, packet, awaited);
         used
     }
 
-    /// After a packet, pauses the connection for a disk write or a rate limit. `awaited` is `awaited_changes()` before it.
+    /// Pauses the connection after a packet if it must wait for a disk write or a rate limit. `awaited` is the value of
+    /// `awaited_changes()` before the packet.
     #[inline(always)]
-    pub(super) fn end_packet(&mut self, at: u32, packet: &AcceptedPacket<'_>, awaited: u64) {
+    pub(super) fn pause_after_packet_if_needed(&mut self, at: u32, packet: &AcceptedPacket<'_>, awaited: u64) {
         let AcceptedPacket { frame, paused_until, .. } = packet;
         if self.storing.is_on {
             // A message forwarded to another shard may change stored sessions there too.
             let is_forwarded = frame.kind == kind::PUBLISH && frame.flags & 6 != 0;
             let is_forwarded = is_forwarded && !self.effects.siblings_with_frames().is_empty();
-            if is_forwarded || self.shard.awaited_changes() != awaited {
+            if is_forwarded || self.shard.changes_awaiting_disk() != awaited {
                 self.effects.hold_until_stored(ConnId(at));
             }
         }
@@ -508,7 +511,7 @@ impl Worker {
     }
 
     /// Defers the remaining packets of a connection until the other connections of this shard have been served.
-    fn yield_turn(&mut self, at: u32, now: Now) {
+    fn yield_to_other_connections(&mut self, at: u32, now: Now) {
         if let Some(conn) = self.conns.get_mut(at as usize) {
             conn.input_deferred = true;
             self.read_pauses.push(Reverse((now, at)));

@@ -5,7 +5,7 @@ use mqtt::message::IN_PLACE_BYTES_MIN;
 use mqtt::session::packet_bytes_max;
 use net::fill_buffer::FillBuffer;
 
-use super::super::bulk::BulkSize;
+use super::super::bulk::PacketSizeClass;
 use super::super::partial::{LargePublish, incomplete_publish_frame};
 use super::input::NextPacket;
 use super::*;
@@ -22,13 +22,13 @@ impl Worker {
     /// Reads round-robin from the connections that send large messages, within the read budget.
     #[inline(never)]
     pub(super) fn read_bulk(&mut self, now: Now) {
-        let mut left = self.bulk.read_budget(self.work_done());
+        let mut left = self.bulk.read_budget(self.total_work_units());
         while let Some(at) = self.bulk.inputs.pop_front_if(|_| left > 0) {
             if !self.conns.get(at as usize).is_some_and(Conn::is_open) {
                 self.pending_conns.readable.push_back(at);
                 continue;
             }
-            let (work, sent) = (self.work_done(), self.shard.stats().messages_sent);
+            let (work, sent) = (self.total_work_units(), self.shard.stats().messages_sent);
             self.effects.lanes.take_blocked_peer();
             let bytes = self.read_bulk_step(at, now);
             if let Some(peer) = self.effects.lanes.take_blocked_peer() {
@@ -37,7 +37,7 @@ impl Worker {
             let size = self.conns.get(at as usize).map_or(0, |conn| conn.bulk_size.bytes());
             // `size` is rounded down by up to a half, so it is doubled for an upper bound.
             let output_bytes = (self.shard.stats().messages_sent - sent) as usize * 2 * size;
-            self.bulk.record_read(bytes, self.work_done() - work, output_bytes);
+            self.bulk.record_read(bytes, self.total_work_units() - work, output_bytes);
             left = left.saturating_sub(bytes);
         }
     }
@@ -129,11 +129,11 @@ impl Worker {
         if self.effects.observers.watch_input {
             self.report_received(at, packet.version, &[&large.header, message.payload()].concat());
         }
-        self.conns[at as usize].bulk_size = BulkSize::of_packet(packet.frame.length);
+        self.conns[at as usize].bulk_size = PacketSizeClass::of_packet(packet.frame.length);
         self.effects.traffic.in_place += 1;
-        let awaited = self.shard.awaited_changes();
+        let awaited = self.shard.changes_awaiting_disk();
         self.shard.publish_in_place(ConnId(at), publish, &message, now, &mut self.effects);
-        self.end_packet(at, &packet, awaited);
+        self.pause_after_packet_if_needed(at, &packet, awaited);
         None
     }
 }

@@ -13,7 +13,7 @@ impl Worker {
     /// Takes over a connection that another thread has accepted, for example a QUIC connection.
     pub(super) fn adopt_connection(&mut self, adopted: TransferredConnection, now: Now) {
         let at = self.insert_connection(adopted, now);
-        self.process_partial(at, now);
+        self.process_buffered_input(at, now);
     }
 
     /// Moves a connection to the TLS handshake thread if it needs a handshake. Returns false if the connection stays in this
@@ -34,7 +34,7 @@ impl Worker {
         true
     }
 
-    pub(super) fn handshake_ended(&mut self, conn: TransferredConnection, outcome: io::Result<bool>, now: Now) {
+    pub(super) fn handle_handshake_result(&mut self, conn: TransferredConnection, outcome: io::Result<bool>, now: Now) {
         let at = self.insert_connection(conn, now);
         if let Some(pending) = self.conns[at as usize].pending() {
             // The next read records that the TLS step has finished.

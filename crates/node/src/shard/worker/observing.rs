@@ -13,7 +13,7 @@ use crate::shard::pending::PendingStep;
 
 impl Worker {
     pub(super) fn run_observer_task(&mut self, task: ObserverTask) {
-        // The task may remove an observer that still holds messages or records.
+        // Publish the observers' pending messages and records first, because the task may remove an observer.
         self.shard.publish_follow_ups(None, &mut self.effects);
         let observers = &mut self.effects.observers;
         observers.end_turn();
@@ -36,7 +36,8 @@ impl Worker {
                 observers.track_client(at, client);
             }
             if !watched_before {
-                // The waiting output may begin in the middle of a packet, so it is not reported.
+                // Skip the output that is already buffered: it may begin in the middle of a packet, which observers could
+                // not decode.
                 observers.mark_output_reported(at, self.effects.outs[at as usize].out.len());
             }
         }
@@ -82,7 +83,7 @@ impl Worker {
 
     /// Reports the refusal of a pending connection.
     pub(super) fn report_refused(&mut self, at: u32, connect: &Connect<'_>, reason: Reason) {
-        if self.effects.observers.selection.has(EventKind::Connack)
+        if self.effects.observers.selection.wants_event_kind(EventKind::Connack)
             && let Some(request) = &connect_request(&mut self.conns[at as usize], connect)
         {
             self.effects.observers.notify(&Event::Connack { request, reason }, self.effects.epoch);

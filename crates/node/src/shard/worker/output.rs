@@ -12,7 +12,7 @@ impl Worker {
     /// written first. Large outputs follow, up to the write budget of one loop iteration.
     pub(super) fn flush(&mut self, now: Now) {
         self.write_batches();
-        let mut left = self.bulk.write_budget(self.work_done());
+        let mut left = self.bulk.write_budget(self.total_work_units());
         loop {
             while let Some(at) = self.effects.dirty.pop() {
                 let output = self.effects.output(ConnId(at));
@@ -70,7 +70,7 @@ impl Worker {
         }
         conn.slow_reader |= before > SLOW_BYTES;
         if conn.slow_reader && left < SLOW_BYTES / 2 {
-            // The shard continues with messages that it held back because of the long output.
+            // The output has drained, so the broker resumes the deliveries that it paused for this slow reader.
             conn.slow_reader = false;
             self.shard.on_writable(ConnId(at), &mut self.effects);
         }
@@ -81,7 +81,7 @@ impl Worker {
             // stream.
             FlushOutcome::Broken
                 if (conn.input_deferred || conn.in_read_queue)
-                    && self.effects.observers.selection.has(broker::EventKind::Publishing) =>
+                    && self.effects.observers.selection.wants_event_kind(broker::EventKind::Publishing) =>
             {
                 conn.read_closed = true;
                 self.effects.output(ConnId(at)).out = OutputBuffer::default();
@@ -89,7 +89,7 @@ impl Worker {
             }
             FlushOutcome::Broken => self.handle_connection_lost(at, now),
             FlushOutcome::Yielded => self.effects.resume_writing(at),
-            // Both sides have sent everything.
+            // The node has sent all its output and has read all input of the client, so the connection can be removed.
             FlushOutcome::Complete if ended && conn.all_input_read => self.remove_connection(at, "closed"),
             FlushOutcome::Blocked | FlushOutcome::Complete if ended && conn.is_open() => {
                 conn.phase = Conn::closing_phase(now.plus(LINGER_MS));

@@ -1,6 +1,6 @@
 //! Limits the shard time spent on connections that have not logged in or are closing. A mass reconnect must not delay the
-//! messages of connected clients. While such messages flow, pending connections get one step in a loop iteration without
-//! other output, or half the time that the connected clients have just used.
+//! messages of connected clients. While such messages flow, pending connections get either one step in a loop iteration that
+//! has no other output, or half as much time as the connected clients have just used.
 
 use std::time::Instant;
 
@@ -13,7 +13,8 @@ const IN_USE_MS: u64 = 1_000;
 /// Time for pending connections in one loop iteration of an idle shard. `SHARE_MAX` is the limit for any iteration.
 const UNUSED_SHARE: Duration = Duration::from_millis(1);
 const SHARE_MAX: Duration = Duration::from_millis(20);
-/// CONNACKs among the first this many outputs of a loop iteration are sent at once, as they delay no other client.
+/// A CONNACK is sent at once if it is among this many first outputs of a loop iteration, because it then delays no other
+/// client.
 const OUTPUTS_FEW: usize = 2;
 
 /// Queues of work for connections that have not logged in, each in arrival order.
@@ -23,13 +24,13 @@ pub(super) struct PendingConns {
     pub listeners: VecDeque<usize>,
     /// Connections that may have input.
     pub readable: VecDeque<u32>,
-    /// Connections at [`Step::Queued`].
+    /// Connections whose login is queued (`PendingStep::Queued`).
     pub logins: VecDeque<u32>,
     /// Connections whose CONNACK has not been written yet. Their outputs stay marked as dirty.
     answered: VecDeque<u32>,
     /// Start time of the previous loop iteration, if that iteration skipped the pending connections.
     waiting_since: Option<Instant>,
-    /// The shard's message count at its last observed increase. `in_use_until` is [`IN_USE_MS`] after that increase.
+    /// The shard's message count when it was last seen to grow. `in_use_until` is [`IN_USE_MS`] after that moment.
     messages: u64,
     in_use_until: Now,
 }
@@ -75,8 +76,8 @@ impl Worker {
             || (!readable.is_empty() && self.effects.accepts_client_messages())
     }
 
-    /// Other threads confirm many CONNECTs at once. So the CONNACKs after the first `earlier` outputs of this loop iteration
-    /// are deferred, and written one at a time within the time budget for pending connections.
+    /// Defers the CONNACKs that follow the first `earlier` outputs of this loop iteration, because other threads may confirm
+    /// many logins at once. The deferred CONNACKs are written one at a time within the time budget for pending connections.
     pub(super) fn defer_connacks(&mut self, earlier: usize, now: Now) {
         let (ShardEffects { dirty, outs, .. }, first) = (&mut self.effects, earlier.max(OUTPUTS_FEW));
         if first < dirty.len() && now < self.pending_conns.in_use_until {
@@ -98,7 +99,7 @@ impl Worker {
         let Some(share) = self.pending_conns.time_budget(messages, has_output, turn, now) else { return };
         let began = Instant::now();
         loop {
-            self.step_pending_conns(now);
+            self.serve_one_pending_step(now);
             if !self.has_pending_conns() || began.elapsed() >= share {
                 return;
             }
@@ -107,7 +108,7 @@ impl Worker {
 
     /// Writes one CONNACK, or opens one replicated session. If neither is waiting, accepts one connection and reads from
     /// two, because most connections need a second read.
-    fn step_pending_conns(&mut self, now: Now) {
+    fn serve_one_pending_step(&mut self, now: Now) {
         if let Some(at) = self.pending_conns.answered.pop_front() {
             self.effects.output(ConnId(at)).dirty = false;
             return self.flush_conn(at, now);
@@ -133,7 +134,7 @@ impl Worker {
             if let Some(at) = self.pending_conns.logins.pop_front() {
                 // Another thread may have sent this shard a command and only then told the client to connect. The client
                 // relies on that order, but its CONNECT may have been read first, so handle the shard's inbox now.
-                self.receive_messages(now);
+                self.drain_inbox(now);
                 self.advance_login(at, now);
                 self.register_with_poll(at, now);
             }

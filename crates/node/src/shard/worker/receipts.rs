@@ -6,10 +6,10 @@ use mqtt::{Message, QoS, Reason};
 use tokio::sync::oneshot;
 
 use super::Worker;
-use crate::shard::message::{Admission, Reply, send_reply};
+use crate::shard::message::{FullQueuePolicy, Reply, send_reply};
 
 pub(super) struct PendingReceipt {
-    /// The batch of this shard that has to reach the Raft log.
+    /// The number of this shard's request batch that must be committed to the Raft log before the receipt is confirmed.
     batch: Option<u64>,
     /// Tickets of the local disk writes that must finish before the receipt is confirmed.
     tickets: Vec<Ticket>,
@@ -17,24 +17,24 @@ pub(super) struct PendingReceipt {
 }
 
 impl Worker {
-    pub(super) fn publish_with_receipt(&mut self, messages: &[Message], admission: Admission, reply: Reply<()>) {
+    pub(super) fn publish_with_receipt(&mut self, messages: &[Message], admission: FullQueuePolicy, reply: Reply<()>) {
         let mut tickets = Vec::new();
         let qos = messages.iter().map(|message| message.view().qos).fold(QoS::AtMostOnce, Ord::max);
         let published = self.shard.with_records_required(broker::replica::PublishOrigin::Feature(qos), |shard| {
             shard.publish_all(messages, &mut tickets, &mut self.effects)
         });
         let Ok(batch) = published else { return };
-        if admission == Admission::Accepted {
-            // A failing disk must not delay messages that the sender would never retry.
+        if admission == FullQueuePolicy::Accepted {
+            // Do not wait for the local disk: a failing disk must not delay messages that their sender would never retry.
             tickets.clear();
         } else if self.storing.is_on && qos > QoS::AtMostOnce {
-            tickets.push(self.ticket_of_turn());
+            tickets.push(self.disk_write_ticket());
         }
         self.receipts.push(PendingReceipt { batch, tickets, reply });
         self.confirm_receipts();
     }
 
-    pub(super) fn log_with_receipt(&mut self, mut records: Records) -> Option<oneshot::Receiver<()>> {
+    pub(super) fn append_records_with_receipt(&mut self, mut records: Records) -> Option<oneshot::Receiver<()>> {
         let (batch, (reply, logged)) = (self.shard.log_all_records(&mut records)?, oneshot::channel());
         self.receipts.push(PendingReceipt { batch: Some(batch), tickets: Vec::new(), reply });
         self.confirm_receipts();
@@ -52,7 +52,7 @@ impl Worker {
     /// Confirms the receipts whose writes have finished, and drops those whose callers no longer wait.
     pub(super) fn confirm_receipts(&mut self) {
         let has_ended = |PendingReceipt { batch, tickets, reply }: &mut PendingReceipt| {
-            while tickets.pop_if(|ticket| !self.shard.tickets().is_held(*ticket)).is_some() {}
+            while tickets.pop_if(|ticket| !self.shard.tickets().has_pending_waits(*ticket)).is_some() {}
             (tickets.is_empty() && batch.is_none_or(|batch| self.shard.is_batch_committed(batch))) || reply.is_closed()
         };
         self.receipts.extract_if(.., has_ended).for_each(|receipt| send_reply(receipt.reply, ()));

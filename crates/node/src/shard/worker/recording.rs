@@ -5,9 +5,10 @@ use mqtt::packet::Packet;
 use mqtt::{Frame, Message, Now, QoS, Version};
 
 use super::Worker;
-use crate::shard::message::Admission;
+use crate::shard::message::FullQueuePolicy;
 
-/// Milliseconds after a refused message during which the connection's next messages do not wait: they have already waited.
+/// After a message was refused, the connection's next messages do not wait for buffer capacity for this many milliseconds,
+/// because they have already waited behind it.
 const REFUSING_MS: u64 = 1_000;
 
 /// The state of a connection whose message is blocked by a full buffer in the Raft log.
@@ -22,7 +23,7 @@ impl Worker {
     #[inline(never)]
     pub(super) fn must_wait_for_buffer(&mut self, at: u32, version: Version, frame: &Frame<'_>, now: Now) -> bool {
         let backpressure =
-            self.shard.has_backpressure().then(|| self.backpressure_of(ConnId(at), version, frame)).flatten();
+            self.shard.has_backpressure().then(|| self.backpressure_for_publish(ConnId(at), version, frame)).flatten();
         self.shard.refuse_next_publish(backpressure);
         let next = match (self.blocked.get(&at).copied(), backpressure) {
             (Some(BufferWaitState::RefusedUntil(end)), _) if now < end => return false,
@@ -46,7 +47,7 @@ impl Worker {
     }
 
     #[cold]
-    fn backpressure_of(&mut self, conn: ConnId, version: Version, frame: &Frame<'_>) -> Option<DropReason> {
+    fn backpressure_for_publish(&mut self, conn: ConnId, version: Version, frame: &Frame<'_>) -> Option<DropReason> {
         let Ok(Packet::Publish(publish)) = Packet::decode_from_client(version, frame) else { return None };
         (publish.qos > QoS::AtMostOnce).then_some(())?;
         let (shard, epoch) = (&self.shard, self.effects.epoch);
@@ -57,11 +58,11 @@ impl Worker {
     }
 
     /// Returns whether a message published by a feature must wait because a buffer in the Raft log applies back-pressure.
-    pub(super) fn is_blocked_by_buffer(&self, message: &Message, admission: Admission) -> bool {
+    pub(super) fn is_blocked_by_buffer(&self, message: &Message, admission: FullQueuePolicy) -> bool {
         let (observers, message) = (&self.effects.observers, &message.view());
         let may_wait = observers.have_buffers
             && message.qos > QoS::AtMostOnce
-            && (admission == Admission::New || self.shard.is_log_short_of_space());
+            && (admission == FullQueuePolicy::New || self.shard.is_log_short_of_space());
         let event =
             Event::Published { client: None, message, is_retained: message.retain, is_dup: false, is_lowered: false };
         may_wait

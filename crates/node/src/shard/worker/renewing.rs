@@ -10,7 +10,7 @@ use crate::shard::rate_limit::RateLimits;
 
 /// Maximum number of clients whose settings are updated in one event loop iteration.
 const VISITS_A_TURN: u32 = 512;
-/// The cost of one disconnect, counted in client visits. A disconnect costs more because it needs system calls.
+/// One disconnect counts as this many clients against `VISITS_A_TURN`, because it needs system calls.
 const DISCONNECT_VISITS: u32 = 16;
 
 impl Worker {
@@ -25,21 +25,22 @@ impl Worker {
     }
 
     /// Applies the new settings to the next batch of clients. Returns true while more clients remain.
-    pub(super) fn renew_next_clients(&mut self, now: Now) -> bool {
+    pub(super) fn apply_settings_to_next_clients(&mut self, now: Now) -> bool {
         let mut visits = 0;
         while let Some(at) = self.renewal.conns.next() {
-            visits += self.renew_connection(at, now);
+            visits += self.apply_settings_to_connection(at, now);
             if visits >= VISITS_A_TURN {
                 return true;
             }
         }
         let slots = self.renewal.slot..self.renewal.slot + VISITS_A_TURN;
         self.renewal.slot = slots.end;
-        self.shard.set_zones_of_absent(slots, now, &mut self.effects)
+        self.shard.update_zones_of_offline(slots, now, &mut self.effects)
     }
 
-    /// Gives a connection its listener's latest settings, or closes it if the listener is gone. Returns the cost in visits.
-    pub(super) fn renew_connection(&mut self, at: u32, now: Now) -> u32 {
+    /// Applies the latest listener settings to a connection, or closes it if its listener is gone. Returns the cost, which
+    /// counts against `VISITS_A_TURN`.
+    pub(super) fn apply_settings_to_connection(&mut self, at: u32, now: Now) -> u32 {
         let Some(conn) = self.conns.get_mut(at as usize) else { return 1 };
         if conn.listener.generation >= self.renewal.generation.number || conn.is_closing() {
             return 1;
@@ -59,13 +60,14 @@ impl Worker {
         };
         let before = std::mem::replace(&mut conn.listener, after.clone());
         if is_open {
-            self.renew_limits(ConnId(at), &before.rate_limits, &after.rate_limits, now);
+            self.apply_new_rate_limits(ConnId(at), &before.rate_limits, &after.rate_limits, now);
         }
         1
     }
 
-    /// A limit that differs from `before` was set by an operator and is kept. Unchanged token buckets are not refilled.
-    fn renew_limits(&mut self, conn: ConnId, before: &RateLimits, after: &RateLimits, now: Now) {
+    /// Applies new rate limits to a connection. A limit that differs from `before` was set by an operator and is kept.
+    /// Unchanged token buckets are not refilled.
+    fn apply_new_rate_limits(&mut self, conn: ConnId, before: &RateLimits, after: &RateLimits, now: Now) {
         let limiter = self.conns[conn.0 as usize].rate_limiter.as_deref();
         if before.matches_limiter(limiter) && !after.matches_limiter(limiter) {
             self.set_rate_limits(conn, after, now);
@@ -108,7 +110,7 @@ impl Worker {
         }
     }
 
-    /// Passes the connection's zone with this quota to the broker, which checks quotas only in zones that have one.
+    /// Gives the broker the connection's zone with `quota` set, because the broker checks a quota only if the zone has one.
     fn set_zone(&mut self, conn: ConnId, quota: Option<Rate>) {
         let mut zone = self.conns[conn.0 as usize].listener.zone.clone();
         if zone.conn_messages_routing != quota {

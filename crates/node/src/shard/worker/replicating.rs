@@ -13,18 +13,18 @@ use crate::replica::{JournalJob, ReplicaMessage, ReplicaSender, ReplicaThread, R
 use crate::shard::message::{ClientCommand, ShardCommand, send_reply};
 use crate::status::ReplicaStatus;
 
-/// The ticket that marks the confirmation of the replica's route changes. The broker's own tickets start at 1.
+/// The reserved ticket (wait id) for the confirmation of the replica's route changes. The broker's tickets start at 1.
 pub(super) const REPLICA_ROUTES: Ticket = Ticket(0);
 
 /// The thread that borrows the replica for long-running work. The thread starts when it is first needed.
 #[derive(Default)]
-pub(super) struct ReplicaLending {
+pub(super) struct ReplicaThreadState {
     thread: Option<ReplicaThread>,
     /// Shard messages that wait for the replica. `Some` while the replica thread has borrowed the replica.
     pub waiting: Option<Vec<ShardMessage>>,
 }
 
-impl ReplicaLending {
+impl ReplicaThreadState {
     pub fn release_memory(&self) {
         self.thread.iter().for_each(ReplicaThread::release_memory);
     }
@@ -110,7 +110,7 @@ impl Worker {
             ReplicaMessage::SetStopping(is_stopping, reply) => {
                 send_reply(reply, host.replica_mut().is_none_or(|replica| replica.set_stopping(is_stopping, at)));
             }
-            ReplicaMessage::Copies(query, reply) => host.query_copies(query, reply, at),
+            ReplicaMessage::Copies(query, reply) => host.query_delayed_copies(query, reply, at),
             ReplicaMessage::Buffer(query, reply) => host.query_buffer(query, reply, at),
             ReplicaMessage::IsLeader(reply) => {
                 send_reply(reply, host.replica().and_then(|replica| replica.is_leader(at)))
@@ -138,7 +138,7 @@ impl Worker {
     }
 
     /// Submits this loop iteration's requests to the replica, and runs the replica if it has work.
-    pub(super) fn replicate(&mut self, now: Now) {
+    pub(super) fn submit_and_run_replica(&mut self, now: Now) {
         if let Some(batch) = self.shard.take_batch(now) {
             self.send_to_replica(ReplicaMessage::Batch(batch), now);
         }
@@ -164,26 +164,26 @@ impl Worker {
             self.lending.waiting = Some(Vec::new());
         } else {
             let output = host.run_turn(frames, at);
-            self.end_replica_turn(output, now);
+            self.finish_replica_step(output, now);
         }
     }
 
-    pub(super) fn take_replica_back(&mut self, now: Now) {
+    pub(super) fn collect_replica_thread_result(&mut self, now: Now) {
         let Some((host, output)) = self.lending.thread.as_ref().and_then(ReplicaThread::try_take_result) else {
             return;
         };
         self.host = Some(host);
         let waiting = self.lending.waiting.take();
-        self.end_replica_turn(output, now);
+        self.finish_replica_step(output, now);
         waiting.into_iter().flatten().for_each(|message| self.handle_shard_message(message, now));
     }
 
-    fn end_replica_turn(&mut self, output: ReplicaOutput, now: Now) {
+    fn finish_replica_step(&mut self, output: ReplicaOutput, now: Now) {
         let at = self.consensus_now(now);
         let Some(host) = &mut self.host else { return };
         if let Some(sessions) = host.replica().map(Replica::sessions) {
             self.shared.has_replicated_sessions.store(!sessions.is_empty(), Ordering::Relaxed);
-            self.shared.has_current_log.store(sessions.has_current_rules(), Ordering::Relaxed);
+            self.shared.has_current_log.store(sessions.supports_extensions(), Ordering::Relaxed);
         }
         host.update_alarms(&self.shared.control, at);
         self.execute_replica_output(output, now);
@@ -211,22 +211,23 @@ impl Worker {
             }
         }
         // A state machine still in format 1 skips import proposals, so the importer must propose them again.
-        let is_applied = host.replica().is_some_and(|replica| replica.sessions().has_current_rules());
+        let is_applied = host.replica().is_some_and(|replica| replica.sessions().supports_extensions());
         host.importers.drain(..imported).for_each(|reply| send_reply(reply, is_applied.then_some(())));
         self.queue_journal_jobs(jobs);
         if !routes.is_empty() {
             self.effects.notes.push(ShardNotification::LogRoutes { changes: routes, ticket: REPLICA_ROUTES });
         }
-        // Reverse order: the other shards get their notices first, and work while shard 0 handles its own.
+        // Iterate in reverse, so that the other shards get the replica's notifications first and work in parallel with shard
+        // 0.
         for (shard, notices) in notices.into_iter().rev() {
             match shard {
-                0 => self.receive_notices(notices, now),
+                0 => self.handle_replica_notifications(notices, now),
                 _ => self.effects.siblings[shard].sender.send(ShardMessage::Notices(notices)),
             }
         }
     }
 
-    pub(super) fn receive_notices(&mut self, notices: Notices, now: Now) {
+    pub(super) fn handle_replica_notifications(&mut self, notices: Notices, now: Now) {
         self.shard.receive_notices(notices, now, &mut self.effects);
         self.confirm_receipts();
     }

@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 
 use super::{CHECK_LIMIT_MS, Worker};
 use crate::shard::conn::Conn;
-use crate::shard::message::{Admission, BatchUnderReview, Reply, ShardCommand, send_reply};
+use crate::shard::message::{BatchUnderReview, FullQueuePolicy, Reply, ShardCommand, send_reply};
 use crate::shard::output::InputPause;
 use crate::shard::pending::PendingStep;
 use crate::shard::reviews::PendingReviews;
@@ -15,61 +15,67 @@ use crate::shard::reviews::PendingReviews;
 const SUCCESSOR_WAIT_MS: u64 = 5_000;
 
 impl Worker {
-    pub(super) fn end_reviews(
+    pub(super) fn publish_finished_reviews(
         &mut self,
         close: impl FnOnce(&mut PendingReviews) -> Vec<(PostponedMessage, ReviewResult)>,
         now: Now,
     ) {
         for (postponed, revision) in close(&mut self.effects.reviews) {
             match self.shard.connection_awaiting_review(&postponed) {
-                Some(conn) => self.resume_reviewed(conn, postponed, revision, now),
+                Some(conn) => self.resume_conn_after_review(conn, postponed, revision, now),
                 None => self.shard.resume_after_review(postponed, revision, now, &mut self.effects),
             }
         }
     }
 
-    fn resume_reviewed(&mut self, conn: ConnId, postponed: PostponedMessage, revision: ReviewResult, now: Now) {
+    fn resume_conn_after_review(
+        &mut self,
+        conn: ConnId,
+        postponed: PostponedMessage,
+        revision: ReviewResult,
+        now: Now,
+    ) {
         let is_lost = self.end_review_wait(conn.0);
         if let ReviewResult::Change { topic, .. } = &revision
             && self.would_use_full_lane(topic)
         {
             self.effects.observers.follow_up_topics.entry(conn.0).or_default().push(topic.clone());
         }
-        let awaited = self.shard.awaited_changes();
+        let awaited = self.shard.changes_awaiting_disk();
         let is_answered = postponed.needs_ack();
         self.effects.output(conn).pause = InputPause::None;
         self.shard.resume_after_review(postponed, revision, now, &mut self.effects);
         let is_forwarded = is_answered && !self.effects.siblings_with_frames().is_empty();
-        if self.storing.is_on && (is_forwarded || self.shard.awaited_changes() != awaited) {
+        if self.storing.is_on && (is_forwarded || self.shard.changes_awaiting_disk() != awaited) {
             self.effects.hold_until_stored(conn);
         }
-        self.read_after_wait(conn.0, is_lost, now);
+        self.resume_reading_after_review(conn.0, is_lost, now);
     }
 
-    pub(super) fn read_after_wait(&mut self, at: u32, is_lost: bool, now: Now) {
+    pub(super) fn resume_reading_after_review(&mut self, at: u32, is_lost: bool, now: Now) {
         if is_lost {
             return self.handle_connection_lost(at, now);
         }
-        // Submit this connection's next message for review before a new connection of the same client can take over.
-        self.process_partial(at, now);
+        // Pass this connection's next message to the external hook before a new connection of the same client can take over.
+        self.process_buffered_input(at, now);
         self.queue_deferred_input(at);
     }
 
-    /// Resumes the logins that wait to replace this connection. Returns whether its stream ended during the review.
+    /// Resumes the logins that wait to replace this connection. Returns whether the client closed it during the hook call.
     pub(super) fn end_review_wait(&mut self, at: u32) -> bool {
         let Some(waiting) = self.effects.reviews.conns.remove(&at) else { return false };
         waiting.successors.into_iter().for_each(|(successor, wait)| self.resume_checked_login(successor, wait, None));
         waiting.is_lost
     }
 
-    /// Defers the handling of a closed stream while one of its messages is in review. Returns whether it was deferred.
+    /// Postpones the handling of a closed connection while an external hook checks its message. Returns true if postponed.
     pub(super) fn defer_connection_loss(&mut self, at: u32) -> bool {
         let is_open = self.effects.output(ConnId(at)).ended.is_none();
         self.effects.reviews.conns.get_mut(&at).filter(|_| is_open).map(|waiting| waiting.is_lost = true).is_some()
     }
 
-    /// Returns whether a queued login has to wait for the earlier connection of its client. A device that connects for each message
-    /// would otherwise cut off the packets that it has sent before.
+    /// Returns whether a queued login must wait until the previous connection of its client has been processed. Otherwise a
+    /// device that reconnects for each message would lose the packets that it sent on the previous connection.
     #[cold]
     pub(super) fn awaits_previous_connection(&mut self, at: u32, now: Now) -> bool {
         let Some(pending) = self.conns.get_mut(at as usize).and_then(Conn::pending) else { return false };
@@ -93,7 +99,7 @@ impl Worker {
     pub(super) fn begin_batch_review(
         &mut self,
         mut messages: Vec<Message>,
-        admission: Admission,
+        admission: FullQueuePolicy,
         reply: Reply<Option<oneshot::Receiver<()>>>,
     ) {
         // Check capacity first: a refused caller retries, and its messages would be reviewed again on each retry.
@@ -101,7 +107,7 @@ impl Worker {
             return send_reply(reply, None);
         }
         self.shard.rewrite_all(&mut messages, &mut self.effects);
-        self.advance_batch_review(BatchUnderReview {
+        self.review_next_batch_message(BatchUnderReview {
             unreviewed: messages.into_iter(),
             reviewed: Vec::new(),
             admission,
@@ -113,11 +119,11 @@ impl Worker {
         &mut self,
         (mut batch, message, revision): (BatchUnderReview, Message, ReviewResult),
     ) {
-        batch.reviewed.extend(self.shard.apply_revision(None, message, revision, &mut self.effects));
-        self.advance_batch_review(batch);
+        batch.reviewed.extend(self.shard.apply_review_result(None, message, revision, &mut self.effects));
+        self.review_next_batch_message(batch);
     }
 
-    fn advance_batch_review(&mut self, mut batch: BatchUnderReview) {
+    fn review_next_batch_message(&mut self, mut batch: BatchUnderReview) {
         while let Some(message) = batch.unreviewed.next() {
             let (fx, view) = (&mut self.effects, message.view());
             if self.shard.is_reviewable(&view)

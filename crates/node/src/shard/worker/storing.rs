@@ -1,6 +1,7 @@
-//! Sessions on the local disk. Changes are written at the end of each turn (event loop iteration). All responses that depend
-//! on them share one ticket, which waits for each shard that writes. The ticket delays whole outputs, as CONNACK, SUBACK and
-//! QoS 2 deliveries also promise durability. A waiting connection is not read, so its responses stay in order.
+//! Writes session changes to the local disk at the end of each turn (event loop iteration). All responses that depend on
+//! these changes share one ticket (wait id), which is released when every involved shard has written. The whole output of a
+//! connection waits, as CONNACK, SUBACK and QoS 2 deliveries also promise durability. A waiting connection is not read, so
+//! its responses stay in order.
 
 use broker::Ticket;
 use broker::replica::{long_wait_ms, short_wait_ms};
@@ -15,9 +16,9 @@ pub(super) struct SessionWriteWaits {
     /// Whether any zone stores its sessions on the local disk.
     pub is_on: bool,
     /// Connections that wait for a disk write, grouped by event loop iteration, oldest first.
-    turns: VecDeque<TurnAwaitingDisk>,
+    turns: VecDeque<ConnectionsAwaitingDisk>,
     last_turn: u32,
-    /// The ticket for this loop iteration's disk writes. Set only if a publish receipt waits for them.
+    /// Id of the wait for this loop iteration's disk writes. Set only if a feature's publish confirmation depends on them.
     ticket: Option<Ticket>,
     /// Number of this shard's session changes that are on disk. Compare with [`broker::Shard::awaited_changes`].
     stored: u64,
@@ -25,7 +26,7 @@ pub(super) struct SessionWriteWaits {
     pub siblings: Vec<(usize, Ticket)>,
 }
 
-struct TurnAwaitingDisk {
+struct ConnectionsAwaitingDisk {
     number: u32,
     began: Now,
     ticket: Ticket,
@@ -44,7 +45,7 @@ impl SessionWriteWaits {
 
 impl Worker {
     /// Returns a ticket that is released when this loop iteration's changes are on disk, including those in other shards.
-    pub(super) fn ticket_of_turn(&mut self) -> Ticket {
+    pub(super) fn disk_write_ticket(&mut self) -> Ticket {
         *self.storing.ticket.get_or_insert_with(|| self.shard.tickets().add_hold(None))
     }
 
@@ -71,9 +72,9 @@ impl Worker {
         self.release_when_stored(self.number, ticket);
         let connections = std::mem::take(&mut self.effects.unstored);
         for at in &connections {
-            self.effects.output(ConnId(*at)).stored_after = StoredAfter(number);
+            self.effects.output(ConnId(*at)).stored_after = AwaitedDiskTurn(number);
         }
-        self.storing.turns.push_back(TurnAwaitingDisk { number, began: now, ticket, connections });
+        self.storing.turns.push_back(ConnectionsAwaitingDisk { number, began: now, ticket, connections });
     }
 
     /// Closes connections that waited too long for a failed or hung disk. Their responses are lost, so the clients retry.
@@ -93,8 +94,8 @@ impl Worker {
     }
 
     /// Returns the connections that still wait for this turn's disk write. The slots of closed connections may be reused.
-    fn connections_waiting_for<'a>(&'a self, turn: &'a TurnAwaitingDisk) -> impl Iterator<Item = u32> + 'a {
-        let waits = |at: &u32| self.effects.outs[*at as usize].stored_after == StoredAfter(turn.number);
+    fn connections_waiting_for<'a>(&'a self, turn: &'a ConnectionsAwaitingDisk) -> impl Iterator<Item = u32> + 'a {
+        let waits = |at: &u32| self.effects.outs[*at as usize].stored_after == AwaitedDiskTurn(turn.number);
         turn.connections.iter().copied().filter(waits)
     }
 
@@ -126,11 +127,11 @@ impl Worker {
         }
     }
 
-    /// Releases `shard`'s wait on `ticket` when all awaited session changes of this shard are on disk. Usually none is
-    /// pending: then the release is sent at once, even if the disk is failing.
+    /// Tells `shard` to end its wait `ticket` once this shard's session changes that responses depend on are on disk.
+    /// Usually no change is pending; then the reply is sent at once, even if the disk is failing.
     fn release_when_stored(&self, shard: usize, ticket: Ticket) {
         let (asked, own) = (&self.effects.siblings[shard].sender, &self.effects.siblings[self.number].sender);
-        let changes = self.shard.awaited_changes();
+        let changes = self.shard.changes_awaiting_disk();
         if changes == self.storing.stored {
             return asked.send(ShardMessage::Release(ticket, Reason::Success));
         }
@@ -141,19 +142,22 @@ impl Worker {
         }));
     }
 
-    /// Records that the first `changes` awaited session changes are on disk.
+    /// Records that `changes` of the session changes that responses wait for are now on disk, counted from the start.
     pub(super) fn record_changes_stored(&mut self, changes: u64) {
         self.storing.stored = self.storing.stored.max(changes);
     }
 
-    /// Sends the outputs whose disk writes have finished. Turns finish in order, as an output records only its latest turn.
-    pub(super) fn end_stored_turns(&mut self) {
-        while let Some(turn) = self.storing.turns.pop_front_if(|turn| !self.shard.tickets().is_held(turn.ticket)) {
+    /// Sends the outputs whose disk writes have finished. Loop iterations are completed in order, because an output records
+    /// only the latest iteration that it waits for.
+    pub(super) fn release_outputs_after_write(&mut self) {
+        while let Some(turn) =
+            self.storing.turns.pop_front_if(|turn| !self.shard.tickets().has_pending_waits(turn.ticket))
+        {
             for at in turn.connections {
                 // The slot may belong to another connection by now, which waits for a later disk write or for none.
                 let output = self.effects.output(ConnId(at));
-                if output.stored_after == StoredAfter(turn.number) {
-                    output.stored_after = StoredAfter::NOTHING;
+                if output.stored_after == AwaitedDiskTurn(turn.number) {
+                    output.stored_after = AwaitedDiskTurn::NOTHING;
                     self.effects.send_output(ConnId(at));
                 }
             }

@@ -1,4 +1,4 @@
-//! Limits on memory that many clients share. Bytes return to their budget when their holder is dropped.
+//! Memory budgets that many clients share. Reserved bytes return to the budget when their `BudgetLease` is dropped.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -17,7 +17,7 @@ impl Budget {
         Budget { bytes_max, used: Arc::default() }
     }
 
-    /// Reserves bytes for a client that already has `held` bytes. A client gets an eighth of the budget, or one larger item.
+    /// Reserves bytes for a client that has `held` bytes already. Fails if that is more than an eighth of the budget.
     pub fn try_reserve(&self, bytes: usize, held: usize) -> Option<BudgetLease> {
         let limit = if held + bytes <= MODEST_BYTES { self.bytes_max } else { self.bytes_max / 4 * 3 };
         if held > self.bytes_max / 8 || self.used() + bytes > limit {

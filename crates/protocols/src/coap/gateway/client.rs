@@ -13,7 +13,7 @@ use super::downloads::Downloads;
 use super::exchange::{Exchange, Resource, Root};
 use super::observation::Observation;
 use super::observations::Observations;
-use super::peers::SentNonNotification;
+use super::peers::UnconfirmedNotification;
 use super::resources::{ExchangeProgress, ResourceOperations, StepAfterApproval, login_refusal_code, refusal_code};
 use super::responder::Responder;
 use super::turn::ClientEnvironment;
@@ -70,10 +70,10 @@ struct ForwardedRequest {
 /// An input of a client: a request, a reply, an event from the broker, or a timer.
 pub enum Input<'a> {
     Request(Exchange),
-    /// The ACK or RST of a CON.
+    /// An ACK or Reset that answers a confirmable message.
     Reply(&'a Peer, Header),
-    /// The RST of a NON.
-    Reset(&'a Peer, SentNonNotification),
+    /// A Reset that answers a non-confirmable notification.
+    Reset(&'a Peer, UnconfirmedNotification),
     Broker(Event<'a>),
     Timer,
 }
@@ -126,7 +126,7 @@ impl Client {
         (self.is_connected && self.work.is_none() && self.observations.is_empty()).then(|| self.used_at.plus(IDLE_MS))
     }
 
-    /// Returns whether a request without a password may use this session. A back end may have chosen the mount point by the address.
+    /// Whether a request without a password may use this session. A mount point may depend on the client's address.
     pub fn allows_without_password(&self, peer: &Peer) -> bool {
         (self.is_connected && self.scope == 0) || self.peer.may_move_to(peer)
     }
@@ -144,7 +144,7 @@ impl Client {
         let mut work = self.work.unwrap_or_default();
         let code = if self.is_connected { refusal_code(reason) } else { login_refusal_code(reason) };
         for ForwardedRequest { exchange, .. } in &work.asked {
-            // The message may have been published already, so remember the response: a duplicate must not be published.
+            // The message may be published already. The response is cached, so a retransmission is not published.
             work.responder.respond(exchange, exchange.header.response(code), &self.observations, turn);
         }
         for (exchange, _) in &work.waiting {
@@ -185,9 +185,14 @@ impl Client {
                 self.scope = if mountpoint.is_empty() { 0 } else { turn.shared.seed.hash_one(mountpoint) | 1 };
             }
             Event::Message(message) => {
-                let owner = self.owner();
+                let owner = self.value_owner();
                 self.observations.deliver(&message, owner, turn);
-                work.ended.extend(self.observations.end_outdated(message.topic, owner, &mut work.downloads, turn));
+                work.ended.extend(self.observations.end_on_format_change(
+                    message.topic,
+                    owner,
+                    &mut work.downloads,
+                    turn,
+                ));
             }
             Event::Ack { kind: AckKind::Puback, packet_id, reason } => {
                 self.handle_broker_answer(packet_id, reason, work, turn)
@@ -226,11 +231,12 @@ impl Client {
                     self.peer = exchange.peer;
                     turn.fx.move_session(turn.session, &self.peer);
                 }
-                let progress = self.resources(work).begin(&mut exchange, turn).unwrap_or_else(ExchangeProgress::Code);
+                let progress =
+                    self.resource_operations(work).begin(&mut exchange, turn).unwrap_or_else(ExchangeProgress::Code);
                 self.respond_or_wait(exchange, lease, progress, work, turn);
             }
         }
-        // No notification may overtake the response to its registration.
+        // Notifications wait while an Observe request is unanswered, so that none overtakes the response to that request.
         if !matches!(work.asked.front(), Some(ForwardedRequest { sequel: StepAfterApproval::Observe, .. })) {
             self.observations.send(&mut work.downloads, turn);
         }
@@ -246,7 +252,7 @@ impl Client {
         let index = work.asked.iter().position(|asked| asked.packet_id == packet_id);
         if let Some(ForwardedRequest { exchange, lease, sequel, .. }) = index.and_then(|index| work.asked.remove(index))
         {
-            let progress = self.resources(work).resume(&exchange, sequel, verdict, turn);
+            let progress = self.resource_operations(work).resume(&exchange, sequel, verdict, turn);
             self.respond_or_wait(exchange, lease, progress, work, turn);
         }
     }
@@ -273,7 +279,7 @@ impl Client {
         work.responder.respond(&exchange, response, &self.observations, turn);
     }
 
-    fn resources<'a>(&'a mut self, work: &'a mut BusyState) -> ResourceOperations<'a> {
+    fn resource_operations<'a>(&'a mut self, work: &'a mut BusyState) -> ResourceOperations<'a> {
         let BusyState { uploads, downloads, ended, asked, .. } = work;
         // Refused requests use up packet ids too, so the counter can wrap to the id of a publish that is still pending.
         let mut packet_id = self.next_packet_id();
@@ -281,7 +287,7 @@ impl Client {
             packet_id = self.next_packet_id();
         }
         ResourceOperations {
-            owner: self.owner(),
+            owner: self.value_owner(),
             packet_id,
             observations: &mut self.observations,
             uploads,
@@ -295,7 +301,7 @@ impl Client {
         self.packet_id
     }
 
-    fn owner(&self) -> ValueOwner {
+    fn value_owner(&self) -> ValueOwner {
         ValueOwner { id: self.identity.0, scope: self.scope }
     }
 }
@@ -318,7 +324,7 @@ fn push_back_compact<T>(queue: &mut VecDeque<T>, item: T) {
     queue.push_back(item);
 }
 
-/// Answers a request that has had no effect, so that its duplicate may try again.
+/// Refuses a request that has had no effect. The response is not remembered, so a retransmission is tried again.
 fn refuse(exchange: &Exchange, code: u8, turn: &mut ClientEnvironment<'_>) {
     turn.fx.send(&exchange.peer, &turn.shared.peers.encode_response(&exchange.peer, exchange.header.response(code)));
 }

@@ -16,11 +16,11 @@ use crate::datagram::Peer;
 use crate::session::LossReason;
 
 const DOWNLOADS_MAX: usize = 64;
-/// The lifetime of an unused download: longer than all retransmissions of the notification with its first block.
+/// The lifetime of an idle block-wise download. It outlasts all retransmissions of the notification that starts it.
 const LIFETIME_MS: u64 = 100_000;
-/// A short wait: a client without block support never asks for the second block, and should soon get its next notification.
+/// The wait for the second block request. It is short, as a client without block support never sends that request.
 const SECOND_BLOCK_WAIT_MS: u64 = 4_000;
-/// The wait for the next block request. Its last retransmission comes a whole transmit span after the previous block.
+/// The wait for the next block request. It covers all retransmissions of that request (MAX_TRANSMIT_SPAN).
 const NEXT_BLOCK_WAIT_MS: u64 = TRANSMIT_SPAN_MS + 5_000;
 
 /// The downloads of a client, the oldest first.
@@ -39,17 +39,17 @@ pub struct ResponseContent {
 struct Download {
     peer: Peer,
     resource: Resource,
-    version: TaggedContent,
+    version: ContentWithEtag,
     /// The number of bytes from the start of the body that were sent without a gap.
     sent: usize,
     is_requested: bool,
     used_at: Now,
-    /// The request for the last block of this or the previous body. Its duplicate may arrive after the next body has begun.
-    ending: Option<(Key, TaggedContent)>,
+    /// The latest request for a final block, with its body. A duplicate of it may arrive after the next body has begun.
+    ending: Option<(Key, ContentWithEtag)>,
 }
 
 #[derive(Clone)]
-struct TaggedContent {
+struct ContentWithEtag {
     content: ResponseContent,
     etag: [u8; 4],
 }
@@ -85,7 +85,7 @@ impl Downloads {
             self.0.remove(self.0.iter().position(Download::is_complete).unwrap_or(0)).end(turn);
         }
         *turn.shared.peers.last_block_sender_mut(peer) = turn.session;
-        let version = TaggedContent { content, etag };
+        let version = ContentWithEtag { content, etag };
         let response = version.write_block(response, first);
         let (peer, resource, sent) = (*peer, resource.clone(), first.next().offset());
         self.0.push(Download { peer, resource, version, sent, is_requested: false, used_at: turn.now, ending });
@@ -99,8 +99,8 @@ impl Downloads {
         let has_moved = |download: &Download| download.resource == *resource && download.peer.may_move_to(peer);
         let index = self.position(peer, resource).or_else(|| self.0.iter().rposition(has_moved))?;
         let download = &mut self.0[index];
-        // A request for block 0 asks for the current value, or is a ping. Only an unfinished notification is served from
-        // here.
+        // A request for block 0 normally asks for the current value, or is a ping. It is answered from this download only if
+        // the download is an unfinished notification.
         if block.number == 0 && (resource.root == Root::Ps || download.is_complete()) {
             return None;
         }
@@ -135,11 +135,11 @@ impl Downloads {
     }
 
     /// Forgets the download of a notification that is sent again or reported as lost.
-    pub fn withdraw(&mut self, resource: &Resource, body: &Arc<Body>) {
+    pub fn cancel_download(&mut self, resource: &Resource, body: &Arc<Body>) {
         self.0.retain(|it| it.resource != *resource || !Arc::ptr_eq(&it.version.content.body, body));
     }
 
-    /// The time until which a download delays the next notification of its resource, which has `blocks` blocks.
+    /// The time until which an unfinished download blocks the next notification, of `blocks` blocks, for its resource.
     pub fn delays_notification_until(&self, peer: &Peer, resource: &Resource, blocks: usize) -> Option<Now> {
         let download = &self.0[self.position(peer, resource)?];
         let wait_ms = if download.is_requested || blocks > 1 { NEXT_BLOCK_WAIT_MS } else { SECOND_BLOCK_WAIT_MS };
@@ -174,7 +174,7 @@ impl Download {
     }
 }
 
-impl TaggedContent {
+impl ContentWithEtag {
     fn write_block(&self, mut response: Message, block: Block) -> Message {
         let ResponseContent { body, format, .. } = &self.content;
         let Some((block, payload)) = block.slice_body(&body.payload) else {

@@ -110,7 +110,7 @@ impl Exchange {
             _ => return Err(code::METHOD_NOT_ALLOWED),
         };
         let is_valid = match (root, operation) {
-            (Root::Ps, _) => is_value_name(topic, zone),
+            (Root::Ps, _) => is_valid_ps_topic(topic, zone),
             (_, Operation::Publish) => {
                 is_acceptable_topic(topic, zone) && topic::valid_name(topic, zone.max_topic_levels)
             }
@@ -131,7 +131,7 @@ impl Exchange {
         }
     }
 
-    /// Returns the error code, if any, for a request under `/ps`. `stored` is the topic's format, or `None` if it is absent.
+    /// Returns the error code if a request under `/ps` conflicts with the topic's `stored` format (`None`: no such topic).
     pub fn conflict_code(&self, operation: Operation, stored: Option<u16>) -> Option<u8> {
         match (operation, stored) {
             (_, Some(_)) if !self.accepts_present => Some(code::PRECONDITION_FAILED),
@@ -162,7 +162,7 @@ impl Exchange {
     pub fn parse_link_payload(&self, zone: &Zone) -> Option<(String, u16)> {
         let (name, format) = str::from_utf8(&self.payload).ok()?.trim().strip_prefix('<')?.split_once(">;ct=")?;
         let topic = format!("{}/{}", self.resource.topic, percent_decode(name)?);
-        let is_valid = !name.is_empty() && !name.contains('/') && is_value_name(&topic, zone);
+        let is_valid = !name.is_empty() && !name.contains('/') && is_valid_ps_topic(&topic, zone);
         is_valid.then_some((topic, format.trim_matches('"').parse().ok()?))
     }
 
@@ -237,9 +237,9 @@ fn is_acceptable_topic(topic: &str, zone: &Zone) -> bool {
         && !(zone.strict_mode && topic::has_discouraged_characters(topic))
 }
 
-/// Checks a topic under `/ps`. It also serves as a filter, where a prefix such as `$share/` would make the ACL check another
-/// topic.
-fn is_value_name(topic: &str, zone: &Zone) -> bool {
+/// Validates a topic under `/ps`. The topic also serves as a subscription filter, so a prefix such as `$share/` is refused:
+/// it would make the ACL check a different topic.
+fn is_valid_ps_topic(topic: &str, zone: &Zone) -> bool {
     is_acceptable_topic(topic, zone)
         && topic::valid_name(topic, zone.max_topic_levels)
         && ParsedFilter::parse(topic, None).is_some_and(|parsed| parsed.filter() == topic)

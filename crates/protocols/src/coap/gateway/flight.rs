@@ -11,9 +11,9 @@ use crate::coap::message::{self, Header, Kind};
 use crate::coap::retransmission::{Retransmission, RetransmitAction};
 use crate::datagram::Peer;
 
-/// From this transmission on, a CON also goes to the port of the client's latest request.
+/// From this transmission number on, a confirmable message is also sent to the port of the client's latest request.
 const SEARCH_COPY: u8 = 3;
-/// From this transmission on, a ping follows each CON. Pings start earlier for a peer that is known to ignore duplicates.
+/// From this transmission number on, a ping follows each retransmission; earlier if the peer ignores duplicates.
 pub const PING_COPY: u8 = 4;
 /// A peer that answers this many pings, but none of the retransmissions before them, is taken to ignore duplicates.
 const PONGS_MAX: u8 = 5;
@@ -39,7 +39,7 @@ pub enum ReplyOutcome {
     Open,
     Acknowledged,
     Reset,
-    /// The peer is alive, and will not answer this CON.
+    /// The peer answers pings, but ignores the retransmissions of this confirmable message.
     Ignored,
 }
 
@@ -59,8 +59,8 @@ impl InflightConfirmable {
         }
     }
 
-    /// Returns whether a reply belongs to this message. An RST from another port does not: another program may use that
-    /// port.
+    /// Returns whether an ACK or Reset answers this message. A Reset from another port is not accepted, because another
+    /// program may be using that port.
     pub fn matches_reply(&self, from: &Peer, reply: Header) -> bool {
         let is_for_copy = self.retransmission.id() == reply.id;
         if self.peer == *from {

@@ -66,7 +66,7 @@ impl Gateway {
         if message.option_values(CoapOption::UriPath).eq([&b".well-known"[..], b"core"]) {
             return discovery_response(&message).map(Some);
         }
-        // Simple firmware sends the same bytes from each new socket or DTLS association. They are new messages (§4.5, §9.1.1).
+        // Simple firmware sends equal bytes from each new socket or DTLS association: no duplicates (§4.5, §9.1.1).
         let endpoint = Peer { credential: from.association.map(Into::into), ..*from };
         let key = self.shared.duplicates.key(&endpoint, datagram).bound_to_port();
         let mut exchange =
@@ -127,9 +127,7 @@ impl Gateway {
     fn handle_reply(&mut self, from: &Peer, reply: Header, now: Now, fx: &mut dyn Effects) {
         if let Some(session) = self.shared.peers.take_reply_waiter(from, reply.id) {
             self.run_client(session, Input::Reply(from, reply), now, fx);
-        } else if let Some(sent) =
-            self.shared.peers.find_non_notification(reply.id).filter(|_| reply.kind == Kind::Reset)
-        {
+        } else if let Some(sent) = self.shared.peers.find_unconfirmed(reply.id).filter(|_| reply.kind == Kind::Reset) {
             self.run_client(sent.session, Input::Reset(from, sent), now, fx);
         }
     }
@@ -141,7 +139,7 @@ impl Gateway {
             self.remove(session);
             fx.close(session, EndReason::TimedOut);
         } else if let Some(at) = wake_at {
-            self.timers.wake_by(session.0, at);
+            self.timers.schedule_at_latest(session.0, at);
         }
     }
 
@@ -201,8 +199,8 @@ impl Machine for Gateway {
     }
 }
 
-/// The response of `/.well-known/core`. It needs no login, and is one byte shorter than the shortest request (no
-/// amplification).
+/// The response to `/.well-known/core`. It needs no login, so it is one byte shorter than the shortest request, which rules
+/// out amplification attacks.
 fn discovery_response(request: &Message) -> Result<Message, u8> {
     if request.header.code != code::GET {
         return Err(code::METHOD_NOT_ALLOWED);

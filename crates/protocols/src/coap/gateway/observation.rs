@@ -9,7 +9,7 @@ use super::budget::{Body, BudgetLease};
 use super::downloads::{Downloads, ResponseContent};
 use super::exchange::{Exchange, OCTET_STREAM, Resource};
 use super::flight::{InflightConfirmable, PING_COPY, ReplyOutcome};
-use super::peers::SentNonNotification;
+use super::peers::UnconfirmedNotification;
 use super::turn::ClientEnvironment;
 use crate::allowance::HEADER_BYTES;
 use crate::coap::block::Block;
@@ -19,15 +19,15 @@ use crate::coap::retransmission::RetransmitAction;
 use crate::datagram::Peer;
 use crate::session::LossReason;
 
-/// An observer of NON messages gets a CON after this long and this many notifications without an ACK, or after a day (§4.5).
+/// Without an ACK for this long, and for `SILENCE_NOTIFICATIONS`, or for a day, a notification is confirmable (§4.5).
 const SILENCE_MS: u64 = 300_000;
 const SILENCE_NOTIFICATIONS: u8 = 20;
 const SILENCE_MS_MAX: u64 = 86_400_000;
-/// A CON with at most this much payload is hardly longer than a ping, and is sent despite the amplification limit.
+/// Confirmable messages with at most this payload are exempt from the amplification limit, as they are about ping size.
 const SMALL_PAYLOAD_BYTES: usize = 32;
 const CON_COPIES: usize = 5;
 
-/// The interest of a peer in a resource.
+/// A CoAP observation (RFC 7641): the subscription of a peer to a resource.
 pub struct Observation {
     pub resource: Resource,
     pub subscription_id: u32,
@@ -99,7 +99,7 @@ impl Observation {
         }
     }
 
-    /// Applies a registration. A notification in flight returns to the queue, since its token or its number is outdated.
+    /// Applies an Observe request. A notification in flight is queued again, as its token or sequence number is outdated.
     pub fn renew(&mut self, exchange: &Exchange, downloads: &mut Downloads, turn: &mut ClientEnvironment<'_>) {
         self.requeue_inflight(downloads, turn);
         let Exchange { peer, header, .. } = *exchange;
@@ -123,7 +123,7 @@ impl Observation {
         loop {
             let fits = backlog.queue.is_empty()
                 || (backlog.queue.len() < length_max && (backlog.bytes + payload.len()) as u64 <= bytes_max);
-            // The backlog of a dead observation must not block the client's other observations.
+            // One small message is exempt from the client's limit, so a dead observation cannot block the others.
             let held =
                 if backlog.queue.is_empty() && payload.len() <= Block::FIRST.size() { 0 } else { held + backlog.bytes };
             if fits && let Some(notification) = Notification::new(topic, payload, held, turn) {
@@ -181,7 +181,7 @@ impl Observation {
             });
         } else {
             let Observation { subscription_id, token, .. } = *self;
-            turn.shared.peers.record_non_notification(SentNonNotification {
+            turn.shared.peers.record_unconfirmed(UnconfirmedNotification {
                 session: turn.session,
                 subscription_id,
                 id,
@@ -195,7 +195,7 @@ impl Observation {
 
     /// Returns whether a reply belongs to the CON in flight.
     pub fn matches_reply(&self, from: &Peer, reply: Header) -> bool {
-        self.flight().is_some_and(|flight| flight.matches_reply(from, reply))
+        self.inflight_confirmable().is_some_and(|flight| flight.matches_reply(from, reply))
     }
 
     /// Handles the ACK or RST of the confirmable message in flight.
@@ -211,7 +211,7 @@ impl Observation {
             (ReplyOutcome::Open, _) => return ObservationStatus::Alive,
             (ReplyOutcome::Reset, Some(_)) => return ObservationStatus::Gone,
             (ReplyOutcome::Ignored, Some(notification)) => {
-                // The peer probably has the notification, but the datagram may also be too large for the network path.
+                // Counts as dropped: the peer probably has the notification, but it may have been too large to arrive.
                 turn.report_dropped(&notification.body.topic, LossReason::Expired);
                 self.ignores_duplicates = true;
             }
@@ -242,7 +242,7 @@ impl Observation {
 
     /// The time of the next retransmission, if a CON is in flight.
     pub fn retransmit_at(&self) -> Option<Now> {
-        self.flight().map(InflightConfirmable::retransmit_at)
+        self.inflight_confirmable().map(InflightConfirmable::retransmit_at)
     }
 
     /// Sends an error response code, which tells the observer that the observation has ended (§3.2).
@@ -262,14 +262,14 @@ impl Observation {
 
     fn requeue_inflight(&mut self, downloads: &mut Downloads, turn: &mut ClientEnvironment<'_>) {
         if let Some(notification) = self.take_inflight(turn).and_then(|sent| sent.notification) {
-            downloads.withdraw(&self.resource, &notification.body);
+            downloads.cancel_download(&self.resource, &notification.body);
             let backlog = self.backlog.get_or_insert_default();
             backlog.bytes += notification.body.lease.bytes();
             backlog.queue.push_front(notification);
         }
     }
 
-    fn flight(&self) -> Option<&InflightConfirmable> {
+    fn inflight_confirmable(&self) -> Option<&InflightConfirmable> {
         Some(&self.backlog.as_ref()?.sent.as_ref()?.flight)
     }
 

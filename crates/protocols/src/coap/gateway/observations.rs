@@ -6,7 +6,7 @@ use mqtt::{Now, Property, QoS, Reason};
 use super::downloads::Downloads;
 use super::exchange::{Exchange, Root};
 use super::observation::{Observation, ObservationStatus};
-use super::peers::SentNonNotification;
+use super::peers::UnconfirmedNotification;
 use super::turn::ClientEnvironment;
 use super::values::ValueOwner;
 use crate::coap::code;
@@ -66,7 +66,7 @@ impl Observations {
     }
 
     /// The Observe number and the content format for the response to a registration, if its observation still exists.
-    pub fn first_response(&self, exchange: &Exchange) -> Option<(u32, u16)> {
+    pub fn registration_response_options(&self, exchange: &Exchange) -> Option<(u32, u16)> {
         let Exchange { peer, resource, header, .. } = exchange;
         let observation =
             self.list.iter().find(|it| it.resource == *resource && it.peer == *peer && it.token == header.token)?;
@@ -85,7 +85,7 @@ impl Observations {
     }
 
     /// Ends and returns the observation of a topic under `/ps` whose content format has changed (§4.2).
-    pub fn end_outdated(
+    pub fn end_on_format_change(
         &mut self,
         topic: &str,
         owner: ValueOwner,
@@ -166,7 +166,7 @@ impl Observations {
     pub fn handle_reset(
         &mut self,
         from: &Peer,
-        sent: SentNonNotification,
+        sent: UnconfirmedNotification,
         downloads: &mut Downloads,
         turn: &mut ClientEnvironment<'_>,
     ) -> Option<Observation> {
@@ -191,7 +191,7 @@ impl Observations {
         Some(self.remove(index, LossReason::Expired, downloads, turn))
     }
 
-    /// Ends all observations when the session ends. If the node leaves, a 5.03 makes the observers register again (§3.2).
+    /// Ends all observations with the session. If the node is leaving, sends 5.03, so that observers register again (§3.2).
     pub fn end(self, reason: Reason, downloads: &mut Downloads, turn: &mut ClientEnvironment<'_>) {
         for mut observation in self.list {
             observation.end(LossReason::Expired, downloads, turn);
@@ -208,7 +208,7 @@ impl Observations {
         self.list.iter().filter_map(|observation| observation.retransmit_at().or_else(|| delay(observation))).min()
     }
 
-    pub fn has_verified(&self, peer: &Peer) -> bool {
+    pub fn is_peer_verified(&self, peer: &Peer) -> bool {
         self.list.iter().any(|observation| observation.is_verified && observation.peer == *peer)
     }
 

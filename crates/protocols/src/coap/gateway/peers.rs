@@ -9,22 +9,22 @@ use crate::session::SessionId;
 
 const SLOTS: usize = 1 << 14;
 
-/// Only `awaited` grows. The other tables are indexed by a hash, so their answers are hints that the client has to check.
+/// Per-peer tables. Only `awaited` grows; the others are fixed hash arrays, so the client must verify their entries.
 pub struct Peers {
     seed: Seed,
     /// Counters of message ids, by a hash of the peer. Peers that share a counter merely skip some ids.
     counters: Vec<u16>,
     /// The session that waits for the ACK or RST of each confirmable message in flight.
     awaited: Map<(Peer, u16), SessionId>,
-    /// Recent NON notifications, which an RST may refer to.
-    unconfirmed: Vec<Option<SentNonNotification>>,
+    /// Recent non-confirmable notifications, kept so that a Reset can be matched to its observation.
+    unconfirmed: Vec<Option<UnconfirmedNotification>>,
     /// By a hash of the peer: the client that most recently began a block-wise download to that peer.
     block_senders: Vec<SessionId>,
 }
 
 /// A notification that was sent as NON.
 #[derive(Clone, Copy)]
-pub struct SentNonNotification {
+pub struct UnconfirmedNotification {
     pub session: SessionId,
     pub subscription_id: u32,
     pub id: u16,
@@ -50,7 +50,7 @@ impl Peers {
         counter.wrapping_add((hash >> 48) as u16)
     }
 
-    /// Encodes a response. A NON gets an id from the same sequence as the notifications.
+    /// Encodes a response. A non-confirmable response takes its message id from the same sequence as notifications.
     pub fn encode_response(&mut self, to: &Peer, mut response: Message) -> Vec<u8> {
         if let Header { kind: Kind::NonConfirmable, id, .. } = &mut response.header {
             *id = self.next_id(to);
@@ -70,11 +70,11 @@ impl Peers {
         self.awaited.remove(&(*from, id))
     }
 
-    pub fn record_non_notification(&mut self, sent: SentNonNotification) {
+    pub fn record_unconfirmed(&mut self, sent: UnconfirmedNotification) {
         self.unconfirmed[usize::from(sent.id) % SLOTS] = Some(sent);
     }
 
-    pub fn find_non_notification(&self, id: u16) -> Option<SentNonNotification> {
+    pub fn find_unconfirmed(&self, id: u16) -> Option<UnconfirmedNotification> {
         self.unconfirmed[usize::from(id) % SLOTS].filter(|sent| sent.id == id)
     }
 

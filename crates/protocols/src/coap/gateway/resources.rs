@@ -14,7 +14,7 @@ use crate::coap::code;
 use crate::coap::message::{CoapOption, Message};
 use crate::session::{Access, Request};
 
-/// The parts of a client that an operation works on.
+/// Mutable references to the parts of a client's state that an operation on `/mqtt` or `/ps` needs.
 pub struct ResourceOperations<'a> {
     pub owner: ValueOwner,
     /// The packet id for the next request to the broker.
@@ -56,7 +56,7 @@ impl ResourceOperations<'_> {
         let mut operation = exchange.operation(turn.fx.zone())?;
         self.uploads.assemble_body(exchange, turn)?;
         let is_registration = matches!(operation, Operation::Observe | Operation::Cancel);
-        // A late duplicate must neither revive an ended observation nor cancel a newer one.
+        // A duplicate Observe request is treated as a read: it must not revive an ended observation or cancel a newer one.
         if is_registration && turn.shared.duplicates.find(exchange.key, turn.now).is_some() {
             operation = Operation::Read;
         }
@@ -103,7 +103,7 @@ impl ResourceOperations<'_> {
             }
             Operation::Create => {
                 let (topic, format) = exchange.parse_link_payload(turn.fx.zone()).ok_or(code::BAD_REQUEST)?;
-                // A topic that exists keeps its payload.
+                // If the topic to create already exists, it keeps its payload.
                 let old = turn.shared.values.find(self.owner, &topic).map(|old| old.body.clone());
                 let value =
                     self.reserve_value(exchange, &topic, format, old.as_ref().map_or(&[], |old| &old.payload), turn)?;
@@ -137,7 +137,7 @@ impl ResourceOperations<'_> {
             }
             StepAfterApproval::Observe if verdict.is_error() => {
                 let refused = self.observations.cancel(topic, self.downloads, turn);
-                // Only a renewed observation already has a subscription that must be removed.
+                // A refused observation needs an unsubscribe only if it was a renewal; a new one has no subscription.
                 self.ended.extend(refused.filter(|observation| observation.first_sequence > 0));
                 ExchangeProgress::Code(refusal_code(verdict))
             }
@@ -163,7 +163,7 @@ impl ResourceOperations<'_> {
     fn respond_to_get(&mut self, exchange: &Exchange, turn: &mut ClientEnvironment<'_>) -> ExchangeProgress {
         let Exchange { peer, resource, .. } = exchange;
         let (sequence, format) =
-            self.observations.first_response(exchange).filter(|_| exchange.observe == Some(0)).unzip();
+            self.observations.registration_response_options(exchange).filter(|_| exchange.observe == Some(0)).unzip();
         let mut response = exchange.header.response(code::CONTENT).with_number(CoapOption::Observe, sequence);
         if resource.root == Root::Ps
             && let Some(value) = turn.shared.values.find(self.owner, &resource.topic)

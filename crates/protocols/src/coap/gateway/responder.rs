@@ -41,7 +41,7 @@ impl Responder {
         let excess = datagram.len().saturating_sub(exchange.datagram_bytes);
         if excess == 0
             || peer.association.is_some()
-            || observations.has_verified(&peer)
+            || observations.is_peer_verified(&peer)
             || self.0.as_ref().is_some_and(|ping| ping.peer == peer && ping.withheld.is_none())
             || turn.shared.allowance.try_spend(peer.ip, excess, turn.now)
         {

@@ -26,8 +26,8 @@ struct Upload {
 }
 
 impl Uploads {
-    /// Adds a block; after the last block the request's payload is the whole body. The error is the response code, 2.31
-    /// until then.
+    /// Adds a block to an upload. After the last block, the request's payload is the whole body. `Err` has the response code
+    /// to send, which is 2.31 (Continue) while blocks are missing.
     pub fn assemble_body(&mut self, exchange: &mut Exchange, turn: &ClientEnvironment<'_>) -> Result<(), u8> {
         let Some(block) = exchange.block1 else { return Ok(()) };
         let Exchange { peer, tag, ref resource, .. } = *exchange;

@@ -69,7 +69,7 @@ impl Values {
             return body;
         }
         self.purge_at = now.plus(PURGE_INTERVAL_MS);
-        // A client that has only reached its own limit must not remove the topics of others.
+        // Expired topics of other clients are removed only if the shared budget is short, not for one client's own limit.
         let is_short = self.budget.used() > BYTES_MAX / 2;
         let is_spare = |value: &&Value| value.seconds_left(now).is_none() && (is_short || value.owner.id == owner.id);
         for value in self.topics.values().filter(is_spare).cloned().collect::<Vec<_>>() {

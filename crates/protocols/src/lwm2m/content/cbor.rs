@@ -27,7 +27,7 @@ pub(super) fn item_to_value(item: &Item) -> Option<Value> {
         Item::Tag(TAG_DATE | TAG_SECONDS, time) => item_to_value(time),
         Item::Tag(TAG_DECIMAL_FRACTION, parts) => {
             let [Item::Integer(exponent), Item::Integer(mantissa)] = **parts.as_array()? else { return None };
-            // Parsing rounds once, whereas a multiplication by a power of ten rounds twice.
+            // The decimal fraction is parsed as text, which rounds once. Multiplying by a power of ten would round twice.
             format!("{}e{}", i128::from(mantissa), i128::from(exponent)).parse().ok().map(Value::Float)
         }
         _ => None,

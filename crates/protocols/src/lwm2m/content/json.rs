@@ -36,7 +36,7 @@ pub(super) fn read(asked: &str, payload: &[u8], out: &mut ContentWriter) -> Resu
     Ok(())
 }
 
-/// Without a base name, some devices send whole paths and others paths relative to the request.
+/// True if `name` is an absolute path. Without a base name, some devices send paths relative to the request.
 fn is_absolute_path(name: &str, asked: &str) -> bool {
     let paths = Path::parse(name).zip(Path::parse(asked));
     paths.is_some_and(|(name, asked)| name.has_value() && name.ids().starts_with(asked.ids()))

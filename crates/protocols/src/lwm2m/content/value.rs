@@ -42,10 +42,13 @@ impl ResourceType {
 
     /// Reads the name of a type, ignoring case and separators.
     pub fn from_name(text: &str) -> Option<ResourceType> {
-        fn letters(text: &str) -> impl Iterator<Item = u8> {
+        fn normalized_name_bytes(text: &str) -> impl Iterator<Item = u8> {
             text.bytes().filter(u8::is_ascii_alphanumeric).map(|letter| letter.to_ascii_lowercase())
         }
-        ResourceType::NAMES.into_iter().find(|(_, name)| letters(name).eq(letters(text))).map(|(found, _)| found)
+        ResourceType::NAMES
+            .into_iter()
+            .find(|(_, name)| normalized_name_bytes(name).eq(normalized_name_bytes(text)))
+            .map(|(found, _)| found)
     }
 
     /// The name of the type in OMA's object definition files.

@@ -1,5 +1,5 @@
-//! Gives stored registrations a session again (ADR 0071): when their device sends a message or completes a handshake, and when the
-//! driver asks for it. The device notices nothing, and no uplink is published.
+//! Restores the sessions of stored registrations (ADR 0071): when a device sends a message or completes a handshake, or when
+//! the driver requests it. The device notices nothing, and no uplink is published.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -25,7 +25,7 @@ const BYTES_MAX: usize = 16 << 20;
 /// that.
 const FIRST_MESSAGE_MS: u64 = 2_000;
 const HANDSHAKES_MAX: usize = 65_536;
-/// The interval between attempts to restore a silent device that a ban, a back end or the ACL has refused.
+/// The interval between attempts to restore the session of an idle device whose login a ban, back end or ACL refused.
 const RETRY_MS: u64 = 60_000;
 /// Maximum number of devices that one call restores or rechecks.
 const STEP: usize = 256;
@@ -43,7 +43,7 @@ pub struct Restorations {
     retry_at: Now,
     /// New DTLS associations, each with the time until which the gateway waits for its first message.
     handshakes: VecDeque<(Now, Peer)>,
-    /// A running recheck of restored devices: the next session to check, and the other nodes whose gateways are serving.
+    /// A running recheck of restored devices: the next session to check, and the other nodes with an active gateway.
     review: Option<(SessionId, Vec<u64>)>,
 }
 
@@ -64,7 +64,7 @@ impl Restorations {
         has_work.then_some(Now(0)).or(self.handshakes.front().map(|(at, _)| *at))
     }
 
-    fn take(&mut self, session: SessionId) -> InputDuringLogin {
+    fn take_buffered_input(&mut self, session: SessionId) -> InputDuringLogin {
         let waiting = self.logins.remove(&session).unwrap_or_default();
         self.bytes -= waiting.datagrams.iter().map(|(_, datagram)| datagram.len()).sum::<usize>();
         waiting
@@ -82,8 +82,8 @@ impl Gateway {
         self.restorations.asked.len() + self.restorations.logins.len()
     }
 
-    /// Ends the sessions of restored devices that have sent nothing here, if their record has changed or their home node is
-    /// in `homes`.
+    /// Ends the session of each restored device that has not contacted this node, if its stored registration has changed, or
+    /// if the node that it last contacted is in `homes` (serving again).
     pub fn recheck_restored_devices(&mut self, homes: Vec<u64>) {
         let next = self.restorations.review.take().map_or(SessionId(0), |(next, _)| next);
         self.restorations.review = Some((next, homes));
@@ -92,7 +92,7 @@ impl Gateway {
     pub(super) fn advance_restorations(&mut self, now: Now, fx: &mut dyn Effects) {
         for _ in 0..STEP {
             if let Some((_, peer)) = self.restorations.handshakes.pop_front_if(|(at, _)| *at <= now) {
-                self.adopt_silent_association(&peer, now, fx);
+                self.move_to_unused_association(&peer, now, fx);
             } else if let Some(key) = self.restorations.asked.pop_front() {
                 self.restore_without_contact(name_from_key(&key), now, fx);
             } else {
@@ -121,9 +121,9 @@ impl Gateway {
         }
     }
 
-    /// Returns the device with this name if the peer is that device. A restored device may send to another local address
-    /// than expected.
-    pub(super) fn find_unindexed_sender(&self, name: &str, from: &Peer) -> Option<SessionId> {
+    /// Finds the device with this name, if the peer may act for it. The address index can miss a restored device, which may
+    /// send to another local address than the stored one.
+    pub(super) fn find_sender_by_name(&self, name: &str, from: &Peer) -> Option<SessionId> {
         let is_same = |it: &Endpoint| from.credential.is_some() || it.peer.address() == from.address();
         self.devices.find_by_name(name).filter(|it| self.endpoint_if_movable_to(*it, from).is_some_and(is_same))
     }
@@ -144,10 +144,10 @@ impl Gateway {
         now: Now,
         fx: &mut dyn Effects,
     ) -> bool {
-        let Some(body) = self.stored_without_session(name).filter(|body| body.peer.may_move_to(from)) else {
+        let Some(body) = self.find_stored_without_session(name).filter(|body| body.peer.may_move_to(from)) else {
             return false;
         };
-        match self.log_in_again(name, &body, from, now, fx) {
+        match self.log_in_stored_device(name, &body, from, now, fx) {
             Ok(session) => {
                 let Restorations { logins, bytes, .. } = &mut self.restorations;
                 let datagrams = &mut logins.entry(session).or_default().datagrams;
@@ -166,8 +166,8 @@ impl Gateway {
         true
     }
 
-    /// Records a DTLS handshake. Before the first message, a device can be identified only if its credential has the
-    /// device's name.
+    /// Records a DTLS handshake. Until its first message, a device can be identified only if the name in its credential is
+    /// its endpoint name.
     pub(super) fn await_first_message(&mut self, peer: &Peer, now: Now, fx: &mut dyn Effects) {
         if self.restorations.handshakes.len() < HANDSHAKES_MAX
             && fx.dtls_credential(peer).is_some_and(|proof| self.shared.storage.find_by_name(&proof.name).is_some())
@@ -178,16 +178,16 @@ impl Gateway {
 
     /// Moves a device to a new DTLS association on which it has sent nothing, unless the device has another open
     /// association.
-    fn adopt_silent_association(&mut self, peer: &Peer, now: Now, fx: &mut dyn Effects) {
+    fn move_to_unused_association(&mut self, peer: &Peer, now: Now, fx: &mut dyn Effects) {
         let is_unused = self.devices.find_by_peer(peer).is_none() && !self.logins.contains(peer);
         let Some(name) = self.endpoint_name_of_peer(peer, fx).filter(|_| is_unused) else { return };
-        if let Some(session) = self.find_unindexed_sender(&name, peer) {
+        if let Some(session) = self.find_sender_by_name(&name, peer) {
             return self.run_device(session, now, fx, |_, turn| move_to_new_association(peer, turn));
         }
-        let Some(body) = self.stored_without_session(&name).filter(|body| body.peer.may_move_to(peer)) else {
+        let Some(body) = self.find_stored_without_session(&name).filter(|body| body.peer.may_move_to(peer)) else {
             return;
         };
-        match self.log_in_again(&name, &body, peer, now, fx) {
+        match self.log_in_stored_device(&name, &body, peer, now, fx) {
             Ok(session) => self.restorations.logins.entry(session).or_default().handshake = Some(*peer),
             Err((_, cause)) => self.shared.log_refusal(cause, &name, peer, now),
         }
@@ -200,26 +200,28 @@ impl Gateway {
         } else if refused.contains(&stable_hash(name.as_bytes())) {
             return;
         }
-        let Some(body) = self.stored_without_session(name).filter(|_| self.devices.find_logging_in(name).is_none())
+        let Some(body) =
+            self.find_stored_without_session(name).filter(|_| self.devices.find_pending_login(name).is_none())
         else {
             return;
         };
-        let outcome =
-            (fx.closest_listener(&body.peer, body.local).ok_or((code::UNAVAILABLE, "no listener suits the device")))
-                .and_then(|via| self.log_in_again(name, &body, &Peer { via, ..body.peer }, now, fx));
+        let outcome = (fx
+            .best_matching_listener(&body.peer, body.local)
+            .ok_or((code::UNAVAILABLE, "no listener suits the device")))
+        .and_then(|via| self.log_in_stored_device(name, &body, &Peer { via, ..body.peer }, now, fx));
         if let Err((_, cause)) = outcome {
             self.shared.warnings.log(NOT_RESTORED, cause, name, body.peer.address(), now);
         }
     }
 
     /// Returns a stored device that has no session here.
-    fn stored_without_session(&self, name: &str) -> Option<Snapshot> {
+    fn find_stored_without_session(&self, name: &str) -> Option<Snapshot> {
         if self.devices.find_by_name(name).is_some() { None } else { Some(self.shared.storage.find_by_name(name)?.1) }
     }
 
     /// Begins the login of a stored device, unless it has begun already. The checks are repeated, as the settings may have
     /// changed.
-    fn log_in_again(
+    fn log_in_stored_device(
         &mut self,
         name: &str,
         body: &Snapshot,
@@ -227,7 +229,7 @@ impl Gateway {
         now: Now,
         fx: &mut dyn Effects,
     ) -> Result<SessionId, RequestRefusal> {
-        if let Some(session) = self.devices.find_logging_in(name) {
+        if let Some(session) = self.devices.find_pending_login(name) {
             // Restoring the old registration must not take over a new registration that is logging in.
             return self
                 .restorations
@@ -268,7 +270,7 @@ impl Gateway {
         let owns_address = record.address != 0
             && self.devices.find_by_peer(peer).is_none()
             && self.shared.storage.find_by_address(peer).is_some_and(|(latest, _)| latest.key == record.key);
-        let InputDuringLogin { datagrams, handshake } = self.restorations.take(session);
+        let InputDuringLogin { datagrams, handshake } = self.restorations.take_buffered_input(session);
         self.devices.index_by_name(session);
         self.shared.storage.unheard.insert(session, RecordVersion::from_record(&record));
         self.run_device(session, now, fx, |activity, turn| {
@@ -288,7 +290,7 @@ impl Gateway {
     }
 
     /// Answers the datagrams of a device whose login has failed. Its record stays, as another node or a later login may succeed.
-    pub(super) fn refuse_restored(
+    pub(super) fn handle_failed_restoration(
         &mut self,
         session: SessionId,
         (code, cause): RequestRefusal,
@@ -299,7 +301,7 @@ impl Gateway {
             self.shared.warnings.log(NOT_RESTORED, cause, name, peer.address(), now);
             self.restorations.refused.extend((code == code::FORBIDDEN).then(|| stable_hash(name.as_bytes())));
         }
-        for (from, datagram) in self.restorations.take(session).datagrams {
+        for (from, datagram) in self.restorations.take_buffered_input(session).datagrams {
             encode_refusal(&datagram, code).into_iter().for_each(|answer| fx.send(&from, &answer));
         }
     }

@@ -125,7 +125,7 @@ fn a_command_expires_in_the_queue() {
     let (mut world, mut list) = (World::with_device("&Q"), Vec::new());
     Property::MessageExpiry(5).write(&mut list);
     let reboot = publication(r#"{"msgType":"execute","data":{"path":"/3/0/4"}}"#);
-    world.event(world.session, Event::Message(Publish { properties: Properties::trusted(&list), ..reboot }));
+    world.event(world.session, Event::Message(Publish { properties: Properties::from_trusted_bytes(&list), ..reboot }));
     world.wait(5_001);
     assert_eq!((world.post("rd/d", ""), world.losses), (CHANGED, vec![LossReason::Expired]));
 }

@@ -74,7 +74,7 @@ impl Store for Node {
         self.cluster.state().is_new_installation
     }
 
-    fn report_mismatch(&mut self, endpoint: &str, identity: &str) {
+    fn report_identity_mismatch(&mut self, endpoint: &str, identity: &str) {
         self.cluster.state().mismatches.push(format!("{identity} as {endpoint}"));
     }
 }

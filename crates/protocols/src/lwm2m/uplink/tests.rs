@@ -117,9 +117,9 @@ fn a_cancellation_finds_its_observation_however_the_paths_are_written() {
     let parse =
         |name: &str, data| Command::parse(json!({"msgType": name, "data": data}).to_string().as_bytes()).unwrap().0;
     let single = Command::observe("/3/0").unwrap().0;
-    assert!(parse("cancel-observe", json!({"path": "3/0/"})).same_target(&single));
-    assert!(!parse("cancel-observe", json!({"path": "/3"})).same_target(&single));
-    assert!(!parse("cancel-observe-composite", json!({"paths": ["/3/0"]})).same_target(&single));
+    assert!(parse("cancel-observe", json!({"path": "3/0/"})).has_same_target(&single));
+    assert!(!parse("cancel-observe", json!({"path": "/3"})).has_same_target(&single));
+    assert!(!parse("cancel-observe-composite", json!({"paths": ["/3/0"]})).has_same_target(&single));
     let composite = parse("observe-composite", json!({"paths": ["/3/0", "/1"]}));
-    assert!(parse("cancel-observe-composite", json!({"paths": ["1", "3/0"]})).same_target(&composite));
+    assert!(parse("cancel-observe-composite", json!({"paths": ["1", "3/0"]})).has_same_target(&composite));
 }

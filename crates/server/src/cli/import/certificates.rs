@@ -18,14 +18,14 @@ impl OldDirs<'_> {
         let uploads = self.data.join("rules").join(resource["id"].as_str().unwrap_or_default());
         for name in ["cacertfile", "certfile", "keyfile"] {
             if let Some(field) = resource.pointer_mut(&format!("/config/{name}"))
-                && let Some(adopted) = self.rewritten_field(field, &uploads)
+                && let Some(adopted) = self.rewrite_file_field(field, &uploads)
             {
                 *field = adopted;
             }
         }
     }
 
-    fn rewritten_field(&self, field: &Value, uploads: &Path) -> Option<Value> {
+    fn rewrite_file_field(&self, field: &Value, uploads: &Path) -> Option<Value> {
         // An upload without content names a file that the node already has.
         let name = field.as_str().or(field["filename"].as_str().filter(|_| field["file"] == ""));
         let path = Path::new(name.filter(|name| !name.is_empty())?);

@@ -72,10 +72,10 @@ impl ImportedFiles {
             let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
             let values = lines.filter_map(|line| line.split_once('=')?.1.trim().strip_prefix("data/"));
             let is_inside = |name: &PathBuf| name.components().all(|it| matches!(it, Component::Normal(_)));
-            names.extend(values.map(PathBuf::from).filter(|name| is_inside(name) && data.file(name).is_file()));
+            names.extend(values.map(PathBuf::from).filter(|name| is_inside(name) && data.find_file(name).is_file()));
         }
         for name in names {
-            let file = data.file(&name);
+            let file = data.find_file(&name);
             match FileContent::read_from(&file) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 content => {

@@ -26,8 +26,8 @@ impl OldDataDir {
         Ok(OldDataDir { database: if is_database { real } else { dir.clone() }, dir })
     }
 
-    /// Returns the path of a file of the data directory. A database that was copied alone may have the file beside its tables.
-    pub fn file(&self, name: &Path) -> PathBuf {
+    /// Returns the path of a file of the old data directory. A copy in the database folder is preferred, if there is one.
+    pub fn find_file(&self, name: &Path) -> PathBuf {
         let beside_tables = self.database.join(name);
         if beside_tables.exists() { beside_tables } else { self.dir.join(name) }
     }

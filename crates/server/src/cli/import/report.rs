@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use auth::AccountKind;
 use config::Settings;
-use emqx4::Data;
+use emqx4::ImportedData;
 use platform::Clock;
 use serde::Serialize;
 use sha1::{Digest, Sha1};
@@ -28,7 +28,7 @@ pub(super) struct ImportReport {
     pub running: Option<u32>,
     /// Files of the old database that cannot be read, a line each.
     pub unreadable: Vec<String>,
-    /// The advice if the list of plugins is missing. Nothing is imported without it.
+    /// Advice for the operator if the list of plugins is missing. In that case nothing is imported.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub missing_plugins: Option<String>,
     /// Number of files that are copied to this installation.
@@ -103,8 +103,8 @@ impl ImportReport {
         report
     }
 
-    /// Removes the data that had no effect in the old node, lists it as left out, and counts the rest.
-    pub fn filter_and_count(&mut self, settings: &Settings, data: &mut Data) {
+    /// Removes the data that had no effect in the old node, lists it in `left_out`, and counts the remaining records.
+    pub fn drop_unused_data_and_count(&mut self, settings: &Settings, data: &mut ImportedData) {
         let is_on = |name: &str| settings.modules.plugins.is_listed_on(name);
         let mut leave_out = |kind: &str, why: &str, names: BTreeSet<String>| {
             if !names.is_empty() {
@@ -119,7 +119,7 @@ impl ImportReport {
             leave_out(
                 "rights",
                 why,
-                rights.map(|(kind, name, topic, ..)| format!("{} {name} {topic}", kind.word())).collect(),
+                rights.map(|(kind, name, topic, ..)| format!("{} {name} {topic}", kind.as_str())).collect(),
             );
         }
         if !settings.retainer.enabled {
@@ -170,7 +170,7 @@ impl ImportReport {
     }
 
     /// True if the node would start now, with all listeners.
-    pub fn is_fine(&self) -> bool {
+    pub fn is_ready_to_start(&self) -> bool {
         self.faults.is_empty() && self.unreadable.is_empty() && self.missing_plugins.is_none()
     }
 
@@ -206,7 +206,7 @@ impl ImportReport {
         section("To mend, as these files cannot be read", self.unreadable.clone());
         section("To mend, as the node could admit everybody", Vec::from_iter(self.missing_plugins.clone()));
         text + &match (self.running, &self.stored) {
-            (_, Some(_)) if self.is_fine() => {
+            (_, Some(_)) if self.is_ready_to_start() => {
                 format!("The node in {} can start: emqx start", self.installation.display())
             }
             (_, Some(_)) => "The data are here. Mend what is above, and start the node: emqx start".to_owned(),

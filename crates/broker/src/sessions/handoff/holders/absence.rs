@@ -12,9 +12,8 @@ use super::{ClientIdHash, ClientMove, HolderEntry, HolderKey, SESSION, SessionLi
 use crate::clients::client::NEVER;
 use crate::collections::sorted::SortedSet;
 
-/// After a client resumes on another node, its old routes stay until this many more bytes are buffered for the unreachable
-/// node. That covers the time until the client has resubscribed, and is too little to displace the messages of other
-/// sessions.
+/// After a client of an unreachable node resumes elsewhere, its old routes stay until this many more bytes are buffered for
+/// that node. This covers the time until the client has resubscribed, without displacing the messages of other sessions.
 pub(super) const AFTER_MOVE_BYTES: usize = 2 << 20;
 
 /// The copy of one peer's table of persistent sessions, and the moves of that peer's clients to other nodes.
@@ -27,7 +26,7 @@ pub(super) struct PeerHolders {
     /// Subscriptions that need no more messages. Another node may report a client's move before this node sees the peer as
     /// unreachable.
     released: BTreeSet<HolderKey>,
-    /// Clients that have resumed on another node, with the bytes that their routes may still queue.
+    /// Clients that have resumed on another node, each with the bytes that may still be buffered before its old routes end.
     resumed: BTreeMap<ClientIdHash, usize>,
     absence: Option<AbsentPeerState>,
 }

@@ -30,7 +30,7 @@ fn copy_of(owner: &Holders) -> Holders {
     copy.begin_peer_snapshot(PEER);
     loop {
         let mut last = None;
-        owner.visit(after.as_deref(), &mut |key, value| {
+        owner.visit_own_entries(after.as_deref(), &mut |key, value| {
             assert!(std::str::from_utf8(key).is_err(), "earlier releases skip such keys");
             copy.update_peer_entry(PEER, key, Some(value), Now(0));
             last = Some(key.to_vec());
@@ -102,7 +102,7 @@ fn a_move_before_the_silence_counts_unless_the_client_has_returned() {
 #[test]
 fn an_incomplete_copy_abandons_no_route() {
     let mut holders = copy_of(&owner(&[("x", 1, false, &["a"])]));
-    holders.peer(PEER).is_complete = false;
+    holders.peer_table_mut(PEER).is_complete = false;
     silence(&mut holders, 0);
     assert!(abandoned(&mut holders, u64::MAX).is_empty());
 }

@@ -102,7 +102,7 @@ pub(crate) fn encode_header(client: &Client, out: &mut Vec<u8>) {
         put_bytes(out, will.message.as_bytes());
         out.extend_from_slice(&will.delay.to_be_bytes());
     }
-    let awaiting_rel = super::awaiting_rel(client);
+    let awaiting_rel = super::awaiting_pubrel_ids(client);
     out.extend_from_slice(&(awaiting_rel.len() as u16).to_be_bytes());
     for id in awaiting_rel {
         out.extend_from_slice(&id.to_be_bytes());
@@ -302,7 +302,7 @@ impl StoredSession {
 
     /// Forgets the client's QoS 2 ids that await PUBREL, if it was connected when the node ended. A message may then be
     /// published twice.
-    pub fn forget_unreleased(&mut self) {
+    pub fn forget_awaiting_pubrel_ids(&mut self) {
         if let Some(header) = self.header.as_mut().filter(|header| header.disconnected_at == 0) {
             header.awaiting_rel.clear();
         }

@@ -208,7 +208,7 @@ impl PeerEffects for Driver {
         Completion::Later
     }
 
-    fn claim(&mut self, client: &Arc<str>, stamp: Option<Stamp>) {
+    fn claim_client_id(&mut self, client: &Arc<str>, stamp: Option<Stamp>) {
         self.claims.push_back((client.to_string(), stamp));
     }
 
@@ -278,7 +278,7 @@ impl ObserverEffects for Driver {
     fn report_event(&mut self, event: Event<'_>) {
         self.events.push(format!("{event:?}"));
         let (client, message) = event.client_and_message();
-        for _ in self.selection.observers(event.kind(), client, message) {
+        for _ in self.selection.matching_observers(event.kind(), client, message) {
             let what = match event {
                 Event::Dropped { reason, .. } => format!("{reason:?}"),
                 Event::Session { change, .. } => format!("{change:?}"),

@@ -26,7 +26,7 @@ impl Harness {
                 }
                 Effect::End { asker, filter } => {
                     let m = self.machines.iter_mut().find(shard(asker)).unwrap();
-                    m.shard.exclusive_ended(asker.ticket, &filter, &mut m.driver);
+                    m.shard.end_exclusive_subscription(asker.ticket, &filter, &mut m.driver);
                 }
             }
         }

@@ -73,7 +73,7 @@ impl Harness {
             m.shard.handle_peer_down(destination, absence, now, &mut m.driver);
             for (from, to, frame) in self.late_forwards.iter().filter(|_| was_up) {
                 if *from == at && others.contains(to) && crate::frame_has_picks(frame) {
-                    m.shard.frame_unacknowledged(destination, frame, &mut m.driver);
+                    m.shard.redispatch_unacked_frame(destination, frame, &mut m.driver);
                 }
             }
         }

@@ -73,7 +73,7 @@ impl Harness {
             payload: payload.as_bytes(),
             qos: QoS::AtLeastOnce,
             retain: false,
-            properties: Properties::trusted(&will_list),
+            properties: Properties::from_trusted_bytes(&will_list),
         });
         let connect = Connect {
             version: options.version,
@@ -83,7 +83,7 @@ impl Harness {
             username: options.username,
             password: None,
             will,
-            properties: Properties::trusted(&list),
+            properties: Properties::from_trusted_bytes(&list),
             bridge: false,
         };
         let info = conn_info(id, self.zone.clone(), options.gateway);
@@ -120,7 +120,7 @@ impl Harness {
         }
         let mut bytes = Vec::new();
         let filters = [SubscribeFilter { filter, options }];
-        Subscribe::encode_with_filters(c.version, 1, Properties::trusted(&list), &filters, &mut bytes);
+        Subscribe::encode_with_filters(c.version, 1, Properties::from_trusted_bytes(&list), &filters, &mut bytes);
         self.send(c, &bytes);
         self.settle();
     }

@@ -144,7 +144,7 @@ impl World {
             if mqtt::topic::matches(&filter, topic) {
                 let mut list = Vec::new();
                 Property::SubscriptionId(id).write(&mut list);
-                let (qos, properties) = (QoS::AtMostOnce, Properties::trusted(&list));
+                let (qos, properties) = (QoS::AtMostOnce, Properties::from_trusted_bytes(&list));
                 self.event(
                     session,
                     Event::Message(Publish {

@@ -267,7 +267,7 @@ impl Client {
     pub fn publish_expiring(&mut self, topic: &str, payload: &str, secs: u32) {
         let (publish, mut list) = (self.new_publish(topic, payload, 1), Vec::new());
         Property::MessageExpiry(secs).write(&mut list);
-        self.publish_packet(packet::Publish { properties: Properties::trusted(&list), ..publish });
+        self.publish_packet(packet::Publish { properties: Properties::from_trusted_bytes(&list), ..publish });
     }
 
     /// Sends these numbers with QoS 1 in one write. Returns the reason codes of their PUBACKs, which have to come in order.
@@ -482,7 +482,7 @@ impl Connect {
             payload: payload.as_bytes(),
             qos: q(self.will_qos),
             retain: self.will_retain,
-            properties: Properties::trusted(&self.will_properties),
+            properties: Properties::from_trusted_bytes(&self.will_properties),
         });
         let connect = packet::Connect {
             version,
@@ -492,7 +492,7 @@ impl Connect {
             username: self.username,
             password: None,
             will,
-            properties: Properties::trusted(&self.properties),
+            properties: Properties::from_trusted_bytes(&self.properties),
             bridge: false,
         };
         let mut bytes = Vec::new();

@@ -13,7 +13,7 @@ use crate::StoredSessions;
 use crate::effects::Completion;
 use crate::replica::{Replica, Sessions};
 use crate::sessions::handoff::registry::AbsenceReason;
-use crate::{EvictionOptions, Occupancy};
+use crate::{EvictionOptions, RemainingClientCounts};
 
 /// Milliseconds after which a node that stops gives up on the sessions and wills that no other node takes.
 const PATIENCE_MS: u64 = 5_000;
@@ -137,14 +137,14 @@ impl World {
         let eviction = EvictionOptions { is_stop: true, server_reference: None, will_grace_secs };
         let (now, mut has_work) = (Now(self.harness.now), false);
         self.each_machine(node, |Machine { shard, driver, .. }| {
-            if recipients.is_empty() || shard.occupancy() == Occupancy::default() {
+            if recipients.is_empty() || shard.remaining_client_counts() == RemainingClientCounts::default() {
                 return;
             }
             has_work = true;
             shard.evict_clients(usize::MAX, &eviction, now, driver);
             shard.pass_on_wills(&recipients, now, driver);
-            if shard.continue_push(usize::MAX, now, driver).is_none() {
-                shard.begin_push(shard.occupancy().sessions as usize, recipients.clone());
+            if shard.continue_session_push(usize::MAX, now, driver).is_none() {
+                shard.begin_session_push(shard.remaining_client_counts().sessions as usize, recipients.clone());
             }
         });
         has_work

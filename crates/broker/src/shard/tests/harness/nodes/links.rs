@@ -68,7 +68,7 @@ impl World {
         } else if self.harness.masked.contains_key(&(node, other)) {
             for at in self.harness.machines_of(other) {
                 let m = &mut self.harness.machines[at];
-                m.shard.peer_interrupted(peer(node), &mut m.driver);
+                m.shard.resend_requests_to_peer(peer(node), &mut m.driver);
             }
         }
         self.harness.unmask(node, other);
@@ -145,8 +145,8 @@ impl Harness {
         }
 
         let (mut holders, mut filters) = (Vec::new(), Vec::new());
-        self.holders[other].visit(None, &mut collect_into(&mut holders));
-        self.exclusive[other].visit(None, &mut collect_into(&mut filters));
+        self.holders[other].visit_own_entries(None, &mut collect_into(&mut holders));
+        self.exclusive[other].visit_own_entries(None, &mut collect_into(&mut filters));
         self.announcements.retain(|(from, to, _)| (*from, *to) != (other, node));
         self.holders[node].remove_peer(destination);
         self.holders[node].set_node_key(destination, other as u64 + 1);

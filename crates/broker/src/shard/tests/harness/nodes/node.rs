@@ -106,7 +106,7 @@ impl Node {
             host.replica_mut().set_zones(&settings.zones);
             world.each_machine(self.number, |m| {
                 m.shard.set_settings(settings.clone());
-                m.shard.set_zones_of_absent(0..1_000, now, &mut m.driver);
+                m.shard.update_zones_of_offline(0..1_000, now, &mut m.driver);
             });
         });
     }
