@@ -304,6 +304,12 @@ impl Handshake {
         self.refused_old_peer.as_ref()
     }
 
+    /// True if the [refused old node](Self::refused_old_peer) has proved the cookie. A dialled node is refused before its proof,
+    /// except in a probe.
+    pub fn is_old_peer_authenticated(&self) -> bool {
+        self.refused_old_peer.is_some() && (self.dialled_name.is_none() || self.purpose == ConnectionPurpose::Probe)
+    }
+
     fn refuse_if_old(&mut self, peer: &Peer, out: &mut Vec<u8>) -> Result<(), Cause> {
         if !self.is_peer_old {
             return Ok(());

@@ -159,7 +159,7 @@ pub(super) async fn run_handshake(
     };
     let result = tokio::time::timeout(limit, running).await.unwrap_or(Err(Cause::TimedOut));
     if let Some(name) = handshake.refused_old_peer() {
-        old_nodes.record(name);
+        old_nodes.record(name, handshake.is_old_peer_authenticated());
     } else if let Ok(connection) = &result {
         old_nodes.forget(&connection.peer.name);
     }

@@ -119,6 +119,8 @@ pub struct Control {
     discovery: Arc<DiscoveryHandle>,
     /// True if an automatic discovery strategy is configured.
     discovers: bool,
+    /// True if the node had no other members at its start.
+    has_started_alone: bool,
     /// Time of the latest periodic work.
     periodic_at: u64,
     replica_view: ReplicaMembershipView,
@@ -149,6 +151,7 @@ impl Control {
             node.observe_stamp(*stamp);
         }
         fx.set_identity(&node.identity());
+        let has_started_alone = node.members().nth(1).is_none();
         let mut control = Control {
             node,
             fx,
@@ -160,6 +163,7 @@ impl Control {
             retained_digest: Digest::default(),
             discovery: parts.discovery,
             discovers,
+            has_started_alone,
             periodic_at: 0,
             replica_view: ReplicaMembershipView::default(),
             shared: parts.shared.clone(),

@@ -29,13 +29,20 @@ struct OldNode {
     first_met: Instant,
     /// `None` once the node has stopped or was upgraded.
     last_met: Option<Instant>,
+    /// The time of the node's last proof of the cookie. Anybody can answer at a dialled address, and must not close this node.
+    last_authenticated: Option<Instant>,
 }
 
 impl OldNodes {
-    pub(super) fn record(&self, name: &NodeName) {
+    pub(super) fn record(&self, name: &NodeName, is_authenticated: bool) {
         let (mut all, now) = (self.0.lock(), Instant::now());
         if all.len() < OLD_NODES_MAX || all.contains_key(name) {
-            all.entry(name.clone()).or_insert(OldNode { first_met: now, last_met: None }).last_met = Some(now);
+            let new = OldNode { first_met: now, last_met: None, last_authenticated: None };
+            let old = all.entry(name.clone()).or_insert(new);
+            old.last_met = Some(now);
+            if is_authenticated {
+                old.last_authenticated = Some(now);
+            }
         }
     }
 
@@ -68,10 +75,29 @@ impl OldNodes {
     /// the messages of that node. An old node that comes later does not close a working cluster.
     pub(super) fn any_precedes(&self, started: Instant, belongs: impl Fn(&NodeName) -> bool) -> bool {
         let all = self.0.lock();
-        all.iter().any(|(name, old)| old.first_met < started + START_PERIOD && belongs(name))
+        all.iter().any(|(name, old)| {
+            let is_authenticated = old.last_authenticated.is_some_and(|at| at.elapsed() < FORGET_AFTER);
+            is_authenticated && old.first_met < started + START_PERIOD && belongs(name)
+        })
     }
 }
 
 pub(super) fn old_node_message(name: &NodeName) -> String {
     format!("{name} runs release 0.1 or 0.2, which cannot be in a cluster with this version. {UPGRADE_ADVICE}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_old_node_with_the_cookie_closes_this_node() {
+        let (nodes, started, name) = (OldNodes::default(), Instant::now(), NodeName::parse("emqx@old").unwrap());
+        nodes.record(&name, false);
+        assert_eq!(nodes.first(), Some(name.clone()));
+        assert!(!nodes.any_precedes(started, |_| true));
+        nodes.record(&name, true);
+        assert!(nodes.any_precedes(started, |_| true));
+        assert!(!nodes.any_precedes(started, |_| false));
+    }
 }

@@ -72,7 +72,9 @@ impl Control {
             self.joined_rules = RuleEngineJoinState::Arrived(self.fx.clock.now());
             self.fx.watchers.notify(NodeEvent::RecordsReplaced);
         }
-        let belongs = |name: &cluster::NodeName| self.discovers || self.node.members().any(|(it, _)| it.name == *name);
+        // A forgotten old node that keeps probing must not close the members of a working cluster when they restart.
+        let seeks_cluster = self.discovers && self.has_started_alone;
+        let belongs = |name: &cluster::NodeName| seeks_cluster || self.node.members().any(|(it, _)| it.name == *name);
         let is_among_old_nodes = self.fx.dialer.bus.old_nodes.any_precedes(self.started, belongs);
         let is_closed = self.waits_for_join || self.joined_rules != RuleEngineJoinState::Running || is_among_old_nodes;
         let was_closed = self.fx.is_closed.swap(is_closed, Ordering::AcqRel);

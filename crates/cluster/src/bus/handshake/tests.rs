@@ -95,6 +95,8 @@ fn a_node_before_0_3_is_refused_and_only_a_dialled_link_names_it_without_the_coo
         assert!(purpose == Probe || end_of_b == HandshakeProgress::Close(cause), "{end_of_b:?}");
         let new = if is_dialler_old { &b } else { &a };
         assert_eq!(new.refused_old_peer(), (cause == Cause::IncompatibleVersion).then_some(&old_name));
+        let has_proof = cause == Cause::IncompatibleVersion && (is_dialler_old || purpose == Probe);
+        assert_eq!(new.is_old_peer_authenticated(), has_proof);
     }
 }
 
