@@ -31,6 +31,8 @@ pub(crate) enum TakeoverRestriction {
     None,
     SameUser,
     SameUserAndProtocol,
+    /// Like `SameUser`, for an MQTT client that was admitted without credentials.
+    SameUserUnverified,
 }
 
 /// A client that wants to take a client id. It is sent to peers in the encoding of [`consensus::codec`].
@@ -63,6 +65,9 @@ impl TakeoverRestriction {
         match listener.gateway {
             Some(_) if !grant.is_some_and(|grant| grant.has_own_password) => TakeoverRestriction::SameUserAndProtocol,
             Some(gateway) if gateway.kind.properties().takes_only_own_sessions => TakeoverRestriction::SameUser,
+            None if setting == SessionOwner::Username && !grant.is_some_and(|grant| grant.is_verified) => {
+                TakeoverRestriction::SameUserUnverified
+            }
             _ if setting == SessionOwner::Username => TakeoverRestriction::SameUser,
             _ => TakeoverRestriction::None,
         }
@@ -162,7 +167,9 @@ impl<'a> Claimant<'a> {
         match restriction {
             TakeoverRestriction::None if is_same_tenant => TakeoverDecision::Admit,
             TakeoverRestriction::None => TakeoverDecision::BeginAnew,
-            TakeoverRestriction::SameUser if is_same_user() => TakeoverDecision::Admit,
+            TakeoverRestriction::SameUser | TakeoverRestriction::SameUserUnverified if is_same_user() => {
+                TakeoverDecision::Admit
+            }
             // Anybody can be such a device, so its client id is not reserved against a known user.
             TakeoverRestriction::SameUser if names.is_authenticated && owner.is_anonymous_device => {
                 TakeoverDecision::BeginAnew
@@ -172,7 +179,9 @@ impl<'a> Claimant<'a> {
             {
                 TakeoverDecision::Admit
             }
-            TakeoverRestriction::SameUser | TakeoverRestriction::SameUserAndProtocol => TakeoverDecision::Refuse,
+            TakeoverRestriction::SameUser
+            | TakeoverRestriction::SameUserAndProtocol
+            | TakeoverRestriction::SameUserUnverified => TakeoverDecision::Refuse,
         }
     }
 
@@ -223,6 +232,14 @@ mod tests {
                 TakeoverDecision::Admit
             );
         }
+    }
+
+    #[test]
+    fn only_a_verified_user_ends_the_session_of_an_anonymous_device() {
+        // The Raft log knows no credentials, only the restriction.
+        let user = OwnerIdentity { listener: "mqtt:tcp", username: Some("user"), is_authenticated: true, ..DEVICE };
+        assert_eq!(admission(user, TakeoverRestriction::SameUser, DEVICE), TakeoverDecision::BeginAnew);
+        assert_eq!(admission(user, TakeoverRestriction::SameUserUnverified, DEVICE), TakeoverDecision::Refuse);
     }
 
     #[test]
