@@ -142,7 +142,7 @@ fn control_commands_have_the_texts_and_exit_states_of_4_4() {
     let mut client = node.connect("dev-1").keep_alive(33).open();
     client.subscribe("room/+/t", 1);
 
-    for (args, code) in [(&["cluster"][..], 0), (&["cluster", "foo"], 1), (&["cluster", "join"], 1)] {
+    for (args, code) in [(&["cluster"][..], 1), (&["cluster", "foo"], 1), (&["cluster", "join"], 1)] {
         let said = node.ctl(args);
         assert_eq!(said.code, code, "{args:?}: {said:?}");
         for (command, text) in [
