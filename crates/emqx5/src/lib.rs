@@ -1,0 +1,1 @@
+//! Reads the configuration and the data of EMQX 5.
