@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::lists::Kind;
 
-/// Kind of account. Applications and dashboard users log in on separate ports.
+/// Kind of account. An application is also called an API key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum AccountKind {
     Application,
@@ -47,7 +47,7 @@ pub struct Account {
     /// Password hash for [`super::passwords::verify`].
     pub hash: String,
     pub role: Role,
-    /// Display name of an application.
+    /// Display name of an application, and the name of an API key. The key itself is the id in the record's key.
     pub name: String,
     /// `desc` of an application, `tags` of a user.
     pub description: String,
@@ -55,6 +55,9 @@ pub struct Account {
     pub enabled: bool,
     /// Expiry time of the account, in seconds since 1970.
     pub expires_at: Option<u64>,
+    /// Creation time in seconds since 1970, if it is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub created_at: Option<u64>,
 }
 
 impl Account {

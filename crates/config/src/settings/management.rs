@@ -17,7 +17,10 @@ settings! {
         /// Items of a list if the request has no `_limit`. A request gets up to 10,000 items, or this number if it is larger.
         row_limit: usize = positive_number, ["management.max_row_limit": Integer = "10000"];
         /// File with applications, a line `id:secret` for each. They are created at each start, with these secrets.
+        /// With `dashboard.api_v5` a secret has no colon, and `:ROLE` may follow it.
         bootstrap_apps_file: Option<PathBuf> = optional(path), ["management.bootstrap_apps_file": File];
+        /// Whether the default application exists.
+        has_first_application: bool = flag, ["management.default_application.enable": Flag = "on"];
         first_application: InitialAccount = read_initial_account, {
             /// Application that can log in to the HTTP API while no application has this id.
             "management.default_application.id": Text = "admin";
@@ -32,6 +35,12 @@ settings! {
             /// Password of that user. `public` counts only for requests from this host.
             "dashboard.default_user.password": Text = "public";
         };
+        /// Also serves `/api/v5` and `/status` on the dashboard's port, and lets applications log in there as API keys.
+        api_v5: bool = flag, ["dashboard.api_v5": Flag = "off"];
+        /// Lifetime of a token from `POST /api/v5/login`; at most 30 days.
+        token_lifetime: Duration = duration, ["dashboard.token_expired_time": Duration = "60m"];
+        /// Demands a login for the metrics for Prometheus, on all HTTP ports.
+        metrics_login: bool = flag, ["dashboard.metrics_login": Flag = "off"];
     }
 
     /// A port for operators.
