@@ -24,6 +24,9 @@ POST auth_username {"username":"joe","password":"secret"}
 POST auth_username [{"username":"ann","password":"secret"},{"username":"joe","password":"secret"}]
 POST acl {"clientid":"c1","topic":"t","action":"pubsub","access":"allow"}
 POST acl [{"username":"joe","topic":"a/#","action":"sub","access":"deny"},{"topic":"t","action":"pub","access":"allow"}]
+POST auth_import {"content":"user_id,password\nbob,secret"}
+PUT acl_lists/username/ann {"rules":[{"topic":"a","action":"pubsub","access":"deny","qos":[1]}]}
+PUT acl_lists/$all {"rules":[{"topic":"t","action":"pub","access":"allow"}]}
 POST topic-metrics {"topic":"t"}
 POST banned {"as":"clientid","who":"nobody","reason":"a test"}
 POST apps {"app_id":"boards","name":"Boards","role":"viewer"}
@@ -51,6 +54,10 @@ PUT nodes/SELF/plugins/emqx_bridge_mqtt/load
 POST nodes/SELF/bridges/b/forwards {"topic":"up"}
 POST nodes/SELF/bridges/b/subscriptions {"topic":"down","qos":1}
 PUT settings {"set":{"alarm.size_limit":500},"unset":["log.level"]}
+POST sources/acl {"name":"spare","settings":{"type":"built_in","enable":false}}
+PUT sources/acl/spare {"settings":{"type":"built_in","enable":false,"max_rules":200}}
+POST sources/acl/spare/move {"to":"first"}
+POST source_test/acl {"name":"spare","clientid":"c1","topic":"t"}
 POST settings/undo {"dry_run":true}
 POST settings/reload {"dry_run":true}
 POST nodes/OTHER/settings/reload {"dry_run":true}
@@ -81,6 +88,8 @@ GET monitor/latest
 GET metrics/descriptions
 GET drops
 GET nodes/OTHER/drops
+GET source_types
+GET sources
 GET back_ends
 GET nodes/OTHER/back_ends
 GET nodes/OTHER/monitor
@@ -119,6 +128,7 @@ GET buffers
 GET web_hook
 GET web_hook/dead_letters
 GET banned
+GET acl_file
 GET auth_clientid
 GET auth_clientid/c1
 GET auth_username
@@ -127,6 +137,9 @@ GET auth_username/nobody
 GET acl
 GET acl/$all
 GET acl/clientid/c1
+GET acl_lists/$all
+GET acl_lists/username/ann
+GET auth_groups
 GET explain?action=publish&clientid=c1&topic=t
 GET apps
 GET apps/boards
@@ -239,12 +252,15 @@ GET nodes/SELF/alarms/deactivated
 const REMOVALS: &str = r##"
 POST mqtt/unsubscribe {"clientid":"c1","topic":"t"}
 POST mqtt/unsubscribe_batch [{"clientid":"c1","topic":"a"}]
+DELETE sources/acl/spare
 DELETE alarms/deactivated
 DELETE nodes/SELF/alarms/deactivated
 DELETE auth_clientid/c1
 DELETE auth_username/joe
 DELETE acl/$all/topic/t
 DELETE acl/clientid/c1/topic/t
+DELETE acl_lists/$all
+DELETE acl_lists/username/ann
 DELETE acl-cache
 DELETE clients/c1/ratelimit
 DELETE clients/c1/quota
@@ -255,6 +271,8 @@ PUT nodes/SELF/modules/emqx_mod_slow_subs/unload
 DELETE nodes/SELF/acl-cache
 DELETE clients/c1/acl_cache
 DELETE banned/clientid/nobody
+PUT acl_file {"text":"{allow, all}."}
+DELETE acl_file
 POST rules/r/dead_letters/skip
 POST rules/r/dead_letters/resend
 DELETE rules/r/dead_letters

@@ -1,6 +1,7 @@
 //! Administration of a node: the REST API, its HTTP servers, and `emqx_ctl`, which is a client of it.
 //!
-//! `api/` has the endpoints by topic, `rest/` their building blocks, and `state.rs` the data that they share. [`Service`] starts it all.
+//! `api/` has the endpoints by topic, `rest/` their building blocks, and `state.rs` the data that they share. `v5/` translates the
+//! API and the commands of EMQX 5. [`Service`] starts it all.
 
 mod access;
 mod api;
@@ -16,11 +17,13 @@ mod rest;
 mod rule_engine;
 mod service;
 mod settings;
+mod sources;
 mod state;
 #[cfg(test)]
 mod tests;
 mod traces;
 mod transfer;
+pub mod v5;
 
 pub use rule_engine::import::RuleImport;
 pub use service::Service;

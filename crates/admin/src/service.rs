@@ -78,6 +78,7 @@ impl Service {
             settings_turn: Default::default(),
             transfer: Transfer::new(node.clone()),
             load: LoadHistory::new(node.name().to_owned()).into(),
+            cluster_sessions_max: Default::default(),
             traces: Default::default(),
             measurements: Arc::new(Measurements::new(node)),
             is_other_better: Default::default(),
@@ -98,6 +99,8 @@ impl Service {
         ));
         tasks.spawn_local(admin.rules.clone().run_apply_loop());
         tasks.spawn_local(crate::api::rules::admit_clients_after_joins(admin.clone()));
+        tasks.spawn_local(crate::rule_engine::declared::run(admin.clone()));
+        tasks.spawn_local(crate::v5::cluster_files::run(admin.clone()));
         tasks.spawn_local(admin.donor.clone().run());
         tasks.spawn_local(coordinator::run(admin.clone()));
         tasks.spawn_local(cluster_traces::run_trace_schedule(admin.clone()));
@@ -140,11 +143,17 @@ impl Service {
         {
             tracing::warn!("clients are let in although other nodes may have newer rules");
         }
+        crate::rule_engine::declared::apply(&self.admin).await;
     }
 
     /// Applies the settings that were changed while this node was down. Clients must not connect before that.
     pub async fn catch_up_with_settings(&self) {
         rollout::catch_up_with_settings(&self.admin).await;
+    }
+
+    /// Exchanges the shared files of the configuration with the cluster. Clients must not connect if that fails.
+    pub async fn catch_up_with_files(&self) -> Result<(), StartError> {
+        crate::v5::cluster_files::catch_up(&self.admin).await.map_err(StartError)
     }
 
     /// Reloads the configuration files after each SIGHUP.

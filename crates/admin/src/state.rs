@@ -1,6 +1,7 @@
 //! The state that endpoints, queries and background tasks share.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Instant;
 
 use discovery::DiscoveryHandle;
@@ -42,6 +43,8 @@ pub struct Admin {
     pub rules: RuleStore,
     pub transfer: Transfer,
     pub load: Mutex<LoadHistory>,
+    /// The highest number of sessions in the cluster that this node has reported.
+    pub cluster_sessions_max: AtomicU64,
     /// The open traces. Locked during a change, so that the shards get the changes in order.
     pub traces: tokio::sync::Mutex<OpenTraces>,
     pub measurements: Arc<Measurements>,

@@ -1,6 +1,7 @@
 //! Accounts of operators: the applications of the HTTP API and the users of the dashboard.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use auth::passwords::{self, quick_hash};
 use auth::{Account, AccountKind, Role};
@@ -9,20 +10,28 @@ use config::{InitialAccount, Management, Secret, text_file};
 use node::Node;
 use parking_lot::RwLock;
 use serde_json::json;
+use tokio::sync::watch;
 
 use super::records;
 use crate::http::sessions::{Digest, digest};
 use crate::rest::refusal::{Refusal, Result, run_blocking};
 
+/// Maximum time for which a login waits for `management.bootstrap_apps_file` after the start.
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// The accounts, which are the same on all nodes of the cluster.
 pub struct Accounts {
     node: Arc<Node>,
     first_accounts: RwLock<DefaultAccounts>,
+    /// Becomes true when the applications of `management.bootstrap_apps_file` exist.
+    is_bootstrapped: watch::Sender<bool>,
 }
 
 impl Accounts {
     pub fn new(node: Arc<Node>) -> Accounts {
-        Accounts { first_accounts: RwLock::new(DefaultAccounts::new(&node.settings().management)), node }
+        let settings = node.settings();
+        let is_bootstrapped = watch::Sender::new(settings.management.bootstrap_apps_file.is_none());
+        Accounts { first_accounts: RwLock::new(DefaultAccounts::new(&settings.management)), is_bootstrapped, node }
     }
 
     /// Replaces the default accounts that the configuration defines.
@@ -34,18 +43,17 @@ impl Accounts {
     pub fn list(&self, kind: AccountKind) -> Vec<(String, Account)> {
         let lists = self.node.access_control().lists();
         let mut all: Vec<_> = lists.accounts(kind).map(|(name, account)| (name.to_owned(), account.clone())).collect();
-        let first = self.first_accounts.read().for_kind(kind).clone();
-        if !all.iter().any(|(name, _)| *name == first.0) {
-            all.push(first);
-        }
+        let first = self.first_accounts.read().for_kind(kind).cloned();
+        let missing = first.filter(|(first, _)| all.iter().all(|(name, _)| name != first));
+        all.extend(missing);
         all
     }
 
     /// Finds an account by name. The default account from the configuration is used unless a stored account has its name.
     pub fn find(&self, kind: AccountKind, name: &str) -> Option<Account> {
         let known = self.node.access_control().lists().account(kind, name).cloned();
-        let first = self.first_accounts.read().for_kind(kind).clone();
-        known.or_else(|| (first.0 == name).then_some(first.1))
+        let first = self.first_accounts.read().for_kind(kind).cloned();
+        known.or(first.filter(|(first, _)| first == name).map(|(_, account)| account))
     }
 
     /// Writes an account, or removes it.
@@ -90,6 +98,17 @@ impl Accounts {
     /// Creates the applications of `management.bootstrap_apps_file`. As in 4.4, existing ones get the secrets of the file again. An
     /// invalid line is only reported.
     pub async fn create_bootstrap_apps(&self) {
+        self.read_bootstrap_file().await;
+        self.is_bootstrapped.send_replace(true);
+    }
+
+    /// Waits until the applications of the file exist. Programs use their keys as soon as the node is healthy.
+    pub async fn wait_for_bootstrap_apps(&self) {
+        let mut is_bootstrapped = self.is_bootstrapped.subscribe();
+        let _ = tokio::time::timeout(BOOTSTRAP_TIMEOUT, is_bootstrapped.wait_for(|is_done| *is_done)).await;
+    }
+
+    async fn read_bootstrap_file(&self) {
         let settings = self.node.settings();
         let Some(file) = &settings.management.bootstrap_apps_file else { return };
         // Reject a password file of Mosquitto: it has the same form, and its hashes would become secrets of administrators.
@@ -104,11 +123,10 @@ impl Accounts {
             }
         };
         for (line, text) in (1..).zip(text.lines()).filter(|(_, text)| !text.trim().is_empty()) {
-            let created = match text.trim().split_once(':') {
-                Some((id, secret)) if validate_account_name(id).is_ok() && !secret.is_empty() => {
-                    self.create_configured_application(id, secret).await
-                }
-                _ => Err(Refusal::bad_parameter("it is not id:secret")),
+            let parse = if settings.management.api_v5 { parse_api_key } else { parse_application };
+            let created = match parse(text.trim()) {
+                Ok(application) => self.create_configured_application(application).await,
+                Err(why) => Err(Refusal::bad_parameter(why)),
             };
             if let Err(why) = created {
                 let (file, why) = (file.display(), why.message);
@@ -117,8 +135,8 @@ impl Accounts {
         }
     }
 
-    async fn create_configured_application(&self, id: &str, secret: &str) -> Result<()> {
-        const NAME: &str = "bootstraped";
+    async fn create_configured_application(&self, application: ConfiguredApplication<'_>) -> Result<()> {
+        let ConfiguredApplication { id, secret, name, role } = application;
         let kind = AccountKind::Application;
         let known = self.node.access_control().lists().account(kind, id).cloned();
         let (before, secret) = (known.clone(), secret.to_owned());
@@ -129,11 +147,12 @@ impl Accounts {
         let account = Account {
             hash: hash.await?.ok_or_else(|| Refusal::bad_parameter("the secret is too long"))?,
             // Keep the role of an existing application, because an operator may have restricted it since.
-            role: known.as_ref().map_or(Role::Administrator, |known| known.role),
-            name: NAME.to_owned(),
+            role: role.or(known.as_ref().map(|known| known.role)).unwrap_or(Role::Administrator),
+            name,
             description: "Bootstrapped From File".to_owned(),
             enabled: true,
             expires_at: None,
+            created_at: known.as_ref().map_or(Some(now_secs()), |known| known.created_at),
         };
         if known.as_ref() == Some(&account) {
             return Ok(());
@@ -142,9 +161,36 @@ impl Accounts {
     }
 }
 
+/// A line of `management.bootstrap_apps_file`.
+struct ConfiguredApplication<'a> {
+    id: &'a str,
+    secret: &'a str,
+    name: String,
+    role: Option<Role>,
+}
+
+/// Reads `id:secret`. The secret may have colons.
+fn parse_application(line: &str) -> std::result::Result<ConfiguredApplication<'_>, &'static str> {
+    let is_valid = |(id, secret): &(&str, &str)| validate_account_name(id).is_ok() && !secret.is_empty();
+    let (id, secret) = line.split_once(':').filter(is_valid).ok_or("it is not id:secret")?;
+    Ok(ConfiguredApplication { id, secret, name: "bootstraped".to_owned(), role: None })
+}
+
+/// Reads `key:secret` or `key:secret:role`. Each API key needs a name of its own.
+fn parse_api_key(line: &str) -> std::result::Result<ConfiguredApplication<'_>, &'static str> {
+    let mut fields = line.splitn(3, ':');
+    let (id, secret) = (fields.next().unwrap_or_default(), fields.next().unwrap_or_default());
+    if !auth::is_valid_name(id) || id.is_empty() || id.starts_with('#') || secret.is_empty() {
+        return Err("it is not key:secret or key:secret:role");
+    }
+    let role = fields.next().map(|word| Role::parse(word).ok_or("the role is not viewer, operator or administrator"));
+    let name = format!("from_bootstrap_file_{}", derived_id(id));
+    Ok(ConfiguredApplication { id, secret, name, role: role.transpose()? })
+}
+
 /// The default application and the default dashboard user from the configuration, each with its name.
 struct DefaultAccounts {
-    application: (String, Account),
+    application: Option<(String, Account)>,
     user: (String, Account),
     user_password: Secret,
     /// The default secret for new applications that are created without one.
@@ -161,21 +207,24 @@ impl DefaultAccounts {
                 description: description.to_owned(),
                 enabled: true,
                 expires_at: None,
+                created_at: None,
             };
             (name.clone(), account)
         };
         DefaultAccounts {
-            application: account(&settings.first_application, "Default", "Application user"),
+            application: settings
+                .has_first_application
+                .then(|| account(&settings.first_application, "Default", "Application user")),
             user: account(&settings.first_user, "", "administrator"),
             user_password: settings.first_user.password.clone(),
             application_secret: settings.application_secret.clone(),
         }
     }
 
-    fn for_kind(&self, kind: AccountKind) -> &(String, Account) {
+    fn for_kind(&self, kind: AccountKind) -> Option<&(String, Account)> {
         match kind {
-            AccountKind::Application => &self.application,
-            AccountKind::User => &self.user,
+            AccountKind::Application => self.application.as_ref(),
+            AccountKind::User => Some(&self.user),
         }
     }
 }
@@ -189,4 +238,43 @@ pub fn validate_account_name(name: &str) -> Result<&str> {
         () if starts_well && name.chars().all(is_legal) => Ok(name),
         () => Err(Refusal::emqx4_message("required: ^[A-Za-z0-9]+[A-Za-z0-9-_]*$")),
     }
+}
+
+pub async fn hash_password(secret: &str) -> Result<String> {
+    let secret = secret.to_owned();
+    let hash = run_blocking(move || passwords::hash(secret.as_bytes())).await?;
+    hash.ok_or_else(|| Refusal::bad_parameter("the secret is too long"))
+}
+
+pub fn random_secret() -> String {
+    const LETTERS: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
+    let letter = |byte: u8| char::from(LETTERS[usize::from(byte % 32)]);
+    platform::random::bytes::<32>().into_iter().map(letter).collect()
+}
+
+pub fn validate_password(password: &str) -> Result<()> {
+    let has = |kind: fn(&char) -> bool| usize::from(password.chars().any(|c| kind(&c)));
+    let kinds = has(char::is_ascii_alphabetic) + has(char::is_ascii_digit) + has(|c| !c.is_ascii_alphanumeric());
+    if !(8..=64).contains(&password.len()) {
+        return Err(Refusal::emqx4_message("The password length: 8-64"));
+    }
+    if !password.is_ascii() {
+        return Err(Refusal::emqx4_message("only ascii characters are allowed in the password"));
+    }
+    if kinds < 2 {
+        return Err(Refusal::emqx4_message(
+            "The password must contain at least two different kind of characters from groups of letters, numbers, and special characters",
+        ));
+    }
+    Ok(())
+}
+
+pub fn now_secs() -> u64 {
+    platform::Clock::epoch().0 / 1_000
+}
+
+/// Returns 16 hex digits that depend only on a text, so that all nodes give the same key or name to an application.
+pub fn derived_id(text: &str) -> String {
+    use sha2::Digest as _;
+    passwords::hex(&sha2::Sha512::digest(text)[..8])
 }

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
-use crate::access::accounts::validate_account_name;
+use crate::access::accounts::{hash_password, now_secs, random_secret, validate_account_name, validate_password};
 use crate::rest::refusal::run_blocking;
 use crate::rest::schema::ObjectOrEmpty;
 use crate::rest::{Answer, Done, Endpoint, Refusal, Request, Result, endpoint_table};
@@ -137,6 +137,7 @@ async fn add_application(admin: &Admin, request: Request) -> Result<Answer> {
         description: or_undefined(json.desc),
         enabled: json.status.unwrap_or(true),
         expires_at: parse_expiry(&json.expired)?,
+        created_at: Some(now_secs()),
     };
     admin.accounts.write(AccountKind::Application, &id, Some(account)).await?;
     Answer::data(&NewSecret { secret })
@@ -159,6 +160,7 @@ async fn update_application(admin: &Admin, request: Request) -> Result<Answer> {
         description: or_undefined(json.desc),
         enabled: json.status.unwrap_or(false),
         expires_at: parse_expiry(&json.expired)?,
+        created_at: before.created_at,
     };
     admin.accounts.write(AccountKind::Application, &id, Some(account)).await?;
     Answer::ok()
@@ -192,6 +194,7 @@ async fn add_user(admin: &Admin, request: Request) -> Result<Answer> {
         description: json.tags,
         enabled: true,
         expires_at: None,
+        created_at: Some(now_secs()),
     };
     admin.accounts.write(AccountKind::User, name, Some(account)).await?;
     Answer::ok()
@@ -235,33 +238,4 @@ async fn change_password(admin: &Admin, request: Request) -> Result<Answer> {
     let account = Account { hash: hash_password(&json.new_pwd).await?, ..before };
     admin.accounts.write(AccountKind::User, &name, Some(account)).await?;
     Answer::ok()
-}
-
-async fn hash_password(secret: &str) -> Result<String> {
-    let secret = secret.to_owned();
-    let hash = run_blocking(move || passwords::hash(secret.as_bytes())).await?;
-    hash.ok_or_else(|| Refusal::bad_parameter("the secret is too long"))
-}
-
-fn random_secret() -> String {
-    const LETTERS: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
-    let letter = |byte: u8| char::from(LETTERS[usize::from(byte % 32)]);
-    platform::random::bytes::<32>().into_iter().map(letter).collect()
-}
-
-fn validate_password(password: &str) -> Result<()> {
-    let has = |kind: fn(&char) -> bool| usize::from(password.chars().any(|c| kind(&c)));
-    let kinds = has(char::is_ascii_alphabetic) + has(char::is_ascii_digit) + has(|c| !c.is_ascii_alphanumeric());
-    if !(8..=64).contains(&password.len()) {
-        return Err(Refusal::emqx4_message("The password length: 8-64"));
-    }
-    if !password.is_ascii() {
-        return Err(Refusal::emqx4_message("only ascii characters are allowed in the password"));
-    }
-    if kinds < 2 {
-        return Err(Refusal::emqx4_message(
-            "The password must contain at least two different kind of characters from groups of letters, numbers, and special characters",
-        ));
-    }
-    Ok(())
 }

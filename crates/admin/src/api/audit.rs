@@ -26,10 +26,14 @@ pub(crate) struct Author {
     pub from: String,
 }
 
+/// Marks an answer without the field `code` as that of a change that was made.
+#[derive(Clone, Copy)]
+pub(crate) struct ChangeMade;
+
 /// True if the request changes something. Publish requests are not audited, because programs send many of them.
 pub(crate) fn is_audited_change(method: &Method, path: &str) -> bool {
     let changes = [Method::POST, Method::PUT, Method::DELETE, Method::PATCH].contains(method);
-    changes && !path.starts_with("/api/v4/mqtt/publish")
+    changes && !["/api/v4/mqtt/publish", "/api/v5/publish"].iter().any(|start| path.starts_with(start))
 }
 
 /// Writes a request and its result to the audit log. Returns the answer unchanged.
@@ -58,7 +62,7 @@ pub(crate) async fn write_audit_entry(
         method: method.to_string(),
         path: sanitize_text(path),
         status: parts.status.as_u16(),
-        code: code.and_then(|code| u16::try_from(code).ok()),
+        code: code.and_then(|code| u16::try_from(code).ok()).or(parts.extensions.get::<ChangeMade>().map(|_| 0)),
         details: of_settings.flatten().or(parts.extensions.remove()),
     };
     admin.audit.record(change).await;

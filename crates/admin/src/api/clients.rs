@@ -1,9 +1,9 @@
 //! Clients: the list, and ending a client's session.
 
-pub(super) mod filter;
+pub mod filter;
 mod order;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use broker::ProtocolVersion;
@@ -80,8 +80,26 @@ pub struct Client {
     pub expiry_interval: u32,
     pub zone: String,
     pub mountpoint: String,
+    /// `mqtt:tcp:external`.
+    #[serde(default)]
+    pub listener: String,
+    /// Missing if the client has no attributes.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", default)]
+    pub client_attrs: BTreeMap<String, String>,
+    /// The end of its login, in milliseconds since 1970.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub auth_expire_at: Option<u64>,
     #[serde(flatten)]
     pub counts: ClientCounts,
+}
+
+impl Client {
+    /// Moves the version of a gateway's protocol back from the field in which it travels between nodes.
+    fn restore_version_text(&mut self) {
+        if let Some(text) = self.proto_ver_text.take() {
+            self.proto_ver = ProtoVer::Text(text);
+        }
+    }
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -162,9 +180,7 @@ async fn clients(admin: &Admin, request: Request) -> Result<Answer> {
         }
     };
     for client in &mut listing.items {
-        if let Some(text) = client.proto_ver_text.take() {
-            client.proto_ver = ProtoVer::Text(text);
-        }
+        client.restore_version_text();
         // Times are formatted in the time zone of the node that answers the request.
         client.created_at = local_time(client.created_at_ms);
         client.connected_at = local_time(client.connected_at_ms);
@@ -183,6 +199,26 @@ async fn clients(admin: &Admin, request: Request) -> Result<Answer> {
     } else {
         Answer::list(&listing, page)
     }
+}
+
+/// Returns a page of the clients that pass a filter.
+pub async fn list(admin: &Admin, scope: Scope, page: Page, filter: ClientFilter) -> Result<Listing<Client>> {
+    let mut listing = if filter == ClientFilter::default() {
+        paging::collect_page(admin, scope, page, |part| ListClients(None, None, part)).await?
+    } else {
+        paging::collect_page(admin, scope, page, |part| FilterClients(filter.clone(), part)).await?
+    };
+    listing.items.iter_mut().for_each(Client::restore_version_text);
+    Ok(listing)
+}
+
+/// Finds a client on any node. While it moves, the node of its connection counts.
+pub async fn find(admin: &Admin, id: &str) -> Result<Client> {
+    let query = |part| ListClients(Some(id.to_owned()), None, part);
+    let found = paging::collect_page(admin, Scope::Cluster, Page { page: 1, limit: STEP }, query).await?;
+    let mut client = found.items.into_iter().max_by_key(|it| it.connected).ok_or_else(|| Refusal::no_client(id))?;
+    client.restore_version_text();
+    Ok(client)
 }
 
 /// Collects a page of a sorted list. Each node first sends its sort keys, and then only the clients that are on the page.
@@ -306,6 +342,8 @@ fn client_json(node: &str, info: broker::ClientInfo, traffic: SocketTraffic, den
         ProtocolVersion::Number(number) => (number, None),
         ProtocolVersion::Text(text) => (TEXT_VERSION, Some(text.as_str().to_owned())),
     };
+    let client_attrs = info.attributes().iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    let auth_expire_at = info.login_expires_at();
     Client {
         node: node.to_owned(),
         clientid: info.client_id,
@@ -328,6 +366,9 @@ fn client_json(node: &str, info: broker::ClientInfo, traffic: SocketTraffic, den
         expiry_interval: info.expiry_interval,
         zone: info.zone,
         mountpoint: info.mountpoint,
+        listener: info.listener,
+        client_attrs,
+        auth_expire_at,
         counts: ClientCounts {
             subscriptions_cnt: info.subscriptions as u64,
             max_subscriptions: info.subscriptions_max as u64,

@@ -34,6 +34,14 @@ pub async fn start(admin: &Admin, key: &str, name: &str) {
     sync_session_with_peers(admin, id).await;
 }
 
+/// Makes a token valid for a user whose password was right.
+pub async fn start_token(admin: &Admin, token: &str, name: &str, lifetime: Duration) {
+    let (id, Some(proof)) = (digest(&[token]), admin.accounts.session_digest(token, name)) else { return };
+    let owner = SessionOwner { name: name.to_owned(), proof };
+    admin.dashboard_sessions.lock().start_token(id, owner, lifetime, Instant::now());
+    sync_session_with_peers(admin, id).await;
+}
+
 /// Returns the user name of a valid session. The call resets the idle timeout of the session.
 pub async fn session_user(admin: &Admin, key: &str) -> Option<String> {
     let id = digest(&[key]);

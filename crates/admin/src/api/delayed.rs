@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::rest::paging::{self, ListRange, ListSlice};
 use crate::rest::{
-    Answer, Done, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
+    Answer, Done, Endpoint, Listing, Page, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
 };
 use crate::state::Admin;
 
@@ -34,11 +34,19 @@ pub struct DelayedMessage {
     pub publisher: String,
     /// Time of its publication, in milliseconds since 1970.
     pub at: u64,
+    /// Time at which it has arrived.
+    #[serde(default)]
+    pub received_at: u64,
 }
 
 async fn list(admin: &Admin, request: Request) -> Result<Answer> {
     let page = request.page()?;
-    Answer::cluster_list(&paging::collect_page(admin, Scope::Cluster, page, ListDelayed).await?, page)
+    Answer::cluster_list(&collect(admin, page).await?, page)
+}
+
+/// Returns a page of the delayed messages of all running nodes.
+pub async fn collect(admin: &Admin, page: Page) -> Result<Listing<DelayedMessage>> {
+    paging::collect_page(admin, Scope::Cluster, page, ListDelayed).await
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
@@ -60,6 +68,7 @@ async fn local_delayed(node: &Node, part: ListRange) -> ListSlice<DelayedMessage
             size: view.payload.len(),
             publisher: String::from_utf8_lossy(view.publisher_id()).into_owned(),
             at: node::delayed::due_time(key).0,
+            received_at: view.created.0,
         }
     };
     ListSlice::new(node.list_delayed(part.skip, part.limit).await.into_iter().map(message).collect(), count, part)

@@ -76,6 +76,9 @@ pub struct ListenerJson {
     /// False if an operator has stopped it.
     pub running: bool,
     pub acceptors: u64,
+    /// Missing unless the listener expects the PROXY protocol.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub proxy_protocol: bool,
     pub max_conns: u64,
     pub current_conns: u64,
     /// Number of ended connections by reason. An empty list if there are none.
@@ -93,6 +96,11 @@ async fn listeners(admin: &Admin, request: Request) -> Result<Answer> {
     // The Unix socket leaves out the HTTP listeners, because `emqx_ctl listeners` shows only the ports for clients.
     all.iter_mut().for_each(|(_, list)| list.retain(|one| !one.protocol.starts_with("http")));
     Answer::per_node(&scope, all, |(node, listeners)| NodeListeners { node, listeners })
+}
+
+/// Returns the listeners of each node in a scope.
+pub async fn list(admin: &Admin, scope: Scope) -> Result<Vec<(String, Vec<ListenerJson>)>> {
+    query::ask_scope(admin, scope, ListListeners).await
 }
 
 /// Formats a listener as 4.4 does: the protocol of WebSocket includes the port, and an empty `shutdown_count` is a list.
@@ -232,6 +240,7 @@ fn http_port_json(HttpPort { listener, connections, is_open, .. }: &HttpPort) ->
         listen_on: if address.ip().is_unspecified() { address.port().to_string() } else { address.to_string() },
         running: is_open.load(Ordering::Relaxed),
         acceptors: 1,
+        proxy_protocol: false,
         max_conns: listener.connections_max as u64,
         current_conns: connections.load(Ordering::Relaxed),
         shutdown_count: BTreeMap::new(),
@@ -246,6 +255,7 @@ fn listener_json(listener: &Listener, running: bool) -> ListenerJson {
         listen_on: listener.address.to_string(),
         running,
         acceptors: listener.acceptors,
+        proxy_protocol: listener.proxy_timeout.is_some(),
         max_conns: listener.connections_max,
         current_conns: listener.open_connection_count(),
         shutdown_count: listener.closed_counts_by_cause().into_iter().map(|(k, v)| (k.to_owned(), v)).collect(),
@@ -265,6 +275,7 @@ mod tests {
             listen_on: "0.0.0.0:8083".into(),
             running: true,
             acceptors: 4,
+            proxy_protocol: false,
             max_conns: 102_400,
             current_conns: 0,
             shutdown_count: BTreeMap::new(),

@@ -50,7 +50,7 @@ fn grouped_metrics_json(metrics: &[Metric]) -> Value {
 }
 
 /// Returns the group of a metric in the JSON of EMQ X 4.4. `None` for a metric that fits no group.
-fn group_of(metric: &Metric) -> Option<&'static str> {
+pub fn group_of(metric: &Metric) -> Option<&'static str> {
     match (metric.kind, metric.name.split('.').next()) {
         (Kind::Stat, _) => Some("stats"),
         (Kind::Gauge, Some("vm")) => Some("metrics"),
@@ -64,7 +64,7 @@ fn group_of(metric: &Metric) -> Option<&'static str> {
 }
 
 /// Converts a value to JSON. A whole number gets no decimal point.
-fn json_number(value: f64) -> Value {
+pub fn json_number(value: f64) -> Value {
     if value.fract() == 0.0 { json!(value as i64) } else { json!(value) }
 }
 

@@ -30,6 +30,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 query_table! {
     "Broker" ReadBroker -> BrokerReply = |admin| BrokerReply { broker: local_broker(admin).await, is_closed: unavailable_reason(&admin.node).is_some(), can_drain: true };
     "Node" ReadInfo -> RunningNode = |admin| local_info(admin).await;
+    "NodeDetails" ReadDetails -> NodeDetails = |admin| local_details(admin).await;
     "Stats" ReadStats -> BTreeMap<String, u64> = |admin| admin.metrics.stats().await;
     "Metrics" ReadCounters -> BTreeMap<String, u64> = |admin| admin.metrics.counters().await;
 }
@@ -89,6 +90,21 @@ pub struct RunningNode {
     pub connections: u64,
     pub live_connections: u64,
 }
+
+/// A running member with further facts. Release 0.3 does not tell them.
+#[derive(Serialize, Deserialize)]
+pub struct NodeDetails {
+    pub info: RunningNode,
+    pub uptime_ms: u64,
+    pub sessions: u64,
+    /// The directory of the installation.
+    pub root: String,
+    /// `None` if the node writes no log file.
+    pub log_dir: Option<String>,
+}
+
+/// The values of some metrics for each node.
+pub type ValuesByNode = Vec<(String, BTreeMap<String, u64>)>;
 
 /// `GET /stats`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -180,6 +196,21 @@ async fn metrics(admin: &Admin, request: Request) -> Result<Answer> {
     Answer::per_node(&request.scope(), all, |(node, metrics)| NodeMetrics { node, metrics })
 }
 
+/// Returns the details of the running members that answer.
+pub async fn details_of_all(admin: &Admin) -> Result<Vec<NodeDetails>> {
+    query::ask_cluster(admin, ReadDetails).await
+}
+
+/// Returns the gauges of the running members that answer.
+pub async fn stats_of_all(admin: &Admin) -> Result<ValuesByNode> {
+    query::ask_scope(admin, Scope::Cluster, ReadStats).await
+}
+
+/// Returns the counters of the running members that answer.
+pub async fn counters_of_all(admin: &Admin) -> Result<ValuesByNode> {
+    query::ask_scope(admin, Scope::Cluster, ReadCounters).await
+}
+
 async fn vm(admin: &Admin, _: Request) -> Result<Answer> {
     let map = |entries: &[(&str, Value)]| -> Map<String, Value> {
         entries.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect()
@@ -206,6 +237,17 @@ async fn local_broker(admin: &Admin) -> Broker {
         sysdescr: PRODUCT.into(),
         otp_release: String::new(),
         datetime: format::local_time(Clock::epoch().0),
+    }
+}
+
+async fn local_details(admin: &Admin) -> NodeDetails {
+    let settings = admin.node.settings();
+    NodeDetails {
+        info: local_info(admin).await,
+        uptime_ms: u64::try_from(admin.node.uptime().await.as_millis()).unwrap_or(u64::MAX),
+        sessions: admin.metrics.stats().await.get("sessions.count").copied().unwrap_or(0),
+        root: settings.root.display().to_string(),
+        log_dir: (settings.log.to != config::LogTo::Console).then(|| settings.log.dir.display().to_string()),
     }
 }
 

@@ -16,7 +16,7 @@ use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, endpoint_tab
 use crate::state::Admin;
 
 /// Maximum length of a string in an MQTT packet, in bytes.
-const TEXT_BYTES_MAX: usize = 65_535;
+pub const TEXT_BYTES_MAX: usize = 65_535;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     POST "/api/v4/mqtt/publish" publish, "Publishes a message. Fields: topic or topics (separated by commas), payload, encoding (plain, base64), qos, retain, clientid, properties, user_properties, return (asks for message ids)." (PublishJson) -> OptionalData<MessageIds>;
@@ -66,7 +66,7 @@ enum MessageIds {
 }
 
 /// Returns a unique message id in the format of 4.4, which begins with the time in microseconds. It is only for the answer.
-fn message_id() -> String {
+pub fn message_id() -> String {
     format!("{:016X}{:016X}", Clock::epoch().0 * 1_000, u64::from_be_bytes(platform::random::bytes()))
 }
 
@@ -127,7 +127,7 @@ impl PublishJson {
 }
 
 /// Encodes the MQTT properties, and returns them with the message expiry interval.
-fn encode_properties(named: Option<&Map<String, Value>>, further: &Value) -> Result<(Vec<u8>, Option<u32>)> {
+pub fn encode_properties(named: Option<&Map<String, Value>>, further: &Value) -> Result<(Vec<u8>, Option<u32>)> {
     let (mut out, mut expiry) = (Vec::new(), None);
     if named.is_some_and(Map::is_empty) {
         return Err(bad_params());
@@ -236,7 +236,7 @@ async fn publish_batch(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 /// Publishes messages without an ACL check. Error `busy` if the node has no capacity for them now.
-async fn publish_all(admin: &Admin, messages: Vec<Message>) -> Result<()> {
+pub async fn publish_all(admin: &Admin, messages: Vec<Message>) -> Result<()> {
     let node = &admin.node;
     if node.phase() == node::LifecyclePhase::Starting || node.is_joining() {
         let text = "the node has not joined its cluster yet, and has published nothing; use another node";

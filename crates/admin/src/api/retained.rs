@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::publish::properties_json;
-use crate::rest::{Answer, Code, Endpoint, Listing, Refusal, Request, Result, endpoint_table};
+use crate::rest::{Answer, Code, Endpoint, Listing, Page, Refusal, Request, Result, endpoint_table};
 use crate::state::Admin;
 
 /// Number of topics that are scanned under one lock. Publishers of retained messages wait meanwhile.
@@ -59,18 +59,25 @@ async fn retainer(admin: &Admin, _: Request) -> Result<Answer> {
 }
 
 async fn topics(admin: &Admin, request: Request) -> Result<Answer> {
-    let (node, page) = (&admin.node, request.page()?);
-    let Some(filter) = request.query("_match_topic").or(request.query("topic").filter(|it| !it.is_empty())) else {
+    let page = request.page()?;
+    let filter = request.query("_match_topic").or(request.query("topic").filter(|it| !it.is_empty()));
+    let listing = list_topics(&admin.node, filter, page).await?;
+    if filter.is_some() { Answer::filtered_list(&listing, page) } else { Answer::list(&listing, page) }
+}
+
+/// Returns a page of the retained topics. With a filter, the count only tells whether there is another page.
+pub async fn list_topics(node: &Node, filter: Option<&str>, page: Page) -> Result<Listing<String>> {
+    let Some(filter) = filter else {
         let items = topics_from(node, page.skip(), page.limit).await;
         let count = node.retained().len();
-        return Answer::list(&Listing { items, count }, page);
+        return Ok(Listing { items, count });
     };
     if !mqtt::topic::valid_filter(filter, None) {
         return Err(Refusal::new(Code::BadTopic, "bad_topic", "that is not a topic filter"));
     }
     // Fetch one extra topic, to learn whether there is another page.
     let found = matching_topics(node, filter, page.skip().saturating_add(page.limit + 1)).await;
-    Answer::filtered_list(&page.select_from(found.into_iter()), page)
+    Ok(page.select_from(found.into_iter()))
 }
 
 async fn message(admin: &Admin, request: Request) -> Result<Answer> {

@@ -1,12 +1,13 @@
 //! Subscriptions of clients, and the routes that they make.
 
-mod filter;
+pub mod filter;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use mqtt::QoS;
+use mqtt::packet::{RetainHandling, SubscriptionOptions};
 use node::Node;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -15,7 +16,8 @@ use serde_json::Value;
 use crate::rest::client_index::{ClientSelector, ListItemKind, STEP, select_clients};
 use crate::rest::paging::{self, ListRange, ListSlice};
 use crate::rest::{
-    Answer, Code, Done, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query, query_table, silent,
+    Answer, Code, Done, Endpoint, Listing, Page, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
+    silent,
 };
 use crate::state::Admin;
 use filter::{FILTERS, SubscriptionFilter};
@@ -37,7 +39,8 @@ query_table! {
     /// The subscriptions of one client id, or all.
     "Subscriptions" ListSubscriptions(id: Option<String>, part: ListRange) -> ListSlice<Subscription> = |admin| local_subscriptions(&admin.node, id, part).await;
     "MatchingSubscriptions" FilterSubscriptions(filter: SubscriptionFilter, part: ListRange) -> ListSlice<Subscription> = |admin| matching_subscriptions(&admin.node, &filter, part).await;
-    "Subscribe" Subscribe(id: String, filter: String, qos: u8) -> bool = |admin| local_subscribe(&admin.node, id, filter, qos).await;
+    "Subscribe" Subscribe(id: String, filter: String, qos: u8) -> bool = |admin| local_subscribe(&admin.node, id, filter, WantedOptions { qos, ..WantedOptions::default() }).await;
+    "SubscribeWithOptions" SubscribeWith(id: String, filter: String, options: WantedOptions) -> bool = |admin| local_subscribe(&admin.node, id, filter, options).await;
     "Unsubscribe" Unsubscribe(id: String, filter: String) -> bool = |admin| local_unsubscribe(&admin.node, id, filter).await;
 }
 
@@ -48,6 +51,20 @@ pub struct Subscription {
     pub topic: String,
     pub clientid: String,
     pub qos: u8,
+    /// Missing unless it is true, like `retain_as_published`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_local: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub retain_as_published: bool,
+}
+
+/// The options of a subscription that an operator makes for a client.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub struct WantedOptions {
+    pub qos: u8,
+    pub no_local: bool,
+    pub retain_as_published: bool,
+    pub skips_retained: bool,
 }
 
 impl Subscription {
@@ -136,6 +153,32 @@ async fn subscriptions(admin: &Admin, request: Request) -> Result<Answer> {
     if is_counted { Answer::list(&listing, page) } else { Answer::filtered_list(&listing, page) }
 }
 
+/// Returns a page of the subscriptions that pass a filter.
+pub async fn list(
+    admin: &Admin,
+    scope: Scope,
+    page: Page,
+    filter: SubscriptionFilter,
+) -> Result<Listing<Subscription>> {
+    if filter == SubscriptionFilter::default() {
+        paging::collect_page(admin, scope, page, |part| ListSubscriptions(None, part)).await
+    } else {
+        paging::collect_page(admin, scope, page, |part| FilterSubscriptions(filter.clone(), part)).await
+    }
+}
+
+/// Subscribes a client on any node.
+pub async fn subscribe(admin: &Admin, id: &str, filter: &str, options: WantedOptions) -> Result<()> {
+    let query = SubscribeWith(id.to_owned(), filter.to_owned(), options);
+    if query::change_client(admin, Scope::Cluster, query).await? { Ok(()) } else { Err(Refusal::no_client(id)) }
+}
+
+/// Unsubscribes a client on any node.
+pub async fn unsubscribe(admin: &Admin, id: &str, filter: &str) -> Result<()> {
+    let query = Unsubscribe(id.to_owned(), filter.to_owned());
+    if query::change_client(admin, Scope::Cluster, query).await? { Ok(()) } else { Err(Refusal::no_client(id)) }
+}
+
 async fn change(admin: &Admin, change: SubscriptionChange, request: Request) -> Result<Answer> {
     change_subscription(admin, change, &request.body()?, &request).await?;
     Answer::ok()
@@ -198,6 +241,20 @@ async fn routes(admin: &Admin, request: Request) -> Result<Answer> {
         Scope::Node(other) => other,
         _ => node.name().to_owned(),
     });
+    // As in 4.4, the route of a shared group is listed under the group's topic filter, without `$share`.
+    let plain: fn(&str) -> &str =
+        |filter| broker::routing::routes::split_shared_filter(filter).map_or(filter, |(_, plain)| plain);
+    Answer::list(&list_routes(node, page, topic, wanted_node, plain).await?, page)
+}
+
+/// Returns a page of the routes, of all or of one topic and node. `shown` gives the topic under which a filter is listed.
+pub async fn list_routes(
+    node: &Node,
+    page: Page,
+    topic: Option<String>,
+    wanted_node: Option<String>,
+    shown: fn(&str) -> &str,
+) -> Result<Listing<Route>> {
     // The routes of members that are down are hidden, so the answer reports these members as missing.
     silent::record_missing_nodes(node.cluster_status().await.stopped_nodes);
     let all = node.routes().await;
@@ -206,13 +263,11 @@ async fn routes(admin: &Admin, request: Request) -> Result<Answer> {
     // There may be millions of routes, so another thread sorts them.
     let listing = tokio::task::spawn_blocking(move || {
         let replicated: BTreeSet<_> = replicated.into_iter().flatten().collect();
-        // As in 4.4, the route of a shared group is listed under the group's topic filter, without `$share`.
-        let plain = |filter| broker::routing::routes::split_shared_filter(filter).map_or(filter, |(_, plain)| plain);
         let mut routes: Vec<(&str, &str, &str)> = all
             .iter()
             .map(|(filter, node)| (&**filter, node.as_ref().map_or(&*own_name, |name| name.as_str())))
             .chain(replicated.iter().map(|(filter, node)| (&**filter, &**node)))
-            .map(|(filter, node)| (plain(filter), node, filter))
+            .map(|(filter, node)| (shown(filter), node, filter))
             .filter(|(filter, ..)| topic.as_ref().is_none_or(|wanted| wanted == filter))
             .filter(|(_, node, _)| wanted_node.as_ref().is_none_or(|wanted| wanted == node))
             .collect();
@@ -220,7 +275,7 @@ async fn routes(admin: &Admin, request: Request) -> Result<Answer> {
         routes.dedup();
         page.select_from(routes.into_iter().map(|(topic, node, _)| Route { topic: topic.into(), node: node.into() }))
     });
-    Answer::list(&listing.await.map_err(|_| Refusal::node_down(node.name()))?, page)
+    listing.await.map_err(|_| Refusal::node_down(node.name()))
 }
 
 async fn local_subscriptions(node: &Node, id: Option<String>, part: ListRange) -> ListSlice<Subscription> {
@@ -266,13 +321,18 @@ async fn subscriptions_of(node: &Node, ids: Arc<[Arc<str>]>) -> Vec<Subscription
         topic: info.filter,
         clientid: info.client_id,
         qos: info.qos,
+        no_local: info.no_local,
+        retain_as_published: info.retain_as_published,
     };
     all.into_iter().map(subscription).collect()
 }
 
-async fn local_subscribe(node: &Node, id: String, filter: String, qos: u8) -> bool {
+async fn local_subscribe(node: &Node, id: String, filter: String, wanted: WantedOptions) -> bool {
+    let WantedOptions { qos, no_local, retain_as_published, skips_retained } = wanted;
     let Some(qos) = QoS::from_bits(qos) else { return false };
-    node.subscribe_client(&id, &filter, qos).await
+    let retain_handling = if skips_retained { RetainHandling::Never } else { RetainHandling::IfNew };
+    node.subscribe_client(&id, &filter, SubscriptionOptions { qos, no_local, retain_as_published, retain_handling })
+        .await
 }
 
 async fn local_unsubscribe(node: &Node, id: String, filter: String) -> bool {

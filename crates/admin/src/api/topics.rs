@@ -37,8 +37,12 @@ pub(super) static TOPICS: &[EndpointGroup] = &[
     EndpointGroup("delayed", delayed::ENDPOINTS, delayed::QUERIES),
     EndpointGroup("bans", bans::ENDPOINTS, &[]),
     EndpointGroup("users", users::ENDPOINTS, &[]),
+    EndpointGroup("user_import", super::user_import::ENDPOINTS, &[]),
     EndpointGroup("acl", acl::ENDPOINTS, acl::QUERIES),
+    EndpointGroup("acl_lists", super::acl_lists::ENDPOINTS, &[]),
+    EndpointGroup("acl_file", super::acl_file::ENDPOINTS, &[]),
     EndpointGroup("back_ends", back_ends::ENDPOINTS, back_ends::QUERIES),
+    EndpointGroup("sources", super::sources::ENDPOINTS, &[]),
     EndpointGroup("explain", explain::ENDPOINTS, explain::QUERIES),
     EndpointGroup("accounts", accounts::ENDPOINTS, &[]),
     EndpointGroup("measured", measured::ENDPOINTS, measured::QUERIES),
@@ -65,6 +69,7 @@ pub(super) static TOPICS: &[EndpointGroup] = &[
     EndpointGroup("bridges", bridges::ENDPOINTS, bridges::QUERIES),
     EndpointGroup("links", links::ENDPOINTS, links::QUERIES),
     EndpointGroup("data", data::ENDPOINTS, data::QUERIES),
+    EndpointGroup("shared_files", &[], crate::v5::cluster_files::RESPONDERS),
     EndpointGroup("audit", audit::ENDPOINTS, audit::QUERIES),
     EndpointGroup("dashboard_sessions", &[], dashboard_sessions::QUERIES),
 ];
@@ -96,6 +101,7 @@ mod tests {
         for json in [
             r#""Broker""#,
             r#""Node""#,
+            r#""NodeDetails""#,
             r#""Stats""#,
             r#""Metrics""#,
             &format!(r#"{{"Clients":["c",null,{part}]}}"#),
@@ -148,6 +154,9 @@ mod tests {
             r#"{"PluginWarnings":"emqx_stomp"}"#,
             r#""ExportFiles""#,
             r#"{"ImportFile":["a.json",{}]}"#,
+            r#"{"ExportFilePart":["a.json",0]}"#,
+            r#"{"DeleteExportFile":"a.json"}"#,
+            r#"{"PlaceFiles":["certs/a"]}"#,
             r#""Changes""#,
             r#"{"AclCache":"c"}"#,
             r#""ApplyMeasuring""#,
@@ -186,6 +195,16 @@ mod tests {
         for row in endpoints() {
             assert!(row.description.ends_with('.'), "{}", row.description);
             page.push_str(&format!("| {} | `{}` | {} |\n", row.method, row.path, row.description));
+        }
+        page.push_str(
+            "\n## The API of EMQX 5\n\n\
+             The dashboard's port serves these routes if [`dashboard.api_v5`](../guide/http-api.md#the-api-of-emqx-5) is on.\n\n\
+             | method | path | for | description |\n|---|---|---|---|\n",
+        );
+        for row in crate::v5::routes::routes() {
+            assert!(row.description.ends_with('.'), "{}", row.description);
+            let (method, path, callers) = (&row.method, row.path.replace('*', ""), row.access.callers());
+            page.push_str(&format!("| {method} | `/api/v5/{path}` | {callers} | {} |\n", row.description));
         }
         check_reference_page("rest-api.md", &page);
     }

@@ -17,7 +17,8 @@ const FIELDS: &str = "as who clientid username ip_address app_id name node filen
                       retained role status enabled expired until start_at end_at seconds interval level dry_run reason tags \
                       wait_health_check wait_takeover conn_evict_rate sess_evict_rate redirect_to migrate_to nodes \
                       abs_conn_threshold rel_conn_threshold abs_sess_threshold rel_sess_threshold \
-                      conn_bytes_in conn_messages_in conn_messages_routing id test";
+                      conn_bytes_in conn_messages_in conn_messages_routing id test user_id is_superuser group \
+                      overwrite enable expired_at purpose position";
 
 /// `GET /audit`: a request that was to change something.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Bytes;
 use hyper::client::conn::http1::SendRequest;
-use hyper::{Method, Request, header};
+use hyper::{Method, Request, StatusCode, header};
 use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -26,6 +26,11 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Number of list items per request. 5,000 clients are about 2 MB.
 const PAGE_ITEMS: usize = 5_000;
 
+const JSON: &str = "application/json";
+
+/// The status and the body of an answer.
+type Exchanged = Result<(StatusCode, Bytes), Failure>;
+
 /// The node that `emqx_ctl` controls.
 #[derive(Debug, Clone)]
 pub struct ControlledNode {
@@ -36,7 +41,7 @@ pub struct ControlledNode {
 }
 
 /// A client of a node's API. It connects with the first request.
-pub(super) struct ApiClient {
+pub(crate) struct ApiClient {
     node: ControlledNode,
     /// Time limit for requests that change something.
     change_timeout: Duration,
@@ -136,6 +141,32 @@ impl ApiClient {
         Ok(String::from_utf8_lossy(&self.send_with_retry(&Method::GET, path, None)?).into_owned())
     }
 
+    /// Sends a request to a path below `/api/v5/`, and returns the answer. An empty answer is `null`.
+    pub fn v5<T: DeserializeOwned>(&mut self, method: Method, path: &str, body: Option<Value>) -> Result<T, Failure> {
+        let answer = self.send_v5(&method, path, JSON, &body.map(|json| json.to_string()).unwrap_or_default())?;
+        serde_json::from_slice(if answer.is_empty() { &b"null"[..] } else { &answer[..] })
+            .map_err(Failure::invalid_answer)
+    }
+
+    /// Like [`ApiClient::v5`], with plain text in both directions.
+    pub fn v5_text(&mut self, method: Method, path: &str, body: &str) -> Result<String, Failure> {
+        Ok(String::from_utf8_lossy(&self.send_v5(&method, path, "text/plain", body)?).into_owned())
+    }
+
+    fn send_v5(&mut self, method: &Method, path: &str, media_type: &str, body: &str) -> Result<Bytes, Failure> {
+        #[derive(Deserialize)]
+        struct ErrorJson {
+            code: String,
+            message: String,
+        }
+        let (status, answer) = self.exchange(method, &format!("/api/v5/{path}"), media_type, body)?;
+        if status.is_success() {
+            return Ok(answer);
+        }
+        let ErrorJson { code, message } = serde_json::from_slice(&answer).map_err(Failure::invalid_answer)?;
+        Err(Failure::Refused(Refused { error: code.to_lowercase(), message, node: None }))
+    }
+
     fn request<T: DeserializeOwned>(
         &mut self,
         method: &Method,
@@ -154,19 +185,23 @@ impl ApiClient {
 
     fn send_with_retry(&mut self, method: &Method, path: &str, body: Option<Value>) -> Result<Bytes, Failure> {
         let body = body.map(|json| json.to_string()).unwrap_or_default();
+        Ok(self.exchange(method, path, JSON, &body)?.1)
+    }
+
+    fn exchange(&mut self, method: &Method, path: &str, media_type: &str, body: &str) -> Exchanged {
         let is_reused = self.connection.is_some();
-        match self.send_once(method, path, &body) {
+        match self.send_once(method, path, media_type, body) {
             // The node closes idle connections, for instance while the user reads the previous page of output. A GET request
             // is safe to repeat.
             Err(Failure::Broken(_)) if is_reused && method == Method::GET => {
                 self.connection = None;
-                self.send_once(method, path, &body)
+                self.send_once(method, path, media_type, body)
             }
             answer => answer,
         }
     }
 
-    fn send_once(&mut self, method: &Method, path: &str, body: &str) -> Result<Bytes, Failure> {
+    fn send_once(&mut self, method: &Method, path: &str, media_type: &str, body: &str) -> Exchanged {
         let (runtime, sender) = match &mut self.connection {
             Some(connection) => connection,
             None => self.connection.insert(connect(&self.node)?),
@@ -175,17 +210,18 @@ impl ApiClient {
             .method(method.clone())
             .uri(path)
             .header(header::HOST, "node")
-            .header(header::CONTENT_TYPE, "application/json")
+            .header(header::CONTENT_TYPE, media_type)
+            .header(header::ACCEPT, media_type)
             .body(Full::new(Bytes::copy_from_slice(body.as_bytes())))
             .map_err(|error| Failure::Broken(error.to_string()))?;
         let limit = if *method == Method::GET { READ_TIMEOUT } else { self.change_timeout };
         let answer = async {
             sender.ready().await?;
             let response = sender.send_request(request).await?;
-            Ok::<Bytes, hyper::Error>(response.into_body().collect().await?.to_bytes())
+            Ok::<_, hyper::Error>((response.status(), response.into_body().collect().await?.to_bytes()))
         };
         match runtime.block_on(async { tokio::time::timeout(limit, answer).await }) {
-            Ok(Ok(bytes)) => Ok(bytes),
+            Ok(Ok(answer)) => Ok(answer),
             Ok(Err(error)) if error.is_parse() => Err(Failure::invalid_answer(error)),
             Ok(Err(_)) => Err(Failure::Broken("the node ended the conversation".into())),
             Err(_) => Err(Failure::TimedOut),
@@ -222,7 +258,7 @@ fn connect(node: &ControlledNode) -> Result<(Runtime, SendRequest<Full<Bytes>>),
 }
 
 /// Percent-encodes a text as one segment of a URL path.
-pub(super) fn percent_encode(word: &str) -> String {
+pub(crate) fn percent_encode(word: &str) -> String {
     let mut part = String::with_capacity(word.len());
     for byte in word.bytes() {
         match byte {

@@ -15,7 +15,7 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "clients kick <ClientId>" => kick, "Kick out a client";
 };
 
-fn client_line(client: &Client) -> String {
+pub(crate) fn client_line(client: &Client) -> String {
     let counts = &client.counts;
     let disconnected = match client.disconnected_at_ms {
         Some(at) if !client.connected => format!(", disconnected_at={at}"),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use hyper::Method;
 use node::doctor::{Finding, Verdict};
+use node::status::ClusterStatus;
 use platform::format;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -16,9 +17,9 @@ use super::term::{cluster_status, erlang_atom, escape_control_characters};
 use crate::api::cluster::{ClusterChange, ClusterReport, Discovery, JoinPlan, JoinProgress};
 
 pub(super) const COMMANDS: &[Command] = command_table! {
-    "cluster join <Node>" => join, "Join the cluster";
-    "cluster leave" => leave, "Leave the cluster";
-    "cluster force-leave <Node>" => force_leave, "Force the node leave from cluster";
+    "cluster join <Node>" => |call| join(call, cluster_status), "Join the cluster";
+    "cluster leave" => |call| leave(call, cluster_status), "Leave the cluster";
+    "cluster force-leave <Node>" => |call| force_leave(call, cluster_status), "Force the node leave from cluster";
     "cluster status" => status, "Cluster status";
     "cluster join <Node> --dry-run" => show_join_plan, "Show what a join would do, and do nothing";
     "cluster join --dry-run <Node>" => show_join_plan, "";
@@ -30,19 +31,22 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "cluster heal" => heal, "Merge the sides of a partition when autoheal is off";
 };
 
+/// A function that formats the members of the cluster.
+pub(crate) type StatusText = fn(&ClusterStatus) -> String;
+
 fn status(call: &mut CommandCall<'_>) -> Outcome {
     // Only the JSON output includes problems. The text output therefore need not wait for other nodes.
     let report: ClusterReport = call.api.get(&format!("/api/v4/cluster?problems={}", call.json))?;
     call.print(&report, cluster_status(&report.status))
 }
 
-fn join(call: &mut CommandCall<'_>) -> Outcome {
+pub(crate) fn join(call: &mut CommandCall<'_>, status_text: StatusText) -> Outcome {
     let target = json!({"node": call.arg(0)});
     // The limit is long, because the node itself aborts a join that makes no progress.
     let limit = Duration::from_secs(24 * 3_600);
     let progress = |api: &mut ApiClient| join_progress(&api.get("/api/v4/cluster/join").ok()?);
     let answer = call.post_with_progress("/api/v4/cluster/join", Some(target), limit, progress);
-    print_change(call, answer, "Join the cluster successfully.", "Failed to join the cluster")
+    print_change(call, answer, status_text, "Join the cluster successfully.", "Failed to join the cluster")
 }
 
 /// Formats the progress of a join; `None` while the node has received no data.
@@ -54,36 +58,59 @@ fn join_progress(&JoinProgress { retained, session_bytes, session_bytes_total }:
         .then(|| format!("joining: this node has {retained} retained messages{}", sessions.unwrap_or_default()))
 }
 
-fn leave(call: &mut CommandCall<'_>) -> Outcome {
-    request_membership_change(call, "leave", None, "Leave the cluster successfully.", "Failed to leave the cluster")
+pub(crate) fn leave(call: &mut CommandCall<'_>, status_text: StatusText) -> Outcome {
+    request_membership_change(
+        call,
+        "leave",
+        None,
+        status_text,
+        "Leave the cluster successfully.",
+        "Failed to leave the cluster",
+    )
 }
 
-fn force_leave(call: &mut CommandCall<'_>) -> Outcome {
+pub(crate) fn force_leave(call: &mut CommandCall<'_>, status_text: StatusText) -> Outcome {
     let target = json!({"node": call.arg(0)});
     let done = "Remove the node from cluster successfully.";
     let done = format!("{done}{}", super::durable::force_leave_loss_warning(call).unwrap_or_default());
-    request_membership_change(call, "force-leave", Some(target), &done, "Failed to remove the node from cluster")
+    request_membership_change(
+        call,
+        "force-leave",
+        Some(target),
+        status_text,
+        &done,
+        "Failed to remove the node from cluster",
+    )
 }
 
 fn heal(call: &mut CommandCall<'_>) -> Outcome {
-    request_membership_change(call, "heal", None, "Heal the cluster successfully.", "Failed to heal the cluster")
+    request_membership_change(
+        call,
+        "heal",
+        None,
+        cluster_status,
+        "Heal the cluster successfully.",
+        "Failed to heal the cluster",
+    )
 }
 
 fn request_membership_change(
     call: &mut CommandCall<'_>,
     verb: &str,
     body: Option<Value>,
+    status_text: StatusText,
     done: &str,
     failed: &str,
 ) -> Outcome {
     let path = format!("/api/v4/cluster/{verb}");
     let answer = call.api.send(Method::POST, &path, body);
-    print_change(call, answer, done, failed)
+    print_change(call, answer, status_text, done, failed)
 }
 
 fn print_change(
     call: &mut CommandCall<'_>,
     answer: Result<ClusterChange, Failure>,
+    status_text: StatusText,
     done: &str,
     failed: &str,
 ) -> Outcome {
@@ -91,7 +118,7 @@ fn print_change(
     match &change.status {
         Some(status) => {
             let mut text =
-                format!("{done}\n{}{}", cluster_status(status), unconfirmed_leave_warning(&change.untold_nodes));
+                format!("{done}\n{}{}", status_text(status), unconfirmed_leave_warning(&change.untold_nodes));
             if let Some(count) = change.dropped_records {
                 let _ =
                     writeln!(text, "Records of rules that were dropped, as their receivers did not take them: {count}");
@@ -234,7 +261,7 @@ fn show_discovery(call: &mut CommandCall<'_>) -> Outcome {
     print_discovery(call, &discovery)
 }
 
-fn enable_discovery(call: &mut CommandCall<'_>) -> Outcome {
+pub(crate) fn enable_discovery(call: &mut CommandCall<'_>) -> Outcome {
     set_discovery(call, json!({"enabled": true}))
 }
 

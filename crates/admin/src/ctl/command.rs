@@ -16,7 +16,7 @@ use super::failure::{Failure, Outcome};
 /// Interval between two progress messages.
 const REPORT_EVERY: Duration = Duration::from_millis(if cfg!(test) { 50 } else { 2_000 });
 
-pub(super) struct Command {
+pub(crate) struct Command {
     /// The words of the command. Words in angle brackets are arguments. `[Options]` at the end takes all further words.
     pub words: &'static str,
     /// The description in the usage text. A command with an empty description is not listed there.
@@ -30,7 +30,7 @@ macro_rules! command_table {
         &[$($crate::ctl::command::Command { words: $words, description: $description, run: $run }),*]
     };
 }
-pub(super) use command_table;
+pub(crate) use command_table;
 
 impl Command {
     pub fn first_word(&self) -> &'static str {
@@ -61,7 +61,7 @@ impl Command {
 }
 
 /// One invocation of a command: its arguments, its API client and its output streams.
-pub(super) struct CommandCall<'a> {
+pub(crate) struct CommandCall<'a> {
     /// The arguments: the words that were given for the `<placeholders>` of the command.
     pub args: Vec<&'a str>,
     pub api: ApiClient,

@@ -9,11 +9,11 @@ use serde_json::{Value, json};
 use super::term::{erlang_atom, escape_control_characters};
 
 /// The result of a command.
-pub(super) type Outcome = Result<(), Failure>;
+pub(crate) type Outcome = Result<(), Failure>;
 
 /// The reason why a command failed. The exit status is always 1.
 #[derive(Debug)]
-pub(super) enum Failure {
+pub(crate) enum Failure {
     /// The command has its own error message. It is printed on stdout, as in 4.4.
     Message(Box<FailureMessage>),
     /// The node refused the request, and the command has no special message for that error.
@@ -31,7 +31,7 @@ pub(super) enum Failure {
 }
 
 #[derive(Debug)]
-pub(super) struct FailureMessage {
+pub(crate) struct FailureMessage {
     /// A one-word error code for programs.
     pub error: String,
     /// The field `message` in the output with `--json`.
@@ -45,7 +45,7 @@ pub(super) struct FailureMessage {
 
 /// The API's answer to a refused request.
 #[derive(Debug, Deserialize)]
-pub(super) struct Refused {
+pub(crate) struct Refused {
     pub error: String,
     pub message: String,
     pub node: Option<String>,
@@ -144,6 +144,6 @@ impl From<io::Error> for Failure {
     }
 }
 
-pub(super) fn denied_message(socket: &Path) -> String {
+pub(crate) fn denied_message(socket: &Path) -> String {
     format!("{} cannot be opened: only the user that runs the node may control it", socket.display())
 }

@@ -10,18 +10,18 @@
 mod accounts;
 mod acl;
 mod alarms;
-mod api_client;
+pub(crate) mod api_client;
 mod bans;
 mod bridges;
 mod buffers;
-mod clients;
-mod cluster;
-mod command;
-mod conf;
-mod data;
+pub(crate) mod clients;
+pub(crate) mod cluster;
+pub(crate) mod command;
+pub(crate) mod conf;
+pub(crate) mod data;
 mod draining;
 mod durable;
-mod failure;
+pub(crate) mod failure;
 mod hook_servers;
 mod listeners;
 mod log;
@@ -30,7 +30,7 @@ mod message_trace;
 mod misuse;
 mod modules;
 mod node;
-mod options;
+pub(crate) mod options;
 mod retained;
 mod rules;
 mod sessions;
@@ -91,9 +91,23 @@ fn commands() -> impl Iterator<Item = &'static Command> {
 ///
 /// The status is 0 for success, which includes the output `Ignore.` and a requested usage text. Otherwise it is 1.
 pub fn run(words: &[String], node: &ControlledNode, out: &mut dyn Write, err: &mut dyn Write) -> u8 {
+    run_with(&[], words, node, out, err)
+}
+
+/// Like [`run`], with further commands. They replace those with the same words.
+pub(crate) fn run_with(
+    further: &[&'static [Command]],
+    words: &[String],
+    node: &ControlledNode,
+    out: &mut dyn Write,
+    err: &mut dyn Write,
+) -> u8 {
+    let further = || further.iter().copied().flatten();
+    let own = commands().filter(|own| further().all(|other| other.words != own.words));
+    let table: Vec<&'static Command> = further().chain(own).collect();
     let mut words: Vec<&str> = words.iter().map(String::as_str).collect();
     let json = words.pop_if(|last| *last == "--json").is_some();
-    let outcome = run_command(&words, node, json, out, err);
+    let outcome = run_command(&table, &words, node, json, out, err);
     match outcome.and_then(|()| Ok(out.flush()?)) {
         Ok(()) => 0,
         Err(failure) => {
@@ -123,15 +137,23 @@ pub fn permission_error(node: &ControlledNode) -> Option<String> {
     }
 }
 
-fn run_command(words: &[&str], node: &ControlledNode, json: bool, out: &mut dyn Write, err: &mut dyn Write) -> Outcome {
+fn run_command(
+    table: &[&'static Command],
+    words: &[&str],
+    node: &ControlledNode,
+    json: bool,
+    out: &mut dyn Write,
+    err: &mut dyn Write,
+) -> Outcome {
+    let commands = || table.iter().copied();
     let is_help = |word: &str| ["help", "--help", "-h"].contains(&word);
     let is_topic = |word: &str| commands().any(|command| command.first_word() == word);
     let first = match words {
-        [] => return print_usage(None, json, out),
-        [word] if is_help(word) => return print_usage(None, json, out),
-        [word, topic, ..] if is_help(word) && is_topic(topic) => return print_usage(Some(topic), json, out),
+        [] => return print_usage(table, None, json, out),
+        [word] if is_help(word) => return print_usage(table, None, json, out),
+        [word, topic, ..] if is_help(word) && is_topic(topic) => return print_usage(table, Some(topic), json, out),
         [word, unknown, ..] if is_help(word) => return Err(misuse::unknown_first_word(unknown, commands())),
-        [topic, .., "--help"] if is_topic(topic) => return print_usage(Some(topic), json, out),
+        [topic, .., "--help"] if is_topic(topic) => return print_usage(table, Some(topic), json, out),
         [first, ..] => first,
     };
     for command in commands() {
@@ -154,26 +176,30 @@ fn run_command(words: &[&str], node: &ControlledNode, json: bool, out: &mut dyn 
         return Err(misuse::unknown_first_word(first, commands()));
     }
     if words.last().is_some_and(|last| is_help(last)) {
-        return print_usage(Some(first), json, out);
+        return print_usage(table, Some(first), json, out);
     }
     let message = misuse::explain_mismatch(words, commands());
     if !json {
         writeln!(err, "Error: {message}. Nothing was done.")?;
     }
-    let (text, usage) = usage(Some(first));
+    let (text, usage) = usage(table, Some(first));
     let (error, details) = ("unknown_command".to_owned(), Some(("usage", usage)));
     Err(Failure::Message(Box::new(FailureMessage { error, message, text, node: None, details })))
 }
 
-fn print_usage(first: Option<&str>, json: bool, out: &mut dyn Write) -> Outcome {
-    let (text, rows) = usage(first);
+fn print_usage(table: &[&Command], first: Option<&str>, json: bool, out: &mut dyn Write) -> Outcome {
+    let (text, rows) = usage(table, first);
     Ok(if json { writeln!(out, "{}", json!({"usage": rows})) } else { out.write_all(text.as_bytes()) }?)
 }
 
 /// Returns the usage as text and as JSON: of the commands with the first word `first`, or with `None` of all commands.
-fn usage(first: Option<&str>) -> (String, Value) {
-    let rows = commands().filter(|command| !command.description.is_empty());
-    let rows: Vec<_> = rows.filter(|command| first.is_none_or(|word| word == command.first_word())).collect();
+fn usage(table: &[&Command], first: Option<&str>) -> (String, Value) {
+    let rows = table.iter().filter(|command| !command.description.is_empty());
+    let mut rows: Vec<_> = rows.filter(|command| first.is_none_or(|word| word == command.first_word())).collect();
+    if table.len() > commands().count() {
+        // Further commands join the group of their first word.
+        rows.sort_by_key(|row| table.iter().position(|other| other.first_word() == row.first_word()));
+    }
     let mut text = if first.is_none() { "Usage: emqx_ctl\n".to_owned() } else { String::new() };
     let mut group = first.unwrap_or_default();
     for row in &rows {

@@ -38,7 +38,7 @@ pub(crate) fn json_term(value: &Value) -> String {
 }
 
 /// Formats names as an Erlang list of atoms.
-pub(super) fn atom_list(names: &[String]) -> String {
+pub(crate) fn atom_list(names: &[String]) -> String {
     let names: Vec<String> = names.iter().map(|name| erlang_atom(name)).collect();
     format!("[{}]", names.join(","))
 }

@@ -1,5 +1,5 @@
-//! HTTP authentication: Basic authentication with each request, as in 4.4, or a browser session. The role of the account
-//! decides what it may do, and each change is written to the audit log.
+//! HTTP authentication: Basic authentication with each request, as in 4.4, a browser session or a token. The role of the
+//! account decides what it may do, and each change is written to the audit log.
 
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
@@ -10,7 +10,7 @@ use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Extension, Request, State};
 use axum::http::header::{self, HeaderValue};
-use axum::http::{HeaderMap, Method, StatusCode};
+use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
@@ -22,20 +22,21 @@ use tokio::sync::Semaphore;
 use super::connections::Peer;
 use super::guard::{LoginAttempt, LoginThrottle};
 use super::pages::is_page;
-use super::paths::OPEN;
+use super::paths::{METRICS, OPEN};
 use super::rate::{FILES_MAX, REQUESTS_MAX, RateLimiter};
+use super::roles::{needed_role, reaches_accounts};
 use super::{cookie, cross_site};
 use crate::api::audit::{self, Author};
 use crate::api::dashboard_sessions;
-use crate::rest::request::{AccountName, HttpPortMarker};
+use crate::rest::request::{AccountName, ApiKeyMarker, HttpPortMarker};
 use crate::state::Admin;
 
 /// The well-known default password. It is accepted only in requests from the host of the node.
 const KNOWN_PASSWORD: &str = "public";
 
 /// Authenticates the requests to a port.
-pub(super) struct Authenticator {
-    admin: Arc<Admin>,
+pub(crate) struct Authenticator {
+    pub admin: Arc<Admin>,
     kind: AccountKind,
     guard: Mutex<LoginThrottle>,
     /// Rate limit for requests that need no login.
@@ -48,7 +49,7 @@ pub(super) struct Authenticator {
 }
 
 /// The reason why HTTP authentication has failed.
-enum AuthFailure {
+pub(crate) enum AuthFailure {
     /// The credentials are missing or wrong.
     Unknown,
     /// The well-known default password was sent from another host. The text says how to set another password.
@@ -68,9 +69,18 @@ impl IntoResponse for AuthFailure {
 }
 
 /// An account that has logged in.
-struct Principal {
-    name: String,
-    role: Role,
+#[derive(Clone)]
+pub(crate) struct Principal {
+    pub name: String,
+    pub role: Role,
+    pub kind: AccountKind,
+}
+
+impl Principal {
+    /// The answer to a request that needs a higher role.
+    pub fn refusal_text(&self) -> String {
+        format!("The account {} has the role {:?}, which may not do this.", self.name, self.role)
+    }
 }
 
 impl Authenticator {
@@ -86,12 +96,19 @@ impl Authenticator {
         }
     }
 
-    /// Checks name and password. `is_local` is true for a request that was made on the host of the node.
-    async fn login(&self, name: &str, password: &str, peer: IpAddr, is_local: bool) -> Result<Principal, AuthFailure> {
+    /// Checks the name and password of an account of this kind.
+    pub async fn login(
+        &self,
+        kind: AccountKind,
+        (name, password): (&str, &str),
+        peer: Peer,
+        headers: &HeaderMap,
+    ) -> Result<Principal, AuthFailure> {
+        let (is_local, peer) = (is_local(peer, headers), peer.address.ip());
         let account = self
             .admin
             .accounts
-            .find(self.kind, name)
+            .find(kind, name)
             .filter(|account| account.may_log_in(platform::Clock::epoch().0 / 1_000));
         let hash = account.as_ref().map(|account| account.hash.clone()).unwrap_or_default();
         let attempt = LoginAttempt::new(&self.secret, peer, name, password, &hash);
@@ -112,26 +129,36 @@ impl Authenticator {
             }
             self.guard.lock().record_success(&attempt, Instant::now());
             if passwords::is_legacy(&hash) {
-                self.admin.accounts.upgrade_password_hash(self.kind, name, &hash, password).await;
+                self.admin.accounts.upgrade_password_hash(kind, name, &hash, password).await;
             }
         }
         if password == KNOWN_PASSWORD && !is_local {
-            return Err(AuthFailure::KnownPassword(self.default_password_advice(name)));
+            return Err(AuthFailure::KnownPassword(default_password_advice(kind, name)));
         }
         let account = account.ok_or(AuthFailure::Unknown)?;
-        Ok(Principal { name: name.to_owned(), role: account.role })
+        Ok(Principal { name: name.to_owned(), role: account.role, kind })
     }
 
     /// Returns the account of a browser that has logged in.
     async fn principal_from_cookie(&self, headers: &HeaderMap) -> Option<Principal> {
-        let key = cookie::session_key(headers).filter(|_| self.kind == AccountKind::User)?;
-        let name = dashboard_sessions::session_user(&self.admin, key).await?;
-        let account = self.admin.accounts.find(self.kind, &name)?;
-        account.may_log_in(platform::Clock::epoch().0 / 1_000).then_some(Principal { name, role: account.role })
+        self.principal_from_session(cookie::session_key(headers).filter(|_| self.kind == AccountKind::User)?).await
+    }
+
+    /// Returns the user of a cookie's key or of a token.
+    pub async fn principal_from_session(&self, key: &str) -> Option<Principal> {
+        let (name, kind) = (dashboard_sessions::session_user(&self.admin, key).await?, AccountKind::User);
+        let account = self.admin.accounts.find(kind, &name)?;
+        account.may_log_in(platform::Clock::epoch().0 / 1_000).then_some(Principal { name, role: account.role, kind })
     }
 
     /// Returns the account that makes a request.
     async fn principal(&self, peer: Peer, headers: &HeaderMap) -> Result<Principal, AuthFailure> {
+        let has_keys_and_tokens = self.kind == AccountKind::User && self.admin.node.settings().management.api_v5;
+        if let Some(token) = bearer_token(headers).filter(|_| has_keys_and_tokens)
+            && let Some(principal) = self.principal_from_session(token).await
+        {
+            return Ok(principal);
+        }
         let Some((name, password)) = credentials(headers) else {
             return self.principal_from_cookie(headers).await.ok_or(AuthFailure::Unknown);
         };
@@ -142,11 +169,16 @@ impl Authenticator {
         {
             return Ok(principal);
         }
-        self.login(&name, &password, peer.address.ip(), is_local(peer, headers)).await
+        let mut kind = self.kind;
+        if has_keys_and_tokens && self.admin.accounts.find(kind, &name).is_none() {
+            self.admin.accounts.wait_for_bootstrap_apps().await;
+            kind = AccountKind::Application;
+        }
+        self.login(kind, (&name, &password), peer, headers).await
     }
 
     /// Counts a request that needs no login. Returns `false` if there were too many from this address.
-    fn check_rate_limit(&self, path: &str, address: IpAddr) -> bool {
+    pub fn check_rate_limit(&self, path: &str, address: IpAddr) -> bool {
         let now = Instant::now();
         if is_page(path) {
             self.file_rate.lock().try_admit(address, now)
@@ -154,14 +186,14 @@ impl Authenticator {
             self.rate.lock().try_admit(address, now)
         }
     }
+}
 
-    fn default_password_advice(&self, name: &str) -> String {
-        let command = match self.kind {
-            AccountKind::Application => format!("emqx_ctl mgmt secret {name} NEW"),
-            AccountKind::User => format!("emqx_ctl admins passwd {name} NEW"),
-        };
-        format!("The password `{KNOWN_PASSWORD}` counts only on the host of the node. Set another one there: {command}")
-    }
+fn default_password_advice(kind: AccountKind, name: &str) -> String {
+    let command = match kind {
+        AccountKind::Application => format!("emqx_ctl mgmt secret {name} NEW"),
+        AccountKind::User => format!("emqx_ctl admins passwd {name} NEW"),
+    };
+    format!("The password `{KNOWN_PASSWORD}` counts only on the host of the node. Set another one there: {command}")
 }
 
 /// Checks a password. An unknown name, which has no hash, takes as long as a wrong password.
@@ -184,7 +216,8 @@ pub(super) async fn authorize_request(
     if cross_site::may_be_forged(&method, request.headers()) {
         return with_security_headers((StatusCode::FORBIDDEN, cross_site::ADVICE).into_response());
     }
-    if OPEN.contains(&path.as_str()) || is_page(&path) {
+    let is_protected = METRICS.contains(&path.as_str()) && authenticator.admin.node.settings().management.metrics_login;
+    if (OPEN.contains(&path.as_str()) && !is_protected) || is_page(&path) {
         if !authenticator.check_rate_limit(&path, peer.address.ip()) {
             return with_security_headers(too_many_requests("Too many requests from this address.", 1));
         }
@@ -202,10 +235,15 @@ pub(super) async fn authorize_request(
         }
     };
     let from = client_address_text(peer, request.headers());
+    let is_api_key = principal.kind != authenticator.kind;
     let response = if principal.role < needed_role(&method, &path, &principal.name) {
-        let text = format!("The account {} has the role {:?}, which may not do this.", principal.name, principal.role);
-        (StatusCode::FORBIDDEN, text).into_response()
+        (StatusCode::FORBIDDEN, principal.refusal_text()).into_response()
+    } else if is_api_key && reaches_accounts(&path) {
+        (StatusCode::FORBIDDEN, "An API key cannot reach accounts and keys.").into_response()
     } else {
+        if is_api_key {
+            request.extensions_mut().insert(ApiKeyMarker);
+        }
         request.extensions_mut().insert(AccountName(principal.name.clone()));
         next.run(request).await
     };
@@ -217,7 +255,7 @@ pub(super) async fn authorize_request(
 }
 
 /// Returns the client's address for the audit log, followed by `X-Forwarded-For` if a proxy has set it.
-fn client_address_text(peer: Peer, headers: &HeaderMap) -> String {
+pub(crate) fn client_address_text(peer: Peer, headers: &HeaderMap) -> String {
     match headers.get("x-forwarded-for").and_then(|addresses| addresses.to_str().ok()) {
         Some(addresses) => format!("{} for {addresses}", peer.address),
         None => peer.address.to_string(),
@@ -261,7 +299,7 @@ pub(super) async fn check_login(
     let Ok(given) = serde_json::from_slice::<LoginJson>(&body) else {
         return (StatusCode::BAD_REQUEST, "Bad Request").into_response();
     };
-    match authenticator.login(&given.username, &given.password, peer.address.ip(), is_local(peer, &headers)).await {
+    match authenticator.login(AccountKind::User, (&given.username, &given.password), peer, &headers).await {
         Ok(principal) => {
             let key = cookie::new_key();
             dashboard_sessions::start(&authenticator.admin, &key, &principal.name).await;
@@ -272,56 +310,6 @@ pub(super) async fn check_login(
         Err(AuthFailure::Unknown) => Json(json!({"message": "Username/Password error"})).into_response(),
         Err(AuthFailure::KnownPassword(advice)) => Json(json!({"message": advice})).into_response(),
         Err(refused) => refused.into_response(),
-    }
-}
-
-/// Returns the role that a request needs. A change that is not listed needs an administrator.
-fn needed_role(method: &Method, path: &str, name: &str) -> Role {
-    const OF_OPERATORS: &[&str] = &[
-        "clients",
-        "sessions",
-        "mqtt",
-        "banned",
-        "trace",
-        "messages",
-        "alarms",
-        "acl-cache",
-        "topic-metrics",
-        "slow_subscriptions",
-        "pem-cache",
-        "retainer",
-        "delayed",
-        "buffers",
-        "rule_sample",
-    ];
-    let mut topic = path.trim_start_matches("/api/v4").trim_start_matches('/');
-    if let Some((_, rest)) = topic.strip_prefix("nodes/").and_then(|rest| rest.split_once('/')) {
-        topic = rest;
-    }
-    let is_about = |words: &[&str]| {
-        let matches =
-            |word: &&str| topic.strip_prefix(*word).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-        words.iter().any(matches)
-    };
-    if topic.strip_prefix("change_pwd/") == Some(name) {
-        return Role::Viewer;
-    }
-    // The operator role may handle dead letters and reset the counters of a rule, but may not change where data is sent.
-    let is_upkeep = matches!(
-        topic.split('/').collect::<Vec<_>>()[..],
-        ["web_hook", "dead_letters", ..] | ["rules" | "bridges", _, "dead_letters", ..] | ["rules", _, "reset_metrics"]
-    ) && !topic.contains("//");
-    match *method {
-        // These reads need an administrator. That includes `cluster/doctor`, which connects to any node that the request
-        // names.
-        Method::GET | Method::HEAD
-            if is_about(&["apps", "users", "data", "audit", "settings/history", "cluster/doctor"]) =>
-        {
-            Role::Administrator
-        }
-        Method::GET | Method::HEAD => Role::Viewer,
-        _ if is_about(OF_OPERATORS) || is_upkeep => Role::Operator,
-        _ => Role::Administrator,
     }
 }
 
@@ -343,7 +331,14 @@ fn without_port(host: &str) -> &str {
     host.rsplit_once(':').map_or(host, |(name, _)| name).trim_matches(['[', ']'])
 }
 
-fn credentials(headers: &HeaderMap) -> Option<(String, String)> {
+/// Returns the token of the header `Authorization: Bearer …`.
+pub(crate) fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+    let (scheme, token) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+}
+
+/// Returns the name and password of the header `Authorization: Basic …`.
+pub(crate) fn credentials(headers: &HeaderMap) -> Option<(String, String)> {
     let (scheme, encoded) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     let bytes = base64::engine::general_purpose::STANDARD.decode(encoded.trim()).ok()?;
     let text = String::from_utf8(bytes).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
@@ -361,7 +356,7 @@ fn too_many_requests(reason: &str, seconds: u64) -> Response {
 }
 
 /// Adds the security headers that keep browsers from sniffing, framing or caching an answer.
-fn with_security_headers(mut response: Response) -> Response {
+pub(crate) fn with_security_headers(mut response: Response) -> Response {
     let headers = response.headers_mut();
     for (name, value) in [
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
@@ -379,32 +374,6 @@ mod tests {
     use axum::http::HeaderName;
 
     use super::*;
-
-    #[test]
-    fn changes_need_the_role_for_their_topic() {
-        let role = |method: Method, path| needed_role(&method, path, "joe");
-        assert_eq!(role(Method::GET, "/api/v4/clients"), Role::Viewer);
-        assert_eq!(role(Method::GET, "/api/v4/nodes/n/lookup_cmd/users"), Role::Viewer);
-        assert_eq!(role(Method::GET, "/api/v4/apps/x"), Role::Administrator);
-        assert_eq!(role(Method::GET, "/api/v4/cluster/doctor"), Role::Administrator);
-        assert_eq!(role(Method::POST, "/api/v4/rule_sample"), Role::Operator);
-        assert_eq!(role(Method::POST, "/api/v4/rules/r/dead_letters/resend"), Role::Operator);
-        assert_eq!(role(Method::DELETE, "/api/v4/buffers/bridge:b/dead_letters"), Role::Operator);
-        assert_eq!(role(Method::DELETE, "/api/v4/web_hook/dead_letters"), Role::Operator);
-        assert_eq!(role(Method::POST, "/api/v4/nodes/n/bridges/b/dead_letters/resend"), Role::Operator);
-        assert_eq!(role(Method::PUT, "/api/v4/nodes/n/bridges/dead_letters/stop"), Role::Administrator);
-        assert_eq!(role(Method::DELETE, "/api/v4/nodes/n/bridges/b/forwards/dead_letters"), Role::Administrator);
-        assert_eq!(role(Method::DELETE, "/api/v4/rules/dead_letters"), Role::Administrator);
-        assert_eq!(role(Method::GET, "/api/v4/audit"), Role::Administrator);
-        assert_eq!(role(Method::GET, "/api/v4/data/file/x"), Role::Administrator);
-        assert_eq!(role(Method::DELETE, "/api/v4/clients/x"), Role::Operator);
-        assert_eq!(role(Method::POST, "/api/v4/sessions/end"), Role::Operator);
-        assert_eq!(role(Method::DELETE, "/api/v4/nodes/emqx@a/clients/x"), Role::Operator);
-        assert_eq!(role(Method::POST, "/api/v4/clients-of-tomorrow"), Role::Administrator);
-        assert_eq!(role(Method::POST, "/api/v4/cluster/leave"), Role::Administrator);
-        assert_eq!(role(Method::PUT, "/api/v4/change_pwd/joe"), Role::Viewer);
-        assert_eq!(role(Method::PUT, "/api/v4/change_pwd/admin"), Role::Administrator);
-    }
 
     #[test]
     fn only_requests_that_were_made_on_the_host_are_local() {

@@ -26,7 +26,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The remote end of an HTTP connection.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Peer {
+pub(crate) struct Peer {
     pub address: SocketAddr,
     /// True if the connection comes from the host of the node.
     pub is_this_host: bool,

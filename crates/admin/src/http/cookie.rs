@@ -7,7 +7,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 /// Prefix of the cookie name. The port in the browser's address is appended, because all ports of a host share cookies.
 const COOKIE_NAME: &str = "emqx_dashboard";
 
-pub(super) fn new_key() -> String {
+pub(crate) fn new_key() -> String {
     URL_SAFE_NO_PAD.encode(platform::random::bytes::<32>())
 }
 

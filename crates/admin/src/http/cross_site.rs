@@ -6,11 +6,11 @@
 use axum::http::{HeaderMap, Method};
 
 /// The answer to a request that is refused as cross-site.
-pub(super) const ADVICE: &str =
+pub(crate) const ADVICE: &str =
     "Requests of other web sites are refused. Behind a proxy, let the page send the header X-Requested-With.";
 
 /// True if the request changes something, and a page of another site may have made it.
-pub(super) fn may_be_forged(method: &Method, headers: &HeaderMap) -> bool {
+pub(crate) fn may_be_forged(method: &Method, headers: &HeaderMap) -> bool {
     if [Method::GET, Method::HEAD].contains(method) {
         return false;
     }

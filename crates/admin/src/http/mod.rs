@@ -4,15 +4,16 @@
 //! applications and 18083 for the users of the dashboard, authenticate each request. Their answers have the exact form of EMQ X 4.4,
 //! because scripts depend on it.
 
-mod authentication;
-mod connections;
-mod cookie;
-mod cross_site;
+pub mod authentication;
+pub mod connections;
+pub mod cookie;
+pub mod cross_site;
 mod guard;
-mod pages;
+pub mod pages;
 pub mod paths;
 pub mod ports;
 mod rate;
+pub mod roles;
 pub mod router;
 mod selection;
 pub mod sessions;

@@ -14,7 +14,7 @@ pub(super) async fn not_found() -> Response {
 }
 
 /// True if the path is a static file of the dashboard. These files contain no data, so they need no login.
-pub(super) fn is_page(path: &str) -> bool {
+pub(crate) fn is_page(path: &str) -> bool {
     path == "/" || path.starts_with("/static/")
 }
 

@@ -12,6 +12,9 @@ pub(crate) const OPEN: [&str; 6] = [
     "/api/v4/load_rebalance/availability_check",
 ];
 
+/// The open paths that `dashboard.metrics_login` closes.
+pub(crate) const METRICS: [&str; 2] = ["/metrics", "/api/v4/emqx_prometheus"];
+
 /// Paths under `/api/v4` that are available only on the port of the dashboard.
 const USERS_ONLY: [&str; 3] = ["/api/v4/apps", "/api/v4/users", "/api/v4/change_pwd"];
 

@@ -22,12 +22,16 @@ use crate::rest::refusal::{Code, http_error};
 use crate::rest::request::{self, AccountName, Request};
 use crate::rest::silent;
 use crate::state::Admin;
+use crate::v5::serve::{serve_port, serve_socket};
 
 /// Maximum size of a request body on the Unix socket, in bytes.
 const SOCKET_BODY_BYTES_MAX: usize = 64 * 1024;
 
 /// Maximum size of a request body, in bytes, as in 4.4. Bodies are only read after authentication.
 const BODY_BYTES_MAX: usize = 8_000_000;
+
+/// Maximum size of an import of MQTT users, in bytes: a file of 64 MB in base64.
+const USER_IMPORT_BYTES_MAX: usize = 90_000_000;
 
 /// Maximum size of the body of a login request, which anybody may send.
 const LOGIN_BYTES_MAX: usize = 16 * 1024;
@@ -44,11 +48,12 @@ pub fn for_port(admin: &Arc<Admin>, kind: AccountKind) -> Router {
         router =
             router.route("/api/v4/auth", login).route("/", get(pages::page)).route("/static/{*path}", get(pages::page));
     }
-    router
+    router = router
         .fallback(pages::not_found)
         .method_not_allowed_fallback(pages::not_found)
-        .layer(from_fn_with_state(authenticator, authentication::authorize_request))
-        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
+        .layer(from_fn_with_state(authenticator.clone(), authentication::authorize_request))
+        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
+    if for_users { router.layer(from_fn_with_state(authenticator, serve_port)) } else { router }
 }
 
 /// The HTTP service of the Unix socket.
@@ -56,6 +61,7 @@ pub fn for_socket(admin: &Arc<Admin>) -> Router {
     routes(admin, |_| true)
         .fallback(no_such_path)
         .method_not_allowed_fallback(no_such_method)
+        .layer(from_fn_with_state(admin.clone(), serve_socket))
         .layer(from_fn_with_state(admin.clone(), audit_socket_request))
         .layer(DefaultBodyLimit::max(SOCKET_BODY_BYTES_MAX))
 }
@@ -80,8 +86,10 @@ fn routes(admin: &Arc<Admin>, is_here: impl Fn(&str) -> bool) -> Router {
         let respond = move |State(admin), http| respond(endpoint, admin, http);
         let method = MethodFilter::try_from(endpoint.method.clone()).expect("the tables hold standard methods");
         let mut route = on(method, respond);
-        if ["/api/v4/data/", "/api/v4/rules", "/api/v4/resources"].iter().any(|start| endpoint.path.starts_with(start))
-        {
+        let large = ["/api/v4/data/", "/api/v4/rules", "/api/v4/resources", "/api/v4/acl_lists"];
+        if endpoint.path == "/api/v4/auth_import" {
+            route = route.layer(DefaultBodyLimit::max(USER_IMPORT_BYTES_MAX));
+        } else if large.iter().any(|start| endpoint.path.starts_with(start)) {
             // Exports, rules and uploaded files may be as large on the Unix socket as on the HTTP ports.
             route = route.layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
         }

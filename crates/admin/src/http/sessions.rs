@@ -1,4 +1,4 @@
-//! Sessions of the dashboard. Each node has copies in its memory and merges those of the other nodes into them (ADR 0030).
+//! Sessions of the dashboard, and tokens. Each node has copies in its memory and merges those of the other nodes into them (ADR 0030).
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -13,6 +13,8 @@ const AGE_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 const EXCHANGE_EVERY: Duration = Duration::from_secs(30);
 /// Maximum number of sessions, including logged-out ones. At the limit the least recently used session is removed.
 const SESSIONS_MAX: usize = 1_024;
+/// Maximum number of tokens. They count apart, because a script that logs in for each call must not end the sessions of people.
+const TOKENS_MAX: usize = 16_384;
 
 /// A SHA-256 digest.
 pub type Digest = [u8; 32];
@@ -43,6 +45,8 @@ pub struct SessionCopy {
     owner: Option<SessionOwner>,
     idle_in: Duration,
     ends_in: Duration,
+    #[serde(default)]
+    is_token: bool,
 }
 
 /// The dashboard sessions that this node knows, by the digests of their keys.
@@ -57,18 +61,24 @@ struct Session {
     idle_at: Instant,
     ends_at: Instant,
     exchange_at: Instant,
+    is_token: bool,
 }
 
 impl Sessions {
     pub fn start(&mut self, id: Digest, owner: SessionOwner, now: Instant) {
-        self.merge(id, SessionCopy { owner: Some(owner), idle_in: IDLE_MAX, ends_in: AGE_MAX }, now);
+        self.merge(id, SessionCopy { owner: Some(owner), idle_in: IDLE_MAX, ends_in: AGE_MAX, is_token: false }, now);
+    }
+
+    /// Starts a session that lasts for a fixed time, whether it is used or not.
+    pub fn start_token(&mut self, id: Digest, owner: SessionOwner, lifetime: Duration, now: Instant) {
+        self.merge(id, SessionCopy { owner: Some(owner), idle_in: lifetime, ends_in: lifetime, is_token: true }, now);
     }
 
     /// Returns the owner of a valid session, and resets its idle timeout.
     pub fn find(&mut self, id: &Digest, now: Instant) -> Option<SessionOwner> {
         let session = self.sessions.get_mut(id).filter(|session| now < session.idle_at.min(session.ends_at))?;
         let owner = session.owner.clone()?;
-        session.idle_at = now + IDLE_MAX;
+        session.idle_at = session.idle_at.max(now + IDLE_MAX);
         Some(owner)
     }
 
@@ -89,22 +99,27 @@ impl Sessions {
             owner: session.owner.clone(),
             idle_in: session.idle_at.saturating_duration_since(now),
             ends_in: session.ends_at.saturating_duration_since(now),
+            is_token: session.is_token,
         })
     }
 
     /// Merges another node's copy of a session: the later idle deadline wins, and a logout is final.
     pub fn merge(&mut self, id: Digest, copy: SessionCopy, now: Instant) {
-        let (idle_at, ends_at) = (now + copy.idle_in.min(IDLE_MAX), now + copy.ends_in.min(AGE_MAX));
+        let is_token = copy.is_token;
+        let (idle_max, count_max) = if is_token { (AGE_MAX, TOKENS_MAX) } else { (IDLE_MAX, SESSIONS_MAX) };
+        let (idle_at, ends_at) = (now + copy.idle_in.min(idle_max), now + copy.ends_in.min(AGE_MAX));
         if let Some(session) = self.sessions.get_mut(&id) {
             session.idle_at = session.idle_at.max(idle_at);
             session.owner.take_if(|_| copy.owner.is_none());
             return;
         }
-        if self.sessions.len() >= SESSIONS_MAX {
-            let oldest = self.sessions.iter().min_by_key(|(_, session)| session.idle_at).map(|(id, _)| *id);
+        let of_kind = || self.sessions.iter().filter(|(_, session)| session.is_token == is_token);
+        if self.sessions.len() >= count_max && of_kind().count() >= count_max {
+            let oldest = of_kind().min_by_key(|(_, session)| session.idle_at).map(|(id, _)| *id);
             oldest.map(|oldest| self.sessions.remove(&oldest));
         }
-        self.sessions.insert(id, Session { owner: copy.owner, idle_at, ends_at, exchange_at: now + EXCHANGE_EVERY });
+        let exchange_at = now + EXCHANGE_EVERY;
+        self.sessions.insert(id, Session { owner: copy.owner, idle_at, ends_at, exchange_at, is_token });
     }
 }
 
@@ -161,6 +176,19 @@ mod tests {
         send(&b, &mut a, later);
         send(&a, &mut b, later);
         assert_eq!((a.find(&ID, later), b.find(&ID, later)), (None, None));
+    }
+
+    #[test]
+    fn a_token_lasts_its_time_on_each_node_and_ends_no_session() {
+        let (mut a, mut b, start) = (Sessions::default(), Sessions::default(), Instant::now());
+        a.start_token(ID, joe(), IDLE_MAX * 4, start);
+        send(&a, &mut b, start);
+        for (after, is_valid) in [(Duration::ZERO, true), (IDLE_MAX * 3, true), (IDLE_MAX * 4, false)] {
+            assert_eq!(b.find(&ID, start + after).is_some(), is_valid, "{after:?}");
+        }
+        let (mut sessions, start) = started();
+        (0..TOKENS_MAX + 2).for_each(|n| sessions.start_token(digest(&[&n.to_string()]), joe(), AGE_MAX, start));
+        assert_eq!((sessions.sessions.len(), sessions.find(&ID, start)), (TOKENS_MAX + 1, Some(joe())));
     }
 
     #[test]

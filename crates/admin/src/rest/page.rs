@@ -33,3 +33,10 @@ pub struct Listing<T> {
     /// Number of items on all pages.
     pub count: usize,
 }
+
+impl<T> Listing<T> {
+    /// Converts the items of this page.
+    pub fn map<U>(self, convert: impl FnMut(T) -> U) -> Listing<U> {
+        Listing { items: self.items.into_iter().map(convert).collect(), count: self.count }
+    }
+}

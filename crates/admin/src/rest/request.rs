@@ -39,6 +39,10 @@ pub enum Scope {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct HttpPortMarker(pub AccountKind);
 
+/// Marks a request that an application has sent to the port of the dashboard.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ApiKeyMarker;
+
 /// The account name of a request on an HTTP port, or the operating system user on the Unix socket.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct AccountName(pub String);
@@ -62,13 +66,30 @@ pub(crate) struct Request {
     pub port: Option<AccountKind>,
     /// The account that sent the request; see [`AccountName`].
     pub account: String,
+    /// True for an application on the port of the dashboard. It must neither read nor change accounts.
+    pub is_api_key: bool,
 }
 
 impl Request {
+    /// Returns a request that another API makes for an account on the port of the dashboard. `null` is no body.
+    pub fn internal(node: &node::Node, account: &str, kind: AccountKind, body: &Value) -> Request {
+        Request {
+            own_name: node.name().to_owned(),
+            row_limit: node.settings().management.row_limit,
+            path: HashMap::new(),
+            query: HashMap::new(),
+            body: if body.is_null() { Bytes::new() } else { body.to_string().into() },
+            port: Some(AccountKind::User),
+            account: account.to_owned(),
+            is_api_key: kind == AccountKind::Application,
+        }
+    }
+
     /// Reads an HTTP request. If it is malformed, the error is the response to send.
     pub async fn read(http: HttpRequest, own_name: String, row_limit: usize) -> std::result::Result<Request, Response> {
         let port = http.extensions().get::<HttpPortMarker>().map(|HttpPortMarker(kind)| *kind);
         let AccountName(account) = http.extensions().get().cloned().unwrap_or_default();
+        let is_api_key = http.extensions().get::<ApiKeyMarker>().is_some();
         let (mut parts, body) = http.into_parts();
         let bad = |text: String| http_error(StatusCode::BAD_REQUEST, Code::BadParameter, "bad_request", &text);
         let Path(path) = Path::from_request_parts(&mut parts, &()).await.map_err(|error| bad(error.body_text()))?;
@@ -83,7 +104,7 @@ impl Request {
                 // wins.
                 let in_body = if body_selects { fields_as_text(&body) } else { Vec::new() };
                 let query = query.into_iter().chain(in_body).rev().collect();
-                return Ok(Request { own_name, row_limit, path, query, body, port, account });
+                return Ok(Request { own_name, row_limit, path, query, body, port, account, is_api_key });
             }
             Ok(Err(error)) => (error.status(), error.body_text()),
             Err(_) => (StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time".to_owned()),
@@ -153,6 +174,11 @@ impl Request {
     /// Sets a field of the query string.
     pub fn set_query(&mut self, name: &str, value: impl ToString) {
         self.query.insert(name.to_owned(), value.to_string());
+    }
+
+    /// Sets a parameter of the path.
+    pub fn set_path_part(&mut self, name: &str, value: &str) {
+        self.path.insert(name.to_owned(), value.to_owned());
     }
 
     /// Restricts the request to one node, as if its path named that node.
@@ -247,6 +273,19 @@ fn unescape_dot_segments(mut parameters: HashMap<String, String>, raw_path: &str
         }
     }
     parameters
+}
+
+/// Decodes percent-encoding. A `%` that is not followed by two hex digits is kept. `None` if the result is no UTF-8.
+pub(crate) fn percent_decode(text: &str) -> Option<String> {
+    let (mut bytes, mut rest) = (Vec::with_capacity(text.len()), text.as_bytes());
+    while let Some((first, behind)) = rest.split_first() {
+        let digits =
+            behind.first_chunk::<2>().filter(|digits| *first == b'%' && digits.iter().all(u8::is_ascii_hexdigit));
+        let byte = digits.and_then(|digits| u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok());
+        bytes.push(byte.unwrap_or(*first));
+        rest = if byte.is_some() { &behind[2..] } else { behind };
+    }
+    String::from_utf8(bytes).ok()
 }
 
 /// Returns the fields of a JSON object as pairs of strings, like query parameters.

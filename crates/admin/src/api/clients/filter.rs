@@ -12,22 +12,27 @@ pub(super) const TEXT_VERSION: u8 = 1;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ClientFilter {
-    clientid: Option<String>,
-    username: Option<String>,
+    pub clientid: Option<String>,
+    pub username: Option<String>,
+    /// Client ids and user names, of which a client must have one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub clientids: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub usernames: Vec<String>,
     proto_name: Option<String>,
     zone: Option<String>,
-    ip_address: Option<String>,
-    conn_state: Option<String>,
-    clean_start: Option<bool>,
-    proto_ver: Option<u64>,
+    pub ip_address: Option<String>,
+    pub conn_state: Option<String>,
+    pub clean_start: Option<bool>,
+    pub proto_ver: Option<u64>,
     /// A protocol version with a dot, such as `1.2`. It has priority over `proto_ver`.
     proto_ver_text: Option<String>,
     /// Substrings of the client id and of the user name.
-    like_clientid: Option<String>,
-    like_username: Option<String>,
+    pub like_clientid: Option<String>,
+    pub like_username: Option<String>,
     /// Range of the creation time, in milliseconds since 1970.
-    created_at: Range,
-    connected_at: Range,
+    pub created_at: Range,
+    pub connected_at: Range,
     /// Range of the disconnect time. If a bound is set, no connected client matches.
     #[serde(skip_serializing_if = "is_unlimited")]
     disconnected_at: Range,
@@ -66,7 +71,7 @@ pub(in crate::api) const FILTERS: [&str; 24] = [
 ];
 
 /// Inclusive lower and upper bound. `None` is no bound.
-type Range = (Option<u64>, Option<u64>);
+pub type Range = (Option<u64>, Option<u64>);
 
 fn is_unlimited(range: &Range) -> bool {
     *range == (None, None)
@@ -89,6 +94,8 @@ impl ClientFilter {
         let query = ClientFilter {
             clientid: text("clientid"),
             username: text("username"),
+            clientids: Vec::new(),
+            usernames: Vec::new(),
             proto_name: text("proto_name"),
             zone: text("zone"),
             ip_address: text("ip_address"),
@@ -120,10 +127,13 @@ impl ClientFilter {
         let within = |(least, most): Range, value: u64| {
             least.is_none_or(|least| value >= least) && most.is_none_or(|most| value <= most)
         };
+        let is_among = |all: &[String], value: &str| all.is_empty() || all.iter().any(|one| one == value);
         let (id, username) = (client.identity.client_id, client.identity.username.unwrap_or_default());
         let state = if client.connected { "connected" } else { "disconnected" };
         is(&self.clientid, id)
             && is(&self.username, username)
+            && is_among(&self.clientids, id)
+            && is_among(&self.usernames, username)
             && has(&self.like_clientid, id)
             && has(&self.like_username, username)
             && is(&self.proto_name, client.protocol.name())

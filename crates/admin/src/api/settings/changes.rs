@@ -18,7 +18,7 @@ use crate::plugins::handle::{ApplyMode, SettingsJob};
 use crate::rest::{Answer, Code, Refusal, Request, Result};
 use crate::settings::edits::EditRequest;
 use crate::settings::history::{ChangeRecord, Edit, History};
-use crate::settings::report::{Fault, Faults, Outcome, fault_lines};
+use crate::settings::report::{Fault, Faults, Outcome, Report, fault_lines};
 use crate::state::Admin;
 
 /// A mistyped `dry_run` must not make the change, so these bodies refuse unknown fields.
@@ -73,14 +73,17 @@ pub struct PastValue {
 /// The sender of a request.
 #[derive(Clone, Default)]
 pub struct Requester {
-    account: String,
+    pub account: String,
     /// True on the Unix socket, whose user may read every file that the node may read.
-    owns_node: bool,
+    pub owns_node: bool,
+    /// True for an API key on the port of the dashboard. It must neither read nor change accounts and keys.
+    pub is_api_key: bool,
 }
 
 impl Requester {
     pub fn from_request(request: &Request) -> Requester {
-        Requester { account: request.account.clone(), owns_node: !request.needs_emqx4_format() }
+        let (account, is_api_key) = (request.account.clone(), request.is_api_key);
+        Requester { account, owns_node: !request.needs_emqx4_format(), is_api_key }
     }
 }
 
@@ -103,8 +106,19 @@ pub(super) async fn change(admin: &Admin, request: Request) -> Result<Answer> {
     outcome_to_answer(edit_settings(admin, edits, Requester::from_request(&request), dry_run.into()).await)
 }
 
-async fn edit_settings(admin: &Admin, request: EditRequest, requester: Requester, mode: ApplyMode) -> Outcome {
+/// Changes values for the whole cluster, all or none. The refusal has a line for each fault.
+pub async fn apply(admin: &Admin, edits: EditRequest, requester: Requester) -> Result<Report> {
+    edit_settings(admin, edits, requester, ApplyMode::Apply).await.map_err(refusal_from_faults)
+}
+
+pub async fn edit_settings(admin: &Admin, request: EditRequest, requester: Requester, mode: ApplyMode) -> Outcome {
     let request = request.validate()?;
+    let is_about_accounts = |key: &String| key.starts_with("management.") || key.starts_with("dashboard.");
+    let quotes_accounts = |value: &String| value.contains("$(management.") || value.contains("$(dashboard.");
+    let mut keys = request.set.keys().chain(&request.unset).chain(&request.remove);
+    if requester.is_api_key && (keys.any(is_about_accounts) || request.set.values().any(quotes_accounts)) {
+        return Err(Fault::list_of_one("an API key cannot change `management.*` and `dashboard.*`"));
+    }
     if !requester.owns_node {
         request.check_paths(&admin.node.settings())?;
     }

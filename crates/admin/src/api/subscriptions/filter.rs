@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Subscription;
+use crate::rest::request::percent_decode;
 use crate::rest::{Code, Refusal, Request, Result};
 
 /// Filter conditions for the list of subscriptions. A subscription must meet every condition that is set.
@@ -11,12 +12,12 @@ use crate::rest::{Code, Refusal, Request, Result};
 pub struct SubscriptionFilter {
     pub clientid: Option<String>,
     /// The topic filter, without the name of a shared group.
-    topic: Option<String>,
+    pub topic: Option<String>,
     /// The name of a shared group.
-    share: Option<String>,
-    qos: Option<u8>,
+    pub share: Option<String>,
+    pub qos: Option<u8>,
     /// A topic that the subscription's topic filter must match.
-    match_topic: Option<String>,
+    pub match_topic: Option<String>,
 }
 
 /// The names of the query parameters that filter the list of subscriptions.
@@ -35,7 +36,7 @@ impl SubscriptionFilter {
         let query = SubscriptionFilter {
             clientid: text("clientid"),
             // EMQ X 4.4 percent-decodes the topic twice, so its API clients encode it twice.
-            topic: text("topic").map(|topic| percent_decode(&topic)),
+            topic: text("topic").map(|topic| percent_decode(&topic).unwrap_or(topic)),
             share: text("share"),
             qos: qos.transpose()?,
             match_topic: text("_match_topic"),
@@ -71,19 +72,6 @@ fn matches_topic_query(wanted: &str, filter: &str) -> bool {
     }
 }
 
-/// Decodes percent-encoding. A `%` that is not followed by two hex digits is kept.
-fn percent_decode(text: &str) -> String {
-    let (mut bytes, mut rest) = (Vec::with_capacity(text.len()), text.as_bytes());
-    while let Some((first, behind)) = rest.split_first() {
-        let digits =
-            behind.first_chunk::<2>().filter(|digits| *first == b'%' && digits.iter().all(u8::is_ascii_hexdigit));
-        let byte = digits.and_then(|digits| u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok());
-        bytes.push(byte.unwrap_or(*first));
-        rest = if byte.is_some() { &behind[2..] } else { behind };
-    }
-    String::from_utf8(bytes).unwrap_or_else(|_| text.to_owned())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -93,7 +81,7 @@ mod tests {
         for (given, expected) in
             [("t/%23", "t/#"), ("t/#", "t/#"), ("100%", "100%"), ("%zz%2b", "%zz+"), ("%ff", "%ff"), ("a%+5", "a%+5")]
         {
-            assert_eq!(percent_decode(given), expected, "{given}");
+            assert_eq!(percent_decode(given).as_deref().unwrap_or(given), expected, "{given}");
         }
     }
 }

@@ -1,0 +1,136 @@
+//! Users of the dashboard.
+
+use auth::{Account, AccountKind, Role, passwords};
+use axum::http::StatusCode;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{Error, Reply, Request, Result, Route, route_table};
+use crate::access::accounts::{hash_password, now_secs, validate_account_name, validate_password};
+use crate::rest::refusal::run_blocking;
+use crate::state::Admin;
+
+pub(super) const ROUTES: &[Route] = route_table! {
+    GET "users" Accounts list, "Lists the users of the dashboard.";
+    POST "users" Accounts add, "Adds a user of the dashboard. Fields: username, password, description, role.";
+    PUT "users/{username}" Accounts update, "Changes a user of the dashboard. Fields: description, role.";
+    DELETE "users/{username}" Accounts delete, "Removes a user of the dashboard, but not the default user or the caller.";
+    POST "users/{username}/change_pwd" User change_password, "Changes a password, which ends the user's tokens. Fields: old_pwd, new_pwd.";
+    PUT "users/{username}/change_pwd" User change_password, "The same, with the method of version 5.0.";
+};
+
+const KIND: AccountKind = AccountKind::User;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewUser {
+    username: String,
+    password: String,
+    #[serde(default)]
+    description: String,
+    role: Option<Role>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct UserChange {
+    #[serde(default)]
+    description: String,
+    role: Option<Role>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct PasswordChange {
+    #[serde(default)]
+    old_pwd: String,
+    new_pwd: String,
+}
+
+/// Adds the role of an account that is no administrator. The open-source edition of version 5 has only those.
+pub(super) fn with_role(mut json: Value, role: Role) -> Value {
+    if role != Role::Administrator {
+        json["role"] = json!(role);
+    }
+    json
+}
+
+fn user_json(name: &str, account: &Account) -> Value {
+    with_role(json!({"username": name, "description": account.description}), account.role)
+}
+
+fn find(admin: &Admin, name: &str) -> Result<Account> {
+    let missing = || Error::new(StatusCode::NOT_FOUND, "USER_NOT_FOUND", "username_not_found");
+    admin.accounts.find(KIND, name).ok_or_else(missing)
+}
+
+async fn hash_new_password(password: &str) -> Result<String> {
+    if !(8..=64).contains(&password.len()) {
+        return Err(Error::bad_request("The range of password length is 8~64"));
+    }
+    validate_password(password)?;
+    Ok(hash_password(password).await?)
+}
+
+async fn list(admin: &Admin, _: Request) -> Result<Reply> {
+    Reply::ok(&admin.accounts.list(KIND).iter().map(|(name, account)| user_json(name, account)).collect::<Vec<_>>())
+}
+
+async fn add(admin: &Admin, request: Request) -> Result<Reply> {
+    let NewUser { username, password, description, role } = request.body()?;
+    validate_account_name(&username)?;
+    let hash = hash_new_password(&password).await?;
+    if admin.accounts.find(KIND, &username).is_some() {
+        return Err(Error::bad_request("username_already_exist"));
+    }
+    let account = Account {
+        hash,
+        role: role.unwrap_or(Role::Administrator),
+        name: String::new(),
+        description,
+        enabled: true,
+        expires_at: None,
+        created_at: Some(now_secs()),
+    };
+    admin.accounts.write(KIND, &username, Some(account.clone())).await?;
+    Reply::ok(&user_json(&username, &account))
+}
+
+async fn update(admin: &Admin, request: Request) -> Result<Reply> {
+    let (name, UserChange { description, role }) = (request.path_part("username"), request.body()?);
+    let before = find(admin, &name)?;
+    let account = Account { description, role: role.unwrap_or(before.role), ..before };
+    admin.accounts.write(KIND, &name, Some(account.clone())).await?;
+    Reply::ok(&user_json(&name, &account))
+}
+
+async fn delete(admin: &Admin, request: Request) -> Result<Reply> {
+    let name = request.path_part("username");
+    // The default user would come back with the password of the configuration.
+    if name == admin.node.settings().management.first_user.name {
+        return Err(Error::new(StatusCode::BAD_REQUEST, "NOT_ALLOWED", format!("Cannot delete user {name}")));
+    }
+    if name == request.caller.name && request.port.is_some() {
+        return Err(Error::new(StatusCode::BAD_REQUEST, "NOT_ALLOWED", "Cannot delete self"));
+    }
+    find(admin, &name)?;
+    admin.accounts.write(KIND, &name, None).await?;
+    Reply::no_content()
+}
+
+async fn change_password(admin: &Admin, request: Request) -> Result<Reply> {
+    let name = request.path_part("username");
+    if name != request.caller.name && request.caller.role < Role::Administrator {
+        return Err(Error::forbidden(request.caller.refusal_text()));
+    }
+    let PasswordChange { old_pwd, new_pwd } = request.body()?;
+    let before = find(admin, &name)?;
+    // The owner of the node, who uses the Unix socket, needs no old password.
+    let hash = before.hash.clone();
+    if request.port.is_some() && !run_blocking(move || passwords::verify(&hash, old_pwd.as_bytes())).await? {
+        return Err(Error::new(StatusCode::BAD_REQUEST, "ERROR_PWD_NOT_MATCH", "Old password not match"));
+    }
+    let account = Account { hash: hash_new_password(&new_pwd).await?, ..before };
+    admin.accounts.write(KIND, &name, Some(account)).await?;
+    Reply::no_content()
+}

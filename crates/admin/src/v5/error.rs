@@ -1,0 +1,75 @@
+//! Errors of `/api/v5`: an HTTP status with `{"code":"WORD","message":"text"}`.
+
+use axum::Json;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use serde_json::json;
+
+use crate::rest::{Code, Refusal};
+
+pub(crate) type Result<T> = std::result::Result<T, Error>;
+
+/// The reason why a request was refused.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Error {
+    pub status: StatusCode,
+    pub code: &'static str,
+    pub message: String,
+}
+
+impl Error {
+    pub fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Error {
+        Error { status, code, message: message.into() }
+    }
+
+    /// 400 `BAD_REQUEST`.
+    pub fn bad_request(message: impl Into<String>) -> Error {
+        Error::new(StatusCode::BAD_REQUEST, "BAD_REQUEST", message)
+    }
+
+    /// 404 `NOT_FOUND`.
+    pub fn not_found(message: impl Into<String>) -> Error {
+        Error::new(StatusCode::NOT_FOUND, "NOT_FOUND", message)
+    }
+
+    /// 409 `ALREADY_EXISTS`.
+    pub fn conflict(message: impl Into<String>) -> Error {
+        Error::new(StatusCode::CONFLICT, "ALREADY_EXISTS", message)
+    }
+
+    /// 400 `ALREADY_EXISTS`.
+    pub fn already_exists(message: impl Into<String>) -> Error {
+        Error::new(StatusCode::BAD_REQUEST, "ALREADY_EXISTS", message)
+    }
+
+    /// 403 `UNAUTHORIZED_ROLE`.
+    pub fn forbidden(message: impl Into<String>) -> Error {
+        Error::new(StatusCode::FORBIDDEN, "UNAUTHORIZED_ROLE", message)
+    }
+
+    /// 500 `INTERNAL_ERROR`.
+    pub fn internal(message: impl ToString) -> Error {
+        Error::new(StatusCode::INTERNAL_SERVER_ERROR, "INTERNAL_ERROR", message.to_string())
+    }
+}
+
+impl From<Refusal> for Error {
+    fn from(Refusal { code, error, message, .. }: Refusal) -> Error {
+        match (code, error.as_str()) {
+            (Code::ClientOffline, _) => Error::new(StatusCode::NOT_FOUND, "CLIENTID_NOT_FOUND", "Client ID not found"),
+            (Code::NotFound, _) | (_, "not_found" | "noexisted") => Error::not_found(message),
+            (_, "existed" | "already_existed") => Error::conflict(message),
+            (Code::RpcFailed, _) | (_, "nodedown" | "no_quorum" | "busy" | "not_joined" | "not_on_disk") => {
+                Error::new(StatusCode::SERVICE_UNAVAILABLE, "SERVICE_UNAVAILABLE", message)
+            }
+            (_, "failed" | "read_failed") => Error::internal(message),
+            _ => Error::bad_request(message),
+        }
+    }
+}
+
+impl IntoResponse for Error {
+    fn into_response(self) -> Response {
+        (self.status, Json(json!({"code": self.code, "message": self.message}))).into_response()
+    }
+}

@@ -1,0 +1,162 @@
+//! Serves `/api/v5` on the port of the dashboard and on the Unix socket: the route, the login, the body and the audit log.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use auth::{AccountKind, Role};
+use axum::body::to_bytes;
+use axum::extract::{Extension, Query, Request as HttpRequest, State};
+use axum::http::header::{USER_AGENT, WWW_AUTHENTICATE};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::middleware::Next;
+use axum::response::{Html, IntoResponse, Response};
+
+use super::error::{Error, Result};
+use super::login::{NO_CREDENTIALS, authenticate, too_many_requests};
+use super::request::Request;
+use super::route::Access;
+use super::routes::{Found, find_route};
+use crate::api::audit::{self, Author, ChangeMade};
+use crate::audit::change::Details;
+use crate::http::authentication::{Authenticator, Principal, client_address_text, with_security_headers};
+use crate::http::connections::Peer;
+use crate::http::cross_site;
+use crate::http::pages::is_page;
+use crate::http::paths::OPEN;
+use crate::rest::request::AccountName;
+use crate::state::Admin;
+
+const PREFIX: &str = "/api/v5/";
+
+/// Middleware of the dashboard's port. It passes on the requests for the dashboard and for `/api/v4`.
+pub(crate) async fn serve_port(
+    State(authenticator): State<Arc<Authenticator>>,
+    Extension(peer): Extension<Peer>,
+    http: HttpRequest,
+    next: Next,
+) -> Response {
+    let (path, is_on) = (http.uri().path(), authenticator.admin.node.settings().management.api_v5);
+    let found = match path.strip_prefix(PREFIX).or((path == "/status").then_some("status")) {
+        Some(below) if is_on => find_route(http.method(), below),
+        _ if path.starts_with(PREFIX) => Err(StatusCode::NOT_FOUND),
+        _ if !is_on || is_for_own_api(path, http.headers()) => return next.run(http).await,
+        _ => Err(StatusCode::NOT_FOUND),
+    };
+    with_security_headers(match found {
+        Ok(found) => admit(authenticator, peer, found, http).await,
+        Err(status) => no_route(status),
+    })
+}
+
+/// Middleware of the Unix socket, where the commands of version 5 need the routes whatever the settings say.
+pub(crate) async fn serve_socket(State(admin): State<Arc<Admin>>, http: HttpRequest, next: Next) -> Response {
+    let Some(below) = http.uri().path().strip_prefix(PREFIX) else { return next.run(http).await };
+    let AccountName(name) = http.extensions().get().cloned().unwrap_or_default();
+    let owner = Principal { name, role: Role::Administrator, kind: AccountKind::User };
+    match find_route(http.method(), below) {
+        Ok(found) => respond(&admin, found, owner, None, http).await,
+        Err(status) => Error::new(status, "NOT_FOUND", "there is no such path or method").into_response(),
+    }
+}
+
+fn is_for_own_api(path: &str, headers: &HeaderMap) -> bool {
+    // EMQX's exporter takes a broker that answers `/api/v4` for version 4, and then leaves out most of its metrics.
+    let is_exporter = headers.get(USER_AGENT).is_some_and(|agent| agent == "EMQX-Exporter");
+    is_page(path) || OPEN.contains(&path) || (path.starts_with("/api/v4") && !is_exporter)
+}
+
+fn no_route(status: StatusCode) -> Response {
+    if status != StatusCode::NOT_FOUND {
+        return status.into_response();
+    }
+    (status, Html("<html><head><title>Not found</title></head><body><h1>Not found.</h1></body></html>")).into_response()
+}
+
+/// Answers a request on a port if its caller may use the route, and writes a change to the audit log.
+async fn admit(authenticator: Arc<Authenticator>, peer: Peer, found: Found, http: HttpRequest) -> Response {
+    let (admin, route) = (authenticator.admin.clone(), found.0);
+    let (method, path) = (http.method().clone(), http.uri().path().to_owned());
+    if cross_site::may_be_forged(&method, http.headers()) {
+        return Error::new(StatusCode::FORBIDDEN, "FORBIDDEN", cross_site::ADVICE).into_response();
+    }
+    let has_open_metrics = !admin.node.settings().management.metrics_login;
+    if route.access == Access::Open || (route.access == Access::Metrics && has_open_metrics) {
+        if !authenticator.check_rate_limit(&path, peer.address.ip()) {
+            return too_many_requests("Too many requests from this address.", 1).into_response();
+        }
+        let nobody = Principal { name: String::new(), role: Role::Viewer, kind: AccountKind::Application };
+        return respond(&admin, found, nobody, Some((authenticator, peer)), http).await;
+    }
+    let caller = match authenticate(&authenticator, peer, http.headers()).await {
+        Ok(caller) => caller,
+        Err(error) if error.code == NO_CREDENTIALS => {
+            // Some HTTP libraries send their credentials only after this challenge.
+            let challenge = [(WWW_AUTHENTICATE, HeaderValue::from_static("Basic Realm=\"emqx-dashboard\""))];
+            return (challenge, error).into_response();
+        }
+        Err(error) => return error.into_response(),
+    };
+    let author = Author { account: caller.name.clone(), from: client_address_text(peer, http.headers()) };
+    let response = match check_access(route.access, &caller) {
+        Ok(()) => respond(&admin, found, caller, Some((authenticator, peer)), http).await,
+        Err(error) => error.into_response(),
+    };
+    if !audit::is_audited_change(&method, &path) {
+        return response;
+    }
+    audit::write_audit_entry(&admin, author, &method, &path, response).await
+}
+
+fn check_access(access: Access, caller: &Principal) -> Result<()> {
+    if caller.kind == AccountKind::Application && !access.admits_api_keys() {
+        let message = "An API key cannot reach users and keys. Use the token of POST /login.";
+        return Err(Error::new(StatusCode::UNAUTHORIZED, "API_KEY_NOT_ALLOW", message));
+    }
+    if caller.role < access.role() { Err(Error::forbidden(caller.refusal_text())) } else { Ok(()) }
+}
+
+/// Reads the request, and calls the handler of its route.
+async fn respond(
+    admin: &Arc<Admin>,
+    (route, path): Found,
+    caller: Principal,
+    port: Option<(Arc<Authenticator>, Peer)>,
+    http: HttpRequest,
+) -> Response {
+    let (parts, body) = http.into_parts();
+    let Ok(Query(query)) = Query::<Vec<(String, String)>>::try_from_uri(&parts.uri) else {
+        return Error::bad_request("the query string cannot be read").into_response();
+    };
+    let (bytes_max, time_max) = body_limits(route.access);
+    let body = match tokio::time::timeout(time_max, to_bytes(body, bytes_max)).await {
+        Ok(Ok(body)) => body,
+        Ok(Err(_)) => {
+            let message = format!("the body is incomplete, or has more than {bytes_max} bytes");
+            return Error::new(StatusCode::PAYLOAD_TOO_LARGE, "BAD_REQUEST", message).into_response();
+        }
+        Err(_) => {
+            return Error::new(StatusCode::REQUEST_TIMEOUT, "BAD_REQUEST", "the body did not arrive in time")
+                .into_response();
+        }
+    };
+    let has_details = route.access != Access::Open && !route.path.starts_with("publish");
+    let details = has_details.then(|| Details::from_request_body(serde_json::from_slice(&body).ok()?)).flatten();
+    let request = Request { path, query, headers: parts.headers, body, caller, port };
+    let mut response = (route.handler)(admin, request).await.into_response();
+    if response.status().is_success() {
+        response.extensions_mut().insert(ChangeMade);
+    }
+    if let Some(details) = details {
+        response.extensions_mut().insert(details);
+    }
+    response
+}
+
+/// Returns the maximum size of a body in bytes, and the time limit for receiving it. Administrators upload backups.
+fn body_limits(access: Access) -> (usize, Duration) {
+    match access {
+        Access::Administrator | Access::Accounts => (64 << 20, Duration::from_secs(60)),
+        Access::Operator => (8_000_000, Duration::from_secs(10)),
+        Access::Open | Access::Metrics | Access::Viewer | Access::User => (16 << 10, Duration::from_secs(10)),
+    }
+}
