@@ -3,9 +3,16 @@
 //! The key of a record is a list of words separated by NUL; its value is JSON.
 
 mod acl;
+mod acl_list;
+pub mod ban_file;
+mod bans;
+mod table;
+#[cfg(test)]
+mod tests;
+pub mod user_file;
+mod users;
 
 use std::collections::HashMap;
-use std::net::IpAddr;
 
 use broker::access::rules::{Operations, filter_covers};
 use broker::access::{AclSubject, Operation, Verdict};
@@ -13,9 +20,16 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::accounts::{ACCOUNT, Account, AccountKind};
+use crate::passwords;
 use crate::restriction::Restriction;
-use crate::scram::ScramKeys;
 use acl::Acl;
+use acl_list::{ACL_LIST, StoredEntry, StoredList};
+pub use acl_list::{AclList, AclRule};
+use bans::{BAN, Bans};
+pub use bans::{Ban, BanTarget};
+pub use table::FileError;
+pub use users::User;
+use users::{USER, Users};
 
 /// Kind of name that a ban, a user or an ACL entry belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -27,6 +41,15 @@ pub enum Kind {
     PeerHost,
     /// All clients. The name is empty.
     All,
+    /// A network such as `10.0.0.0/8`. Only bans have this kind and the following ones.
+    #[serde(rename = "peerhost_net")]
+    PeerHostNet,
+    /// A regular expression for client ids.
+    #[serde(rename = "clientid_re")]
+    ClientIdRe,
+    /// A regular expression for user names.
+    #[serde(rename = "username_re")]
+    UsernameRe,
 }
 
 impl Kind {
@@ -37,35 +60,22 @@ impl Kind {
             Kind::Username => "username",
             Kind::PeerHost => "peerhost",
             Kind::All => "all",
+            Kind::PeerHostNet => "peerhost_net",
+            Kind::ClientIdRe => "clientid_re",
+            Kind::UsernameRe => "username_re",
         }
     }
 
     /// Parses the name of a kind, as [`Kind::as_str`] returns it.
     pub fn parse(word: &str) -> Option<Kind> {
-        [Kind::ClientId, Kind::Username, Kind::PeerHost, Kind::All].into_iter().find(|k| k.as_str() == word)
+        let names = [Kind::ClientId, Kind::Username, Kind::PeerHost, Kind::All];
+        names.into_iter().chain([Kind::PeerHostNet, Kind::ClientIdRe, Kind::UsernameRe]).find(|k| k.as_str() == word)
     }
-}
 
-/// A ban. Times are seconds since 1970.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ban {
-    pub by: String,
-    pub reason: String,
-    pub at: u64,
-    /// End of the ban; `None`: it has no end.
-    pub until: Option<u64>,
-}
-
-/// A built-in user.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct User {
-    /// Password hash for [`super::passwords::verify`].
-    pub hash: String,
-    /// SCRAM keys derived from the same password, if the user may log in by SCRAM.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub scram: Option<ScramKeys>,
-    /// Milliseconds since 1970.
-    pub created_at: u64,
+    /// True if a name of this kind stands for many names. EMQ X 4.4 and release 0.3 have no such kinds.
+    pub fn is_pattern(self) -> bool {
+        matches!(self, Kind::PeerHostNet | Kind::ClientIdRe | Kind::UsernameRe)
+    }
 }
 
 /// Operation that an ACL entry allows or denies.
@@ -149,6 +159,10 @@ impl<T> ByName<T> {
         self.0.get_mut(&kind)?.remove(name)
     }
 
+    fn names(&self, kind: Kind) -> impl Iterator<Item = &str> {
+        self.0.get(&kind).into_iter().flat_map(HashMap::keys).map(|name| &**name)
+    }
+
     fn len(&self) -> usize {
         self.0.values().map(HashMap::len).sum()
     }
@@ -170,47 +184,17 @@ impl<T> ByName<T> {
 #[derive(Default)]
 pub struct Lists {
     accounts: ByName<Account>,
-    bans: ByName<Ban>,
-    users: ByName<User>,
+    bans: Bans,
+    users: Users,
     acl: ByName<Acl>,
+    acl_lists: ByName<StoredList>,
 }
 
 impl Lists {
-    /// Returns the ban of the client's id, user name or address at `now` (seconds since 1970).
-    pub(crate) fn ban_of(
-        &self,
-        client_id: &str,
-        username: Option<&str>,
-        peer: IpAddr,
-        now: u64,
-    ) -> Option<(Kind, &Ban)> {
-        if self.bans.0.is_empty() {
-            return None;
-        }
-        let ban =
-            |kind: Kind, name: &str| self.bans.get(kind, name).filter(|ban| ban.is_active(now)).map(|ban| (kind, ban));
-        let of_address = || {
-            self.bans.0.get(&Kind::PeerHost)?;
-            ban(Kind::PeerHost, &peer.to_canonical().to_string())
-        };
-        ban(Kind::ClientId, client_id).or_else(|| ban(Kind::Username, username?)).or_else(of_address)
-    }
-
-    /// True if there is a ban for exactly this name at `now` (seconds since 1970).
-    pub fn is_banned_as(&self, kind: Kind, name: &str, now: u64) -> bool {
-        self.bans.get(kind, name).is_some_and(|ban| ban.is_active(now))
-    }
-
-    /// Returns the password hashes for the client id and the user name, as far as there are such users.
-    pub(crate) fn password_hashes(&self, client_id: &str, username: Option<&str>) -> Vec<String> {
-        let by_id = self.users.get(Kind::ClientId, client_id);
-        let by_name = username.and_then(|name| self.users.get(Kind::Username, name));
-        by_id.into_iter().chain(by_name).map(|user| user.hash.clone()).collect()
-    }
-
     /// True if any ACL entry applies to this client, for any topic.
     pub(crate) fn has_acl_for(&self, who: &AclSubject<'_>) -> bool {
-        !self.acl.0.is_empty() && self.acl_entries_for(who).next().is_some()
+        (!self.acl.0.is_empty() || !self.acl_lists.0.is_empty())
+            && holders_of(who).any(|(kind, name)| self.acl_entries_of_name(kind, name).next().is_some())
     }
 
     /// Returns the first matching ACL entry, with the kind of name that it belongs to. Entries of the client id are checked
@@ -221,7 +205,7 @@ impl Lists {
         operation: Operation,
         topic: &str,
     ) -> Option<(Kind, &'a AclEntry)> {
-        let fits = |(_, entry): &(Kind, &AclEntry)| {
+        let fits = |entry: &&AclEntry| {
             Operations::from(entry.action).applies_to(operation)
                 && entry.only.conditions().are_met_by(operation)
                 && match entry.topic.strip_prefix("eq ") {
@@ -229,34 +213,13 @@ impl Lists {
                     None => filter_covers(&entry.topic, topic, who, entry.verdict()),
                 }
         };
-        self.acl_entries_for(who).find(fits)
-    }
-
-    fn acl_entries_for<'a>(&'a self, who: &AclSubject<'a>) -> impl Iterator<Item = (Kind, &'a AclEntry)> {
-        let by_id = self.acl.get(Kind::ClientId, who.client_id);
-        let by_name = who.username.and_then(|name| self.acl.get(Kind::Username, name));
-        let by_kind = [(Kind::ClientId, by_id), (Kind::Username, by_name), (Kind::All, self.acl.get(Kind::All, ""))];
-        by_kind
-            .into_iter()
-            .flat_map(|(kind, entries)| entries.into_iter().flat_map(Acl::newest_first).map(move |r| (kind, r)))
-    }
-
-    /// Returns the bans that are in force at `now` (seconds since 1970).
-    pub fn bans(&self, now: u64) -> Vec<(Kind, &str, &Ban)> {
-        self.bans.all().into_iter().filter(|(_, _, ban)| ban.is_active(now)).collect()
-    }
-
-    /// Returns the record keys of the bans that have ended by `now` (seconds since 1970).
-    pub fn expired_bans(&self, now: u64) -> Vec<Vec<u8>> {
-        let has_ended = |ban: &Ban| ban.until.is_some_and(|until| until <= now);
-        let ended = self.bans.all().into_iter().filter(|(_, _, ban)| has_ended(ban));
-        ended.map(|(kind, name, _)| record_key(BAN, kind, name)).collect()
+        holders_of(who).find_map(|(kind, name)| Some((kind, self.acl_entries_of_name(kind, name).find(fits)?)))
     }
 
     /// Returns the number of all entries.
     pub fn count(&self) -> usize {
         let entries = self.acl.all().into_iter().map(|(_, _, acl)| acl.newest_first().count()).sum::<usize>();
-        self.accounts.len() + self.bans.len() + self.users.len() + entries
+        self.accounts.len() + self.bans.len() + self.users.len() + self.acl_lists.len() + entries
     }
 
     /// Returns the account of that name.
@@ -270,35 +233,54 @@ impl Lists {
         all.filter(move |(names, ..)| *names == kind.record_key_kind()).map(|(_, name, account)| (name, account))
     }
 
-    /// Returns the user of that name.
-    pub fn user(&self, kind: Kind, name: &str) -> Option<&User> {
-        self.users.get(kind, name)
-    }
-
-    pub(crate) fn has_users(&self) -> bool {
-        self.users.len() > 0
-    }
-
-    /// Returns all users, sorted by kind and name.
-    pub fn users(&self) -> Vec<(Kind, &str, &User)> {
-        self.users.all()
-    }
-
-    /// Returns the ACL entries of one client id or user name, or those for all clients, newest first.
+    /// Returns the ACL entries of one client id or user name, or those for all clients, in the order in which they count: the
+    /// single ones, newest first, and then the rules of its list.
     pub fn acl_entries_of_name(&self, kind: Kind, name: &str) -> impl Iterator<Item = &AclEntry> + use<'_> {
+        let listed = self.acl_lists.get(kind, name).into_iter().flat_map(|list| &list.entries);
+        self.single_entries(kind, name).chain(listed)
+    }
+
+    /// Returns the entries of a name that have records of their own, newest first. Its list hides the entries that it has replaced.
+    fn single_entries(&self, kind: Kind, name: &str) -> impl Iterator<Item = &AclEntry> + use<'_> {
+        let replaced_at = self.acl_lists.get(kind, name).map(|list| list.created_at);
+        self.stored_entries(kind, name).take_while(move |entry| replaced_at.is_none_or(|time| entry.created_at > time))
+    }
+
+    /// Returns the entries of a name that have records of their own, also the hidden ones, newest first.
+    fn stored_entries(&self, kind: Kind, name: &str) -> impl Iterator<Item = &AclEntry> + use<'_> {
         self.acl.get(kind, name).into_iter().flat_map(Acl::newest_first)
     }
 
-    /// Returns all ACL entries, sorted by the kind and name that they belong to, and then newest first.
+    /// Returns all single ACL entries, sorted by the kind and name that they belong to, and then newest first.
     pub fn all_acl_entries(&self) -> Vec<(Kind, &str, &AclEntry)> {
         let all = self.acl.all().into_iter();
-        all.flat_map(|(kind, name, acl)| acl.newest_first().map(move |entry| (kind, name, entry))).collect()
+        all.flat_map(|(kind, name, _)| self.single_entries(kind, name).map(move |entry| (kind, name, entry))).collect()
+    }
+
+    /// Returns the sorted names of a kind that have ACL entries or a list.
+    pub fn acl_holders(&self, kind: Kind) -> Vec<&str> {
+        let mut names: Vec<&str> = self.acl.names(kind).chain(self.acl_lists.names(kind)).collect();
+        names.sort_unstable();
+        names.dedup();
+        names
+    }
+
+    /// True if a record from a file can be applied, and a login can afford its hash.
+    pub fn is_valid_record(key: &[u8], value: &[u8]) -> bool {
+        let has_bounded_hash = || {
+            let record: serde_json::Value = decode_json_value(Some(value)).unwrap_or_default();
+            record["hash"].as_str().is_none_or(|hash| passwords::is_legacy(hash) || passwords::is_self_describing(hash))
+        };
+        let mut lists = Lists::default();
+        let is_copy = lists.apply(key, Some(value)) == Some(ListChange::Acl)
+            && decode_json_value::<StoredEntry>(Some(value)).is_some_and(|stored| stored.is_copy);
+        (is_copy || lists.count() == 1) && has_bounded_hash()
     }
 
     /// True if the lists are built from records with this key.
     pub fn owns_key(key: &[u8]) -> bool {
         let first_word = key.split(|byte| *byte == 0).next();
-        [BAN, ACCOUNT, USER, ACL_ENTRY].iter().any(|word| Some(word.as_bytes()) == first_word)
+        [BAN, ACCOUNT, USER, ACL_ENTRY, ACL_LIST].iter().any(|word| Some(word.as_bytes()) == first_word)
     }
 
     /// Applies a changed record; a `value` of `None` means that it was removed. Unknown kinds of records are ignored.
@@ -309,23 +291,27 @@ impl Lists {
         let kind = Kind::parse(kind)?;
         match (*record, rest) {
             (BAN, []) => {
-                let ban: Option<Ban> = decode_json_value(value);
-                let is_new = ban.is_some();
-                self.bans.set(kind, name, ban);
+                let is_new = self.bans.set(kind, name, decode_json_value(value));
                 is_new.then(|| ListChange::Banned(kind, (*name).to_owned()))
             }
+            _ if kind.is_pattern() => None,
             (ACCOUNT, []) => {
                 self.accounts.set(kind, name, decode_json_value(value));
                 None
             }
-            (USER, []) => {
-                self.users.set(kind, name, decode_json_value(value));
+            (USER, [] | [_]) if rest != [""] => {
+                self.users.set(rest.first().copied().unwrap_or_default(), kind, name, decode_json_value(value));
                 None
+            }
+            (ACL_LIST, []) => {
+                self.acl_lists.set(kind, name, decode_json_value(value).and_then(StoredList::new));
+                Some(ListChange::Acl)
             }
             (ACL_ENTRY, _) => {
                 let mut acl = self.acl.take(kind, name).unwrap_or_default();
                 acl.remove(rest);
-                let entry = decode_json_value::<AclEntry>(value).filter(|entry| entry.key_suffix() == rest.join("\0"));
+                let entry = decode_json_value::<StoredEntry>(value).filter(|it| !it.is_copy).map(|it| it.entry);
+                let entry = entry.filter(|entry| entry.key_suffix() == rest.join("\0"));
                 entry.into_iter().for_each(|entry| acl.insert(entry));
                 self.acl.set(kind, name, Some(acl).filter(|acl| !acl.is_empty()));
                 Some(ListChange::Acl)
@@ -348,35 +334,16 @@ fn decode_json_value<T: for<'de> Deserialize<'de>>(value: Option<&[u8]>) -> Opti
     serde_json::from_slice(value?).ok()
 }
 
-const BAN: &str = "ban";
-const USER: &str = "user";
+/// Returns the names whose ACL entries apply to a client, in their order.
+fn holders_of<'a>(who: &AclSubject<'a>) -> impl Iterator<Item = (Kind, &'a str)> + use<'a> {
+    let by_name = who.username.map(|name| (Kind::Username, name));
+    [Some((Kind::ClientId, who.client_id)), by_name, Some((Kind::All, ""))].into_iter().flatten()
+}
+
 const ACL_ENTRY: &str = "right";
 
 fn record_key(record: &str, kind: Kind, name: &str) -> Vec<u8> {
     format!("{record}\0{}\0{name}", kind.as_str()).into_bytes()
-}
-
-impl Ban {
-    /// True if the ban is in force at `now` (seconds since 1970).
-    fn is_active(&self, now: u64) -> bool {
-        self.until.is_none_or(|until| until > now)
-    }
-
-    /// Returns the record key of a ban. IP addresses get their canonical form.
-    pub fn key(kind: Kind, who: &str) -> Vec<u8> {
-        let address = (kind == Kind::PeerHost).then(|| who.parse::<IpAddr>().ok()).flatten();
-        match address {
-            Some(ip) => record_key(BAN, kind, &ip.to_canonical().to_string()),
-            None => record_key(BAN, kind, who),
-        }
-    }
-}
-
-impl User {
-    /// Returns the record key of a user.
-    pub fn key(kind: Kind, name: &str) -> Vec<u8> {
-        record_key(USER, kind, name)
-    }
 }
 
 impl AclEntry {
@@ -415,130 +382,4 @@ impl AclEntry {
 /// True if the name can be part of a record key. MQTT forbids NUL in names too.
 pub fn is_valid_name(name: &str) -> bool {
     !name.is_empty() && !name.contains('\0') && name.len() <= 65_535
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::{BTreeMap, BTreeSet};
-
-    use super::*;
-
-    fn entry(topic: &str, action: Action, allow: bool, created_at: u64) -> AclEntry {
-        AclEntry { topic: topic.into(), action, allow, only: Restriction::default(), created_at }
-    }
-
-    #[test]
-    fn only_a_restricted_acl_entry_has_a_record_that_older_versions_skip() {
-        let whole = entry("t", Action::Pub, true, 1);
-        assert_eq!(whole.key(Kind::All, ""), b"right\0all\0\0t\0pub");
-        let json = r#"{"topic":"t","action":"pub","allow":true,"created_at":1}"#;
-        assert_eq!(serde_json::to_string(&whole).expect("JSON"), json);
-        let restricted = AclEntry { only: Restriction::from_words("qos1").expect("words"), ..whole };
-        assert_eq!(restricted.key(Kind::All, ""), b"right\0all\0\0t\0pub\0qos1");
-    }
-
-    fn who(id: &'static str, username: Option<&'static str>) -> AclSubject<'static> {
-        let peer = "127.0.0.1:1".parse().expect("an address");
-        AclSubject { client_id: id, username, peer, no_match: Verdict::Deny, sources: &[], grant: None }
-    }
-
-    fn put<T: Serialize>(lists: &mut Lists, key: &[u8], value: &T) -> Option<ListChange> {
-        lists.apply(key, Some(&serde_json::to_vec(value).expect("JSON")))
-    }
-
-    #[test]
-    fn a_ban_ends_on_time_and_applies_to_every_form_of_an_address() {
-        let mut lists = Lists::default();
-        let ban = Ban { by: "x".into(), reason: String::new(), at: 1, until: Some(10) };
-        put(&mut lists, &Ban::key(Kind::PeerHost, "::ffff:10.0.0.1"), &ban);
-        let ip: IpAddr = "10.0.0.1".parse().expect("an address");
-        assert_eq!(lists.ban_of("a", None, ip, 9), Some((Kind::PeerHost, &ban)));
-        assert_eq!(lists.ban_of("a", None, ip, 10), None);
-        assert_eq!(lists.expired_bans(10).len(), 1);
-        let change = put(&mut lists, &Ban::key(Kind::Username, "joe"), &ban);
-        assert_eq!(change, Some(ListChange::Banned(Kind::Username, "joe".into())));
-        let is_banned = |lists: &Lists| lists.ban_of("a", Some("joe"), "::1".parse().expect("an address"), 2).is_some();
-        assert!(is_banned(&lists));
-        lists.apply(&Ban::key(Kind::Username, "joe"), None);
-        assert!(!is_banned(&lists));
-    }
-
-    #[test]
-    fn the_newest_matching_acl_entry_of_the_client_itself_decides_before_those_of_all() {
-        let mut lists = Lists::default();
-        let both = Action::PubSub;
-        for (kind, name, topic, allow, at) in [
-            (Kind::All, "", "#", false, 3),
-            (Kind::Username, "joe", "a/#", true, 1),
-            (Kind::Username, "joe", "a/b", false, 2),
-        ] {
-            let entry = entry(topic, both, allow, at);
-            put(&mut lists, &entry.key(kind, name), &entry);
-        }
-        let joe = who("c", Some("joe"));
-        let first = |who: &AclSubject<'_>, topic| {
-            lists.first_matching_acl_entry(who, Operation::SUBSCRIBE, topic).map(|(kind, entry)| (kind, entry.allow))
-        };
-        assert_eq!(first(&joe, "a/c"), Some((Kind::Username, true)));
-        assert_eq!(first(&joe, "a/b"), Some((Kind::Username, false)));
-        assert_eq!(first(&who("c", None), "a/c"), Some((Kind::All, false)));
-        assert!(lists.has_acl_for(&joe));
-        lists.apply(&entry("#", both, false, 3).key(Kind::All, ""), None);
-        assert!(!lists.has_acl_for(&who("c", None)));
-    }
-
-    #[test]
-    fn acl_entries_with_the_same_time_have_the_same_order_on_every_node() {
-        let record = |topic: &str, action, allow| {
-            let entry = entry(topic, action, allow, 1);
-            (entry.key(Kind::All, ""), entry)
-        };
-        let mut entries =
-            [record("a/#", Action::Pub, true), record("a/b", Action::Pub, false), record("a/b", Action::Sub, true)];
-        let mut decided = || {
-            let mut lists = Lists::default();
-            for (key, entry) in &entries {
-                put(&mut lists, key, entry);
-            }
-            entries.reverse();
-            [Operation::PUBLISH, Operation::SUBSCRIBE].map(|operation| {
-                lists.first_matching_acl_entry(&who("c", None), operation, "a/b").map(|(_, entry)| entry.allow)
-            })
-        };
-        assert_eq!(decided(), [Some(false), Some(true)]);
-        assert_eq!(decided(), [Some(false), Some(true)]);
-    }
-
-    #[test]
-    fn many_acl_entries_of_one_holder_keep_their_order_through_changes() {
-        let (mut lists, mut expected) = (Lists::default(), BTreeMap::new());
-        for step in 0..60_000_u64 {
-            let topic = format!("t/{}", step * 7_919 % 20_011 % (1 + step));
-            let entry = entry(&topic, Action::Pub, true, step * 31 % 1_000);
-            if step % 5 == 4 {
-                lists.apply(&entry.key(Kind::Username, "joe"), None);
-                expected.remove(&topic);
-            } else {
-                put(&mut lists, &entry.key(Kind::Username, "joe"), &entry);
-                expected.insert(topic, entry.created_at);
-            }
-        }
-        let expected: BTreeSet<_> = expected.iter().map(|(topic, time)| (*time, topic.as_str())).collect();
-        assert!(expected.len() > 10_000);
-        assert!(
-            lists
-                .acl_entries_of_name(Kind::Username, "joe")
-                .map(AclEntry::time_and_topic)
-                .eq(expected.into_iter().rev())
-        );
-    }
-
-    #[test]
-    fn unknown_records_have_no_effect() {
-        let mut lists = Lists::default();
-        assert_eq!(lists.apply(b"ban\0someone\0x", Some(b"{}")), None);
-        assert_eq!(lists.apply(b"\xff", None), None);
-        assert_eq!(lists.apply(b"later\0all\0", Some(b"{}")), None);
-        assert!(lists.bans(0).is_empty());
-    }
 }

@@ -1,11 +1,17 @@
-//! Password hashes: argon2id for new ones by default, and the formats of EMQ X 4.4 for imported ones.
+//! Password hashes: argon2id for new ones by default, any [`config::HashScheme`], and the formats of EMQ X 4.4.
 //!
-//! Hashing and verifying take milliseconds on purpose: never call them on a shard thread or the control thread.
+//! Hashing and verifying take milliseconds on purpose: never call them on a shard thread or the control thread, unless the hash
+//! [`is_fast`].
+
+pub mod scheme;
 
 use argon2::password_hash::{PasswordHash, PasswordHasher, PasswordVerifier, SaltString};
 use argon2::{Algorithm, Argon2, Params, Version};
-use config::Settings;
-use sha2::Digest;
+pub use config::DigestAlgorithm as LegacyHash;
+use config::{HashScheme, SaltPosition, UserHash};
+
+pub use scheme::import_hash;
+use scheme::{StoredHash, digest};
 
 /// Longest accepted password, in bytes.
 pub const PASSWORD_BYTES_MAX: usize = 4_096;
@@ -14,62 +20,11 @@ const LEGACY: &str = "emqx4";
 /// Length of the salt that precedes a digest of EMQ X 4.4. Digests from version 4.0 have no salt.
 const LEGACY_SALT_BYTES: usize = 4;
 
-/// Fast hash algorithm of EMQ X 4.4, as in `auth.mnesia.password_hash`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LegacyHash {
-    Plain,
-    Md5,
-    Sha,
-    Sha256,
-    Sha512,
-}
-
-impl LegacyHash {
-    fn as_str(self) -> &'static str {
-        match self {
-            LegacyHash::Plain => "plain",
-            LegacyHash::Md5 => "md5",
-            LegacyHash::Sha => "sha",
-            LegacyHash::Sha256 => "sha256",
-            LegacyHash::Sha512 => "sha512",
-        }
-    }
-
-    /// Returns the algorithm that the settings name.
-    pub fn from_settings(settings: &Settings) -> LegacyHash {
-        LegacyHash::parse(&settings.access.password_hash).expect("the setting allows only these names")
-    }
-
-    /// Returns the algorithm of that name.
-    pub fn parse(word: &str) -> Option<LegacyHash> {
-        [LegacyHash::Plain, LegacyHash::Md5, LegacyHash::Sha, LegacyHash::Sha256, LegacyHash::Sha512]
-            .into_iter()
-            .find(|algorithm| algorithm.as_str() == word)
-    }
-
-    /// Returns whether `stored` has the format of a digest of this algorithm, with or without salt.
-    fn matches_digest_format(self, stored: &[u8]) -> bool {
-        let digits = match self {
-            LegacyHash::Plain => return false,
-            LegacyHash::Md5 => 32,
-            LegacyHash::Sha => 40,
-            LegacyHash::Sha256 => 64,
-            LegacyHash::Sha512 => 128,
-        };
-        let salt = stored.len().checked_sub(digits).filter(|salt| [0, LEGACY_SALT_BYTES].contains(salt));
-        salt.and_then(|salt| stored.get(salt..)).is_some_and(|digest| digest.iter().all(u8::is_ascii_hexdigit))
-    }
-
-    /// Returns the digest in hexadecimal digits, as EMQ X 4.4 stores it. For `plain`, the digest is the text itself.
-    pub fn digest(self, text: &[u8]) -> Vec<u8> {
-        match self {
-            LegacyHash::Plain => text.to_vec(),
-            LegacyHash::Md5 => hex(&md5::Md5::digest(text)).into_bytes(),
-            LegacyHash::Sha => hex(&sha1::Sha1::digest(text)).into_bytes(),
-            LegacyHash::Sha256 => hex(&sha2::Sha256::digest(text)).into_bytes(),
-            LegacyHash::Sha512 => hex(&sha2::Sha512::digest(text)).into_bytes(),
-        }
-    }
+/// Returns whether `stored` has the format of a digest of this algorithm in EMQ X 4.4, with or without salt.
+fn has_legacy_format(algorithm: LegacyHash, stored: &[u8]) -> bool {
+    let salt = scheme::digits_of(algorithm).and_then(|digits| stored.len().checked_sub(digits));
+    let salt = salt.filter(|salt| [0, LEGACY_SALT_BYTES].contains(salt));
+    salt.and_then(|salt| stored.get(salt..)).is_some_and(|digest| digest.iter().all(u8::is_ascii_hexdigit))
 }
 
 /// Converts a hash stored by EMQ X 4.4: usually four bytes of salt, then the digest. Returns `None` if there is no digest.
@@ -77,14 +32,14 @@ impl LegacyHash {
 /// `algorithm` comes from the settings. If the digest has the format of another algorithm, that algorithm is used, because
 /// the old cluster may have had different settings. Hashes from [`export_hash`] are recognised.
 pub fn import_legacy_hash(algorithm: LegacyHash, stored: &[u8]) -> Option<String> {
-    if let Some(own) = std::str::from_utf8(stored).ok().filter(|text| is_bounded_argon2id_hash(text)) {
+    if let Some(own) = std::str::from_utf8(stored).ok().filter(|text| is_self_describing(text)) {
         return Some(own.to_owned());
     }
     let others = [LegacyHash::Md5, LegacyHash::Sha, LegacyHash::Sha256, LegacyHash::Sha512];
     let algorithm = match algorithm {
         LegacyHash::Plain => algorithm,
-        named if named.matches_digest_format(stored) => named,
-        named => others.into_iter().find(|other| other.matches_digest_format(stored)).unwrap_or(named),
+        named if has_legacy_format(named, stored) => named,
+        named => others.into_iter().find(|other| has_legacy_format(*other, stored)).unwrap_or(named),
     };
     (stored.len() > LEGACY_SALT_BYTES).then(|| format!("{LEGACY}:{}:{}", algorithm.as_str(), hex(stored)))
 }
@@ -96,12 +51,18 @@ pub fn import_dashboard_hash(stored: &[u8]) -> Option<String> {
         Some((salt, digest)) if digest.len() == 16 => {
             Some(format!("{LEGACY}:md5:{}", hex(&[salt, hex(digest).as_bytes()].concat())))
         }
-        _ => std::str::from_utf8(stored).ok().filter(|text| is_bounded_argon2id_hash(text)).map(str::to_owned),
+        _ => std::str::from_utf8(stored).ok().filter(|text| is_self_describing(text)).map(str::to_owned),
     }
 }
 
-/// Returns a hash in the format that EMQ X 4.4 stores. An argon2id hash has no such format and is returned as text, so in
-/// 4.4 no password matches it.
+/// Converts four bytes of salt, followed by the 32 bytes of the SHA-256 digest of salt and password.
+pub fn import_salted_sha256(stored: &[u8]) -> Option<String> {
+    let (salt, digest) = stored.split_at_checked(LEGACY_SALT_BYTES)?;
+    import_hash(HashScheme::Digest(LegacyHash::Sha256, SaltPosition::Before), hex(digest).as_bytes(), salt).ok()
+}
+
+/// Returns a hash in the format that EMQ X 4.4 stores. Our other hashes have no such format and are returned as text, so in
+/// 4.4 no password matches them.
 pub fn export_hash(hash: &str) -> Vec<u8> {
     let digits = hash.strip_prefix(LEGACY).and_then(|rest| rest.rsplit_once(':'));
     digits.and_then(|(_, digits)| unhex(digits)).unwrap_or_else(|| hash.as_bytes().to_vec())
@@ -130,31 +91,30 @@ pub fn is_legacy(hash: &str) -> bool {
     hash.starts_with(LEGACY)
 }
 
-/// The hash algorithm for new passwords of built-in users and client ids: `auth.mnesia.new_passwords`.
-#[derive(Clone, Copy)]
-pub enum UserHash {
-    Argon2id,
-    Sha256,
+/// Returns whether the text is a hash that names its scheme and has bounded costs. The text may come from an imported file.
+pub fn is_self_describing(text: &str) -> bool {
+    StoredHash::parse(text).is_some() || is_bounded_argon2id_hash(text)
 }
 
-impl UserHash {
-    pub fn from_settings(settings: &Settings) -> UserHash {
-        if settings.access.new_passwords == "sha256" { UserHash::Sha256 } else { UserHash::Argon2id }
-    }
+/// True if the hash is verified in microseconds.
+pub fn is_fast(hash: &str) -> bool {
+    is_legacy(hash) || StoredHash::parse(hash).is_some_and(|stored| !scheme::is_slow(stored.scheme))
+}
 
-    /// Hashes a password with this algorithm. Returns `None` if the password is too long.
-    pub fn hash(self, password: &str) -> Option<String> {
-        match self {
-            UserHash::Argon2id => hash(password.as_bytes()),
-            UserHash::Sha256 => (password.len() <= PASSWORD_BYTES_MAX).then(|| quick_hash(password)),
-        }
+/// Hashes the password of a built-in user. Returns `None` if the password is too long, or the scheme too costly.
+pub fn hash_with(algorithm: UserHash, password: &str) -> Option<String> {
+    match algorithm {
+        _ if password.len() > PASSWORD_BYTES_MAX => None,
+        UserHash::Argon2id => hash(password.as_bytes()),
+        UserHash::Sha256 => Some(quick_hash(password)),
+        UserHash::Scheme(scheme) => scheme::hash(scheme, password.as_bytes()),
     }
 }
 
 /// Hashes a password with salted SHA-256, as 4.4 does. That is enough for a random password, or one in the configuration.
 pub fn quick_hash(password: &str) -> String {
     let salt = platform::random::bytes::<LEGACY_SALT_BYTES>();
-    let digest = LegacyHash::Sha256.digest(&[&salt, password.as_bytes()].concat());
+    let digest = digest(LegacyHash::Sha256, &[&salt, password.as_bytes()].concat());
     format!("{LEGACY}:{}:{}", LegacyHash::Sha256.as_str(), hex(&[&salt[..], &digest].concat()))
 }
 
@@ -176,15 +136,18 @@ pub fn verify(hash: &str, password: &[u8]) -> bool {
         let parsed = rest.split_once(':').and_then(|(word, stored)| Some((LegacyHash::parse(word)?, unhex(stored)?)));
         return parsed.is_some_and(|(algorithm, stored)| verify_legacy(algorithm, &stored, password));
     }
+    if let Some(stored) = StoredHash::parse(hash) {
+        return scheme::matches(stored.scheme, &stored.hash, &stored.salt, password) == Ok(true);
+    }
     let Ok(parsed) = PasswordHash::new(hash) else { return false };
     hasher().verify_password(password, &parsed).is_ok()
 }
 
 fn verify_legacy(algorithm: LegacyHash, stored: &[u8], password: &[u8]) -> bool {
-    let Some((salt, digest)) = stored.split_at_checked(LEGACY_SALT_BYTES) else { return false };
-    let salted = algorithm.digest(&[salt, password].concat());
+    let Some((salt, rest)) = stored.split_at_checked(LEGACY_SALT_BYTES) else { return false };
+    let salted = digest(algorithm, &[salt, password].concat());
     let has_no_salt = salted.len() == stored.len();
-    let (given, stored) = if has_no_salt { (algorithm.digest(password), stored) } else { (salted, digest) };
+    let (given, stored) = if has_no_salt { (digest(algorithm, password), stored) } else { (salted, rest) };
     constant_time_eq(&given, stored)
 }
 
@@ -199,7 +162,8 @@ fn hasher() -> Argon2<'static> {
 
 /// Returns lower-case hexadecimal digits.
 pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    let digit = |number: u8| char::from(b"0123456789abcdef"[usize::from(number)]);
+    bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
 }
 
 fn unhex(text: &str) -> Option<Vec<u8>> {
@@ -209,7 +173,19 @@ fn unhex(text: &str) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
+    use sha2::Digest;
+
     use super::*;
+
+    #[test]
+    fn a_salted_raw_digest_is_verified_and_survives_an_export() {
+        let stored = [b"4f95".as_slice(), &sha2::Sha256::digest(b"4f95public")].concat();
+        let hash = import_salted_sha256(&stored).expect("36 bytes");
+        assert!(verify(&hash, b"public") && !verify(&hash, b"Public") && is_fast(&hash));
+        assert_eq!(import_dashboard_hash(&export_dashboard_hash(&hash)).as_ref(), Some(&hash));
+        assert_eq!(import_legacy_hash(LegacyHash::Plain, &export_hash(&hash)), Some(hash));
+        assert_eq!(import_salted_sha256(&stored[1..]), None);
+    }
 
     #[test]
     fn only_the_right_password_matches_a_hash() {

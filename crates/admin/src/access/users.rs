@@ -1,14 +1,22 @@
 //! Passwords of users and client ids, including the users of the configuration.
 
-use auth::passwords::{self, LegacyHash, UserHash};
-use auth::{Kind, ScramKeys, User};
-use config::BuiltInUser;
+use std::sync::Arc;
+
+use auth::passwords::{self, LegacyHash};
+use auth::{Kind, ScramKeys, User, is_valid_name};
+use config::{BuiltInSource, BuiltInUser, Settings, SourcePurpose, UserHash};
 use node::Node;
 use platform::Clock;
 use serde_json::json;
+use tokio::sync::Mutex;
 
-use super::records;
-use crate::rest::refusal::{Refusal, Result};
+use super::{bans, records, user_import};
+use crate::rest::refusal::{Refusal, Result, run_blocking};
+
+const PLUGIN: &str = "emqx_auth_mnesia";
+
+/// Locked between the check whether a user exists and the write that depends on it.
+static TURN: Mutex<()> = Mutex::const_new(());
 
 /// The secret of a user, as it is given in a request.
 #[derive(Clone, PartialEq, Eq)]
@@ -20,65 +28,195 @@ pub enum Secret {
     Exported(Vec<u8>),
 }
 
-pub fn exists(node: &Node, kind: Kind, name: &str) -> bool {
-    node.access_control().lists().user(kind, name).is_some()
+/// The users of one group and kind, and the hash of their new passwords.
+#[derive(Debug, Clone)]
+pub struct UserStore {
+    pub group: String,
+    pub kind: Kind,
+    pub hash: UserHash,
 }
 
-pub async fn write(node: &Node, kind: Kind, name: &str, secret: Secret) -> Result<()> {
-    let has_keys = node.access_control().lists().user(kind, name).is_some_and(|user| user.scram.is_some());
-    let secret = match secret {
-        Secret::Password(password) if has_keys => Secret::Scram(password),
-        secret => secret,
-    };
-    let Some(user) = hash_secret(node, secret).await else {
-        return Err(Refusal::bad_parameter("that is no password to keep"));
-    };
-    records::write(node, vec![(User::key(kind, name), Some(json!(user)))]).await
+impl UserStore {
+    pub fn of_source(source: &BuiltInSource) -> UserStore {
+        UserStore { group: source.group.clone(), kind: Kind::of_users(source), hash: source.new_passwords }
+    }
+
+    /// Returns the store of a group. Its hash is that of the group's named source, or else that of the plugin.
+    pub fn of_group(settings: &Settings, group: &str, kind: Kind) -> UserStore {
+        let sources = settings.back_ends.built_in(SourcePurpose::Login).filter(|(_, it)| it.group == group);
+        let best = sources.min_by_key(|(named, it)| (Kind::of_users(it) != kind, !named.is_enabled));
+        let of_plugin = || UserHash::parse(&settings.access.new_passwords).unwrap_or_default();
+        UserStore { group: group.to_owned(), kind, hash: best.map_or_else(of_plugin, |(_, it)| it.new_passwords) }
+    }
+
+    /// Like [`UserStore::of_group`], for a request. Refuses a group that has neither a source nor users, as it is likely misspelt.
+    pub fn of_known_group(node: &Node, group: &str, kind: Kind) -> Result<UserStore> {
+        let settings = node.settings();
+        let is_known = group.is_empty()
+            || settings.back_ends.built_in(SourcePurpose::Login).any(|(_, source)| source.group == group)
+            || node.access_control().lists().user_groups().any(|known| known == group);
+        let unknown = || Refusal::bad_parameter(format!("no source of authentication has the group {group}"));
+        is_known.then(|| UserStore::of_group(&settings, group, kind)).ok_or_else(unknown)
+    }
+
+    pub fn key(&self, name: &str) -> Vec<u8> {
+        User::key_in(&self.group, self.kind, name)
+    }
+
+    pub fn find(&self, node: &Node, name: &str) -> Option<User> {
+        node.access_control().lists().user_in(&self.group, self.kind, name).cloned()
+    }
+
+    /// Adds a user. Returns `false` if the name is taken.
+    pub async fn add(&self, node: &Node, name: &str, secret: Secret, is_superuser: bool) -> Result<bool> {
+        if !is_valid_name(name) {
+            return Err(Refusal::bad_parameter("a name of 1 to 65535 bytes without NUL is needed"));
+        }
+        if self.find(node, name).is_some() {
+            return Ok(false);
+        }
+        let user = User { is_superuser, ..self.hash_secret(node, secret).await? };
+        let _turn = TURN.lock().await;
+        if self.find(node, name).is_some() {
+            return Ok(false);
+        }
+        self.write(node, name, &user).await.map(|()| true)
+    }
+
+    /// Changes the secret of a user, or whether it is a superuser. Returns the changed user, or `None` if there is none.
+    pub async fn update(
+        &self,
+        node: &Node,
+        name: &str,
+        secret: Option<Secret>,
+        is_superuser: Option<bool>,
+    ) -> Result<Option<User>> {
+        let Some(known) = self.find(node, name) else { return Ok(None) };
+        let hashed = match secret {
+            Some(Secret::Password(password)) if known.scram.is_some() => {
+                Some(self.hash_secret(node, Secret::Scram(password)).await?)
+            }
+            Some(secret) => Some(self.hash_secret(node, secret).await?),
+            None => None,
+        };
+        let _turn = TURN.lock().await;
+        let Some(known) = self.find(node, name) else { return Ok(None) };
+        let user = User { is_superuser: is_superuser.unwrap_or(known.is_superuser), ..hashed.unwrap_or(known) };
+        self.write(node, name, &user).await.map(|()| Some(user))
+    }
+
+    /// Removes a user. Returns `false` if there is none.
+    pub async fn delete(&self, node: &Node, name: &str) -> Result<bool> {
+        let _turn = TURN.lock().await;
+        records::remove(node, self.find(node, name).is_some(), self.key(name)).await
+    }
+
+    async fn write(&self, node: &Node, name: &str, user: &User) -> Result<()> {
+        records::write(node, vec![(self.key(name), Some(json!(user)))]).await
+    }
+
+    /// Creates the record of a user. Fails if the secret is too long or has an invalid format.
+    async fn hash_secret(&self, node: &Node, secret: Secret) -> Result<User> {
+        let (legacy, new) = (LegacyHash::from_settings(&node.settings()), self.hash);
+        // Hashing is slow by design, so another thread does it.
+        let hashed = run_blocking(move || {
+            Some(match secret {
+                Secret::Password(password) => (passwords::hash_with(new, &password)?, None),
+                Secret::Scram(password) => {
+                    (passwords::hash_with(new, &password)?, Some(ScramKeys::from_password(&password)?))
+                }
+                Secret::Exported(hash) => (passwords::import_legacy_hash(legacy, &hash)?, None),
+            })
+        });
+        let (hash, scram) = hashed.await?.ok_or_else(|| Refusal::bad_parameter("that is no password to keep"))?;
+        Ok(User { scram, ..User::new(hash, Clock::epoch().0) })
+    }
 }
 
-/// Creates the record of a user. `None` if the secret is too long or has an invalid format.
-async fn hash_secret(node: &Node, secret: Secret) -> Option<User> {
-    let settings = node.settings();
-    let (legacy, new) = (LegacyHash::from_settings(&settings), UserHash::from_settings(&settings));
-    // Hashing is slow by design, so another thread does it.
-    let hashed = tokio::task::spawn_blocking(move || {
-        Some(match secret {
-            Secret::Password(password) => (new.hash(&password)?, None),
-            Secret::Scram(password) => (new.hash(&password)?, Some(ScramKeys::from_password(&password)?)),
-            Secret::Exported(hash) => (passwords::import_legacy_hash(legacy, &hash)?, None),
-        })
+/// Removes all users of a group.
+pub async fn delete_group(node: &Arc<Node>, group: &str) -> Result<()> {
+    let (_turn, mut writes) = (TURN.lock().await, Vec::new());
+    for kind in [Kind::ClientId, Kind::Username] {
+        let lists = node.access_control().lists();
+        writes.extend(lists.users_in(group, kind).map(|(name, _)| (User::key_in(group, kind, name), None)));
+    }
+    records::write_many(node, writes).await
+}
+
+/// Turns the user names of a group into client ids, or the reverse. The passwords stay.
+pub async fn change_kind(node: &Arc<Node>, group: &str, from: Kind, to: Kind) -> Result<()> {
+    let (_turn, reader, group) = (TURN.lock().await, node.clone(), group.to_owned());
+    let writes = run_blocking(move || {
+        let owned = |(name, user): (&str, &User)| (name.to_owned(), user.clone());
+        let users: Vec<_> = reader.access_control().lists().users_in(&group, from).map(owned).collect();
+        let moved = |(name, user): (String, User)| {
+            let value = json!(user).to_string().into_bytes();
+            [(User::key_in(&group, to, &name), Some(value)), (User::key_in(&group, from, &name), None)]
+        };
+        users.into_iter().filter(|_| from != to).flat_map(moved).collect()
     });
-    let (hash, scram) = hashed.await.ok().flatten()?;
-    Some(User { hash, scram, created_at: Clock::epoch().0 })
+    records::write_many(node, writes.await?).await
 }
 
-/// Creates the users of the configuration that do not exist yet. If the cluster already has a user of the same name, even
-/// one that this node does not know yet, the cluster's user is kept.
-pub async fn create_configured(node: &Node) {
-    for BuiltInUser { is_client, name, password } in &node.settings().access.users {
-        let kind = if *is_client { Kind::ClientId } else { Kind::Username };
-        if exists(node, kind, name) {
+/// Creates the users and bans of the configuration and of its bootstrap files that do not exist yet. If the cluster already has
+/// a user of the same name, even one that this node does not know yet, the cluster's user is kept.
+pub async fn create_configured(node: &Arc<Node>) {
+    let settings = node.settings();
+    create_users_of_plugin(node, &settings).await;
+    for (_, source) in settings.back_ends.built_in(SourcePurpose::Login) {
+        user_import::bootstrap(node, source).await;
+    }
+    bans::create_configured(node).await;
+}
+
+/// Applies the changes of the configuration since `before`. A bootstrap file is only read again if its settings have changed,
+/// since it would bring back users that were deleted.
+pub async fn update_configured(node: &Arc<Node>, before: &Settings) {
+    let settings = node.settings();
+    if settings.modules.plugins.is_on(PLUGIN) {
+        update_users_of_plugin(node, &settings, &before.access.users).await;
+        create_users_of_plugin(node, &settings).await;
+    }
+    let origin = |it: &BuiltInSource| (it.group.clone(), it.bootstrap_file.clone(), it.bootstrap_has_hashes);
+    for (_, source) in settings.back_ends.built_in(SourcePurpose::Login) {
+        if before.back_ends.built_in(SourcePurpose::Login).all(|(_, old)| origin(old) != origin(source)) {
+            user_import::bootstrap(node, source).await;
+        }
+    }
+    if settings.access.ban_bootstrap_file != before.access.ban_bootstrap_file {
+        bans::create_configured(node).await;
+    }
+}
+
+fn store_of_configured(settings: &Settings, user: &BuiltInUser) -> UserStore {
+    UserStore::of_group(settings, "", if user.is_client { Kind::ClientId } else { Kind::Username })
+}
+
+async fn create_users_of_plugin(node: &Node, settings: &Settings) {
+    for configured @ BuiltInUser { name, password, .. } in &settings.access.users {
+        let store = store_of_configured(settings, configured);
+        if store.find(node, name).is_some() {
             continue;
         }
-        let Some(user) = hash_secret(node, Secret::Password(password.reveal().to_owned())).await else {
+        let Ok(user) = store.hash_secret(node, Secret::Password(password.reveal().to_owned())).await else {
             tracing::error!(name, "cannot create a user of the configuration: the password is too long");
             continue;
         };
-        if node.create_user(kind, name.clone(), json!(user).to_string().into_bytes()).await {
+        if node.create_records(vec![(store.key(name), json!(user).to_string().into_bytes())]).await > 0 {
             tracing::info!(name, "created a user of the configuration");
         }
     }
 }
 
 /// Sets the passwords whose lines in the configuration have changed.
-pub async fn update_configured(node: &Node, before: &[BuiltInUser], users: &[BuiltInUser]) {
-    for BuiltInUser { is_client, name, password } in users {
+async fn update_users_of_plugin(node: &Node, settings: &Settings, before: &[BuiltInUser]) {
+    for configured @ BuiltInUser { is_client, name, password } in &settings.access.users {
         let old = before.iter().find(|old| old.is_client == *is_client && old.name == *name);
         if old.is_none_or(|old| old.password.reveal() == password.reveal()) {
             continue;
         }
-        let kind = if *is_client { Kind::ClientId } else { Kind::Username };
-        if let Err(why) = write(node, kind, name, Secret::Password(password.reveal().to_owned())).await {
+        let secret = Secret::Password(password.reveal().to_owned());
+        if let Err(why) = store_of_configured(settings, configured).update(node, name, Some(secret), None).await {
             tracing::error!(name, why = why.message, "a user of the configuration keeps the old password");
         }
     }

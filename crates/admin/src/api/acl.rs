@@ -1,14 +1,14 @@
 //! The ACL rules of `emqx_ctl acl`, and the cache of their decisions.
 
 use auth::{AclEntry, Action, Kind, Restriction, is_valid_name};
-use broker::access::{CachedAnswer, Verdict};
+use broker::access::{CachedAnswer, Operation, Verdict};
 use node::Node;
 use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::access::records;
+use crate::access::acl;
 use crate::rest::client_index::{ClientSelector, ListItemKind, select_clients};
 use crate::rest::paging::ListRange;
 use crate::rest::schema::OneOrMore;
@@ -50,6 +50,11 @@ pub struct CachedDecision {
     pub result: String,
     /// Milliseconds since 1970.
     pub updated_time: u64,
+    #[serde(default)]
+    pub qos: u8,
+    /// The retain flag of the message. False for a subscription.
+    #[serde(default)]
+    pub retain: bool,
 }
 
 /// `GET /acl`: a rule of a client id or user. With neither it is a rule of everybody.
@@ -189,10 +194,12 @@ async fn rules(admin: &Admin, request: Request) -> Result<Answer> {
         if is_list_of_4_4 && is_paged { request.page_with_default_limit(CLASSIC_LIMIT)? } else { request.page()? };
     let node = &admin.node;
     let lists = node.access_control().lists();
-    let matches = |(of, who, _): &(Kind, &str, &AclEntry)| {
-        kind.is_none_or(|kind| kind == *of) && name.as_deref().is_none_or(|name| name == *who)
-    };
-    let all: Vec<_> = lists.all_acl_entries().into_iter().filter(matches).collect();
+    let mut all: Vec<(Kind, &str, &AclEntry)> = Vec::new();
+    for of in [Kind::ClientId, Kind::Username, Kind::All].into_iter().filter(|of| kind.is_none_or(|kind| kind == *of)) {
+        for who in name.as_deref().map_or_else(|| lists.acl_holders(of), |name| vec![name]) {
+            all.extend(lists.acl_entries_of_name(of, who).map(|entry| (of, who, entry)));
+        }
+    }
     if !is_paged {
         page.limit = page.limit.max(all.len());
     }
@@ -254,37 +261,20 @@ async fn add_one_rule(node: &Node, item: &Value) -> Result<()> {
     if rule.clientid.is_some() && rule.username.is_some() {
         return Err(Refusal::bad_parameter("either clientid or username"));
     }
-    if rule.topic.contains('\0') || mqtt::topic::ParsedFilter::parse(&rule.topic, None).is_none() {
-        return Err(Refusal::new(Code::BadTopic, "bad_topic", format!("{} is no topic filter", rule.topic)));
-    }
+    acl::check_topic(&rule.topic)?;
     if rule.action == Action::Sub && rule.only.retain.is_some() {
         return Err(Refusal::bad_parameter("only a right to publish can depend on the retain flag"));
     }
-    let allow = rule.access == "allow";
     let (kind, name) = rule.subject();
-    // The newest rule decides. So the added rule must be newer than the others, even if another node's clock is ahead.
-    let newest = node.access_control().lists().acl_entries_of_name(kind, name).next().map_or(0, |rule| rule.created_at);
-    let created_at = Clock::epoch().0.max(newest.saturating_add(1));
-    let records = rule.action.single_actions().iter().map(|action| {
-        let (topic, only) = (rule.topic.clone(), rule.only.clone());
-        let record = AclEntry { topic, action: *action, allow, only, created_at };
-        (record.key(kind, name), Some(json!(record)))
-    });
-    records::write(node, records.collect()).await
+    let (topic, allow, only) = (rule.topic.clone(), rule.access == "allow", rule.only.clone());
+    acl::add_in_front(node, kind, name, auth::AclRule { topic, action: rule.action, allow, only }).await
 }
 
 async fn revoke(admin: &Admin, request: Request) -> Result<Answer> {
     let kind = request.optional_path_part("kind").map_or(Ok(Kind::All), |word| parse_subject_kind(&word))?;
     let (node, name, topic) = (&admin.node, request.path_part("name"), request.path_part("topic"));
-    let key = |rule: &AclEntry| (rule.key(kind, &name), None);
-    let matches = |rule: &&AclEntry| rule.topic == topic;
-    let records: Vec<_> =
-        node.access_control().lists().acl_entries_of_name(kind, &name).filter(matches).map(key).collect();
-    if records.is_empty() {
-        return Err(Refusal::new(Code::BadParameter, "not_found", "there is no such right"));
-    }
-    records::write(node, records).await?;
-    Answer::ok()
+    let unknown = Refusal::new(Code::BadParameter, "not_found", "there is no such right");
+    Answer::ok_if(acl::delete_topic(node, kind, &name, &topic).await?, unknown)
 }
 
 async fn cache(admin: &Admin, request: Request) -> Result<Answer> {
@@ -309,6 +299,8 @@ async fn local_acl_cache(node: &Node, clientid: &str) -> Option<Vec<CachedDecisi
         topic: answer.topic,
         result: if answer.verdict == Verdict::Allow { "allow" } else { "deny" }.to_owned(),
         updated_time: now.saturating_sub(answer.age_ms),
+        qos: answer.operation.qos() as u8,
+        retain: matches!(answer.operation, Operation::Publish { retain: true, .. }),
     };
     Some(answers.into_iter().map(decision).collect())
 }

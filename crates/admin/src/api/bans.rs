@@ -1,27 +1,25 @@
-//! Bans of clients, users and addresses.
+//! Bans of clients, users, addresses, networks and patterns of names.
 
-use auth::{Ban, Kind};
+use auth::{Ban, BanTarget, Kind};
 use emqx4::lenient;
-use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
-use super::users::valid_name;
-use crate::access::records;
+use crate::access::bans::{self, now_secs};
 use crate::rest::{Answer, Code, Done, Endpoint, Listing, Refusal, Request, Result, endpoint_table, request};
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/banned" bans, "Lists the bans." -> Listing<Banned>;
-    POST "/api/v4/banned" ban, "Bans a client id, user name or address and ends its sessions. Fields: as (clientid, username, peerhost), who, until, by, reason." (Banned) -> Banned;
+    GET "/api/v4/banned" list, "Lists the bans." -> Listing<Banned>;
+    POST "/api/v4/banned" ban, "Bans a client id, user name, address, network or regular expression, and ends its sessions. Fields: as (clientid, username, peerhost, peerhost_net, clientid_re, username_re), who, until, by, reason." (Banned) -> Banned;
     DELETE "/api/v4/banned/{as}/{who}" unban, "Removes a ban." -> Done;
 };
 
 /// `GET /banned`. Instants are seconds since 1970.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Banned {
-    /// `clientid`, `username` or `peerhost`.
+    /// `clientid`, `username`, `peerhost`, `peerhost_net`, `clientid_re` or `username_re`.
     #[serde(rename = "as")]
     pub kind: String,
     pub who: String,
@@ -37,16 +35,12 @@ pub struct Banned {
 }
 
 fn parse_kind(word: &str, request: &Request) -> Result<Kind> {
-    match Kind::parse(word) {
-        Some(kind) if kind != Kind::All => Ok(kind),
-        _ if request.needs_emqx4_format() => {
-            Err(Refusal::bad_parameter("value of 'as' must be one of: ['clientid', 'username', 'peerhost']"))
-        }
-        _ => Err(Refusal::bad_parameter(format!("{word} is none of clientid, username, peerhost"))),
-    }
+    let of_4_4 = "value of 'as' must be one of: ['clientid', 'username', 'peerhost']";
+    let refusal = |why| Refusal::bad_parameter(if request.needs_emqx4_format() { of_4_4.to_owned() } else { why });
+    BanTarget::parse_kind(word).map_err(refusal)
 }
 
-async fn bans(admin: &Admin, request: Request) -> Result<Answer> {
+async fn list(admin: &Admin, request: Request) -> Result<Answer> {
     let page = request.page()?;
     let lists = admin.node.access_control().lists();
     let banned = |(kind, who, ban): (Kind, &str, &Ban)| Banned {
@@ -76,10 +70,6 @@ async fn ban(admin: &Admin, request: Request) -> Result<Answer> {
     }
     let names_end = fields.contains_key("until");
     let mut ban: Banned = request::parse_item(fields.into())?;
-    let who = valid_name(&ban.who)?;
-    if kind == Kind::PeerHost && who.parse::<std::net::IpAddr>().is_err() {
-        return Err(Refusal::bad_parameter(format!("{who} is no address")));
-    }
     // On the HTTP ports a ban without `until` lasts five minutes, as in EMQ X 4.4.
     let now = now_secs();
     if request.needs_emqx4_format() && !names_end {
@@ -91,18 +81,12 @@ async fn ban(admin: &Admin, request: Request) -> Result<Answer> {
         at: *ban.at.get_or_insert(now),
         until: ban.until,
     };
-    records::write(&admin.node, vec![(Ban::key(kind, who), Some(json!(record)))]).await?;
+    bans::write(&admin.node, kind, &ban.who, &record).await?;
     if request.needs_emqx4_format() { Answer::data(&ban) } else { Answer::ok() }
 }
 
 async fn unban(admin: &Admin, request: Request) -> Result<Answer> {
     let (kind, who) = (parse_kind(&request.path_part("as"), &request)?, request.path_part("who"));
-    let key = Ban::key(kind, &who);
-    let exists = admin.node.access_control().lists().bans(now_secs()).iter().any(|(k, w, _)| Ban::key(*k, w) == key);
     let unknown = Refusal::new(Code::BadParameter, "not_found", "there is no such ban");
-    Answer::ok_if(records::remove(&admin.node, exists, key).await?, unknown)
-}
-
-fn now_secs() -> u64 {
-    Clock::epoch().0 / 1_000
+    Answer::ok_if(bans::delete(&admin.node, kind, &who).await?, unknown)
 }

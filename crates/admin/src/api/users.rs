@@ -4,28 +4,26 @@ use std::collections::BTreeMap;
 
 use auth::{Kind, User, is_valid_name};
 use emqx4::lenient;
-use node::Node;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::access::records;
-use crate::access::users::{self, Secret};
+use crate::access::users::{Secret, UserStore};
 use crate::rest::schema::{ObjectOrEmpty, OneOrMore, OptionalData};
-use crate::rest::{Answer, Code, Done, Endpoint, Listing, Page, Refusal, Request, Result, endpoint_table, request};
+use crate::rest::{Answer, Code, Done, Endpoint, Listing, Refusal, Request, Result, endpoint_table, request};
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/auth_clientid" list(Kind::ClientId), "Lists the client ids that have a password. Filters: clientid, _like_clientid." -> Listing<UserJson> where ["clientid", "_like_clientid"];
-    GET "/api/v4/auth_clientid/{name}" one(Kind::ClientId), "Returns one client id that has a password." -> ObjectOrEmpty<UserJson>;
-    POST "/api/v4/auth_clientid" add(Kind::ClientId), "Adds a password for a client id. Fields: clientid, password, or password_hash as exported by EMQ X 4.4; or a list of them." (OneOrMore<NewUser>) -> OptionalData<BTreeMap<String, String>>;
-    PUT "/api/v4/auth_clientid/{name}" update(Kind::ClientId), "Changes the password of a client id. Fields: password." (SecretJson) -> Done;
-    DELETE "/api/v4/auth_clientid/{name}" delete(Kind::ClientId), "Removes the password of a client id." -> Done;
-    GET "/api/v4/auth_username" list(Kind::Username), "Lists the users. Filters: username, _like_username." -> Listing<UserJson> where ["username", "_like_username"];
-    GET "/api/v4/auth_username/{name}" one(Kind::Username), "Returns one user." -> ObjectOrEmpty<UserJson>;
-    POST "/api/v4/auth_username" add(Kind::Username), "Adds a user. Fields: username, password, or password_hash as exported by EMQ X 4.4; or a list of them." (OneOrMore<NewUser>) -> OptionalData<BTreeMap<String, String>>;
-    PUT "/api/v4/auth_username/{name}" update(Kind::Username), "Changes the password of a user. Fields: password." (SecretJson) -> Done;
-    DELETE "/api/v4/auth_username/{name}" delete(Kind::Username), "Removes a user." -> Done;
+    GET "/api/v4/auth_clientid" list(Kind::ClientId), "Lists the client ids that have a password. Filters: clientid, _like_clientid, group." -> Listing<UserJson> where ["clientid", "_like_clientid", "group"];
+    GET "/api/v4/auth_clientid/{name}" one(Kind::ClientId), "Returns one client id that has a password." -> ObjectOrEmpty<UserJson> where ["group"];
+    POST "/api/v4/auth_clientid" add(Kind::ClientId), "Adds a password for a client id. Fields: clientid, password, or password_hash as exported by EMQ X 4.4, is_superuser; or a list of them." (OneOrMore<NewUser>) -> OptionalData<BTreeMap<String, String>> where ["group"];
+    PUT "/api/v4/auth_clientid/{name}" update(Kind::ClientId), "Changes the password of a client id. Fields: password, is_superuser." (SecretJson) -> Done where ["group"];
+    DELETE "/api/v4/auth_clientid/{name}" delete(Kind::ClientId), "Removes the password of a client id." -> Done where ["group"];
+    GET "/api/v4/auth_username" list(Kind::Username), "Lists the users. Filters: username, _like_username, group." -> Listing<UserJson> where ["username", "_like_username", "group"];
+    GET "/api/v4/auth_username/{name}" one(Kind::Username), "Returns one user." -> ObjectOrEmpty<UserJson> where ["group"];
+    POST "/api/v4/auth_username" add(Kind::Username), "Adds a user. Fields: username, password, or password_hash as exported by EMQ X 4.4, is_superuser; or a list of them." (OneOrMore<NewUser>) -> OptionalData<BTreeMap<String, String>> where ["group"];
+    PUT "/api/v4/auth_username/{name}" update(Kind::Username), "Changes the password of a user. Fields: password, is_superuser." (SecretJson) -> Done where ["group"];
+    DELETE "/api/v4/auth_username/{name}" delete(Kind::Username), "Removes a user." -> Done where ["group"];
 };
 
 /// `GET /auth_username`, `GET /auth_clientid`.
@@ -39,13 +37,16 @@ pub struct UserJson {
     /// The same, by its name in 4.4.
     #[serde(default)]
     pub created_at: u64,
+    /// Only listed if it is true.
+    #[serde(skip_serializing_if = "std::ops::Not::not", default)]
+    pub is_superuser: bool,
 }
 
 impl UserJson {
-    pub fn new(kind: Kind, name: &str, created_at: u64) -> UserJson {
+    pub fn new(kind: Kind, name: &str, &User { created_at, is_superuser, .. }: &User) -> UserJson {
         let name = |of| (kind == of).then(|| name.to_owned());
         let (username, clientid) = (name(Kind::Username), name(Kind::ClientId));
-        UserJson { username, clientid, created_at_ms: created_at, created_at }
+        UserJson { username, clientid, created_at_ms: created_at, created_at, is_superuser }
     }
 }
 
@@ -71,6 +72,8 @@ struct SecretJson {
     scram: bool,
     /// Base64 of the bytes that 4.4 stores.
     password_hash: Option<String>,
+    /// The ACL does not apply to a superuser. A change of this alone needs no password, and a new password keeps it.
+    is_superuser: Option<bool>,
 }
 
 impl SecretJson {
@@ -93,20 +96,29 @@ fn name_field<'a>(kind: Kind, username: &'a Value, clientid: &'a Value) -> &'a V
     if own.is_null() { other } else { own }
 }
 
-/// Returns the name if it is valid for a user, a client id or an address.
-pub(super) fn valid_name(name: &str) -> Result<&str> {
+/// Returns the name if it is valid for a user or a client id.
+fn valid_name(name: &str) -> Result<&str> {
     let message = "a name of 1 to 65535 bytes without NUL is needed";
     if is_valid_name(name) { Ok(name) } else { Err(Refusal::bad_parameter(message)) }
 }
 
+/// Returns the users of the group that the query string names.
+fn store_of(admin: &Admin, kind: Kind, request: &Request) -> Result<UserStore> {
+    UserStore::of_known_group(&admin.node, request.query("group").unwrap_or_default(), kind)
+}
+
 async fn list(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
-    let page = request.page()?;
+    let (store, page) = (store_of(admin, kind, &request)?, request.page()?);
     let (name, part) = (request.query(kind.as_str()), request.query(&format!("_like_{}", kind.as_str())));
+    let lists = admin.node.access_control().lists();
     // As in 4.4, the filter for the exact name overrides the `_like_` filter.
-    let listing = match name {
-        Some(name) => page.select_from(find(&admin.node, kind, name).into_iter()),
-        None => users_matching_substring(&admin.node, kind, part.unwrap_or_default(), page),
+    let users: Vec<(&str, &User)> = match name {
+        Some(name) => Vec::from_iter(lists.user_in(&store.group, kind, name).map(|user| (name, user))),
+        None => {
+            lists.users_in(&store.group, kind).filter(|(name, _)| name.contains(part.unwrap_or_default())).collect()
+        }
     };
+    let listing = page.select_from(users.into_iter()).map(|(name, user)| UserJson::new(kind, name, user));
     if request.needs_emqx4_format() && name.or(part).is_some() {
         Answer::filtered_list(&listing, page)
     } else {
@@ -115,33 +127,23 @@ async fn list(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
 }
 
 async fn one(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
-    match find(&admin.node, kind, &request.path_part("name")) {
-        Some(user) => Answer::data(&user),
+    let name = request.path_part("name");
+    match store_of(admin, kind, &request)?.find(&admin.node, &name) {
+        Some(user) => Answer::data(&UserJson::new(kind, &name, &user)),
         None => Answer::data(&json!({})),
     }
 }
 
-fn find(node: &Node, kind: Kind, name: &str) -> Option<UserJson> {
-    node.access_control().lists().user(kind, name).map(|user| UserJson::new(kind, name, user.created_at))
-}
-
-/// Returns a page of the users of one kind whose names contain `part`, sorted by name.
-fn users_matching_substring(node: &Node, kind: Kind, part: &str, page: Page) -> Listing<UserJson> {
-    let lists = node.access_control().lists();
-    let matches = |(of, name, _): &(Kind, &str, &User)| *of == kind && name.contains(part);
-    let all: Vec<_> = lists.users().into_iter().filter(matches).collect();
-    page.select_from(all.into_iter().map(|(kind, name, user)| UserJson::new(kind, name, user.created_at)))
-}
-
 async fn add(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
+    let store = store_of(admin, kind, &request)?;
     let Some(items) = request.items()? else {
-        add_one(admin, kind, request.body()?).await?;
+        add_one(admin, &store, request.body()?).await?;
         return Answer::ok();
     };
     let mut results = Map::new();
     for item in items {
         let name = name_field(kind, &item["username"], &item["clientid"]).as_str().unwrap_or("undefined").to_owned();
-        let result = match add_one(admin, kind, item).await {
+        let result = match add_one(admin, &store, item).await {
             Ok(()) => "ok".to_owned(),
             Err(refusal) if request.needs_emqx4_format() => format!("{{error,{}}}", refusal.error),
             Err(refusal) => refusal.error,
@@ -151,29 +153,27 @@ async fn add(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
     Answer::data(&results)
 }
 
-async fn add_one(admin: &Admin, kind: Kind, item: Value) -> Result<()> {
+async fn add_one(admin: &Admin, store: &UserStore, item: Value) -> Result<()> {
     let user: NewUser = request::parse_item(item)?;
-    let name = valid_name(name_field(kind, &user.username, &user.clientid).as_str().unwrap_or_default());
+    let name = valid_name(name_field(store.kind, &user.username, &user.clientid).as_str().unwrap_or_default());
     let name = name.map_err(|refusal| Refusal::new(Code::Unnumbered, "login", refusal.message))?;
-    let secret = user.secret.secret()?;
-    if !users::exists(&admin.node, kind, name) {
-        return users::write(&admin.node, kind, name, secret).await;
-    }
-    Err(Refusal::new(Code::BadParameter, "existed", format!("there is a {} {name} already", kind.as_str())))
+    let is_superuser = user.secret.is_superuser.unwrap_or(false);
+    let is_added = store.add(&admin.node, name, user.secret.secret()?, is_superuser).await?;
+    let taken = format!("there is a {} {name} already", store.kind.as_str());
+    if is_added { Ok(()) } else { Err(Refusal::new(Code::BadParameter, "existed", taken)) }
 }
 
 async fn update(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
-    let secret = request.body::<SecretJson>()?.secret()?;
-    let name = request.path_part("name");
-    if users::exists(&admin.node, kind, &name) {
-        users::write(&admin.node, kind, &name, secret).await?;
-        return Answer::ok();
-    }
-    Err(Refusal::new(Code::BadParameter, "noexisted", format!("there is no {} {name}", kind.as_str())))
+    let change: SecretJson = request.body()?;
+    let is_superuser = change.is_superuser;
+    let keeps_secret = is_superuser.is_some() && change.password.is_none() && change.password_hash.is_none();
+    let secret = if keeps_secret { None } else { Some(change.secret()?) };
+    let (store, name) = (store_of(admin, kind, &request)?, request.path_part("name"));
+    let unknown = Refusal::new(Code::BadParameter, "noexisted", format!("there is no {} {name}", kind.as_str()));
+    Answer::ok_if(store.update(&admin.node, &name, secret, is_superuser).await?.is_some(), unknown)
 }
 
 async fn delete(admin: &Admin, kind: Kind, request: Request) -> Result<Answer> {
-    let (node, name) = (&admin.node, request.path_part("name"));
-    let is_removed = records::remove(node, users::exists(node, kind, &name), User::key(kind, &name)).await?;
+    let is_removed = store_of(admin, kind, &request)?.delete(&admin.node, &request.path_part("name")).await?;
     Answer::ok_if(is_removed, Refusal::new(Code::BadParameter, "not_found", "there is no such user"))
 }

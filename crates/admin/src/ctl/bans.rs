@@ -15,8 +15,8 @@ use crate::api::bans::Banned;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "banned list" => list, "List the banned";
-    "banned add <As> <Who>" => add, "Ban a clientid, username or peerhost for good";
-    "banned add <As> <Who> <Seconds>" => add, "Ban a clientid, username or peerhost for a while";
+    "banned add <As> <Who>" => add, "Ban a clientid, username, peerhost, peerhost_net, clientid_re or username_re for good";
+    "banned add <As> <Who> <Seconds>" => add, "The same for a while";
     "banned del <As> <Who>" => delete, "End a ban";
 };
 

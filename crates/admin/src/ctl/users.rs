@@ -1,8 +1,9 @@
 //! Commands about passwords: `users`, `user`, `clientid`.
 
 use std::path::Path;
+use std::time::Duration;
 
-use auth::Kind;
+use auth::{Kind, user_file};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use config::text_file;
@@ -13,7 +14,9 @@ use serde_json::{Value, json};
 use super::api_client::percent_encode;
 use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
+use super::options::{self, Parameter};
 use super::term::escape_control_characters;
+use crate::access::user_import::ImportedUsers;
 use crate::api::acl::AclRule;
 use crate::api::users::UserJson;
 use crate::rest::answer::Done;
@@ -21,13 +24,25 @@ use crate::rest::answer::Done;
 const CLIENT_IDS: &str = "/api/v4/auth_clientid";
 const USERNAMES: &str = "/api/v4/auth_username";
 
+/// Time limit for the import of a file. A slow hash takes about a minute of one core for 1,000 passwords.
+const IMPORT_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
+
+const IMPORT_OPTIONS: [Parameter; 4] = [
+    Parameter::text("as", "-a", "--as"),
+    Parameter::text("group", "-g", "--group"),
+    Parameter::text("type", "-t", "--type"),
+    Parameter::text("hash", "-H", "--hash"),
+];
+
 pub(super) const COMMANDS: &[Command] = command_table! {
     "users list" => |call| list(call, USERNAMES), "List username auth rules";
     "users add <Username> <Password>" => |call| add(call, USERNAMES), "Add username auth rule";
     "users update <Username> <NewPassword>" => |call| update(call, USERNAMES), "Update username auth rule";
     "users del <Username>" => |call| delete(call, USERNAMES), "Delete username auth rule";
     "users scram <Username> <NewPassword>" => set_scram_password, "Change a password, and allow authentication by SCRAM";
-    "users import <File>" => import, "Import users and acls of an export of EMQ X 4.4";
+    "users superuser <Username> on" => |call| set_superuser(call, USERNAMES, true), "Let a user do everything, whatever the ACL says";
+    "users superuser <Username> off" => |call| set_superuser(call, USERNAMES, false), "Let the ACL apply to a user again";
+    "users import <File> [Options]" => import, "Import a CSV or JSON file of users, or users and acls of an export of EMQ X 4.4. Options for a file of users: --overwrite, --dry-run, --as clientid, --group NAME, --type plain|hash, --hash SCHEME";
     "user list" => |call| list(call, USERNAMES), "List username auth rules";
     "user add <Username> <Password>" => |call| add(call, USERNAMES), "Add username auth rule";
     "user update <Username> <NewPassword>" => |call| update(call, USERNAMES), "Update username auth rule";
@@ -38,6 +53,8 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "clientid update <ClientId> <NewPassword>" => |call| update(call, CLIENT_IDS), "Update clientid auth rule";
     "clientid delete <ClientId>" => |call| delete(call, CLIENT_IDS), "Delete clientid auth rule";
     "clientid del <ClientId>" => |call| delete(call, CLIENT_IDS), "";
+    "clientid superuser <ClientId> on" => |call| set_superuser(call, CLIENT_IDS, true), "Let a client id do everything, whatever the ACL says";
+    "clientid superuser <ClientId> off" => |call| set_superuser(call, CLIENT_IDS, false), "Let the ACL apply to a client id again";
 };
 
 fn list(call: &mut CommandCall<'_>, path: &str) -> Outcome {
@@ -63,6 +80,11 @@ fn set_scram_password(call: &mut CommandCall<'_>) -> Outcome {
     send_access_change(call, Method::PUT, &path, Some(json!({"password": call.arg(1), "scram": true})))
 }
 
+fn set_superuser(call: &mut CommandCall<'_>, path: &str, is_superuser: bool) -> Outcome {
+    let path = format!("{path}/{}", percent_encode(&call.arg(0)));
+    send_access_change(call, Method::PUT, &path, Some(json!({"is_superuser": is_superuser})))
+}
+
 fn delete(call: &mut CommandCall<'_>, path: &str) -> Outcome {
     let path = format!("{path}/{}", percent_encode(&call.arg(0)));
     send_access_change(call, Method::DELETE, &path, None)
@@ -85,12 +107,56 @@ pub(super) fn send_access_change(
     }
 }
 
-/// Imports users and ACL rules from a file of 4.4's `emqx_ctl data export`.
+fn unreadable(file: &str, reason: &str) -> Failure {
+    Failure::message("bad_file", reason, format!("Error: {file} cannot be imported: {reason}\n"))
+}
+
 fn import(call: &mut CommandCall<'_>) -> Outcome {
     let file = call.arg(0);
-    let error =
-        |reason: String| Failure::message("bad_file", &reason, format!("Error: {file} cannot be imported: {reason}\n"));
-    let text = text_file::read(Path::new(&file), None).map_err(|why| error(why.to_string()))?;
+    let bytes = std::fs::read(&file).map_err(|why| unreadable(&file, &why.to_string()))?;
+    if call.args.len() == 1 && !is_table(&file, &bytes) {
+        import_export(call, &bytes)
+    } else {
+        import_table(call, &bytes)
+    }
+}
+
+/// True if the file is meant as a table of users. Any other file gets the messages about an export.
+fn is_table(file: &str, bytes: &[u8]) -> bool {
+    let extension = Path::new(file).extension().unwrap_or_default().to_ascii_lowercase();
+    // Without its zeros, UTF-16 reads like the other encodings.
+    let start: String = bytes.iter().take(4_096).filter(|it| it.is_ascii_graphic()).map(|it| char::from(*it)).collect();
+    ["csv", "tsv", "xlsx", "xls", "ods"].iter().any(|known| extension == *known)
+        || (!start.starts_with('{') && user_file::names_a_column(&start))
+}
+
+fn import_table(call: &mut CommandCall<'_>, bytes: &[u8]) -> Outcome {
+    let (file, words) = (call.arg(0), call.args.get(1..).unwrap_or_default());
+    let (flags, words): (Vec<&str>, Vec<&str>) =
+        words.iter().partition(|word| ["--overwrite", "--dry-run"].contains(word));
+    let mut body = options::parse(&words, &[], &IMPORT_OPTIONS)?;
+    if bytes.len() > user_file::BYTES_MAX {
+        return Err(unreadable(&file, &format!("it is larger than {} MB; split it", user_file::BYTES_MAX >> 20)));
+    }
+    let is_dry_run = flags.contains(&"--dry-run");
+    (body["overwrite"], body["dry_run"]) = (flags.contains(&"--overwrite").into(), is_dry_run.into());
+    (body["filename"], body["content_base64"]) = (file.into(), BASE64_STANDARD.encode(bytes).into());
+    call.api.set_change_timeout(IMPORT_TIMEOUT);
+    let done: ImportedUsers = call.api.send(Method::POST, "/api/v4/auth_import", Some(body))?;
+    let ImportedUsers { added, overwritten, kept, notes, .. } = &done;
+    let verb = if is_dry_run { "Would import" } else { "Imported" };
+    let notes: String = notes.iter().flat_map(|note| [note, "\n"]).collect();
+    call.print(
+        &done,
+        format!("{notes}{verb} {added} new users; {overwritten} overwritten, {kept} left as they were.\n"),
+    )
+}
+
+/// Imports users and ACL rules from a file of 4.4's `emqx_ctl data export`.
+fn import_export(call: &mut CommandCall<'_>, bytes: &[u8]) -> Outcome {
+    let file = call.arg(0);
+    let error = |reason: String| unreadable(&file, &reason);
+    let text = text_file::decode(bytes, None).map_err(error)?;
     let data = ImportedData::from_export(&text).map_err(|why| error(why.to_string()))?;
     if !data.invalid.is_empty() {
         return Err(error(format!("these entries are not valid: {}", data.invalid.join(", "))));

@@ -1,89 +1,34 @@
-//! Password hashes stored in external back ends, as the setting `auth.NAME.password_hash` of EMQ X 4.4 describes them.
+//! Password hashes stored in external back ends, as their setting `password_hash` describes them.
 
 use std::sync::LazyLock;
 
-use bcrypt::HashParts;
+use config::{HashScheme, SaltPosition};
 use connectors::Fault;
 use tokio::sync::Semaphore;
 
-use crate::passwords::{LegacyHash, PASSWORD_BYTES_MAX, constant_time_eq, hex};
+use crate::passwords::{PASSWORD_BYTES_MAX, scheme};
 
-/// Maximum accepted cost of a bcrypt hash. Each increment doubles the time; a cost of 15 takes some seconds.
-const BCRYPT_COST_MAX: u32 = 15;
 /// Characters of the version, the cost and the salt at the beginning of a bcrypt hash.
 const BCRYPT_SALT_CHARS: usize = 29;
-/// Longest accepted key of pbkdf2, in bytes.
-const KEY_BYTES_MAX: usize = 1_024;
 
 /// Limits the number of slow hashes that are computed concurrently. Half of the cores stay free for the shards.
 static SLOW: LazyLock<Semaphore> =
     LazyLock::new(|| Semaphore::new(std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2))));
 
-/// The password hashing scheme that a back end uses.
+/// The password hashing scheme of a plugin, which is as strict about the answer as EMQ X 4.4.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum PasswordHash {
-    Digest(LegacyHash, SaltPosition),
-    /// A bcrypt hash, which contains its salt. If `has_salt`, the back end also returns the salt in a separate column.
-    Bcrypt {
-        has_salt: bool,
-    },
-    Pbkdf2 {
-        mac: Mac,
-        rounds: u32,
-        key_bytes: usize,
-    },
-}
-
-/// Position of the salt in the text that is hashed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SaltPosition {
-    None,
-    Before,
-    After,
-}
-
-/// Hash function in the message authentication code of pbkdf2.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mac {
-    Md4,
-    Md5,
-    Ripemd160,
-    Sha,
-    Sha224,
-    Sha256,
-    Sha384,
-    Sha512,
-}
+pub(crate) struct PasswordHash(HashScheme);
 
 impl PasswordHash {
-    /// Parses a `password_hash` setting of EMQ X 4.4, such as `sha256` or `salt,md5`.
+    /// Parses a `password_hash` setting, such as `sha256` or `salt,md5`.
     ///
     /// # Errors
     /// A message for the operator, which the caller puts after the name of the setting.
     pub fn parse(setting: &str) -> Result<PasswordHash, String> {
-        let words: Vec<&str> = setting.split(',').map(str::trim).collect();
-        let digest = |word: &str, salt| LegacyHash::parse(word).map(|hash| PasswordHash::Digest(hash, salt));
-        let parsed = match *words {
-            ["bcrypt"] => Some(PasswordHash::Bcrypt { has_salt: false }),
-            ["salt", "bcrypt"] | ["bcrypt", "salt"] => Some(PasswordHash::Bcrypt { has_salt: true }),
-            ["pbkdf2", mac, rounds, bytes] => parse_pbkdf2(mac, rounds, bytes),
-            [word] => digest(word, SaltPosition::None),
-            ["salt", word] => digest(word, SaltPosition::Before),
-            [word, "salt"] => digest(word, SaltPosition::After),
-            _ => None,
-        };
-        parsed.ok_or_else(|| {
-            format!(
-                "{setting} is no password hash; use plain, md5, sha, sha256, sha512 or bcrypt, each also with a salt \
-                 (salt,sha256 or sha256,salt), or pbkdf2,MAC,ROUNDS,BYTES such as pbkdf2,sha256,1000,20"
-            )
-        })
+        HashScheme::parse(setting).map(PasswordHash)
     }
 
-    /// Returns whether a stored hash was made from this password. A missing password never matches.
-    ///
-    /// bcrypt and pbkdf2 are slow on purpose, so they run on other threads, using at most half of the cores. Needs a tokio
-    /// runtime.
+    /// Returns whether a stored hash was made from this password, like [`matches_scheme`]. A missing password never matches.
     ///
     /// # Errors
     /// The setting needs a salt that the system has not sent, or the hash takes too long to compute.
@@ -92,7 +37,7 @@ impl PasswordHash {
             return Ok(false);
         };
         let needs_salt =
-            !matches!(self, PasswordHash::Digest(_, SaltPosition::None) | PasswordHash::Bcrypt { has_salt: false });
+            !matches!(self.0, HashScheme::Digest(_, SaltPosition::None) | HashScheme::Bcrypt { has_salt: false, .. });
         let salt = match salt {
             // An unexpected salt means that the query and the setting do not match. EMQ X 4.4 refuses such clients too.
             Some(_) if !needs_salt => return Ok(false),
@@ -101,81 +46,43 @@ impl PasswordHash {
             }
             salt => salt.unwrap_or_default(),
         };
-        match self {
-            PasswordHash::Digest(hash, position) => {
-                let digest = match position {
-                    SaltPosition::None => hash.digest(password),
-                    SaltPosition::Before => hash.digest(&[salt, password].concat()),
-                    SaltPosition::After => hash.digest(&[password, salt].concat()),
-                };
-                Ok(constant_time_eq(&digest, stored))
+        let is_well_formed = match self.0 {
+            HashScheme::Bcrypt { has_salt, .. } => {
+                !has_salt || (salt.len() == BCRYPT_SALT_CHARS && stored.starts_with(salt))
             }
-            PasswordHash::Bcrypt { has_salt } => {
-                let has_its_salt = salt.len() == BCRYPT_SALT_CHARS && stored.starts_with(salt);
-                let stored = str::from_utf8(stored).unwrap_or_default();
-                let Some(parts) = stored.parse::<HashParts>().ok().filter(|_| has_its_salt || !has_salt) else {
-                    return Ok(false);
-                };
-                if parts.get_cost() > BCRYPT_COST_MAX {
-                    return Err(Fault::BadAnswer(format!(
-                        "a bcrypt hash has the cost {}; at most {BCRYPT_COST_MAX} is accepted",
-                        parts.get_cost()
-                    )));
-                }
-                let (stored, password) = (stored.to_owned(), password.to_owned());
-                compute_slow_hash(move || bcrypt::verify(password, &stored).unwrap_or(false)).await
-            }
-            PasswordHash::Pbkdf2 { mac, rounds, key_bytes } => {
-                if stored.len() != 2 * key_bytes {
-                    return Ok(false);
-                }
-                let (stored, salt, password) = (stored.to_owned(), salt.to_owned(), password.to_owned());
-                compute_slow_hash(move || {
-                    let mut key = vec![0; key_bytes];
-                    mac.derive(&password, &salt, rounds, &mut key);
-                    constant_time_eq(hex(&key).as_bytes(), &stored)
-                })
-                .await
-            }
-        }
-    }
-}
-
-fn parse_pbkdf2(mac: &str, rounds: &str, bytes: &str) -> Option<PasswordHash> {
-    let mac = match mac {
-        "md4" => Mac::Md4,
-        "md5" => Mac::Md5,
-        "ripemd160" => Mac::Ripemd160,
-        "sha" => Mac::Sha,
-        "sha224" => Mac::Sha224,
-        "sha256" => Mac::Sha256,
-        "sha384" => Mac::Sha384,
-        "sha512" => Mac::Sha512,
-        _ => return None,
-    };
-    let rounds = rounds.parse().ok().filter(|rounds| *rounds > 0)?;
-    let key_bytes = bytes.parse().ok().filter(|bytes| (1..=KEY_BYTES_MAX).contains(bytes))?;
-    Some(PasswordHash::Pbkdf2 { mac, rounds, key_bytes })
-}
-
-impl Mac {
-    fn derive(self, password: &[u8], salt: &[u8], rounds: u32, key: &mut [u8]) {
-        let derive = match self {
-            Mac::Md4 => pbkdf2::pbkdf2_hmac::<md4::Md4>,
-            Mac::Md5 => pbkdf2::pbkdf2_hmac::<md5::Md5>,
-            Mac::Ripemd160 => pbkdf2::pbkdf2_hmac::<ripemd::Ripemd160>,
-            Mac::Sha => pbkdf2::pbkdf2_hmac::<sha1::Sha1>,
-            Mac::Sha224 => pbkdf2::pbkdf2_hmac::<sha2::Sha224>,
-            Mac::Sha256 => pbkdf2::pbkdf2_hmac::<sha2::Sha256>,
-            Mac::Sha384 => pbkdf2::pbkdf2_hmac::<sha2::Sha384>,
-            Mac::Sha512 => pbkdf2::pbkdf2_hmac::<sha2::Sha512>,
+            HashScheme::Digest(config::DigestAlgorithm::Plain, _) => true,
+            _ => !stored.iter().any(u8::is_ascii_uppercase),
         };
-        derive(password, salt, rounds, key);
+        Ok(is_well_formed && matches_scheme(self.0, stored, salt, password).await?)
     }
+}
+
+/// Returns whether a stored hash was made from this password. A salt that the scheme does not need is ignored.
+///
+/// bcrypt and pbkdf2 are slow on purpose, so they run on other threads, using at most half of the cores. Needs a tokio runtime.
+///
+/// # Errors
+/// The hash takes too long to compute.
+pub(crate) async fn matches_scheme(
+    hash: HashScheme,
+    stored: &[u8],
+    salt: &[u8],
+    password: &[u8],
+) -> Result<bool, Fault> {
+    if password.len() > PASSWORD_BYTES_MAX {
+        return Ok(false);
+    }
+    let matches = if scheme::is_slow(hash) {
+        let [stored, salt, password] = [stored, salt, password].map(<[u8]>::to_vec);
+        compute_slow_hash(move || scheme::matches(hash, &stored, &salt, &password)).await?
+    } else {
+        scheme::matches(hash, stored, salt, password)
+    };
+    matches.map_err(Fault::BadAnswer)
 }
 
 /// Computes a slow hash on a blocking thread, once the concurrency limit allows it.
-async fn compute_slow_hash(compute: impl FnOnce() -> bool + Send + 'static) -> Result<bool, Fault> {
+async fn compute_slow_hash<T: Send + 'static>(compute: impl FnOnce() -> T + Send + 'static) -> Result<T, Fault> {
     let failed = || Fault::BadAnswer("a password hash could not be computed".into());
     let turn = SLOW.acquire().await.map_err(|_| failed())?;
     let work = move || {

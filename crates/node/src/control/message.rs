@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use auth::Kind;
 use broker::routing::routes::Destination;
 use cluster::bus::handshake::Peer;
 use cluster::{Cause, ClusterId, Command, DialId, Digest, IncomingRequest, LinkId, NodeId, NodeName, Outcome};
@@ -179,8 +178,10 @@ pub enum RecordCommand {
     /// Writes retained messages in the whole cluster. Once the accepted messages are on disk, replies with the topics of the
     /// messages that the retainer has refused.
     WriteRetained { messages: Vec<Message>, reply: Reply<Vec<String>> },
-    /// Creates a user from the configuration unless the cluster has a user of that name. Replies `true` if it was created.
-    CreateUser { kind: Kind, name: String, record: Vec<u8>, reply: Reply<bool> },
+    /// Writes or removes records so that any write of an operator wins, also one that has not arrived yet.
+    WriteLowPriority { records: Vec<RecordWrite>, reply: Reply<()> },
+    /// Like [`RecordCommand::WriteLowPriority`], but skips the records that exist. Replies with the number of the others.
+    Create { records: Vec<(Vec<u8>, Vec<u8>)>, reply: Reply<usize> },
 }
 
 /// A command about the alarms of this node.

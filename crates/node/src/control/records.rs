@@ -46,12 +46,23 @@ impl Control {
                 let topics = refused.iter().map(|message| message.view().topic.to_owned()).collect();
                 self.fx.data.disk.when_written(Box::new(move || send_reply(reply, topics)));
             }
-            RecordCommand::CreateUser { kind, name, record, reply } => {
-                let is_new = self.fx.data.access.lists().read().user(kind, &name).is_none();
-                if is_new {
-                    self.write_access_low_priority(&auth::User::key(kind, &name), Some(&record));
+            RecordCommand::WriteLowPriority { records, reply } => {
+                for (key, value) in records {
+                    self.write_access_low_priority(&key, value.as_deref());
                 }
-                send_reply(reply, is_new);
+                send_reply(reply, ());
+            }
+            RecordCommand::Create { records, reply } => {
+                let mut created = 0;
+                for (key, value) in records {
+                    let mut exists = false;
+                    cluster::Records::read(&self.fx.data.access, &key, &mut |_, known| exists = known.is_some());
+                    if !exists {
+                        self.write_access_low_priority(&key, Some(&value));
+                        created += 1;
+                    }
+                }
+                send_reply(reply, created);
             }
         }
     }
@@ -64,7 +75,7 @@ impl Control {
         }
     }
 
-    /// Writes a record of `auth`, or removes it (`None`), with the lowest timestamp that replaces the current record, so that
+    /// Writes a record, or removes it (`None`), with the lowest timestamp that replaces the current record, so that
     /// any later write of another node wins.
     fn write_access_low_priority(&mut self, key: &[u8], value: Option<&[u8]>) {
         let stamp = self.fx.data.access.write_low_priority(key, value);

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use auth::{AccessControl, Kind};
+use auth::AccessControl;
 use broker::replica::DelayedCopyQuery;
 use mqtt::Message;
 use platform::Clock;
@@ -103,7 +103,7 @@ async fn remove_when_confirmed(receipt: PublishReceipt, node: &Node, keys: Vec<K
 /// True if the message's publisher has been banned in the meantime. Such messages are dropped, as in EMQ X 4.4.
 fn is_publisher_banned(access_control: &AccessControl, message: &Message) -> bool {
     let publisher = std::str::from_utf8(message.view().publisher_id());
-    publisher.is_ok_and(|id| access_control.lists().is_banned_as(Kind::ClientId, id, Clock::epoch().0 / 1_000))
+    publisher.is_ok_and(|id| access_control.lists().is_client_id_banned(id, Clock::epoch().0 / 1_000))
 }
 
 /// Publishes a batch of due messages. Returns `None` if the node is busy or is stopping.

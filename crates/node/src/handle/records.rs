@@ -3,7 +3,6 @@
 use std::ops::Bound;
 use std::sync::{Arc, LazyLock};
 
-use auth::Kind;
 use tokio::sync::{Notify, oneshot};
 
 use super::Node;
@@ -77,8 +76,13 @@ impl Node {
         self.control.ask(RecordCommand::Snapshot)
     }
 
-    /// Creates a user of the configuration, unless the cluster has one of that name. Returns true if it was created.
-    pub async fn create_user(&self, kind: Kind, name: String, record: Vec<u8>) -> bool {
-        self.ask_control(|reply| RecordCommand::CreateUser { kind, name, record, reply }).await
+    /// Writes records of the configuration. Any write of an operator wins, also one that this node has not heard of yet.
+    pub async fn write_records_low_priority(&self, records: Vec<RecordWrite>) {
+        self.ask_control(|reply| RecordCommand::WriteLowPriority { records, reply }).await
+    }
+
+    /// Like [`Node::write_records_low_priority`], but skips the records that exist. Returns the number of the others.
+    pub async fn create_records(&self, records: Vec<(Vec<u8>, Vec<u8>)>) -> usize {
+        self.ask_control(|reply| RecordCommand::Create { records, reply }).await
     }
 }

@@ -24,14 +24,14 @@ impl VerifiedPasswordCache {
         VerifiedPasswordCache { key: platform::random::bytes(), generations: Mutex::default() }
     }
 
-    /// Returns whether the password matches any of the hashes. Only correct passwords are cached, so wrong ones stay slow.
-    pub fn matches_any_hash(&self, hashes: &[String], password: &[u8]) -> bool {
-        let is_known = |hash: &&String| {
+    /// Returns the index of a hash that the password matches. Only correct passwords are cached, so wrong ones stay slow.
+    pub fn matching_hash(&self, hashes: &[String], password: &[u8]) -> Option<usize> {
+        let is_known = |hash: &String| {
             let entry = self.cache_key(hash, password);
             self.generations.lock().iter().any(|generation| generation.contains(&entry))
         };
-        let matching = hashes.iter().find(is_known).or_else(|| hashes.iter().find(|hash| verify(hash, password)));
-        matching.inspect(|hash| self.remember(self.cache_key(hash, password))).is_some()
+        let matching = hashes.iter().position(is_known).or_else(|| hashes.iter().position(|it| verify(it, password)));
+        matching.inspect(|index| self.remember(self.cache_key(&hashes[*index], password)))
     }
 
     fn remember(&self, entry: [u8; 16]) {
@@ -58,16 +58,16 @@ mod tests {
     fn a_remembered_password_counts_for_its_hash_alone() {
         let (verified, [old, new]) =
             (VerifiedPasswordCache::new(), [b"old", b"new"].map(|it| [hash(it).expect("short")]));
-        assert!(verified.matches_any_hash(&old, b"old"));
-        assert!(!verified.matches_any_hash(&old, b"new") && !verified.matches_any_hash(&new, b"old"));
+        assert!(verified.matching_hash(&old, b"old").is_some());
+        assert!(verified.matching_hash(&old, b"new").is_none() && verified.matching_hash(&new, b"old").is_none());
         assert_eq!(verified.generations.lock()[0].len(), 1, "wrong passwords take no room");
     }
 
     #[test]
     fn a_remembered_password_is_not_hashed_again() {
         let (verified, unreadable) = (VerifiedPasswordCache::new(), ["no hash".to_owned()]);
-        assert!(!verified.matches_any_hash(&unreadable, b"secret"));
+        assert!(verified.matching_hash(&unreadable, b"secret").is_none());
         verified.remember(verified.cache_key(&unreadable[0], b"secret"));
-        assert!(verified.matches_any_hash(&unreadable, b"secret"));
+        assert!(verified.matching_hash(&unreadable, b"secret").is_some());
     }
 }

@@ -1,6 +1,6 @@
 //! Executes the commands that other threads of this node send to a shard.
 
-use auth::Kind;
+use auth::{BanTarget, Kind};
 use broker::ConnId;
 use broker::replica::Replica;
 use mqtt::{Message, Now};
@@ -56,6 +56,9 @@ impl Worker {
             ShardCommand::Publish(message) => shard.publish_local(&message.view(), fx),
             ShardCommand::PublishAll { messages, admission, reply } => {
                 self.begin_batch_review(messages, admission, reply)
+            }
+            ShardCommand::HaveSubscribers(all, reply) => {
+                send_reply(reply, all.iter().map(|message| shard.has_subscribers(message.view().topic, fx)).collect());
             }
             ShardCommand::BatchReviewed(result) => self.resume_batch_review(*result),
             ShardCommand::Reviewed(result) => {
@@ -152,11 +155,11 @@ impl Worker {
                 ended.extend(replica.into_iter().flat_map(|replica| replica.end_offline_sessions(&ids)));
                 send_reply(reply, ended);
             }
-            ClientCommand::Subscribe { client, filter, qos, reply } => {
-                let is_done = shard.subscribe_for_client(&client, &filter, qos, fx);
+            ClientCommand::Subscribe { client, filter, options, reply } => {
+                let is_done = shard.subscribe_for_client(&client, &filter, options, fx);
                 send_reply(
                     reply,
-                    is_done || replica.is_some_and(|replica| replica.subscribe_for(&client, &filter, qos)),
+                    is_done || replica.is_some_and(|replica| replica.subscribe_for(&client, &filter, options)),
                 );
             }
             ClientCommand::Unsubscribe { client, filter, reply } => {
@@ -172,9 +175,12 @@ impl Worker {
             }
             ClientCommand::Ban { kind, who } => {
                 let client_id = (kind == Kind::ClientId).then_some(&*who);
-                shard.disconnect_banned_clients(client_id, |client| ban_matches_client(kind, &who, client), now, fx);
+                let Ok(target) = BanTarget::parse(kind, &who) else { return };
+                let is_banned =
+                    |it: &broker::ClientIdentity<'_>| target.matches(it.client_id, it.username, it.peer.ip());
+                shard.disconnect_banned_clients(client_id, is_banned, now, fx);
                 if let Some(replica) = replica {
-                    replica.end_banned_sessions(client_id, |client| ban_matches_client(kind, &who, client));
+                    replica.end_banned_sessions(client_id, is_banned);
                 }
             }
             ClientCommand::Evict { client, reply } => {
@@ -235,15 +241,5 @@ impl Worker {
         let (reply, logged) = has_capacity.then(oneshot::channel)?;
         self.publish_with_receipt(messages, admission, reply);
         Some(logged)
-    }
-}
-
-/// Returns whether a ban of that kind and name matches a client.
-fn ban_matches_client(kind: Kind, who: &str, client: &broker::ClientIdentity<'_>) -> bool {
-    match kind {
-        Kind::ClientId => client.client_id == who,
-        Kind::Username => client.username == Some(who),
-        Kind::PeerHost => client.peer.ip().to_canonical().to_string() == who,
-        Kind::All => false,
     }
 }

@@ -1,0 +1,122 @@
+//! Changes of the built-in ACL rules.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use auth::{AclEntry, AclRule, Kind, is_valid_name};
+use config::{Settings, SourcePurpose};
+use node::Node;
+use platform::Clock;
+use serde_json::json;
+use tokio::sync::Mutex;
+
+use super::records;
+use crate::rest::refusal::{Code, Refusal, Result, run_blocking};
+
+/// Maximum number of rules in a list, unless a named source sets `max_rules`.
+const RULES_MAX: usize = 1_000;
+/// Maximum size of the topics of a list, which is one record.
+const LIST_BYTES_MAX: usize = 1 << 20;
+
+/// Locked during a change, because its writes depend on the rules that exist.
+static TURN: Mutex<()> = Mutex::const_new(());
+
+/// The treatment of a name that has rules already.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum IfExists {
+    Replace,
+    Refuse,
+}
+
+/// Refuses a text that is neither a topic filter nor `eq ` and one.
+pub fn check_topic(topic: &str) -> Result<()> {
+    let filter = topic.strip_prefix("eq ").unwrap_or(topic);
+    if filter.contains('\0') || mqtt::topic::ParsedFilter::parse(filter, None).is_none() {
+        return Err(Refusal::new(Code::BadTopic, "bad_topic", format!("{topic} is no topic filter")));
+    }
+    Ok(())
+}
+
+fn check_list(settings: &Settings, kind: Kind, name: &str, rules: &[AclRule]) -> Result<()> {
+    if kind != Kind::All && !is_valid_name(name) {
+        return Err(Refusal::bad_parameter("a name of 1 to 65535 bytes without NUL is needed"));
+    }
+    let whose = if kind == Kind::All { "all clients".to_owned() } else { format!("the {} {name}", kind.as_str()) };
+    let refusal = |why: String| Refusal::bad_parameter(format!("the list of {whose}: {why}"));
+    let most = settings.back_ends.built_in(SourcePurpose::Acl).next().map_or(RULES_MAX, |(_, it)| it.max_rules);
+    if rules.len() > most || rules.iter().map(|rule| rule.topic.len()).sum::<usize>() > LIST_BYTES_MAX {
+        return Err(refusal(format!("it exceeds the limit of {most} rules or {} MB", LIST_BYTES_MAX >> 20)));
+    }
+    for (number, rule) in (1..).zip(rules) {
+        check_topic(&rule.topic).map_err(|why| refusal(format!("rule {number}: {}", why.message)))?;
+    }
+    Ok(())
+}
+
+/// Replaces all rules of some names. Nothing is written unless all lists are valid.
+pub async fn replace(
+    node: &Arc<Node>,
+    kind: Kind,
+    lists: BTreeMap<String, Vec<AclRule>>,
+    if_exists: IfExists,
+) -> Result<()> {
+    let (_turn, reader) = (TURN.lock().await, node.clone());
+    let writes = run_blocking(move || {
+        let (settings, mut writes) = (reader.settings(), Vec::new());
+        for (name, rules) in lists {
+            check_list(&settings, kind, &name, &rules)?;
+            let known = reader.access_control().lists();
+            if if_exists == IfExists::Refuse && known.acl_rules(kind, &name).is_some() {
+                let message = format!("the {} {name} has rules already", kind.as_str());
+                return Err(Refusal::new(Code::BadParameter, "existed", message));
+            }
+            writes.extend(known.replacement_of_acl(kind, &name, rules, Clock::epoch().0));
+        }
+        Ok(writes)
+    });
+    records::write_many(node, writes.await??).await
+}
+
+/// Puts a rule before all others of a name.
+pub async fn add_in_front(node: &Node, kind: Kind, name: &str, rule: AclRule) -> Result<()> {
+    let _turn = TURN.lock().await;
+    let created_at = node.access_control().lists().next_acl_time(kind, name, Clock::epoch().0);
+    let records = rule.action.single_actions().iter().map(|action| {
+        let (topic, only) = (rule.topic.clone(), rule.only.clone());
+        let record = AclEntry { topic, action: *action, allow: rule.allow, only, created_at };
+        (record.key(kind, name), Some(json!(record)))
+    });
+    records::write(node, records.collect()).await
+}
+
+/// Removes the rules of a name for one topic. Returns `false` if there is none.
+pub async fn delete_topic(node: &Arc<Node>, kind: Kind, name: &str, topic: &str) -> Result<bool> {
+    let _turn = TURN.lock().await;
+    let writes = node.access_control().lists().removal_of_acl_topic(kind, name, topic);
+    let exists = !writes.is_empty();
+    records::write_many(node, writes).await.map(|()| exists)
+}
+
+/// Removes all rules of a name. Returns `false` if it has none.
+pub async fn delete(node: &Arc<Node>, kind: Kind, name: &str) -> Result<bool> {
+    let _turn = TURN.lock().await;
+    if node.access_control().lists().acl_rules(kind, name).is_none() {
+        return Ok(false);
+    }
+    let writes = node.access_control().lists().removal_of_acl(kind, name);
+    records::write_many(node, writes).await.map(|()| true)
+}
+
+/// Removes the rules of all names.
+pub async fn delete_all(node: &Arc<Node>) -> Result<()> {
+    let (_turn, reader) = (TURN.lock().await, node.clone());
+    let writes = run_blocking(move || {
+        let (access, mut writes) = (reader.access_control(), Vec::new());
+        for kind in [Kind::All, Kind::Username, Kind::ClientId] {
+            let names: Vec<String> = access.lists().acl_holders(kind).into_iter().map(str::to_owned).collect();
+            writes.extend(names.iter().flat_map(|name| access.lists().removal_of_acl(kind, name)));
+        }
+        writes
+    });
+    records::write_many(node, writes.await?).await
+}

@@ -1,0 +1,183 @@
+//! Imports the users of a CSV or JSON file. No user is written before the whole file is read and all passwords are hashed.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::thread;
+
+use auth::user_file::{self, Format, RowSecret, SecretColumn, UserRow};
+use auth::{FileError, ScramKeys, User, passwords};
+use config::{BuiltInSource, HashScheme, UserHash};
+use node::Node;
+use platform::{Clock, background};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
+
+use super::records;
+use super::users::UserStore;
+use crate::rest::refusal::{Refusal, Result, run_blocking};
+
+/// Maximum number of threads that hash passwords. Each needs 19 MB for argon2id.
+const THREADS_MAX: usize = 8;
+
+/// Locked during an import, so that only one at a time takes memory and processors.
+static TURN: Mutex<()> = Mutex::const_new(());
+
+#[derive(Debug, Clone, Copy)]
+pub struct ImportOptions {
+    pub column: SecretColumn,
+    /// The scheme of the file's hashes. `None`: that of the store's new passwords.
+    pub hash: Option<UserHash>,
+    /// True if a row replaces the user of its name, and an earlier row of that name.
+    pub overwrite: bool,
+    /// True if the file is only checked.
+    pub is_dry_run: bool,
+}
+
+/// `POST /auth_import`: the numbers of rows.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ImportedUsers {
+    pub total: usize,
+    pub added: usize,
+    pub overwritten: usize,
+    /// Rows that have changed nothing, as their user exists.
+    pub kept: usize,
+    /// Remarks about the file.
+    pub notes: Vec<String>,
+}
+
+/// The key and value of a user's record.
+type Record = (Vec<u8>, Vec<u8>);
+
+/// Imports a file. `file` is its name in messages.
+pub async fn import(
+    node: &Arc<Node>,
+    store: UserStore,
+    file: &str,
+    bytes: Vec<u8>,
+    options: ImportOptions,
+) -> Result<ImportedUsers> {
+    let _turn = TURN.lock().await;
+    let (records, report) = prepare(node, store, file, bytes, options).await?;
+    if report.total == 0 {
+        return Err(Refusal::bad_parameter(FileError::of_file("it has no user").in_file(file)));
+    }
+    records::write_many(node, records.into_iter().map(|(key, value)| (key, Some(value))).collect()).await?;
+    Ok(report)
+}
+
+/// Creates the users of a source's bootstrap file that do not exist. A mistake is logged: it can only keep clients out.
+pub async fn bootstrap(node: &Arc<Node>, source: &BuiltInSource) {
+    let Some(path) = source.bootstrap_file.clone() else { return };
+    let file = path.display().to_string();
+    let column = match source.bootstrap_has_hashes {
+        None => SecretColumn::Any,
+        Some(false) => SecretColumn::Password,
+        Some(true) => SecretColumn::Hash,
+    };
+    let options = ImportOptions { column, hash: None, overwrite: false, is_dry_run: false };
+    let created = async {
+        let bytes = run_blocking(move || user_file::load(&path)).await?;
+        let Some(bytes) = bytes.map_err(|error| Refusal::bad_parameter(error.in_file(&file)))? else { return Ok(None) };
+        let (records, report) = prepare(node, UserStore::of_source(source), &file, bytes, options).await?;
+        report.notes.iter().for_each(|note| tracing::warn!(file, note, "a remark about a bootstrap file"));
+        Ok::<_, Refusal>(Some(records::create(node, records).await))
+    };
+    match created.await {
+        Ok(Some(created)) => tracing::info!(file, created, "read the users of a bootstrap file"),
+        Ok(None) => tracing::info!(file, "a bootstrap file of users does not exist"),
+        Err(why) => tracing::error!(why = why.message, "no user of a bootstrap file is created"),
+    }
+}
+
+/// Returns the records to write. The hashing ends early if this future is dropped, so it cannot delay a stop.
+async fn prepare(
+    node: &Arc<Node>,
+    store: UserStore,
+    file: &str,
+    bytes: Vec<u8>,
+    options: ImportOptions,
+) -> Result<(Vec<Record>, ImportedUsers)> {
+    let (node, caller) = (node.clone(), Arc::new(()));
+    let is_wanted = Arc::downgrade(&caller);
+    let prepared = run_blocking(move || {
+        let format = Format { kind: store.kind, column: options.column, hash: options.hash.unwrap_or(store.hash) };
+        let read = user_file::read(&bytes, format)?;
+        let mut report = ImportedUsers { total: read.users.len(), notes: read.notes, ..ImportedUsers::default() };
+        let rows = select_rows(read.users, |name| store.find(&node, name), options, &mut report);
+        let rows = if options.is_dry_run { &[] } else { &rows[..] };
+        Ok((hash_rows(&store, rows, &is_wanted)?, report))
+    });
+    prepared.await?.map_err(|error: FileError| Refusal::bad_parameter(error.in_file(file)))
+}
+
+/// A row to write, and whether its user may log in by SCRAM so far.
+type Selected = (UserRow, bool);
+
+/// Returns the rows that change something, and counts all rows.
+fn select_rows(
+    rows: Vec<UserRow>,
+    find: impl Fn(&str) -> Option<User>,
+    options: ImportOptions,
+    report: &mut ImportedUsers,
+) -> Vec<Selected> {
+    let (mut selected, mut repetition) = (BTreeMap::<String, Selected>::new(), None);
+    for row in rows {
+        let (known, earlier) = (find(&row.name), selected.get(&row.name).map(|(earlier, _)| earlier.line));
+        repetition = repetition.or(earlier.zip(Some(row.line)));
+        let is_same = |user: &User| {
+            user.is_superuser == row.is_superuser && matches!(&row.secret, RowSecret::Hash(hash) if *hash == user.hash)
+        };
+        if known.is_none() && earlier.is_none() {
+            report.added += 1;
+        } else if options.overwrite && (earlier.is_some() || !known.as_ref().is_some_and(is_same)) {
+            report.overwritten += 1;
+        } else {
+            report.kept += 1;
+            continue;
+        }
+        selected.insert(row.name.clone(), (row, known.is_some_and(|user| user.scram.is_some())));
+    }
+    if let Some((first, second)) = repetition {
+        let which = if options.overwrite { "last" } else { "first" };
+        report.notes.push(format!("Line {second} repeats the name of line {first}. The {which} row of a name counts."));
+    }
+    selected.into_values().collect()
+}
+
+fn hash_rows(
+    store: &UserStore,
+    rows: &[Selected],
+    is_wanted: &Weak<()>,
+) -> std::result::Result<Vec<Record>, FileError> {
+    let now = Clock::epoch().0;
+    let record = |(row, has_scram): &Selected| {
+        let user = (is_wanted.strong_count() > 0).then(|| to_user(row, *has_scram, store.hash, now)).flatten();
+        let value = user.and_then(|user| serde_json::to_vec(&user).ok());
+        Ok((store.key(&row.name), value.ok_or_else(|| FileError::at(row.line, "the password cannot be hashed"))?))
+    };
+    if matches!(store.hash, UserHash::Sha256 | UserHash::Scheme(HashScheme::Digest(..))) {
+        return rows.iter().map(record).collect();
+    }
+    let threads = thread::available_parallelism().map_or(1, |cores| cores.get().min(THREADS_MAX));
+    let hash_part = |part: &[Selected]| {
+        background::lower_thread_priority();
+        part.iter().map(record).collect::<Vec<_>>()
+    };
+    thread::scope(|scope| {
+        let parts = rows.chunks(rows.len().div_ceil(threads).max(1));
+        let workers: Vec<_> = parts.map(|part| scope.spawn(move || hash_part(part))).collect();
+        workers.into_iter().flat_map(|worker| worker.join().expect("hashing does not panic")).collect()
+    })
+}
+
+fn to_user(row: &UserRow, has_scram: bool, algorithm: UserHash, now: u64) -> Option<User> {
+    let (hash, scram) = match &row.secret {
+        RowSecret::Hash(hash) => (hash.clone(), None),
+        RowSecret::Password(password) => (
+            passwords::hash_with(algorithm, password)?,
+            has_scram.then(|| ScramKeys::from_password(password)).flatten(),
+        ),
+    };
+    Some(User { scram, is_superuser: row.is_superuser, ..User::new(hash, now) })
+}

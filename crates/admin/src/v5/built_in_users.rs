@@ -1,0 +1,128 @@
+//! The users of the built-in database: those of the global chain, of a listener's chain and of a gateway's.
+
+use auth::User;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{Error, Reply, Request, Result, Route, route_table};
+use crate::access::user_import::{self, ImportOptions};
+use crate::access::users::{Secret, UserStore};
+use crate::api::user_import::parse_column;
+use crate::state::Admin;
+
+pub(super) const ROUTES: &[Route] = route_table! {
+    GET "authentication/{id}/users" Viewer list, "Lists the built-in users. Filters: like_user_id, is_superuser.";
+    POST "authentication/{id}/users" Administrator add, "Adds a built-in user.";
+    GET "authentication/{id}/users/{user_id}" Viewer one, "Returns a built-in user.";
+    PUT "authentication/{id}/users/{user_id}" Administrator update, "Changes a built-in user.";
+    DELETE "authentication/{id}/users/{user_id}" Administrator delete, "Removes a built-in user.";
+    POST "authentication/{id}/import_users" Administrator import, "Imports users from a JSON list, or from an uploaded CSV or JSON file.";
+    GET "listeners/{listener}/authentication/{id}/users" Viewer list, "Lists the users of a listener.";
+    POST "listeners/{listener}/authentication/{id}/users" Administrator add, "Adds a user of a listener.";
+    GET "listeners/{listener}/authentication/{id}/users/{user_id}" Viewer one, "Returns a user of a listener.";
+    PUT "listeners/{listener}/authentication/{id}/users/{user_id}" Administrator update, "Changes a user of a listener.";
+    DELETE "listeners/{listener}/authentication/{id}/users/{user_id}" Administrator delete, "Removes a user of a listener.";
+    POST "listeners/{listener}/authentication/{id}/import_users" Administrator import, "Imports users of a listener.";
+    GET "gateways/{gateway}/authentication/users" Viewer list, "Lists the users of a gateway.";
+    POST "gateways/{gateway}/authentication/users" Administrator add, "Adds a user of a gateway.";
+    GET "gateways/{gateway}/authentication/users/{user_id}" Viewer one, "Returns a user of a gateway.";
+    PUT "gateways/{gateway}/authentication/users/{user_id}" Administrator update, "Changes a user of a gateway.";
+    DELETE "gateways/{gateway}/authentication/users/{user_id}" Administrator delete, "Removes a user of a gateway.";
+    POST "gateways/{gateway}/authentication/import_users" Administrator import, "Imports users of a gateway.";
+};
+
+/// The id of the only authenticator that has users.
+const BUILT_IN: &str = "password_based:built_in_database";
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewUser {
+    user_id: String,
+    password: String,
+    is_superuser: Option<bool>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ChangedUser {
+    password: String,
+    is_superuser: Option<bool>,
+}
+
+/// Returns the users of the authenticator that the path names.
+fn store_of(admin: &Admin, request: &Request) -> Result<UserStore> {
+    let (listener, gateway) = (request.optional_path_part("listener"), request.optional_path_part("gateway"));
+    let of_gateway = gateway.as_ref().map(|name| format!("{}:global", name.replace("mqttsn", "mqtt-sn")));
+    let chain = listener.clone().or(of_gateway).unwrap_or_else(|| "mqtt:global".to_owned());
+    let settings = admin.node.settings();
+    let source = emqx5::access::built_in_users(&settings, &chain);
+    let is_built_in = request.optional_path_part("id").is_none_or(|id| id == BUILT_IN);
+    source.filter(|_| is_built_in).map(UserStore::of_source).ok_or_else(|| {
+        let scope = listener.or(gateway).unwrap_or_else(|| "global".to_owned());
+        Error::not_found(format!("Authenticator not found in the '{scope}' scope"))
+    })
+}
+
+fn user_json(name: &str, is_superuser: bool) -> Value {
+    json!({"user_id": name, "is_superuser": is_superuser})
+}
+
+fn no_such_user() -> Error {
+    Error::not_found("User not found")
+}
+
+async fn list(admin: &Admin, request: Request) -> Result<Reply> {
+    let (store, page) = (store_of(admin, &request)?, request.page()?);
+    let (part, is_superuser) = (request.query("like_user_id"), request.query_as::<bool>("is_superuser")?);
+    let matches = |(name, user): &(&str, &User)| {
+        part.is_none_or(|part| name.contains(part)) && is_superuser.is_none_or(|wanted| wanted == user.is_superuser)
+    };
+    let lists = admin.node.access_control().lists();
+    // Version 5 lists the last name first.
+    let users: Vec<_> = lists.users_in(&store.group, store.kind).rev().filter(matches).collect();
+    let listing = page.select_from(users.into_iter()).map(|(name, user)| user_json(name, user.is_superuser));
+    if part.is_some() { Reply::uncounted_page(&listing, page) } else { Reply::page(&listing, page) }
+}
+
+async fn add(admin: &Admin, request: Request) -> Result<Reply> {
+    let NewUser { user_id, password, is_superuser } = request.body()?;
+    let (store, is_superuser) = (store_of(admin, &request)?, is_superuser.unwrap_or(false));
+    if !store.add(&admin.node, &user_id, Secret::Password(password), is_superuser).await? {
+        return Err(Error::conflict("User already exists"));
+    }
+    Reply::created(&user_json(&user_id, is_superuser))
+}
+
+async fn one(admin: &Admin, request: Request) -> Result<Reply> {
+    let name = request.path_part("user_id");
+    let user = store_of(admin, &request)?.find(&admin.node, &name).ok_or_else(no_such_user)?;
+    Reply::ok(&user_json(&name, user.is_superuser))
+}
+
+async fn update(admin: &Admin, request: Request) -> Result<Reply> {
+    let ChangedUser { password, is_superuser } = request.body()?;
+    let (store, name) = (store_of(admin, &request)?, request.path_part("user_id"));
+    let user = store.update(&admin.node, &name, Some(Secret::Password(password)), is_superuser).await?;
+    Reply::ok(&user_json(&name, user.ok_or_else(no_such_user)?.is_superuser))
+}
+
+async fn delete(admin: &Admin, request: Request) -> Result<Reply> {
+    let is_removed = store_of(admin, &request)?.delete(&admin.node, &request.path_part("user_id")).await?;
+    if is_removed { Reply::no_content() } else { Err(no_such_user()) }
+}
+
+async fn import(admin: &Admin, request: Request) -> Result<Reply> {
+    let store = store_of(admin, &request)?;
+    let column = parse_column(request.query("type"))?;
+    let (name, bytes) = if request.is_json() {
+        ("the body".to_owned(), request.bytes().to_vec())
+    } else {
+        request.uploaded_file().map(|upload| (upload.name.to_string(), upload.bytes.to_vec()))?
+    };
+    let options = ImportOptions { column, hash: None, overwrite: true, is_dry_run: false };
+    let done = user_import::import(&admin.node, store, &name, bytes, options).await?;
+    done.notes.iter().for_each(|note| tracing::warn!(file = name, note, "a remark about imported users"));
+    Reply::ok(&json!({
+        "total": done.total, "success": done.added, "override": done.overwritten, "skipped": done.kept, "failed": 0,
+    }))
+}

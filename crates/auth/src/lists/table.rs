@@ -1,0 +1,290 @@
+//! Reads a table with named columns from CSV, as spreadsheets save it, or from a JSON list of objects.
+//!
+//! The cells may be passwords, so no error quotes one.
+
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+use std::io::{ErrorKind, Read};
+use std::path::Path;
+use std::{fmt, fs};
+
+use config::{foreign_file, text_file};
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+/// Maximum size of a file.
+pub const BYTES_MAX: usize = 64 << 20;
+/// Maximum number of rows.
+pub const ROWS_MAX: usize = 1_000_000;
+/// Maximum number of cells in a row; a spreadsheet has no more columns.
+const CELLS_MAX: usize = 16_384;
+/// Number of lines in which the head line is searched. A title may stand above it.
+const HEAD_LINES_MAX: usize = 50;
+const SEPARATORS: [char; 5] = [',', ';', '\t', '|', ' '];
+/// The letters of the bytes 0x80 to 0x9F in Windows-1252. Its other bytes are those of Latin-1.
+const WINDOWS_1252: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
+
+/// The reason why a file cannot be imported.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FileError {
+    /// Number of the line, from 1; `None` if the cause is about the whole file.
+    pub line: Option<usize>,
+    pub cause: String,
+}
+
+impl FileError {
+    pub fn at(line: usize, cause: impl Into<String>) -> FileError {
+        FileError { line: Some(line), cause: cause.into() }
+    }
+
+    pub fn of_file(cause: impl Into<String>) -> FileError {
+        FileError { line: None, cause: cause.into() }
+    }
+
+    /// Returns the message for an operator: file, line and cause.
+    pub fn in_file(&self, file: impl fmt::Display) -> String {
+        match self.line {
+            Some(line) => format!("{file}, line {line}: {}", self.cause),
+            None => format!("{file}: {}", self.cause),
+        }
+    }
+}
+
+/// The cells of the wanted columns, in their order. A missing cell is empty.
+pub(super) struct Row<const N: usize> {
+    pub line: usize,
+    pub cells: [String; N],
+}
+
+pub(super) struct Table<const N: usize> {
+    pub rows: Vec<Row<N>>,
+    /// Remarks for the operator about guesses of the reader.
+    pub notes: Vec<String>,
+}
+
+/// The wanted columns, each with the names that it may have. The first column must exist.
+pub(super) type Columns<'a, const N: usize> = [&'a [&'a str]; N];
+
+/// Returns the bytes of a file, or `None` if it does not exist. A file above [`BYTES_MAX`] is cut off after one more byte.
+///
+/// # Errors
+/// The file cannot be read.
+pub fn load(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
+    let mut bytes = Vec::new();
+    let read = match path.metadata() {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        // Reading a pipe might never end.
+        Ok(found) if !found.is_file() => return Err(FileError::of_file("it is no regular file")),
+        _ => fs::File::open(path).and_then(|file| file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes)),
+    };
+    read.map(|_| Some(bytes)).map_err(|error| FileError::of_file(error.to_string()))
+}
+
+/// Reads a file. Other columns than the wanted ones are ignored.
+pub(super) fn read<const N: usize>(bytes: &[u8], columns: Columns<'_, N>) -> Result<Table<N>, FileError> {
+    if bytes.len() > BYTES_MAX {
+        return Err(FileError::of_file(format!("it is larger than {} MB; split it", BYTES_MAX >> 20)));
+    }
+    let mut notes = Vec::new();
+    let text = decode(bytes, &mut notes)?;
+    let start = text.trim_start();
+    let is_json = start.starts_with('{')
+        || start.strip_prefix('[').is_some_and(|rest| !rest.starts_with(|next: char| next.is_alphabetic()));
+    let rows = if is_json { read_json(&text, columns)? } else { read_csv(&text, columns)? };
+    Ok(Table { rows, notes })
+}
+
+/// Decodes UTF-8 and UTF-16. A file that has no sign of either is Windows-1252, which Excel saves by default.
+fn decode(bytes: &[u8], notes: &mut Vec<String>) -> Result<String, FileError> {
+    if let Some(format) = foreign_file::binary_format(bytes) {
+        return Err(FileError::of_file(format!("it is {format}; save the table as CSV")));
+    }
+    let has_mark = bytes.starts_with(b"\xFF\xFE") || bytes.starts_with(b"\xFE\xFF");
+    let is_single_byte = || !has_mark && !bytes.contains(&0) && bytes.utf8_chunks().all(|part| part.valid().is_ascii());
+    let text = match text_file::decode(bytes, None) {
+        Ok(text) => text,
+        Err(_) if is_single_byte() => {
+            notes.push("The file is not UTF-8, and was read as Windows-1252.".to_owned());
+            let letter = |byte: &u8| {
+                let special = byte.checked_sub(0x80).and_then(|number| WINDOWS_1252.chars().nth(number.into()));
+                special.unwrap_or(char::from(*byte))
+            };
+            bytes.iter().map(letter).collect::<String>().replace("\r\n", "\n").replace('\r', "\n")
+        }
+        Err(why) => return Err(FileError::of_file(why)),
+    };
+    // Programs of DOS end a file with Ctrl-Z.
+    Ok(text.trim_start_matches('\u{feff}').trim_end_matches(['\x1a', '\0']).to_owned())
+}
+
+/// Returns the index of the wanted column that has this name. `User ID` and `userId` are both `user_id`.
+fn column_of<const N: usize>(name: &str, columns: Columns<'_, N>) -> Option<usize> {
+    fn letters(name: &str) -> impl Iterator<Item = char> {
+        name.chars().filter(|letter| letter.is_alphanumeric()).map(|letter| letter.to_ascii_lowercase())
+    }
+    columns.iter().position(|names| names.iter().any(|known| letters(known).eq(letters(name))))
+}
+
+/// Returns the position of each wanted column among the names. Of several names of a column, the first in `columns` counts.
+fn positions<const N: usize>(names: &[impl AsRef<str>], columns: Columns<'_, N>) -> Result<[Option<usize>; N], String> {
+    let mut positions = [None; N];
+    for (position, aliases) in positions.iter_mut().zip(columns) {
+        for alias in aliases {
+            let mut found = (0..names.len()).filter(|at| column_of(names[*at].as_ref(), [&[*alias]]).is_some());
+            *position = position.or(found.next());
+            if found.next().is_some() {
+                return Err(format!("there are two columns {alias}"));
+            }
+        }
+    }
+    Ok(positions)
+}
+
+fn too_many_rows(line: usize) -> FileError {
+    FileError::at(line, format!("a file may have {ROWS_MAX} rows; split it"))
+}
+
+fn read_json<const N: usize>(text: &str, columns: Columns<'_, N>) -> Result<Vec<Row<N>>, FileError> {
+    if !text.trim_start().starts_with('[') {
+        return Err(FileError::of_file("JSON must be a list of objects, which begins with ["));
+    }
+    let items: Vec<&RawValue> = serde_json::from_str(text).map_err(|error| {
+        let message = error.to_string();
+        let cause = message.split(" at line ").next().unwrap_or_default();
+        FileError::at(error.line(), format!("invalid JSON in column {}: {cause}", error.column()))
+    })?;
+    let (mut rows, mut line, mut counted) = (Vec::new(), 1, 0);
+    for item in items {
+        let offset = item.get().as_ptr().addr() - text.as_ptr().addr();
+        line += text[counted..offset].matches('\n').count();
+        counted = offset;
+        if rows.len() == ROWS_MAX {
+            return Err(too_many_rows(line));
+        }
+        // A whole list is often one line, so the error also counts the items.
+        let error = |cause: String| FileError::at(line, format!("item {}: {cause}", rows.len() + 1));
+        let cells = json_cells(item.get(), columns).map_err(error)?;
+        rows.push(Row { line, cells });
+    }
+    Ok(rows)
+}
+
+fn json_cells<const N: usize>(item: &str, columns: Columns<'_, N>) -> Result<[String; N], String> {
+    let Ok(Value::Object(fields)) = serde_json::from_str(item) else { return Err("it is no object".to_owned()) };
+    let (names, values): (Vec<String>, Vec<Value>) = fields.into_iter().unzip();
+    let mut cells = [const { String::new() }; N];
+    for (cell, position) in cells.iter_mut().zip(positions(&names, columns)?) {
+        let Some(at) = position else { continue };
+        *cell = match &values[at] {
+            Value::Null => continue,
+            Value::String(text) => text.clone(),
+            Value::Bool(flag) => flag.to_string(),
+            Value::Number(number) if !number.is_f64() => number.to_string(),
+            _ => return Err(format!("{} must be a text in quotes", names[at].escape_debug())),
+        };
+    }
+    Ok(cells)
+}
+
+fn read_csv<const N: usize>(text: &str, columns: Columns<'_, N>) -> Result<Vec<Row<N>>, FileError> {
+    if text.trim().is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut reader = find_head(text, columns).ok_or_else(|| {
+        let names = columns.map(|names| names[0]).join(", ");
+        FileError::at(1, format!("no head line names the column {}; the columns are {names}", columns[0].join(" or ")))
+    })?;
+    let line = reader.line;
+    let head = reader.next_row()?;
+    let positions = positions(&head, columns).map_err(|cause| FileError::at(line, cause))?;
+    let width = head.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1);
+    let mut rows = Vec::new();
+    while !reader.rest.is_empty() {
+        let line = reader.line;
+        let cells = reader.next_row()?;
+        // Files that were joined repeat their head line.
+        if cells.iter().all(|cell| cell.is_empty()) || cells == head {
+            continue;
+        }
+        if cells.iter().skip(width).any(|cell| !cell.is_empty()) {
+            let cause = format!("it has more than {width} cells; put a cell with {:?} in quotes", reader.separator);
+            return Err(FileError::at(line, cause));
+        }
+        if rows.len() == ROWS_MAX {
+            return Err(too_many_rows(line));
+        }
+        let cell = |position: Option<usize>| position.and_then(|at| cells.get(at)).map(|cell| cell.to_string());
+        rows.push(Row { line, cells: positions.map(|position| cell(position).unwrap_or_default()) });
+    }
+    Ok(rows)
+}
+
+/// Returns a reader that stands at the head line: the first line with the first column and another one.
+fn find_head<'a, const N: usize>(text: &'a str, columns: Columns<'_, N>) -> Option<CsvReader<'a>> {
+    let (mut rest, mut separators) = (text, SEPARATORS.to_vec());
+    for (line, content) in (1..=HEAD_LINES_MAX).zip(text.split_inclusive('\n')) {
+        if let Some(named) = content.trim_start_matches('"').strip_prefix("sep=") {
+            separators.splice(..0, named.chars().next().filter(|letter| !['\n', '"'].contains(letter)));
+        }
+        let is_head = |separator: &char| {
+            let names = CsvReader { rest: content, line, separator: *separator }.next_row().unwrap_or_default();
+            let found: Vec<usize> = names.iter().filter_map(|name| column_of(name, columns)).collect();
+            // A sentence above the table may name columns too, so blanks separate only a line of nothing but names.
+            found.len() > 1 && found.contains(&0) && (*separator != ' ' || found.len() == names.len())
+        };
+        if let Some(separator) = separators.iter().copied().find(is_head) {
+            return Some(CsvReader { rest, line, separator });
+        }
+        rest = &rest[content.len()..];
+    }
+    None
+}
+
+/// A reader of CSV that drops the blanks around a cell, and keeps those inside its quotes.
+struct CsvReader<'a> {
+    rest: &'a str,
+    /// Number of the line at which `rest` begins.
+    line: usize,
+    separator: char,
+}
+
+impl<'a> CsvReader<'a> {
+    fn next_row(&mut self) -> Result<Vec<Cow<'a, str>>, FileError> {
+        let (mut cells, separator) = (Vec::new(), self.separator);
+        let is_blank = |letter: char| letter.is_whitespace() && letter != '\n' && letter != separator;
+        while cells.len() < CELLS_MAX {
+            self.rest = self.rest.trim_start_matches(|letter| is_blank(letter) || letter == ' ');
+            let quoted = if self.rest.starts_with('"') { Some(self.quoted_cell()?) } else { None };
+            let (plain, after) = self.rest.split_at(self.rest.find([separator, '\n']).unwrap_or(self.rest.len()));
+            let plain = plain.trim_end_matches(is_blank);
+            if quoted.is_some() && !plain.is_empty() {
+                return Err(FileError::at(self.line, "text follows a closing quote; write a quote in a cell as \"\""));
+            }
+            cells.push(quoted.map_or(Cow::Borrowed(plain), Cow::Owned));
+            let Some(rest) = after.strip_prefix(separator) else {
+                (self.rest, self.line) = (after.strip_prefix('\n').unwrap_or(after), self.line + 1);
+                return Ok(cells);
+            };
+            self.rest = rest;
+        }
+        Err(FileError::at(self.line, format!("it has more than {CELLS_MAX} cells")))
+    }
+
+    /// Reads from an opening quote to the closing one.
+    fn quoted_cell(&mut self) -> Result<String, FileError> {
+        let mut cell = String::new();
+        loop {
+            let unclosed = || FileError::at(self.line, "a quote is not closed");
+            let (part, rest) = self.rest[1..].split_once('"').ok_or_else(unclosed)?;
+            cell.push_str(part);
+            self.rest = rest;
+            if !rest.starts_with('"') {
+                self.line += cell.matches('\n').count();
+                return Ok(cell);
+            }
+            cell.push('"');
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! Reads the users of a CSV or JSON file, with their passwords or password hashes.
+
+use config::{DigestAlgorithm, HashScheme, SaltPosition, UserHash};
+
+use super::table::{self, FileError, Row};
+pub use super::table::{BYTES_MAX, load};
+use super::{Kind, is_valid_name};
+use crate::passwords::{self, PASSWORD_BYTES_MAX};
+
+/// The words of a spreadsheet for true and false, in the languages of most users.
+const TRUE: [&str; 9] = ["true", "1", "yes", "wahr", "vrai", "verdadero", "vero", "verdadeiro", "waar"];
+const FALSE: [&str; 9] = ["false", "0", "no", "falsch", "faux", "falso", "onwaar", "null", ""];
+
+/// The column that has the secrets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SecretColumn {
+    /// `password_hash` if a row has one, or else `password`.
+    Any,
+    Password,
+    Hash,
+}
+
+/// The facts about a file that it does not state itself.
+#[derive(Debug, Clone, Copy)]
+pub struct Format {
+    /// The names are user names or client ids.
+    pub kind: Kind,
+    pub column: SecretColumn,
+    /// The scheme of the hashes that do not name their own.
+    pub hash: UserHash,
+}
+
+pub struct UserFile {
+    pub users: Vec<UserRow>,
+    /// Remarks for the operator.
+    pub notes: Vec<String>,
+}
+
+pub struct UserRow {
+    pub line: usize,
+    pub name: String,
+    pub secret: RowSecret,
+    pub is_superuser: bool,
+}
+
+pub enum RowSecret {
+    Password(String),
+    /// A hash for [`passwords::verify`].
+    Hash(String),
+}
+
+/// Reads all users of a file. No password is hashed yet.
+///
+/// # Errors
+/// The first mistake in the file.
+pub fn read(bytes: &[u8], format: Format) -> Result<UserFile, FileError> {
+    let names = ["user_id", format.kind.as_str()];
+    let table =
+        table::read(bytes, [&names, &["password"], &["password_hash"], &["salt"], &["is_superuser", "superuser"]])?;
+    let user = |Row { line, cells }| read_row(line, cells, format).map_err(|cause| FileError::at(line, cause));
+    Ok(UserFile { users: table.rows.into_iter().map(user).collect::<Result<_, _>>()?, notes: table.notes })
+}
+
+/// True if a text has the name of a column that every file of users has.
+pub fn names_a_column(text: &str) -> bool {
+    let letters = text.to_ascii_lowercase().replace(['_', '-', ' '], "");
+    letters.contains("password") && ["userid", "username", "clientid"].iter().any(|name| letters.contains(name))
+}
+
+fn read_row(line: usize, cells: [String; 5], format: Format) -> Result<UserRow, String> {
+    let [name, password, hash, salt, is_superuser] = cells;
+    if !is_valid_name(&name) {
+        return Err("user_id must have 1 to 65535 bytes without NUL".to_owned());
+    }
+    for (column, cell) in [("user_id", &name), ("password", &password), ("salt", &salt)] {
+        if is_rounded_number(cell) {
+            return Err(format!(
+                "a spreadsheet has rounded {column} to a number like 1.2E+14; format the column as text"
+            ));
+        }
+    }
+    let secret = match format.column {
+        SecretColumn::Any | SecretColumn::Hash if !hash.is_empty() => {
+            RowSecret::Hash(import_hash(&hash, &salt, format.hash)?)
+        }
+        SecretColumn::Hash => {
+            return Err("password_hash is missing; a file with passwords has the type plain".to_owned());
+        }
+        _ if password.len() > PASSWORD_BYTES_MAX => {
+            return Err(format!("password is longer than {PASSWORD_BYTES_MAX} bytes"));
+        }
+        _ if !password.is_empty() => RowSecret::Password(password),
+        _ if hash.is_empty() => return Err("password is missing".to_owned()),
+        _ => return Err("password is missing; a file with password_hash has the type hash".to_owned()),
+    };
+    let is_one_of = |words: [&str; 9]| words.iter().any(|word| word.eq_ignore_ascii_case(is_superuser.trim()));
+    if !is_one_of(TRUE) && !is_one_of(FALSE) {
+        return Err("is_superuser must be true or false".to_owned());
+    }
+    Ok(UserRow { line, name, secret, is_superuser: is_one_of(TRUE) })
+}
+
+fn import_hash(hash: &str, salt: &str, algorithm: UserHash) -> Result<String, String> {
+    let scheme = match algorithm {
+        UserHash::Scheme(scheme) => scheme,
+        UserHash::Sha256 => HashScheme::Digest(DigestAlgorithm::Sha256, SaltPosition::Before),
+        UserHash::Argon2id if passwords::is_self_describing(hash) => return Ok(hash.to_owned()),
+        UserHash::Argon2id => {
+            return Err("the hash is none of bcrypt or argon2id; name its scheme, such as sha256,salt".to_owned());
+        }
+    };
+    passwords::import_hash(scheme, hash.as_bytes(), salt.as_bytes())
+}
+
+/// True for a text such as `3.52099E+14`, which a spreadsheet makes of a long serial number.
+fn is_rounded_number(cell: &str) -> bool {
+    let are_digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    let parts = cell.split_once("E+").and_then(|(number, exponent)| Some((number.split_once(['.', ','])?, exponent)));
+    parts.is_some_and(|((whole, fraction), exponent)| {
+        whole.len() == 1 && [whole, fraction, exponent].into_iter().all(are_digits)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SHA256: &str = "5d5b09f6dcb2d53a5fffc60c4ac0d55fabdf556069d6631545f42aa6e3500f2e";
+
+    fn users(text: &str, column: SecretColumn, hash: &str) -> Result<Vec<UserRow>, String> {
+        let format = Format { kind: Kind::Username, column, hash: UserHash::parse(hash).expect("a hash") };
+        read(text.as_bytes(), format).map(|file| file.users).map_err(|error| error.in_file("f"))
+    }
+
+    #[test]
+    fn a_row_has_a_password_or_a_hash() {
+        let text = format!("user_id,password,password_hash,salt,is_superuser\na,x,,,TRUE\nb,,{SHA256},256,FALSCH\n");
+        let rows = users(&text, SecretColumn::Any, "sha256,salt").expect("a table");
+        assert!(matches!(&rows[0], UserRow { secret: RowSecret::Password(it), is_superuser: true, .. } if it == "x"));
+        assert!(matches!(&rows[1].secret, RowSecret::Hash(hash) if passwords::verify(hash, b"sha")));
+        assert!(!rows[1].is_superuser && rows[1].line == 3);
+    }
+
+    #[test]
+    fn a_row_that_could_be_misread_is_refused() {
+        let hashed = format!("user_id,password_hash\na,{SHA256}");
+        for (text, column, cause) in [
+            ("user_id,password\na,x", SecretColumn::Hash, "password_hash is missing"),
+            (&hashed, SecretColumn::Password, "has the type hash"),
+            (&hashed, SecretColumn::Any, "name its scheme"),
+            ("user_id,password\na,", SecretColumn::Any, "password is missing"),
+            ("user_id,password\n,x", SecretColumn::Any, "user_id must have"),
+            ("user_id;password\n3,52099E+14;x", SecretColumn::Any, "rounded user_id"),
+            ("user_id,password,is_superuser\na,x,maybe", SecretColumn::Any, "true or false"),
+        ] {
+            let message = users(text, column, "argon2id").err().expect(cause);
+            assert!(message.starts_with("f, line 2: ") && message.contains(cause), "{message}");
+        }
+        assert!(users("clientid,password\na,x", SecretColumn::Any, "sha256").is_err(), "a client id is no user name");
+    }
+}
