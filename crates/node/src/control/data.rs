@@ -16,10 +16,14 @@ use super::state_file::{self, STATE_FILE};
 use super::wire_ids::{ACCESS, REGISTRATIONS, RETAINED};
 use crate::atomic_file::write_atomically;
 use crate::delayed::DelayedStore;
+use crate::migration::MigratedData;
 use crate::records::RecordStore;
 use crate::registrations::RegistrationStore;
 use crate::retained::RetainedStore;
 use crate::shard::SharedNodeState;
+
+/// The file with [`NodeData::migrated`], for a node that ends during a join.
+const MIGRATED_FILE: &str = "migrated.records";
 
 /// The on-disk data of this node that the control thread changes.
 pub struct NodeData {
@@ -33,6 +37,8 @@ pub struct NodeData {
     pub(super) disk: Disk,
     /// The latest membership state, if writing it to disk has failed.
     unwritten_state: Option<Vec<u8>>,
+    /// The data of a recent takeover, from the wipe of a join until the records of the cluster have arrived.
+    migrated: Option<MigratedData>,
 }
 
 impl NodeData {
@@ -43,6 +49,7 @@ impl NodeData {
         dir: PathBuf,
     ) -> NodeData {
         NodeData {
+            migrated: std::fs::read(dir.join(MIGRATED_FILE)).ok().and_then(|bytes| MigratedData::decode(&bytes)),
             dir,
             retained: shared.retained.clone(),
             retained_lock: None,
@@ -100,14 +107,38 @@ impl NodeData {
         self.dir.join("backup")
     }
 
+    /// Keeps the data of a recent takeover for the cluster that this node joins, which may not have it.
+    pub(super) fn set_migrated_data_aside(&mut self) -> io::Result<()> {
+        self.release_retained_lock();
+        self.migrated = MigratedData::copy_if_recent(&self.access, &*self.retained.read(), Clock::epoch());
+        self.migrated.as_ref().map_or(Ok(()), |data| write_atomically(&self.dir.join(MIGRATED_FILE), &data.encode()))
+    }
+
+    /// Merges the data of [`NodeData::set_migrated_data_aside`] into the maps. Anti-entropy takes it to the peers.
+    pub(super) fn merge_migrated_data(&mut self) {
+        let Some(data) = self.migrated.take() else { return };
+        self.release_retained_lock();
+        match data.check_fits(&self.access, Clock::epoch()) {
+            Ok(()) => {
+                data.merge_into(&mut self.access, &mut *self.retained.write(), Clock::epoch());
+                tracing::info!("the data that this node has taken over is merged with that of its cluster");
+            }
+            Err(reason) => tracing::warn!(reason, "the data that this node has taken over is only in data/backup now"),
+        }
+        let file = self.dir.join(MIGRATED_FILE);
+        // A file that stays is merged again at the next start, which changes nothing.
+        self.disk.sync(Box::new(move || drop(std::fs::remove_file(file))));
+    }
+
     /// Deletes all messages and replicated records. The caller has made a copy with [`NodeData::back_up`].
     pub(super) fn wipe(&mut self, why: &cluster::WipeReason) {
         self.release_retained_lock();
         self.retained.write().wipe();
         self.access.wipe();
         self.registrations.wipe();
-        // Delayed messages with copies in the Raft log are kept when the node joins a cluster, and deleted when it leaves.
-        if self.delayed.has_copies && matches!(why, cluster::WipeReason::Join(_)) {
+        // Delayed messages with copies in the Raft log, and those of a takeover, are kept when the node joins a cluster. They are
+        // deleted when it leaves.
+        if (self.delayed.has_copies || self.migrated.is_some()) && matches!(why, cluster::WipeReason::Join(_)) {
             return;
         }
         if let count @ 1.. = self.delayed.count() {

@@ -64,6 +64,9 @@ impl Control {
     /// after a wipe until the users and bans of the new cluster have arrived and its rules are running.
     pub(super) fn update_client_admission(&mut self) {
         let has_waited = std::mem::replace(&mut self.waits_for_join, self.node.replaced_member().is_some());
+        if !self.node.awaits_map(ACCESS) {
+            self.fx.data.merge_migrated_data();
+        }
         if self.node.awaits_map(ACCESS) {
             self.joined_rules = RuleEngineJoinState::Missing;
         } else if self.node.members().nth(1).is_none() {
@@ -131,6 +134,9 @@ impl Control {
     /// Copies all data to the backup directory and deletes it. The receiver is signalled when the deletion is on disk.
     pub(super) fn move_data_aside(&mut self, why: &WipeReason) -> io::Result<oneshot::Receiver<()>> {
         self.fx.data.back_up()?;
+        if matches!(why, WipeReason::Join(_)) {
+            self.fx.data.set_migrated_data_aside()?;
+        }
         self.clear_exclusive_filters();
         self.has_stored_sessions = false;
         self.fx.data.wipe(why);
