@@ -26,7 +26,7 @@ const SLOTS: usize = 256;
 ///
 /// # Errors
 /// The file cannot be read or is damaged. Erlang repairs it when the old node starts.
-pub(crate) fn read(path: &Path, mut visit: impl FnMut(Term)) -> io::Result<bool> {
+pub fn read(path: &Path, mut visit: impl FnMut(Term)) -> io::Result<bool> {
     let file = File::open(path)?;
     let damaged = || io::Error::new(io::ErrorKind::InvalidData, "it is damaged");
     let words = |at: u64, count: usize| -> io::Result<Vec<u32>> {

@@ -24,12 +24,19 @@ const ENTRY_BYTES_MAX: u64 = 512 << 20;
 ///
 /// # Errors
 /// The file cannot be read, or is not a disk_log.
-pub(crate) fn read(path: &Path, mut visit: impl FnMut(Term)) -> io::Result<u64> {
+pub fn read(path: &Path, visit: impl FnMut(Term)) -> io::Result<u64> {
     let file = File::open(path)?;
-    let mut left = file.metadata()?.len();
-    let mut file = BufReader::new(file);
+    let length = file.metadata()?.len();
+    read_from(BufReader::new(file), length, visit)
+}
+
+/// Reads a log of `left` bytes, as from a file. Returns the number of damaged bytes.
+///
+/// # Errors
+/// The bytes cannot be read, or are not a disk_log.
+pub fn read_from<R: Read>(mut file: R, mut left: u64, mut visit: impl FnMut(Term)) -> io::Result<u64> {
     let mut head = [0; 8];
-    let read_head = |file: &mut BufReader<File>, head: &mut [u8], left: &mut u64| {
+    let read_head = |file: &mut R, head: &mut [u8], left: &mut u64| {
         *left = left.checked_sub(head.len() as u64).ok_or(io::ErrorKind::UnexpectedEof)?;
         file.read_exact(head)
     };

@@ -1,14 +1,17 @@
 //! The JSON file of `emqx_ctl data export`, of 4.0 to 4.4 and of this product. [`crate::ExportWriter`] writes it.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
-use auth::{Account, AccountKind, AclEntry, Action, Ban, Kind, Restriction, Role, is_valid_name};
+use auth::{
+    Account, AccountKind, AclEntry, AclList, Action, Ban, BanTarget, Kind, Lists, Restriction, Role, is_valid_name,
+};
 use config::foreign_file::{self, ExpectedFormat};
 use mqtt::codec::property::on;
 use mqtt::{Epoch, Message, MessageRef, Properties, QoS, topic};
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use crate::{ImportedData, OldAccount, User, lenient};
+use crate::{ImportedData, OldAccount, Record, User, lenient};
 
 /// The top-level JSON key for FlockMQ's own data, which EMQ X ignores.
 pub(crate) const OWN: &str = "flockmq";
@@ -89,7 +92,7 @@ impl ImportedData {
         let minor = check_version(export.get("version"))?;
         let own = &export[OWN];
         check_lists(export, &LISTS)?;
-        check_lists(own, &["restricted_rights", "retained"])?;
+        check_lists(own, &["restricted_rights", "retained", "users", "acl_lists", "ban_rules"])?;
         let rows = |name: &str| export.get(name).and_then(Value::as_array).into_iter().flatten();
         // Until 4.2, one setting said whether all logins are user names or client ids. Operators must add it to the export
         // file.
@@ -154,6 +157,7 @@ impl ImportedData {
                 Err(fault) => data.record_entry_error(fault, &format!("retained message {}", name_of(row, "topic")))?,
             }
         }
+        data.read_own_fields(own)?;
         for (list, kind, field) in OTHERS {
             let names: Vec<String> =
                 rows(list).filter(|row| !is_enabled_mqtt_subscriber(row)).map(|row| name_of(row, field)).collect();
@@ -162,6 +166,31 @@ impl ImportedData {
             }
         }
         Ok(data)
+    }
+
+    /// Reads the data that 4.4 and release 0.3 do not have. Only a node writes these fields, so any fault cancels the import.
+    fn read_own_fields(&mut self, own: &Value) -> Result<(), ExportError> {
+        let unreadable = |what: String| ExportError::Field(format!("{what} cannot be read"));
+        self.acl_file = serde_json::from_value(own["acl_file"].clone()).map_err(|_| unreadable("acl_file".into()))?;
+        let files = serde_json::from_value::<Option<_>>(own["setting_files"].clone());
+        self.setting_files = files.map_err(|_| unreadable("setting_files".into()))?.unwrap_or_default();
+        for (list, parse) in [
+            ("users", parse_own_user as fn(&Value) -> Option<Vec<Record>>),
+            ("acl_lists", parse_acl_list),
+            ("ban_rules", parse_ban_rule),
+        ] {
+            for (number, row) in (1..).zip(own[list].as_array().into_iter().flatten()) {
+                let is_valid =
+                    |records: &Vec<Record>| records.iter().all(|it| Lists::is_valid_record(&it.key, &it.value));
+                let records = parse(row).filter(is_valid);
+                self.more_records
+                    .extend(records.ok_or_else(|| unreadable(format!("the entry {number} of {OWN}.{list}")))?);
+            }
+        }
+        // A superuser is also among the ordinary users, for older readers.
+        let replaced: BTreeSet<&[u8]> = self.more_records.iter().map(|record| record.key.as_slice()).collect();
+        self.users.retain(|(kind, name), _| !replaced.contains(auth::User::key(*kind, name).as_slice()));
+        Ok(())
     }
 
     fn record_entry_error(&mut self, fault: FieldError, entry: &str) -> Result<(), ExportError> {
@@ -254,6 +283,27 @@ fn parse_user(row: &Value, kind_of_all: Option<Kind>) -> EntryResult<((Kind, Str
     Ok((holder, user.ok_or(FieldError::Skip("password"))?))
 }
 
+fn parse_own_user(row: &Value) -> Option<Vec<Record>> {
+    let (kind, name) = parse_kind_and_name(row, "login", None).ok()?;
+    let user: auth::User = serde_json::from_value(row["user"].clone()).ok()?;
+    let key = auth::User::key_in(string_field(row, "group")?, kind, &name);
+    Some(vec![Record { written_at: user.created_at, ..Record::new("users", key, json!(user)) }])
+}
+
+fn parse_acl_list(row: &Value) -> Option<Vec<Record>> {
+    let is_for_all = row["type"] == "all";
+    let (kind, name) =
+        if is_for_all { (Kind::All, String::new()) } else { parse_kind_and_name(row, "login", None).ok()? };
+    let list: AclList = serde_json::from_value(row["list"].clone()).ok()?;
+    Record::is_acl_list_affordable(&name, list.rules.len()).then(|| Record::of_acl_list(kind, &name, &list))
+}
+
+fn parse_ban_rule(row: &Value) -> Option<Vec<Record>> {
+    let (kind, who) = (Kind::parse(string_field(row, "type")?)?, string_field(row, "who")?);
+    let ban: Ban = BanTarget::parse(kind, who).ok().and_then(|_| serde_json::from_value(row["ban"].clone()).ok())?;
+    Some(vec![Record::new("bans", Ban::key(kind, who), json!(ban))])
+}
+
 fn parse_acl_entry(row: &Value, kind_of_all: Option<Kind>) -> EntryResult<((Kind, String), AclEntry)> {
     let allow = match (string_field(row, "access"), row.get("allow")) {
         (Some("deny"), _) | (_, Some(Value::Bool(false))) => false,
@@ -292,7 +342,7 @@ fn parse_ban_target(who: &Value) -> Option<(Kind, String)> {
     let is_valid = match kind {
         Kind::ClientId | Kind::Username => is_valid_name(&name),
         Kind::PeerHost => name.parse::<std::net::IpAddr>().is_ok(),
-        Kind::All => false,
+        _ => false,
     };
     is_valid.then_some((kind, name))
 }
@@ -311,6 +361,7 @@ fn parse_application(row: &Value) -> EntryResult<(String, OldAccount)> {
         description: lenient_text(&row["desc"]).unwrap_or_default(),
         enabled,
         expires_at: lenient::application_expiry(&row["expired"]).ok_or(FieldError::Fail("expired"))?,
+        created_at: lenient::time(&row["created_at"]),
     };
     let secret = string_field(row, "secret").filter(|secret| !secret.is_empty());
     Ok((

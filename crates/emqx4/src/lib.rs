@@ -2,14 +2,15 @@
 //! data export`. This crate also writes such exports.
 #![forbid(unsafe_code)]
 
-mod dets;
-mod disk_log;
+pub mod dets;
+pub mod disk_log;
 mod export;
 mod external_term;
 pub mod lenient;
 mod mnesia;
 mod rule_rows;
 mod tables;
+pub mod terms;
 #[cfg(test)]
 mod tests;
 mod write;
@@ -17,13 +18,13 @@ mod write;
 use std::collections::{BTreeMap, BTreeSet};
 
 use auth::passwords::{self, LegacyHash, import_legacy_hash};
-use auth::{Account, AccountKind, AclEntry, Action, Ban, Kind, Role};
+use auth::{Account, AccountKind, AclEntry, AclList, Action, Ban, Kind, Role};
 use config::Secret;
 use mqtt::{Epoch, Message};
 use serde_json::{Value, json};
 
 pub use export::ExportError;
-pub use mnesia::Database;
+pub use mnesia::{Database, TableKind};
 pub use rule_rows::RuleRows;
 pub use write::ExportWriter;
 
@@ -47,6 +48,12 @@ pub struct ImportedData {
     pub rule_rows: RuleRows,
     /// The records of the resources and rules that FlockMQ can run. The importer builds them from `rule_rows`.
     pub rule_records: Vec<Record>,
+    /// Records that the format of 4.4 cannot hold: superusers, users of other groups, ACL lists and bans by pattern.
+    pub more_records: Vec<Record>,
+    /// The text of the edited ACL file.
+    pub acl_file: Option<String>,
+    /// The texts of files that the cluster shares, by the key of the setting that names each.
+    pub setting_files: BTreeMap<String, String>,
     /// The names of items that FlockMQ cannot import, grouped by kind, such as `schemas`.
     pub others: BTreeMap<String, BTreeSet<String>>,
     /// Descriptions of skipped entries, which are malformed or have names that are not valid in FlockMQ.
@@ -54,15 +61,39 @@ pub struct ImportedData {
 }
 
 /// A key-value record that is replicated to all nodes of a cluster.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
-    /// `resources`, `rules`, `bans`, `applications`, `dashboard users`, `users` or `rights`.
+    /// `resources`, `rules`, `bans`, `applications`, `dashboard users`, `users`, `rights` or `ACL lists`. Empty for a record that
+    /// belongs to the one before it.
     pub kind: &'static str,
     pub key: Vec<u8>,
     /// The record's value, encoded as JSON.
     pub value: Vec<u8>,
     /// The time at which the old cluster wrote the record, in milliseconds since 1970; 0 if unknown.
     pub written_at: u64,
+}
+
+impl Record {
+    /// Returns a record without a time.
+    pub fn new(kind: &'static str, key: Vec<u8>, value: Value) -> Record {
+        Record { kind, key, value: value.to_string().into_bytes(), written_at: 0 }
+    }
+
+    /// Returns the records of an ACL list.
+    pub fn of_acl_list(kind: Kind, name: &str, list: &AclList) -> Vec<Record> {
+        let kinds = std::iter::once("ACL lists").chain(std::iter::repeat(""));
+        let record = |((key, value), kind)| Record { kind, key, value, written_at: list.created_at };
+        list.records(kind, name).into_iter().zip(kinds).map(record).collect()
+    }
+
+    /// Checks the size of an ACL list from a file. Each denial repeats the name, so a small file could fill the memory.
+    pub fn is_acl_list_affordable(name: &str, rules: usize) -> bool {
+        (name.len() + 256).saturating_mul(rules) <= 64 << 20
+    }
+
+    pub fn is_account(&self) -> bool {
+        ["applications", "dashboard users"].contains(&self.kind)
+    }
 }
 
 /// The key of an ACL entry: kind and name of its client, topic, action and restriction. `Kind::All` has an empty name.
@@ -96,7 +127,7 @@ pub struct OldAccount {
 impl OldAccount {
     /// Creates an account from a plain-text or already hashed secret. Returns `None` if the secret is too long.
     fn new(secret: &str, account: Account) -> Option<OldAccount> {
-        if passwords::is_bounded_argon2id_hash(secret) {
+        if passwords::is_self_describing(secret) {
             let account = Account { hash: secret.to_owned(), ..account };
             return Some(OldAccount { plain_secret: None, account });
         }
@@ -113,6 +144,7 @@ impl OldAccount {
             description: tags.to_owned(),
             enabled: true,
             expires_at: None,
+            created_at: None,
         };
         Some(OldAccount { plain_secret: None, account })
     }
@@ -136,7 +168,8 @@ pub struct DelayedMessage {
 impl ImportedData {
     /// Returns the number of records.
     pub fn count(&self) -> usize {
-        self.rule_records.len() + self.bans.len() + self.accounts.len() + self.users.len() + self.acl.len()
+        let lists = self.bans.len() + self.accounts.len() + self.users.len() + self.acl.len();
+        self.rule_records.len() + lists + self.more_records.len()
     }
 
     /// Returns the records in the order in which 4.4 imports them. Hashing an account's plain-text secret takes some
@@ -157,14 +190,15 @@ impl ImportedData {
         });
         let users = self.users.iter().map(move |((kind, name), user)| {
             let hash = import_legacy_hash(algorithm, &user.secret)?;
-            let user = auth::User { hash, scram: None, created_at: user.created_at };
+            let user = auth::User::new(hash, user.created_at);
             record("users", auth::User::key(*kind, name), json!(user), user.created_at)
         });
         let acl = self.acl.iter().map(move |((kind, name, ..), entry)| {
             record("rights", entry.key(*kind, name), json!(entry), entry.created_at)
         });
         // Every user and account here has a usable hash, so `flatten` drops nothing.
-        self.rule_records.iter().cloned().chain(bans.chain(accounts).chain(users).chain(acl).flatten())
+        let lists = bans.chain(accounts).chain(users).chain(acl).flatten();
+        self.rule_records.iter().cloned().chain(lists).chain(self.more_records.iter().cloned())
     }
 
     /// Adds the users, ACL entries, bans and other items of `more` that `self` does not have yet.
@@ -176,6 +210,7 @@ impl ImportedData {
         more.accounts.append(&mut self.accounts);
         (self.users, self.acl, self.bans) = (more.users, more.acl, more.bans);
         self.accounts = more.accounts;
+        self.more_records.extend(more.more_records);
         more.others.into_iter().for_each(|(kind, names)| self.others.entry(kind).or_default().extend(names));
         self.rule_rows.add_missing_from(more.rule_rows);
         self.invalid.extend(more.invalid);

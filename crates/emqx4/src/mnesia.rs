@@ -35,7 +35,7 @@ pub struct Database {
 
 /// Whether a Mnesia table has one record per key (`set`) or several (`bag`).
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum TableKind {
+pub enum TableKind {
     /// One record for each key.
     Unique,
     /// Several records may have the same key.
@@ -113,7 +113,7 @@ impl Database {
     }
 
     /// Reads a table. `read` converts a record. The result is in the order of the keys.
-    pub(crate) fn read<T: PartialEq>(&mut self, table: &str, keys: TableKind, read: impl Fn(&Term) -> T) -> Vec<T> {
+    pub fn read<T: PartialEq>(&mut self, table: &str, keys: TableKind, read: impl Fn(&Term) -> T) -> Vec<T> {
         let mut rows = Rows { keys, read, rows: BTreeMap::new() };
         self.read_log_file(&format!("{table}.DCD"), |term| rows.write(&term));
         self.read_log_file(&format!("{table}.DCL"), |term| rows.apply_change(table, &term));
@@ -140,6 +140,10 @@ impl Database {
 
     fn read_log_file(&mut self, name: &str, visit: impl FnMut(Term)) {
         let path = self.dir.join(name);
+        // A power cut may leave a new log of transactions without its first bytes.
+        if name.ends_with(".LOG") && path.metadata().is_ok_and(|found| found.len() == 0) {
+            return;
+        }
         let damaged = disk_log::read(&path, visit);
         let text = |bytes| {
             if bytes == 0 { String::new() } else { format!("has {bytes} damaged bytes, which were skipped") }

@@ -2,10 +2,12 @@
 
 use auth::{Account, AccountKind, AclEntry, Action, Ban, Kind, Role, is_valid_name};
 use config::erlang_term::Term;
-use mqtt::codec::property::on;
-use mqtt::{Epoch, Message, MessageRef, Properties, Property, QoS, topic};
+use mqtt::{Epoch, Message};
 
 use crate::mnesia::{Database, TableKind};
+use crate::terms::{
+    ip_address, message_number, parse_message_record, record_key, term_as_text, term_as_time, tuple_elements,
+};
 use crate::{DelayedMessage, ImportedData, OldAccount, User, rule_rows};
 
 /// Tables that FlockMQ cannot import, each with a description of its records.
@@ -95,32 +97,6 @@ fn decode_row<T>(record: &Term, read: fn(&[Term]) -> Option<T>) -> DecodedRow<T>
     read(parts).ok_or_else(|| record_key(record))
 }
 
-/// Returns the key of a record as text.
-fn record_key(record: &Term) -> String {
-    let key = tuple_elements(record).and_then(|parts| parts.get(1));
-    key.map_or_else(String::new, |key| term_as_text(key).unwrap_or_else(|| key.to_string()))
-}
-
-fn tuple_elements(term: &Term) -> Option<&[Term]> {
-    if let Term::Tuple(parts) = term { Some(parts) } else { None }
-}
-
-fn term_as_text(term: &Term) -> Option<String> {
-    match term {
-        Term::Binary(bytes) => String::from_utf8(bytes.clone()).ok(),
-        Term::Text(text) | Term::Atom(text) => Some(text.clone()),
-        _ => None,
-    }
-}
-
-fn term_as_time(term: &Term) -> Option<u64> {
-    match term {
-        Term::Integer(time) => u64::try_from(*time).ok(),
-        // The REST API of 4.4 stores a time with whatever JSON type it receives, so accept strings and floats too.
-        other => crate::lenient::time(&term_as_text(other).unwrap_or_else(|| other.to_string()).into()),
-    }
-}
-
 /// Parses whom a record applies to: `{clientid, Id}`, `{username, Name}` or `all`.
 fn parse_kind_and_name(term: &Term) -> Option<(Kind, String)> {
     if *term == Term::Atom("all".to_owned()) {
@@ -202,6 +178,7 @@ fn parse_application(record: &[Term]) -> Option<((AccountKind, String), OldAccou
         description: term_as_text(description).unwrap_or_default(),
         enabled: *status == Term::Atom("true".to_owned()),
         expires_at: term_as_time(expired),
+        created_at: None,
     };
     let id = term_as_text(id).filter(|id| is_valid_name(id))?;
     Some(((AccountKind::Application, id), OldAccount::new(&term_as_text(secret)?, account)?))
@@ -215,18 +192,6 @@ fn parse_dashboard_user(record: &[Term]) -> Option<((AccountKind, String), OldAc
     Some(((AccountKind::User, name), account))
 }
 
-fn ip_address(numbers: &[Term]) -> Option<String> {
-    let numbers = numbers.iter().map(|number| term_as_time(number).and_then(|number| u16::try_from(number).ok()));
-    let numbers = numbers.collect::<Option<Vec<u16>>>()?;
-    match numbers.as_slice() {
-        &[a, b, c, d] => {
-            let byte = |number| u8::try_from(number).ok();
-            Some(std::net::Ipv4Addr::new(byte(a)?, byte(b)?, byte(c)?, byte(d)?).to_string())
-        }
-        numbers => Some(std::net::Ipv6Addr::from(<[u16; 8]>::try_from(numbers).ok()?).to_string()),
-    }
-}
-
 /// Parses `{retained, Levels, Message, ExpiresAt}`. The node recomputes the expiry from the message and
 /// `retainer.expiry_interval`.
 fn parse_retained_message(record: &[Term]) -> Option<Message> {
@@ -238,67 +203,9 @@ fn parse_retained_message(record: &[Term]) -> Option<Message> {
 fn parse_delayed_message(record: &[Term]) -> Option<DelayedMessage> {
     let [key, message] = record else { return None };
     let [due, Term::Binary(id)] = tuple_elements(key)? else { return None };
-    // The id starts with a time in microseconds, and ends with a sequence number within that microsecond.
-    let (time_of_id, end) = (id.first_chunk::<8>()?, id.last_chunk::<2>()?);
-    let id = u64::from_be_bytes(*time_of_id) << 12 ^ u64::from(u16::from_be_bytes(*end));
     Some(DelayedMessage {
         due: Epoch(term_as_time(due)?.checked_mul(1_000)?),
-        id,
+        id: message_number(id)?,
         message: parse_message_record(message)?,
     })
-}
-
-/// Parses `{message, Id, QoS, From, Flags, Headers, Topic, Payload, Timestamp}`.
-fn parse_message_record(term: &Term) -> Option<Message> {
-    let [_, _, Term::Integer(qos), from, flags, headers, name, Term::Binary(payload), created, ..] =
-        tuple_elements(term)?
-    else {
-        return None;
-    };
-    let name = term_as_text(name).filter(|name| topic::valid_name(name, None))?;
-    let (publisher, given) = (term_as_text(from)?, map_value(headers, "properties"));
-    let mut properties = Vec::new();
-    map_pairs(given).iter().for_each(|(key, value)| write_property(key, value, &mut properties));
-    let expiry = given.and_then(|given| term_as_time(map_value(given, "Message-Expiry-Interval")?));
-    let message = MessageRef {
-        topic: &name,
-        payload,
-        properties: Properties::check(&properties, on::PUBLISH).ok()?,
-        qos: u8::try_from(*qos).ok().and_then(QoS::from_bits)?,
-        retain: map_value(flags, "retain") == Some(&Term::Atom("true".to_owned())),
-        created: Epoch(term_as_time(created)?),
-        expiry: expiry.map(|seconds| u32::try_from(seconds).unwrap_or(u32::MAX)),
-        publisher: publisher.as_bytes(),
-    };
-    Some(message.to_message())
-}
-
-/// Encodes an MQTT property if it is forwarded to subscribers. Other properties are no longer needed and are skipped.
-fn write_property(key: &Term, value: &Term, out: &mut Vec<u8>) {
-    let Term::Atom(key) = key else { return };
-    let words = term_as_text(value).unwrap_or_default();
-    match (key.as_str(), value) {
-        ("Payload-Format-Indicator", Term::Integer(format)) => Property::PayloadFormat(*format as u8).write(out),
-        ("Content-Type", _) => Property::ContentType(&words).write(out),
-        ("Response-Topic", _) => Property::ResponseTopic(&words).write(out),
-        ("Correlation-Data", Term::Binary(data)) => Property::CorrelationData(data).write(out),
-        ("User-Property", Term::List(users)) => {
-            for user in users {
-                let [name, value] = tuple_elements(user).unwrap_or_default() else { continue };
-                let (name, value) = (term_as_text(name).unwrap_or_default(), term_as_text(value).unwrap_or_default());
-                Property::User((&name, &value)).write(out);
-            }
-        }
-        _ => {}
-    }
-}
-
-fn map_pairs(map: Option<&Term>) -> &[(Term, Term)] {
-    if let Some(Term::Map(pairs)) = map { pairs } else { &[] }
-}
-
-/// Returns the value for an atom key in an Erlang map.
-fn map_value<'a>(map: &'a Term, key: &str) -> Option<&'a Term> {
-    let found = map_pairs(Some(map)).iter().find(|(name, _)| matches!(name, Term::Atom(name) if name == key));
-    found.map(|(_, value)| value)
 }

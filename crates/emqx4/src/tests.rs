@@ -328,7 +328,7 @@ fn exports_of_all_releases_are_read() {
 #[test]
 fn an_export_comes_back_as_it_was() {
     let mut lists = Lists::default();
-    let joe = auth::User { hash: passwords::hash(b"public").unwrap(), scram: None, created_at: 5 };
+    let joe = auth::User::new(passwords::hash(b"public").unwrap(), 5);
     let acl_entry = |topic: &str, created_at| AclEntry {
         topic: topic.to_owned(),
         action: Action::Pub,
@@ -344,8 +344,10 @@ fn an_export_comes_back_as_it_was() {
         description: "d".to_owned(),
         enabled: true,
         expires_at: Some(9),
+        created_at: Some(4),
     };
-    let night = Account { name: String::new(), expires_at: None, role: Role::Operator, ..viewer.clone() };
+    let night =
+        Account { name: String::new(), expires_at: None, created_at: None, role: Role::Operator, ..viewer.clone() };
     let records = [
         (auth::User::key(Kind::Username, "joe"), json!(joe)),
         (acl_entry("new", 8).key(Kind::All, ""), json!(acl_entry("new", 8))),
@@ -393,6 +395,47 @@ fn an_export_comes_back_as_it_was() {
     assert_eq!(accounts, [viewer, night]);
     assert_eq!(data.retained, [message]);
     assert!(data.others.is_empty() && data.invalid.is_empty());
+}
+
+#[test]
+fn an_export_keeps_superusers_groups_acl_lists_and_ban_rules_out_of_the_fields_of_4_4() {
+    let user = auth::User::new(passwords::quick_hash("secret"), 5);
+    let rule = |topic: &str, allow| auth::AclRule {
+        topic: topic.to_owned(),
+        action: Action::PubSub,
+        allow,
+        only: auth::Restriction::default(),
+    };
+    let ban = Ban { by: "by".to_owned(), reason: String::new(), at: 1, until: None };
+    let mut records = vec![
+        Record::new(
+            "users",
+            auth::User::key(Kind::Username, "root"),
+            json!(auth::User { is_superuser: true, ..user.clone() }),
+        ),
+        Record::new("users", auth::User::key_in("tcp:a", Kind::ClientId, "lamp"), json!(user)),
+    ];
+    records.extend(Record::of_acl_list(Kind::All, "", &AclList::new(vec![rule("b", false), rule("#", true)], 7)));
+    records.push(Record::new("bans", Ban::key(Kind::ClientIdRe, "^test-"), json!(ban)));
+    let mut lists = Lists::default();
+    records.iter().for_each(|record| drop(lists.apply(&record.key, Some(&record.value))));
+    let mut writer = ExportWriter::new(Vec::new(), Box::new(|| ()));
+    writer.acl_file = Some("{deny, all}.\n".to_owned());
+    writer.setting_files.insert("acl_file".to_owned(), "text".to_owned());
+    let text = writer.write(&lists, Default::default(), &Default::default(), true, "", Vec::new).unwrap();
+    let text = String::from_utf8(text).unwrap();
+    let of_4_4 = text.split(export::OWN).next().unwrap();
+    assert!(of_4_4.contains("root") && !of_4_4.contains("lamp") && !of_4_4.contains("test-"), "{text}");
+
+    let data = ImportedData::from_export(&text).unwrap();
+    assert!(
+        data.records(LegacyHash::Sha256)
+            .map(|it| (it.key, it.value))
+            .eq(records.into_iter().map(|it| (it.key, it.value)))
+    );
+    assert_eq!((data.acl_file.unwrap().as_str(), data.setting_files["acl_file"].as_str()), ("{deny, all}.\n", "text"));
+    let refusal = ImportedData::from_export(&text.replace("^test-", "(")).unwrap_err().to_string();
+    assert_eq!(refusal, "the entry 1 of flockmq.ban_rules cannot be read");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Writes exports in the format of EMQ X 4.4, one line for each entry. Data that 4.4 has no field for is stored under a key
 //! that 4.4 ignores.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use auth::{Account, AccountKind, AclEntry, Ban, Kind, Lists, passwords};
@@ -17,11 +18,17 @@ pub struct ExportWriter<W: Write> {
     out: W,
     /// Called after each entry.
     written: Box<dyn Fn() + Send>,
+    /// False: dashboard users and applications are left out.
+    pub has_accounts: bool,
+    /// See [`crate::ImportedData::acl_file`].
+    pub acl_file: Option<String>,
+    /// See [`crate::ImportedData::setting_files`].
+    pub setting_files: BTreeMap<String, String>,
 }
 
 impl<W: Write> ExportWriter<W> {
     pub fn new(out: W, written: Box<dyn Fn() + Send>) -> ExportWriter<W> {
-        ExportWriter { out, written }
+        ExportWriter { out, written, has_accounts: true, acl_file: None, setting_files: BTreeMap::new() }
     }
 
     /// Writes the whole export, and returns the writer. `is_new_installation`: see [`crate::Data::is_of_old_installation`].
@@ -44,13 +51,14 @@ impl<W: Write> ExportWriter<W> {
         // Keep restricted entries apart: 4.4 would ignore the QoS or retain restriction and apply the entry to everything.
         let (acl, restricted): (Vec<_>, Vec<_>) =
             acl.into_iter().partition(|(_, _, entry)| entry.only.is_unrestricted());
-        let applications = || lists.accounts(AccountKind::Application);
-        let users = || lists.accounts(AccountKind::User);
+        let has_accounts = self.has_accounts;
+        let applications = || lists.accounts(AccountKind::Application).filter(move |_| has_accounts);
+        let users = || lists.accounts(AccountKind::User).filter(move |_| has_accounts);
 
         self.out.write_all(b"{\"version\":\"4.4\",\n")?;
         self.write_rows("rules", rule_rows.rules.into_iter())?;
         self.write_rows("resources", rule_rows.resources.into_iter())?;
-        self.write_rows("blacklist", lists.bans(0).into_iter().map(ban_row))?;
+        self.write_rows("blacklist", lists.bans(0).into_iter().filter(|(kind, ..)| !kind.is_pattern()).map(ban_row))?;
         self.write_rows("apps", applications().map(application_row))?;
         self.write_rows("users", users().map(dashboard_user_row))?;
         self.write_rows(
@@ -71,6 +79,7 @@ impl<W: Write> ExportWriter<W> {
         if !restricted.is_empty() {
             self.write_rows("restricted_rights", restricted.into_iter().map(acl_entry_row))?;
         }
+        self.write_own_fields(lists)?;
         if !settings.is_empty() {
             writeln!(self.out, "\"settings\":{},", json!(settings))?;
         }
@@ -79,6 +88,33 @@ impl<W: Write> ExportWriter<W> {
         }
         writeln!(self.out, "\"roles\":{roles}}}}}")?;
         Ok(self.out)
+    }
+
+    /// Writes the data that 4.4 and release 0.3 do not have. Empty fields are left out.
+    fn write_own_fields(&mut self, lists: &Lists) -> io::Result<()> {
+        let superusers = lists.users().into_iter().filter(|(.., user)| user.is_superuser);
+        let users = superusers.map(|(kind, name, user)| ("", kind, name, user)).chain(lists.users_of_other_groups());
+        let users =
+            users.map(|(group, kind, name, user)| json!({"group": group, "type": kind, "login": name, "user": user}));
+        let acl_lists =
+            lists.acl_lists().into_iter().map(|(kind, name, list)| json!({"type": kind, "login": name, "list": list}));
+        let bans = lists.bans(0).into_iter().filter(|(kind, ..)| kind.is_pattern());
+        let bans = bans.map(|(kind, who, ban)| json!({"type": kind, "who": who, "ban": ban}));
+        self.write_rows_if_any("users", users)?;
+        self.write_rows_if_any("acl_lists", acl_lists)?;
+        self.write_rows_if_any("ban_rules", bans)?;
+        if let Some(text) = &self.acl_file {
+            writeln!(self.out, "\"acl_file\":{},", json!(text))?;
+        }
+        if !self.setting_files.is_empty() {
+            writeln!(self.out, "\"setting_files\":{},", json!(self.setting_files))?;
+        }
+        Ok(())
+    }
+
+    fn write_rows_if_any(&mut self, name: &str, rows: impl Iterator<Item = Value>) -> io::Result<()> {
+        let mut rows = rows.peekable();
+        if rows.peek().is_some() { self.write_rows(name, rows) } else { Ok(()) }
     }
 
     fn write_rows(&mut self, name: &str, rows: impl Iterator<Item = Value>) -> io::Result<()> {
@@ -99,14 +135,18 @@ fn ban_row((kind, who, ban): (Kind, &str, &Ban)) -> Value {
 }
 
 fn application_row((id, account): (&str, &Account)) -> Value {
-    json!({
+    let mut row = json!({
         "id": id,
         "secret": account.hash,
         "name": account.name,
         "desc": account.description,
         "status": account.enabled,
         "expired": account.expires_at.map_or_else(|| json!("undefined"), |end| json!(end)),
-    })
+    });
+    if let Some(time) = account.created_at {
+        row["created_at"] = json!(time);
+    }
+    row
 }
 
 fn dashboard_user_row((name, account): (&str, &Account)) -> Value {
