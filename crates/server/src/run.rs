@@ -9,10 +9,12 @@ mod import;
 mod own_data;
 mod prepare;
 mod reaper;
+mod reunion;
 mod settings;
 mod sockets;
 mod stopping;
 mod storage;
+mod takeover;
 
 use std::sync::Arc;
 use std::thread;
@@ -38,6 +40,7 @@ use node::{LifecyclePhase, Node};
 use observe::metrics::{Kind, Metric, Metrics, Values};
 use platform::disk::DiskThread;
 use prepare::PreparedNode;
+use takeover::TakenMessages;
 
 pub use examine::{StartCheckResults, check_start_files};
 pub use import::{RecordCounts, import};
@@ -71,16 +74,17 @@ async fn serve(settings: Settings, ready: StartupReporter) -> Result<(), StartEr
     let first_wait = prepared.first_wait;
     let (mut node, first_round) = RunningNode::start(prepared, &settings)?;
     own_data::mark_as_used(&settings.node.data_dir).map_err(StartError)?;
-    tokio::select! {
-        () = &mut stop_signal => {}
-        has_all_crls = node.prepare_for_clients(&settings, first_wait, first_round, stored_sessions) => {
-            node.admit_clients(&settings, &ready, has_all_crls).await;
-            hangup.into_iter().for_each(|signal| node.admin.reload_on_sighup(signal));
-            stop_signal.await;
-        }
+    let prepared = tokio::select! {
+        () = &mut stop_signal => None,
+        prepared = node.prepare_for_clients(&settings, first_wait, first_round, stored_sessions) => Some(prepared),
+    };
+    if let Some(Ok(has_all_crls)) = prepared {
+        node.admit_clients(&settings, &ready, has_all_crls).await;
+        hangup.into_iter().for_each(|signal| node.admin.reload_on_sighup(signal));
+        stop_signal.await;
     }
     node.stop().await;
-    Ok(())
+    prepared.transpose().map(drop)
 }
 
 /// A node whose threads and tasks run.
@@ -94,6 +98,7 @@ struct RunningNode {
     gateways: Arc<Gateways>,
     accepting_peers: task::JoinHandle<()>,
     discovering: Option<DiscoveryTask>,
+    taken_messages: Option<Arc<TakenMessages>>,
     /// Background tasks that may be aborted at any point.
     background: Vec<task::JoinHandle<()>>,
 }
@@ -151,8 +156,13 @@ impl RunningNode {
 
         let cookies = dialer.bus.cookies.clone();
         let this_node = control::DiscoveryAdapter { control: shared.control.clone(), dialer };
-        let discovering = discovery::start(&settings.cluster, &name, &cookies, this_node, discovery);
-        let (discovering, first_round) = discovering.unzip();
+        let cluster = reunion::discovery_settings(&settings.cluster, &prepared.old_members);
+        let (mut discovering, first_round) = discovery::start(&cluster, &name, &cookies, this_node, discovery).unzip();
+        if let Some(task) = discovering.take_if(|_| !prepared.old_members.is_empty()) {
+            background.push(spawn_local(reunion::end_when_complete(node.clone(), prepared.old_members, task)));
+        }
+        let taken_messages = prepared.taken_messages.map(Arc::new);
+        background.extend(taken_messages.clone().map(|taken| spawn_local(taken.watch(node.clone()))));
         let node = RunningNode {
             node,
             shard_threads,
@@ -163,6 +173,7 @@ impl RunningNode {
             gateways,
             accepting_peers,
             discovering,
+            taken_messages,
             background,
         };
         Ok((node, first_round))
@@ -175,7 +186,7 @@ impl RunningNode {
         first_wait: Duration,
         first_round: FirstDiscoveryRound,
         stored_sessions: Vec<StoredSession>,
-    ) -> bool {
+    ) -> Result<bool, StartError> {
         let began = Instant::now();
         self.integration.exhook.load().await;
         if !first_wait.is_zero() {
@@ -197,12 +208,14 @@ impl RunningNode {
         self.node.restore_sessions(stored_sessions).await;
         self.node.catch_up_with_peers(began + CONNECT_LIMIT.min(settings.cluster.join_wait)).await;
         self.node.wait_for_replica().await;
+        self.taken_messages.iter().for_each(|taken| taken.drop_if_taken_twice(&self.node));
+        self.admin.catch_up_with_files().await?;
         self.admin.catch_up_with_settings().await;
         self.admin.catch_up_with_rules().await;
         self.integration.delivery.resume();
         self.admin.create_configured_users().await;
         // Without its revocation lists a listener refuses valid clients.
-        self.node.fetch_crls(settings.revocation).await
+        Ok(self.node.fetch_crls(settings.revocation).await)
     }
 
     /// Opens the listeners, starts the remaining tasks and the gateways, and reports that the node is ready.

@@ -36,6 +36,10 @@ pub fn check_start_files(settings: &Settings) -> Result<StartCheckResults, Strin
         Some(Ok(file)) => warnings = file.warnings,
         Some(Err(why)) => wrong.push(why),
     }
+    match auth::check_named_sources(settings) {
+        Ok(more) => warnings.extend(more),
+        Err(why) => wrong.push(why),
+    }
     warnings.extend(integration::bridge::Bridges::validate_settings(settings).filter_map(Result::err));
     if wrong.is_empty() {
         Ok(StartCheckResults {
@@ -59,7 +63,7 @@ fn skipped_keys(settings: &Settings) -> Vec<String> {
 }
 
 fn describe_auth_order(settings: &Settings) -> Option<String> {
-    let BackEnds { all, auth_order, acl_order, refuses_on_error } = &settings.back_ends;
+    let BackEnds { all, auth_order, acl_order, refuses_on_error, .. } = &settings.back_ends;
     let after_errors = if *refuses_on_error {
         "deny: if one of them fails, clients that no other one lets in are refused"
     } else {

@@ -75,8 +75,10 @@ pub(super) fn check_no_import_pending(settings: &Settings) -> Result<(), String>
         return Ok(());
     }
     let all = Database::find_all(data);
-    if !all.is_empty() && all.iter().all(Database::is_from_emqx5) {
-        tracing::warn!(dir = %data.display(), "the node starts without the data of EMQX 5");
+    if emqx5::is_on(settings) && all.iter().any(Database::is_from_emqx5) {
+        // A database of 4.4 beside it is older, and EMQX 5 has not read it either.
+    } else if !all.is_empty() && all.iter().all(Database::is_from_emqx5) {
+        tracing::warn!(dir = %data.display(), "the node starts without the data of EMQX 5: EMQX_COMPAT=5 takes it over");
     } else if !matches!(Database::find(data, &settings.node.name), Ok(None)) {
         return Err(format!(
             "{} holds the users, rights and messages of EMQ X 4.4. `emqx import-4.4` takes them over. To start without them, move \
@@ -120,14 +122,20 @@ fn store_all(settings: &Settings, data: &ImportedData) -> Result<RecordCounts, S
     for record in data.records(LegacyHash::from_settings(settings)) {
         let number = match record.kind {
             "users" => &mut stored.users,
-            "rights" => &mut stored.rights,
+            "rights" | "ACL lists" => &mut stored.rights,
             "rules" => &mut stored.rules,
             "resources" => &mut stored.resources,
             "bans" => &mut stored.bans,
             "applications" => &mut stored.applications,
-            _ => &mut stored.dashboard_users,
+            "dashboard users" => &mut stored.dashboard_users,
+            _ => &mut 0,
         };
         *number += put_if_newer(&mut access, &record.key, record.written_at, &record.value);
+    }
+    if let Some(text) = &data.acl_file {
+        let (key, value) =
+            node::acl_file::record(text).map_err(|faults| format!("The ACL file: {}", faults.join("; ")))?;
+        put_if_newer(&mut access, &key, 0, &value.unwrap_or_default());
     }
     for message in &data.retained {
         let created = message.view().created.0;
@@ -162,7 +170,7 @@ fn put_if_newer(records: &mut dyn Records, key: &[u8], written_at: u64, value: &
 }
 
 /// Waits until everything is on disk.
-fn sync(disk: &Disk) -> Result<(), String> {
+pub(super) fn sync(disk: &Disk) -> Result<(), String> {
     let (done, synced) = mpsc::channel();
     disk.sync(Box::new(move || {
         // Sending may fail, because the caller stops waiting after a disk error.

@@ -20,7 +20,8 @@ use tokio::sync::Notify;
 use super::settings::{bus_settings, cluster_setup, shard_count};
 use super::sockets::Sockets;
 use super::storage::Storage;
-use super::{emqx5, first_start};
+use super::takeover::TakenMessages;
+use super::{emqx5, first_start, reunion};
 use node::control::{self, Control, ControlHandle, ControlMessage, ControlParts, SavedState};
 use node::listeners::Listeners;
 use node::pressure::MemoryGauge;
@@ -51,20 +52,25 @@ pub(super) struct PreparedNode {
     pub stored_sessions: Vec<StoredSession>,
     /// The time that clients wait at the first start of a node. See [`first_start::client_delay`].
     pub first_wait: Duration,
+    pub taken_messages: Option<TakenMessages>,
+    /// See [`reunion::old_members`].
+    pub old_members: Vec<String>,
 }
 
 impl PreparedNode {
     /// # Errors
     /// The first fault that keeps the node from starting.
     pub async fn new(settings: &Settings) -> Result<PreparedNode, StartError> {
-        let unapplied = emqx5::check(settings).map_err(StartError)?;
+        let unapplied = emqx5::check_without_mode(settings).map_err(StartError)?;
         let count = shard_count(settings);
         control::ensure_no_old_member_runs(&settings.node.data_dir, &bus_settings(settings))
             .await
             .map_err(StartError)?;
         let Sockets { name, bus, peers, registration, listeners } = Sockets::bind(settings, count).await?;
-        let Storage { clock, store, disk, retained, delayed, access, access_control, registrations, alarms, stamps } =
-            Storage::open(settings)?;
+        let storage = Storage::open(settings)?;
+        let Storage { clock, store, disk, retained, delayed, access, access_control, .. } = storage;
+        let Storage { registrations, alarms, stamps, taken_messages, .. } = storage;
+        let old_members = reunion::old_members(settings, &access);
         let (session_logs, stored_sessions) =
             SessionLogs::open(&store, disk.disk(), count).map_err(|e| StartError(e.to_string()))?;
         let (journal, recovery) = Journal::open(&settings.node.data_dir, count).map_err(StartError)?;
@@ -142,6 +148,8 @@ impl PreparedNode {
             replica,
             stored_sessions,
             first_wait,
+            taken_messages,
+            old_members,
         })
     }
 }

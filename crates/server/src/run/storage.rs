@@ -10,6 +10,7 @@ use platform::Clock;
 use platform::disk::{self, DiskThread};
 use store::Store;
 
+use super::takeover::{TakenMessages, Takeover};
 use super::{import, own_data};
 use node::RecordStore;
 use node::alarms::Alarms;
@@ -30,6 +31,8 @@ pub(super) struct Storage {
     pub alarms: Alarms,
     /// The timestamps of all replicated records, which initialise the hybrid logical clock of the cluster's state machine.
     pub stamps: Vec<Stamp>,
+    /// The delayed messages that this start has taken over from EMQX 5.
+    pub taken_messages: Option<TakenMessages>,
 }
 
 impl Storage {
@@ -39,6 +42,7 @@ impl Storage {
         let clock = Arc::new(Clock::new(NodeId::default()));
         let data_dir = &settings.node.data_dir;
         let is_new = !own_data::has_own_data(data_dir);
+        let takeover = Takeover::read(settings).map_err(StartError)?;
         own_data::mark_unused_if_new(data_dir).map_err(StartError)?;
         let store = Store::open(&data_dir.join("store")).map_err(unreadable)?;
         let disk = disk::start(store.clone()).map_err(|e| StartError(format!("The disk thread: {e}")))?;
@@ -53,7 +57,10 @@ impl Storage {
         let delayed = Arc::new(delayed);
         let access =
             RecordStore::open(&store, disk.disk(), clock.clone(), gateways::TOPIC_IDS, |stamp| stamps.push(stamp));
-        let access = access.map_err(unreadable)?;
+        let mut access = access.map_err(unreadable)?;
+        let taken =
+            takeover.map(|takeover| takeover.store(&mut access, &mut *retained.write(), &delayed, &disk.disk()));
+        let taken_messages = taken.transpose().map_err(StartError)?.flatten();
         let access_control = Arc::new(
             AccessControl::open(
                 settings,
@@ -69,6 +76,18 @@ impl Storage {
         let registrations = RegistrationStore::open(&store, disk.disk(), |stamp| stamps.push(stamp));
         let registrations = registrations.map_err(unreadable)?;
         let alarms = Alarms::open(&store, disk.disk(), settings.alarms).map_err(unreadable)?;
-        Ok(Storage { clock, store, disk, retained, delayed, access, access_control, registrations, alarms, stamps })
+        Ok(Storage {
+            clock,
+            store,
+            disk,
+            retained,
+            delayed,
+            access,
+            access_control,
+            registrations,
+            alarms,
+            stamps,
+            taken_messages,
+        })
     }
 }

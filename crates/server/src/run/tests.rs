@@ -30,7 +30,7 @@ fn with_node(feature: impl AsyncFnOnce(&Node)) {
     task::LocalSet::new().block_on(&runtime, async {
         let prepared = PreparedNode::new(&settings).await.expect("sockets and data");
         let (mut running, first_round) = RunningNode::start(prepared, &settings).expect("threads");
-        running.prepare_for_clients(&settings, Duration::ZERO, first_round, Vec::new()).await;
+        running.prepare_for_clients(&settings, Duration::ZERO, first_round, Vec::new()).await.expect("no shared files");
         running.admit_clients(&settings, &StartupReporter::without_output(), true).await;
         tokio::time::timeout(Duration::from_secs(60), feature(&running.node)).await.expect("no step hangs");
         running.stop().await;

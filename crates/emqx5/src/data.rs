@@ -1,0 +1,16 @@
+//! The data of EMQX 5: the database and the shared files in its data directory, and its backups (ADR 0084).
+
+pub mod archive;
+mod database;
+pub mod files;
+#[cfg(test)]
+mod fuzz;
+mod rows;
+mod state;
+#[cfg(test)]
+mod tests;
+
+pub use database::{DatabaseContent, OldDatabase};
+pub use files::file_in_force;
+pub use rows::{USERS_WITHOUT_CHAIN, account_without_password};
+pub use state::TakeoverState;
