@@ -9,10 +9,11 @@ use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, Outcome};
 use super::term::escape_control_characters;
 use crate::api::data::ExportFile;
-use crate::transfer::{Imported, Progress};
+use crate::transfer::Progress;
+use crate::transfer::import::Imported;
 
 /// Time limit for an export or import. A million users take minutes.
-const JOB_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
+pub(crate) const JOB_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "data export" => |call| export(call, ""), "Export users, acls, bans and accounts to a file";
@@ -36,6 +37,11 @@ fn export(call: &mut CommandCall<'_>, query: &str) -> Outcome {
 }
 
 fn import(call: &mut CommandCall<'_>) -> Outcome {
+    import_and_say(call, "The emqx data has been imported successfully.")
+}
+
+/// Imports the file of the first argument, and prints `success` and the skipped entries.
+pub(crate) fn import_and_say(call: &mut CommandCall<'_>, success: &str) -> Outcome {
     let file = call.arg(0);
     let mut body = json!({"filename": file, "path": std::path::absolute(&file).unwrap_or_default()});
     if let Some(env) = call.args.get(1) {
@@ -56,7 +62,7 @@ fn import(call: &mut CommandCall<'_>) -> Outcome {
         other => other,
     };
     let done: Imported = run_job_with_progress(call, "/api/v4/data/import", Some(body)).map_err(failed)?;
-    let mut text = "The emqx data has been imported successfully.\n".to_owned();
+    let mut text = format!("{success}\n");
     for (kind, names) in &done.skipped {
         text += &format!("Not imported: {kind}: {}\n", escape_control_characters(&names.join(", ")));
     }

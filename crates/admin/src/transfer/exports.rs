@@ -6,7 +6,8 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
 
-use platform::format::unpadded_local_time;
+use emqx5::data::archive;
+use platform::format::{local_time, unpadded_local_time};
 use platform::log::rfc3339;
 
 /// Maximum number of files in a list. The latest files are listed.
@@ -19,6 +20,8 @@ const UNFINISHED: &str = ".unfinished";
 #[derive(Debug, Clone)]
 pub struct Exports {
     data_dir: PathBuf,
+    /// True if archives count as exports too.
+    pub has_archives: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,11 +35,19 @@ pub struct Export {
 
 impl Exports {
     pub fn new(data_dir: PathBuf) -> Exports {
-        Exports { data_dir }
+        Exports { data_dir, has_archives: false }
     }
 
     fn backup_dir(&self) -> PathBuf {
         self.data_dir.join("backup")
+    }
+
+    /// True if a file may have this name: it has the ending of an export, and leads to no other directory.
+    pub fn is_valid_name(&self, name: &str) -> bool {
+        (name.ends_with(".json") || (self.has_archives && name.ends_with(archive::ENDING)))
+            && name.len() <= 200
+            && !name.starts_with('.')
+            && !name.contains(|c: char| c == '/' || c.is_control())
     }
 
     /// Returns the files, the oldest first.
@@ -45,7 +56,7 @@ impl Exports {
         let entries = dirs.iter().filter_map(|dir| fs::read_dir(dir).ok()).flatten().flatten();
         let mut files: Vec<Export> = entries
             .filter_map(|entry| {
-                let name = entry.file_name().into_string().ok().filter(|name| is_valid_file_name(name))?;
+                let name = entry.file_name().into_string().ok().filter(|name| self.is_valid_name(name))?;
                 let found = entry.metadata().ok().filter(fs::Metadata::is_file)?;
                 let written_at = found.modified().ok()?.duration_since(UNIX_EPOCH).ok()?.as_secs();
                 Some(Export { name, size: found.len(), written_at })
@@ -58,7 +69,7 @@ impl Exports {
     /// Returns the path of the export file with this name. `None` also for a name that leads to another directory.
     pub fn find(&self, name: &str) -> Option<PathBuf> {
         let paths = [self.backup_dir(), self.data_dir.clone()].map(|dir| dir.join(name));
-        paths.into_iter().find(|path| is_valid_file_name(name) && path.is_file())
+        paths.into_iter().find(|path| self.is_valid_name(name) && path.is_file())
     }
 
     /// Atomically creates a file that only the node's user can read. `at` is its modification time, in seconds since 1970.
@@ -120,18 +131,15 @@ impl Exports {
     }
 }
 
+/// Returns the file name of an archive, such as `emqx-export-2020-03-24-18-31-21.007.tar.gz`. `at` is in milliseconds.
+pub fn archive_name(at: u64) -> String {
+    format!("emqx-export-{}.{:03}{}", local_time(at).replace([' ', ':'], "-"), at % 1_000, archive::ENDING)
+}
+
 /// Returns the file name of a scheduled backup, such as `emqx-backup-2020-03-24T18-31-21Z.json`.
 pub fn backup_name(at: u64) -> String {
     let time = rfc3339(at * 1_000).replace(':', "-");
     format!("emqx-backup-{}Z.json", time.get(..19).unwrap_or_default())
-}
-
-/// True if a file may have this name: it ends in `.json` and leads to no other directory.
-pub fn is_valid_file_name(name: &str) -> bool {
-    name.ends_with(".json")
-        && name.len() <= 200
-        && !name.starts_with('.')
-        && !name.contains(|c: char| c == '/' || c.is_control())
 }
 
 #[cfg(test)]

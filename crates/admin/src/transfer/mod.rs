@@ -3,28 +3,26 @@
 
 pub mod backups;
 pub mod exports;
+pub mod import;
+pub mod setting_files;
 
-use std::collections::BTreeMap;
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use auth::passwords::LegacyHash;
 use config::foreign_file::{self, ExpectedFormat};
-use config::{ClusterValues, text_file};
-use emqx4::{ExportError, ExportWriter, ImportedData};
+use emqx4::ExportWriter;
+use emqx5::data::archive::{self, Archive};
 use mqtt::Message;
-use node::Node;
+use node::acl_file::{self, ACL_FILE};
+use node::{Node, RecordSnapshot};
 use parking_lot::Mutex;
 use platform::Clock;
 use platform::format::local_time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
 
 use crate::rule_engine::export;
-use crate::rule_engine::import::RuleImport;
 use crate::settings::history::{History, SETTINGS_CHANGES};
 use crate::transfer::exports::{Export, Exports};
 
@@ -33,36 +31,6 @@ const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Batch size: the number of records that the control thread writes at once, and of retained messages read at once.
 const BATCH: usize = 200;
-
-/// Maximum size of an imported file, in bytes. The parsed JSON takes several times as much memory.
-const IMPORT_BYTES_MAX: u64 = 256 << 20;
-
-/// Maximum number of skipped entries of one kind that an answer names.
-const NAMES_MAX: usize = 1_000;
-
-/// The input of an import: parsed JSON, a text, or a file.
-#[derive(Debug, Clone, PartialEq)]
-pub enum ImportSource {
-    Json(Value),
-    /// The content of a file.
-    Text(String),
-    File {
-        filename: String,
-        /// A path on the host, used if no export has the name `filename`. Only requests on the Unix socket may set it.
-        path: Option<PathBuf>,
-        /// Top-level JSON fields that override those in the file.
-        env: Map<String, Value>,
-    },
-}
-
-/// `POST /data/import`.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Imported {
-    /// Numbers of entries by their kind.
-    pub imported: BTreeMap<String, u64>,
-    /// Names of the entries that were not imported, by their kind.
-    pub skipped: BTreeMap<String, Vec<String>>,
-}
 
 /// `GET /data/progress`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -89,8 +57,21 @@ impl Failure {
         Failure { error: error.to_owned(), message: message.to_string() }
     }
 
-    fn import(message: impl ToString) -> Failure {
+    pub fn import(message: impl ToString) -> Failure {
         Failure::new("import_failed", message)
+    }
+}
+
+/// Whether a transfer has the accounts of operators, and the settings about them. An API key must not reach those.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Accounts {
+    Included,
+    Excluded,
+}
+
+impl Accounts {
+    pub fn allows_setting(self, key: &str) -> bool {
+        self == Accounts::Included || !(key.starts_with("management.") || key.starts_with("dashboard."))
     }
 }
 
@@ -98,6 +79,8 @@ impl Failure {
 #[derive(Clone)]
 pub struct Transfer {
     pub exports: Exports,
+    /// Locked while the shared files are exchanged with the cluster. True if the node has not loaded a changed one yet.
+    pub has_unread_files: Arc<tokio::sync::Mutex<bool>>,
     node: Arc<Node>,
     turn: Arc<Mutex<()>>,
     progress: Arc<Mutex<Progress>>,
@@ -105,8 +88,9 @@ pub struct Transfer {
 
 impl Transfer {
     pub fn new(node: Arc<Node>) -> Transfer {
-        let exports = Exports::new(node.settings().node.data_dir.clone());
-        Transfer { exports, node, turn: Arc::default(), progress: Arc::default() }
+        let mut exports = Exports::new(node.settings().node.data_dir.clone());
+        exports.has_archives = emqx5::is_on(&node.settings());
+        Transfer { exports, has_unread_files: Arc::default(), node, turn: Arc::default(), progress: Arc::default() }
     }
 
     /// Runs a job on a thread for blocking work. The job continues even if the caller is cancelled.
@@ -160,27 +144,55 @@ impl Transfer {
         })
     }
 
+    /// Writes an export with the retained messages as an archive.
+    pub fn export_archive(&self, accounts: Accounts) -> Result<Export, Failure> {
+        self.run_exclusively("export", || {
+            let (snapshot, now) = (self.snapshot()?, Clock::epoch().0);
+            let (name, at) = (exports::archive_name(now), now / 1_000);
+            let file = self.exports.create(&name, at, |out| {
+                let export = self.write_export(Vec::new(), &snapshot, at, true, accounts)?;
+                Archive::write_own(out, &name, at, &export)
+            });
+            file.map_err(|error| Failure::new("failed", error))
+        })
+    }
+
+    fn snapshot(&self) -> Result<RecordSnapshot, Failure> {
+        self.node.snapshot_records().blocking_recv().map_err(|_| Failure::new("failed", "the node stops"))
+    }
+
     fn write_export_file(&self, name: &str, at: u64, with_retained: bool) -> Result<Export, Failure> {
-        let snapshot = self.node.snapshot_records().blocking_recv();
-        let snapshot = snapshot.map_err(|_| Failure::new("failed", "the node stops"))?;
-        let (lists, rows) = (snapshot.lists(), export::rows(&snapshot));
+        let snapshot = self.snapshot()?;
+        let file = self
+            .exports
+            .create(name, at, |out| self.write_export(out, &snapshot, at, with_retained, Accounts::Included));
+        file.map_err(|error| Failure::new("failed", error))
+    }
+
+    fn write_export<W: Write>(
+        &self,
+        out: W,
+        snapshot: &RecordSnapshot,
+        at: u64,
+        with_retained: bool,
+        accounts: Accounts,
+    ) -> io::Result<W> {
+        let (lists, rows) = (snapshot.lists(), export::rows(snapshot));
         let retained = if with_retained { self.node.retained().len() } else { 0 };
         self.add_to_progress_total(lists.count() + rows.rules.len() + rows.resources.len() + retained);
         let progress = self.progress.clone();
-        let written = Box::new(move || progress.lock().done += 1);
+        let mut writer = ExportWriter::new(out, Box::new(move || progress.lock().done += 1));
+        // `cluster.hocon` lies in the data directory, so a restored node would lack its values.
+        let settings = self.node.settings();
+        let mut values = emqx5::cluster_layer_values(&settings);
+        values.extend(History::from_records(&snapshot.records(SETTINGS_CHANGES)).values());
+        values.retain(|key, _| accounts.allows_setting(key));
+        writer.has_accounts = accounts == Accounts::Included;
+        writer.acl_file = acl_file::text_in(&snapshot.records(ACL_FILE));
+        writer.setting_files = setting_files::named_by(&values, &settings, &snapshot.records(setting_files::FILES));
         let (mut last, is_new_installation) = (None, self.node.is_new_installation());
         let messages = || if with_retained { self.next_retained_batch(&mut last) } else { Vec::new() };
-        let file = self.exports.create(name, at, |out| {
-            ExportWriter::new(out, written).write(
-                &lists,
-                rows,
-                &History::from_records(&snapshot.records(SETTINGS_CHANGES)).values(),
-                is_new_installation,
-                &local_time(at * 1_000),
-                messages,
-            )
-        });
-        file.map_err(|error| Failure::new("failed", error))
+        writer.write(&lists, rows, &values, is_new_installation, &local_time(at * 1_000), messages)
     }
 
     /// Returns the next batch of retained messages, without expired and `$SYS` messages. It is empty at the end.
@@ -211,7 +223,7 @@ impl Transfer {
             {
                 return Err(Failure::new("foreign_file", why));
             }
-            if !exports::is_valid_file_name(name) {
+            if !(name.ends_with(".json") && self.exports.is_valid_name(name)) {
                 return Err(Failure::new("bad_filename", "a name that ends in .json is needed, without a directory"));
             }
             if let Err(error) = is_json {
@@ -222,107 +234,27 @@ impl Transfer {
         })
     }
 
-    /// Imports an export into the cluster: entries that exist are overwritten, and none are deleted. Nothing is written unless the
-    /// export can be read. The settings are returned, since all nodes have to check them.
-    pub fn import(&self, source: ImportSource) -> Result<(Imported, ClusterValues), Failure> {
-        self.run_exclusively("import", || {
-            let (mut data, settings) = (self.read_import_source(source)?, self.node.settings());
-            RuleImport::new(&settings, &settings.node.data_dir).with_stored_definitions(&self.node).convert(&mut data);
-            self.add_to_progress_total(data.count() + data.retained.len());
-            if data.is_of_old_installation && self.node.is_new_installation() {
-                tracing::warn!("the export is of an older installation, so lwm2m.check_identity = auto now only warns");
-                if !self.node.mark_installation_as_old().blocking_recv().unwrap_or(false) {
-                    return Err(Failure::import("the disk takes nothing: no entry is imported"));
-                }
+    /// Stores an archive as a file, if it can be read. An existing file stays.
+    pub fn save_uploaded_archive(&self, name: &str, bytes: &[u8]) -> Result<Export, Failure> {
+        self.run_exclusively("export", || {
+            self.read_archive(bytes)?;
+            if !(name.ends_with(archive::ENDING) && self.exports.is_valid_name(name)) {
+                return Err(Failure::new("bad_filename", "a name that ends in .tar.gz is needed, without a directory"));
             }
-            let mut done = Imported::default();
-            let legacy_hash = LegacyHash::from_settings(&settings);
-            let mut records = data.records(legacy_hash).peekable();
-            while records.peek().is_some() {
-                let batch: Vec<_> = records.by_ref().take(BATCH).collect();
-                batch.iter().for_each(|record| *done.imported.entry(record.kind.to_owned()).or_default() += 1);
-                let count = batch.len() as u64;
-                let records = batch.into_iter().map(|record| (record.key, Some(record.value))).collect();
-                let written = self.node.write_records(records);
-                if !written.blocking_recv().unwrap_or(false) {
-                    return Err(Failure::import("the disk takes nothing: a part of the entries is imported"));
-                }
-                self.progress.lock().done += count;
+            if self.exports.find(name).is_some() {
+                return Err(Failure::new("bad_filename", format!("the file {name} exists already")));
             }
-            drop(records);
-            let ImportedData { retained, others, invalid, settings, .. } = data;
-            let refused = self.import_retained(retained, &mut done)?;
-            done.skipped = others.into_iter().map(|(kind, names)| (kind, names.into_iter().collect())).collect();
-            done.skipped.insert("retained messages".to_owned(), refused);
-            done.skipped.insert("entries that are not valid".to_owned(), invalid);
-            done.skipped.retain(|_, names| !names.is_empty());
-            done.skipped.values_mut().for_each(truncate_names);
-            Ok((done, settings))
+            let written = self.exports.create(name, now_secs(), |mut out| out.write_all(bytes).map(|()| out));
+            written.map_err(|error| Failure::new("failed", error))
         })
     }
 
-    /// Imports retained messages. Returns the topics of the messages that the retainer has refused.
-    fn import_retained(&self, messages: Vec<Message>, done: &mut Imported) -> Result<Vec<String>, Failure> {
-        let mut refused = Vec::new();
-        for batch in messages.chunks(BATCH) {
-            let topics = if self.node.settings().retainer.enabled {
-                let written = self.node.write_retained(batch.to_vec());
-                written.blocking_recv().map_err(|_| Failure::import("the node stops"))?
-            } else {
-                batch.iter().map(|message| message.view().topic.to_owned()).collect()
-            };
-            let count = (batch.len() - topics.len()) as u64;
-            *done.imported.entry("retained messages".to_owned()).or_default() += count;
-            self.progress.lock().done += batch.len() as u64;
-            refused.extend(topics);
+    fn read_archive(&self, bytes: &[u8]) -> Result<Archive, Failure> {
+        if !self.exports.has_archives {
+            let why = "it is a gzip archive, such as a backup of EMQX 5, which a node with EMQX_COMPAT=5 imports";
+            return Err(Failure::import(why));
         }
-        Ok(refused)
-    }
-
-    fn read_import_source(&self, source: ImportSource) -> Result<ImportedData, Failure> {
-        let json = match source {
-            ImportSource::Json(json) => json,
-            ImportSource::Text(text) => ImportedData::json_of_export(&text).map_err(Failure::import)?,
-            ImportSource::File { filename, path, env } => {
-                let Some(file) = self.exports.find(&filename).or(path) else {
-                    return Err(Failure::new("not_found", format!("there is no file {filename}")));
-                };
-                let mut json = read_file(&file)?;
-                if let Value::Object(keys) = &mut json {
-                    keys.extend(env);
-                }
-                json
-            }
-        };
-        ImportedData::from_json(&json).map_err(|error| match error {
-            ExportError::Version(version) => Failure::new("unsupported_version", format!("\"{version}\"")),
-            ExportError::Invalid(why) => Failure::import(why),
-            ExportError::Field(why) => Failure::new("bad_parameter", why),
-        })
-    }
-}
-
-fn read_file(file: &PathBuf) -> Result<Value, Failure> {
-    let failed = |error: io::Error| {
-        let word = if error.kind() == io::ErrorKind::NotFound { "not_found" } else { "import_failed" };
-        Failure::new(word, format!("{} cannot be read: {error}", file.display()))
-    };
-    let found = file.metadata().map_err(failed)?;
-    // Accept only regular files, because reading a pipe might never end.
-    if !found.is_file() || found.len() > IMPORT_BYTES_MAX {
-        let message = format!("{} is no file of up to {} MB", file.display(), IMPORT_BYTES_MAX >> 20);
-        return Err(Failure::import(message));
-    }
-    let text = text_file::read(Path::new(file), None).map_err(failed)?;
-    ImportedData::json_of_export(&text).map_err(|why| Failure::import(format!("{}: {why}", file.display())))
-}
-
-/// Truncates a list of names to `NAMES_MAX`, and appends the number of omitted names.
-fn truncate_names(names: &mut Vec<String>) {
-    let more = names.len().saturating_sub(NAMES_MAX);
-    if more > 0 {
-        names.truncate(NAMES_MAX);
-        names.push(format!("and {more} more"));
+        Archive::read(bytes).map_err(Failure::import)
     }
 }
 

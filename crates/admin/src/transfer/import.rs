@@ -1,0 +1,230 @@
+//! Reads the source of an import, and writes its records and retained messages.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use auth::passwords::LegacyHash;
+use config::{ClusterValues, text_file};
+use emqx4::{ExportError, ImportedData, Record};
+use emqx5::data::archive::{self, Archive, Backup};
+use mqtt::Message;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use super::{Accounts, BATCH, Failure, Transfer};
+use crate::rule_engine::import::RuleImport;
+
+/// Maximum size of an imported file, in bytes. The parsed JSON takes several times as much memory.
+const IMPORT_BYTES_MAX: u64 = 256 << 20;
+
+/// Maximum number of skipped entries of one kind that an answer names.
+const NAMES_MAX: usize = 1_000;
+
+/// The input of an import: parsed JSON, a text, an archive, or a file.
+#[derive(Debug, Clone, PartialEq)]
+pub enum ImportSource {
+    Json(Value),
+    /// The content of a file.
+    Text(String),
+    Archive(Vec<u8>),
+    File {
+        filename: String,
+        /// A path on the host, used if no export has the name `filename`. Only requests on the Unix socket may set it.
+        path: Option<PathBuf>,
+        /// Top-level JSON fields that override those in the file.
+        env: Map<String, Value>,
+    },
+}
+
+/// `POST /data/import`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Imported {
+    /// Numbers of entries by their kind.
+    pub imported: BTreeMap<String, u64>,
+    /// Names of the entries that were not imported, by their kind.
+    pub skipped: BTreeMap<String, Vec<String>>,
+}
+
+/// The content of a source.
+pub enum ImportContent {
+    Export(Box<ImportedData>),
+    Backup(Backup),
+}
+
+/// The result of [`Transfer::import`].
+pub enum ImportStep {
+    /// The records are written. The settings are left, since all nodes have to check them.
+    Stored(Imported, ClusterValues),
+    /// Nothing is written yet: the settings protect the data, so they have to be checked first.
+    Read(Box<ImportContent>),
+}
+
+impl Transfer {
+    /// Begins an import into the cluster: entries that exist are overwritten, and none are deleted. Nothing is written unless the
+    /// source can be read.
+    pub fn import(&self, source: ImportSource, accounts: Accounts) -> Result<ImportStep, Failure> {
+        self.run_exclusively("import", || match self.read_import_source(source)? {
+            ImportContent::Export(mut data) if !depends_on_settings(&data) => {
+                let settings = std::mem::take(&mut data.settings);
+                Ok(ImportStep::Stored(self.write_data(*data, accounts)?, settings))
+            }
+            content => Ok(ImportStep::Read(Box::new(content))),
+        })
+    }
+
+    /// Writes the data of [`ImportStep::Read`], without its settings.
+    pub fn finish_import(&self, data: ImportedData, accounts: Accounts) -> Result<Imported, Failure> {
+        self.run_exclusively("import", || self.write_data(data, accounts))
+    }
+
+    /// True if an archive of this node's making has no accounts.
+    pub fn lacks_accounts(&self, bytes: &[u8]) -> bool {
+        matches!(self.read_archive_content(bytes), Ok(ImportContent::Export(data))
+            if data.accounts.is_empty() && data.settings.keys().all(|key| Accounts::Excluded.allows_setting(key)))
+    }
+
+    fn write_data(&self, mut data: ImportedData, accounts: Accounts) -> Result<Imported, Failure> {
+        let settings = self.node.settings();
+        RuleImport::new(&settings, &settings.node.data_dir).with_stored_definitions(&self.node).convert(&mut data);
+        if let Some(text) = data.acl_file.take() {
+            let record = node::acl_file::record(&text);
+            let (key, value) =
+                record.map_err(|faults| Failure::import(format!("the ACL file: {}", faults.join("; "))))?;
+            data.more_records.push(Record { kind: "ACL file", key, value: value.unwrap_or_default(), written_at: 0 });
+        }
+        self.add_to_progress_total(data.count() + data.retained.len());
+        if data.is_of_old_installation && self.node.is_new_installation() {
+            tracing::warn!("the export is of an older installation, so lwm2m.check_identity = auto now only warns");
+            if !self.node.mark_installation_as_old().blocking_recv().unwrap_or(false) {
+                return Err(Failure::import("the disk takes nothing: no entry is imported"));
+            }
+        }
+        let mut done = Imported::default();
+        let has_accounts = !data.accounts.is_empty() || data.more_records.iter().any(Record::is_account);
+        if accounts == Accounts::Excluded && has_accounts {
+            data.accounts.clear();
+            data.more_records.retain(|record| !record.is_account());
+            data.others.entry("accounts".to_owned()).or_default().insert("an API key cannot import them".to_owned());
+        }
+        self.write_records(data.records(LegacyHash::from_settings(&settings)), &mut done)?;
+        let ImportedData { retained, others, invalid, .. } = data;
+        let refused = self.import_retained(retained, &mut done)?;
+        done.skipped = others.into_iter().map(|(kind, names)| (kind, names.into_iter().collect())).collect();
+        done.skipped.insert("retained messages".to_owned(), refused);
+        done.skipped.insert("entries that are not valid".to_owned(), invalid);
+        done.skipped.retain(|_, names| !names.is_empty());
+        done.skipped.values_mut().for_each(truncate_names);
+        Ok(done)
+    }
+
+    fn write_records(&self, records: impl Iterator<Item = Record>, done: &mut Imported) -> Result<(), Failure> {
+        let mut records = records.peekable();
+        while records.peek().is_some() {
+            let batch: Vec<_> = records.by_ref().take(BATCH).collect();
+            let counted = batch.iter().filter(|record| !record.kind.is_empty());
+            counted.for_each(|record| *done.imported.entry(record.kind.to_owned()).or_default() += 1);
+            let count = batch.len() as u64;
+            let written =
+                self.node.write_records(batch.into_iter().map(|record| (record.key, Some(record.value))).collect());
+            if !written.blocking_recv().unwrap_or(false) {
+                return Err(Failure::import("the disk takes nothing: a part of the entries is imported"));
+            }
+            self.progress.lock().done += count;
+        }
+        Ok(())
+    }
+
+    /// Imports retained messages. Returns the topics of the messages that the retainer has refused.
+    fn import_retained(&self, messages: Vec<Message>, done: &mut Imported) -> Result<Vec<String>, Failure> {
+        let mut refused = Vec::new();
+        for batch in messages.chunks(BATCH) {
+            let topics = if self.node.settings().retainer.enabled {
+                let written = self.node.write_retained(batch.to_vec());
+                written.blocking_recv().map_err(|_| Failure::import("the node stops"))?
+            } else {
+                batch.iter().map(|message| message.view().topic.to_owned()).collect()
+            };
+            let count = (batch.len() - topics.len()) as u64;
+            *done.imported.entry("retained messages".to_owned()).or_default() += count;
+            self.progress.lock().done += batch.len() as u64;
+            refused.extend(topics);
+        }
+        Ok(refused)
+    }
+
+    fn read_import_source(&self, source: ImportSource) -> Result<ImportContent, Failure> {
+        match source {
+            ImportSource::Json(json) => read_export(&json),
+            ImportSource::Text(text) => read_export(&ImportedData::json_of_export(&text).map_err(Failure::import)?),
+            ImportSource::Archive(bytes) => self.read_archive_content(&bytes),
+            ImportSource::File { filename, path, env } => {
+                let Some(file) = self.exports.find(&filename).or(path) else {
+                    return Err(Failure::new("not_found", format!("there is no file {filename}")));
+                };
+                let named = |why: String| Failure::import(format!("{}: {why}", file.display()));
+                if let Some(bytes) = read_if_archive(&file)? {
+                    return self.read_archive_content(&bytes).map_err(|failure| named(failure.message));
+                }
+                let text = text_file::read(&file, None).map_err(|error| unreadable(&file, &error))?;
+                let mut json = ImportedData::json_of_export(&text).map_err(|why| named(why.to_string()))?;
+                if let Value::Object(keys) = &mut json {
+                    keys.extend(env);
+                }
+                read_export(&json)
+            }
+        }
+    }
+
+    fn read_archive_content(&self, bytes: &[u8]) -> Result<ImportContent, Failure> {
+        match self.read_archive(bytes)? {
+            Archive::Backup(backup) => Ok(ImportContent::Backup(backup)),
+            Archive::Own(text) => read_export(&ImportedData::json_of_export(&text).map_err(Failure::import)?),
+        }
+    }
+}
+
+/// True if a node that took the records of an export without its settings could admit clients that the export keeps out.
+fn depends_on_settings(data: &ImportedData) -> bool {
+    let is_of_source = |key: &String| key.starts_with("auth.source.") || key.starts_with("acl.source.");
+    !data.setting_files.is_empty() || data.settings.keys().any(is_of_source)
+}
+
+fn read_export(json: &Value) -> Result<ImportContent, Failure> {
+    let data = ImportedData::from_json(json).map_err(|error| match error {
+        ExportError::Version(version) => Failure::new("unsupported_version", format!("\"{version}\"")),
+        ExportError::Invalid(why) => Failure::import(why),
+        ExportError::Field(why) => Failure::new("bad_parameter", why),
+    })?;
+    Ok(ImportContent::Export(Box::new(data)))
+}
+
+/// Checks the size of a file, and returns its bytes if it is an archive.
+fn read_if_archive(file: &Path) -> Result<Option<Vec<u8>>, Failure> {
+    let found = file.metadata().map_err(|error| unreadable(file, &error))?;
+    // Accept only regular files, because reading a pipe might never end.
+    if !found.is_file() || found.len() > IMPORT_BYTES_MAX {
+        let message = format!("{} is no file of up to {} MB", file.display(), IMPORT_BYTES_MAX >> 20);
+        return Err(Failure::import(message));
+    }
+    let mut start = Vec::new();
+    let read = File::open(file).and_then(|open| open.take(2).read_to_end(&mut start));
+    read.and_then(|_| archive::is_archive(&start).then(|| std::fs::read(file)).transpose())
+        .map_err(|error| unreadable(file, &error))
+}
+
+fn unreadable(file: &Path, error: &io::Error) -> Failure {
+    let word = if error.kind() == io::ErrorKind::NotFound { "not_found" } else { "import_failed" };
+    Failure::new(word, format!("{} cannot be read: {error}", file.display()))
+}
+
+/// Truncates a list of names to `NAMES_MAX`, and appends the number of omitted names.
+fn truncate_names(names: &mut Vec<String>) {
+    let more = names.len().saturating_sub(NAMES_MAX);
+    if more > 0 {
+        names.truncate(NAMES_MAX);
+        names.push(format!("and {more} more"));
+    }
+}

@@ -1,0 +1,170 @@
+//! The import of a backup of a real EMQX 5.8.9, and exports in the mode.
+
+use std::fs;
+use std::path::PathBuf;
+
+use serde_json::{Value, json};
+
+use super::api::Api;
+use super::installation;
+use super::takeover::{USERS, admits, has_recorded_content, has_recorded_messages, node_at_recording, patch, tar};
+use crate::node::{Node, until};
+use crate::web_hooks::Receiver;
+
+const FOLDER: &str = "emqx-export-2026-12-29-03-42-16.717";
+
+/// Returns the recorded backup after a change of its folder. Its connector goes to `port(6)` of the node.
+fn backup(node: &Node, change: impl FnOnce(PathBuf)) -> Vec<u8> {
+    tar(&node.root, &["xzf", installation::path("backup.tar.gz").to_str().unwrap()]);
+    patch(&node.root.join(FOLDER).join("cluster.hocon"), b"8099", node.port(6).to_string().as_bytes());
+    change(node.root.join(FOLDER));
+    tar(&node.root, &["czf", "backup.tar.gz", FOLDER]);
+    fs::read(node.root.join("backup.tar.gz")).unwrap()
+}
+
+fn append(folder: PathBuf, text: &str) {
+    let file = folder.join("cluster.hocon");
+    fs::write(&file, fs::read_to_string(&file).unwrap() + text).unwrap();
+}
+
+#[test]
+fn the_recorded_backup_is_imported_into_a_running_cluster_and_lasts() {
+    let (mut first, mut second) = (node_at_recording(), node_at_recording());
+    let receiver = Receiver::start(&first, &[]);
+    first.start();
+    second.start().ctl(&["cluster", "join", &first.name]).ok();
+    backup(&first, drop);
+    assert_eq!(first.ctl(&["data", "import", "backup.tar.gz"]).ok(), "Data has been imported successfully.");
+    until("the messages have arrived", || second.retained().len() == 2);
+    has_recorded_content(&second, "public", &receiver);
+    has_recorded_messages(&second);
+    first.stop();
+    has_recorded_content(first.start(), "public", &receiver);
+}
+
+#[test]
+fn a_backup_with_a_fault_changes_nothing() {
+    let mut node = node_at_recording();
+    node.start();
+    let faults: [(&dyn Fn(PathBuf), &str); 4] = [
+        (
+            &|dir| append(dir, "authentication = [{mechanism = scram, backend = built_in_database}]\n"),
+            "cluster.hocon line 129",
+        ),
+        (
+            &|dir| patch(&dir.join("cluster.hocon"), b"{deny, all, sub", b"{deny, all sub"),
+            "the ACL file in cluster.hocon, line 2",
+        ),
+        (&|dir| patch(&dir.join("mnesia/emqx_acl"), b"deny", b"veto"), "mnesia/emqx_acl: the row"),
+        (&|dir| fs::write(dir.join("mnesia/emqx_app"), "text").unwrap(), "mnesia/emqx_app: it is not a log file"),
+    ];
+    for (fault, cause) in faults {
+        backup(&node, fault);
+        node.ctl(&["data", "import", "backup.tar.gz"]).has("nothing is imported").has(cause).fails();
+    }
+    node.client("bad-1").ping();
+    let admin = Api::admin(&node);
+    assert_eq!(admin.get("rules").expect(200)["data"], json!([]));
+    assert_eq!(admin.get("api_key").expect(200), json!([]));
+
+    let mut plain = Node::new();
+    plain
+        .start()
+        .ctl(&["data", "import", node.root.join("backup.tar.gz").to_str().unwrap()])
+        .has("EMQX_COMPAT=5")
+        .fails();
+}
+
+#[test]
+fn an_uploaded_backup_brings_its_certificates_to_all_nodes_and_names_no_file_of_the_host() {
+    let (mut first, mut second) = (node_at_recording(), node_at_recording());
+    first.start();
+    second.start().ctl(&["cluster", "join", &first.name]).ok();
+    let admin = Api::admin(&first);
+    let import = |name: &str, text: &str| {
+        admin.upload("data/files", name, &backup(&first, |dir| append(dir, text))).expect(204);
+        Api::admin(&second).post("data/import", json!({"filename": name, "node": first.name}))
+    };
+    installation::write(&first, "private.conf", "{allow, all}.\n");
+    let of_host = format!("authorization.sources = [{{type = file, path = {:?}}}]\n", first.root.join("private.conf"));
+    assert!(import("host.tar.gz", &of_host).refused(400, "BAD_REQUEST").contains("nothing is imported"));
+
+    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    let (cert, key) = (made.cert.pem(), made.signing_key.serialize_pem());
+    import("tls.tar.gz", &format!("listeners.ssl.default.ssl_options {{ certfile = {cert:?}, keyfile = {key:?} }}\n"))
+        .expect(204);
+    assert!(admits(&second, "pump-7", "secret") && !admits(&second, "pump-7", "wrong"));
+    let files = fs::read_dir(second.root.join("data/certs/uploaded")).unwrap();
+    assert!(files.map(|file| fs::read_to_string(file.unwrap().path()).unwrap()).any(|text| text == cert));
+    second.ctl(&["conf", "show", "listeners"]).has("data/certs/uploaded/").ok();
+}
+
+#[test]
+fn archives_are_listed_fetched_and_deleted_through_any_node_and_keys_get_no_accounts() {
+    let (mut first, mut second) = (node_at_recording(), node_at_recording());
+    first.start();
+    second.start().ctl(&["cluster", "join", &first.name]).ok();
+    let (admin, recorded) = (Api::admin(&first), backup(&first, drop));
+    admin.upload("data/files", "old.tar.gz", &recorded).expect(204);
+    for (name, bytes) in
+        [("old.tar.gz", &recorded[..]), ("../x.tar.gz", &recorded), ("x.zip", &recorded), ("x.tar.gz", b"text")]
+    {
+        admin.upload("data/files", name, bytes).refused(400, "BAD_REQUEST");
+    }
+    let made = admin
+        .post("api_key", json!({"name": "cron", "expired_at": "2099-01-01T00:00:00Z", "desc": "", "enable": true}));
+    let made = made.json();
+    let key =
+        Api::key(&first, &format!("{}:{}", made["api_key"].as_str().unwrap(), made["api_secret"].as_str().unwrap()));
+    key.post("data/import", json!({"filename": "old.tar.gz"})).expect(204);
+    assert!(admits(&first, "pump-7", "secret"));
+    Api::key(&first, "tool:tool-secret").get("nodes").expect(401);
+    assert_eq!(key.get("data/files/old.tar.gz").status, 403);
+
+    let file = key.send("POST", "data/export", b"").expect(200);
+    assert!(
+        Vec::from_iter(file.as_object().unwrap().keys()).len() == 5 && file["node"] == first.name.as_str(),
+        "{file}"
+    );
+    let list = key.at(&second).get("data/files").expect(200);
+    assert!(list["data"].as_array().unwrap().contains(&file) && list["meta"]["count"] == 2, "{list}");
+    let path = format!("data/files/{}?node={}", file["filename"].as_str().unwrap(), first.name);
+    assert_eq!(Value::from(key.at(&second).get(&path).bytes.len()), file["size"]);
+    key.at(&second).delete(&path).expect(204);
+    key.get(&path).refused(404, "NOT_FOUND");
+    key.post("data/import", json!({"filename": "none.tar.gz"})).refused(400, "BAD_REQUEST");
+}
+
+#[test]
+fn exports_of_a_migrated_node_restore_it_whole_on_an_empty_one() {
+    let mut old = node_at_recording();
+    tar(&old.root, &["xzf", installation::path("data-volume.tar.gz").to_str().unwrap(), "--no-same-owner"]);
+    patch(&old.root.join("data/configs/cluster.hocon"), b"8099", old.port(6).to_string().as_bytes());
+    let receiver = Receiver::start(&old, &[]);
+    old.start().connect("writer").login("root", "root-secret").open().retain("kept", "yes");
+    old.ctl(&["data", "export", "--dir", "out"]).has("Data has been successfully exported to out/emqx-export-").ok();
+    let archive = fs::read_dir(old.root.join("out")).unwrap().next().unwrap().unwrap().path();
+    let admin = Api::user(&old, "admin", "longer-secret1");
+    let name = admin.post("/api/v4/data/export", json!({})).expect(200)["data"]["filename"].take();
+    let export = admin.get(&format!("/api/v4/data/file/{}", name.as_str().unwrap())).expect(200);
+
+    let mut new = node_at_recording();
+    new.start().ctl(&["data", "import", archive.to_str().unwrap()]).ok();
+    has_recorded_content(&new, "longer-secret1", &receiver);
+    assert_eq!(new.retained(), ["kept"]);
+
+    // The edited ACL text and a change by the API come along too.
+    let admin = admin.at(&old);
+    let source = json!({"type": "file", "enable": true, "rules": "{deny, all, publish, [\"edited\"]}."});
+    admin.put("authorization/sources/file", source).expect(204);
+    admin.post(USERS, json!({"user_id": "later", "password": "later-secret"})).expect(201);
+    let name = admin.send("POST", "data/export", b"").expect(200)["filename"].take();
+    let archive = admin.get(&format!("data/files/{}", name.as_str().unwrap())).bytes;
+    let mut third = node_at_recording();
+    assert_eq!(Api::admin(third.start()).post("/api/v4/data/import", export).expect(200)["data"]["skipped"], json!({}));
+    has_recorded_content(&third, "longer-secret1", &receiver);
+    let answer = Api::user(&third, "admin", "longer-secret1").send("POST", "/api/v4/data/import", &archive).expect(200);
+    assert_eq!(answer["data"]["imported"]["ACL file"], 1, "{answer}");
+    let mut client = third.connect("c").login("later", "later-secret").open();
+    assert_eq!(client.publish_with("edited", "", 1, false, vec![]), 0x87);
+}
