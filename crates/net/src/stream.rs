@@ -80,6 +80,12 @@ impl Stream {
         tls.peer_certificate()
     }
 
+    /// Returns the host name that the client has asked for in its TLS handshake, until [`Stream::mark_authenticated`].
+    pub fn server_name(&mut self) -> Option<&str> {
+        let Wire::Client(tls) = self.wire()? else { return None };
+        tls.server_name.as_deref()
+    }
+
     /// Returns the outdated algorithms and parameters that the client's TLS connection uses.
     pub fn tls_weaknesses(&mut self) -> TlsWeaknesses {
         match self.wire() {
@@ -133,6 +139,9 @@ impl Stream {
     pub fn mark_authenticated(&mut self) {
         if let Stream::Web(web) = self {
             web.mark_authenticated();
+        }
+        if let Some(Wire::Client(tls)) = self.wire() {
+            tls.server_name = None;
         }
     }
 

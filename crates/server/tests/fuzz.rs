@@ -2,6 +2,8 @@
 //! As a plain test each target has a fixed number of runs; `make fuzz SECONDS=n` runs each for that time.
 #![allow(clippy::unwrap_used, reason = "a test that meets what it does not expect has to fail there")]
 
+#[path = "fuzz/acl.rs"]
+mod acl;
 #[path = "fuzz/control_socket.rs"]
 mod control_socket;
 #[path = "../../mqtt/tests/fuzz/harness.rs"]
@@ -9,6 +11,8 @@ mod harness;
 #[path = "../../auth/tests/back_ends/process/ports.rs"]
 #[allow(dead_code, reason = "other tests use the rest")]
 mod ports;
+#[path = "fuzz/user_files.rs"]
+mod user_files;
 
 use std::path::Path;
 

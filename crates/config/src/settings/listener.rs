@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use super::deflate::{Deflate, read_deflate_options};
 use super::gateways::kind::Kind;
+use super::sources::parse_source_names;
 use super::tls::{CertPart, ListenerTls, Psk, RevocationPace};
-use super::zone::{Zone, Zones};
+use super::zone::{AnonymousPolicy, Zone, Zones};
 use crate::reader::{
     Reader, Setting, choice_converter, duration, flag, list, nonzero, number, optional, rate, size, string,
 };
@@ -45,8 +46,20 @@ settings! {
         max_connections: usize = number, ["listener.{tcp,ssl,ws,wss,quic}.$name.max_connections": Integer = "1024"];
         /// Maximum number of clients that connect per second.
         max_conn_rate: Option<u32> = nonzero(number), ["listener.{tcp,ssl,ws,wss,quic}.$name.max_conn_rate": Integer];
-        /// Zone of the clients of this listener.
-        zone: Arc<Zone> = |it| Arc::clone(&zones[&string(it)]), ["listener.{tcp,ssl,ws,wss,quic}.$name.zone": Text @ AtOnce];
+        /// The zone, with the settings that this listener has in place of the zone's.
+        zone: Arc<Zone> = |it| read_listener_zone(it, zones), {
+            /// Zone of the clients of this listener.
+            "listener.{tcp,ssl,ws,wss,quic}.$name.zone": Text @ AtOnce;
+            /// Replaces `mountpoint` of the zone for this listener.
+            "listener.{tcp,ssl,ws,wss,quic}.$name.mountpoint": Text;
+            /// Replaces `auth_sources` of the zone for this listener.
+            "listener.{tcp,ssl,ws,wss,quic}.$name.auth_sources": Text;
+            /// Replaces `allow_anonymous` of the zone for this listener.
+            "listener.{tcp,ssl,ws,wss,quic}.$name.allow_anonymous": OneOf["true", "false", "false_quick_deny"];
+            /// With `false` every client of this listener is accepted without authentication; bans and the ACL still apply.
+            /// `quick_deny_anonymous` refuses clients without a user name, or with an empty one, before any other check.
+            "listener.{tcp,ssl,ws,wss,quic}.$name.enable_authn": OneOf["true", "false", "quick_deny_anonymous"] = "true";
+        };
         /// Maximum number of bytes that a connection may send in a time, such as `100KB,10s`.
         rate_limit: Option<Rate> = rate, [
             "listener.{tcp,ssl,ws,quic}.$name.rate_limit": Text = "undefined" @ AtOnce;
@@ -261,6 +274,22 @@ pub struct OriginCheck {
     pub allow_absence: bool,
     /// Accepted origins.
     pub allowed: Vec<String>,
+}
+
+fn read_listener_zone([name, mountpoint, sources, anonymous, authn]: &[Setting; 5], zones: &Zones) -> Arc<Zone> {
+    let shared = &zones[&string(name)];
+    let policies = [AnonymousPolicy::Allow, AnonymousPolicy::Deny, AnonymousPolicy::QuickDeny];
+    let mut zone = Zone {
+        mountpoint: optional(string)(mountpoint).or_else(|| shared.mountpoint.clone()),
+        auth_sources: sources.parse(parse_source_names).unwrap_or_else(|| shared.auth_sources.clone()),
+        allow_anonymous: optional(choice_converter(policies))(anonymous).unwrap_or(shared.allow_anonymous),
+        needs_username: authn.has_value("quick_deny_anonymous"),
+        ..Zone::clone(shared)
+    };
+    if authn.has_value("false") {
+        (zone.bypass_auth_plugins, zone.allow_anonymous) = (true, AnonymousPolicy::Allow);
+    }
+    if zone == **shared { Arc::clone(shared) } else { Arc::new(zone) }
 }
 
 /// Reads rules such as `access.1 = allow 10.0.0.0/8`, in the order of their numbers.

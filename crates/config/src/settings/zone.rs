@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use super::sources::{known_sources, source_name, split_source_list};
+use super::sources::parse_source_names;
+use crate::expression::{Expression, parse_assignments};
 use crate::reader::{
     Reader, Setting, bytes, choice_converter, duration, flag, nonzero, number, optional, rate, string,
 };
@@ -28,9 +29,11 @@ settings! {
         bypass_auth_plugins: bool = flag, ["zone.$name.bypass_auth_plugins": Boolean = "false" @ NewConnections];
         /// The only systems that are asked whether a client of this zone may connect, in this order, with the names of
         /// `auth_order`. Without a name all are asked.
-        auth_sources: Vec<String> = read_with_parser(parse_auth_sources), ["zone.$name.auth_sources": Text = "none" @ NewConnections];
+        auth_sources: Vec<String> = read_with_parser(parse_source_names), ["zone.$name.auth_sources": Text = "none" @ NewConnections];
         /// The same for authorization (ACL), with the names of `acl_order`.
-        acl_sources: Vec<String> = read_with_parser(parse_auth_sources), ["zone.$name.acl_sources": Text = "none"];
+        acl_sources: Vec<String> = read_with_parser(parse_source_names), ["zone.$name.acl_sources": Text = "none"];
+        /// Refuses clients without a user name, or with an empty one: see `enable_authn` of a listener.
+        needs_username: bool = false;
         /// Uses the user name as client id.
         use_username_as_clientid: bool = flag, ["zone.$name.use_username_as_clientid": Boolean = "false" @ NewConnections];
         /// Maximum time until a new connection has sent its CONNECT.
@@ -51,7 +54,9 @@ settings! {
         /// Time after which a QoS 2 message no longer waits for its PUBREL.
         await_rel_timeout: Option<Duration> = nonzero(read_whole_seconds), ["zone.$name.await_rel_timeout": Seconds = "300s"];
         /// Time after which the MQTT-SN gateway repeats an unacknowledged message. MQTT clients get it again only after a reconnect.
-        retry_interval: Duration = read_whole_seconds, ["zone.$name.retry_interval": Seconds = "30s"];
+        /// UDP needs repeats, so 0 and `infinity` mean the default.
+        retry_interval: Duration = |it| if it.has_value("infinity") { Duration::ZERO } else { read_whole_seconds(it) },
+            ["zone.$name.retry_interval": DurationOr["infinity"] = "30s"];
         /// Time that the session of an MQTT 3.1 or 3.1.1 client without clean session outlives its connection. A new value also
         /// holds for absent clients.
         session_expiry_interval: Duration = read_whole_seconds, ["zone.$name.session_expiry_interval": Seconds = "2h"];
@@ -75,7 +80,8 @@ settings! {
         /// `MESSAGES|SIZE`, such as `10000|64MB`: a client loses its connection and session if more messages or bytes wait for
         /// it; 0 is no limit. `default`: only `max_mqueue_len` and the memory of the node limit them.
         force_shutdown_policy: QueueLimit = read_with_parser(queue_limit), ["zone.$name.force_shutdown_policy": Text = "default"];
-        /// Prefix of every topic of a client; `%c` stands for its client id, `%u` for its user name.
+        /// Prefix of every topic of a client; `%c` stands for its client id, `%u` for its user name. It may also have the `${…}`
+        /// placeholders of ACL rules, such as `${client_attrs.tenant}/`.
         mountpoint: Option<String> = optional(string), ["zone.$name.mountpoint": Text @ NewConnections];
         /// Maximum number of messages that a client may publish in a time, such as `10,1m`.
         publish_limit: Option<Rate> = rate, ["zone.$name.publish_limit": Text];
@@ -102,6 +108,26 @@ settings! {
         /// Reaction to a packet that an access rule denies: ignore the packet, or disconnect the client.
         acl_deny_action: DenyAction = choice_converter([DenyAction::Ignore, DenyAction::Disconnect]),
             ["zone.$name.acl_deny_action": OneOf["ignore", "disconnect"] = "ignore" else "acl_deny_action" = "ignore"];
+        /// Topic filters, separated by commas, for which decisions of the access rules are never cached.
+        acl_cache_excludes: Vec<String> = read_with_parser(parse_filters),
+            ["zone.$name.acl_cache_excludes": Text else "acl_cache_excludes" = "none"];
+        /// The meaning of placeholders in access rules and in the mountpoint.
+        placeholders: PlaceholderRules = read_placeholder_rules, {
+            /// Lets `%c` and `%u` stand for the client id and the user name, in the topics of access rules and in mountpoints.
+            /// With `off` they are plain text, and only `${clientid}` and `${username}` are placeholders.
+            "zone.$name.acl_percent_placeholders": Flag else "acl_percent_placeholders" = "on";
+            /// Lets a name with `/` fill a placeholder of a rule that allows, or a `${…}` of a mountpoint. The client `a/b`
+            /// then shares topics with the client `a`.
+            "zone.$name.acl_placeholder_slashes": Flag else "acl_placeholder_slashes" = "off";
+        };
+        /// Attributes that each client gets before its authentication, as `NAME=EXPRESSION` with commas between them, such
+        /// as `tenant=nth(1, tokens(username, '-')), device=cn`.
+        client_attrs: Vec<(String, Expression)> = read_with_parser(parse_assignments),
+            ["zone.$name.client_attrs": Text else "mqtt.client_attrs" = "none" @ NewConnections];
+        /// An expression that replaces the client id of an MQTT client, such as `concat([client_attrs.tenant, ':', clientid])`.
+        /// The client keeps its own id if the result is empty.
+        clientid_override: Option<Expression> = read_with_parser(parse_optional_expression),
+            ["zone.$name.clientid_override": Text else "mqtt.clientid_override" = "none" @ NewConnections];
         /// Largest packet that a client may send, in bytes; 0 and `256MB` are no limit. A CONNECT of more than 64 KiB is always
         /// refused.
         max_packet_size: Option<u32> = packet_size, ["zone.$name.max_packet_size": ByteSize else "mqtt.max_packet_size" = "1MB" @ UnlessAnnounced];
@@ -233,6 +259,21 @@ pub struct FixedSettingReasons {
     pub are_replicated: bool,
 }
 
+/// The meaning of placeholders in the topics of access rules and in mountpoints.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct PlaceholderRules {
+    /// True if `%c` and `%u` are placeholders.
+    pub has_percent_forms: bool,
+    /// True if a value may have a `/` that the client has chosen.
+    pub allows_slashes: bool,
+}
+
+impl Default for PlaceholderRules {
+    fn default() -> Self {
+        PlaceholderRules { has_percent_forms: true, allows_slashes: false }
+    }
+}
+
 /// Treatment of clients that no authentication method knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AnonymousPolicy {
@@ -332,13 +373,22 @@ fn keepalive_backoff(text: &str) -> Result<f64, String> {
     if factor > 0.5 { Ok(factor) } else { Err("must be greater than 0.5".to_owned()) }
 }
 
-fn parse_auth_sources(text: &str) -> Result<Vec<String>, String> {
-    let name = |word: &str| {
-        source_name(word)
-            .map(str::to_owned)
-            .ok_or_else(|| format!("it names {word:?}: known are {}", known_sources().join(", ")))
-    };
-    split_source_list(text).map(name).collect()
+fn parse_optional_expression(text: &str) -> Result<Option<Expression>, String> {
+    (text != "none").then(|| Expression::parse(text)).transpose()
+}
+
+/// Parses topic filters with commas between them, or `none`.
+fn parse_filters(text: &str) -> Result<Vec<String>, String> {
+    Ok(text
+        .split(',')
+        .map(str::trim)
+        .filter(|filter| !filter.is_empty() && text != "none")
+        .map(str::to_owned)
+        .collect())
+}
+
+fn read_placeholder_rules([percent, slashes]: &[Setting; 2]) -> PlaceholderRules {
+    PlaceholderRules { has_percent_forms: flag(percent), allows_slashes: flag(slashes) }
 }
 
 /// Parses `topic/1=10,topic/2=8`, or `none`.

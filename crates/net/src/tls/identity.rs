@@ -37,6 +37,8 @@ pub struct CertNames {
     pub client_id: Option<String>,
     pub common_name: Option<String>,
     pub subject: Option<String>,
+    /// The whole certificate in base64, if the client has shown it to this node.
+    pub pem: Option<String>,
     /// True if the certificate lacks the configured part, or the part is not a valid MQTT name. The client must be refused,
     /// or it could choose a name itself.
     pub unusable: bool,
@@ -58,7 +60,10 @@ impl CertNameMapping {
     pub fn names_from_certificate(&self, der: &[u8]) -> CertNames {
         let parsed = X509CertificateParser::new().with_deep_parse_extensions(false).parse(der).ok();
         let subject = parsed.as_ref().map(|(_, certificate)| certificate.subject());
-        self.names_from_parts(|part| Some(cert_part_text(part, der, subject)))
+        CertNames {
+            pem: Some(STANDARD.encode(der)),
+            ..self.names_from_parts(|part| Some(cert_part_text(part, der, subject)))
+        }
     }
 
     /// Returns the names if a load balancer has passed on only the common name. As in 4.4, it also stands for the distinguished

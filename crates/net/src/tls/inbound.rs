@@ -48,6 +48,8 @@ pub struct InboundTls {
     is_drained: bool,
     /// The end of input or an error. A read reports it only after all plain text that came before it.
     end: Option<io::Result<()>>,
+    /// The host name that the client has asked for (SNI), until the client has logged in.
+    pub(crate) server_name: Option<Box<str>>,
 }
 
 enum InboundTlsState {
@@ -82,7 +84,15 @@ struct PlainTextSink<'a> {
 impl InboundTls {
     pub fn accept(socket: Socket, config: Arc<StreamTls>) -> InboundTls {
         let state = InboundTlsState::Greeting { config, received: Vec::new() };
-        InboundTls { socket, state, unread: Vec::new(), unsent: Vec::new(), is_drained: false, end: None }
+        InboundTls {
+            socket,
+            state,
+            unread: Vec::new(),
+            unsent: Vec::new(),
+            is_drained: false,
+            end: None,
+            server_name: None,
+        }
     }
 
     pub fn socket(&mut self) -> &mut Socket {
@@ -173,7 +183,12 @@ impl InboundTls {
                 return Ok(0);
             }
             let mut text = PlainTextSink { buffer, count: 0, overflow: std::mem::take(&mut self.unread) };
-            let (outcome, _) = self.run_and_send(|state, output| state.receive(&mut input[..count], &mut text, output));
+            let mut name = None;
+            let (outcome, _) =
+                self.run_and_send(|state, output| state.receive(&mut input[..count], &mut text, output, &mut name));
+            if name.is_some() {
+                self.server_name = name;
+            }
             self.unread = text.overflow;
             self.end = match outcome {
                 Ok(true) if self.unsent.len() > UNSENT_BYTES_MAX => {
@@ -240,12 +255,19 @@ impl InboundTlsState {
         })
     }
 
-    fn receive(&mut self, input: &mut [u8], text: &mut PlainTextSink<'_>, output: &mut Vec<u8>) -> io::Result<bool> {
+    fn receive(
+        &mut self,
+        input: &mut [u8],
+        text: &mut PlainTextSink<'_>,
+        output: &mut Vec<u8>,
+        server_name: &mut Option<Box<str>>,
+    ) -> io::Result<bool> {
         let (config, received) = match self {
             InboundTlsState::Served(engine) => return engine.receive(input, text, output),
             InboundTlsState::Greeting { config, received } => (config, received),
         };
         received.extend_from_slice(input);
+        *server_name = hello::server_name(received);
         match (ClientHelloKind::classify(received), &config.rustls) {
             (ClientHelloKind::Incomplete, _) => return Ok(true),
             (ClientHelloKind::Ordinary, Some(config)) => {
