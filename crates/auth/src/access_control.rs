@@ -6,17 +6,18 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use config::{Secret, Settings};
+use config::{NamedSource, Secret, Settings};
 use parking_lot::RwLock;
 
 use crate::acl_file::{self, RuleFile};
 use crate::back_end::BackEnd;
 use crate::back_end::limiter::BackEndMetrics;
 use crate::back_end::shipped_acl::{DefaultAclProbe, FailingDefaultAcl};
-use crate::back_end::thread::BackEndThread;
+use crate::back_end::thread::{BackEndThread, OpenBackEnd};
 use crate::hook::AccessHook;
 use crate::lists::{Kind, Lists};
 use crate::method::Method;
+use crate::named::OpenSource;
 use crate::scram::{Mechanism, ScramExchange, ScramKeys};
 use crate::sources::Sources;
 use crate::worker_pool::WorkerPool;
@@ -33,7 +34,7 @@ pub const LUA_REPLACEMENT: &str =
 /// The access control of a node, shared by all shards.
 pub struct AccessControl {
     pub(crate) sources: ArcSwap<Sources>,
-    lists: Arc<RwLock<Lists>>,
+    pub(crate) lists: Arc<RwLock<Lists>>,
     /// Worker threads for CPU-heavy authentication, such as password hashing.
     pub(crate) workers: WorkerPool,
     /// The thread for requests to back ends. It starts when the first back end is opened.
@@ -56,6 +57,7 @@ impl AccessControl {
         back_ends: Vec<Arc<dyn BackEnd>>,
     ) -> Result<AccessControl, String> {
         check_plugins(settings)?;
+        check_ban_file(settings)?;
         let none = Sources { lists, version, ..Sources::default() };
         let access = AccessControl::new(none, settings.node.cookie.clone());
         access.install_sources(access.prepare_rules(settings)?);
@@ -73,21 +75,24 @@ impl AccessControl {
         }
     }
 
-    /// Returns new auth sources with `acl_file` reloaded. They take effect only with [`AccessControl::install_sources`].
+    /// Returns new auth sources with the files of ACL rules reloaded. They take effect only with [`AccessControl::install_sources`].
     ///
     /// # Errors
     /// The file cannot be read, or contains a line that is not a rule.
     pub fn prepare_rules(&self, settings: &Settings) -> Result<Sources, String> {
         let rules = acl_file(settings).as_deref().map(read_rules_and_log_warnings).transpose()?.unwrap_or_default();
         let current = self.sources();
-        Ok(current.with_settings(settings, Arc::new(rules), current.back_ends.clone()))
+        let named = self.open_named(settings, |known| known.rules().is_none())?;
+        let of_plugin = |open: &&Arc<OpenBackEnd>| current.named.iter().all(|source| source.name != open.name());
+        let back_ends = current.back_ends.iter().filter(of_plugin).cloned().collect();
+        Ok(current.with_settings(settings, Arc::new(rules), back_ends, named))
     }
 
     /// Returns new auth sources with the configured back ends. Back ends that are not in `opened` keep their connections.
     /// The result takes effect only with [`AccessControl::install_sources`].
     ///
     /// # Errors
-    /// The thread for back ends cannot start.
+    /// The thread for back ends cannot start, or a named source cannot be opened.
     pub fn prepare_back_ends(&self, settings: &Settings, opened: Vec<Arc<dyn BackEnd>>) -> Result<Sources, String> {
         let current = self.sources();
         let mut all = Vec::new();
@@ -101,7 +106,21 @@ impl AccessControl {
                 None => all.extend(current.back_ends.iter().find(|old| old.name() == source.name).cloned()),
             }
         }
-        Ok(current.with_settings(settings, current.rules.clone(), all))
+        Ok(current.with_settings(settings, current.rules.clone(), all, self.open_named(settings, |_| true)?))
+    }
+
+    /// Opens the named sources. One that is open already, is unchanged and `may_stay` keeps its connections or rules.
+    fn open_named(&self, settings: &Settings, may_stay: fn(&OpenSource) -> bool) -> Result<Vec<OpenSource>, String> {
+        let current = self.sources();
+        let open = |source: &NamedSource| match current
+            .named
+            .iter()
+            .find(|known| known.config.has_same_server_as(source) && may_stay(known))
+        {
+            Some(known) => Ok(known.clone()),
+            None => OpenSource::open(source, &self.lists, |back_end| Ok(self.back_end_thread()?.open_named(back_end))),
+        };
+        settings.back_ends.named.iter().map(open).collect()
     }
 
     pub(crate) fn back_end_thread(&self) -> Result<&BackEndThread, String> {
@@ -127,6 +146,14 @@ impl AccessControl {
     /// Replaces the access hook, and keeps the other auth sources. The caller must notify the shards afterwards.
     pub fn set_hook(&self, hook: Option<Arc<dyn AccessHook>>) {
         self.sources.rcu(|current| Sources::clone(current).into_next_generation(current, hook.clone()));
+    }
+
+    /// Replaces the rules that stand in for a file of ACL rules. The caller must notify the shards afterwards.
+    pub fn set_edited_rules(&self, rules: Option<Arc<RuleFile>>) {
+        self.sources.rcu(|current| Sources {
+            edited_rules: rules.clone(),
+            ..Sources::clone(current).into_next_generation(current, current.hook.clone())
+        });
     }
 
     /// Returns the active authentication and ACL sources.
@@ -189,6 +216,11 @@ pub fn check_plugins(settings: &Settings) -> Result<(), String> {
         "{names} {are} switched on and not available: clients would be let in without that check. Take it out of {list} and of \
          the variable EMQX_LOADED_PLUGINS. {instead}"
     ))
+}
+
+/// Checks that `ban_bootstrap_file` can be read: a node must not start without its bans.
+pub(crate) fn check_ban_file(settings: &Settings) -> Result<(), String> {
+    settings.access.ban_bootstrap_file.iter().try_for_each(|file| crate::ban_file::read_file(file, 0).map(drop))
 }
 
 /// Returns the path of `acl_file`, or `None` if it is not set or [`FILE_MODULE`] is off.

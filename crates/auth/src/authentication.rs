@@ -51,6 +51,15 @@ impl SlowCheck {
     pub fn queries_back_end(&self) -> bool {
         self.asked.is_some()
     }
+
+    fn into_decision(self, trail: &mut DecisionTrace<'_>) -> Decision {
+        let text = || match self.asked {
+            Some(name) => format!("{name} is asked, and lets it in if its password is right."),
+            None => "It has a password here, and gets in if it sends the right one.".into(),
+        };
+        trail.record_step(DecisionSource::User, Some(Verdict::Allow), text);
+        Decision::Later(self)
+    }
 }
 
 impl AccessControl {
@@ -86,14 +95,7 @@ impl AccessControl {
 impl Sources {
     /// Decides whether a client may connect. After a slow check, call this again with its answer.
     pub fn decide(&self, request: &LoginRequest<'_>, zone: &Zone, earlier: Option<SlowAnswer>) -> Decision {
-        match self.decide_step_by_step(request, zone, earlier, &mut DecisionTrace::default()) {
-            Decision::Allow(mut grant) if self.hook.is_some() && request.common_name.or(request.subject).is_some() => {
-                let names = [request.common_name, request.subject].map(|name| name.unwrap_or_default().to_owned());
-                Arc::make_mut(grant.get_or_insert_default()).certificate = Some(names.into());
-                Decision::Allow(grant)
-            }
-            decision => decision,
-        }
+        self.decide_step_by_step(request, zone, earlier, &mut DecisionTrace::default())
     }
 
     /// Returns whether a name or the address of a client is banned now.
@@ -138,7 +140,11 @@ impl Sources {
         trail.record_step(DecisionSource::Ban, None, || {
             (if zone.enable_ban { "No ban applies." } else { "enable_ban is off in this zone." }).into()
         });
-        if request.is_known {
+        let has_named = !self.named.is_empty() && self.named_methods_for(request.listener, zone).next().is_some();
+        // A gateway must not admit its anonymous clients and its default user past the named sources.
+        let is_vouched_by_gateway =
+            request.gateway.is_some() && request.certificate_username.or(request.certificate_client_id).is_none();
+        if request.is_known && !(has_named && is_vouched_by_gateway) {
             trail.record_step(DecisionSource::User, Some(Verdict::Allow), || "It has proved who it is.".into());
             return self.allow_known(None, request);
         }
@@ -156,16 +162,12 @@ impl Sources {
         }
         // Discard an answer from older auth sources: a secret or server that was replaced must not admit a client.
         let earlier = earlier.filter(|earlier| earlier.generation == self.generation);
+        if has_named {
+            return self.decide_with_named_sources(request, zone, earlier, trail);
+        }
         let is_compared = matches!(earlier, Some(SlowAnswer { is_asked: false, answer: Answer::Deny(_), .. }));
         match self.ask_methods(request, zone, earlier, trail) {
-            Err(check) => {
-                let text = || match check.asked {
-                    Some(name) => format!("{name} is asked, and lets it in if its password is right."),
-                    None => "It has a password here, and gets in if it sends the right one.".into(),
-                };
-                trail.record_step(DecisionSource::User, Some(Verdict::Allow), text);
-                Decision::Later(check)
-            }
+            Err(check) => check.into_decision(trail),
             Ok(Answer::Allow(grant)) => {
                 trail.record_step(DecisionSource::User, Some(Verdict::Allow), || "A login method lets it in.".into());
                 self.allow_verified(grant, request)
@@ -215,6 +217,35 @@ impl Sources {
         }
     }
 
+    /// Decides on a listener with named sources. It admits no unknown client, and passes on the reason code of the source.
+    fn decide_with_named_sources(
+        &self,
+        request: &LoginRequest<'_>,
+        zone: &Zone,
+        earlier: Option<SlowAnswer>,
+        trail: &mut DecisionTrace<'_>,
+    ) -> Decision {
+        // A hook that has no opinion returns the result that it was given.
+        let closed = self.hook.as_ref().map(|_| Zone { allow_anonymous: AnonymousPolicy::Deny, ..zone.clone() });
+        let (outcome, text) = match self.ask_methods(request, closed.as_ref().unwrap_or(zone), earlier, trail) {
+            Err(check) => return check.into_decision(trail),
+            Ok(Answer::Allow(grant)) => (Ok(grant), "A source lets it in."),
+            Ok(Answer::Provisional(true)) => (Ok(None), "A source lets it in."),
+            // An explanation assumes the right password.
+            Ok(Answer::Deny(Denial::BadUserNameOrPassword)) if !trail.is_for_real_client() => {
+                (Ok(None), "It has a password here, and gets in if it sends the right one.")
+            }
+            Ok(Answer::Deny(reason)) => (Err(reason), "A source refuses it."),
+            Ok(Answer::Failed(_)) => (Err(Denial::ServerUnavailable), "auth.on_error = deny, and a source has failed."),
+            Ok(Answer::Unknown | Answer::Provisional(false)) => {
+                (Err(Denial::NotAuthorized), "No source of its listener knows it.")
+            }
+        };
+        let verdict = if outcome.is_ok() { Verdict::Allow } else { Verdict::Deny };
+        trail.record_step(DecisionSource::User, Some(verdict), || text.into());
+        outcome.map_or_else(Decision::Deny, |grant| self.allow_verified(grant, request))
+    }
+
     fn asks_back_end(&self, zone: &Zone) -> bool {
         self.methods_for(zone).any(|method| method.is_back_end())
     }
@@ -252,7 +283,8 @@ impl Sources {
             }
             Some(SlowAnswer { index, answer, fallback, .. }) => (index + 1, self.next_fallback(fallback, answer)),
         };
-        for (index, method) in self.methods_for(zone).enumerate().skip(next) {
+        let methods = self.named_methods_for(request.listener, zone).chain(self.methods_for(zone));
+        for (index, method) in methods.enumerate().skip(next) {
             let mut check = method.check(request, zone);
             if let Some(usage) = self.login_usage.get(method.name()).filter(|_| trail.is_for_real_client()) {
                 check = usage.instrument_check(check);
@@ -281,11 +313,26 @@ impl Sources {
         }
     }
 
-    /// Returns the methods that are asked about the clients of a zone, in their order.
+    /// Returns the named sources that are asked about the clients of a listener, in their order.
+    fn named_methods_for<'a>(&'a self, listener: &'a str, zone: &'a Zone) -> impl Iterator<Item = &'a dyn Method> {
+        let has_own = self.named.iter().any(|it| it.config.is_of_one_listener() && it.config.listener == listener);
+        let covers = move |scope: &str| match has_own {
+            true => scope == listener,
+            false => zone.auth_sources.is_empty() && (scope.is_empty() || listener.split(':').next() == Some(scope)),
+        };
+        self.methods.iter().filter(move |method| method.listener().is_some_and(covers)).map(|method| &**method)
+    }
+
+    /// Returns the names of the named sources that are asked about the clients of a listener, in their order.
+    pub fn named_logins_for(&self, listener: &str, zone: &Zone) -> Vec<String> {
+        self.named_methods_for(listener, zone).map(|method| method.name().to_owned()).collect()
+    }
+
+    /// Returns the methods of plugins that are asked about the clients of a zone, in their order.
     fn methods_for<'a>(&'a self, zone: &'a Zone) -> impl Iterator<Item = &'a dyn Method> {
         let of_name = |name: &String| self.methods.iter().find(|method| method.name() == name);
         let named = zone.auth_sources.iter().filter_map(of_name);
-        let all = self.methods.iter().filter(|_| zone.auth_sources.is_empty());
+        let all = self.methods.iter().filter(|method| zone.auth_sources.is_empty() && method.listener().is_none());
         named.chain(all).map(|method| &**method)
     }
 }
@@ -323,7 +370,12 @@ pub(crate) mod tests {
             username: Some("u"),
             password,
             peer: ([127, 0, 0, 1], 1).into(),
+            listener: "mqtt:tcp:external",
             listener_port: 1883,
+            cert_pem: None,
+            zone: "",
+            placeholders: config::PlaceholderRules::default(),
+            attributes: broker::access::Attributes::NONE,
             gateway: None,
             common_name: None,
             subject: None,

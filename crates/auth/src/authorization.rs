@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use broker::access::{AclAnswer, AclSubject, Grant, Operation, Verdict};
 use config::{HOOK_SOURCE, Zone};
+use connectors::Fault;
 use platform::background::with_cpu_yields;
 
 use crate::access_control::AccessControl;
@@ -25,13 +26,14 @@ pub struct AclRequest {
 impl AclRequest {
     /// Returns the client in the form that ACL rules match against.
     fn subject<'a>(&'a self, grant: Option<&'a Grant>) -> AclSubject<'a> {
+        let zone = &*self.zone;
         AclSubject {
-            client_id: &self.client.client_id,
-            username: self.client.username.as_deref(),
-            peer: self.client.peer,
-            no_match: self.zone.acl_nomatch,
-            sources: &self.zone.acl_sources,
+            no_match: zone.acl_nomatch,
+            sources: &zone.acl_sources,
             grant,
+            zone: &zone.name,
+            placeholders: zone.placeholders,
+            ..self.client.as_subject()
         }
     }
 }
@@ -45,17 +47,17 @@ impl AccessControl {
             let mut answers = Vec::with_capacity(request.wanted.len());
             for (operation, topic) in &request.wanted {
                 let (who, trail) = (request.subject(None), &mut DecisionTrace::default());
-                let (verdict, has_failed) =
+                let (verdict, has_failed, source) =
                     access.authorize_with_all_sources(&request.client, &who, *operation, topic, trail).await;
-                let (operation, topic) = (*operation, topic.clone());
-                answers.push(AclAnswer { operation, topic, verdict, may_be_cached: !has_failed });
+                let (operation, topic, source) = (*operation, topic.clone(), source.map(Arc::from));
+                answers.push(AclAnswer { operation, topic, verdict, may_be_cached: !has_failed, source });
             }
             done(answers);
         }));
     }
 
-    /// Asks all ACL sources in their order, back ends too. Returns the verdict, and whether it comes from the failure of a
-    /// back end.
+    /// Asks all ACL sources in their order, back ends too. Returns the verdict, whether it comes from the failure of a
+    /// back end, and the source that has decided.
     async fn authorize_with_all_sources(
         &self,
         client: &ClientProfile,
@@ -63,16 +65,16 @@ impl AccessControl {
         operation: Operation,
         topic: &str,
         trail: &mut DecisionTrace<'_>,
-    ) -> (Verdict, bool) {
+    ) -> (Verdict, bool, Option<&'static str>) {
         if let Some(verdict) = login_grant_verdict(who, operation, topic) {
             trail.record_step(DecisionSource::Login, Some(verdict), || explain::describe_grant(who));
-            return (verdict, false);
+            return (verdict, false, None);
         }
         let sources = self.sources();
         let mut fallback = who.no_match;
         let is_real = trail.is_for_real_client();
         for source in sources.sources_for(who) {
-            let began = Instant::now();
+            let (began, decider) = (Instant::now(), Some(sources.name_in_events(source)));
             let count = |name: &str, outcome: Outcome<'_>| {
                 if let Some(usage) = sources.acl_usage.get(name).filter(|_| is_real) {
                     usage.count_with_latency(began, outcome);
@@ -86,13 +88,13 @@ impl AccessControl {
                 count(HOOK_SOURCE, outcome_of_hook_answer(&ruling));
                 match ruling {
                     HookAnswer::Provisional(is_allowed) => fallback = verdict_of(is_allowed),
-                    HookAnswer::Final(is_allowed) => return (verdict_of(is_allowed), false),
-                    HookAnswer::Failed(_) => return (Verdict::Deny, true),
+                    HookAnswer::Final(is_allowed) => return (verdict_of(is_allowed), false, decider),
+                    HookAnswer::Failed(_) => return (Verdict::Deny, true, decider),
                 }
             }
             let AclSource::BackEnd(number) = source else {
                 if let Some(verdict) = sources.local_verdict(source, who, operation, topic, trail) {
-                    return (verdict, false);
+                    return (verdict, false, decider);
                 }
                 continue;
             };
@@ -110,16 +112,17 @@ impl AccessControl {
                         },
                     });
                     if let Some(verdict) = verdict {
-                        return (verdict, false);
+                        return (verdict, false, decider);
                     }
                 }
                 Err(fault) => {
-                    let verdict = sources.refuses_on_error.then_some(Verdict::Deny);
+                    let is_final = back_end.refuses_bad_answers && matches!(fault, Fault::BadAnswer(_));
+                    let verdict = (sources.refuses_on_error || is_final).then_some(Verdict::Deny);
                     trail.record_step(DecisionSource::BackEnd(name), verdict, || {
                         format!("{name} has failed: {}.", fault.reason())
                     });
                     if let Some(verdict) = verdict {
-                        return (verdict, true);
+                        return (verdict, true, decider);
                     }
                 }
             }
@@ -131,7 +134,7 @@ impl AccessControl {
                 describe_verdict(HOOK_SOURCE, fallback)
             });
         }
-        (fallback, false)
+        (fallback, false, (fallback != who.no_match).then_some(HOOK_SOURCE))
     }
 
     /// Explains whether a client may publish to a topic or subscribe a filter. Back ends are asked as for a real client.
@@ -221,7 +224,6 @@ mod tests {
 
     use broker::access::Access;
     use broker::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
-    use connectors::Fault;
     use tokio::runtime::Builder;
 
     use super::*;
@@ -301,14 +303,7 @@ mod tests {
     fn a_back_end_decides_about_acl_entries_and_its_failure_denies_them_for_once() {
         for (refuses, failed) in [(true, (Verdict::Deny, false)), (false, (Verdict::Allow, true))] {
             let access = access(table(), refuses);
-            let who = AclSubject {
-                client_id: "c",
-                username: None,
-                peer: client().peer,
-                no_match: Verdict::Allow,
-                sources: &[],
-                grant: None,
-            };
+            let who = AclSubject { no_match: Verdict::Allow, ..AclSubject::new("c", None, client().peer) };
             assert!(Authorizer(access.sources()).needs_back_end(&who, Operation::PUBLISH, "yes"));
             let wanted = ["yes", "no", "unknown", "missing"].map(|topic| (Operation::PUBLISH, topic.to_owned()));
             let request = AclRequest {
@@ -336,7 +331,7 @@ mod tests {
                 conditions: Conditions::default(),
                 topics: vec![Topics::parse(filter)],
             };
-            Some(broker::access::TokenAcl { rules: Rules(Arc::new([rule])), expires_at: None })
+            Some(broker::access::TokenAcl { rules: Rules(Arc::new([rule])), expires_at: None, falls_through: false })
         };
         for (grant, topic, expected) in [
             (Grant { is_superuser: true, ..Grant::default() }, "no", Verdict::Allow),
@@ -344,14 +339,7 @@ mod tests {
             (Grant { acl: acl("a/%c"), ..Grant::default() }, "yes", Verdict::Deny),
         ] {
             let grant = Some(&grant);
-            let who = AclSubject {
-                client_id: "c",
-                username: None,
-                peer: client().peer,
-                no_match: Verdict::Allow,
-                sources: &[],
-                grant,
-            };
+            let who = AclSubject { no_match: Verdict::Allow, grant, ..AclSubject::new("c", None, client().peer) };
             assert!(!access.needs_back_end(&who, Operation::PUBLISH, topic));
             assert_eq!(access.check_permission(&who, Operation::PUBLISH, topic), expected, "{topic}");
         }

@@ -16,7 +16,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::access::{AclSubject, Grant, Operation, Verdict};
+use broker::access::{AclSubject, Attributes, Grant, Operation, Verdict};
+use config::PlaceholderRules;
 use connectors::{Fault, TimeLimits};
 
 use crate::method::{Answer, Denial};
@@ -39,6 +40,12 @@ pub struct ClientProfile {
     pub mountpoint: Option<String>,
     /// True if an authentication method has accepted the client. See [`Grant::is_verified`].
     pub is_verified: bool,
+    /// The client's certificate in base64.
+    pub cert_pem: Option<String>,
+    /// Name of the zone.
+    pub zone: String,
+    pub placeholders: PlaceholderRules,
+    pub attributes: Attributes,
 }
 
 impl ClientProfile {
@@ -54,13 +61,22 @@ impl ClientProfile {
             subject: None,
             mountpoint: None,
             is_verified: false,
+            cert_pem: None,
+            zone: String::new(),
+            placeholders: PlaceholderRules::default(),
+            attributes: Attributes::default(),
         }
     }
 
     /// Returns the client in the form that ACL rules match against.
     pub fn as_subject(&self) -> AclSubject<'_> {
-        let (client_id, username) = (self.client_id.as_str(), self.username.as_deref());
-        AclSubject { client_id, username, peer: self.peer, no_match: Verdict::Deny, sources: &[], grant: None }
+        AclSubject {
+            zone: &self.zone,
+            attributes: &self.attributes,
+            common_name: self.common_name.as_deref(),
+            placeholders: self.placeholders,
+            ..AclSubject::new(&self.client_id, self.username.as_deref(), self.peer)
+        }
     }
 
     /// Returns the profile with the source port set to 0, because the answers of back ends do not depend on that port.

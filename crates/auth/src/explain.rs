@@ -76,9 +76,9 @@ pub(crate) const NO_RULE: &str = "acl_nomatch decides, as no rule applies.";
 
 pub(crate) fn describe_ban(kind: Kind, ban: &Ban) -> String {
     let of = match kind {
-        Kind::ClientId => "client id",
-        Kind::Username => "user name",
-        Kind::PeerHost | Kind::All => "address",
+        Kind::ClientId | Kind::ClientIdRe => "client id",
+        Kind::Username | Kind::UsernameRe => "user name",
+        Kind::PeerHost | Kind::PeerHostNet | Kind::All => "address",
     };
     let reason = if ban.reason.is_empty() { String::new() } else { format!(": {}", ban.reason) };
     format!("Its {of} is banned by {}{reason}.", ban.by)
@@ -88,7 +88,7 @@ pub(crate) fn describe_acl_entry(kind: Kind, entry: &AclEntry) -> String {
     let of = match kind {
         Kind::ClientId => "its client id",
         Kind::Username => "its user name",
-        Kind::PeerHost | Kind::All => "all clients",
+        _ => "all clients",
     };
     let only = if entry.only.is_unrestricted() { String::new() } else { format!(" ({})", entry.only) };
     format!("An ACL rule of {of}, for {}{only}.", entry.topic)

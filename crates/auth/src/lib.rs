@@ -5,15 +5,17 @@
 
 mod access_control;
 mod accounts;
-mod acl_file;
+pub mod acl_file;
 mod authentication;
 mod authorization;
 mod back_end;
 mod explain;
+pub mod expression;
 mod hook;
 mod lists;
 mod method;
 mod methods;
+mod named;
 pub mod passwords;
 mod restriction;
 mod scram;
@@ -32,9 +34,14 @@ pub use back_end::{BackEnd, ClientProfile, LoginAnswer};
 pub use broker::access::{AclAnswer, Grant};
 pub use explain::{DecisionSource, DecisionStep};
 pub use hook::{AccessHook, HookAnswer, HookRequest, Permission};
-pub use lists::{AclEntry, Action, Ban, Kind, ListChange, Lists, User, is_valid_name};
+pub use lists::{
+    AclEntry, AclList, AclRule, Action, Ban, BanTarget, FileError, Kind, ListChange, Lists, User, ban_file,
+    is_valid_name, user_file,
+};
 pub use method::{Denial, LoginRequest};
 pub use methods::{open_back_end, open_back_ends};
+pub use named::trial::{TrialOutcome, TrialQuestion};
+pub use named::{check_named_sources, masking};
 pub use restriction::Restriction;
 pub use scram::{Mechanism, ScramExchange, ScramKeys};
 pub use sources::{Authorizer, Sources};

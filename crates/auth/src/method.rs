@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use broker::access::Grant;
-use config::Zone;
+use broker::access::{AclSubject, Attributes, Grant};
+use config::{PlaceholderRules, Zone};
 
 use crate::back_end::ClientProfile;
 
@@ -15,6 +15,8 @@ pub struct LoginRequest<'a> {
     pub username: Option<&'a str>,
     pub password: Option<&'a [u8]>,
     pub peer: SocketAddr,
+    /// The full name of the listener, such as `mqtt:tcp:external`.
+    pub listener: &'a str,
     /// Port of the listener.
     pub listener_port: u16,
     /// The gateway that the client connects through; `None` for a plain MQTT client.
@@ -22,6 +24,13 @@ pub struct LoginRequest<'a> {
     /// Common name and subject of the client's certificate, if back ends need them.
     pub common_name: Option<&'a str>,
     pub subject: Option<&'a str>,
+    /// The client's certificate in base64.
+    pub cert_pem: Option<&'a str>,
+    /// Name of the zone.
+    pub zone: &'a str,
+    pub placeholders: PlaceholderRules,
+    /// The attributes that the client has before its authentication.
+    pub attributes: &'a Attributes,
     /// Mountpoint of the zone, with its placeholders not yet filled in.
     pub mountpoint: Option<&'a str>,
     /// Whether the client is already authenticated, by its certificate or by SCRAM. If so, no method is consulted.
@@ -37,7 +46,10 @@ pub struct LoginRequest<'a> {
 impl LoginRequest<'_> {
     /// Returns the client data that back ends receive.
     pub fn profile(&self) -> ClientProfile {
-        let mount = self.mountpoint.map(|mount| broker::fill_mountpoint(mount, self.client_id, self.username));
+        let LoginRequest { zone, attributes, common_name, placeholders, .. } = *self;
+        let names = AclSubject::new(self.client_id, self.username, self.peer);
+        let who = AclSubject { zone, attributes, common_name, placeholders, ..names };
+        let mount = self.mountpoint.and_then(|mount| broker::fill_mountpoint(mount, &who).ok());
         ClientProfile {
             client_id: self.client_id.to_owned(),
             username: self.username.map(str::to_owned),
@@ -48,6 +60,10 @@ impl LoginRequest<'_> {
             subject: self.subject.map(str::to_owned),
             mountpoint: mount.filter(|mount| !mount.is_empty()),
             is_verified: false,
+            cert_pem: self.cert_pem.map(str::to_owned),
+            zone: zone.to_owned(),
+            placeholders,
+            attributes: attributes.clone(),
         }
     }
 }
@@ -85,6 +101,11 @@ pub enum Answer {
 pub trait Method: Send + Sync {
     /// The name in `auth_order`.
     fn name(&self) -> &'static str;
+
+    /// For a named source, returns its setting `listener`.
+    fn listener(&self) -> Option<&str> {
+        None
+    }
 
     /// Returns whether the method queries an external system.
     fn is_back_end(&self) -> bool {

@@ -2,12 +2,12 @@
 //! settings need a file and a row in `config/src/settings/back_ends/`.
 
 pub(crate) mod built_in;
-mod http;
-mod jwt;
+pub(crate) mod http;
+pub(crate) mod jwt;
 mod ldap;
 #[cfg(feature = "mongo")]
-mod mongo;
-mod redis;
+pub(crate) mod mongo;
+pub(crate) mod redis;
 mod sql;
 
 use std::sync::Arc;

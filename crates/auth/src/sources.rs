@@ -1,11 +1,12 @@
 //! The active authentication and ACL sources. Any change of a plugin replaces them as a whole (ADR 0029).
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use broker::access::{Access, AclSubject, Operation, Verdict};
-use config::{HOOK_SOURCE, Settings};
+use config::{HOOK_SOURCE, Settings, SourcePurpose};
 use parking_lot::RwLock;
 use platform::Clock;
 
@@ -16,6 +17,7 @@ use crate::hook::{AccessHook, HookMethod};
 use crate::lists::Lists;
 use crate::method::Method;
 use crate::methods::built_in::BuiltInUsers;
+use crate::named::{Engine, OpenSource};
 use crate::usage::{SourceState, SourceStatus, SourceUsage};
 
 /// The usage metrics of each source, by source name.
@@ -31,7 +33,16 @@ pub struct Sources {
     /// A counter that changes whenever the ACL entries in `lists` change.
     pub(crate) version: Arc<AtomicU32>,
     pub(crate) rules: Arc<RuleFile>,
+    /// The path of `acl_file`.
+    pub(crate) rules_path: Option<Arc<Path>>,
+    /// Rules that an operator has stored in the cluster. They replace those of `editable`.
+    pub(crate) edited_rules: Option<Arc<RuleFile>>,
+    /// `acl_file` while its module is on, and else the first named source of the type `file`.
+    pub(crate) editable: Option<AclSource>,
+    /// The back ends of plugins, then those of named sources.
     pub(crate) back_ends: Vec<Arc<OpenBackEnd>>,
+    /// The named sources, also those that are switched off.
+    pub(crate) named: Vec<OpenSource>,
     pub(crate) hook: Option<Arc<dyn AccessHook>>,
     pub(crate) auth_order: Vec<String>,
     pub(crate) acl_order: Vec<String>,
@@ -56,6 +67,8 @@ pub(crate) enum AclSource {
     BuiltIn,
     /// The rules of `acl_file`.
     File,
+    /// The rules of a named source, by its index in `named`.
+    NamedFile(usize),
     /// A back end, by its index in `back_ends`.
     BackEnd(usize),
     Hook,
@@ -73,7 +86,8 @@ impl Sources {
         &self,
         settings: &Settings,
         rules: Arc<RuleFile>,
-        back_ends: Vec<Arc<OpenBackEnd>>,
+        mut back_ends: Vec<Arc<OpenBackEnd>>,
+        named: Vec<OpenSource>,
     ) -> Sources {
         let (mut methods, mut acl_sources) = (Vec::<Arc<dyn Method>>::new(), Vec::new());
         let has_built_in = settings.modules.plugins.is_on("emqx_auth_mnesia");
@@ -87,8 +101,27 @@ impl Sources {
                 acl_sources.push((open.name(), AclSource::BackEnd(number)));
             }
         }
-        acl_sources.push(("file", AclSource::File));
+        if settings.modules.acl_internal || named.is_empty() {
+            acl_sources.push(("file", AclSource::File));
+        }
+        for (number, source) in named.iter().enumerate() {
+            methods.extend(source.method());
+            let of_acl = match &source.engine {
+                Engine::BackEnd(open) => {
+                    back_ends.push(open.clone());
+                    AclSource::BackEnd(back_ends.len() - 1)
+                }
+                Engine::File { .. } => AclSource::NamedFile(number),
+                Engine::BuiltInRules => AclSource::BuiltIn,
+                Engine::Off | Engine::Users(_) => continue,
+            };
+            acl_sources.extend((source.config.purpose == SourcePurpose::Acl).then_some((source.name, of_acl)));
+        }
+        let first_file = named.iter().position(|it| matches!(it.engine, Engine::File { .. })).map(AclSource::NamedFile);
         Sources {
+            editable: if settings.modules.acl_internal { Some(AclSource::File) } else { first_file },
+            rules_path: crate::acl_file(settings).map(Arc::from),
+            named,
             auth_order: settings.back_ends.auth_order.clone(),
             acl_order: settings.back_ends.acl_order.clone(),
             rules,
@@ -109,7 +142,11 @@ impl Sources {
             self.methods.extend(hook.has_login().then(|| Arc::new(HookMethod(hook.clone())) as Arc<dyn Method>));
             self.acl_sources.extend(hook.has_acl().then_some((HOOK_SOURCE, AclSource::Hook)));
         }
-        let index = |order: &[String], name: &str| order.iter().position(|other| other == name).unwrap_or(usize::MAX);
+        // The sort is stable, so the named sources stay in their order, in front of the others.
+        let index = |order: &[String], name: &str| {
+            let is_plugin = self.named.iter().all(|source| source.name != name);
+            is_plugin.then(|| order.iter().position(|other| other == name).unwrap_or(usize::MAX))
+        };
         self.methods.sort_by_key(|method| index(&self.auth_order, method.name()));
         self.acl_sources.sort_by_key(|(name, _)| index(&self.acl_order, name));
         let has_remote_acl = self.acl_sources.iter().any(|(_, source)| source.is_remote());
@@ -117,7 +154,8 @@ impl Sources {
         self.login_usage = self.methods.iter().map(|method| kept(&current.login_usage, method.name())).collect();
         let remote = self.acl_sources.iter().filter(|(_, source)| source.is_remote());
         self.acl_usage = remote.map(|(name, _)| kept(&current.acl_usage, name)).collect();
-        Sources { generation: current.generation.wrapping_add(1), hook, has_remote_acl, ..self }
+        let edited_rules = current.edited_rules.clone();
+        Sources { generation: current.generation.wrapping_add(1), hook, has_remote_acl, edited_rules, ..self }
     }
 
     /// Returns the status of each authentication method, in the order in which they are tried.
@@ -151,14 +189,62 @@ impl Sources {
         self.back_ends.iter().map(Arc::as_ref).find(|open| open.name() == name)
     }
 
-    /// Returns the line and the text of each rule of `acl_file`.
-    pub fn file_rules(&self) -> &[String] {
-        &self.rules.sources
+    /// Returns the line and the text of each rule in the files of `acl_file` and of the named sources.
+    pub fn file_rules(&self) -> Vec<&str> {
+        let named = self.named.iter().filter_map(OpenSource::rules);
+        [&*self.rules].into_iter().chain(named).flat_map(|file| &file.sources).map(String::as_str).collect()
     }
 
-    /// Replaces the rules of `acl_file` with the rules in `other`.
+    /// Replaces these rules with those in `other`, which comes from the same settings.
     pub fn take_file_rules(&mut self, other: Sources) {
         self.rules = other.rules;
+        for (own, read) in self.named.iter_mut().zip(other.named).filter(|(_, read)| read.rules().is_some()) {
+            *own = read;
+        }
+    }
+
+    /// Returns the rules that an operator has stored in the cluster in place of a file.
+    pub fn edited_rules(&self) -> Option<&Arc<RuleFile>> {
+        self.edited_rules.as_ref()
+    }
+
+    /// Returns whether a file of rules is asked, which the stored rules can replace.
+    pub fn has_rule_file(&self) -> bool {
+        self.editable.is_some()
+    }
+
+    /// Returns the rules in force of that file.
+    pub fn rule_file(&self) -> &RuleFile {
+        self.rules_of(self.editable.unwrap_or(AclSource::File))
+    }
+
+    /// Returns the path of that file.
+    pub fn rule_file_path(&self) -> Option<&Path> {
+        match self.editable? {
+            AclSource::NamedFile(number) => self.named[number].config.files.first().map(|path| path.as_path()),
+            _ => self.rules_path.as_deref(),
+        }
+    }
+
+    /// Returns the rules in force of a source that is a file.
+    #[inline]
+    pub(crate) fn rules_of(&self, source: AclSource) -> &RuleFile {
+        match (source, &self.edited_rules) {
+            (_, Some(edited)) if self.editable == Some(source) => edited,
+            (AclSource::NamedFile(number), _) => self.named[number].rules().unwrap_or(&self.rules),
+            _ => &self.rules,
+        }
+    }
+
+    /// Returns whether a request about the ACL has the client's certificate.
+    pub fn acl_needs_cert_pem(&self) -> bool {
+        self.named.iter().any(|source| source.config.purpose == SourcePurpose::Acl && source.sends_certificate)
+    }
+
+    /// Returns the name of a plugin's source, or the type of a named one.
+    pub(crate) fn name_in_events(&self, source: AclSource) -> &'static str {
+        let name = self.acl_sources.iter().find(|(_, known)| *known == source).map_or("", |(name, _)| name);
+        self.named.iter().find(|named| named.name == name).map_or(name, |named| named.config.kind.word())
     }
 
     /// Returns whether a back end or the hook is among the ACL sources.
@@ -205,8 +291,8 @@ impl Sources {
                 });
                 Some(entry.verdict())
             }
-            AclSource::File => {
-                let file = &self.rules;
+            AclSource::File | AclSource::NamedFile(_) => {
+                let file = self.rules_of(source);
                 let Some((number, rule)) = file.rules.first_match(who, operation, topic) else {
                     trail.record_step(DecisionSource::AclFile, None, || "No rule of acl.conf applies.".into());
                     return None;
@@ -235,15 +321,24 @@ impl Access for Authorizer {
         let depends = |source| match source {
             AclSource::BackEnd(_) | AclSource::Hook => true,
             AclSource::BuiltIn => self.0.lists.read().has_acl_for(who),
-            AclSource::File => false,
+            AclSource::File | AclSource::NamedFile(_) => false,
         };
         if who.grant.is_some_and(|grant| grant.acl.is_some()) || self.0.sources_for(who).any(depends) {
             return None;
         }
-        if !self.0.sources_for(who).any(|source| source == AclSource::File) {
-            return Some(who.no_match);
+        let mut files = self.0.sources_for(who).filter(|source| *source != AclSource::BuiltIn);
+        match (files.next(), files.next()) {
+            (None, _) => Some(who.no_match),
+            (Some(only), None) => self.0.rules_of(only).rules.verdict_for_all_topics(who, operation),
+            (Some(_), Some(_)) => None,
         }
-        self.0.rules.rules.verdict_for_all_topics(who, operation)
+    }
+
+    fn deciding_source(&self, who: &AclSubject<'_>, operation: Operation, topic: &str) -> Option<&str> {
+        let decides = |source: &AclSource| {
+            self.0.local_verdict(*source, who, operation, topic, &mut DecisionTrace::default()).is_some()
+        };
+        self.0.sources_for(who).find(decides).map(|source| self.0.name_in_events(source))
     }
 
     fn version(&self) -> u32 {
@@ -269,5 +364,5 @@ pub(crate) fn login_grant_verdict(who: &AclSubject<'_>, operation: Operation, to
         return Some(Verdict::Allow);
     }
     let now_secs = Clock::epoch().0 as f64 / 1_000.0;
-    grant.acl.as_ref().map(|rights| rights.verdict(who, operation, topic, now_secs))
+    grant.acl.as_ref()?.verdict(who, operation, topic, now_secs)
 }

@@ -7,18 +7,26 @@ pub const HIDDEN: &str = "******";
 
 /// Returns whether a key's name suggests that its value is a secret. So new secret keys are hidden automatically.
 pub fn is_secret(key: &str) -> bool {
-    const SECRETS: [&str; 7] = ["password", "passcode", "secret", "cookie", "token", "header", "credential"];
+    const SECRETS: [&str; 8] =
+        ["password", "passcode", "secret", "cookie", "token", "header", "credential", "rule_engine.definitions"];
     const HARMLESS: [&str; 8] = [
         "password_hash",
         "password_field",
         "password.attributetype",
-        "mnesia.new_passwords",
+        "new_passwords",
         "frame.max_headers",
         "frame.max_header_length",
         "proxy_address_header",
         "proxy_port_header",
     ];
+    let key = field_of_source(key).unwrap_or(key);
     SECRETS.iter().any(|word| key.contains(word)) && !HARMLESS.iter().any(|end| key.ends_with(end))
+}
+
+/// Returns the part of a key behind the name of a named source. That name says nothing about the value.
+fn field_of_source(key: &str) -> Option<&str> {
+    let rest = key.strip_prefix("auth.source.").or_else(|| key.strip_prefix("acl.source."))?;
+    Some(rest.split_once('.')?.1)
 }
 
 /// Returns true if the name of a header or parameter, which users choose, says that its value may be a secret.
@@ -50,7 +58,8 @@ pub fn is_secret_name(name: &str) -> bool {
 
 /// Returns a value for display. Hides secrets, also in parameter lists and URL queries, and removes credentials from URLs.
 pub fn redacted_value(key: &str, value: &str) -> String {
-    if is_secret(key) && !value.is_empty() {
+    // The body of a request and the filter of a query may hold API keys, under any name.
+    if (is_secret(key) || matches!(field_of_source(key), Some("body" | "filter"))) && !value.is_empty() {
         return HIDDEN.to_owned();
     }
     // The fixed parameters of a web service are usually API keys, under any name, so hide all of them.
@@ -78,8 +87,9 @@ fn hide_in_query(url: &str) -> String {
 /// Hides the values of `name=value` pairs, except placeholders such as `%c`. An item without `=` continues the previous
 /// value.
 fn hide_in_list(list: &str, separator: char, is_hidden: impl Fn(&str) -> bool) -> String {
-    let is_placeholder =
-        |value: &str| matches!(value.trim().as_bytes(), [b'%', letter] if letter.is_ascii_alphabetic());
+    let is_placeholder = |value: &str| {
+        matches!(value.trim().as_bytes(), [b'%', letter] if letter.is_ascii_alphabetic()) || is_one_placeholder(value)
+    };
     let (mut items, mut is_in_secret) = (Vec::new(), false);
     for item in list.split(separator) {
         match item.split_once('=') {
@@ -92,6 +102,12 @@ fn hide_in_list(list: &str, separator: char, is_hidden: impl Fn(&str) -> bool) -
         }
     }
     items.join(&separator.to_string())
+}
+
+/// Returns whether a text is nothing but a placeholder such as `${password}`, and so no secret.
+pub fn is_one_placeholder(text: &str) -> bool {
+    let name = text.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
+    name.is_some_and(|name| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte)))
 }
 
 /// Hides the secrets of `value` in a message that may quote the whole value or one of its list items.

@@ -96,8 +96,9 @@ fn the_settings_that_work_are_those_that_fill_a_field() {
                 zone.z.max_inflight = 1\nbroker.g.shared_subscription_strategy = sticky\nlog.error.file = e.log\n\
                 listener.tcp.a.access.1 = allow all\nlistener.ssl.a.access.1 = allow all\nlistener.ws.a.access.1 = allow all\n\
                 listener.wss.a.access.1 = allow all\nlistener.quic.a.access.1 = allow all\n";
+    let sources = crate::settings::back_ends::named::one_of_each();
     let installation = Installation::with(&format!(
-        "{conf}cluster.discovery = static\nlistener.ssl.a.certfile = c\nlistener.ssl.a.keyfile = k\nlistener.wss.a.certfile = c\nlistener.wss.a.keyfile = k\n\
+        "{conf}{sources}plugins.preset.emqx_mod_delayed = on\ncluster.discovery = static\nlistener.ssl.a.certfile = c\nlistener.ssl.a.keyfile = k\nlistener.wss.a.certfile = c\nlistener.wss.a.keyfile = k\n\
          listener.quic.a.certfile = c\nlistener.quic.a.keyfile = k\n"
     ));
     installation.file(

@@ -232,7 +232,7 @@ pub(crate) fn parse_socket_address(text: &str) -> Result<SocketAddr, String> {
 }
 
 /// Parses a port, an address with a port, or an absolute path.
-pub(crate) fn parse_listen_address(text: &str) -> Result<ListenAddress, String> {
+pub fn parse_listen_address(text: &str) -> Result<ListenAddress, String> {
     if text.starts_with('/') {
         return Ok(ListenAddress::Path(PathBuf::from(text)));
     }
@@ -258,7 +258,7 @@ pub fn split_credentials(url: &str) -> (String, Option<(String, String)>) {
 }
 
 /// Decodes percent-encoding, such as `%40`.
-fn percent_decode(text: &str) -> String {
+pub fn percent_decode(text: &str) -> String {
     let mut parts = text.split('%');
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
     for part in parts {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use config::BackEndTls;
 use http_body_util::Full;
 use hyper::body::Bytes;
-use hyper::header::{CONTENT_ENCODING, HeaderValue};
+use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderValue};
 use hyper::{Request, StatusCode, Uri};
 use net::http::{BODY_BYTES_MAX, ConnectError, Connection, Pool, RetryAfterPause, parse_retry_after, root_cause_text};
 use net::tls::outbound::OutboundTls;
@@ -41,8 +41,8 @@ pub struct Client {
     pause: Option<RetryAfterPause>,
 }
 
-/// A response's status and, for 200, its body and `Content-Encoding`. A body over [`BODY_BYTES_MAX`] is truncated.
-pub type ResponseParts = (StatusCode, Bytes, Option<HeaderValue>);
+/// A response's status and, for 200, its body, `Content-Encoding` and `Content-Type`. A body over [`BODY_BYTES_MAX`] is truncated.
+pub type ResponseParts = (StatusCode, Bytes, [Option<HeaderValue>; 2]);
 
 impl Client {
     /// Prepares up to `size` connections to the server of `url`, which has a host.
@@ -99,10 +99,10 @@ impl Client {
             pause.record_response(status.as_u16(), parse_retry_after(header.as_bytes()));
         }
         if status == StatusCode::OK || self.needs_every_body {
-            let encoding = response.headers().get(CONTENT_ENCODING).cloned();
-            return Ok((status, response.body_prefix(BODY_BYTES_MAX).await?.into(), encoding));
+            let headers = [CONTENT_ENCODING, CONTENT_TYPE].map(|name| response.headers().get(name).cloned());
+            return Ok((status, response.body_prefix(BODY_BYTES_MAX).await?.into(), headers));
         }
         let _ = timeout(DRAIN_LIMIT, response.body_prefix(BODY_BYTES_MAX)).await;
-        Ok((status, Bytes::new(), None))
+        Ok((status, Bytes::new(), [None, None]))
     }
 }

@@ -222,11 +222,15 @@ pub(super) struct BackEndLogin {
     pub limiter: Arc<BackEndLimiter>,
     pub client: ClientProfile,
     pub password: Option<Vec<u8>>,
+    pub refuses_bad_answers: bool,
 }
 
 impl BackEndLogin {
     pub async fn run(self) -> Answer {
-        let answer = self.limiter.login(self.client, self.password).await;
-        answer.map_or_else(|fault| Answer::Failed(fault.reason().to_owned()), Answer::from)
+        match self.limiter.login(self.client, self.password).await {
+            Ok(answer) => answer.into(),
+            Err(Fault::BadAnswer(_)) if self.refuses_bad_answers => Answer::Deny(Denial::NotAuthorized),
+            Err(fault) => Answer::Failed(fault.reason().to_owned()),
+        }
     }
 }

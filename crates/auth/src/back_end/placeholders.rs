@@ -61,17 +61,8 @@ mod tests {
     use super::*;
 
     fn client(client_id: &str, username: Option<&str>) -> ClientProfile {
-        ClientProfile {
-            client_id: client_id.into(),
-            username: username.map(str::to_owned),
-            peer: "127.0.0.1:1".parse().unwrap(),
-            listener_port: 1883,
-            gateway: None,
-            is_verified: false,
-            common_name: None,
-            subject: Some("CN=ü".into()),
-            mountpoint: None,
-        }
+        let names = ClientProfile::new(client_id.into(), username.map(str::to_owned), "127.0.0.1:1".parse().unwrap());
+        ClientProfile { subject: Some("CN=ü".into()), ..names }
     }
 
     #[test]

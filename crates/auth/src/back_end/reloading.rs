@@ -1,5 +1,6 @@
 //! Reopens a back end when a file named in its settings has changed: a password, another secret, a key or a certificate.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,12 +16,16 @@ use crate::methods;
 /// Minimum time between two checks for changed files.
 const PAUSE: Duration = Duration::from_secs(5);
 
+/// Opens a back end with the present content of its files.
+pub(crate) type Opener = Box<dyn Fn() -> Result<Arc<dyn BackEnd>, String> + Send + Sync>;
+
 /// A back end whose settings name files. It checks them for changes when it receives a request.
 pub(crate) struct ReloadingBackEnd {
     name: &'static str,
     /// A copy of the back end's time limit, because shards read it and must not wait for the lock.
     time_limit: Duration,
-    source: BackEndSource,
+    files: Vec<PathBuf>,
+    reopen: Opener,
     state: Mutex<OpenedBackEndState>,
 }
 
@@ -35,13 +40,20 @@ impl ReloadingBackEnd {
     /// # Errors
     /// A text for the operator: the back end cannot be opened.
     pub fn new(source: BackEndSource) -> Result<ReloadingBackEnd, String> {
-        let (versions, looked_at) = (FileVersions::from_paths(&source.files), Instant::now());
-        let open = methods::open(&source)?;
+        ReloadingBackEnd::with_opener(source.files.clone(), Box::new(move || methods::open(&source)))
+    }
+
+    /// # Errors
+    /// As for [`ReloadingBackEnd::new`].
+    pub fn with_opener(files: Vec<PathBuf>, reopen: Opener) -> Result<ReloadingBackEnd, String> {
+        let (versions, looked_at) = (FileVersions::from_paths(&files), Instant::now());
+        let open = reopen()?;
         let (name, time_limit) = (open.name(), open.time_limit());
         Ok(ReloadingBackEnd {
             name,
             time_limit,
-            source,
+            files,
+            reopen,
             state: Mutex::new(OpenedBackEndState { open, versions, looked_at }),
         })
     }
@@ -51,10 +63,10 @@ impl ReloadingBackEnd {
         let mut state = self.state.lock();
         if state.looked_at.elapsed() >= PAUSE {
             state.looked_at = Instant::now();
-            let versions = FileVersions::from_paths(&self.source.files);
+            let versions = FileVersions::from_paths(&self.files);
             if versions != state.versions {
                 state.versions = versions;
-                match methods::open(&self.source) {
+                match (self.reopen)() {
                     Ok(open) => {
                         state.open = open;
                         tracing::info!(back_end = self.name, "changed files of a back end count now");

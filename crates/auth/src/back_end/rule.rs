@@ -60,14 +60,10 @@ fn parse_rule(rule: &Value) -> Result<Rule, String> {
 /// Parses a rule's topic. Unsupported EMQX 5 placeholders are errors: as literal text they would disable a deny rule.
 fn parse_topic_filter(topic: &Value) -> Result<Topics, String> {
     let text = topic.as_str().ok_or_else(|| format!("topic is {topic}, not a topic filter"))?;
-    let Topics::Filter(filter) = Topics::parse(text) else { return Ok(Topics::parse(text)) };
-    let levels = filter.split('/').map(|level| match level {
-        "${clientid}" => Ok("%c"),
-        "${username}" => Ok("%u"),
-        _ if level.contains("${") => {
-            Err(format!("{topic} may have ${{clientid}} and ${{username}} only, as whole levels"))
-        }
-        _ => Ok(level),
-    });
-    Ok(Topics::Filter(levels.collect::<Result<Vec<_>, _>>()?.join("/")))
+    let topics = Topics::parse(text);
+    let is_unsupported = |level: &str| level.contains("${") && !["${clientid}", "${username}"].contains(&level);
+    if matches!(&topics, Topics::Filter(filter) if filter.split('/').any(is_unsupported)) {
+        return Err(format!("{topic} may have ${{clientid}} and ${{username}} only, as whole levels"));
+    }
+    Ok(topics)
 }

@@ -47,7 +47,17 @@ impl BackEndThread {
 
     /// Wraps a back end in its request limiter, and connects it to this thread.
     pub fn open(&self, back_end: Arc<dyn BackEnd>, trial: Option<DefaultAclProbe>) -> Arc<OpenBackEnd> {
-        Arc::new(OpenBackEnd { batcher: self.batcher.clone(), limiter: Arc::new(BackEndLimiter::new(back_end)), trial })
+        Arc::new(OpenBackEnd { trial, ..self.wrap(back_end) })
+    }
+
+    /// Like [`BackEndThread::open`], for a named source.
+    pub fn open_named(&self, back_end: Arc<dyn BackEnd>) -> Arc<OpenBackEnd> {
+        Arc::new(OpenBackEnd { refuses_bad_answers: true, ..self.wrap(back_end) })
+    }
+
+    fn wrap(&self, back_end: Arc<dyn BackEnd>) -> OpenBackEnd {
+        let limiter = Arc::new(BackEndLimiter::new(back_end));
+        OpenBackEnd { batcher: self.batcher.clone(), limiter, trial: None, refuses_bad_answers: false }
     }
 }
 
@@ -56,6 +66,8 @@ pub(crate) struct OpenBackEnd {
     batcher: Batcher,
     pub limiter: Arc<BackEndLimiter>,
     trial: Option<DefaultAclProbe>,
+    /// True if an answer that cannot be used refuses the client even with `auth.on_error = ignore`, as it may be a denial.
+    pub refuses_bad_answers: bool,
 }
 
 impl OpenBackEnd {
@@ -107,6 +119,7 @@ impl Method for OpenBackEnd {
         }
         let password = request.password.map(<[u8]>::to_vec);
         let (batcher, limiter) = (self.batcher.clone(), self.limiter.clone());
-        CheckOutcome::Asked(Box::new(move |done| batcher.spawn(BackEndLogin { limiter, client, password }, done)))
+        let login = BackEndLogin { limiter, client, password, refuses_bad_answers: self.refuses_bad_answers };
+        CheckOutcome::Asked(Box::new(move |done| batcher.spawn(login, done)))
     }
 }

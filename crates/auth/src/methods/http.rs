@@ -1,7 +1,7 @@
 //! Authentication and ACL by a web service (`emqx_auth_http` of 4.4).
 
 mod body;
-mod encoding;
+pub(crate) mod encoding;
 
 use std::borrow::Cow;
 use std::fmt::Write;
@@ -238,7 +238,7 @@ impl Endpoint {
             request
         };
         let answer = self.service.send(request).await;
-        let (status, body, header) = answer.map_err(|why| Fault::NoAnswer(format!("{} {why}", self.shown)))?;
+        let (status, body, [header, _]) = answer.map_err(|why| Fault::NoAnswer(format!("{} {why}", self.shown)))?;
         Ok(Some((status, self.decode_body(body, header.as_ref().map_or(&[][..], HeaderValue::as_bytes))?)))
     }
 
@@ -283,7 +283,7 @@ impl Endpoint {
 }
 
 /// Appends `bytes` to `text` in `application/x-www-form-urlencoded` encoding.
-fn append_form_encoded(bytes: &[u8], text: &mut String) {
+pub(crate) fn append_form_encoded(bytes: &[u8], text: &mut String) {
     for byte in bytes {
         match byte {
             b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' | b'-' | b'.' | b'_' => text.push(char::from(*byte)),
@@ -333,7 +333,7 @@ impl PlaceholderValues<'_> {
     }
 }
 
-fn qos_param(operation: Operation) -> &'static str {
+pub(crate) fn qos_param(operation: Operation) -> &'static str {
     ["0", "1", "2"][operation.qos() as usize]
 }
 
@@ -344,7 +344,7 @@ fn retain_param(operation: Operation) -> &'static str {
     }
 }
 
-fn access_param(operation: Operation) -> &'static str {
+pub(crate) fn access_param(operation: Operation) -> &'static str {
     match operation {
         Operation::Subscribe { .. } => "1",
         Operation::Publish { .. } => "2",

@@ -2,8 +2,8 @@
 
 mod acl;
 mod jwk;
-mod key_set;
-mod keys;
+pub(crate) mod key_set;
+pub(crate) mod keys;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -20,7 +20,7 @@ use key_set::{KeyLookup, KeySet};
 use keys::Key;
 
 /// Maximum size of a token that is verified directly on a shard thread. It is enough for a 4,096-bit RSA signature.
-const QUICK_TOKEN_BYTES: usize = 4 << 10;
+pub(crate) const QUICK_TOKEN_BYTES: usize = 4 << 10;
 const QUICK_SIGNATURE_BYTES: usize = 512;
 const ED25519_SIGNATURE_BYTES: usize = 64;
 
@@ -87,6 +87,7 @@ impl JwtVerifier {
                 let acl = claims.get(&self.settings.acl_claim_name).map(|claim| TokenAcl {
                     rules: acl::rules_from_claim(claim),
                     expires_at: claims.get("exp").and_then(claim_unix_seconds),
+                    falls_through: false,
                 });
                 LoginAnswer::Allow(Grant { acl, ..Grant::default() })
             }
@@ -149,9 +150,9 @@ impl BackEnd for JwtVerifier {
 }
 
 /// A token with its header decoded.
-struct Token<'a> {
+pub(crate) struct Token<'a> {
     algorithm: String,
-    key_id: Option<String>,
+    pub key_id: Option<String>,
     payload: &'a [u8],
     /// Header and payload as they were signed.
     signed: &'a [u8],
@@ -160,7 +161,7 @@ struct Token<'a> {
 
 impl<'a> Token<'a> {
     /// Parses a JWT without verifying it. Returns `None` if the text is not a JWT.
-    fn parse(text: &'a [u8]) -> Option<Token<'a>> {
+    pub fn parse(text: &'a [u8]) -> Option<Token<'a>> {
         let mut dots = text.iter().enumerate().filter(|(_, byte)| **byte == b'.').map(|(at, _)| at);
         let (first, second, None) = (dots.next()?, dots.next()?, dots.next()) else { return None };
         let header: Value = serde_json::from_slice(&decode_base64(&text[..first])?).ok()?;
@@ -177,13 +178,13 @@ impl<'a> Token<'a> {
     }
 
     /// Returns whether one of the keys has signed the token, with an algorithm of that key.
-    fn is_signed_by_any(&self, keys: &[Key]) -> bool {
+    pub fn is_signed_by_any(&self, keys: &[Key]) -> bool {
         keys.iter()
             .any(|key| key.supports_algorithm(&self.algorithm) && key.verify_signature(self.signed, &self.signature))
     }
 
     /// Returns whether verifying the token's signature takes at most about 0.1 ms.
-    fn is_cheap_to_verify(&self) -> bool {
+    pub fn is_cheap_to_verify(&self) -> bool {
         match &*self.algorithm {
             "ES384" | "ES512" | "ES256K" => false,
             "EdDSA" | "Ed25519" | "Ed448" => self.signature.len() == ED25519_SIGNATURE_BYTES,
@@ -191,13 +192,13 @@ impl<'a> Token<'a> {
         }
     }
 
-    fn claims(&self) -> Option<Value> {
+    pub fn claims(&self) -> Option<Value> {
         serde_json::from_slice(&decode_base64(self.payload)?).ok().filter(Value::is_object)
     }
 }
 
 /// Decodes base64url, and the output of ordinary encoders: with padding, `+` and `/`.
-fn decode_base64(text: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn decode_base64(text: &[u8]) -> Option<Vec<u8>> {
     let text = text.strip_suffix(b"==").or_else(|| text.strip_suffix(b"=")).unwrap_or(text);
     BASE64_URL_SAFE_NO_PAD.decode(text).or_else(|_| BASE64_STANDARD_NO_PAD.decode(text)).ok()
 }
@@ -212,7 +213,7 @@ fn is_valid_now(claims: &Value) -> bool {
 }
 
 /// Reads a time claim in seconds since 1970, given as a number or as a numeric string.
-fn claim_unix_seconds(claim: &Value) -> Option<f64> {
+pub(crate) fn claim_unix_seconds(claim: &Value) -> Option<f64> {
     let number = claim.as_f64().or_else(|| claim.as_str()?.parse().ok());
     number.filter(|number| number.is_finite())
 }

@@ -17,7 +17,7 @@ use crate::method::Denial;
 /// Maximum number of documents in the ACL of one client.
 const DOCUMENTS_MAX: i64 = 10_000;
 /// The fields of a document that holds an ACL rule in the format of EMQX 5.
-const RULE_FIELDS: [&str; 6] = ["permission", "action", "topic", "topics", "qos", "retain"];
+pub(crate) const RULE_FIELDS: [&str; 6] = ["permission", "action", "topic", "topics", "qos", "retain"];
 
 pub(crate) struct Mongo {
     settings: MongoBackEnd,
@@ -68,7 +68,7 @@ impl Mongo {
 }
 
 /// Returns a password hash or a salt; `None`: the document has none. The field may be a path such as `login.hash`.
-fn field_bytes<'a>(document: &'a Document, field: &str) -> Result<Option<&'a [u8]>, Fault> {
+pub(crate) fn field_bytes<'a>(document: &'a Document, field: &str) -> Result<Option<&'a [u8]>, Fault> {
     let mut steps = field.split('.');
     let outermost = steps.next().and_then(|name| document.get(name));
     match outermost.and_then(|value| steps.try_fold(value, |value, name| value.as_document()?.get(name))) {

@@ -73,7 +73,7 @@ fn is_true_reply(answer: &Value) -> bool {
     *answer == Value::Integer(1) || matches!(answer, Value::Text(text) if text == b"1")
 }
 
-fn reply_bytes(element: &Value) -> Option<&[u8]> {
+pub(crate) fn reply_bytes(element: &Value) -> Option<&[u8]> {
     match element {
         Value::Text(bytes) | Value::Status(bytes) => Some(bytes),
         _ => None,

@@ -37,17 +37,8 @@ pub fn try_back_end(plugin: &str, lines: &str) -> Result<Arc<dyn BackEnd>, Strin
 
 /// Returns a client with this user name.
 pub fn client(username: &str) -> ClientProfile {
-    ClientProfile {
-        client_id: "c1".into(),
-        username: Some(username.into()),
-        peer: "127.0.0.1:1".parse().expect("an address"),
-        listener_port: 1883,
-        gateway: None,
-        is_verified: false,
-        common_name: None,
-        subject: None,
-        mountpoint: None,
-    }
+    let names = ClientProfile::new("c1".into(), Some(username.into()), "127.0.0.1:1".parse().expect("an address"));
+    ClientProfile { listener_port: 1883, ..names }
 }
 
 /// Asks for a login and returns the answer in a word: `in`, `superuser`, `unknown`, the denial, or `fault: REASON`.

@@ -33,15 +33,6 @@ fn example(heading: &str, language: &str) -> String {
 }
 
 fn client(username: Option<&str>) -> ClientProfile {
-    ClientProfile {
-        client_id: "pump 7".into(),
-        username: username.map(str::to_owned),
-        peer: "192.0.2.7:50000".parse().unwrap(),
-        listener_port: 1883,
-        gateway: None,
-        is_verified: false,
-        common_name: None,
-        subject: None,
-        mountpoint: None,
-    }
+    let names = ClientProfile::new("pump 7".into(), username.map(str::to_owned), "192.0.2.7:50000".parse().unwrap());
+    ClientProfile { listener_port: 1883, ..names }
 }

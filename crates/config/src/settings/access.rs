@@ -32,6 +32,8 @@ settings! {
         /// in a second, and thousands of `sha256`. Choose that only for long, random passwords: others can be guessed from a stolen
         /// hash.
         new_passwords: String = string, ["auth.mnesia.new_passwords": OneOf["argon2id", "sha256"] = "argon2id"];
+        /// CSV file with bans that the node creates when it starts, unless they exist.
+        ban_bootstrap_file: Option<PathBuf> = optional(path), ["ban_bootstrap_file": File];
         /// Users that the node creates.
         users: Vec<BuiltInUser> = read_built_in_users, {
             /// Client id of a built-in user. The node creates the user when it starts or has left a cluster, unless the client id has

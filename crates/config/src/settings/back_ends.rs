@@ -4,13 +4,17 @@ pub(crate) mod http;
 pub(crate) mod jwt;
 pub(crate) mod ldap;
 pub(crate) mod mongo;
+pub(crate) mod named;
 pub(crate) mod redis;
 pub(crate) mod server;
 pub(crate) mod sql;
 pub(crate) mod table;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use self::named::NamedSource;
+use self::named::fields::SourcePurpose;
+use self::named::kinds::BuiltInSource;
 use self::table::{BACK_ENDS, BackEndRow, BackEndSettings};
 use super::sources::{HOOK_SOURCE, source_name, split_source_list};
 use super::zone::Zones;
@@ -30,10 +34,24 @@ settings! {
         /// The same for authorization (ACL), with `file` for the rules of `acl_file`. These come last otherwise.
         acl_order: Vec<String> = |it| parse_source_order(&string(it), for_acl), ["acl_order": Text = "none"];
         /// Effect of a back end that fails: `deny` refuses clients that no other back end lets in. With `ignore` the back end has no
-        /// opinion, as in 4.4, and `allow_anonymous` may let everybody in.
+        /// opinion, as in 4.4, and `allow_anonymous` may let everybody in, except on listeners with a named source.
         refuses_on_error: bool = |it| !it.has_value("ignore"), ["auth.on_error": OneOf["deny", "ignore"] = "deny"];
         /// In the order of `data/loaded_plugins`.
         all: Vec<BackEndSource> = plugins.enabled_names().filter_map(|plugin| BackEndSource::new(reader, plugin)).collect();
+        /// The named sources of authentication and then those of the ACL, each in their order. Some may be switched off.
+        named: Vec<NamedSource> = named::read_sources(reader);
+    }
+}
+
+impl BackEnds {
+    /// Returns the named sources of one purpose in their order, also those that are switched off.
+    pub fn named_for(&self, purpose: SourcePurpose) -> impl Iterator<Item = &NamedSource> {
+        self.named.iter().filter(move |source| source.purpose == purpose)
+    }
+
+    /// Returns the named sources of the type `built_in` for one purpose, also those that are switched off.
+    pub fn built_in(&self, purpose: SourcePurpose) -> impl Iterator<Item = (&NamedSource, &BuiltInSource)> {
+        self.named_for(purpose).filter_map(|source| Some((source, source.built_in.as_ref()?)))
     }
 }
 
@@ -97,18 +115,23 @@ impl BackEndSource {
     /// # Errors
     /// A secret cannot be read or is invalid. A secret file that has become empty is an error, as it may be half written.
     pub fn settings(&self) -> Result<BackEndSettings, Problems> {
-        let mut values = self.values.clone();
-        let problems = values.read_secret_files(|_| true);
-        let reader = Reader::new(&self.root, &values, problems);
-        let settings = (self.read)(&reader);
-        let is_empty = |values: &Values, key| values.entry(key).is_some_and(|(text, _)| text.is_empty());
-        for key in values.secret_files.keys() {
-            if is_empty(&values, key) && !is_empty(&self.values, key) {
-                reader.report_invalid(key, "its file has become empty");
-            }
-        }
-        reader.finish().map(|()| settings)
+        reread(&self.root, &self.values, self.read)
     }
+}
+
+/// Reads the settings of one back end from `known`, with the present content of its secret files.
+fn reread<T>(root: &Path, known: &Values, read: impl FnOnce(&Reader) -> T) -> Result<T, Problems> {
+    let mut values = known.clone();
+    let problems = values.read_secret_files(|_| true);
+    let reader = Reader::new(root, &values, problems);
+    let settings = read(&reader);
+    let is_empty = |values: &Values, key| values.entry(key).is_some_and(|(text, _)| text.is_empty());
+    for key in values.secret_files.keys() {
+        if is_empty(&values, key) && !is_empty(known, key) {
+            reader.report_invalid(key, "its file has become empty");
+        }
+    }
+    reader.finish().map(|()| settings)
 }
 
 /// The source name of the built-in users in `auth_order` and `acl_order`.

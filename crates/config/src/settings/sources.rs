@@ -34,3 +34,13 @@ pub(crate) fn source_name(word: &str) -> Option<&'static str> {
 pub(crate) fn split_source_list(text: &str) -> impl Iterator<Item = &str> {
     text.split([',', ' ', '\t']).filter(|word| !word.is_empty() && *word != "none")
 }
+
+/// Parses a list of sources into their canonical names.
+pub(crate) fn parse_source_names(text: &str) -> Result<Vec<String>, String> {
+    let name = |word: &str| {
+        source_name(word)
+            .map(str::to_owned)
+            .ok_or_else(|| format!("it names {word:?}: known are {}", known_sources().join(", ")))
+    };
+    split_source_list(text).map(name).collect()
+}

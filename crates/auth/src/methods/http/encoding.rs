@@ -17,7 +17,7 @@ const ZSTD: &[u8] = b"\x28\xb5\x2f\xfd";
 ///
 /// # Errors
 /// The body cannot be decompressed, so its verdict is unknown. The error is the name of the encoding.
-pub(super) fn decompress_body(mut body: Bytes, encoding: &[u8]) -> Result<Bytes, String> {
+pub(crate) fn decompress_body(mut body: Bytes, encoding: &[u8]) -> Result<Bytes, String> {
     let names = String::from_utf8_lossy(encoding).to_ascii_lowercase();
     // Some services also put character sets into `Content-Encoding`, so keep only the names of compressions.
     let mut names = names.rsplit(',').map(str::trim).filter(|name| is_compression(name));

@@ -1,6 +1,7 @@
 //! A key set (JWKS) by URL. It is fetched when the first token names a key, then at an interval, and when a token names an unknown key.
 
 use std::collections::{BTreeSet, HashMap};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +19,9 @@ use super::keys::Key;
 const BYTES_MAX: usize = 1 << 20;
 /// Minimum time before a token can trigger another fetch, so that tokens with made-up key ids cannot flood the server.
 const PAUSE: Duration = Duration::from_secs(5);
+
+/// Fetches the JSON of a key set.
+pub(crate) type Download = Box<dyn Fn() -> Pin<Box<dyn Future<Output = Result<Vec<u8>, String>> + Send>> + Send + Sync>;
 
 /// Keys by their ids.
 type Keys = HashMap<String, Arc<[Key]>>;
@@ -41,11 +45,11 @@ pub(crate) enum KeyLookup {
 }
 
 struct KeySetFetcher {
-    url: Secret,
     /// The URL without credentials and query string, for log and error messages.
     shown: String,
-    client: Client,
-    timeout: Duration,
+    download: Download,
+    /// True if keys without an id are kept, under the empty id.
+    keeps_unnamed: bool,
     /// Ids and problems of the keys in the last set. Each is logged once.
     problems: Mutex<BTreeSet<(String, String)>>,
     /// The cached keys; `None` until the first successful fetch.
@@ -65,16 +69,40 @@ impl KeySet {
         let (address, query) = text.split_once('?').unwrap_or((text, ""));
         let shown =
             if query.contains('@') { "auth.jwt.jwks".to_owned() } else { config::value::split_credentials(address).0 };
-        let source = KeySetFetcher {
-            url: url.clone(),
-            shown,
-            client: client.map_err(|why| format!("auth.jwt.jwks: {why}"))?,
-            timeout,
-            problems: Mutex::default(),
-            keys: Mutex::default(),
-            last: tokio::sync::Mutex::default(),
-        };
-        Ok(KeySet { source: Arc::new(source), interval, renewal: Mutex::default() })
+        let request = Arc::new((client.map_err(|why| format!("auth.jwt.jwks: {why}"))?, url.clone()));
+        let download: Download = Box::new(move || {
+            let request = request.clone();
+            Box::pin(async move {
+                let (client, url) = &*request;
+                client.get(url.reveal()).timeout(timeout).send().await?.require_success()?.body(BYTES_MAX).await
+            })
+        });
+        Ok(KeySet::from_fetcher(KeySetFetcher::new(shown, download), interval))
+    }
+
+    /// Returns a set for [`KeySet::candidates`], which also uses keys without an id.
+    pub fn with_download(shown: String, download: Download, interval: Duration) -> KeySet {
+        KeySet::from_fetcher(KeySetFetcher { keeps_unnamed: true, ..KeySetFetcher::new(shown, download) }, interval)
+    }
+
+    fn from_fetcher(source: KeySetFetcher, interval: Duration) -> KeySet {
+        KeySet { source: Arc::new(source), interval, renewal: Mutex::default() }
+    }
+
+    /// Returns the keys with this id, or else all keys.
+    ///
+    /// # Errors
+    /// The key set has never been fetched.
+    pub async fn candidates(&self, id: Option<&str>) -> Result<Vec<Arc<[Key]>>, String> {
+        let is_fetched = self.source.keys.lock().is_some();
+        if id.is_some() || !is_fetched {
+            match self.find(id.unwrap_or_default()).await {
+                KeyLookup::Found(keys) if id.is_some() => return Ok(vec![keys]),
+                KeyLookup::NeverFetched(why) => return Err(why),
+                _ => {}
+            }
+        }
+        Ok(self.source.keys.lock().iter().flat_map(|keys| keys.values().cloned()).collect())
     }
 
     /// Finds the keys with this id. An unknown id triggers a fetch, unless the last fetch was less than [`PAUSE`] ago.
@@ -112,6 +140,11 @@ impl KeySet {
 }
 
 impl KeySetFetcher {
+    fn new(shown: String, download: Download) -> KeySetFetcher {
+        let (problems, keys, last) = Default::default();
+        KeySetFetcher { shown, download, keeps_unnamed: false, problems, keys, last }
+    }
+
     fn get(&self, id: &str) -> Option<Arc<[Key]>> {
         self.keys.lock().as_ref()?.get(id).cloned()
     }
@@ -140,8 +173,7 @@ impl KeySetFetcher {
     }
 
     async fn download(&self) -> Result<Keys, String> {
-        let answer = self.client.get(self.url.reveal()).timeout(self.timeout).send().await?;
-        let body = answer.require_success()?.body(BYTES_MAX).await?;
+        let body = (self.download)().await?;
         let set: Value = serde_json::from_slice(&body).map_err(|_| "the answer is no JSON")?;
         let entries = set.get("keys").and_then(Value::as_array).ok_or("the answer has no list `keys`")?;
         Ok(self.parse_entries(entries))
@@ -152,8 +184,8 @@ impl KeySetFetcher {
         let mut keys: HashMap<String, Vec<Key>> = HashMap::new();
         let mut problems = BTreeSet::new();
         for entry in entries {
-            // Keys without an id are never used, as in 4.4.
-            let Some(id) = entry["kid"].as_str() else {
+            // The plugin never uses keys without an id, as in 4.4.
+            let Some(id) = entry["kid"].as_str().or(self.keeps_unnamed.then_some("")) else {
                 problems.insert((String::new(), "it is not used: it has no kid".to_owned()));
                 continue;
             };

@@ -97,20 +97,24 @@ pub(crate) fn from_secret(secret: &[u8]) -> impl Iterator<Item = Key> {
 /// # Errors
 /// The reason why the file cannot be used.
 pub(crate) fn read(path: &Path) -> Result<Vec<Key>, String> {
-    let text = std::fs::read(path).map_err(|why| why.to_string())?;
-    let rsa = || Rsa::public_key_from_pem_pkcs1(&text).and_then(PKey::from_rsa);
-    let certificate = || X509::from_pem(&text)?.public_key();
-    let private = || PKey::private_key_from_pem_passphrase(&text, b"")?.public_key_to_der();
-    let public = || PKey::public_key_from_pem(&text).or_else(|_| rsa()).or_else(|_| certificate())?.public_key_to_der();
-    let no_key = |_| {
-        foreign_file::describe_actual_format(&text, ExpectedFormat::Pem)
-            .unwrap_or_else(|| "it has no public key in PEM format".to_owned())
-    };
-    let keys = from_public_key(&public().or_else(|_| private()).map_err(no_key)?)?;
+    let keys = from_pem(&std::fs::read(path).map_err(|why| why.to_string())?)?;
     if keys.iter().any(Key::is_short_rsa_key) {
         tracing::warn!(file = %path.display(), "auth.jwt.pubkey has less than 2,048 bits and should be replaced");
     }
     Ok(keys)
+}
+
+/// Like [`read`], for the content of the file.
+pub(crate) fn from_pem(text: &[u8]) -> Result<Vec<Key>, String> {
+    let rsa = || Rsa::public_key_from_pem_pkcs1(text).and_then(PKey::from_rsa);
+    let certificate = || X509::from_pem(text)?.public_key();
+    let private = || PKey::private_key_from_pem_passphrase(text, b"")?.public_key_to_der();
+    let public = || PKey::public_key_from_pem(text).or_else(|_| rsa()).or_else(|_| certificate())?.public_key_to_der();
+    let no_key = |_| {
+        foreign_file::describe_actual_format(text, ExpectedFormat::Pem)
+            .unwrap_or_else(|| "it has no public key in PEM format".to_owned())
+    };
+    from_public_key(&public().or_else(|_| private()).map_err(no_key)?)
 }
 
 /// Returns one key per matching algorithm for a public key, given as `SubjectPublicKeyInfo` or as a curve point.

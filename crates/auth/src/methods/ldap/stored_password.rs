@@ -7,7 +7,7 @@ use md5::{Digest, Md5};
 use sha1::Sha1;
 use sha2::{Sha224, Sha256, Sha384, Sha512};
 
-use crate::back_end::password_hash::PasswordHash;
+use crate::back_end::password_hash::matches_scheme;
 use crate::passwords::constant_time_eq;
 
 /// Hashes a password and its salt.
@@ -47,7 +47,8 @@ async fn matches(stored: &[u8], password: &[u8]) -> Result<bool, Fault> {
         if !hash.starts_with("$2") {
             return Err(Fault::BadAnswer("the password hash in the entry is {CRYPT}, but not bcrypt".into()));
         }
-        return PasswordHash::Bcrypt { has_salt: false }.matches(hash.as_bytes(), None, Some(password)).await;
+        let bcrypt = config::HashScheme::Bcrypt { has_salt: false, cost: 0 };
+        return matches_scheme(bcrypt, hash.as_bytes(), &[], password).await;
     }
     let (digest, salted): (Hash, bool) = match scheme.as_str() {
         "MD5" => (digest::<Md5>, false),

@@ -104,14 +104,7 @@ mod tests {
 
     fn decide(rows: &[&str], operation: Operation, topic: &str) -> Result<Option<Verdict>, String> {
         let rows: Vec<_> = rows.iter().map(|text| row(text)).collect();
-        let client = AclSubject {
-            client_id: "c",
-            username: Some("u"),
-            peer: "10.1.2.3:1".parse().unwrap(),
-            no_match: Verdict::Deny,
-            sources: &[],
-            grant: None,
-        };
+        let client = AclSubject::new("c", Some("u"), "10.1.2.3:1".parse().unwrap());
         Ok(rules_from_rows(&rows)?.first_match(&client, operation, topic).map(|(_, rule)| rule.verdict))
     }
 

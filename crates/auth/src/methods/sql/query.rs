@@ -63,17 +63,8 @@ mod tests {
         let setting = "select 'ü%' from t where a='%u' or b = '%a' or c='%c'or'%C'='%d' or e='%u'";
         let query = Query::new(setting, |number| format!("${number}"));
         assert_eq!(query.text, "select 'ü%' from t where a=$1 or b = $2 or c=$3or$4=$5 or e=$6");
-        let client = ClientProfile {
-            client_id: "c' or '1".into(),
-            username: None,
-            peer: "127.0.0.1:1".parse().unwrap(),
-            listener_port: 1883,
-            gateway: None,
-            is_verified: false,
-            common_name: Some("cn".into()),
-            subject: None,
-            mountpoint: None,
-        };
+        let names = ClientProfile::new("c' or '1".into(), None, "127.0.0.1:1".parse().unwrap());
+        let client = ClientProfile { common_name: Some("cn".into()), ..names };
         let values = query.values(&client, "::1", None);
         assert_eq!(values, [None, Some("::1"), Some("c' or '1"), Some("cn"), Some("undefined"), None]);
         assert_eq!(query.values(&client, "::1", Some("undefined"))[0], Some("undefined"));

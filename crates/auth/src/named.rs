@@ -1,0 +1,267 @@
+//! Named sources of authentication and ACL (ADR 0081). They use the drivers, limits and hashes of the plugins, but have
+//! `${…}` placeholders, read columns by name, and each serve one purpose.
+
+mod answers;
+mod http;
+mod jwt;
+pub mod masking;
+#[cfg(feature = "mongo")]
+mod mongo;
+mod redis;
+mod sql;
+pub(crate) mod trial;
+mod values;
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::access::{Operation, Verdict};
+use config::{FileSource, NamedSource, Settings, SourceDatabase, SourcePurpose, SourceSettings, SourceType, Zone};
+use connectors::mysql::Mysql;
+use connectors::pgsql::Postgresql;
+use connectors::{Server, TimeLimits};
+use parking_lot::{Mutex, RwLock};
+
+use self::values::Values;
+use crate::acl_file::{self, RuleFile};
+use crate::back_end::reloading::ReloadingBackEnd;
+use crate::back_end::thread::OpenBackEnd;
+use crate::back_end::{BackEnd, BackEndFuture, ClientProfile, LoginAnswer, request_time_limit};
+use crate::lists::Lists;
+use crate::method::{Answer, CheckOutcome, Denial, LoginRequest, Method};
+use crate::methods::built_in::BuiltInUsers;
+
+/// Maximum number of different names that the sources of a process may have over time.
+const NAMES_MAX: usize = 10_000;
+
+/// An answer, and its cause in words for a test of the source. The cause has no secret.
+type Explained<T> = (T, Cow<'static, str>);
+
+/// A named source with a server or with keys.
+trait Remote: Send + Sync {
+    fn limits(&self) -> TimeLimits;
+
+    fn login<'a>(&'a self, values: Values<'a>) -> BackEndFuture<'a, Explained<LoginAnswer>>;
+
+    /// See [`BackEnd::try_login_inline`].
+    fn try_login_inline(&self, _values: Values<'_>) -> Option<LoginAnswer> {
+        None
+    }
+
+    fn authorize<'a>(&'a self, _values: Values<'a>) -> BackEndFuture<'a, Explained<Option<Verdict>>> {
+        Box::pin(async { Ok((None, "it has no ACL rules".into())) })
+    }
+}
+
+/// A named source with its connections or its rules.
+#[derive(Clone)]
+pub(crate) struct OpenSource {
+    pub config: Arc<NamedSource>,
+    /// [`NamedSource::key`].
+    pub name: &'static str,
+    pub sends_certificate: bool,
+    pub engine: Engine,
+}
+
+#[derive(Clone)]
+pub(crate) enum Engine {
+    Off,
+    Users(Arc<dyn Method>),
+    BuiltInRules,
+    File { rules: Arc<RuleFile> },
+    BackEnd(Arc<OpenBackEnd>),
+}
+
+impl OpenSource {
+    /// Reads the files of a source. Its server is not contacted until a client needs it.
+    pub fn open(
+        source: &NamedSource,
+        lists: &Arc<RwLock<Lists>>,
+        wrap: impl FnOnce(Arc<dyn BackEnd>) -> Result<Arc<OpenBackEnd>, String>,
+    ) -> Result<OpenSource, String> {
+        let (name, config) = (intern(source.key())?, Arc::new(source.clone()));
+        let engine = match source.is_enabled.then(|| read_settings(source)).transpose()? {
+            None => Engine::Off,
+            Some(SourceSettings::BuiltIn(_)) if source.purpose == SourcePurpose::Acl => Engine::BuiltInRules,
+            Some(SourceSettings::BuiltIn(users)) => Engine::Users(Arc::new(BuiltInUsers::named(lists.clone(), &users))),
+            Some(SourceSettings::File(file)) => {
+                let rules = read_rules(&file).map_err(|why| format!("{name}: {why}"))?;
+                rules.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+                Engine::File { rules: Arc::new(rules) }
+            }
+            Some(_) => {
+                let own = config.clone();
+                let open = move || -> Result<Arc<dyn BackEnd>, String> {
+                    Ok(Arc::new(RemoteBackEnd { name, purpose: own.purpose, remote: open_remote(&own)? }))
+                };
+                let back_end = match source.files.is_empty() {
+                    true => open()?,
+                    false => Arc::new(ReloadingBackEnd::with_opener(source.files.clone(), Box::new(open))?),
+                };
+                Engine::BackEnd(wrap(back_end)?)
+            }
+        };
+        let sends_certificate = source.fields().values().any(|text| text.contains("cert_pem}"));
+        Ok(OpenSource { config, name, sends_certificate, engine })
+    }
+
+    /// Returns the method of a source of authentication that is switched on.
+    pub fn method(&self) -> Option<Arc<dyn Method>> {
+        let method: Arc<dyn Method> = match &self.engine {
+            Engine::Users(users) => users.clone(),
+            Engine::BackEnd(open) if self.config.purpose == SourcePurpose::Login => open.clone(),
+            _ => return None,
+        };
+        Some(Arc::new(NamedMethod { name: self.name, config: self.config.clone(), method }))
+    }
+
+    /// Returns the rules of a source of the type `file`, as it has read them.
+    pub fn rules(&self) -> Option<&RuleFile> {
+        if let Engine::File { rules } = &self.engine { Some(rules) } else { None }
+    }
+}
+
+/// Checks that the enabled named sources and the file of bans can be opened. Returns the warnings about ACL rules.
+///
+/// # Errors
+/// A text for the operator.
+pub fn check_named_sources(settings: &Settings) -> Result<Vec<String>, String> {
+    crate::access_control::check_ban_file(settings)?;
+    let mut warnings = Vec::new();
+    for source in settings.back_ends.named.iter().filter(|source| source.is_enabled) {
+        match read_settings(source)? {
+            SourceSettings::BuiltIn(_) => {}
+            SourceSettings::File(file) => warnings.extend(read_rules(&file)?.warnings),
+            _ => drop(open_remote(source)?),
+        }
+    }
+    Ok(warnings)
+}
+
+fn read_settings(source: &NamedSource) -> Result<SourceSettings, String> {
+    source.settings().map_err(|problems| problems.to_string())
+}
+
+fn read_rules(source: &FileSource) -> Result<RuleFile, String> {
+    match (&source.file, &source.rules) {
+        (Some(_), Some(_)) => Err("a source has either a file or rules".into()),
+        (Some(file), None) => acl_file::read(file),
+        (None, rules) => acl_file::parse(rules.as_deref().unwrap_or_default()).map_err(|lines| lines.join("\n")),
+    }
+}
+
+fn open_remote(source: &NamedSource) -> Result<Box<dyn Remote>, String> {
+    fn boxed(remote: impl Remote + 'static) -> Box<dyn Remote> {
+        Box::new(remote)
+    }
+    let opened = match &read_settings(source)? {
+        SourceSettings::Http(settings) => http::WebService::new(settings).map(boxed),
+        SourceSettings::Jwt(settings) => jwt::Verifier::new(settings).map(boxed),
+        #[cfg(feature = "mongo")]
+        SourceSettings::Mongo(settings) => mongo::Mongo::new(settings).map(boxed),
+        #[cfg(not(feature = "mongo"))]
+        SourceSettings::Mongo(_) => Err("this build has no driver for MongoDB; that of `make release` has".into()),
+        SourceSettings::Mysql(settings) => sql::Sql::<Mysql>::new(settings, source.purpose).map(boxed),
+        SourceSettings::Pgsql(settings) => sql::Sql::<Postgresql>::new(settings, source.purpose).map(boxed),
+        SourceSettings::Redis(settings) => redis::Redis::new(settings, source.purpose).map(boxed),
+        SourceSettings::BuiltIn(_) | SourceSettings::File(_) => Err("it has no server".into()),
+    };
+    opened.map_err(|why| format!("{}: {why}", source.key()))
+}
+
+/// Returns the servers of a database, and their time limits.
+fn database_servers(database: &SourceDatabase) -> Result<(Vec<Server>, TimeLimits), String> {
+    let connection = &database.connection;
+    let limits = TimeLimits { connect: connection.connect_timeout, answer: connection.timeout };
+    let tls = database.has_tls.then_some(&connection.tls);
+    Ok((Server::for_addresses(&database.addresses, tls, limits)?, limits))
+}
+
+/// Returns a name that lasts as long as the process, as those of metrics and explanations do.
+fn intern(name: String) -> Result<&'static str, String> {
+    static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
+    let mut names = NAMES.lock();
+    if let Some(known) = names.get(name.as_str()) {
+        return Ok(known);
+    }
+    if names.len() >= NAMES_MAX {
+        return Err(format!(
+            "sources have had {NAMES_MAX} names since the start: use one of them, or restart the node"
+        ));
+    }
+    let name: &'static str = name.leak();
+    names.insert(name);
+    Ok(name)
+}
+
+/// Returns whether a source of this type refuses a client without a password, whoever it is.
+fn needs_password(kind: SourceType) -> bool {
+    !matches!(kind, SourceType::Http | SourceType::Jwt)
+}
+
+struct NamedMethod {
+    name: &'static str,
+    config: Arc<NamedSource>,
+    method: Arc<dyn Method>,
+}
+
+impl Method for NamedMethod {
+    fn name(&self) -> &'static str {
+        self.name
+    }
+
+    fn listener(&self) -> Option<&str> {
+        Some(&self.config.listener)
+    }
+
+    fn is_back_end(&self) -> bool {
+        self.method.is_back_end()
+    }
+
+    fn check(&self, request: &LoginRequest<'_>, zone: &Zone) -> CheckOutcome {
+        // This comes before the circuit breaker, so that an outage does not hand such a client to the next source.
+        if request.password.is_none() && needs_password(self.config.kind) {
+            return CheckOutcome::Done(Answer::Deny(Denial::BadUserNameOrPassword));
+        }
+        self.method.check(request, zone)
+    }
+}
+
+struct RemoteBackEnd {
+    name: &'static str,
+    purpose: SourcePurpose,
+    remote: Box<dyn Remote>,
+}
+
+impl BackEnd for RemoteBackEnd {
+    fn name(&self) -> &'static str {
+        self.name
+    }
+
+    fn time_limit(&self) -> Duration {
+        request_time_limit(self.remote.limits())
+    }
+
+    fn login<'a>(&'a self, client: &'a ClientProfile, password: Option<&'a [u8]>) -> BackEndFuture<'a, LoginAnswer> {
+        Box::pin(async move { Ok(self.remote.login(Values::of_login(client, password)).await?.0) })
+    }
+
+    fn try_login_inline(&self, client: &ClientProfile, password: Option<&[u8]>) -> Option<LoginAnswer> {
+        self.remote.try_login_inline(Values::of_login(client, password))
+    }
+
+    fn has_acl(&self) -> bool {
+        self.purpose == SourcePurpose::Acl
+    }
+
+    fn authorize<'a>(
+        &'a self,
+        client: &'a ClientProfile,
+        operation: Operation,
+        topic: &'a str,
+    ) -> BackEndFuture<'a, Option<Verdict>> {
+        Box::pin(async move { Ok(self.remote.authorize(Values::of_acl(client, operation, topic)).await?.0) })
+    }
+}

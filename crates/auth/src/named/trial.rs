@@ -1,0 +1,168 @@
+//! Asks one named source, which need not be saved, about one client. No metric counts this.
+
+use std::sync::Arc;
+
+use broker::access::{Operation, Verdict};
+use config::{NamedSource, SourceSettings, Zone};
+use tokio::sync::{Semaphore, oneshot};
+
+use super::values::Values;
+use super::{Explained, needs_password, open_remote, read_rules, read_settings};
+use crate::access_control::AccessControl;
+use crate::back_end::{ClientProfile, LoginAnswer, request_time_limit};
+use crate::explain::DecisionTrace;
+use crate::method::{Answer, CheckOutcome, LoginRequest, Method};
+use crate::methods::built_in::BuiltInUsers;
+use crate::sources::AclSource;
+
+/// Limits the tests that run at a time, as each opens connections of its own.
+static TURNS: Semaphore = Semaphore::const_new(4);
+
+pub enum TrialQuestion {
+    Login { password: Option<Vec<u8>> },
+    Acl(Operation, String),
+}
+
+pub struct TrialOutcome {
+    /// `None`: the next source would be asked.
+    pub verdict: Option<Verdict>,
+    pub is_superuser: bool,
+    pub cause: String,
+}
+
+impl TrialOutcome {
+    fn of_login(answer: Answer, cause: &str) -> TrialOutcome {
+        let (verdict, is_superuser) = match answer {
+            Answer::Allow(grant) => (Some(Verdict::Allow), grant.is_some_and(|grant| grant.is_superuser)),
+            Answer::Deny(_) => (Some(Verdict::Deny), false),
+            _ => (None, false),
+        };
+        TrialOutcome { verdict, is_superuser, cause: cause.to_owned() }
+    }
+
+    fn of_acl((verdict, cause): Explained<Option<Verdict>>) -> TrialOutcome {
+        TrialOutcome { verdict, is_superuser: false, cause: cause.into_owned() }
+    }
+}
+
+impl AccessControl {
+    /// Asks a source with new connections, whatever its circuit breaker says.
+    ///
+    /// # Errors
+    /// The cause of a failure of the source.
+    pub async fn try_source(
+        self: &Arc<Self>,
+        source: NamedSource,
+        client: ClientProfile,
+        question: TrialQuestion,
+    ) -> Result<TrialOutcome, String> {
+        let turn = TURNS.try_acquire().map_err(|_| "other tests are in progress: try again")?;
+        let access = self.clone();
+        // The connections of back ends belong to the runtime of their thread.
+        let task = self.back_end_thread()?.runtime.spawn(async move {
+            let _turn = turn;
+            access.ask_once(&source, &client, &question).await
+        });
+        task.await.map_err(|error| error.to_string())?
+    }
+
+    async fn ask_once(
+        &self,
+        source: &NamedSource,
+        client: &ClientProfile,
+        question: &TrialQuestion,
+    ) -> Result<TrialOutcome, String> {
+        let values = match (read_settings(source)?, question) {
+            (_, TrialQuestion::Login { password: None }) if needs_password(source.kind) => {
+                return Ok(TrialOutcome::of_acl((Some(Verdict::Deny), "the client has no password".into())));
+            }
+            (SourceSettings::BuiltIn(users), TrialQuestion::Login { password }) => {
+                return ask_users(&BuiltInUsers::named(self.lists.clone(), &users), client, password.as_deref()).await;
+            }
+            (
+                settings @ (SourceSettings::BuiltIn(_) | SourceSettings::File(_)),
+                TrialQuestion::Acl(operation, topic),
+            ) => {
+                return self.ask_rules(source, &settings, client, *operation, topic).map(TrialOutcome::of_acl);
+            }
+            (_, TrialQuestion::Login { password }) => Values::of_login(client, password.as_deref()),
+            (_, TrialQuestion::Acl(operation, topic)) => Values::of_acl(client, *operation, topic),
+        };
+        let remote = open_remote(source)?;
+        let asking = async {
+            if values.acl.is_some() {
+                return remote.authorize(values).await.map(TrialOutcome::of_acl);
+            }
+            let (answer, cause): Explained<LoginAnswer> = remote.login(values).await?;
+            Ok(TrialOutcome::of_login(answer.into(), &cause))
+        };
+        let outcome = tokio::time::timeout(request_time_limit(remote.limits()), asking).await;
+        outcome.map_err(|_| "it gives no answer")?.map_err(|fault| fault.reason().to_owned())
+    }
+
+    fn ask_rules(
+        &self,
+        source: &NamedSource,
+        settings: &SourceSettings,
+        client: &ClientProfile,
+        operation: Operation,
+        topic: &str,
+    ) -> Result<Explained<Option<Verdict>>, String> {
+        let (sources, who, mut steps) = (self.sources(), client.as_subject(), Vec::new());
+        let in_force = sources.named.iter().position(|it| it.config.has_same_server_as(source) && it.rules().is_some());
+        let local = match (settings, in_force) {
+            (SourceSettings::File(_), Some(number)) => AclSource::NamedFile(number),
+            (SourceSettings::File(file), None) => {
+                let file = read_rules(file)?;
+                return Ok(match file.rules.first_match(&who, operation, topic) {
+                    Some((number, rule)) => (Some(rule.verdict), file.sources[number].clone().into()),
+                    None => (None, "no rule matches".into()),
+                });
+            }
+            _ => AclSource::BuiltIn,
+        };
+        let verdict = sources.local_verdict(local, &who, operation, topic, &mut DecisionTrace(Some(&mut steps)));
+        Ok((verdict, steps.pop().map(|step| step.text).unwrap_or_default().into()))
+    }
+}
+
+async fn ask_users(
+    users: &BuiltInUsers,
+    client: &ClientProfile,
+    password: Option<&[u8]>,
+) -> Result<TrialOutcome, String> {
+    let request = LoginRequest {
+        client_id: &client.client_id,
+        username: client.username.as_deref(),
+        password,
+        peer: client.peer,
+        listener: "",
+        listener_port: 0,
+        gateway: None,
+        common_name: None,
+        subject: None,
+        cert_pem: None,
+        zone: &client.zone,
+        placeholders: client.placeholders,
+        attributes: &client.attributes,
+        mountpoint: None,
+        is_known: false,
+        needs_is_verified: false,
+        certificate_username: None,
+        certificate_client_id: None,
+    };
+    let answer = match users.check(&request, &Zone::default()) {
+        CheckOutcome::Done(answer) => answer,
+        CheckOutcome::Slow(work) | CheckOutcome::Asked(work) => {
+            let (reply, answer) = oneshot::channel();
+            tokio::task::spawn_blocking(move || work(Box::new(move |answer| drop(reply.send(answer)))));
+            answer.await.map_err(|_| "the node stops")?
+        }
+    };
+    let cause = match answer {
+        Answer::Allow(_) => "the password matches",
+        Answer::Deny(_) => "the password does not match",
+        _ => "there is no such user",
+    };
+    Ok(TrialOutcome::of_login(answer, cause))
+}

@@ -1,0 +1,227 @@
+//! Named sources of authentication and ACL: `auth.source.NAME.*` and `acl.source.NAME.*` (ADR 0081).
+
+pub(crate) mod fields;
+pub(crate) mod kinds;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use self::fields::{SourcePurpose, SourceType};
+use self::kinds::{BuiltInSource, SourceSettings};
+use crate::overrides::SECRET_FILE;
+use crate::problem::{Origin, Problems};
+use crate::reader::{Reader, Setting, flag, number, string};
+use crate::secrets::is_secret;
+use crate::settings::gateways::Kind;
+use crate::table::{Row, settings};
+use crate::values::Values;
+
+/// Maximum number of named sources of one purpose.
+const SOURCES_MAX: usize = 64;
+const NAME_BYTES_MAX: usize = 64;
+
+settings! {
+    /// The settings that sources of all types have.
+    pub struct SourceHead(reader) @ AtOnce {
+        /// Type of the source. Each type has its own further settings. While a source of authentication is on for a listener,
+        /// `allow_anonymous` does not count there: a client that no source accepts is refused.
+        kind: Option<SourceType> = |it| SourceType::parse(it.text()?), [
+            "auth.source.$name.type": OneOf["built_in", "http", "jwt", "mongo", "mysql", "pgsql", "redis"];
+            /// Type of the source. Each type has its own further settings.
+            "acl.source.$name.type": OneOf["built_in", "file", "http", "mongo", "mysql", "pgsql", "redis"]
+        ];
+        /// `false`: the source is not asked.
+        is_enabled: bool = flag, ["{auth,acl}.source.$name.enable": Boolean = "true"];
+        /// Sources with a lower number are asked first. All named sources come before the plugins.
+        position: i32 = number, ["{auth,acl}.source.$name.position": Integer = "1000"];
+        /// A protocol (`mqtt`, `mqttsn`, `stomp`, `coap`, `lwm2m`) or one listener, such as `mqtt:tcp:external`. A listener with sources
+        /// of its own asks no other named ones. Without a line the source is for all listeners.
+        listener: String = read_listener, ["auth.source.$name.listener": Text];
+    }
+}
+
+pub(crate) fn rows() -> Vec<Row> {
+    [SourceHead::rows(), kinds::rows()].concat()
+}
+
+/// Lines with a source of each type for each purpose.
+#[cfg(test)]
+pub(crate) fn one_of_each() -> String {
+    let mut lines = String::new();
+    for purpose in [SourcePurpose::Login, SourcePurpose::Acl] {
+        for kind in SourceType::ALL.into_iter().filter(|kind| kind.serves(purpose)) {
+            for (field, _) in kind.field_names(purpose).filter(|(_, is_required)| *is_required) {
+                let value = [("type", kind.word()), ("url", "http://h")].into_iter().find(|(name, _)| *name == field);
+                lines += &format!("{}.{field} = {}\n", purpose.key_of(kind.word()), value.map_or("a", |it| it.1));
+            }
+        }
+    }
+    lines
+}
+
+/// One named source. Its settings can be read again when a file that they name has changed.
+#[derive(Clone)]
+pub struct NamedSource {
+    pub purpose: SourcePurpose,
+    pub name: String,
+    pub kind: SourceType,
+    pub is_enabled: bool,
+    pub position: i32,
+    /// Empty, a protocol such as `mqtt`, or the full name of a listener.
+    pub listener: String,
+    /// The settings of the type `built_in`, also while the source is off: its users and rules can still be edited.
+    pub built_in: Option<BuiltInSource>,
+    /// Files that the settings name: secrets, keys, certificates.
+    pub files: Vec<PathBuf>,
+    root: PathBuf,
+    values: Values,
+}
+
+impl std::fmt::Debug for NamedSource {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.key())
+    }
+}
+
+impl NamedSource {
+    /// Reads and checks one source. Returns `None` if it has no type.
+    fn read(reader: &Reader, purpose: SourcePurpose, name: &str) -> Option<NamedSource> {
+        let prefix = format!("{}.", purpose.key_of(name));
+        let mut values = reader.values.clone();
+        values.entries.retain(|key, _| key.starts_with(&prefix));
+        values.secret_files.retain(|key, _| key.starts_with(&prefix));
+        let reader = reader.with_scope(&[purpose.word(), "source", name]);
+        let SourceHead { kind, is_enabled, position, listener } = SourceHead::read(&reader);
+        let Some(kind) = kind.filter(|kind| kind.serves(purpose)) else {
+            // Values of the cluster outlive the lines of a source that the operator has deleted from a file.
+            let written = values.iter_with_origins().find(|(.., origin)| **origin != Origin::Cluster);
+            if let Some((key, ..)) = written.filter(|_| values.text(&format!("{prefix}type")).is_none()) {
+                reader.report_invalid(key, &format!("must come with {prefix}type"));
+            }
+            return None;
+        };
+        let type_key = format!("{prefix}type");
+        if !NamedSource::is_valid_name(name) {
+            reader.report_invalid(&type_key, "the name of a source has up to 64 letters, digits, _ and -");
+        }
+        for (key, _) in values.iter() {
+            if kind.field_names(purpose).all(|(field, _)| field != &key[prefix.len()..]) {
+                reader.report_invalid(key, &format!("a source of the type {} has no such setting", kind.word()));
+            }
+        }
+        reader.findings.borrow_mut().files.clear();
+        if is_enabled {
+            for (field, _) in kind.field_names(purpose).filter(|(_, is_required)| *is_required) {
+                if values.text(&format!("{prefix}{field}")).is_none() {
+                    reader.report_invalid(&type_key, &format!("must come with {prefix}{field}"));
+                }
+            }
+        }
+        let built_in = match (is_enabled || kind == SourceType::BuiltIn).then(|| SourceSettings::read(&reader, kind)) {
+            Some(SourceSettings::BuiltIn(settings)) => Some(settings),
+            _ => None,
+        };
+        let mut files = reader.findings.borrow().files.clone();
+        files.sort();
+        files.dedup();
+        let (name, root) = (name.to_owned(), reader.root.to_owned());
+        Some(NamedSource { purpose, name, kind, is_enabled, position, listener, built_in, files, root, values })
+    }
+
+    /// Makes a source that is not among the settings, for a test. `fields` has the keys without their prefix.
+    ///
+    /// # Errors
+    /// A line for each fault, without secrets.
+    pub fn from_fields(
+        root: &Path,
+        purpose: SourcePurpose,
+        name: &str,
+        fields: &BTreeMap<String, String>,
+    ) -> Result<NamedSource, String> {
+        let mut values = Values::default();
+        for (field, value) in fields.iter().filter(|(field, _)| !["listener", "enable"].contains(&field.as_str())) {
+            let key = format!("{}.{field}", purpose.key_of(name));
+            crate::cluster_values::check(&key, value)?;
+            if let Some(path) = value.strip_prefix(SECRET_FILE).filter(|_| is_secret(&key)) {
+                values.secret_files.insert(key.clone(), root.join(path));
+            }
+            values.entries.insert(key, (value.clone(), Origin::Cluster));
+        }
+        let problems = values.read_secret_files(|_| true);
+        let reader = Reader::new(root, &values, problems);
+        let source = NamedSource::read(&reader, purpose, name);
+        let lines = |problems: Problems| Vec::from_iter(problems.0.into_iter().map(|it| it.text)).join("\n");
+        reader.finish().map_err(lines)?;
+        source.ok_or_else(|| "a source needs a type".to_owned())
+    }
+
+    pub fn is_valid_name(name: &str) -> bool {
+        let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
+        (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_legal)
+    }
+
+    /// Returns the start of the source's keys, such as `auth.source.devices`. Status, metrics and alarms use it as its name.
+    pub fn key(&self) -> String {
+        self.purpose.key_of(&self.name)
+    }
+
+    /// Returns the values that are set, by their keys without the prefix. A secret from a file is `file://PATH`.
+    pub fn fields(&self) -> BTreeMap<String, String> {
+        let start = self.key().len() + 1;
+        let field = |(key, value): (&str, &str)| {
+            let file = self.values.secret_files.get(key).map(|file| format!("{SECRET_FILE}{}", file.display()));
+            (key[start..].to_owned(), file.unwrap_or_else(|| value.to_owned()))
+        };
+        self.values.iter().map(field).collect()
+    }
+
+    /// Returns whether both sources can use the same connections: they differ at most in their place in the order.
+    pub fn has_same_server_as(&self, other: &NamedSource) -> bool {
+        self.key() == other.key()
+            && self.values.differing_keys(&other.values).iter().all(|key| key.ends_with(".position"))
+    }
+
+    /// Returns whether the source is for one listener, which then asks no general sources.
+    pub fn is_of_one_listener(&self) -> bool {
+        self.listener.contains(':')
+    }
+
+    /// Returns the settings, with the secrets reread from their files.
+    ///
+    /// # Errors
+    /// A secret cannot be read or is invalid. A secret file that has become empty is an error, as it may be half written.
+    pub fn settings(&self) -> Result<SourceSettings, Problems> {
+        let scope = [self.purpose.word(), "source", &self.name];
+        super::reread(&self.root, &self.values, |reader| SourceSettings::read(&reader.with_scope(&scope), self.kind))
+    }
+}
+
+/// Reads all named sources: those of authentication, then those of the ACL, each in their order.
+pub(super) fn read_sources(reader: &Reader) -> Vec<NamedSource> {
+    let mut all = Vec::new();
+    for purpose in [SourcePurpose::Login, SourcePurpose::Acl] {
+        let names = reader.values.names_under_prefix(&format!("{}.source", purpose.word()));
+        if let Some(name) = names.get(SOURCES_MAX) {
+            let why = format!("there are more than {SOURCES_MAX} sources");
+            reader.report_invalid(&format!("{}.type", purpose.key_of(name)), &why);
+        }
+        all.extend(names.into_iter().take(SOURCES_MAX).filter_map(|name| NamedSource::read(reader, purpose, name)));
+    }
+    all.sort_by(|a, b| (a.purpose, a.position, &a.name).cmp(&(b.purpose, b.position, &b.name)));
+    all
+}
+
+/// Refuses a name that no listener has: the source would protect nothing.
+fn read_listener(setting: &Setting) -> String {
+    let text = string(setting);
+    let is_known = match text.splitn(3, ':').collect::<Vec<_>>()[..] {
+        ["" | "mqtt"] => true,
+        ["mqtt", protocol, name] => {
+            setting.reader.values.text(&format!("listener.{protocol}.{}", name.replace('.', "\\."))).is_some()
+        }
+        [gateway] => Kind::ALL.iter().any(|kind| kind.listener_prefix() == gateway),
+        _ => false,
+    };
+    setting.require(is_known, "must be mqtt, mqttsn, stomp, coap, lwm2m, or a listener such as mqtt:tcp:external");
+    text
+}
