@@ -1,12 +1,16 @@
-//! Parser for `acl_file`: access rules as Erlang terms, in the format of EMQ X 4.4.
+//! Parser for `acl_file`: access rules as Erlang terms, in the formats of EMQ X 4.4 and EMQX 5.
 
 use std::path::Path;
 
-use broker::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
+use broker::access::rules::{ClientMatcher, Conditions, Field, Operations, Rule, Rules, Topics, unknown_placeholders};
 use broker::access::{QoS, Verdict};
 use config::erlang_term::{self, Term};
 use config::foreign_file::{self, ExpectedFormat};
-use config::text_file;
+use config::template::is_attribute_name;
+use config::{Pattern, text_file};
+
+/// Maximum number of regular expressions in a file. Each needs time to compile, and memory in each thread.
+const PATTERNS_MAX: usize = 2_000;
 
 /// Contents of an `acl_file`.
 #[derive(Debug, Default)]
@@ -16,6 +20,8 @@ pub struct RuleFile {
     pub sources: Vec<String>,
     /// One warning for each rule that probably does not do what its author intended.
     pub warnings: Vec<String>,
+    /// The whole text, with its comments.
+    pub text: String,
 }
 
 /// Reads an `acl_file`.
@@ -27,10 +33,21 @@ pub fn read(path: &Path) -> Result<RuleFile, String> {
     let text = text_file::read(path, Some('%')).map_err(|e| format!("{shown}: {e}"))?;
     let name_file =
         |lines: Vec<String>| -> Vec<String> { lines.into_iter().map(|line| format!("{shown}: {line}")).collect() };
-    let RuleFile { rules, sources, warnings } = parse_rules(&text).map_err(|wrong| name_file(wrong).join("\n"))?;
+    let RuleFile { rules, sources, warnings, text } =
+        parse_rules(&text).map_err(|wrong| name_file(wrong).join("\n"))?;
     let file = path.file_name().map_or_else(|| shown.to_string(), |name| name.to_string_lossy().into_owned());
     let sources = sources.into_iter().map(|source| format!("{file} {source}")).collect();
-    Ok(RuleFile { rules, sources, warnings: name_file(warnings) })
+    Ok(RuleFile { rules, sources, warnings: name_file(warnings), text })
+}
+
+/// Parses the text of an ACL file that is not on the disk.
+///
+/// # Errors
+/// One line for each fault, with its line number and the reason.
+pub fn parse(text: &str) -> Result<RuleFile, Vec<String>> {
+    let mut file = parse_rules(text)?;
+    file.sources.iter_mut().for_each(|source| source.insert_str(0, "edited ACL "));
+    Ok(file)
 }
 
 fn parse_rules(text: &str) -> Result<RuleFile, Vec<String>> {
@@ -39,8 +56,12 @@ fn parse_rules(text: &str) -> Result<RuleFile, Vec<String>> {
         vec![foreign.unwrap_or_else(|| format!("line {}, column {}: {}", e.line, e.column, e.what))]
     })?;
     let (mut rules, mut sources) = (Vec::new(), Vec::new());
-    let (mut wrong, mut warnings) = (Vec::new(), Vec::new());
+    let (mut wrong, mut warnings, mut patterns) = (Vec::new(), Vec::new(), 0);
     for (line, term) in &terms {
+        patterns += count_patterns(term);
+        if patterns > PATTERNS_MAX {
+            return Err(vec![format!("line {line}: a file has at most {PATTERNS_MAX} regular expressions")]);
+        }
         match parse_rule(term) {
             Ok(rule) => {
                 let doubts = rule.topics.iter().filter_map(topic_warning).chain(loose_syntax_warning(term));
@@ -54,7 +75,17 @@ fn parse_rules(text: &str) -> Result<RuleFile, Vec<String>> {
             Err(why) => wrong.push(format!("line {line}: {why}")),
         }
     }
-    if wrong.is_empty() { Ok(RuleFile { rules: Rules(rules.into()), sources, warnings }) } else { Err(wrong) }
+    if !wrong.is_empty() {
+        return Err(wrong);
+    }
+    Ok(RuleFile { rules: Rules(rules.into()), sources, warnings, text: text.to_owned() })
+}
+
+fn count_patterns(term: &Term) -> usize {
+    match term {
+        Term::Tuple(parts) | Term::List(parts) => parts.iter().map(count_patterns).sum(),
+        _ => usize::from(atom(term) == Some("re")),
+    }
 }
 
 fn parse_rule(term: &Term) -> Result<Rule, String> {
@@ -124,12 +155,20 @@ fn parse_operations(term: &Term) -> Result<Operations, String> {
 }
 
 fn parse_client_matcher(term: &Term) -> Result<ClientMatcher, String> {
-    let known = "WHO is all, {user, \"name\"}, {client, \"id\"}, {ipaddr, \"10.0.0.0/8\"}, {ipaddrs, [\"10.0.0.1\"]}, {'and', [WHO]} or {'or', [WHO]}";
+    let known = "WHO is all, {user, \"name\"}, {client, \"id\"}, {client_attr, \"name\", \"value\"}, {ipaddr, \"10.0.0.0/8\"}, {ipaddrs, [\"10.0.0.1\"]}, {'and', [WHO]} or {'or', [WHO]}";
     let parts = match term {
         Term::Atom(all) if all == "all" => return Ok(ClientMatcher::All),
         Term::Tuple(parts) => parts,
         _ => return Err(format!("{term} names nobody: {known}")),
     };
+    if let [kind, name, value] = parts.as_slice()
+        && atom(kind) == Some("client_attr")
+    {
+        let valid = text(name).filter(|name| is_attribute_name(name));
+        let name =
+            valid.ok_or_else(|| format!("{name} must be a text of letters, digits, - and _ in double quotes"))?;
+        return parse_value_matcher(Field::Attribute(name), value);
+    }
     let [kind, value] = parts.as_slice() else { return Err(format!("{term} names nobody: {known}")) };
     let list = |each: fn(&Term) -> Result<ClientMatcher, String>| match value {
         Term::List(list) => list.iter().map(each).collect::<Result<Vec<_>, _>>(),
@@ -137,8 +176,8 @@ fn parse_client_matcher(term: &Term) -> Result<ClientMatcher, String> {
     };
     Ok(match atom(kind) {
         Some("client" | "clientid" | "user" | "username") if atom(value) == Some("all") => ClientMatcher::All,
-        Some("client" | "clientid") => ClientMatcher::Client(parse_name(value)?),
-        Some("user" | "username") => ClientMatcher::User(parse_name(value)?),
+        Some("client" | "clientid") => parse_value_matcher(Field::ClientId, value)?,
+        Some("user" | "username") => parse_value_matcher(Field::Username, value)?,
         Some("ipaddr") => parse_network(value)?,
         Some("ipaddrs") => ClientMatcher::Or(list(parse_network)?),
         Some("and") => ClientMatcher::And(list(parse_client_matcher)?),
@@ -147,13 +186,20 @@ fn parse_client_matcher(term: &Term) -> Result<ClientMatcher, String> {
     })
 }
 
-fn parse_name(term: &Term) -> Result<String, String> {
-    match term {
-        Term::Tuple(parts) if parts.first().and_then(atom) == Some("re") => {
-            Err(format!("{term} is of EMQX 5: regular expressions are not supported, name each one"))
-        }
-        _ => text(term).ok_or_else(|| format!("{term} must be a text in double quotes")),
+/// Reads the text that a field must be, or `{re, "…"}`.
+fn parse_value_matcher(field: Field, term: &Term) -> Result<ClientMatcher, String> {
+    let quoted = |term: &Term| text(term).ok_or_else(|| format!("{term} must be a text in double quotes"));
+    if let Term::Tuple(parts) = term
+        && let [kind, pattern] = parts.as_slice()
+        && atom(kind) == Some("re")
+    {
+        return Ok(ClientMatcher::Pattern(field, Pattern::new(&quoted(pattern)?)?));
     }
+    Ok(match field {
+        Field::ClientId => ClientMatcher::Client(quoted(term)?),
+        Field::Username => ClientMatcher::User(quoted(term)?),
+        Field::Attribute(name) => ClientMatcher::Attribute(name, quoted(term)?),
+    })
 }
 
 fn parse_network(term: &Term) -> Result<ClientMatcher, String> {
@@ -163,6 +209,7 @@ fn parse_network(term: &Term) -> Result<ClientMatcher, String> {
 
 fn topic_list(term: &Term) -> Result<Vec<Topics>, String> {
     match term {
+        Term::Atom(all) if all == "all" => Ok(vec![Topics::All]),
         Term::List(list) => list.iter().map(parse_topics).collect(),
         single => Ok(vec![parse_topics(single)?]),
     }
@@ -179,32 +226,11 @@ fn parse_topics(term: &Term) -> Result<Topics, String> {
     }
 }
 
-/// Returns a warning if EMQ X 4.4 would refuse this form of the rule. Manuals use such forms, so they are accepted here.
+/// Returns a warning if the topics of a rule are not a list. Manuals use that form, so it is accepted here.
 fn loose_syntax_warning(rule: &Term) -> Option<String> {
-    fn collect_alias_notes(term: &Term, found: &mut Vec<&'static str>) {
-        match term {
-            Term::Tuple(parts) | Term::List(parts) => {
-                match parts.first().and_then(atom) {
-                    Some("clientid") => found.push("clientid read as client"),
-                    Some("username") => found.push("username read as user"),
-                    _ => {}
-                }
-                parts.iter().for_each(|part| collect_alias_notes(part, found));
-            }
-            _ => {}
-        }
-    }
     let Term::Tuple(parts) = rule else { return None };
-    let mut found = Vec::new();
-    collect_alias_notes(parts.get(1)?, &mut found);
-    if parts.get(2).and_then(atom) == Some("all") {
-        found.push("all read as pubsub");
-    }
-    if parts.get(3).is_some_and(|topics| !matches!(topics, Term::List(_))) {
-        found.push("the topic read as a list of one");
-    }
-    let found = found.join(", ");
-    (!found.is_empty()).then(|| format!("{rule} is accepted, with {found}. EMQ X 4.4 refuses it as it stands"))
+    let is_single = !matches!(parts.get(3)?, Term::List(_) | Term::Atom(_));
+    is_single.then(|| format!("{rule} is accepted, with the topic read as a list of one. EMQX refuses it as it stands"))
 }
 
 /// Returns a warning if the rule can never match: it has no topic, or follows a catch-all rule with the opposite verdict.
@@ -218,7 +244,7 @@ fn unreachable_rule_warning(rule: &Rule, earlier: &[Rule]) -> Option<String> {
         let has_wildcard = it.topics.iter().any(|topics| matches!(topics, Topics::Filter(it) if it == "#"));
         let is_for_all =
             [Operations::Both, rule.operations].contains(&it.operations) && it.conditions == Conditions::default();
-        it.topics == [Topics::All] || (has_wildcard && is_for_all && rule.topics.iter().all(is_plain))
+        is_for_all && (it.topics == [Topics::All] || (has_wildcard && rule.topics.iter().all(is_plain)))
     };
     let last = earlier.iter().find(|it| it.clients == ClientMatcher::All && covers(it))?;
     let word = if last.verdict == Verdict::Allow { "allow" } else { "deny" };
@@ -228,7 +254,6 @@ fn unreachable_rule_warning(rule: &Rule, earlier: &[Rule]) -> Option<String> {
 
 /// Returns a warning if the topic contains a placeholder or a wildcard that does not work there.
 fn topic_warning(topics: &Topics) -> Option<String> {
-    const PLACEHOLDERS: [&str; 4] = ["%c", "%u", "${clientid}", "${username}"];
     let has_placeholder = |text: &str| ["${", "%c", "%u"].iter().any(|start| text.contains(start));
     let filter = match topics {
         Topics::Filter(text) | Topics::Exact(text) if text.starts_with("$share/") || text.starts_with("$queue/") => {
@@ -245,12 +270,17 @@ fn topic_warning(topics: &Topics) -> Option<String> {
         }
         _ => return None,
     };
+    if let Some(unknown) = unknown_placeholders(filter).first() {
+        return Some(format!(
+            "\"{filter}\" means the text {unknown} itself: topics know ${{clientid}}, ${{username}}, ${{cert_common_name}}, ${{zone}} and ${{client_attrs.NAME}}"
+        ));
+    }
     filter.split('/').find_map(|level| match level {
-        _ if PLACEHOLDERS.contains(&level) => None,
+        "%c" | "%u" => None,
         "%cida" | "%cna" => Some(format!(
             "\"{filter}\" matches no topic: clients have no aliases here. Use %c or %u instead of {level}"
         )),
-        _ if has_placeholder(level) => Some(format!(
+        _ if level.contains("%c") || level.contains("%u") => Some(format!(
             "\"{filter}\" means the text {level} itself: only a whole level %c stands for the client id, and %u for the user name"
         )),
         _ if level.len() > 1 && level.contains(['+', '#']) => {
@@ -263,11 +293,12 @@ fn topic_warning(topics: &Topics) -> Option<String> {
 /// Returns a warning if the name of a user or a client looks like a placeholder.
 fn name_placeholder_warning(clients: &ClientMatcher) -> Option<String> {
     match clients {
-        ClientMatcher::Client(name) | ClientMatcher::User(name) => (name.contains("${")
-            || ["%c", "%u"].contains(&name.as_str()))
-        .then(|| format!("\"{name}\" means the text itself: placeholders work only in topics")),
+        ClientMatcher::Client(name) | ClientMatcher::User(name) | ClientMatcher::Attribute(_, name) => {
+            (name.contains("${") || ["%c", "%u"].contains(&name.as_str()))
+                .then(|| format!("\"{name}\" means the text itself: placeholders work only in topics"))
+        }
         ClientMatcher::And(all) | ClientMatcher::Or(all) => all.iter().find_map(name_placeholder_warning),
-        ClientMatcher::All | ClientMatcher::Network(..) => None,
+        ClientMatcher::All | ClientMatcher::Network(..) | ClientMatcher::Pattern(..) => None,
     }
 }
 
@@ -285,6 +316,8 @@ fn text(term: &Term) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use broker::access::{AclSubject, Attributes, Operation};
+
     use super::*;
 
     fn read_rules(text: &str) -> Vec<Rule> {
@@ -302,7 +335,7 @@ mod tests {
 
     /// These forms are from the manual of 4.x and from EMQX 5.
     #[test]
-    fn rules_in_other_notations_are_accepted_with_a_warning() {
+    fn rules_in_other_notations_are_accepted_and_a_topic_without_a_list_causes_a_warning() {
         let cases = [
             ("{allow, {clientid, \"a\"}, subscribe, [\"t\"]}.", "{allow, {client, \"a\"}, subscribe, [\"t\"]}."),
             ("{deny, {username, <<\"a\">>}, publish, [\"t\"]}.", "{deny, {user, \"a\"}, publish, [\"t\"]}."),
@@ -315,9 +348,37 @@ mod tests {
         for (one, other) in cases {
             assert_eq!(read_rules(one), read_rules(other), "{one}");
             let told = parse_rules(&format!("\n{one}")).unwrap().warnings.concat();
-            assert!(told.starts_with("line 2: ") && told.contains(" is accepted, with "), "{told}");
+            let is_warned = told.starts_with("line 2: ") && told.contains(" is accepted, with ");
+            assert!(if one.contains('[') { told.is_empty() } else { is_warned }, "{told}");
             assert_eq!(parse_rules(other).unwrap().warnings, [""; 0], "{other}");
         }
+    }
+
+    #[test]
+    fn rules_may_test_attributes_and_regular_expressions() {
+        let text = r#"
+            {allow, {username, {re, "^dashboard$"}}, subscribe, ["$SYS/#"]}.
+            {allow, {'and', [{clientid, {re, "\\d"}}, {client_attr, "role", "pump"}]}, all, ["eq a/#"]}.
+            {allow, {client_attr, <<"role">>, {re, "^adm"}}, publish, all}.
+            {deny, all, subscribe, all}.
+            {allow, all, publish, ["open"]}."#;
+        let file = parse_rules(text).unwrap();
+        assert_eq!(file.warnings, [""; 0]);
+        for (id, user, role, operation, topic, rule) in [
+            ("c", Some("dashboard"), "", Operation::SUBSCRIBE, "$SYS/x", Some(0)),
+            ("c", Some("dashboard2"), "", Operation::SUBSCRIBE, "$SYS/x", Some(3)),
+            ("c7x", None, "pump", Operation::SUBSCRIBE, "a/#", Some(1)),
+            ("c7x", None, "pump", Operation::PUBLISH, "a/b", None),
+            ("c", None, "pump", Operation::SUBSCRIBE, "a/#", Some(3)),
+            ("c", None, "admin", Operation::PUBLISH, "$x", Some(2)),
+        ] {
+            let mut attributes = Attributes::default();
+            attributes.insert("role", role).unwrap();
+            let who = AclSubject { attributes: &attributes, ..AclSubject::new(id, user, ([10, 0, 0, 1], 1).into()) };
+            assert_eq!(file.rules.first_match(&who, operation, topic).map(|(at, _)| at), rule, "{id} {topic}");
+        }
+        let many = "{allow, {user, {re, \"a\"}}}.\n".repeat(PATTERNS_MAX + 1);
+        assert_eq!(parse_rules(&many).unwrap_err(), ["line 2001: a file has at most 2000 regular expressions"]);
     }
 
     #[test]
@@ -350,7 +411,11 @@ mod tests {
             ("{deny, all, publish}.", "the topics are missing"),
             ("{allow, {clientname, \"a\"}}.", "{clientname,\"a\"} names nobody: WHO is all, "),
             ("{allow, {user, dashboard}}.", "dashboard must be a text in double quotes"),
-            ("{allow, {username, {re, \"^a\"}}, all, [\"#\"]}.", "{re,\"^a\"} is of EMQX 5"),
+            (
+                "{allow, {username, {re, \"(?<!a)b\"}}}.",
+                "the regular expression \"(?<!a)b\" cannot be used: look-around",
+            ),
+            ("{allow, {client_attr, \"a.b\", \"c\"}}.", "\"a.b\" must be a text of letters"),
         ];
         for (wrong, reason) in cases {
             let text = format!("%% rules\n\n{{allow, all, publish, [\"a\"]}}.\n  {wrong}\n{{allow, all}}.\n");
@@ -372,10 +437,10 @@ mod tests {
             let told = warned(topic);
             assert!(told.starts_with("line 2: ") && told.contains("matches no topic"), "{told}");
         }
-        for topic in ["dev-%c", "a/%u_x", "a/dev-${clientid}/#", "${cert_common_name}", "eq a/%c"] {
+        for topic in ["dev-%c", "a/%u_x", "a/dev-${client_id}/#", "${peerhost}", "eq a/%c"] {
             assert!(warned(topic).contains("means the text "), "{topic}");
         }
-        for topic in ["%c", "a/%u/#", "100%/x", "$SYS/#", "a/$b", "a/${clientid}/#", "${username}", "eq #"] {
+        for topic in ["%c", "a/%u/#", "100%/x", "$SYS/#", "a/$b", "a/x${clientid}/#", "${client_attrs.a}", "eq #"] {
             assert_eq!(warned(topic), "", "{topic}");
         }
         assert!(warned("a/b#").contains("a wildcard must be a whole level"));

@@ -18,11 +18,12 @@ pub mod settings;
 mod shard;
 pub mod stats;
 
+pub use access::mountpoint::fill_mountpoint;
 pub use clients::client::ConnId;
 pub use clients::counts::{MessageCounts, OutgoingDropCounts};
 pub use clients::endpoint::{Endpoint, Gateway, Protocol, ProtocolVersion, VersionText};
 pub use clients::info::{ClientIdentity, ClientInfo, ClientListFields, SubscriptionInfo};
-pub use clients::pending_conn::{ConnInfo, fill_mountpoint, validate_connect};
+pub use clients::pending_conn::{ConnInfo, validate_connect};
 pub use clients::tickets::Tickets;
 pub use cluster::Stamp;
 pub use collections::byte_chain::ByteChain;

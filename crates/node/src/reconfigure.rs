@@ -111,7 +111,15 @@ impl PreparedSettings {
 
 /// Returns true if the change of settings may make cached ACL results wrong.
 fn invalidates_acl_cache(before: &Settings, after: &Settings) -> bool {
-    let acl = |zone: &Zone| (zone.enable_acl, zone.acl_nomatch, zone.acl_sources.clone());
+    let acl = |zone: &Zone| {
+        (
+            zone.enable_acl,
+            zone.acl_nomatch,
+            zone.acl_sources.clone(),
+            zone.placeholders,
+            zone.acl_cache_excludes.clone(),
+        )
+    };
     let by_name = before.zones.values().filter_map(|old| Some((old, after.zones.get(&old.name)?)));
     let by_listener = before.all_listeners().filter_map(|old| {
         Some((&old.zone, &after.all_listeners().find(|new| new.full_name() == old.full_name())?.zone))

@@ -4,8 +4,9 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
+use auth::expression::{self, ClientFacts};
 use auth::{AclRequest, ClientProfile, DecisionSource, DecisionStep, LoginRequest};
-use broker::access::{Operation, Verdict};
+use broker::access::{Attributes, Operation, Verdict};
 use broker::{ConnInfo, Pressure};
 use config::Zone;
 use mqtt::packet::Connect;
@@ -173,6 +174,12 @@ fn explain_connect(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> Ve
     if node.memory_pressure() >= Pressure::Admission {
         steps.push(deny_step(DecisionSource::Node, "The node is short of memory, and takes no new clients."));
     }
+    let mut listeners = node.listeners().all_with_status().map(|(listener, _)| listener);
+    let listener = listeners.find(|listener| listener.zone.name == zone.name);
+    if zone.needs_username && username.is_none() {
+        steps
+            .push(deny_step(DecisionSource::Zone, "enable_authn of the listener refuses clients without a user name."));
+    }
     let request = LoginRequest {
         client_id: &client_id,
         username,
@@ -187,6 +194,11 @@ fn explain_connect(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> Ve
         needs_is_verified: false,
         certificate_username: None,
         certificate_client_id: None,
+        listener: listener.as_ref().map_or("", |listener| listener.id.as_str()),
+        zone: &zone.name,
+        attributes: Attributes::NONE,
+        cert_pem: None,
+        placeholders: zone.placeholders,
     };
     steps.extend(node.access_control().explain_login(&request, zone));
     let connect = Connect {
@@ -258,8 +270,30 @@ async fn explain_acl(
             ..(*connected).clone()
         };
     }
+    (client.zone, client.placeholders) = (zone.name.clone(), zone.placeholders);
+    client.attributes = match &grant {
+        Some(grant) => grant.attributes.clone(),
+        None => derived_attributes(&client, zone),
+    };
     let query = AclRequest { client: client.into(), zone: zone.clone(), wanted };
     node.access_control().explain_acl(query, grant).await
+}
+
+/// Returns the attributes that the expressions of a zone give a client by its names.
+fn derived_attributes(client: &ClientProfile, zone: &Zone) -> Attributes {
+    let facts = ClientFacts {
+        client_id: &client.client_id,
+        username: client.username.as_deref(),
+        common_name: None,
+        subject: None,
+        server_name: None,
+        peer: client.peer.ip(),
+        listener_port: 0,
+        listener: "",
+        protocol: "mqtt",
+        user_properties: &[],
+    };
+    expression::derive(&facts, zone).unwrap_or_default().attributes
 }
 
 /// Returns the address of the client, or `0.0.0.0` if it is unknown. Rules for single addresses then do not match.

@@ -2,6 +2,7 @@
 //! emptied when the rules change.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use config::AclCacheRules;
@@ -41,6 +42,8 @@ pub struct AclAnswer {
     pub verdict: Verdict,
     /// False if a back end has failed: the verdict is then used only for the current packet.
     pub may_be_cached: bool,
+    /// The name of the source that has decided; `None` if no rule matches.
+    pub source: Option<Arc<str>>,
 }
 
 #[derive(Debug)]

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use mqtt::Now;
+
 use super::rules::Rules;
-use super::{AclSubject, Operation, Verdict};
+use super::{AclSubject, Attributes, Operation, Verdict};
 
 /// The permissions and attributes that a client gets from a successful authentication.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -21,25 +23,57 @@ pub struct Grant {
     pub has_own_password: bool,
     /// True if a gateway's client has shown a pre-shared key or a certificate.
     pub has_own_key: bool,
-    /// Common name and subject of the client's certificate, while a hook needs them.
+    /// Common name and subject of the client's certificate. A missing one is empty.
     pub certificate: Option<Box<[String; 2]>>,
     /// The client id that the ACL, bans, messages and events use instead of the real one. Many sessions may share this id.
     pub acts_as: Option<Arc<str>>,
+    pub attributes: Attributes,
+    /// Milliseconds since 1970 at which the client is disconnected.
+    pub expires_at: Option<u64>,
+    /// The same time on the clock of the shard, which sets it when the client is connected.
+    pub deadline: Option<Now>,
 }
 
-/// The ACL rules in a client's token. An operation that no rule allows is denied.
+impl Grant {
+    pub(super) fn common_name(&self) -> Option<&str> {
+        self.certificate.as_deref().map(|[name, _]| name.as_str()).filter(|name| !name.is_empty())
+    }
+}
+
+/// The ACL rules that came with a client's login.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TokenAcl {
     pub rules: Rules,
     /// Seconds since 1970 after which the token allows nothing.
     pub expires_at: Option<f64>,
+    /// True if the ACL sources decide about an operation that no rule matches. Otherwise it is denied.
+    pub falls_through: bool,
 }
 
 impl TokenAcl {
-    /// Whether the token allows an operation. `now_secs`: seconds since 1970.
-    pub fn verdict(&self, who: &AclSubject<'_>, operation: Operation, topic: &str, now_secs: f64) -> Verdict {
-        let is_valid = self.expires_at.is_none_or(|end| now_secs < end);
-        let rule = self.rules.first_match(who, operation, topic).filter(|_| is_valid);
-        rule.map_or(Verdict::Deny, |(_, rule)| rule.verdict)
+    /// Whether the token allows an operation; `None` if the ACL sources decide. `now_secs`: seconds since 1970.
+    pub fn verdict(&self, who: &AclSubject<'_>, operation: Operation, topic: &str, now_secs: f64) -> Option<Verdict> {
+        if self.expires_at.is_some_and(|end| now_secs >= end) {
+            return Some(Verdict::Deny);
+        }
+        self.verdict_of_rules(who, operation, topic)
     }
+
+    pub(super) fn verdict_of_rules(&self, who: &AclSubject<'_>, operation: Operation, topic: &str) -> Option<Verdict> {
+        let matched = self.rules.first_match(who, operation, topic).map(|(_, rule)| rule.verdict);
+        matched.or((!self.falls_through).then_some(Verdict::Deny))
+    }
+}
+
+/// Returns the ACL checks of a will that the client's login leaves to the sources. There are none if the login denies it.
+pub fn open_will_checks(who: &AclSubject<'_>, operation: Operation, topic: &str) -> Vec<(Operation, String)> {
+    let of_login = |topic: &str| match who.grant? {
+        grant if grant.is_superuser => Some(Verdict::Allow),
+        grant => grant.acl.as_ref()?.verdict_of_rules(who, operation, topic),
+    };
+    let topics = [Some(topic), crate::delayed::target_topic(topic)].into_iter().flatten();
+    if topics.clone().any(|topic| of_login(topic) == Some(Verdict::Deny)) {
+        return Vec::new();
+    }
+    topics.filter(|topic| of_login(topic).is_none()).map(|topic| (operation, topic.to_owned())).collect()
 }

@@ -1,15 +1,22 @@
 //! Access control: the interface of the ACL rules for publishing and subscribing, and the cache of their verdicts in a
 //! client's home shard.
 
+mod attributes;
 mod cache;
+mod filter;
 mod grant;
+pub(crate) mod mountpoint;
 pub(crate) mod permissions;
 pub mod rules;
 
+use config::PlaceholderRules;
+use config::template::Placeholder;
+
+pub use attributes::{AttributeError, Attributes};
 pub use cache::{AclAnswer, CachedAnswer};
 pub(crate) use cache::{AclCache, AuthorizationStage};
 pub use config::Verdict;
-pub use grant::{Grant, TokenAcl};
+pub use grant::{Grant, TokenAcl, open_will_checks};
 pub use mqtt::QoS;
 
 /// An operation that needs permission.
@@ -47,6 +54,83 @@ pub struct AclSubject<'a> {
     pub sources: &'a [String],
     /// Permissions and attributes from the client's authentication; usually `None`.
     pub grant: Option<&'a Grant>,
+    /// Name of the client's zone.
+    pub zone: &'a str,
+    pub attributes: &'a Attributes,
+    /// The common name of the client's certificate.
+    pub common_name: Option<&'a str>,
+    pub placeholders: PlaceholderRules,
+}
+
+impl<'a> AclSubject<'a> {
+    /// A client of which only the names and the address are known. It is denied whatever no rule allows.
+    #[inline]
+    pub fn new(client_id: &'a str, username: Option<&'a str>, peer: std::net::SocketAddr) -> AclSubject<'a> {
+        AclSubject {
+            client_id,
+            username,
+            peer,
+            no_match: Verdict::Deny,
+            sources: &[],
+            grant: None,
+            zone: "",
+            attributes: Attributes::NONE,
+            common_name: None,
+            placeholders: PlaceholderRules::default(),
+        }
+    }
+
+    /// Adds the settings of the client's zone, and the result of its authentication.
+    #[inline]
+    pub fn logged_in(self, zone: &'a config::Zone, grant: Option<&'a Grant>) -> AclSubject<'a> {
+        AclSubject {
+            no_match: zone.acl_nomatch,
+            sources: &zone.acl_sources,
+            grant,
+            zone: &zone.name,
+            attributes: grant.map_or(Attributes::NONE, |grant| &grant.attributes),
+            common_name: grant.and_then(Grant::common_name),
+            placeholders: zone.placeholders,
+            ..self
+        }
+    }
+
+    /// The value of a placeholder in a topic or mountpoint.
+    fn value_of(&self, placeholder: Placeholder<'_>) -> Option<&'a str> {
+        match placeholder {
+            Placeholder::ClientId => Some(self.client_id),
+            Placeholder::Username => self.username,
+            Placeholder::CertCommonName => self.common_name,
+            Placeholder::Zone => Some(self.zone),
+            Placeholder::Attribute(name) => self.attributes.get(name),
+            _ => None,
+        }
+    }
+
+    /// False if a value could reach the topics of others when it follows the text `before`: by a wildcard, by a `/` that
+    /// the client has chosen, or as the start of the broker's own `$` topics.
+    fn is_safe_in_topic(&self, placeholder: Placeholder<'_>, value: &str, before: &str) -> bool {
+        let has_client_slash = || match placeholder {
+            Placeholder::Attribute(name) => self.attributes.has_client_slash(name),
+            _ => value.contains('/'),
+        };
+        let selects_system_topics = before.is_empty() && value.starts_with('$');
+        !(value.is_empty() || value.contains(['+', '#']) || selects_system_topics)
+            && (self.placeholders.allows_slashes || !has_client_slash())
+    }
+}
+
+/// The origin of an ACL verdict.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AclDecider<'a> {
+    Superuser,
+    Cache,
+    /// The rules that came with the client's login.
+    Login,
+    /// `acl_nomatch`.
+    NoMatch,
+    /// An ACL source, by its name.
+    Source(&'a str),
 }
 
 /// The access rules. They are asked for each PUBLISH and each filter of a SUBSCRIBE in zones with `enable_acl`.
@@ -65,6 +149,11 @@ pub trait Access: Send {
     /// its answer.
     fn needs_back_end(&self, _subject: &AclSubject<'_>, _operation: Operation, _topic: &str) -> bool {
         false
+    }
+
+    /// The name of the source whose rule decides in [`Access::check_permission`]; `None` if no rule matches.
+    fn deciding_source(&self, _subject: &AclSubject<'_>, _operation: Operation, _topic: &str) -> Option<&str> {
+        None
     }
 }
 

@@ -6,7 +6,7 @@ use std::ops::Range;
 use config::AclCacheRules;
 use mqtt::Now;
 
-use crate::access::{Access, AclCache, AllTopicsVerdicts, CachedAnswer, Operation, Verdict};
+use crate::access::{Access, AclCache, AclDecider, AllTopicsVerdicts, CachedAnswer, Operation, Verdict};
 use crate::clients::client::Client;
 use crate::stats::Stats;
 
@@ -95,6 +95,7 @@ impl Permissions {
         };
         if let Some(rules) = self.cache
             && may_be_cached
+            && !is_never_cached(client, topic)
         {
             let cache: &mut AclCache = client.acl_cache.get_or_insert_default();
             cache.insert(operation, topic, verdict, rules, now);
@@ -114,12 +115,29 @@ impl Permissions {
         let (Some(verdict), Some(rules)) = (client.verdicts.for_operation(operation), self.cache) else {
             return false;
         };
+        if is_never_cached(client, topic) {
+            return false;
+        }
         let cache = client.acl_cache.get_or_insert_default();
         let is_known = cache.find(operation, topic, now).is_some();
         if !is_known {
             cache.insert(operation, topic, verdict, rules, now);
         }
         is_known
+    }
+
+    /// Returns the origin of a verdict that [`Permissions::check`] has just given, and that was not cached.
+    pub(crate) fn decider<'a>(&'a self, client: &'a Client, operation: Operation, topic: &str) -> AclDecider<'a> {
+        let who = client.acl_subject();
+        let of_login = who.grant.and_then(|grant| grant.acl.as_ref());
+        if of_login.is_some_and(|acl| acl.verdict_of_rules(&who, operation, topic).is_some()) {
+            return AclDecider::Login;
+        }
+        let source = match client.acl_cache.as_ref().and_then(|cache| cache.back_end_answer(operation, topic)) {
+            Some(answer) => answer.source.as_deref(),
+            None => self.rules.deciding_source(&who, operation, topic),
+        };
+        source.map_or(AclDecider::NoMatch, AclDecider::Source)
     }
 
     /// Discards a client's cached verdicts if the rules have changed since they were computed.
@@ -186,4 +204,10 @@ impl Permissions {
         self.rules = rules;
         self.rechecked = None;
     }
+}
+
+/// True if `acl_cache_excludes` of the client's zone matches a topic or filter.
+#[inline]
+fn is_never_cached(client: &Client, topic: &str) -> bool {
+    client.zone.acl_cache_excludes.iter().any(|filter| mqtt::topic::matches(filter, topic))
 }

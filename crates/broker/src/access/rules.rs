@@ -1,9 +1,11 @@
-//! The rules of an ACL file (`acl.conf` of EMQ X 4.4). The first rule that matches decides. A check allocates no memory.
+//! The rules of an ACL file (`acl.conf`). The first rule that matches decides. A check allocates no memory.
 
 use std::net::IpAddr;
 
+use config::Pattern;
 use mqtt::QoS;
 
+pub use super::filter::{filter_covers, unknown_placeholders};
 use super::{Access, AclSubject, Operation, Verdict};
 
 /// The clients that a rule applies to.
@@ -14,12 +16,24 @@ pub enum ClientMatcher {
     Client(String),
     /// The clients with that user name.
     User(String),
+    /// The clients whose attribute of that name has that value.
+    Attribute(String, String),
+    /// The clients that have the field, with a value that the regular expression matches.
+    Pattern(Field, Pattern),
     /// The clients of that network: an address and the length of its prefix in bits.
     Network(IpAddr, u8),
     /// Clients that match all of these.
     And(Vec<ClientMatcher>),
     /// Clients that match any of these.
     Or(Vec<ClientMatcher>),
+}
+
+/// A text of a client that a regular expression can test.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Field {
+    ClientId,
+    Username,
+    Attribute(String),
 }
 
 /// The operations that a rule applies to.
@@ -34,8 +48,7 @@ pub enum Operations {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Topics {
     All,
-    /// Topics that match the filter. A level `%c` or `${clientid}` stands for the client id, `%u` or `${username}` for the user
-    /// name, and `%cida` and `%cna` for aliases that no client has.
+    /// Topics that match the filter, which may have placeholders: see [`filter_covers`].
     Filter(String),
     /// Only this text; its wildcards have no meaning (`eq` in the file).
     Exact(String),
@@ -156,9 +169,21 @@ impl ClientMatcher {
             ClientMatcher::All => true,
             ClientMatcher::Client(id) => id == client.client_id,
             ClientMatcher::User(name) => client.username == Some(name),
+            ClientMatcher::Attribute(name, value) => client.attributes.get(name) == Some(value),
+            ClientMatcher::Pattern(field, pattern) => field.value(client).is_some_and(|value| pattern.is_match(value)),
             ClientMatcher::Network(address, bits) => is_in_network(client.peer.ip(), *address, *bits),
             ClientMatcher::And(all) => all.iter().all(|matcher| matcher.matches(client)),
             ClientMatcher::Or(some) => some.iter().any(|matcher| matcher.matches(client)),
+        }
+    }
+}
+
+impl Field {
+    fn value<'a>(&self, client: &AclSubject<'a>) -> Option<&'a str> {
+        match self {
+            Field::ClientId => Some(client.client_id),
+            Field::Username => client.username,
+            Field::Attribute(name) => client.attributes.get(name),
         }
     }
 }
@@ -187,50 +212,13 @@ impl Topics {
     }
 }
 
-/// Whether the filter of an ACL rule covers a topic or a subscribed filter. To allow a subscription, the rule must cover
-/// every topic that the subscription matches: `a/+` does not allow `a/#`. A substituted client id or user name never acts as
-/// a wildcard or selects a `$` topic: clients named `+` and `$SYS` get no permissions by `%c`.
-pub fn filter_covers(filter: &str, topic: &str, client: &AclSubject<'_>, verdict: Verdict) -> bool {
-    if topic.starts_with('$') && filter.starts_with(['+', '#']) {
-        return false;
-    }
-    let allows = verdict == Verdict::Allow;
-    // Only the first topic level can select the broker's own `$` topics.
-    let widens =
-        |name: &str, wanted: &str| name.contains(['+', '#']) || (name.starts_with('$') && filter.starts_with(wanted));
-    let mut levels = topic.split('/');
-    for wanted in filter.split('/') {
-        if wanted == "#" {
-            return true;
-        }
-        let Some(level) = levels.next() else { return false };
-        let named = match wanted {
-            // In EMQ X 4.4 these are aliases of the client id and of the certificate name. FlockMQ has no aliases, so no
-            // client matches.
-            "%cida" | "%cna" => return false,
-            "%c" | "${clientid}" => Some(client.client_id).filter(|id| !id.is_empty()),
-            "%u" | "${username}" => client.username.filter(|name| !name.is_empty()),
-            "+" if allows && level == "#" => return false,
-            "+" => continue,
-            _ if wanted == level => continue,
-            _ => return false,
-        };
-        let Some(name) = named else { return false };
-        if name != level || (allows && widens(name, wanted)) {
-            return false;
-        }
-    }
-    levels.next().is_none()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn is_covered(filter: &str, verdict: Verdict, id: &str, user: Option<&str>, topic: &str) -> bool {
         let peer = "127.0.0.1:1".parse().unwrap();
-        let client =
-            AclSubject { client_id: id, username: user, peer, no_match: Verdict::Deny, sources: &[], grant: None };
+        let client = AclSubject::new(id, user, peer);
         filter_covers(filter, topic, &client, verdict)
     }
 
@@ -273,8 +261,7 @@ mod tests {
             rule(Verdict::Allow, ClientMatcher::All, Operations::Both, vec![Topics::All]),
         ]));
         let peer = "127.0.0.1:1".parse().unwrap();
-        let client =
-            AclSubject { client_id: "x", username: None, peer, no_match: Verdict::Deny, sources: &[], grant: None };
+        let client = AclSubject::new("x", None, peer);
         let publish = Operation::PUBLISH;
         assert_eq!(rules.verdict_for_all_topics(&client, publish), Some(Verdict::Allow));
         assert_eq!(rules.verdict_for_all_topics(&client, Operation::SUBSCRIBE), None);
@@ -299,8 +286,7 @@ mod tests {
         };
         let rules = Rules(std::sync::Arc::new([rule]));
         let peer = "127.0.0.1:1".parse().unwrap();
-        let client =
-            AclSubject { client_id: "x", username: None, peer, no_match: Verdict::Allow, sources: &[], grant: None };
+        let client = AclSubject { no_match: Verdict::Allow, ..AclSubject::new("x", None, peer) };
         for (operation, verdict) in [
             (Operation::Publish { qos: QoS::AtLeastOnce, retain: true }, Verdict::Deny),
             (Operation::Publish { qos: QoS::AtLeastOnce, retain: false }, Verdict::Allow),

@@ -82,6 +82,17 @@ pub(crate) struct LoginAttributes {
     pub(crate) grant: Option<Arc<Grant>>,
 }
 
+impl LoginAttributes {
+    /// Converts the expiry of the login, if it has one, to the clock of the shard's timers.
+    pub(crate) fn start_expiry(&mut self, now: Now, epoch: Epoch) {
+        if let Some(grant) = &mut self.grant
+            && let Some(end) = grant.expires_at
+        {
+            Arc::make_mut(grant).deadline = Some(Now(now.0.saturating_add(end.saturating_sub(epoch.0))));
+        }
+    }
+}
+
 /// An IP address and a port in 20 bytes. [`SocketAddr`] takes 32, as it also has the IPv6 scope.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CompactSocketAddr {
@@ -226,14 +237,19 @@ impl Client {
 
     /// Returns the attributes of the client that ACL rules can test.
     pub(crate) fn acl_subject(&self) -> AclSubject<'_> {
-        AclSubject {
-            client_id: self.acting_id(),
-            username: self.username(),
-            peer: self.info.peer.into(),
-            no_match: self.zone.acl_nomatch,
-            sources: &self.zone.acl_sources,
-            grant: self.names.as_ref().and_then(|names| names.grant.as_deref()),
-        }
+        AclSubject::new(self.acting_id(), self.username(), self.info.peer.into()).logged_in(&self.zone, self.grant())
+    }
+
+    /// The permissions and attributes from the client's authentication.
+    #[inline]
+    pub(crate) fn grant(&self) -> Option<&Grant> {
+        self.names.as_ref()?.grant.as_deref()
+    }
+
+    /// The time at which the client's login expires.
+    #[inline]
+    pub(crate) fn login_deadline(&self) -> Option<Now> {
+        self.grant()?.deadline
     }
 
     pub(crate) fn subscriptions(&self) -> &[Subscription] {

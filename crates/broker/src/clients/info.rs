@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::access::Grant;
+use crate::access::{Attributes, Grant};
 use crate::clients::client::{Client, ConnId, State};
 use crate::clients::counts::{MessageCounts, OutgoingDropCounts};
 use crate::clients::endpoint::Protocol;
@@ -50,6 +50,18 @@ pub struct ClientInfo {
     pub conn: Option<ConnId>,
 }
 
+impl ClientInfo {
+    /// The client's attributes. An absent client has them only while its session is in the memory of its last node.
+    pub fn attributes(&self) -> &Attributes {
+        self.grant.as_ref().map_or(Attributes::NONE, |grant| &grant.attributes)
+    }
+
+    /// The time at which the client's login expires.
+    pub fn login_expires_at(&self) -> Option<u64> {
+        self.grant.as_ref()?.expires_at
+    }
+}
+
 /// A subscription as it appears in subscription lists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SubscriptionInfo {
@@ -57,6 +69,8 @@ pub struct SubscriptionInfo {
     /// The topic filter as the client wrote it, with the client's mountpoint.
     pub filter: String,
     pub qos: u8,
+    pub no_local: bool,
+    pub retain_as_published: bool,
 }
 
 /// The names and the address of a client.

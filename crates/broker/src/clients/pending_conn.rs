@@ -10,7 +10,8 @@ use mqtt::session::{self, ConnackParams, InflightState, OutputBuffer, Session};
 use mqtt::topic::has_wildcard;
 use mqtt::{Epoch, Now, Reason};
 
-use crate::access::{Grant, Verdict};
+use crate::access::mountpoint::fill_percent_forms;
+use crate::access::{AclSubject, Grant, Verdict};
 use crate::clients::client::{ConnId, LatestConnection, LoginAttributes, NEVER};
 use crate::clients::counts::Counts;
 use crate::clients::endpoint::Endpoint;
@@ -61,7 +62,7 @@ pub fn validate_connect(connect: &Connect<'_>, info: &ConnInfo) -> Result<(), Re
         return Err(Reason::ClientIdNotValid);
     }
     // A client id or user name in a mountpoint must not add a wildcard, or characters that subscribers refuse.
-    if let Some(mount) = zone.mountpoint.as_deref() {
+    if let Some(mount) = zone.mountpoint.as_deref().filter(|_| zone.placeholders.has_percent_forms) {
         let is_unfit = |name: &str| has_wildcard(name) || mqtt::topic::has_discouraged_characters(name);
         if mount.contains("%c") && is_unfit(&info.client_id) {
             return Err(Reason::ClientIdNotValid);
@@ -71,13 +72,6 @@ pub fn validate_connect(connect: &Connect<'_>, info: &ConnInfo) -> Result<(), Re
         }
     }
     session::check_connect(connect, zone, info.proof.is_some())
-}
-
-/// Replaces `%c` and `%u` in a zone's mountpoint by the client id and the user name.
-pub fn fill_mountpoint(mount: &str, client_id: &str, username: Option<&str>) -> String {
-    // In one pass: the client id `%u` must not be replaced by the user name.
-    let parts = mount.split("%c").map(|part| part.replace("%u", username.unwrap_or("%u")));
-    parts.collect::<Vec<_>>().join(client_id)
 }
 
 /// Seconds that a session outlives its connection. In MQTT 3.x the zone sets this for all sessions that are not clean.
@@ -155,13 +149,15 @@ impl PendingConn {
     pub(crate) fn login_attributes(&self) -> Option<LoginAttributes> {
         let granted = self.info.grant.as_ref().and_then(|grant| grant.mountpoint.as_deref()).map(Into::into);
         let acts_as = self.info.grant.as_ref().and_then(|grant| grant.acts_as.as_deref());
-        let mount =
-            || {
-                self.info.zone.mountpoint.as_deref().filter(|m| !m.is_empty()).map(|mount| {
-                    fill_mountpoint(mount, acts_as.unwrap_or(&self.info.client_id), self.username()).into()
-                })
-            };
-        let mount = granted.or_else(mount);
+        // The driver fills in `${…}`, because that may refuse the client, and passes the result in the grant.
+        let mount = granted.or_else(|| {
+            let mount = self.info.zone.mountpoint.as_deref().filter(|mount| !mount.is_empty())?;
+            if !self.info.zone.placeholders.has_percent_forms {
+                return Some(mount.into());
+            }
+            let client = AclSubject::new(acts_as.unwrap_or(&self.info.client_id), self.username(), self.info.peer);
+            Some(fill_percent_forms(mount, &client).into())
+        });
         let grant = self.info.grant.clone();
         let is_some = mount.is_some() || self.username().is_some() || grant.is_some();
         is_some.then(|| LoginAttributes { username: self.username().map(Into::into), mount, grant })

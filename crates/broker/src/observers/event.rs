@@ -9,7 +9,7 @@ use mqtt::packet::{Ack, Connect, Disconnect, RetainHandling, SubscribeFilter};
 use mqtt::session::DeliveryOptions;
 use mqtt::{MessageRef, Properties, Reason, Version};
 
-use crate::access::{Operation, Verdict};
+use crate::access::{AclDecider, Attributes, Operation, Verdict};
 use crate::clients::endpoint::{Gateway, Protocol};
 use crate::clients::info::ClientIdentity;
 use crate::clients::pending_conn::expiry_secs;
@@ -46,6 +46,8 @@ macro_rules! events {
 events! {
     /// A CONNECT has come, and is not authenticated yet. The driver reports it.
     Connecting { request: &'a ConnectRequest<'a> }
+    /// The credentials of a client were accepted or refused. The driver reports it.
+    Authenticated { request: &'a ConnectRequest<'a>, reason: Reason, attributes: &'a Attributes, is_superuser: bool, is_anonymous: bool }
     /// A session has begun, goes on, or has ended. It comes before `Connected`, and after `Disconnected`.
     Session { client: Profile<'a>, change: SessionChange }
     /// A client was accepted. The properties are those of its CONNECT.
@@ -55,7 +57,7 @@ events! {
     /// The connection of an accepted client has ended, by this packet of the client if there is one.
     Disconnected { client: Profile<'a>, cause: ConnectionEndCause, packet: Option<Disconnect<'a>> }
     /// The ACL was asked about a PUBLISH, or about a filter of a SUBSCRIBE. The topic has neither mountpoint nor group.
-    AclChecked { client: Profile<'a>, operation: Operation, topic: &'a str, verdict: Verdict, is_cached: bool }
+    AclChecked { client: Profile<'a>, operation: Operation, topic: &'a str, verdict: Verdict, is_cached: bool, source: AclDecider<'a> }
     /// The ACL does not allow a client to publish to a topic, or to subscribe a filter. The topic has no mountpoint.
     Denied { client: Profile<'a>, operation: Operation, topic: &'a str }
     /// An exclusive subscription has ended: after a network split another client turned out to have it since earlier.
@@ -110,7 +112,9 @@ impl<'a> Event<'a> {
     /// The client and the message of the event, by which observers filter events.
     pub fn client_and_message(&self) -> (Option<ClientIdentity<'a>>, Option<&'a MessageRef<'a>>) {
         match *self {
-            Self::Connecting { request } | Self::Connack { request, .. } => (Some(request.client), None),
+            Self::Connecting { request } | Self::Authenticated { request, .. } | Self::Connack { request, .. } => {
+                (Some(request.client), None)
+            }
             Self::Session { client, .. }
             | Self::Connected { client, .. }
             | Self::AclChecked { client, .. }

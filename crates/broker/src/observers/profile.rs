@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 use config::Zone;
 use mqtt::Version;
 
-use crate::access::{AclSubject, Grant};
+use crate::access::{AclSubject, Attributes, Grant};
 use crate::clients::client::{Client, LatestConnection, LoginAttributes, State};
 use crate::clients::counts::Counts;
 use crate::clients::endpoint::{Endpoint, Protocol};
@@ -40,7 +40,12 @@ impl<'a> Profile<'a> {
 
     /// The permissions and attributes from the client's authentication.
     pub fn grant(self) -> Option<&'a Grant> {
-        self.0.acl_subject().grant
+        self.0.grant()
+    }
+
+    /// The client's attributes. A session that was restored from a disk has none until its client connects.
+    pub fn attributes(self) -> &'a Attributes {
+        self.0.acl_subject().attributes
     }
 
     /// See [`Endpoint::address`].

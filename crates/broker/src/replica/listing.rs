@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use consensus::{NodeKey, codec};
-use mqtt::QoS;
+use mqtt::packet::SubscriptionOptions;
 use mqtt::topic::ParsedFilter;
 
 use super::Replica;
@@ -180,6 +180,8 @@ impl Replica {
             client_id: id.to_owned(),
             filter: s.filter.to_string(),
             qos: Options::unpack(s.options).qos,
+            no_local: Options::unpack(s.options).no_local,
+            retain_as_published: Options::unpack(s.options).retain_as_published,
         };
         Some(self.find_listed_session(id)?.session.subscriptions.iter().map(info).collect())
     }
@@ -234,9 +236,10 @@ impl Replica {
         self.end_offline_sessions(&banned.map(|listed| listed.into_index_entry().0).collect::<Vec<_>>());
     }
 
-    pub fn subscribe_for(&mut self, id: &str, text: &str, qos: QoS) -> bool {
+    pub fn subscribe_for(&mut self, id: &str, text: &str, wanted: SubscriptionOptions) -> bool {
         let filter = self.find_listed_session(id).and_then(|listed| listed.mounted_filter(text));
-        let options = Options { qos: qos as u8, ..Options::default() }.pack();
+        let SubscriptionOptions { qos, no_local, retain_as_published, .. } = wanted;
+        let options = Options { qos: qos as u8, no_local, retain_as_published, identifier: 0 }.pack();
         let subscribe = |filter: String| {
             SessionUpdate::Subscribe(Subscription { filter: filter.into(), options, is_exclusive: false })
         };

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use mqtt::{Now, Packet};
 
 use super::{Shard, check_filter};
-use crate::access::{Access, AclAnswer, AllTopicsVerdicts, AuthorizationStage, Operation, Verdict};
+use crate::access::{
+    Access, AclAnswer, AclDecider, AllTopicsVerdicts, AuthorizationStage, Operation, Verdict, open_will_checks,
+};
 use crate::clients::client::{Client, ConnId, State};
 use crate::delayed;
 use crate::drops::DropReason;
@@ -67,11 +69,19 @@ impl Shard {
         let hits = self.stats.client_acl_cache_hit;
         let verdict = self.check_operation(slot, operation, topic, now);
         let client = &mut self.clients[slot];
-        if client.zone.enable_acl && !client.acl_subject().grant.is_some_and(|grant| grant.is_superuser) {
-            let is_cached = self.stats.client_acl_cache_hit > hits
-                || self.permissions.cache_all_topics_verdict(client, operation, topic, now);
-            fx.report_event(Event::AclChecked { client: Profile(client), operation, topic, verdict, is_cached });
+        if !client.zone.enable_acl {
+            return verdict;
         }
+        let is_superuser = client.grant().is_some_and(|grant| grant.is_superuser);
+        let is_cached = !is_superuser
+            && (self.stats.client_acl_cache_hit > hits
+                || self.permissions.cache_all_topics_verdict(client, operation, topic, now));
+        let source = match (is_superuser, is_cached) {
+            (true, _) => AclDecider::Superuser,
+            (false, true) => AclDecider::Cache,
+            (false, false) => self.permissions.decider(client, operation, topic),
+        };
+        fx.report_event(Event::AclChecked { client: Profile(client), operation, topic, verdict, is_cached, source });
         verdict
     }
 
@@ -162,6 +172,18 @@ impl Shard {
         may
     }
 
+    /// Drops at once the will of a client with attributes, if the ACL denies it. A session is stored without attributes, so
+    /// a rule about them could not deny the will after a restart.
+    pub(super) fn drop_will_denied_by_attributes(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        let client = &self.clients[slot];
+        if client.will.as_ref().is_some_and(|will| will.verdict.is_none())
+            && client.grant().is_some_and(|grant| !grant.attributes.is_empty())
+            && !self.may_publish_will(slot, now, fx)
+        {
+            self.clients[slot].will = None;
+        }
+    }
+
     pub(crate) fn is_will_allowed(&mut self, slot: u32, now: Now) -> bool {
         let client = &self.clients[slot];
         let Some(will) = &client.will else { return false };
@@ -191,15 +213,13 @@ impl Shard {
         let Some(client) = self.clients.slot_of_conn(conn).map(|slot| &self.clients[slot]) else {
             return Vec::new();
         };
-        let is_granted = client.acl_subject().grant.is_some_and(|it| it.is_superuser || it.acl.is_some());
-        let Some(will) = client.will.as_ref().filter(|_| client.zone.enable_acl && !is_granted) else {
+        let Some(will) = client.will.as_ref().filter(|_| client.zone.enable_acl) else {
             return Vec::new();
         };
         let message = will.message.view();
         let topic = client.strip_mountpoint(message.topic);
         let operation = Operation::Publish { qos: message.qos, retain: message.retain };
-        let topics = [Some(topic), delayed::target_topic(topic)].into_iter().flatten();
-        topics.map(|topic| (operation, topic.to_owned())).collect()
+        open_will_checks(&client.acl_subject(), operation, topic)
     }
 
     /// Replaces the ACL verdict of back ends for a connected client's will. With `None`, the ACL rules decide later.

@@ -76,6 +76,8 @@ impl Shard {
             client_id: client.id.to_string(),
             filter: self.subscriptions.filter_text(*s),
             qos: s.options().qos,
+            no_local: s.options().no_local,
+            retain_as_published: s.options().retain_as_published,
         };
         Some(client.subscriptions().iter().map(info).collect())
     }

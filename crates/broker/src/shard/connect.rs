@@ -7,6 +7,7 @@ use mqtt::{Now, Reason};
 
 use super::Shard;
 use super::events::report_connack;
+use crate::access::Attributes;
 use crate::clients::client::{LatestConnection, State};
 use crate::clients::pending_conn::PendingConn;
 use crate::collections::timers;
@@ -49,13 +50,22 @@ impl Shard {
         let client = &mut self.clients[slot];
         let last_serial = std::mem::replace(&mut client.serial, serial);
         // User name and address may have changed since the last connection.
-        client.names = pending.login_attributes().map(Box::new);
+        let before = std::mem::replace(&mut client.names, pending.login_attributes().map(Box::new));
+        client.names.iter_mut().for_each(|names| names.start_expiry(now, epoch));
         client.verdicts = Default::default();
         client.acl_cache = None;
         client.will = pending.will(client.mountpoint(), epoch).map(Box::new);
+        let has_other_attributes = is_present && {
+            let before = before.as_ref().and_then(|names| names.grant.as_deref());
+            before.map_or(Attributes::NONE, |grant| &grant.attributes) != client.acl_subject().attributes
+        };
+        if client.will.is_some() {
+            self.drop_will_denied_by_attributes(slot, now, fx);
+        }
         self.set_expiry(slot, pending.expiry_secs(), fx);
-        if is_present && last_serial == 0 {
-            // Check the subscriptions again: the session came from another node, whose ACL rules may differ.
+        if (is_present && last_serial == 0) || has_other_attributes {
+            // Check the subscriptions again: the session came from another node, whose ACL rules may differ, or from a login
+            // with other permissions.
             self.recheck_client(slot, now, fx);
         }
         let client = &mut self.clients[slot];

@@ -92,6 +92,7 @@ impl Shard {
         client.will = will.map(|will| Box::new(Will::new(&will, client.mountpoint(), &client.id, fx.epoch())));
         if let Some(will) = will {
             self.keep_will_verdict(slot, &will, now);
+            self.drop_will_denied_by_attributes(slot, now, fx);
         }
         self.will_replaced(slot, now, fx);
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use config::{DenyAction, Zone};
 use mqtt::packet::{RetainHandling, Subscribe, SubscribeFilter, SubscriptionOptions};
 use mqtt::topic::{ParsedFilter, has_wildcard};
-use mqtt::{Now, Properties, QoS, Reason, Version};
+use mqtt::{Now, Properties, Reason, Version};
 
 use super::Shard;
 use crate::access::{Operation, Verdict};
@@ -339,7 +339,13 @@ impl Shard {
 
     /// Subscribes a client to a filter at an operator's request. Returns false if there is no such client, or the filter is
     /// invalid or exclusive: only the client itself can subscribe an exclusive filter.
-    pub fn subscribe_for_client(&mut self, client: &str, text: &str, qos: QoS, fx: &mut impl Effects) -> bool {
+    pub fn subscribe_for_client(
+        &mut self,
+        client: &str,
+        text: &str,
+        wanted: SubscriptionOptions,
+        fx: &mut impl Effects,
+    ) -> bool {
         let (Some(slot), Some(subscribed)) = (self.clients.find(client), ParsedFilter::parse(text, None)) else {
             return false;
         };
@@ -347,13 +353,14 @@ impl Shard {
             return false;
         }
         let (group, filter) = self.clients[slot].group_and_mounted_filter(subscribed);
-        let options = Options { qos: qos as u8, ..Options::default() };
+        let SubscriptionOptions { qos, no_local, retain_as_published, retain_handling } = wanted;
+        let options = Options { qos: qos as u8, no_local, retain_as_published, identifier: 0 };
         let client = &mut self.clients[slot];
         let added = self.subscriptions.add(slot, client, group.as_deref(), &filter, options, fx);
         self.session_changed(slot, Changed::State);
         let request = SubscribeDetails { is_new: added.is_new, ..SubscribeDetails::default() };
         self.announce_subscription(slot, group.as_deref(), &filter, options, request, fx);
-        if group.is_none() && added.is_new {
+        if group.is_none() && added.is_new && retain_handling != RetainHandling::Never {
             self.schedule_retained_replay(slot, &filter, options);
             self.start_retained_replay(slot, fx);
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use auth::{AccessControl, ClientProfile, Grant};
 use broker::ClientInfo;
-use mqtt::QoS;
+use mqtt::packet::SubscriptionOptions;
 use net::socket::SocketTraffic;
 
 use super::Node;
@@ -40,8 +40,8 @@ impl Node {
     }
 
     /// Subscribes on behalf of a client. Returns false if there is no such session.
-    pub async fn subscribe_client(&self, id: &str, filter: &str, qos: QoS) -> bool {
-        let command = |client, reply| ClientCommand::Subscribe { client, filter: filter.into(), qos, reply };
+    pub async fn subscribe_client(&self, id: &str, filter: &str, options: SubscriptionOptions) -> bool {
+        let command = |client, reply| ClientCommand::Subscribe { client, filter: filter.into(), options, reply };
         self.change_session(id, command).await
     }
 

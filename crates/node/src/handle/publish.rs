@@ -31,6 +31,11 @@ impl Publisher {
         published.await.ok().flatten().map(PublishReceipt).ok_or(Busy)
     }
 
+    /// Tells for each message whether a session on any node subscribes to its topic. The list is empty if the node stops.
+    pub async fn have_subscribers(&self, messages: Vec<Message>) -> Vec<bool> {
+        self.shard.ask(|reply| ShardCommand::HaveSubscribers(messages, reply)).await.unwrap_or_default()
+    }
+
     /// Appends records to their sink buffers in the Raft log, unless one of the buffers is full or the log has no quorum.
     pub async fn append_records(&self, records: broker::replica::Records) -> Result<PublishReceipt, Busy> {
         let logged = self.shard.ask(|reply| ShardCommand::LogAllRecords(records, reply));

@@ -4,14 +4,15 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
-use auth::{AccessControl, AclRequest, ClientProfile, Decision, Denial, Grant, LoginRequest, SlowCheck, Sources};
-use broker::access::{Operation, Verdict};
+use auth::{AccessControl, AclRequest, ClientProfile, Decision, Denial, LoginRequest, SlowCheck, Sources};
+use broker::access::{AclSubject, Operation, Verdict, open_will_checks};
 use broker::{ConnInfo, Pressure, Zone};
 use mqtt::packet::{Connect, ConnectError, OwnedConnect, kind};
 use mqtt::session::{OutputBuffer, packet_bytes_max, refuse_connect};
 use mqtt::{Reason, Version, frame_for_version};
 
 use super::SharedNodeState;
+use super::login_facts;
 use super::message::home_shard_index;
 use super::pending::{Login, PendingConnection};
 use crate::listener::Listener;
@@ -30,9 +31,10 @@ pub fn connect_length_max(listener: &Listener) -> usize {
 }
 
 /// Decodes the first packet and finds the client id; `None` if the packet is incomplete. The answer to invalid input is written to
-/// `out`, if the protocol has one.
+/// `out`, if the protocol has one. `server_name` is from the TLS handshake.
 pub fn read_connect_packet(
     bytes: &[u8],
+    server_name: Option<&str>,
     pending: &PendingConnection,
     listener: &Listener,
     shard: usize,
@@ -55,6 +57,13 @@ pub fn read_connect_packet(
         None if connect.client_id.is_empty() => generate_client_id(listener, shard, shared),
         name => name.unwrap_or(connect.client_id).to_owned(),
     };
+    let effective = Connect { client_id: &client_id, username: username.or(connect.username), ..connect };
+    let Some(derived) = login_facts::run_expressions(&effective, server_name, pending, listener) else {
+        refuse_connect(&connect, Reason::NotAuthorized, out);
+        return Err(Reason::NotAuthorized);
+    };
+    // A gateway knows its clients by their own ids.
+    let client_id = derived.client_id.filter(|_| pending.gateway.is_none()).unwrap_or(client_id);
     let (connect, username) = (OwnedConnect::new(&connect), username.map(str::to_owned));
     let home = home_shard_index(&client_id, shared.shards);
     Ok(Some(Box::new(Login {
@@ -63,6 +72,7 @@ pub fn read_connect_packet(
         client_id,
         home,
         username,
+        attributes: derived.attributes,
         proof: None,
         answer: None,
         waits_since: None,
@@ -70,13 +80,14 @@ pub fn read_connect_packet(
 }
 
 /// Checks bans, memory and credentials. Returns the reason code if the client is refused. For an admitted client, the client
-/// id and the final authentication data are moved out of `login`.
+/// id and the final authentication data are moved out of `login`. With `needs_is_verified` the grant tells whether a source
+/// has accepted the client.
 pub fn admit_client(
     login: &mut Login,
     pending: &PendingConnection,
     listener: &Listener,
     sources: &Sources,
-    session_owner: config::SessionOwner,
+    needs_is_verified: bool,
     shared: &SharedNodeState,
 ) -> Result<Admitted, Reason> {
     let earlier = login.answer.take();
@@ -91,6 +102,9 @@ pub fn admit_client(
     // free memory; the broker decides about such a client.
     if connect.clean_start && shared.memory.pressure() >= Pressure::Admission {
         return Err(Reason::ServerBusy);
+    }
+    if listener.zone.needs_username && connect.username.is_none_or(str::is_empty) {
+        return Err(Reason::NotAuthorized);
     }
     // A certificate that only contains a client id does not authenticate a user name given in the CONNECT.
     let is_certified = listener.identity.is_login
@@ -109,22 +123,19 @@ pub fn admit_client(
         is_known: login.proof.is_some()
             || is_certified
             || pending.gateway.as_ref().is_some_and(|gateway| gateway.is_authenticated),
-        needs_is_verified: session_owner == config::SessionOwner::Username,
+        needs_is_verified,
+        listener: &listener.id,
+        zone: &listener.zone.name,
+        attributes: &login.attributes,
+        cert_pem: names.and_then(|names| names.pem.as_deref()),
+        placeholders: listener.zone.placeholders,
         certificate_username: names.and_then(|names| names.username.as_deref()),
         certificate_client_id: names.and_then(|names| names.client_id.as_deref()),
     };
     let mut grant = match sources.decide(&request, &listener.zone, earlier) {
         Decision::Allow(grant) => grant,
         Decision::Later(check) => return Ok(Admitted::Later(check)),
-        Decision::Deny(denial) => {
-            return Err(match denial {
-                Denial::Banned => Reason::Banned,
-                Denial::NotAuthorized => Reason::NotAuthorized,
-                Denial::BadUserNameOrPassword => Reason::BadUserNameOrPassword,
-                Denial::ServerUnavailable => Reason::ServerUnavailable,
-                Denial::ServerBusy => Reason::ServerBusy,
-            });
-        }
+        Decision::Deny(denial) => return Err(reason_code(denial)),
     };
     if let Some(id) = pending.acts_as() {
         Arc::make_mut(grant.get_or_insert_default()).acts_as = Some(id.clone());
@@ -132,15 +143,24 @@ pub fn admit_client(
     if pending.gateway.is_some() && names.is_some() {
         Arc::make_mut(grant.get_or_insert_default()).has_own_key = true;
     }
+    let client = AclSubject::new(request.client_id, request.username, peer);
+    login_facts::complete_grant(&mut grant, client, &login.attributes, names, &listener.zone)?;
     // Keep a profile if there is a certificate: its names are not available later, when an ACL back end may be loaded.
     let profile = (sources.has_remote_acl() || names.is_some()).then(|| {
         let profile = request.profile();
         let granted = grant.as_ref().and_then(|grant| grant.mountpoint.clone());
         let is_verified = grant.as_ref().is_some_and(|grant| grant.is_verified);
-        Arc::new(ClientProfile { is_verified, mountpoint: granted.or(profile.mountpoint.clone()), ..profile })
+        Arc::new(ClientProfile {
+            is_verified,
+            mountpoint: granted.or(profile.mountpoint),
+            attributes: grant.as_ref().map(|grant| grant.attributes.clone()).unwrap_or_default(),
+            cert_pem: profile.cert_pem.filter(|_| sources.acl_needs_cert_pem()),
+            ..profile
+        })
     });
-    let will_verdict = profile.as_ref().filter(|_| sources.has_remote_acl()).and_then(|client| {
-        request_will_acl(&connect, client, grant.as_deref(), &listener.zone, &shared.access_control)
+    let will_verdict = profile.as_ref().filter(|_| sources.has_remote_acl()).and_then(|profile| {
+        let who = client.logged_in(&listener.zone, grant.as_deref());
+        request_will_acl(&connect, profile, &who, &listener.zone, &shared.access_control)
     });
     let info = ConnInfo {
         assigned: connect.client_id.is_empty(),
@@ -155,22 +175,30 @@ pub fn admit_client(
     Ok(Admitted::Now(info, profile))
 }
 
+fn reason_code(denial: Denial) -> Reason {
+    match denial {
+        Denial::Banned => Reason::Banned,
+        Denial::NotAuthorized => Reason::NotAuthorized,
+        Denial::BadUserNameOrPassword => Reason::BadUserNameOrPassword,
+        Denial::ServerUnavailable => Reason::ServerUnavailable,
+        Denial::ServerBusy => Reason::ServerBusy,
+    }
+}
+
 /// Asks the ACL back ends at login whether the will may be published, because a will cannot wait for an answer when it is
 /// due. Returns `None` if the back ends do not decide about this will.
 fn request_will_acl(
     connect: &Connect<'_>,
     client: &Arc<ClientProfile>,
-    grant: Option<&Grant>,
+    who: &AclSubject<'_>,
     zone: &Arc<Zone>,
     access: &Arc<AccessControl>,
 ) -> Option<Arc<OnceLock<Verdict>>> {
-    let will = connect.will.as_ref()?;
-    if !zone.enable_acl || grant.is_some_and(|grant| grant.is_superuser || grant.acl.is_some()) {
+    let will = connect.will.as_ref().filter(|_| zone.enable_acl)?;
+    let wanted = open_will_checks(who, Operation::Publish { qos: will.qos, retain: will.retain }, will.topic);
+    if wanted.is_empty() {
         return None;
     }
-    let topics = [Some(will.topic), broker::delayed_target(will.topic)].into_iter().flatten();
-    let operation = Operation::Publish { qos: will.qos, retain: will.retain };
-    let wanted = topics.map(|topic| (operation, topic.to_owned())).collect();
     let verdict = Arc::new(OnceLock::new());
     let answer = verdict.clone();
     access.request_acl(AclRequest { client: client.clone(), zone: zone.clone(), wanted }, move |answers| {

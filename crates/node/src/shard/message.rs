@@ -13,7 +13,7 @@ use broker::{ClientInfo, ReviewResult, RouteSyncScope, Stamp, StoredSession, Tic
 use cluster::{Incarnation, NodeId};
 use config::Rate;
 use foldhash::fast::FixedState;
-use mqtt::{Message, QoS, Reason};
+use mqtt::{Message, Reason};
 use net::listen::ListenSocket;
 use net::pipe::{ClientEnd, pipe};
 use net::socket::SocketTraffic;
@@ -198,7 +198,7 @@ pub enum ClientCommand {
     /// Ends the listed sessions that are on this shard and have no connection. Replies with their client ids.
     EndAbsent { ids: Vec<Arc<str>>, reply: Reply<Vec<Arc<str>>> },
     /// Subscribes on behalf of a client. Replies `false` if the client is not on this shard.
-    Subscribe { client: String, filter: String, qos: QoS, reply: Reply<bool> },
+    Subscribe { client: String, filter: String, options: mqtt::packet::SubscriptionOptions, reply: Reply<bool> },
     /// Removes a subscription of a client; `false` if there is none.
     Unsubscribe { client: String, filter: String, reply: Reply<bool> },
     /// Changes the limits of a connected client. Replies `false` if the client is not on this shard.
@@ -266,6 +266,8 @@ pub enum ShardCommand {
     BatchReviewed(Box<(BatchUnderReview, Message, ReviewResult)>),
     /// Publishes all messages or none. See [`crate::Publisher::publish`].
     PublishAll { messages: Vec<Message>, admission: FullQueuePolicy, reply: Reply<Option<oneshot::Receiver<()>>> },
+    /// Tells for each message whether its topic has subscribers.
+    HaveSubscribers(Vec<Message>, Reply<Vec<bool>>),
     /// Splits the messages into those that the replicated sessions currently refuse, and the rest. `is_behind` means that
     /// earlier messages were refused; then all messages for replicated sessions are refused too, to keep their order.
     SortOutRefused { messages: Vec<Message>, is_behind: bool, reply: Reply<(Vec<Message>, Vec<Message>)> },

@@ -16,6 +16,7 @@ mod handshakes;
 pub(crate) mod history;
 pub(crate) mod lanes;
 mod latency;
+mod login_facts;
 pub(crate) mod message;
 pub(crate) mod observers;
 mod output;

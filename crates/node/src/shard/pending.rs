@@ -58,6 +58,8 @@ pub struct Login {
     pub home: usize,
     /// A user name authenticated by the certificate or by [`PendingStep::Auth`]. It overrides the user name in the CONNECT.
     pub username: Option<String>,
+    /// The attributes from the expressions of the zone.
+    pub attributes: broker::access::Attributes,
     /// The final authentication data from [`PendingStep::Auth`], for the CONNACK.
     pub proof: Option<Box<[u8]>>,
     /// The result of [`PendingStep::Check`].

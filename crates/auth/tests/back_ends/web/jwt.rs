@@ -213,7 +213,8 @@ fn allowed_topics(answer: &LoginAnswer) -> String {
     let LoginAnswer::Allow(Grant { acl: Some(rights), .. }) = answer else { panic!("{answer:?}") };
     let client = ClientProfile::new("me".into(), None, ([127, 0, 0, 1], 1).into());
     let allowed = |operation| {
-        let is_allowed = |topic: &&str| rights.verdict(&client.as_subject(), operation, topic, now()) == Verdict::Allow;
+        let is_allowed =
+            |topic: &&str| rights.verdict(&client.as_subject(), operation, topic, now()) == Some(Verdict::Allow);
         ["a", "b", "c", "me/x"].into_iter().filter(is_allowed).collect::<Vec<_>>().join(" ")
     };
     format!("{} | {}", allowed(Operation::PUBLISH), allowed(Operation::SUBSCRIBE)).trim().to_owned()
@@ -369,9 +370,9 @@ async fn the_example_of_the_manual_works() {
     let answer = back_end.login(&client(Some("pump-7")), Some(token.trim().as_bytes())).await;
     let Ok(LoginAnswer::Allow(Grant { acl: Some(rights), .. })) = answer else { panic!("{answer:?}") };
     let may = |operation, topic| rights.verdict(&client(Some("pump-7")).as_subject(), operation, topic, now());
-    assert_eq!(may(Operation::PUBLISH, "plant/pump-7/state"), Verdict::Allow);
-    assert_eq!(may(Operation::PUBLISH, "plant/alarm"), Verdict::Deny);
-    assert_eq!(may(Operation::SUBSCRIBE, "plant/alarm"), Verdict::Allow);
+    assert_eq!(may(Operation::PUBLISH, "plant/pump-7/state"), Some(Verdict::Allow));
+    assert_eq!(may(Operation::PUBLISH, "plant/alarm"), Some(Verdict::Deny));
+    assert_eq!(may(Operation::SUBSCRIBE, "plant/alarm"), Some(Verdict::Allow));
     assert_eq!(back_end.login(&client(Some("pump-8")), Some(token.trim().as_bytes())).await, Ok(REFUSED));
 }
 

@@ -23,7 +23,7 @@ impl Client {
             return Some(Now(0));
         }
         let state = match &self.state {
-            State::Connected { session, .. } => session.next_deadline(),
+            State::Connected { session, .. } => earlier(session.next_deadline(), self.login_deadline()),
             State::Disconnected(kept) => earlier(kept.ends_at, kept.will_at),
             moving @ State::InTransit(_) => moving.transit().and_then(Transit::deadline),
         };

@@ -38,6 +38,10 @@ impl Shard {
             return;
         }
         match &client.state {
+            State::Connected { .. } if client.login_deadline().is_some_and(|at| at <= now) => {
+                let cause = ConnectionEndCause::Refused(Reason::NotAuthorized);
+                self.disconnect_with_reason(slot, Reason::NotAuthorized, cause, now, fx);
+            }
             State::Connected { session, .. } => {
                 let logged = if client.is_replicated() { session.awaiting_rel_ids() } else { Vec::new() };
                 self.expire_connected(slot, logged, now, fx);

@@ -29,6 +29,13 @@ impl Shard {
         (self.sessions.outbox.staged_count != staged).then(|| self.sessions.outbox.next_batch())
     }
 
+    /// True if a session on any node subscribes to this topic.
+    pub fn has_subscribers(&self, topic: &str, fx: &impl Effects) -> bool {
+        let mut targets = Targets::default();
+        self.subscriptions.look_up(&mut targets, topic, fx.interest());
+        !targets.is_empty()
+    }
+
     /// True if a message would be put into the store of delayed messages.
     pub fn would_delay(&self, message: &Message) -> bool {
         let message = message.view();

@@ -565,8 +565,8 @@ fn an_operator_can_list_subscribe_and_end_clients() {
     harness.got(c);
     harness.subscribe(c, "$share/g/t", 1);
     let m = &mut harness.machines[0];
-    assert!(m.shard.subscribe_for_client("c", "a/#", mqtt::QoS::AtLeastOnce, &mut m.driver));
-    assert!(!m.shard.subscribe_for_client("nobody", "a/#", mqtt::QoS::AtLeastOnce, &mut m.driver));
+    assert!(m.shard.subscribe_for_client("c", "a/#", at_least_once(), &mut m.driver));
+    assert!(!m.shard.subscribe_for_client("nobody", "a/#", at_least_once(), &mut m.driver));
     let filters: Vec<_> = m.shard.client_subscriptions("c").unwrap().into_iter().map(|s| s.filter).collect();
     assert_eq!(filters, ["$share/g/t", "a/#"]);
     let info = m.shard.client("c").unwrap();
@@ -640,7 +640,7 @@ fn the_client_with_the_most_kept_bytes_is_evicted_first() {
         harness.lose(c);
     }
     let m = &mut harness.machines[0];
-    assert!(m.shard.subscribe_for_client("more", "u", mqtt::QoS::AtLeastOnce, &mut m.driver));
+    assert!(m.shard.subscribe_for_client("more", "u", at_least_once(), &mut m.driver));
     harness.publish(publisher, "t", "12345", 1);
     harness.publish(publisher, "u", "12345", 1);
     let m = &mut harness.machines[0];
@@ -1000,4 +1000,8 @@ fn subscriptions_are_checked_once_for_each_version_of_the_rules() {
         m.shard.stats().client_acl_allow - asked
     });
     assert_eq!(asked, [1, 0, 0]);
+}
+
+fn at_least_once() -> mqtt::packet::SubscriptionOptions {
+    mqtt::packet::SubscriptionOptions { qos: mqtt::QoS::AtLeastOnce, ..Default::default() }
 }

@@ -169,13 +169,17 @@ impl Worker {
         let (zone, listener_port) = (listener.zone.clone(), listener.address.port());
         if !self.asked_clients.contains_key(&at) {
             let client = self.shard.client_info_at(ConnId(at))?;
-            let mountpoint = Some(client.mountpoint).filter(|mount| !mount.is_empty());
             let id = self.shard.client_identity_at(ConnId(at))?.client_id.to_owned();
-            let names = ClientProfile::new(id, client.username, client.peer);
-            self.remember_profile(
-                at,
-                Arc::new(ClientProfile { listener_port, gateway: client.protocol.gateway, mountpoint, ..names }),
-            );
+            let profile = ClientProfile {
+                listener_port,
+                gateway: client.protocol.gateway,
+                zone: zone.name.clone(),
+                placeholders: zone.placeholders,
+                attributes: client.attributes().clone(),
+                mountpoint: Some(client.mountpoint).filter(|mount| !mount.is_empty()),
+                ..ClientProfile::new(id, client.username, client.peer)
+            };
+            self.remember_profile(at, Arc::new(profile));
         }
         Some(AclRequest { client: self.asked_clients.get(&at)?.profile.clone(), zone, wanted })
     }

@@ -32,11 +32,14 @@ impl Worker {
     }
 
     fn read_connect(&mut self, at: u32, bytes: &[u8], now: Now) -> Option<(Box<Login>, usize)> {
-        let Conn { phase: ConnectionPhase::Pending(pending), listener, .. } = &self.conns[at as usize] else {
+        let Conn { phase: ConnectionPhase::Pending(pending), listener, stream, .. } = &mut self.conns[at as usize]
+        else {
             return None;
         };
         let out = &mut self.effects.output(ConnId(at)).out;
-        match connect_packet::read_connect_packet(bytes, pending, listener, self.number, &self.shared, out) {
+        let server_name = stream.server_name();
+        match connect_packet::read_connect_packet(bytes, server_name, pending, listener, self.number, &self.shared, out)
+        {
             Ok(login) => {
                 let length = login.as_ref()?.bytes;
                 Some((login?, length))
@@ -102,8 +105,18 @@ impl Worker {
                 Err(reason) => self.deny_login(at, &login, reason, now),
             };
         }
-        let session_owner = self.shard.session_owner();
-        match connect_packet::admit_client(&mut login, pending, listener, &self.sources, session_owner, &self.shared) {
+        // For the client of a gateway `is_verified` also decides about its session, so an observer must not change it.
+        let needs_is_verified = self.shard.session_owner() == config::SessionOwner::Username
+            || (self.effects.observers.selection.wants_event_kind(EventKind::Authenticated)
+                && pending.gateway.is_none());
+        match connect_packet::admit_client(
+            &mut login,
+            pending,
+            listener,
+            &self.sources,
+            needs_is_verified,
+            &self.shared,
+        ) {
             Ok(Admitted::Now(info, profile)) => self.log_in(at, &login, info, profile, now),
             Ok(Admitted::Later(check)) => self.start_login_check(at, login, check, now),
             Err(reason) => self.deny_login(at, &login, reason, now),
@@ -115,6 +128,9 @@ impl Worker {
     fn log_in(&mut self, at: u32, login: &Login, mut info: ConnInfo, profile: Option<Arc<ClientProfile>>, now: Now) {
         let connect = login.effective_connect();
         self.report_login(at, login, &info.client_id);
+        if self.effects.observers.selection.wants_event_kind(EventKind::Authenticated) {
+            self.report_authenticated(at, login, &info.client_id, Reason::Success, info.grant.as_deref());
+        }
         if let Some(policy) = self.conns[at as usize].listener.flapping
             && self.is_flapping(&info, connect.clean_start, policy, now)
         {
@@ -177,11 +193,15 @@ impl Worker {
     fn deny_login(&mut self, at: u32, login: &Login, reason: Reason, now: Now) {
         let Some(peer) = self.conns[at as usize].pending().map(|pending| pending.peer) else { return };
         let (client_id, username) = (&login.client_id, login.effective_connect().username.unwrap_or("undefined"));
+        let has_failed = matches!(reason, Reason::BadUserNameOrPassword | Reason::NotAuthorized);
         self.report_login(at, login, client_id);
+        if has_failed && self.effects.observers.selection.wants_event_kind(EventKind::Authenticated) {
+            self.report_authenticated(at, login, client_id, reason, None);
+        }
         self.send_connack_refusal(at, login, client_id, reason, now);
         self.shard.count_denied_connect(reason);
         self.effects.record_client_history(client_id, PastEventKind::Refused(reason), peer);
-        if matches!(reason, Reason::BadUserNameOrPassword | Reason::NotAuthorized) {
+        if has_failed {
             tracing::warn!(clientid = client_id, username, %peer, reason = reason.name(), "a login failed");
         } else {
             tracing::debug!(clientid = client_id, %peer, reason = reason.name(), "a client was refused");

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use broker::access::Grant;
 use broker::{ClientIdentity, ConnId, ConnectRequest, Event, EventKind};
 use mqtt::packet::{Connect, kind};
 use mqtt::{Reason, Version};
@@ -9,7 +10,7 @@ use mqtt::{Reason, Version};
 use super::Worker;
 use crate::shard::conn::{Conn, ConnectionPhase};
 use crate::shard::observers::ObserverTask;
-use crate::shard::pending::PendingStep;
+use crate::shard::pending::{Login, PendingStep};
 
 impl Worker {
     pub(super) fn run_observer_task(&mut self, task: ObserverTask) {
@@ -79,6 +80,28 @@ impl Worker {
             let request = &ConnectRequest::new(&connect, pending.peer, local, conn.gateway(), &conn.listener.zone);
             self.effects.observers.notify(&Event::Connecting { request }, self.effects.epoch);
         }
+    }
+
+    /// Reports the decision about the credentials of a pending connection.
+    #[cold]
+    pub(super) fn report_authenticated(
+        &mut self,
+        at: u32,
+        login: &Login,
+        client_id: &str,
+        reason: Reason,
+        grant: Option<&Grant>,
+    ) {
+        let connect = Connect { client_id, ..login.effective_connect() };
+        let Some(request) = &connect_request(&mut self.conns[at as usize], &connect) else { return };
+        let event = Event::Authenticated {
+            request,
+            reason,
+            attributes: grant.map_or(&login.attributes, |grant| &grant.attributes),
+            is_superuser: grant.is_some_and(|grant| grant.is_superuser),
+            is_anonymous: reason == Reason::Success && !grant.is_some_and(|it| it.is_verified || it.has_own_password),
+        };
+        self.effects.observers.notify(&event, self.effects.epoch);
     }
 
     /// Reports the refusal of a pending connection.
