@@ -1,12 +1,12 @@
 //! The active sources of authentication and authorization (ACL): their order, state and latency.
 
 use auth::{SourceState, SourceStatus};
-use config::{AnonymousPolicy, HOOK_SOURCE, Verdict, Zone};
+use config::{AnonymousPolicy, HOOK_SOURCE, Listener, Verdict, Zone};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::rest::schema::ClusterWideAnswer;
-use crate::rest::{Answer, Endpoint, Request, Result, endpoint_table, query, query_table};
+use crate::rest::{Answer, Endpoint, Request, Result, Scope, endpoint_table, query, query_table};
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
@@ -44,6 +44,14 @@ async fn back_ends(admin: &Admin, request: Request) -> Result<Answer> {
     Answer::from_all_nodes(&all.into_iter().map(|(_, reply)| reply).collect::<Vec<_>>())
 }
 
+/// Returns the status of one source on each running node; `None` where it is not switched on.
+pub(crate) async fn status_on_all_nodes(admin: &Admin, name: &str) -> Result<Vec<(String, Option<SourceStatus>)>> {
+    let status = |(node, all): (String, NodeBackEnds)| {
+        (node, all.authentication.into_iter().chain(all.acl).find(|source| source.name == name))
+    };
+    Ok(query::ask_scope(admin, Scope::Cluster, ReadBackEnds).await?.into_iter().map(status).collect())
+}
+
 fn local_back_ends(admin: &Admin) -> NodeBackEnds {
     let (sources, settings) = (admin.node.access_control().sources(), admin.node.settings());
     let (mut authentication, mut acl) = (sources.login_status(), sources.acl_status());
@@ -52,14 +60,23 @@ fn local_back_ends(admin: &Admin) -> NodeBackEnds {
             (hook.state, hook.error) = (SourceState::Down, Some(error.clone()));
         }
     }
+    let listeners_of = |zone: &Zone| Vec::from_iter(settings.listeners.iter().filter(|it| it.zone.name == zone.name));
+    let named_of = |listener: &Listener| sources.named_logins_for(&listener.full_name(), &listener.zone);
+    let is_asked = |zone: &Zone, name: &String| {
+        !name.starts_with("auth.source.") || listeners_of(zone).into_iter().any(|it| named_of(it).contains(name))
+    };
     let of_zone = |zone: &Zone| ZoneSources {
         zone: zone.name.to_string(),
         authentication: if zone.bypass_auth_plugins {
             Vec::new()
         } else {
-            sources_used_by_zone(&zone.auth_sources, &authentication)
+            let used = sources_used_by_zone(&zone.auth_sources, &authentication);
+            used.into_iter().filter(|name| is_asked(zone, name)).collect()
         },
-        allows_anonymous: zone.allow_anonymous == AnonymousPolicy::Allow,
+        allows_anonymous: listeners_of(zone).into_iter().any(|it| {
+            it.zone.allow_anonymous == AnonymousPolicy::Allow
+                && (it.zone.bypass_auth_plugins || named_of(it).is_empty())
+        }),
         acl: if zone.enable_acl { sources_used_by_zone(&zone.acl_sources, &acl) } else { Vec::new() },
         allows_unmatched: !zone.enable_acl || zone.acl_nomatch == Verdict::Allow,
     };

@@ -110,6 +110,9 @@ impl Plugins {
         for commit in commits {
             commit.await;
         }
+        if keys.iter().any(|key| key.starts_with("auth.source.")) {
+            crate::access::users::update_configured(&admin.node, &before).await;
+        }
         if has_new_acl {
             admin.node.recheck_acl();
         }
@@ -149,9 +152,15 @@ impl Plugins {
                 let (old, new) = (count(&sources), count(&read));
                 of_rules = Some(Difference { key: "acl_file".to_owned(), old, new, consequence: ChangeEffect::Live });
                 sources.take_file_rules(read);
+                if sources.edited_rules().is_some() {
+                    tracing::warn!(
+                        "a file of ACL rules has changed, but the rules that the cluster has stored replace it"
+                    );
+                }
             }
         }
-        let differ = of_rules.is_some() || ["auth", "acl_order", "exhook.", "plugins."].into_iter().any(has_changed);
+        let differ = of_rules.is_some()
+            || ["auth", "acl_order", "acl.source.", "exhook.", "plugins."].into_iter().any(has_changed);
         Ok((differ.then_some(sources), of_rules))
     }
 }

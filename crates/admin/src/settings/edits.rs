@@ -2,6 +2,7 @@
 
 use std::path::{Component, Path};
 
+use auth::masking::{has_other_recipient, is_about_recipient, is_sent_secret};
 use config::cluster_values::{
     check, file_path_in_value, format_file, is_key, normalize_boolean_word, object_prefix, removed_object,
 };
@@ -46,7 +47,10 @@ impl EditRequest {
     /// Checks the file paths in a request from an HTTP port. An API account has no rights on the host, so it must not be
     /// able to make the node open arbitrary files, or send a file to a server as a password.
     pub fn check_paths(&self, settings: &Settings) -> Result<(), Faults> {
-        let dirs = settings.certificate_dirs();
+        collect_faults(self.redirected_secrets(settings).iter().map(|key| {
+            (key, Err(format!("{key}: a stored secret does not follow a change of the server: set it again")))
+        }))?;
+        let dirs = [settings.certificate_dirs(), vec![settings.node.data_dir.join("certs/uploaded")]].concat();
         let is_allowed = |key: &str, value: &str, path: &Path| {
             let is_alike = |other: &str| other.rsplit('.').next() == key.rsplit('.').next();
             let is_in_use = settings.values.iter().any(|(other, text)| is_alike(other) && text == value);
@@ -56,14 +60,48 @@ impl EditRequest {
                 && object_prefix(key) != Some(key)
                 && path.components().all(|part| part != Component::ParentDir)
                 && dirs.iter().any(|dir| settings.root.join(path).starts_with(dir));
+            let is_user_file = key.ends_with(".bootstrap_file")
+                && path.parent() == Some(Path::new("etc"))
+                && path.extension().is_some_and(|extension| extension == "csv" || extension == "json");
             settings.layers.cluster.get(key).is_some_and(|own| own == value)
-                || (!is_secret(key) && (is_in_use || is_certificate))
+                || (!is_secret(key) && (is_in_use || is_certificate || is_user_file))
         };
         let refused = self.set.iter().filter(|(key, value)| {
             file_path_in_value(key, value).is_some_and(|path| !is_allowed(key, value, Path::new(path)))
         });
         let why = "the HTTP API takes only certificates and keys in etc/certs, and paths that are in use. `emqx_ctl conf set` takes any path";
         collect_faults(refused.map(|(key, _)| (key, Err(format!("{key}: {why}")))))
+    }
+
+    /// Returns the keys of the stored secrets that the request would send to another server of a named source.
+    fn redirected_secrets(&self, settings: &Settings) -> Vec<String> {
+        let mut keys = Vec::new();
+        for source in &settings.back_ends.named {
+            let prefix = format!("{}.", source.key());
+            let field = |key: &String| key.strip_prefix(&prefix).map(str::to_owned);
+            let (old, mut new) = (source.fields(), source.fields());
+            new.retain(|name, _| !self.remove.iter().chain(&self.unset).any(|key| field(key).as_ref() == Some(name)));
+            let kept = new.clone();
+            new.extend(self.set.iter().filter_map(|(key, value)| Some((field(key)?, value.clone()))));
+            if has_other_recipient(&old, &new) && !self.remove.contains(&source.key()) {
+                let is_stored = |name: &String, value: &String| {
+                    let is_typed = self.set.contains_key(&format!("{prefix}{name}")) && !value.starts_with("file://");
+                    !is_typed && kept.contains_key(name) && is_sent_secret(name, value)
+                };
+                let stored = new.iter().filter(|(name, value)| is_stored(name, value));
+                keys.extend(stored.map(|(name, _)| format!("{prefix}{name}")));
+            }
+            // Without its value of the cluster, a secret of the files would go to a server that the cluster has chosen.
+            let chosen = settings.layers.cluster.keys().filter(|key| !self.unset.contains(key)).chain(self.set.keys());
+            if chosen.filter_map(field).any(|name| is_about_recipient(&name)) {
+                let is_in_files = |key: &&String| {
+                    let stored = field(key).zip(settings.layers.files.entry(key));
+                    stored.is_some_and(|(name, (value, _))| is_sent_secret(&name, value))
+                };
+                keys.extend(self.unset.iter().filter(is_in_files).cloned());
+            }
+        }
+        keys
     }
 
     /// Returns the edits that the request makes to `present`, the cluster-wide settings. `settings` are those of this node.
