@@ -100,9 +100,9 @@ fn denials_in_the_notation_of_emqx_5_deny() {
     for (topic, is_denied) in [("to/me/x", true), ("to/you/x", false), ("joe", true), ("ann", false)] {
         assert_eq!(client.publish_with(topic, "x", 1, false, vec![]) == NOT_AUTHORIZED, is_denied, "{topic}");
     }
-    fs::write(&file, format!("{rules}{{deny, all, publish, [\"dev-${{clientid}}\"]}}.\n")).unwrap();
+    fs::write(&file, format!("{rules}{{deny, all, publish, [\"dev-${{client_id}}\"]}}.\n")).unwrap();
     for said in [change(&node, "reload", "emqx_mod_acl_internal"), node.emqx(&["check_conf"])] {
-        said.has("means the text dev-${clientid} itself").has("line 4: the rule never applies").ok();
+        said.has("means the text ${client_id} itself").has("line 4: the rule never applies").ok();
     }
 }
 

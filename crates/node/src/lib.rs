@@ -1,5 +1,6 @@
 //! A running node: the shard and control threads that drive the state machines, its listeners and its data on disk.
 
+pub mod acl_file;
 pub mod alarms;
 pub mod atomic_file;
 mod availability;
@@ -14,6 +15,7 @@ pub mod hand_over;
 mod handle;
 pub mod listener;
 pub mod listeners;
+pub mod migration;
 pub mod pressure;
 pub mod ready;
 mod reclaim;

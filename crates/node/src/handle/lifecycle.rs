@@ -18,10 +18,11 @@ use crate::{delayed, downtime, drop_alarms, expiry, pressure, reclaim};
 const COPY_LIMIT: Duration = Duration::from_secs(30);
 
 impl Node {
-    /// Starts the tasks that remove expired records, and that watch the memory and the dropped messages.
-    pub fn spawn_monitors(&self) -> Vec<JoinHandle<()>> {
-        let Node { shared, shards, control, drops, .. } = self;
+    /// Starts the tasks that remove expired records, and that watch the memory, the dropped messages and the edited ACL file.
+    pub fn spawn_monitors(self: &Arc<Self>) -> Vec<JoinHandle<()>> {
+        let Node { shared, shards, control, drops, .. } = &**self;
         vec![
+            spawn_local(self.clone().follow_acl_file()),
             spawn_local(expiry::sweep_expired_records(control.clone())),
             spawn_local(pressure::monitor_memory(shared.memory.clone(), shards.clone(), control.clone())),
             spawn_local(drop_alarms::run_drop_alarms(drops.clone(), shards.clone(), control.clone())),
@@ -29,8 +30,13 @@ impl Node {
     }
 
     /// Waits for the routes and the client ids of the other nodes. Without them a client would not find its session, and an acknowledged
-    /// message would miss its subscribers.
+    /// message would miss its subscribers. An ACL file that was edited there is in force afterwards.
     pub async fn catch_up_with_peers(&self, connect_until: Instant) {
+        self.wait_for_tables_of_peers(connect_until).await;
+        self.apply_acl_file().await;
+    }
+
+    async fn wait_for_tables_of_peers(&self, connect_until: Instant) {
         let began = Instant::now();
         loop {
             match self.control.ask(ControlCommand::CatchUp).await {
@@ -47,6 +53,8 @@ impl Node {
 
     /// Gives the sessions of the last run to their shards, and waits until they are in the new session logs.
     pub async fn restore_sessions(&self, sessions: Vec<StoredSession>) {
+        // The wills of these sessions are checked against the ACL.
+        self.apply_acl_file().await;
         let settings = self.settings();
         let (count, began) = (sessions.len(), Instant::now());
         let mut by_shard: Vec<Vec<_>> = self.shards.iter().map(|_| Vec::new()).collect();
