@@ -9,7 +9,7 @@ import { translations } from "./reported.js";
 import { href, useRoute } from "./route.js";
 import { store, useStore } from "./store.js";
 import { render, useEffect, useRef } from "./vendor/preact.js";
-import { views } from "./views.js";
+import { findView, groups } from "./views.js";
 import { language, t } from "./words.js";
 
 /** True if there is space for the navigation beside the page. */
@@ -35,8 +35,7 @@ function Dashboard() {
 
 /** @param {{ who: { username: string, role: string } }} props */
 function Shell({ who }) {
-  const { parts } = useRoute();
-  const view = views.find((one) => one.path === (parts[0] ?? "")) ?? views[0];
+  const { view, parts } = findView(useRoute().parts);
   const isWide = useStore(wide);
   const menu = useRef(/** @type {HTMLDetailsElement | null} */ (null));
   useEffect(() => {
@@ -52,15 +51,18 @@ function Shell({ who }) {
     if (document.activeElement === document.body) document.querySelector("h1")?.focus();
   }, [place]);
   const logout = () => request("DELETE", "auth").finally(() => account.set(null));
+  const link = (/** @type {import("./views.js").View} */ one) =>
+    html`<a href=${href(one.path ? [one.path] : [])} aria-current=${one === view ? "page" : undefined}>${one.title()}</a>`;
   return html`
     <a class="skip" href="#main" onClick=${skip}>${t("Skip to the content")}</a>
     <aside>
       <details ref=${menu} open=${isWide}>
         <summary><img src="./static/icon.svg" alt="" /> FlockMQ <span class="here">${view.title()}</span></summary>
         <nav aria-label=${t("Pages")}>
-          ${views.map(
-            (one) =>
-              html`<a href=${href(one.path ? [one.path] : [])} aria-current=${one === view ? "page" : undefined}>${one.title()}</a>`,
+          ${groups.map(
+            (group) => html`<div role="group" aria-label=${group.title()}>
+              <span aria-hidden="true">${group.title()}</span>${group.views.map(link)}
+            </div>`,
           )}
         </nav>
         <footer>

@@ -1,6 +1,7 @@
-/** All pages, in the order of the navigation. */
+/** All pages, in the groups of the navigation. */
 
-import { Access } from "./views/access.js";
+import { Bans } from "./views/access/bans.js";
+import { Authentication, Authorization } from "./views/access.js";
 import { Accounts } from "./views/accounts.js";
 import { Alarms } from "./views/alarms.js";
 import { Api } from "./views/api.js";
@@ -9,6 +10,7 @@ import { Clients } from "./views/clients.js";
 import { Cluster } from "./views/cluster.js";
 import { Counters } from "./views/counters.js";
 import { Draining } from "./views/draining.js";
+import { Gateways } from "./views/gateways.js";
 import { Listeners } from "./views/listeners.js";
 import { Nodes } from "./views/nodes.js";
 import { Overview } from "./views/overview.js";
@@ -22,25 +24,72 @@ import { t } from "./words.js";
 
 /**
  * `page` gets the parts of the address after `path`.
- * @type {{ path: string, title: () => string, page: (props: { parts: string[] }) => unknown }[]}
+ * @typedef {{ path: string, title: () => string, page: (props: { parts: string[] }) => unknown }} View
  */
-export const views = [
-  { path: "", title: () => t("Overview"), page: Overview },
-  { path: "nodes", title: () => t("Nodes"), page: Nodes },
-  { path: "counters", title: () => t("Counters"), page: Counters },
-  { path: "clients", title: () => t("Clients"), page: Clients },
-  { path: "topics", title: () => t("Topics"), page: Topics },
-  { path: "rules", title: () => t("Rules"), page: Rules },
-  { path: "traces", title: () => t("Traces"), page: Traces },
-  { path: "try", title: () => t("Try MQTT"), page: Try },
-  { path: "cluster", title: () => t("Cluster"), page: Cluster },
-  { path: "draining", title: () => t("Drain and rebalance"), page: Draining },
-  { path: "alarms", title: () => t("Alarms"), page: Alarms },
-  { path: "listeners", title: () => t("Listeners"), page: Listeners },
-  { path: "plugins", title: () => t("Plugins"), page: Plugins },
-  { path: "settings", title: () => t("Settings"), page: Settings },
-  { path: "access", title: () => t("Access"), page: Access },
-  { path: "accounts", title: () => t("Accounts"), page: Accounts },
-  { path: "backups", title: () => t("Backups"), page: Backups },
-  { path: "api", title: () => t("HTTP API"), page: Api },
+
+/** @type {{ title: () => string, views: View[] }[]} */
+export const groups = [
+  {
+    title: () => t("Monitoring"),
+    views: [
+      { path: "", title: () => t("Overview"), page: Overview },
+      { path: "counters", title: () => t("Counters"), page: Counters },
+      { path: "alarms", title: () => t("Alarms"), page: Alarms },
+      { path: "traces", title: () => t("Traces"), page: Traces },
+    ],
+  },
+  {
+    title: () => t("Messaging"),
+    views: [
+      { path: "clients", title: () => t("Clients"), page: Clients },
+      { path: "topics", title: () => t("Topics"), page: Topics },
+      { path: "rules", title: () => t("Rules"), page: Rules },
+      { path: "try", title: () => t("Try MQTT"), page: Try },
+    ],
+  },
+  {
+    title: () => t("Access control"),
+    views: [
+      { path: "authentication", title: () => t("Authentication"), page: Authentication },
+      { path: "authorization", title: () => t("Authorization"), page: Authorization },
+      { path: "bans", title: () => t("Bans"), page: Bans },
+    ],
+  },
+  {
+    title: () => t("Nodes and ports"),
+    views: [
+      { path: "nodes", title: () => t("Nodes"), page: Nodes },
+      { path: "cluster", title: () => t("Cluster"), page: Cluster },
+      { path: "draining", title: () => t("Drain and rebalance"), page: Draining },
+      { path: "listeners", title: () => t("Listeners"), page: Listeners },
+      { path: "gateways", title: () => t("Gateways"), page: Gateways },
+    ],
+  },
+  {
+    title: () => t("System"),
+    views: [
+      { path: "settings", title: () => t("Settings"), page: Settings },
+      { path: "plugins", title: () => t("Plugins"), page: Plugins },
+      { path: "accounts", title: () => t("Accounts"), page: Accounts },
+      { path: "backups", title: () => t("Backups"), page: Backups },
+      { path: "api", title: () => t("HTTP API"), page: Api },
+    ],
+  },
 ];
+
+/** Addresses of earlier releases, which bookmarks still have. */
+const MOVED = new Map([
+  ["access", "authentication/users"],
+  ["access/users", "authentication/users"],
+  ["access/clientids", "authentication/clientids"],
+  ["access/back-ends", "authentication/sources"],
+  ["access/rights", "authorization/rules"],
+  ["access/bans", "bans"],
+]);
+
+/** Returns the page of an address, and the parts of its present address. @param {string[]} asked */
+export function findView(asked) {
+  const parts = MOVED.get(asked.join("/"))?.split("/") ?? asked;
+  const views = groups.flatMap((group) => group.views);
+  return { view: views.find((one) => one.path === (parts[0] ?? "")) ?? views[0], parts };
+}

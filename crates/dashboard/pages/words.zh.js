@@ -1,5 +1,6 @@
 /** Chinese texts, by the English ones. */
 
+import { access } from "./zh/access.js";
 import { changes } from "./zh/changes.js";
 import { clients } from "./zh/clients.js";
 import { cluster } from "./zh/cluster.js";
@@ -10,4 +11,14 @@ import { rules } from "./zh/rules.js";
 import { shared } from "./zh/shared.js";
 
 /** @type {Record<string, string>} */
-export const chinese = { ...shared, ...lists, ...changes, ...clients, ...messages, ...cluster, ...monitoring, ...rules };
+export const chinese = {
+  ...shared,
+  ...lists,
+  ...changes,
+  ...clients,
+  ...messages,
+  ...cluster,
+  ...monitoring,
+  ...rules,
+  ...access,
+};

@@ -28,6 +28,10 @@ import { useSelection } from "./selection.js";
  * @property {{ order: string, setOrder: (order: string) => void, isSortedByApi?: boolean }} [sorting] Replaces the table's own order.
  */
 
+/** The last column, for accounts that may change something. @template Row @param {boolean} isAllowed @param {(row: Row) => unknown} cell */
+export const buttonColumn = (isAllowed, cell) =>
+  isAllowed ? [{ title: "", cell: (/** @type {Row} */ row) => html`<div class="actions">${cell(row)}</div>` }] : [];
+
 /** Rows of a page. */
 export const ROWS = 50;
 

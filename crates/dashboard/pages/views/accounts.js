@@ -30,7 +30,7 @@ export function Accounts({ parts: [tab = "users"] }) {
   const own = useStore(account)?.username ?? "";
   const tabs = {
     users: { title: t("Users"), page: Users },
-    applications: { title: t("Applications"), page: Applications },
+    applications: { title: t("API keys"), page: Applications },
     audit: { title: t("Audit log"), page: Audit },
   };
   const current = /** @type {keyof typeof tabs} */ (tab in tabs ? tab : "users");
@@ -133,21 +133,23 @@ function Applications() {
   const found = useAnswer("apps");
   /** @param {Partial<Application>} one @returns {import("../parts/dialog.js").Field[]} */
   const fields = ({ name, desc, role, expired }) => [
-    roleField(role),
     { name: "name", label: t("Name"), value: given(name ?? "") },
+    roleField(role),
     { name: "desc", label: t("Description"), value: given(desc ?? "") },
     { name: "end", label: t("Expires"), type: "date", value: dayOf(expired), note: t("Empty: no end.") },
   ];
   const add = () =>
     ask({
-      title: t("Add an application"),
-      text: t("Programs use the HTTP API with the id and the secret of an application."),
-      fields: [{ name: "app_id", label: t("Id"), required: true }, ...fields({})],
+      title: t("Add an API key"),
+      text: t("Programs log in with an API key and its secret."),
+      fields: [...fields({}), { name: "app_id", label: t("API key"), note: t("Empty: a random one.") }],
       yes: t("Add"),
       action: async ({ end, ...values }) => {
-        const { data } = await request("POST", "apps", { body: { ...values, expired: endOf(end), status: true } });
+        const key = values.app_id || randomHex(8);
+        const body = { ...values, app_id: key, name: values.name || key, expired: endOf(end), status: true };
+        const { data } = await request("POST", "apps", { body });
         found.reload();
-        showSecret(values.app_id, data.secret);
+        showSecret(key, data.secret);
       },
     });
   const change = (/** @type {Application} */ one) =>
@@ -160,7 +162,7 @@ function Applications() {
       ],
       yes: t("Change"),
       action: async ({ end, status, renew, ...values }) => {
-        const secret = renew === "true" ? newSecret() : undefined;
+        const secret = renew === "true" ? randomHex(16) : undefined;
         const body = { ...values, expired: endOf(end), status: status === "true", secret };
         await request("PUT", `apps/${segment(one.app_id)}`, { body });
         found.reload();
@@ -171,7 +173,7 @@ function Applications() {
   const remove = (/** @type {Application} */ { app_id: name }) =>
     ask({
       title: t("Remove {name}?", { name }),
-      text: t("Programs with this id lose access at once."),
+      text: t("Programs with this key lose access at once."),
       yes: t("Remove"),
       isDanger: true,
       action: async () => {
@@ -182,7 +184,8 @@ function Applications() {
     });
   /** @type {import("../parts/table.js").Column<Application>[]} */
   const columns = [
-    { title: t("Id"), cell: (one) => html`<b>${one.app_id}</b><br /><small>${given(one.name)}</small>`, by: (one) => one.app_id },
+    { title: t("API key"), cell: (one) => html`<b>${one.app_id}</b>`, by: (one) => one.app_id },
+    { title: t("Name"), cell: (one) => given(one.name) || "–" },
     { title: t("Description"), cell: (one) => given(one.desc) || "–" },
     { title: t("Role"), cell: (one) => roleName(one.role), by: (one) => one.role },
     {
@@ -199,9 +202,9 @@ function Applications() {
     },
   ];
   return html`
-    <${Card} title=${t("Applications")} actions=${html`<button class="main" onClick=${add}>${t("Add")}</button>`}>
+    <${Card} title=${t("API keys")} note=${t("The API and emqx_ctl also call them applications.")} actions=${html`<button class="main" onClick=${add}>${t("Add")}</button>`}>
       <${State} of=${found} />
-      <${Table} name="applications" caption=${t("Applications")} columns=${columns} rows=${found.data} id=${(/** @type {Application} */ one) => one.app_id} />
+      <${Table} name="applications" caption=${t("API keys")} columns=${columns} rows=${found.data} id=${(/** @type {Application} */ one) => one.app_id} />
     <//>
   `;
 }
@@ -219,10 +222,11 @@ const dayOf = (seconds) => (typeof seconds === "number" ? new Date(seconds * 100
 /** The end of a day, as the API wants it. @param {string} day */
 const endOf = (day) => (day ? Math.floor(new Date(`${day}T23:59:59`).getTime() / 1000) : "undefined");
 
-const newSecret = () =>
-  Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, "0")).join("");
+/** @param {number} bytes */
+const randomHex = (bytes) =>
+  Array.from(crypto.getRandomValues(new Uint8Array(bytes)), (byte) => byte.toString(16).padStart(2, "0")).join("");
 
-/** Shows a secret. The node keeps only its hash. @param {string} id @param {string} secret */
+/** Shows a key with its secret. The node keeps only the hash of the secret. @param {string} id @param {string} secret */
 function showSecret(id, secret) {
   const copy = async (/** @type {Event} */ event) => {
     const input = /** @type {HTMLInputElement} */ (
@@ -230,19 +234,22 @@ function showSecret(id, secret) {
     );
     input.select();
     // Browsers offer the clipboard only to encrypted pages.
-    if (navigator.clipboard) await navigator.clipboard.writeText(secret);
+    if (navigator.clipboard) await navigator.clipboard.writeText(input.value);
     else document.execCommand("copy");
     note(t("Copied."));
   };
+  const line = (/** @type {string} */ label, /** @type {string} */ value) => html`
+    <div class="field">
+      <span>${label}</span>
+      <div class="inline">
+        <input class="code" readonly value=${value} aria-label=${label} />
+        <button type="button" aria-label=${`${t("Copy")}: ${label}`} onClick=${copy}>${t("Copy")}</button>
+      </div>
+    </div>
+  `;
   ask({
     title: t("Secret of {id}", { id }),
-    text: html`
-      <p>${t("Copy it now. It is not shown again.")}</p>
-      <div class="filters">
-        <input class="code" readonly value=${secret} aria-label=${t("Secret")} />
-        <button type="button" onClick=${copy}>${t("Copy")}</button>
-      </div>
-    `,
+    text: html`<p>${t("Copy it now. It is not shown again.")}</p>${line(t("API key"), id)}${line(t("Secret"), secret)}`,
     yes: t("Done"),
   });
 }

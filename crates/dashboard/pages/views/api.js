@@ -30,7 +30,7 @@ export function Api({ parts: [path] }) {
     <${Page} title=${t("HTTP API")}>
       <${Card}>
         <p>
-          ${t("Programs log in with the id and the secret of an application.")} <a href=${href(["accounts", "applications"])}>${t("Applications")}</a>
+          ${t("Programs log in with an API key and its secret.")} <a href=${href(["accounts", "applications"])}>${t("API keys")}</a>
         </p>
         <${Filters} fields=${[{ name: "text", label: t("Search") }]} />
         <${State} of=${found} />

@@ -174,6 +174,8 @@ function Session({ client }) {
           [t("Session kept"), kept],
           [t("Session since"), time(client.created_at_ms)],
           [t("Zone"), given(client.zone)],
+          ...(client.listener ? [[t("Listener"), client.listener]] : []),
+          ...(client.auth_expire_at ? [[t("Login expires"), time(client.auth_expire_at)]] : []),
           ...(given(client.mountpoint) ? [[t("Mount point"), client.mountpoint]] : []),
         ]} />
       <//>
@@ -185,6 +187,12 @@ function Session({ client }) {
             : t("{n}, no limit", { n: number(Number(value)) }),
         ])} />
       <//>
+      ${
+        client.client_attrs &&
+        html`<${Card} title=${t("Attributes")} note=${t("from its login, for ACL rules, mount points and rules")} wide>
+          <${Facts} rows=${Object.entries(client.client_attrs)} />
+        <//>`
+      }
     </div>
   `;
 }

@@ -22,7 +22,8 @@ import { ClientPage, given, kick, kickWord } from "./client.js";
  *   port: number, connected: boolean, created_at_ms: number, connected_at_ms: number, disconnected_at_ms?: number, clean_start: boolean,
  *   keepalive: number, expiry_interval: number, zone: string, mountpoint: string, subscriptions_cnt: number, max_subscriptions: number,
  *   inflight: number, max_inflight: number, mqueue_len: number, mqueue_bytes: number, max_mqueue: number, mqueue_dropped: number, awaiting_rel: number,
- *   max_awaiting_rel: number, recv_pkt: number, recv_msg: number, send_msg: number, acl_denied?: Denials }} Client
+ *   max_awaiting_rel: number, recv_pkt: number, recv_msg: number, send_msg: number, acl_denied?: Denials,
+ *   listener?: string, client_attrs?: Record<string, string>, auth_expire_at?: number }} Client
  * @typedef {{ publish: number, subscribe: number, last_action: "publish" | "subscribe", last_topic: string, last_qos: number,
  *   last_retain: boolean, last_at: number }} Denials
  * @typedef {import("../parts/list.js").Listed<Client>} Answer

@@ -90,7 +90,7 @@ function List({ all, node, reload }) {
     { title: t("Connections ended by"), cell: reasons },
   ];
   const buttons = (/** @type {Listener} */ one) => {
-    if (one.name) return html`<div class="actions"><a href=${href(["plugins"])}>${t("Plugins")}</a></div>`;
+    if (one.name) return html`<div class="actions"><a href=${href(["gateways"])}>${t("Gateways")}</a></div>`;
     const id = one.identifier;
     const clients = all.reduce((sum, other) => sum + (other.identifier === id ? other.current_conns : 0), 0);
     return html`<div class="actions">

@@ -53,8 +53,6 @@ const verb = (change) => ({ load: t("Load"), unload: t("Unload"), reload: t("Rel
 /** @param {{ title: string, list: List, of: Answer }} props */
 function PluginsCard({ title, list, of }) {
   const rows = [...pluginsOf(of, list, useRoute().query.node).values()];
-  const button = (/** @type {Plugin} */ one, /** @type {Change} */ change, /** @type {string[]} */ nodes) =>
-    nodes.length > 0 && html`<button onClick=${() => askChange(one, change, nodes, of.reload)}>${verb(change)}</button>`;
   /** @type {import("../parts/table.js").Column<Plugin>[]} */
   const columns = [
     {
@@ -67,8 +65,7 @@ function PluginsCard({ title, list, of }) {
   if (may("administrator")) {
     columns.push({
       title: "",
-      cell: (one) =>
-        html`<div class="actions">${button(one, "load", one.off)}${button(one, "reload", one.on)}${button(one, "unload", one.on)}</div>`,
+      cell: (one) => html`<div class="actions">${pluginButtons(one, of.reload)}</div>`,
     });
   }
   return html`
@@ -79,8 +76,16 @@ function PluginsCard({ title, list, of }) {
   `;
 }
 
+/** The buttons for the changes that are possible on some node. @param {Plugin} plugin @param {() => void} then */
+export function pluginButtons(plugin, then) {
+  const button = (/** @type {Change} */ change, /** @type {string[]} */ nodes) =>
+    nodes.length > 0 &&
+    html`<button key=${change} onClick=${() => askChange(plugin, change, nodes, then)}>${verb(change)}</button>`;
+  return [button("load", plugin.off), button("reload", plugin.on), button("unload", plugin.on)];
+}
+
 /** @param {Plugin} plugin */
-function stateOf({ on, off }) {
+export function stateOf({ on, off }) {
   if (on.length === 0) return html`<${Badge}>${t("not loaded")}<//>`;
   if (off.length === 0) return html`<${Badge} kind="good">${t("loaded")}<//>`;
   return html`<${Badge} kind="warn">${t("differs")}<//> <small>${withNodeLinks(t("not loaded on {nodes}", { nodes: nodeNames(off) }), off)}</small>`;

@@ -1065,4 +1065,159 @@ export const descriptions = {
   "Lists the LwM2M devices of a node.": "列出某个节点的 LwM2M 设备。",
   "Returns the last answer of an LwM2M device of this node to a command.": "返回本节点的 LwM2M 设备对某条命令的最近一次应答。",
   "Returns the last answer of an LwM2M device of a node to a command.": "返回某个节点的 LwM2M 设备对某条命令的最近一次应答。",
+  "Bans a client id, user name, address, network or regular expression, and ends its sessions. Fields: as (clientid, username, peerhost, peerhost_net, clientid_re, username_re), who, until, by, reason.":
+    "封禁客户端 ID、用户名、地址、网段或正则表达式，并结束其会话。字段：as（clientid、username、peerhost、peerhost_net、clientid_re、username_re）、who、until、by、reason。",
+  "Stores a file on this node. Fields: file (its text), filename, and encoding (base64) for an archive.":
+    "在本节点保存文件。字段：file（文件内容）、filename，归档文件还需 encoding（base64）。",
+  "Lists the client ids that have a password. Filters: clientid, _like_clientid, group.":
+    "列出设有密码的客户端 ID。筛选条件：clientid、_like_clientid、group。",
+  "Adds a password for a client id. Fields: clientid, password, or password_hash as exported by EMQ X 4.4, is_superuser; or a list of them.":
+    "为客户端 ID 添加密码。字段：clientid、password 或 EMQ X 4.4 导出的 password_hash、is_superuser；也可以是它们的列表。",
+  "Changes the password of a client id. Fields: password, is_superuser.": "修改客户端 ID 的密码。字段：password、is_superuser。",
+  "Lists the users. Filters: username, _like_username, group.": "列出用户。筛选条件：username、_like_username、group。",
+  "Adds a user. Fields: username, password, or password_hash as exported by EMQ X 4.4, is_superuser; or a list of them.":
+    "添加用户。字段：username、password 或 EMQ X 4.4 导出的 password_hash、is_superuser；也可以是它们的列表。",
+  "Changes the password of a user. Fields: password, is_superuser.": "修改用户的密码。字段：password、is_superuser。",
+  "CSV file with bans that the node creates when it starts, unless they exist.":
+    "包含封禁的 CSV 文件。节点启动时创建其中尚不存在的封禁。",
+  "Effect of a back end that fails: `deny` refuses clients that no other back end lets in. With `ignore` the back end has no opinion, as in 4.4, and `allow_anonymous` may let everybody in, except on listeners with a named source.":
+    "后端出错时的处理：`deny` 拒绝其他后端都未放行的客户端。`ignore` 与 4.4 相同，视为该后端不作决定，此时 `allow_anonymous` 可能放行所有人，但有命名数据源的监听器除外。",
+  "The events of clients that `emqx_mod_presence` publishes under `$SYS`: `connected`, `disconnected`, `subscribed` and `unsubscribed`, or `none`.":
+    "`emqx_mod_presence` 在 `$SYS` 下发布的客户端事件：`connected`、`disconnected`、`subscribed` 和 `unsubscribed`，或 `none`。",
+  "With `extended`, messages about clients have `protocol` and no `connack`, and their `expiry_interval` is in milliseconds. Those of gateways are below `gateway/NAME/clients`, and the names below `stats` have slashes in place of dots.":
+    "设为 `extended` 时，关于客户端的消息带有 `protocol` 而没有 `connack`，`expiry_interval` 以毫秒为单位。网关的消息位于 `gateway/NAME/clients` 之下，`stats` 之下的名称用斜杠代替点。",
+  "Login of a user that needs no entry among the built-in users or in a back end. With `none` there is no such user.":
+    "无需在内置用户或后端中登记的用户的登录名。设为 `none` 则没有这样的用户。",
+  "Replaces `mountpoint` of the zone for this listener.": "对此监听器取代区域的 `mountpoint`。",
+  "Replaces `auth_sources` of the zone for this listener.": "对此监听器取代区域的 `auth_sources`。",
+  "Replaces `allow_anonymous` of the zone for this listener.": "对此监听器取代区域的 `allow_anonymous`。",
+  "With `false` every client of this listener is accepted without authentication; bans and the ACL still apply. `quick_deny_anonymous` refuses clients without a user name, or with an empty one, before any other check.":
+    "设为 `false` 时，此监听器不经认证即接受所有客户端；封禁和 ACL 仍然生效。`quick_deny_anonymous` 在其他检查之前拒绝没有用户名或用户名为空的客户端。",
+  "File with applications, a line `id:secret` for each. They are created at each start, with these secrets. With `dashboard.api_v5` a secret has no colon, and `:ROLE` may follow it.":
+    "应用文件，每个应用一行 `id:secret`。每次启动时都会用这些密钥创建它们。开启 `dashboard.api_v5` 时密钥不能含冒号，其后可以跟 `:ROLE`。",
+  "Whether the default application exists.": "是否存在默认应用。",
+  "Also serves `/api/v5` and `/status` on the dashboard's port, and lets applications log in there as API keys.":
+    "在控制台端口上同时提供 `/api/v5` 和 `/status`，并允许应用作为 API 密钥在此登录。",
+  "Lifetime of a token from `POST /api/v5/login`; at most 30 days.": "`POST /api/v5/login` 所发令牌的有效期，最长 30 天。",
+  "Demands a login for the metrics for Prometheus, on all HTTP ports.": "在所有 HTTP 端口上，获取 Prometheus 指标都需要登录。",
+  "Switches the plugin or module with this name on or off, such as `plugins.preset.emqx_mod_delayed = on`. A line for that name in `plugins.loaded_file` or `modules.loaded_file` wins; a load or an unload writes such a line.":
+    "开启或关闭此名称的插件或模块，例如 `plugins.preset.emqx_mod_delayed = on`。`plugins.loaded_file` 或 `modules.loaded_file` 中该名称的行优先；加载或卸载会写入这样的行。",
+  "Directory of the configuration files of the plugins. With `none` in `etc/emqx.conf`, that file has their settings too.":
+    "插件配置文件所在的目录。在 `etc/emqx.conf` 中设为 `none` 时，插件的配置也写在该文件中。",
+  "The dialect of a new rule whose request names none.": "请求未指定方言时，新规则使用的方言。",
+  "Rules and resources as JSON in the form of an export, or the path of a file with that text. At each start and reload, the cluster takes over the definitions that were added, changed or removed here.":
+    "导出格式的 JSON 规则和资源，或包含该文本的文件路径。每次启动和重载时，集群会采用此处新增、修改或删除的定义。",
+  "Time after which the MQTT-SN gateway repeats an unacknowledged message. MQTT clients get it again only after a reconnect. UDP needs repeats, so 0 and `infinity` mean the default.":
+    "MQTT-SN 网关重发未确认消息前等待的时间。MQTT 客户端只在重连后才会再次收到。UDP 需要重发，因此 0 和 `infinity` 表示默认值。",
+  "Prefix of every topic of a client; `%c` stands for its client id, `%u` for its user name. It may also have the `${…}` placeholders of ACL rules, such as `${client_attrs.tenant}/`.":
+    "客户端每个主题的前缀；`%c` 代表客户端 ID，`%u` 代表用户名。也可以使用 ACL 规则的 `${…}` 占位符，例如 `${client_attrs.tenant}/`。",
+  "Topic filters, separated by commas, for which decisions of the access rules are never cached.":
+    "以逗号分隔的主题过滤器，访问规则对这些主题的决定不会被缓存。",
+  "Lets `%c` and `%u` stand for the client id and the user name, in the topics of access rules and in mountpoints. With `off` they are plain text, and only `${clientid}` and `${username}` are placeholders.":
+    "在访问规则的主题和挂载点中，让 `%c` 和 `%u` 代表客户端 ID 和用户名。设为 `off` 时它们是普通文本，只有 `${clientid}` 和 `${username}` 是占位符。",
+  "Lets a name with `/` fill a placeholder of a rule that allows, or a `${…}` of a mountpoint. The client `a/b` then shares topics with the client `a`.":
+    "允许含 `/` 的名称填入允许类规则的占位符或挂载点的 `${…}`。这样客户端 `a/b` 会与客户端 `a` 共用主题。",
+  "Attributes that each client gets before its authentication, as `NAME=EXPRESSION` with commas between them, such as `tenant=nth(1, tokens(username, '-')), device=cn`.":
+    "每个客户端在认证前获得的属性，写作 `NAME=EXPRESSION`，以逗号分隔，例如 `tenant=nth(1, tokens(username, '-')), device=cn`。",
+  "An expression that replaces the client id of an MQTT client, such as `concat([client_attrs.tenant, ':', clientid])`. The client keeps its own id if the result is empty.":
+    "用于替换 MQTT 客户端 ID 的表达式，例如 `concat([client_attrs.tenant, ':', clientid])`。结果为空时，客户端保留自己的 ID。",
+  "Returns the text of the ACL file that is in force.": "返回当前生效的 ACL 文件内容。",
+  "Checks a text, and replaces the rules of the ACL file by it on all nodes. The files on disk stay as they are. Fields: text, dry_run.":
+    "检查文本，并在所有节点上用它取代 ACL 文件的规则。磁盘上的文件保持不变。字段：text、dry_run。",
+  "Discards the edited text, so that each node uses its file again.": "丢弃编辑过的文本，使每个节点恢复使用自己的文件。",
+  "Returns the ACL rules of everybody, in their order.": "按顺序返回所有人的 ACL 规则。",
+  "Replaces all ACL rules of everybody in one step. Fields: rules.": "一次性替换所有人的全部 ACL 规则。字段：rules。",
+  "Removes all ACL rules of everybody.": "删除所有人的全部 ACL 规则。",
+  "Returns the ACL rules of a client id (clientid) or user (username), in their order.":
+    "按顺序返回某个客户端 ID（clientid）或用户（username）的 ACL 规则。",
+  "Replaces all ACL rules of a client id or user in one step. Fields: rules.":
+    "一次性替换某个客户端 ID 或用户的全部 ACL 规则。字段：rules。",
+  "Removes all ACL rules of a client id or user.": "删除某个客户端 ID 或用户的全部 ACL 规则。",
+  "Lists the types of named sources of authentication and ACL, with their settings.":
+    "列出认证和 ACL 命名数据源的类型及其配置项。",
+  "Lists the named sources of authentication and ACL in their order. Secrets are ******.":
+    "按顺序列出认证和 ACL 的命名数据源。机密显示为 ******。",
+  "Adds a source for auth or acl behind the others. Fields: name, settings.":
+    "在其他数据源之后添加 auth 或 acl 数据源。字段：name、settings。",
+  "Replaces the settings of a source. ****** keeps a secret, unless the server changes. Fields: settings.":
+    "替换数据源的配置。****** 表示保留机密，除非更换了服务器。字段：settings。",
+  "Moves a source. Fields: to, which is first, last, before:NAME or after:NAME.":
+    "移动数据源。字段：to，取值为 first、last、before:NAME 或 after:NAME。",
+  "Removes a source, also if the files have it.": "删除数据源，即使它写在文件中。",
+  "Asks a saved or unsaved source about a client. Fields: name, settings, clientid, username, password, peerhost, topic, action, qos, retain.":
+    "就某个客户端询问已保存或未保存的数据源。字段：name、settings、clientid、username、password、peerhost、topic、action、qos、retain。",
+  "Lists the groups of built-in users, once for each kind of name that they have.": "列出内置用户的组，每种名称类型各列一次。",
+  "Imports the users of a CSV or JSON file: all of them, or none. Fields: content or content_base64, filename, as, group, type, hash, overwrite, dry_run.":
+    "导入 CSV 或 JSON 文件中的用户：要么全部导入，要么都不导入。字段：content 或 content_base64、filename、as、group、type、hash、overwrite、dry_run。",
+  "Type of the source. Each type has its own further settings. While a source of authentication is on for a listener, `allow_anonymous` does not count there: a client that no source accepts is refused.":
+    "数据源的类型。每种类型各有其他配置项。只要监听器有开启的认证数据源，`allow_anonymous` 在那里就不起作用：未被任何数据源接受的客户端会被拒绝。",
+  "Type of the source. Each type has its own further settings.": "数据源的类型。每种类型各有其他配置项。",
+  "`false`: the source is not asked.": "`false`：不询问此数据源。",
+  "Sources with a lower number are asked first. All named sources come before the plugins.":
+    "数值小的数据源先被询问。所有命名数据源都排在插件之前。",
+  "A protocol (`mqtt`, `mqttsn`, `stomp`, `coap`, `lwm2m`) or one listener, such as `mqtt:tcp:external`. A listener with sources of its own asks no other named ones. Without a line the source is for all listeners.":
+    "协议（`mqtt`、`mqttsn`、`stomp`、`coap`、`lwm2m`）或单个监听器，例如 `mqtt:tcp:external`。有专属数据源的监听器不会再询问其他命名数据源。未设置时，数据源用于所有监听器。",
+  "The name by which a built-in user is found.": "查找内置用户所用的名称。",
+  "Group of built-in users that this source knows. Without a line: the default group.":
+    "此数据源使用的内置用户组。未设置时为默认组。",
+  "Hash of new passwords, and of the hashes in an import: `argon2id`, or a form as in `password_hash`.":
+    "新密码以及导入文件中哈希的算法：`argon2id`，或与 `password_hash` 相同的写法。",
+  "CSV or JSON file with users that the node creates unless they exist.":
+    "包含用户的 CSV 或 JSON 文件。节点会创建其中尚不存在的用户。",
+  "Whether this file has passwords (`plain`), or hashes and salts (`hash`). With `auto` its columns tell.":
+    "该文件包含密码（`plain`），还是哈希和盐（`hash`）。设为 `auto` 时根据列名判断。",
+  "Maximum number of rules in one list of built-in ACL rules.": "一个内置 ACL 规则列表中的最大规则数。",
+  "File with ACL rules. Their topics may have placeholders such as `${clientid}`.":
+    "包含 ACL 规则的文件。主题中可以使用 `${clientid}` 等占位符。",
+  "Rules in one line, for a source without a file.": "写成一行的规则，用于没有文件的数据源。",
+  "URL of the web service. Its path and query may have placeholders such as `${username}`.":
+    "Web 服务的 URL。路径和查询参数中可以使用 `${username}` 等占位符。",
+  "`post` sends `body` as JSON, or as a form if the header `content-type` says so. `get` adds it to the query.":
+    "`post` 以 JSON 发送 `body`，若请求头 `content-type` 要求则以表单发送。`get` 把它加到查询参数中。",
+  'JSON object with the parameters of the request, such as `{"user":"${username}"}`.':
+    '包含请求参数的 JSON 对象，例如 `{"user":"${username}"}`。',
+  "JSON object with the headers of the request.": "包含请求头的 JSON 对象。",
+  "Field of the CONNECT packet with the token.": "CONNECT 报文中携带令牌的字段。",
+  "Secret of tokens that are signed with HS256, HS384 or HS512.": "用 HS256、HS384 或 HS512 签名的令牌的密钥。",
+  "`true`: the secret is written in base64.": "`true`：密钥以 base64 编码书写。",
+  "The public key itself, in PEM format with blanks in place of line ends.": "公钥本身，PEM 格式，用空格代替换行。",
+  "URL of a key set (JWKS).": "密钥集（JWKS）的 URL。",
+  "Time after which the node fetches the key set again.": "节点重新获取密钥集的间隔。",
+  'JSON object with the claims that a token must have, such as `{"sub":"${clientid}"}`.':
+    '令牌必须包含的声明，写作 JSON 对象，例如 `{"sub":"${clientid}"}`。',
+  "Claim with the ACL of the client.": "包含客户端 ACL 的声明。",
+  "Disconnects a client when its token expires.": "令牌过期时断开客户端。",
+  "Name of the database. For Redis, its number.": "数据库的名称。对 Redis 是数据库编号。",
+  "Account of the node in the database.": "节点在数据库中的账号。",
+  "`true`: the connections to the database use TLS.": "`true`：与数据库的连接使用 TLS。",
+  "Arrangement of the servers: `single`, `sentinel` or `cluster` for Redis; `single`, `rs` or `sharded` for MongoDB.":
+    "服务器的部署模式：Redis 为 `single`、`sentinel` 或 `cluster`；MongoDB 为 `single`、`rs` 或 `sharded`。",
+  "Form of the stored hashes: `plain`, `md5`, `sha`, `sha256`, `sha512` or `bcrypt`, with a salt as in `salt,sha256` or `sha256,salt`, or `pbkdf2,MAC,ROUNDS,BYTES`. A missing salt counts as empty.":
+    "已存哈希的格式：`plain`、`md5`、`sha`、`sha256`、`sha512` 或 `bcrypt`，加盐写作 `salt,sha256` 或 `sha256,salt`，也可以是 `pbkdf2,MAC,ROUNDS,BYTES`。缺少的盐视为空。",
+  "Query for the columns `password_hash`, and perhaps `salt` and `is_superuser`. The first row counts. Placeholders such as `${username}` become parameters.":
+    "查询 `password_hash` 列，以及可选的 `salt` 和 `is_superuser` 列。以第一行为准。`${username}` 等占位符会成为参数。",
+  "Query for the columns `permission`, `action`, `topic`, and perhaps `qos` and `retain`. The first row that fits decides. Placeholders such as `${username}` become parameters.":
+    "查询 `permission`、`action`、`topic` 列，以及可选的 `qos` 和 `retain` 列。由第一条匹配的行决定。`${username}` 等占位符会成为参数。",
+  "With `topology = sentinel`: the sentinels' name of the master.": "`topology = sentinel` 时，哨兵中主节点的名称。",
+  "`HMGET KEY FIELD…` or `HGET KEY FIELD`, with the fields `password_hash`, and perhaps `salt` and `is_superuser`.":
+    "`HMGET KEY FIELD…` 或 `HGET KEY FIELD`，字段为 `password_hash`，以及可选的 `salt` 和 `is_superuser`。",
+  "`HGETALL KEY`, whose answer has topic filters, each with an action or with JSON. Such rules can only allow.":
+    "`HGETALL KEY`，其结果是主题过滤器，每个对应一个操作或一段 JSON。这类规则只能允许。",
+  "`true`: `server` is the name of a cluster, whose SRV records name the servers.":
+    "`true`：`server` 是集群的名称，其 SRV 记录给出各服务器。",
+  "Database with the node's account. Without a line: `admin`.": "节点账号所在的数据库。未设置时为 `admin`。",
+  "`true`: secondary servers of a replica set are asked first.": "`true`：优先询问副本集的从节点。",
+  "Collection with the documents.": "文档所在的集合。",
+  'JSON object that selects the documents of a client, such as `{"username":"${username}"}`.':
+    '用于选出客户端文档的 JSON 对象，例如 `{"username":"${username}"}`。',
+  "Field with the password hash.": "存放密码哈希的字段。",
+  "Field with the salt.": "存放盐的字段。",
+  "Field that is true for a superuser.": "对超级用户为真的字段。",
+  "Maximum number of documents that count as rules.": "作为规则的文档的最大数量。",
+  "Number of documents that are left out at the beginning.": "开头跳过的文档数。",
+  "Most connections to the server.": "与服务器的最大连接数。",
+  "Certificates of the authorities that may vouch for the server. Without any, those of the system count.":
+    "可为服务器作保的证书颁发机构的证书。未设置时使用系统的证书。",
+  "`false`: the certificate of the server is not checked, and anybody between the node and the server can pass for it.":
+    "`false`：不校验服务器的证书，节点与服务器之间的任何人都可以冒充它。",
 };

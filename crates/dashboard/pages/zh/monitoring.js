@@ -8,7 +8,6 @@ export const monitoring = {
   "Ask earlier": "上移",
   "Ask {name} earlier?": "将 {name} 上移一位？",
   Authentication: "认证",
-  "Authorization (ACL)": "授权（ACL）",
   "Back ends": "后端",
   "Built-in database": "内置数据库",
   "By node": "按节点",

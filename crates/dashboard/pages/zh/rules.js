@@ -174,4 +174,5 @@ export const rules = {
   "A buffer has dead letters": "缓冲区中有死信",
   "The receiver has refused these records.": "接收方拒绝了这些记录。",
   "Read their causes under Rules, Buffers. Then resend or delete them.": "在“规则”的“缓冲区”页查看原因，然后重发或删除。",
+  "A resource that is off has no connection, and its actions discard their results.": "关闭的资源没有连接，其动作会丢弃结果。",
 };

@@ -272,11 +272,17 @@ function kinds() {
       todo: t("Check that it runs, and that this node reaches it. The alarm has its last error."),
       more: { view: "rules/resources", title: t("Resources") },
     },
+    rule_definitions: {
+      title: t("Rules of the configuration cannot run"),
+      text: t("They handle no messages. The other rules run."),
+      todo: t("Correct the definitions that the alarm names, and reload the files."),
+      more: { view: "rules", title: t("Rules") },
+    },
     login_back_end_down: {
       title: t("An authentication back end does not answer"),
       text: t("Clients that only this system knows are refused. Connected ones stay."),
       todo: t("Check that it runs, and that this node reaches it. The alarm has its last error."),
-      more: { view: "access/back-ends", title: t("Back ends") },
+      more: { view: "authentication/sources", title: t("Back ends") },
     },
     hook_server_down: {
       title: t("A hook server does not answer"),

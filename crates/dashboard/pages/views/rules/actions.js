@@ -1,12 +1,13 @@
 /** The forms of the actions of a rule, and of their fallbacks. */
 
 import { html } from "../../html.js";
+import { Field } from "../../parts/field.js";
 import { reported } from "../../reported.js";
 import { useRef } from "../../vendor/preact.js";
 import { t } from "../../words.js";
 import { Completing, insert, isTextField, keepFocus } from "./completion.js";
 import { givenName, grouped, local, targetOf, titleOf } from "./data.js";
-import { Field, initialValues, Params } from "./form.js";
+import { initialValues, Params } from "./form.js";
 import { Sends } from "./previews.js";
 import { editResource } from "./resources.js";
 import { Warnings } from "./sql.js";

@@ -12,9 +12,10 @@ import { language, t } from "../../words.js";
  *   category?: string }} Type A type of action or resource. `types` are the resource types of an action.
  * @typedef {{ node: string, last_error?: string | null } & Record<string, any>} OfNode Counters or state on one node.
  * @typedef {{ id?: string, name: string, params: Values, fallbacks: Action[], metrics?: OfNode[] }} Action
- * @typedef {{ id: string, rawsql: string, description: string, on_action_failed: string, actions: Action[] }} Draft
+ * @typedef {{ id: string, rawsql: string, dialect?: string, description: string, on_action_failed: string, actions: Action[] }} Draft
  * @typedef {Draft & { enabled: boolean, for: string[], metrics: OfNode[], warnings?: string[] }} Rule
- * @typedef {{ id: string, type: string, description: string, config: Values, status?: OfNode[], warnings?: string[] }} Resource
+ * @typedef {{ id: string, type: string, description: string, config: Values, enabled?: boolean, status?: OfNode[],
+ *   warnings?: string[] }} Resource
  * @typedef {{ event: string, title: Label, description: Label, columns: string[], test_columns: Values, sql_example: string }} RuleEvent
  * @typedef {{ actions: Type[], resourceTypes: Type[], resources: import("../../answer.js").Live<Resource[]> }} Catalog
  */

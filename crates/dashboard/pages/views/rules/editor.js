@@ -4,6 +4,7 @@ import { useAnswer } from "../../answer.js";
 import { request, segment } from "../../api.js";
 import { html } from "../../html.js";
 import { ask, note } from "../../parts/dialog.js";
+import { Field } from "../../parts/field.js";
 import { choices } from "../../parts/filters.js";
 import { Card, Page, State } from "../../parts/page.js";
 import { reported } from "../../reported.js";
@@ -14,7 +15,6 @@ import { ActionForms, forRequest } from "./actions.js";
 import { insert } from "./completion.js";
 import { local, SELDOM, withFallbacks } from "./data.js";
 import { drafts, samples } from "./drafts.js";
-import { Field } from "./form.js";
 import { firstTopic, indexOf, SqlEditor, Warnings } from "./sql.js";
 import { inSql, payloadPaths, selectedNames } from "./suggestions.js";
 import { Tester, useTest } from "./tester.js";
@@ -33,9 +33,10 @@ const NEW = {
 };
 
 /** The rule as the API takes it. @param {Draft} rule */
-const bodyOf = ({ id, rawsql, description, on_action_failed, actions }) => ({
+const bodyOf = ({ id, rawsql, dialect, description, on_action_failed, actions }) => ({
   id: id || undefined,
   rawsql,
+  dialect,
   description,
   on_action_failed,
   actions: forRequest(actions),
@@ -100,7 +101,7 @@ function RuleForm({ rule, events, catalog }) {
   const [saving, setSaving] = useState({ isBusy: false, error: "" });
   const area = useRef(/** @type {HTMLTextAreaElement | null} */ (null));
   const bound = (/** @type {keyof Draft} */ name) => ({ name, value: draft[name], onChange: set(name) });
-  const { rawsql, on_action_failed, actions } = bodyOf(draft);
+  const { rawsql, dialect, on_action_failed, actions } = bodyOf(draft);
   const { line, message, warnings = [] } = verdict.rawsql === rawsql ? verdict : /** @type {Values} */ ({});
   const topic = firstTopic(rawsql) ?? "";
   const event = events.find((one) => one.event === topic) ?? events[0];
@@ -112,7 +113,7 @@ function RuleForm({ rule, events, catalog }) {
     area.current?.focus();
     area.current?.setSelectionRange(at, at);
   };
-  const test = useTest({ id: rule.id, body: { rawsql, on_action_failed, actions }, topic, event, onAnswer });
+  const test = useTest({ id: rule.id, body: { rawsql, dialect, on_action_failed, actions }, topic, event, onAnswer });
   const columns = [event, ...events.filter((one) => rawsql.includes(one.event))].flatMap((one) => one.columns);
   const paths = payloadPaths(test.sample.payload);
   const suggest = inSql({ columns, paths, signatures, events: events.map((one) => one.event) });

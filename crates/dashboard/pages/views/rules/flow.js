@@ -52,7 +52,8 @@ export const RuleState = ({ rule }) => html`
 `;
 
 /** @param {{ resource: Resource }} props */
-export function ResourceState({ resource: { status = [] } }) {
+export function ResourceState({ resource: { status = [], enabled = true } }) {
+  if (!enabled) return html`<${Badge}>${t("off")}<//>`;
   const [n, all] = [status.filter((node) => node.is_alive).length, status.length];
   const has = (/** @type {string} */ fault) => status.some((node) => node.fault === fault);
   const word = has("login_refused") ? t("login refused") : has("unreachable") ? t("unreachable") : t("failing");

@@ -2,6 +2,7 @@
 
 import { html } from "../../html.js";
 import { note } from "../../parts/dialog.js";
+import { Field } from "../../parts/field.js";
 import { reported } from "../../reported.js";
 import { useState } from "../../vendor/preact.js";
 import { t } from "../../words.js";
@@ -9,8 +10,7 @@ import { local, paramsOf } from "./data.js";
 
 /**
  * @import { Param, Type, Values } from "./data.js"
- * @typedef {{ currentTarget: HTMLInputElement }} Typed
- * @typedef {{ label: string, value?: string, choices?: Choice[] }} Choice An option, or a group of options.
+ * @import { Typed } from "../../parts/field.js"
  * @typedef {{ name: string, param: Param, value: any, onChange: (value: any) => void }} ParamProps
  */
 
@@ -18,35 +18,6 @@ const FILE_BYTES_MAX = 1 << 20;
 /** The parameters that matter only with TLS. */
 const OF_TLS = ["cacertfile", "certfile", "keyfile", "verify", "server_name_indication", "ciphers"];
 let lastId = 0;
-
-/** @param {Choice} choice @returns {unknown} */
-const option = ({ label, value, choices }) =>
-  choices
-    ? html`<optgroup key=${label} label=${label}>${choices.map(option)}</optgroup>`
-    : html`<option key=${value} value=${value}>${label}</option>`;
-
-/**
- * A field whose value belongs to its owner. With `choices` it is a selection, and with `rows` a text of several lines.
- * @param {{ label: string, help?: unknown, onChange: (value: string) => void, choices?: Choice[],
- *   rows?: number }} props Further properties go to the element.
- */
-export function Field({ label, help, onChange, choices, rows, ...rest }) {
-  const onInput = (/** @type {Typed} */ event) => onChange(event.currentTarget.value);
-  const all = { autocomplete: "off", autocapitalize: "off", spellcheck: false, onInput, ...rest };
-  return html`
-    <label class=${rows ? "field wide" : "field"}>
-      <span>${label}</span>
-      ${
-        choices
-          ? html`<select ...${all}>${choices.map(option)}</select>`
-          : rows
-            ? html`<textarea class="code" rows=${rows} ...${all}></textarea>`
-            : html`<input ...${all} />`
-      }
-      ${help && html`<small>${help}</small>`}
-    </label>
-  `;
-}
 
 /** The values of a new form. The node adds the defaults of optional fields. @param {Type} type @returns {Values} */
 export const initialValues = (type) =>

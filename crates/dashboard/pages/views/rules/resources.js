@@ -4,6 +4,7 @@ import { may, request, segment } from "../../api.js";
 import { number } from "../../format.js";
 import { html } from "../../html.js";
 import { ask, change } from "../../parts/dialog.js";
+import { Field } from "../../parts/field.js";
 import { nodeNames, withNodeLinks } from "../../parts/names.js";
 import { Silent, State } from "../../parts/page.js";
 import { Table } from "../../parts/table.js";
@@ -13,7 +14,7 @@ import { useState } from "../../vendor/preact.js";
 import { t } from "../../words.js";
 import { grouped, local, targetOf, titleOf, total } from "./data.js";
 import { LastErrors, ResourceState } from "./flow.js";
-import { Field, initialValues, Params } from "./form.js";
+import { initialValues, Params } from "./form.js";
 import { Warnings } from "./sql.js";
 
 /** @import { Catalog, Resource, Values } from "./data.js" */
@@ -42,6 +43,14 @@ export function Resources({ catalog }) {
       isDanger: true,
       action: () => send("DELETE", one),
     });
+  const toggle = (/** @type {Resource} */ { id, enabled }) =>
+    ask({
+      title: `${enabled ? t("Switch off") : t("Switch on")}: ${id}`,
+      text: t("A resource that is off has no connection, and its actions discard their results."),
+      yes: enabled ? t("Switch off") : t("Switch on"),
+      isDanger: enabled,
+      action: () => request("PUT", `resources/${segment(id)}`, { body: { enabled: !enabled } }).finally(resources.reload),
+    });
   /** @type {import("../../parts/table.js").Column<Resource>[]} */
   const columns = [
     { title: t("Resource"), by: (one) => one.id, cell: (one) => html`${one.id}<p class="note">${one.description}</p>` },
@@ -63,6 +72,7 @@ export function Resources({ catalog }) {
           <button onClick=${() => change(test(one), t("The connection works."))}>${t("Test connection")}</button>
           <button onClick=${() => change(send("POST", one), t("The nodes have connected again."))}>${t("Reconnect")}</button>
           <button onClick=${() => editResource(catalog, resources.reload, one)}>${t("Change")}</button>
+          <button onClick=${() => toggle(one)}>${one.enabled ? t("Switch off") : t("Switch on")}</button>
           <button class="danger" onClick=${() => remove(one)}>${t("Delete")}</button>
         </div>`,
     },

@@ -2,11 +2,11 @@
 
 import { ApiError, request } from "../../api.js";
 import { html } from "../../html.js";
+import { Field } from "../../parts/field.js";
 import { Card } from "../../parts/page.js";
 import { useEffect, useRef, useState } from "../../vendor/preact.js";
 import { t } from "../../words.js";
 import { samples } from "./drafts.js";
-import { Field } from "./form.js";
 import { Previews } from "./previews.js";
 
 /**
@@ -21,11 +21,11 @@ import { Previews } from "./previews.js";
 /** The node waits for some seconds in each request for a live event. This is the limit of all, in milliseconds. */
 const WAIT_MAX = 60_000;
 
-/** @param {string} rawsql @param {AbortSignal} signal @returns {Promise<Values>} */
-async function nextEvent(rawsql, signal) {
+/** @param {Values} rule @param {AbortSignal} signal @returns {Promise<Values>} */
+async function nextEvent({ rawsql, dialect }, signal) {
   for (const end = Date.now() + WAIT_MAX; Date.now() < end; ) {
     try {
-      return (await request("POST", "rule_sample", { body: { rawsql }, signal })).data;
+      return (await request("POST", "rule_sample", { body: { rawsql, dialect }, signal })).data;
     } catch (error) {
       if (!(error instanceof ApiError) || error.answer.code !== 404) throw error;
     }
@@ -89,7 +89,7 @@ export function useTest({ id, body, topic, event, onAnswer }) {
       let ctx = sample;
       if (source === "live") {
         setOutcome({ text: () => t("Waiting for the next message or event that matches FROM…"), isWaiting: true });
-        ctx = await nextEvent(body.rawsql, signal);
+        ctx = await nextEvent(body, signal);
         keep({ columns: ctx, event: event.event, from: topic });
       }
       /** @type {Values} */
