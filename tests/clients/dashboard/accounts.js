@@ -28,7 +28,7 @@ await step("an application is added, gets a new secret, is switched off and remo
   const status = async (secret) => (await http("nodes", { login: `boards:${secret}`, address: `http://127.0.0.1:${a.port + 6}` })).status;
   const secretAfter = async (values) => {
     await submit(values);
-    const secret = await dialog.locator("input[readonly]").inputValue();
+    const secret = await dialog.locator("input[readonly][aria-label=Secret]").inputValue();
     await confirm();
     return secret;
   };

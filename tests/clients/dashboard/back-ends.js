@@ -20,8 +20,8 @@ for (const node of [a, b]) node.write("etc/plugins/emqx_auth_http.conf", `${line
 const plugin = (node, verb) => send("PUT", `nodes/${node.name}/plugins/emqx_auth_http/${verb}`);
 /** @param {string} username */
 const as = (username) => ({ username, password: "x" });
-/** @param {string} chain @param {{ name: string }} node */
-const source = (chain, node) => group(`${chain}: HTTP`).locator("tr", { hasText: node.name });
+/** @param {{ name: string }} node */
+const source = (node) => group("HTTP").locator("tr", { hasText: node.name });
 
 /** A step in which these nodes have the plugin. @param {string} name @param {{ name: string }[]} nodes @param {() => Promise<void>} run */
 const withPlugin = (name, nodes, run) =>
@@ -32,7 +32,7 @@ const withPlugin = (name, nodes, run) =>
   });
 
 await withPlugin("back ends show their order, and their answers and latency on each node", [b], async () => {
-  await open("access/back-ends");
+  await open("authentication/sources");
   await shows("The nodes differ in their sources or their order.");
   await plugin(a, "load");
   const client = await connect(b, "good", as("good"));
@@ -40,41 +40,43 @@ await withPlugin("back ends show their order, and their answers and latency on e
   assert.deepEqual([await mayPublish(client, "fine"), await mayPublish(client, "bad")], [true, false]);
   // An explanation asks the service too, and must not count.
   assert.equal((await get("explain?clientid=good&action=publish&topic=other")).result, "allow");
-  await open("access/users");
-  await open("access/back-ends");
-  for (const [chain, counts] of [["Authentication", "1 2 1 0"], ["Authorization (ACL)", "1 1 0 0"]]) {
-    const shown = await cells(source(chain, b));
+  for (const [at, counts, order] of [
+    ["authorization", "1 1 0 0", ["1. Built-in database", "2. HTTP", "3. ACL file"]],
+    ["authentication", "1 2 1 0", ["1. Built-in database", "2. HTTP"]],
+  ]) {
+    await open(`${at}/sources`);
+    const shown = await cells(source(b));
+    assert.deepEqual(await card("Sources").locator("h3").allTextContents(), order);
     assert.equal([shown.State, shown.Allowed, shown.Denied, shown["No match"], shown.Errors].join(" "), `answers ${counts}`);
     assert.match(shown["Median latency"], /\d m?s$/);
   }
   assert.ok((await get(`nodes/${b.name}/back_ends`))[0].authentication[1].latency_ms_p50 > DELAY_MS / 2);
-  assert.equal((await cells(source("Authentication", a))).State, "not asked yet");
-  assert.deepEqual(await card("Authorization (ACL)").locator("h3").allTextContents(), ["1. Built-in database", "2. HTTP", "3. ACL file"]);
-  assert.equal((await cells("external")).Authentication, "Built-in database → HTTP → allowed");
+  assert.equal((await cells(source(a))).State, "not asked yet");
+  assert.equal((await cells("external")).Sources, "Built-in database → HTTP → allowed");
 });
 
 await withPlugin("back ends show an outage with its node and cause, and its end", [a, b], async () => {
   isBroken = true;
   await until(async () => !(await mayConnect(b, "new", as("new"))) && JSON.stringify(await get("back_ends")).includes('"down"'));
-  await open("access/back-ends");
+  await open("authentication/sources");
   await shows("Requests fail: HTTP.", `Last error on ${b.name}`);
-  await source("Authentication", b).getByText("down").waitFor();
+  await source(b).getByText("down").waitFor();
   await looksRight("back ends");
-  await inChinese(() => showsChinese(`access/back-ends?node=${a.name}`, "尚无请求"));
+  await inChinese(() => showsChinese(`authentication/sources?node=${a.name}`, "尚无请求"));
   isBroken = false;
   await until(() => mayConnect(b, "new", as("new")));
-  await open("access/back-ends");
-  await source("Authentication", b).getByText("answers").waitFor();
+  await open("authentication/sources");
+  await source(b).getByText("answers").waitFor();
 });
 
 await withPlugin("back ends change their order on all nodes", [a, b], async () => {
   await send("POST", "auth_username", as("bad"));
   await until(() => mayConnect(b, "both", as("bad")));
-  await open("access/back-ends");
-  await card("Authentication").getByRole("button", { name: "Ask earlier: HTTP" }).press("Enter");
+  await open("authentication/sources");
+  await card("Sources").getByRole("button", { name: "Ask earlier: HTTP" }).press("Enter");
   await shows("auth_order");
   await confirm();
-  await card("Authentication").getByRole("heading", { name: "1. HTTP" }).waitFor();
+  await card("Sources").getByRole("heading", { name: "1. HTTP" }).waitFor();
   for (const node of [a, b]) assert.ok(!(await mayConnect(node, "both", as("bad"))));
 });
 

@@ -16,7 +16,7 @@ function nodeAt(root, port) {
   return {
     port,
     read,
-    name: read("etc/emqx.conf").match(/^node\.name = (.*)/m)[1],
+    name: read("etc/emqx.conf").match(/^node\.name = "?([^"\n]*)/m)[1],
     address: `http://127.0.0.1:${port + 7}`,
     write: (file, text) => writeFileSync(`${root}/${file}`, text),
     emqx: async (command) => (await promisify(execFile)(`${root}/bin/emqx`, [command])).stdout,
