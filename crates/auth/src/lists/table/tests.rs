@@ -54,7 +54,7 @@ fn an_error_names_the_line_and_quotes_no_cell() {
         (b"[{\"user_id\": \"a\",\n\"password\": secret}]", "f, line 2: invalid JSON"),
         (b"[{\"password\": [\"secret\"]}]", "f, line 1: item 1: password must be a text"),
         (b"{\"password\": \"secret\"}", "f: JSON must be a list"),
-        (b"PK\x03\x04", "f: it is a ZIP archive or an office document; save the table as CSV"),
+        (b"PK\x03\x04\x14\0", "f: it is a ZIP archive or an office document; save the table as CSV"),
     ] {
         let message = cells(file).expect_err(start);
         assert!(message.starts_with(start) && !message.contains("secret"), "{message}");
