@@ -88,8 +88,7 @@ impl MigratedData {
             });
             all
         };
-        let is_recent = Migration::all_in(records).iter().any(|migration| migration.is_recent(now));
-        is_recent.then(|| MigratedData { records: copy(records), retained: copy(retained) })
+        has_recent_takeover(records, now).then(|| MigratedData { records: copy(records), retained: copy(retained) })
     }
 
     fn migrations(&self) -> Vec<Migration> {
@@ -176,6 +175,11 @@ impl MigratedData {
         }
         Some(data)
     }
+}
+
+/// True while further nodes of an old cluster may come. Even a node that is alone has to keep its tombstones so long.
+pub(crate) fn has_recent_takeover(records: &dyn Records, now: Epoch) -> bool {
+    Migration::all_in(records).iter().any(|migration| migration.is_recent(now))
 }
 
 /// Returns the stamp of an ordinary write at that time, by no node in particular.

@@ -273,6 +273,8 @@ fn a_node_that_is_migrated_later_brings_its_newer_users_but_no_deleted_one() {
     discover(&mut [&mut first, &mut second]);
     first.start();
     Api::key(&first, "tool:tool-secret").delete(&format!("{USERS}/pump-7")).expect(204);
+    first.stop();
+    first.start();
     second.start();
     assert_eq!(running_nodes(&second), 2);
     for node in [&second, &first] {

@@ -271,9 +271,14 @@ impl Node {
         self.scratch = body;
     }
 
-    /// Purges tombstones that are no longer needed: old ones, or all of them if no other node was ever known.
+    /// Reports whether a node that was never a member may bring older versions of this node's records.
+    pub fn set_expects_records(&mut self, expects_records: bool) {
+        self.expects_records = expects_records;
+    }
+
+    /// Purges tombstones that are no longer needed: old ones, or all of them if no other node can have their records.
     pub(super) fn purge_tombstones(&mut self, fx: &mut dyn Effects) {
-        let keep = if self.local.members.all().nth(1).is_some() { TOMBSTONE_KEEP } else { 0 };
+        let keep = if self.expects_records || self.local.members.all().nth(1).is_some() { TOMBSTONE_KEEP } else { 0 };
         let until = self.now.unix.saturating_sub(keep);
         for (id, upto) in &mut self.maps {
             if let Some(records) = fx.records(*id) {

@@ -180,7 +180,7 @@ fn a_table_that_protects_is_taken_whole_or_not_at_all() {
             log(1, r#"{emqx_acl,0,[{deny,later,<<"a">>}]}."#),
             "table emqx_acl: the row 0 cannot be taken: the form of rule 1",
         ),
-        ("emqx_banned_rules.DCD", ban(r#"{clientid_re,{x,<<"^(?!good)">>}}"#), "^(?!good)"),
+        ("emqx_banned_rules.DCD", ban(r#"{clientid_re,{x,<<"^(good">>}}"#), "^(good"),
         ("emqx_banned.DCD", cut(ban(r#"{clientid,<<"c">>}"#)), "emqx_banned.DCD has"),
         ("emqx_authn_mnesia.DCD", b"text".to_vec(), "emqx_authn_mnesia.DCD cannot be read"),
         ("LATEST.LOG", vec![0; 99], "LATEST.LOG cannot be read"),

@@ -324,6 +324,8 @@ impl Control {
             || self.has_replicated_sessions.load(Ordering::Relaxed)
             || self.fx.data.retained.read().has_messages_of_clients();
         self.node.set_has_data(has_data);
+        self.node
+            .set_expects_records(crate::migration::has_recent_takeover(&self.fx.data.access, platform::Clock::epoch()));
         let rank = self.node.cluster_rank(self.fx.clock.cluster_now());
         self.fx.set_rank_factors(rank.standing);
         rank
