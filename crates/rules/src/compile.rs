@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use scope::{Binding, Scope};
 
+use crate::dialect::Dialect;
 use crate::event::Column;
 use crate::fault::Fault;
 use crate::functions::{self, Preparation};
@@ -24,8 +25,9 @@ const PAYLOAD: &str = "payload";
 const PATTERNS_MAX: usize = 256;
 
 /// Compiles a query. `columns` are the columns of the events that its `FROM` clause names.
-pub(crate) fn compile(query: &Query, columns: &[Column], warnings: &mut Warnings) -> Program {
-    let mut compiler = Compiler { columns, warnings, slots: Vec::new(), slot_count: 0, decoded: None, patterns: 0 };
+pub(crate) fn compile(query: &Query, dialect: Dialect, columns: &[Column], warnings: &mut Warnings) -> Program {
+    let mut compiler =
+        Compiler { dialect, columns, warnings, slots: Vec::new(), slot_count: 0, decoded: None, patterns: 0 };
     match &query.each {
         None => compiler.compile_select(query),
         Some(each) => compiler.compile_foreach(query, each),
@@ -33,6 +35,7 @@ pub(crate) fn compile(query: &Query, columns: &[Column], warnings: &mut Warnings
 }
 
 struct Compiler<'c, 's> {
+    dialect: Dialect,
     columns: &'c [Column],
     warnings: &'c mut Warnings<'s>,
     /// The expressions that compute the value slots of the current stage.
@@ -50,7 +53,7 @@ impl Compiler<'_, '_> {
         let mut scope = Scope::with_event_columns();
         scope.merge(&result);
         let filter = self.compile_filter(query.condition.as_ref(), &mut scope);
-        Program { filter, each: None, output: self.compile_output(result, 0) }
+        Program { dialect: self.dialect, filter, each: None, output: self.compile_output(result, 0) }
     }
 
     fn compile_foreach(&mut self, query: &Query, each: &ForeachClauses) -> Program {
@@ -74,7 +77,12 @@ impl Compiler<'_, '_> {
         scope.aliases.extend(name.map(|name| (name.to_owned(), Binding::without_changes(ValueSource::Slot(element)))));
         let incase = self.compile_filter(each.condition.as_ref(), &mut scope);
         let result = if each.fields.is_empty() { scope } else { self.compile_fields(&each.fields, scope).0 };
-        Program { filter, each: Some((array, incase)), output: self.compile_output(result, element) }
+        Program {
+            dialect: self.dialect,
+            filter,
+            each: Some((array, incase)),
+            output: self.compile_output(result, element),
+        }
     }
 
     /// Compiles a field list. Returns the scope with its results, and the value of the last field.
@@ -251,6 +259,9 @@ impl Compiler<'_, '_> {
                 Condition::In(self.compile_value(value, scope), self.compile_values(list, scope))
             }
             ExprKind::Compare(..) | ExprKind::Call(..) => Condition::Value(self.compile_value(node, scope)),
+            ExprKind::Constant(Value::Bool(_)) if self.dialect == Dialect::Extended => {
+                Condition::Value(self.compile_value(node, scope))
+            }
             _ => Condition::Value(
                 self.warn_and_emit_failure(node.at, "a value alone is not a condition; write `x = true`"),
             ),
@@ -280,7 +291,10 @@ impl Compiler<'_, '_> {
                 self.warn_and_emit_failure(node.at, "`~=` is not an operator; `=~` matches a topic")
             }
             ExprKind::Compare(operator, sides) => Expr::Compare(
-                *operator,
+                match (*operator, self.dialect) {
+                    (Comparison::Unequal, Dialect::Extended) => Comparison::PresentAndUnequal,
+                    (other, _) => other,
+                },
                 [self.compile_value(&sides[0], scope), self.compile_value(&sides[1], scope)].into(),
             ),
             ExprKind::Call(name, arguments) => self
@@ -299,6 +313,9 @@ impl Compiler<'_, '_> {
     }
 
     fn compile_call(&mut self, name: &str, nodes: &[ExprNode], scope: &mut Scope) -> Result<Expr, Fault> {
+        if !functions::exists(name) {
+            self.warnings.unknown_functions.insert(name.to_owned());
+        }
         let function = functions::find(name, nodes.len())?;
         let (mut arguments, mut pattern) = (self.compile_values(nodes, scope), None);
         match function.needs {

@@ -1,5 +1,6 @@
 //! The made-up events on which a statement is tested. Their values are those of EMQ X 4.4, because scripts rely on them.
 
+use crate::dialect::Dialect;
 use crate::event::{Column, Columns, EventType};
 use crate::host::Host;
 use crate::value::{Object, Value};
@@ -11,15 +12,22 @@ pub(crate) struct Example<'a> {
 }
 
 impl<'a> Example<'a> {
-    pub(crate) fn new(event: EventType, given: &'a Object<'a>, host: &mut dyn Host) -> Example<'a> {
+    pub(crate) fn new(event: EventType, dialect: Dialect, given: &'a Object<'a>, host: &mut dyn Host) -> Example<'a> {
         let now = host.now();
-        let defaults = event.example_columns().into_iter().map(|column| {
+        let columns = match dialect {
+            Dialect::Classic => event.example_columns(),
+            Dialect::Extended => Column::ALL.into_iter().filter(|it| event.has_column_in(dialect, *it)).collect(),
+        };
+        let defaults = columns.into_iter().map(|column| {
             let value = match column {
                 Column::Id => format!("{:016X}{:016X}", now.as_micros(), host.random()).into(),
                 Column::Node => host.node_name().to_owned().into(),
                 Column::Timestamp | Column::PublishReceivedAt | Column::ConnectedAt | Column::DisconnectedAt => {
                     (now.as_millis() as u64).into()
                 }
+                Column::MessageReceivedAt => (now.as_millis() as u64).into(),
+                Column::ActivatedAt | Column::DeactivatedAt => (now.as_micros() as u64).into(),
+                Column::Event if dialect == Dialect::Extended => event.name().into(),
                 _ => example_value(event, column),
             };
             (column.name().as_bytes().into(), value)
@@ -86,7 +94,7 @@ fn example_value(event: EventType, column: Column) -> Value<'static> {
         Column::Payload => r#"{"msg": "hello"}"#.into(),
         Column::Topic => "t/a".into(),
         Column::Qos => Value::Int(1),
-        Column::Flags => Value::Object(Object::default()),
+        Column::Flags | Column::ClientAttrs | Column::Details => Value::Object(Object::default()),
         Column::PeerHost => "192.168.0.10".into(),
         Column::PeerName => "192.168.0.10:56431".into(),
         Column::SockName => "0.0.0.0:1883".into(),
@@ -95,7 +103,12 @@ fn example_value(event: EventType, column: Column) -> Value<'static> {
         Column::Keepalive => Value::Int(60),
         Column::ExpiryInterval => Value::Int(3600),
         Column::CleanStart => true.into(),
-        Column::IsBridge => false.into(),
+        Column::IsBridge | Column::IsAnonymous | Column::IsSuperuser | Column::Dup | Column::Retain => false.into(),
+        Column::ReceiveMaximum => Value::Int(32),
+        Column::AuthzSource => "file".into(),
+        Column::Name => "high_memory_usage".into(),
+        Column::Message => "900 of 1000 bytes of memory are used".into(),
+        Column::Server => "192.168.0.20:1883".into(),
         Column::Reason if event == EventType::ClientDisconnected => "normal".into(),
         Column::Reason => if is_delivery { "queue_full" } else { "no_subscribers" }.into(),
         Column::ReasonCode => "success".into(),

@@ -13,6 +13,7 @@ mod message;
 mod term;
 mod text;
 mod time;
+mod unescape;
 
 pub(crate) use call::{Call, Function, Preparation};
 pub(crate) use collection::sublist;
@@ -35,6 +36,10 @@ pub(crate) const GROUPS: [(&str, &[Function]); 9] = [
 /// The names and parameters of all functions, such as `nth(n, array)`.
 pub fn signatures() -> impl Iterator<Item = &'static str> {
     GROUPS.into_iter().flat_map(|(_, functions)| functions).map(|function| function.signature)
+}
+
+pub(crate) fn exists(name: &str) -> bool {
+    GROUPS.iter().flat_map(|(_, functions)| *functions).any(|it| it.name() == name)
 }
 
 /// Finds a function by its name and its number of arguments.

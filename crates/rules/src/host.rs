@@ -16,6 +16,10 @@ pub trait Host {
     fn utc_offset(&self, unix_seconds: i64) -> i32;
     /// The name of the node. It appears in the example event with which a user tests a rule.
     fn node_name(&self) -> &str;
+    /// The value of an environment variable.
+    fn variable(&self, _name: &str) -> Option<Vec<u8>> {
+        None
+    }
     /// Calls `access` once with the key-value store of the scope. The host may hold a lock during the call.
     fn with_memory(&mut self, scope: MemoryScope, access: &mut dyn FnMut(&mut KeyValueStore));
 }

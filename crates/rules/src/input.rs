@@ -2,6 +2,7 @@
 
 use std::cell::{OnceCell, RefCell};
 
+use crate::dialect::Dialect;
 use crate::event::{Column, Columns};
 use crate::fault::{Budget, Fault};
 use crate::json::{Json, JsonError, Tape};
@@ -33,25 +34,30 @@ impl<'a> Input<'a> {
     }
 
     /// Returns an object of all columns: `*` without `metadata`.
-    pub fn all_columns(&self) -> Value<'a> {
-        Value::Object(self.columns_object(0))
+    pub fn all_columns(&self, dialect: Dialect) -> Value<'a> {
+        Value::Object(self.columns_object(dialect, 0))
     }
 
     /// Returns all columns as an object, with spare capacity for `more` members.
-    pub(crate) fn columns_object(&self, more: usize) -> Object<'a> {
+    pub(crate) fn columns_object(&self, dialect: Dialect, more: usize) -> Object<'a> {
         if let Some(example) = self.example {
             return example.clone();
         }
         let event = self.columns.event();
-        let mut members = Vec::with_capacity(event.columns().len() + more);
-        let sorted = Column::ALL.into_iter().filter(|column| event.has_column(*column));
-        members.extend(sorted.map(|column| (column.name().as_bytes().into(), self.columns.column(column))));
+        let mut members = Vec::with_capacity(event.columns().len() + event.added_columns().len() + more);
+        let sorted = Column::ALL.into_iter().filter(|column| event.has_column_in(dialect, *column));
+        members.extend(sorted.map(|column| (column.name().as_bytes().into(), self.event_column(dialect, column))));
         members.into()
     }
 
     #[inline]
-    pub(crate) fn column(&self, column: Column) -> Value<'_> {
-        if column == Column::Payload { self.payload.as_borrowed() } else { self.columns.column(column) }
+    pub(crate) fn column(&self, dialect: Dialect, column: Column) -> Value<'_> {
+        if column == Column::Payload { self.payload.as_borrowed() } else { self.event_column(dialect, column) }
+    }
+
+    #[inline]
+    fn event_column(&self, dialect: Dialect, column: Column) -> Value<'a> {
+        if dialect.is_classic() { self.columns.column(column) } else { self.columns.extended_column(column) }
     }
 
     /// Tells whether the payload is a text that holds JSON.

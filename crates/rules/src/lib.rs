@@ -8,6 +8,7 @@
 #![forbid(unsafe_code)]
 
 mod compile;
+mod dialect;
 mod event;
 mod example;
 mod fault;
@@ -29,7 +30,8 @@ mod tests;
 mod value;
 mod warnings;
 
-pub use event::{Column, Columns, EventType};
+pub use dialect::Dialect;
+pub use event::{Column, Columns, EventType, source_name};
 pub use fault::Fault;
 pub use functions::signatures;
 pub use host::{Host, KeyValueStore, MemoryScope};

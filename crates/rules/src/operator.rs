@@ -78,6 +78,8 @@ pub(crate) fn negate(value: &Value) -> Result<Value<'static>, Fault> {
 pub(crate) enum Comparison {
     Equal,
     Unequal,
+    /// `!=` of the extended dialect, which is false beside a missing value.
+    PresentAndUnequal,
     Less,
     LessOrEqual,
     Greater,
@@ -115,7 +117,7 @@ impl Comparison {
         };
         Ok(match self {
             Comparison::Equal | Comparison::Matches => order.is_eq(),
-            Comparison::Unequal => order.is_ne(),
+            Comparison::Unequal | Comparison::PresentAndUnequal => order.is_ne(),
             Comparison::Less => order.is_lt(),
             Comparison::LessOrEqual => order.is_le(),
             Comparison::Greater => order.is_gt(),

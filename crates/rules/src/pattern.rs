@@ -36,6 +36,18 @@ impl Pattern {
         Ok(Search::new(&self.code, text).next_match(budget)?.is_some())
     }
 
+    /// Returns the groups of the first match, up to the last group that has matched.
+    pub(crate) fn first_groups(&self, text: &[u8], budget: &mut Budget) -> Result<Vec<Vec<u8>>, Fault> {
+        let mut search = Search::new(&self.code, text);
+        if search.next_match(budget)?.is_none() {
+            return Ok(Vec::new());
+        }
+        let last = (1..self.code.groups).rfind(|number| search.group(*number).is_some()).unwrap_or(0);
+        let groups = (1..=last).map(|number| search.group(number).unwrap_or_default());
+        budget.check_bytes(groups.clone().map(<[u8]>::len).sum())?;
+        Ok(groups.map(<[u8]>::to_vec).collect())
+    }
+
     pub(crate) fn replace_all(&self, text: &[u8], replacement: &[u8], budget: &mut Budget) -> Result<Vec<u8>, Fault> {
         let (mut search, mut out, mut copied) = (Search::new(&self.code, text), Vec::new(), 0);
         while let Some(found) = search.next_match(budget)? {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::dialect::Dialect;
 use crate::event::Column;
 use crate::fault::Fault;
 use crate::functions::Function;
@@ -13,6 +14,7 @@ use crate::value::Value;
 /// The compiled form of a statement: its stages in the order of execution.
 #[derive(Debug)]
 pub(crate) struct Program {
+    pub dialect: Dialect,
     /// The fields of `SELECT` or `FOREACH`, and the `WHERE` condition.
     pub filter: Filter,
     /// The array of `FOREACH`, and the `INCASE` condition. The current element is put into the next stack slot.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
+use crate::dialect::Dialect;
 use crate::event::Column;
 use crate::fault::{Budget, Fault};
 use crate::functions::{self, Call, Function};
@@ -35,7 +36,7 @@ pub(crate) fn run<'r>(
     host: &mut dyn Host,
 ) -> Result<Option<Vec<Value<'r>>>, Fault> {
     let budget = Budget::new(input.payload.as_bytes().map_or(0, <[u8]>::len));
-    let mut run = Evaluator { input, rule_id, host, budget, slots: SmallVec::new() };
+    let mut run = Evaluator { dialect: program.dialect, input, rule_id, host, budget, slots: SmallVec::new() };
     let clause = if program.each.is_some() { "FOREACH" } else { "SELECT" };
     if !run.eval_filter(&program.filter, clause, "WHERE")? {
         return Ok(None);
@@ -47,6 +48,7 @@ pub(crate) fn run<'r>(
 }
 
 struct Evaluator<'r, 'a, 'h> {
+    dialect: Dialect,
     input: &'r Input<'a>,
     rule_id: &'r str,
     host: &'h mut dyn Host,
@@ -106,7 +108,7 @@ impl<'r> Evaluator<'r, '_, '_> {
         if !output.has_star {
             return Ok(Value::Object(members.into()));
         }
-        let mut all = self.input.columns_object(members.len() + 1);
+        let mut all = self.input.columns_object(self.dialect, members.len() + 1);
         *all.entry(METADATA.as_bytes().into()) = self.metadata();
         self.budget.spend_bytes(all.iter().len() * 2 * VALUE_BYTES)?;
         all.iter().try_for_each(|(_, value)| value.charge(&mut self.budget))?;
@@ -186,7 +188,7 @@ impl<'r> Evaluator<'r, '_, '_> {
     fn read_source(&self, source: &ValueSource) -> Value<'r> {
         match source {
             ValueSource::Missing => Value::Missing,
-            ValueSource::Column(column) => self.input.column(*column),
+            ValueSource::Column(column) => self.input.column(self.dialect, *column),
             ValueSource::Slot(slot) => self.slots[*slot].clone(),
             ValueSource::Other(name) if **name == *METADATA => self.metadata(),
             ValueSource::Other(name) => {
@@ -268,7 +270,13 @@ impl<'r> Evaluator<'r, '_, '_> {
     fn eval_arithmetic(&mut self, first: &'r Expr, rest: &'r [(Arithmetic, Expr)]) -> EvalResult<'r> {
         let mut value = self.eval_expr(first)?;
         for (operator, expr) in rest {
-            value = operator.apply(&value, &self.eval_expr(expr)?)?;
+            let right = self.eval_expr(expr)?;
+            let has_text = || value.as_bytes().or(right.as_bytes()).is_some();
+            value = if self.dialect == Dialect::Extended && *operator == Arithmetic::Add && has_text() {
+                [self.dialect.text(&value), self.dialect.text(&right)].concat().into()
+            } else {
+                operator.apply(&value, &right)?
+            };
             value.charge(&mut self.budget)?;
         }
         Ok(value)
@@ -280,7 +288,13 @@ impl<'r> Evaluator<'r, '_, '_> {
         for argument in arguments {
             values.push(self.eval_expr(argument)?);
         }
-        function.call(&mut Call { arguments: &values, budget: &mut self.budget, host: self.host, pattern })
+        function.call(&mut Call {
+            arguments: &values,
+            budget: &mut self.budget,
+            host: self.host,
+            pattern,
+            dialect: self.dialect,
+        })
     }
 
     #[inline(never)]

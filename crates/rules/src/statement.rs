@@ -1,7 +1,8 @@
 //! The SQL of one rule: compiled once, and run for each event.
 
 use crate::compile::compile;
-use crate::event::{Column, EventType};
+use crate::dialect::Dialect;
+use crate::event::{Column, EventType, source_name};
 use crate::example::Example;
 use crate::fault::{Budget, Fault};
 use crate::host::Host;
@@ -13,7 +14,7 @@ use crate::run::run;
 use crate::selection::Selection;
 use crate::syntax::{self, SyntaxError};
 use crate::value::{Object, Value};
-use crate::warnings::Warnings;
+use crate::warnings::{Warnings, is_unknown_event};
 
 const EVENTS: &str = "$events/";
 
@@ -22,6 +23,7 @@ const EVENTS: &str = "$events/";
 pub struct Statement {
     topics: Vec<String>,
     warnings: Vec<String>,
+    missing_features: Vec<String>,
     selection: Selection,
     program: Program,
 }
@@ -29,13 +31,30 @@ pub struct Statement {
 impl Statement {
     /// Compiles a statement. Only syntax errors make this fail: unknown functions, columns and events cause warnings.
     pub fn compile(sql: &str) -> Result<Statement, SyntaxError> {
-        let query = syntax::parse(sql)?;
+        Statement::compile_in(Dialect::Classic, sql)
+    }
+
+    /// Like [`Statement::compile`], in the given dialect.
+    pub fn compile_in(dialect: Dialect, sql: &str) -> Result<Statement, SyntaxError> {
+        let query = syntax::parse(sql, dialect)?;
         let topics: Vec<String> = query.topics.iter().map(|(_, topic)| (*topic).to_owned()).collect();
-        let columns = columns_of_topics(&topics);
+        let columns = columns_of_topics(&topics, dialect);
         let mut warnings = Warnings::from_query(sql, &query, &columns);
-        let program = compile(&query, &columns, &mut warnings);
+        let program = compile(&query, dialect, &columns, &mut warnings);
         let selection = Selection::from_query(&query, &columns);
-        Ok(Statement { topics, warnings: warnings.into_texts(), selection, program })
+        let functions = warnings.unknown_functions.iter().map(|name| format!("there is no function `{name}`"));
+        let events = topics.iter().filter(|it| is_unknown_event(it)).map(|it| format!("there is no event \"{it}\""));
+        let missing_features = functions.chain(events).collect();
+        Ok(Statement { topics, warnings: warnings.into_texts(), missing_features, selection, program })
+    }
+
+    pub fn dialect(&self) -> Dialect {
+        self.program.dialect
+    }
+
+    /// One text for each function or event that the statement names and that does not exist.
+    pub fn missing_features(&self) -> &[String] {
+        &self.missing_features
     }
 
     /// The topic filters and event names of `FROM`, as written. The list is never empty, but may contain invalid entries.
@@ -81,10 +100,11 @@ impl Statement {
         let ctx = json::parse(ctx.as_bytes(), &mut Budget::new(0)).map_err(|fault| fault.prefixed_with("ctx"))?;
         let Value::Object(given) = &ctx else { return Err(ctx.type_error("an object").prefixed_with("ctx")) };
         let topic = ctx.get("topic").and_then(Value::as_str).unwrap_or_default();
-        if !self.topics.iter().any(|filter| filter.starts_with(EVENTS) || filter_matches(filter, topic)) {
+        let is_event = |filter: &str| filter.starts_with(EVENTS) || source_name(filter).is_some();
+        if !self.topics.iter().any(|filter| is_event(filter) || filter_matches(filter, topic)) {
             return Ok(None);
         }
-        let example = Example::new(EventType::from_topic(&self.topics[0]), given, host);
+        let example = Example::new(EventType::from_topic(&self.topics[0]), self.dialect(), given, host);
         let mut input = Input::new(&example);
         input.example = Some(&example.columns);
         let results = run(&self.program, &input, "test_rule", host)?;
@@ -97,10 +117,8 @@ impl Statement {
 }
 
 /// Returns the columns that at least one of the selected events has.
-fn columns_of_topics(topics: &[String]) -> Vec<Column> {
-    let selects =
-        |topic: &str, event: EventType| EventType::from_topic(topic) == event || filter_matches(topic, event.topic());
+fn columns_of_topics(topics: &[String], dialect: Dialect) -> Vec<Column> {
     let events: Vec<_> =
-        EventType::ALL.into_iter().filter(|event| topics.iter().any(|topic| selects(topic, *event))).collect();
-    Column::ALL.into_iter().filter(|column| events.iter().any(|event| event.has_column(*column))).collect()
+        EventType::ALL.into_iter().filter(|event| topics.iter().any(|topic| event.is_selected_by(topic))).collect();
+    Column::ALL.into_iter().filter(|column| events.iter().any(|event| event.has_column_in(dialect, *column))).collect()
 }

@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 
+use crate::dialect::Dialect;
 use crate::fault::{BYTES_MAX, Budget, Fault};
 use crate::json::{self, Json, Tape};
 use crate::path::{self, PathSegment};
@@ -52,6 +53,11 @@ pub struct Template {
     escape: Escape,
     /// Whether the template has the JSON Lines format, in which an inserted value must not contain a line break.
     has_lines: bool,
+    /// Whether the template stands for the whole result as JSON.
+    is_whole_result: bool,
+    dialect: Dialect,
+    /// Whether a missing value is written as an empty text.
+    hides_missing: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -77,22 +83,45 @@ enum Encoding {
 impl Template {
     /// Parses a template. Fails if its constant text is invalid for the part of the request that `escape` names.
     pub fn new(text: &str, escape: Escape) -> Result<Template, String> {
+        Template::new_in(Dialect::Classic, text, escape)
+    }
+
+    /// Like [`Template::new`], in the given dialect.
+    pub fn new_in(dialect: Dialect, text: &str, escape: Escape) -> Result<Template, String> {
         let constant = |text: &str| if escape == Escape::UrlPath { encode_url_constant(text) } else { text.to_owned() };
-        let (mut placeholders, mut rest) = (Vec::new(), text);
-        while let Some((before, name, after)) = split_placeholder(rest) {
+        let (mut placeholders, mut pending, mut rest) = (Vec::new(), String::new(), text);
+        while let Some((before, written, after)) = split_placeholder(rest) {
+            rest = after;
+            pending += &constant(before);
+            let name = match (dialect, written) {
+                (Dialect::Extended, "$" | "''") => {
+                    pending += written.trim_matches('\'');
+                    continue;
+                }
+                (Dialect::Extended, _) => written.strip_prefix('.').unwrap_or(written),
+                (Dialect::Classic, _) => written,
+            };
             let encoding = match (escape, name) {
                 (Escape::UrlPath, "topic") => Encoding::Percent(b"-._~:@/"),
                 (Escape::UrlPath, _) => Encoding::Percent(b"-._~:@"),
                 _ => Encoding::Plain,
             };
-            placeholders.push(Placeholder {
-                before: constant(before),
-                path: PathSegment::from_dotted_keys(name.as_bytes()).collect(),
-                encoding,
-            });
-            rest = after;
+            let path = match dialect {
+                Dialect::Classic => PathSegment::from_dotted_keys(name.as_bytes()).collect(),
+                Dialect::Extended if name.is_empty() => Vec::new(),
+                Dialect::Extended => PathSegment::from_dotted_keys(name.replace('\'', "").as_bytes()).collect(),
+            };
+            placeholders.push(Placeholder { before: std::mem::take(&mut pending), path, encoding });
         }
-        let mut template = Template { placeholders, end: constant(rest), escape, has_lines: false };
+        let mut template = Template {
+            placeholders,
+            end: pending + &constant(rest),
+            escape,
+            has_lines: false,
+            is_whole_result: escape == Escape::Body && text.is_empty(),
+            dialect,
+            hides_missing: false,
+        };
         if escape == Escape::Body {
             template.detect_json();
             return Ok(template);
@@ -101,6 +130,11 @@ impl Template {
             template.placeholders.iter().flat_map(|it| [&it.before, "1"]).chain([&*template.end]).collect();
         template.check_rendered(sample.as_bytes())?;
         Ok(template)
+    }
+
+    /// Makes the template write an empty text for a missing value, in place of `undefined`.
+    pub fn hiding_missing_values(self) -> Template {
+        Template { hides_missing: true, ..self }
     }
 
     /// Returns the names of the placeholders in a text.
@@ -141,9 +175,10 @@ impl Template {
     /// Renders the template for the result of a rule, and appends the text to `out`. An error leaves `out` unchanged.
     pub fn render(&self, result: &Value, out: &mut Vec<u8>) -> Result<(), String> {
         if self.placeholders.is_empty() {
-            match self.escape {
-                Escape::Body if self.end.is_empty() => result.write_json(out),
-                _ => out.extend_from_slice(self.end.as_bytes()),
+            if self.is_whole_result {
+                result.write_json(out);
+            } else {
+                out.extend_from_slice(self.end.as_bytes());
             }
             return Ok(());
         }
@@ -171,7 +206,13 @@ impl Template {
         for (placeholder, value) in self.placeholders.iter().zip(self.placeholder_values(result)) {
             out.extend_from_slice(placeholder.before.as_bytes());
             let at = out.len();
-            placeholder.encoding.write(&*value?, out);
+            match &*value? {
+                Value::Missing if self.hides_missing => placeholder.encoding.write(&"".into(), out),
+                number @ Value::Float(_) if self.dialect == Dialect::Extended => {
+                    placeholder.encoding.write(&Value::Text(self.dialect.text(number)), out);
+                }
+                value => placeholder.encoding.write(value, out),
+            }
             if self.has_lines {
                 // Line breaks in strings are already escaped, so any that remain are white space in a JSON value.
                 out[at..].iter_mut().filter(|byte| matches!(byte, b'\n' | b'\r')).for_each(|byte| *byte = b' ');

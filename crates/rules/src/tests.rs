@@ -1,5 +1,6 @@
 //! Tests through the public interface. Most are tables with one case on each line: an input, `=>`, and its outcome.
 
+mod dialect;
 mod functions;
 mod host;
 mod language;
@@ -9,7 +10,7 @@ mod templates;
 
 use host::TestHost;
 
-use crate::{Column, Columns, EventType, Host, Input, KeyValueStore, MemoryScope, Statement, Value};
+use crate::{Column, Columns, Dialect, EventType, Host, Input, KeyValueStore, MemoryScope, Statement, Value};
 
 const PAYLOAD: &str = r#"{"rpm": 900, "volt": 3.25, "name": "pump", "code": "12", "on": true, "none": null, "at": 2,
     "list": [4, 5, 6], "gps": {"lat": 48, "lon": 11}, "inner": "{\"x\": [7]}", "cells": [{"v": 1}, {"v": 2}, {}]}"#;
@@ -35,7 +36,11 @@ impl<'a> Columns<'a> for Published<'a> {
 
 /// Returns the results as JSON, `none`, or an error behind `!`.
 fn outcome(sql: &str, payload: impl AsRef<[u8]>) -> String {
-    let statement = match Statement::compile(sql) {
+    outcome_in(Dialect::Classic, sql, payload)
+}
+
+fn outcome_in(dialect: Dialect, sql: &str, payload: impl AsRef<[u8]>) -> String {
+    let statement = match Statement::compile_in(dialect, sql) {
         Ok(statement) => statement,
         Err(error) => return format!("!{error}"),
     };

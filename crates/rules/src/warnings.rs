@@ -1,6 +1,6 @@
 //! Warnings about statements that are valid but probably do not mean what their author thinks. They never change a result.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::event::{Column, EventType};
 use crate::operator::Comparison;
@@ -14,14 +14,19 @@ pub(crate) struct Warnings<'s> {
     sql: &'s str,
     /// The warnings, each with its byte offset in the statement.
     found: Vec<(usize, String)>,
+    pub unknown_functions: BTreeSet<String>,
 }
 
 impl<'s> Warnings<'s> {
     /// Searches the syntax tree for likely mistakes. `columns` are the columns of the events in `FROM`.
     pub(crate) fn from_query(sql: &'s str, query: &Query<'s>, columns: &[Column]) -> Warnings<'s> {
-        let names = columns.iter().map(|column| column.name()).chain(["metadata"]).map(|name| (name, Origin::Other));
+        let names = columns
+            .iter()
+            .map(|column| column.name())
+            .chain(["metadata", Column::ClientAttrs.name()])
+            .map(|name| (name, Origin::Other));
         let mut lint = Linter {
-            warnings: Warnings { sql, found: Vec::new() },
+            warnings: Warnings { sql, found: Vec::new(), unknown_functions: BTreeSet::new() },
             names: names.collect(),
             checks_numbers: false,
             null_traps: Vec::new(),
@@ -187,7 +192,14 @@ impl<'s> Linter<'s> {
     fn origin(&self, node: &ExprNode) -> Origin {
         match node.path() {
             Some(path) if path.segments.is_empty() => self.names.get(path.name).copied().unwrap_or(Origin::Other),
-            Some(path) if matches!(Column::from_name(path.name), None | Some(Column::Payload)) => Origin::Json,
+            Some(path)
+                if matches!(
+                    Column::from_name(path.name),
+                    None | Some(Column::Payload | Column::Message | Column::Details)
+                ) =>
+            {
+                Origin::Json
+            }
             _ => Origin::Other,
         }
     }
@@ -206,6 +218,10 @@ fn unknown_name_warning(name: &str, (before, rest): (&str, &str)) -> String {
     } else {
         format!("`{name}` is neither a column of the event nor an earlier alias, so it is always missing")
     }
+}
+
+pub(crate) fn is_unknown_event(topic: &str) -> bool {
+    topic.starts_with("$events/") && !EventType::ALL[1..].iter().any(|event| event.is_selected_by(topic))
 }
 
 fn topic_problem(topic: &str) -> Option<&'static str> {

@@ -4,6 +4,7 @@ use num_bigint::{BigInt, Sign};
 use num_traits::Zero;
 
 use super::call::{Call, CallResult, rows};
+use super::convert::flatten_to_text;
 use crate::fault::Fault;
 use crate::operator::apply_to_integers;
 use crate::value::{Value, number};
@@ -16,11 +17,12 @@ rows! {
     "bitsl(n, bits)": "Shifts left.", "bitsl(3, 64)" => "55340232221128654848", |call| shift_left(call.value(0), call.int(1)?);
     "bitsr(n, bits)": "Shifts right, and keeps the sign.", "bitsr(-40, 3)" => "-5", |call| shift_left(call.value(0), call.int(1)?.saturating_neg());
     "bitsize(bytes)": "The number of bits.", "bitsize('mqtt')" => "32", |call| Ok(bits_of(call.value(0))?.1.into());
+    "bytesize(bytes)": "The number of bytes.", "bytesize('21°C')" => "5", |call| Ok(flatten_to_text(call.value(0))?.len().into());
     "subbits(bytes, n)": "The first n bits as an unsigned integer, or all if there are fewer.", "subbits(hexstr2bin('A5'), 4)" => "10",
         |call| subbits(call, 1, call.int(1)?);
     "subbits(bytes, from, n)": "The same from a bit, which counts from 1. Missing behind the end.", "subbits(hexstr2bin('A5F0'), 5, 8)" => "95",
         |call| subbits(call, call.int(1)?, call.int(2)?);
-    "subbits(bytes, from, n, type, sign, order)":
+    "subbits(bytes, from, n, type[, sign[, order]])":
         "The type is `'integer'`, `'float'` (16, 32 or 64 bits) or `'bits'`; the sign `'unsigned'` or `'signed'`; the order `'big'` or `'little'`.",
         "subbits(hexstr2bin('07F6FF'), 9, 16, 'integer', 'signed', 'little')" => "-10", |call| subbits(call, call.int(1)?, call.int(2)?);
 }

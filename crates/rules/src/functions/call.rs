@@ -3,11 +3,12 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
+use crate::dialect::Dialect;
 use crate::event::Column;
 use crate::fault::{Budget, Fault};
 use crate::host::Host;
 use crate::pattern::Pattern;
-use crate::value::Value;
+use crate::value::{Text, Value};
 
 /// The fixed cost of a function call in budget steps. The size of the arguments adds to the cost.
 const CALL_STEPS: usize = 20;
@@ -82,6 +83,7 @@ pub(crate) struct Call<'r, 'c> {
     pub budget: &'c mut Budget,
     pub host: &'c mut dyn Host,
     pub pattern: Option<&'c Pattern>,
+    pub dialect: Dialect,
 }
 
 impl<'r, 'c> Call<'r, 'c> {
@@ -96,6 +98,15 @@ impl<'r, 'c> Call<'r, 'c> {
 
     pub(super) fn bytes(&self, index: usize) -> Result<&'c [u8], Fault> {
         self.value(index).as_bytes().ok_or_else(|| self.value(index).type_error("a text"))
+    }
+
+    /// Reads a text. The extended dialect converts any other value to one.
+    pub(super) fn text(&self, index: usize) -> Result<Text<'c>, Fault> {
+        if self.dialect.is_classic() {
+            self.bytes(index).map(Into::into)
+        } else {
+            Ok(self.dialect.text(self.value(index)))
+        }
     }
 
     pub(super) fn str(&self, index: usize) -> Result<&'c str, Fault> {

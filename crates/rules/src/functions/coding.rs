@@ -29,8 +29,11 @@ rows! {
     "sha(bytes)": "SHA-1 in the same form.", "substr(sha('abc'), 0, 8)" => r#""a9993e36""#, |call| Ok(encode_hex(&sha1::Sha1::digest(call.bytes(0)?)).into());
     "sha256(bytes)": "SHA-256 in the same form.", "substr(sha256('abc'), 0, 8)" => r#""ba7816bf""#,
         |call| Ok(encode_hex(&sha2::Sha256::digest(call.bytes(0)?)).into());
-    "bin2hexstr(bytes)": "Upper-case hexadecimal digits.", "bin2hexstr('OK')" => r#""4F4B""#, |call| Ok(encode_hex(call.bytes(0)?).to_ascii_uppercase().into());
-    "hexstr2bin(text)": "The bytes of hexadecimal digits. An odd number gets a 0 in front.", "hexstr2bin('4f4B')" => r#""OK""#, decode_hex;
+    "hash(algorithm, bytes)": "The same by `'md5'`, `'sha'` or `'sha1'`, `'sha224'`, `'sha256'`, `'sha384'` or `'sha512'`.",
+        "substr(hash('sha512', 'abc'), 0, 8)" => r#""ddaf35a1""#, |call| Ok(encode_hex(&call.choice(0, &HASHES)?(call.bytes(1)?)).into());
+    "bin2hexstr(bytes[, prefix])": "Upper-case hexadecimal digits.", "bin2hexstr('OK')" => r#""4F4B""#, |call| hex_with_prefix(call, prefix_argument(call)?);
+    "sqlserver_bin2hexstr(bytes)": "The same behind `0x`.", "sqlserver_bin2hexstr('OK')" => r#""0x4F4B""#, |call| hex_with_prefix(call, b"0x");
+    "hexstr2bin(text[, prefix])": "The bytes of hexadecimal digits. An odd number gets a 0 in front.", "hexstr2bin('4f4B')" => r#""OK""#, decode_hex;
     "base64_encode(bytes)": "Base64 with padding.", "base64_encode('OK')" => r#""T0s=""#, |call| Ok(BASE64.encode(call.bytes(0)?).into());
     "base64_decode(text)": "The reverse. White space is ignored.", "base64_decode('T0s=')" => r#""OK""#, base64_decode;
     "json_encode(x)": "The value as a JSON text.", "json_encode([qos, 0.5])" => r#""[1,0.5]""#, |call| Ok(call.value(0).to_json().into());
@@ -51,6 +54,30 @@ rows! {
     "uuid_v4_no_hyphen()": "The same as 32 digits.", "substr(uuid_v4_no_hyphen(), 12, 1)" => r#""4""#, |call| Ok(uuid(call, b""));
 }
 
+type HashFn = fn(&[u8]) -> Vec<u8>;
+
+const HASHES: [(&str, HashFn); 7] = [
+    ("md5", digest::<md5::Md5>),
+    ("sha", digest::<sha1::Sha1>),
+    ("sha1", digest::<sha1::Sha1>),
+    ("sha224", digest::<sha2::Sha224>),
+    ("sha256", digest::<sha2::Sha256>),
+    ("sha384", digest::<sha2::Sha384>),
+    ("sha512", digest::<sha2::Sha512>),
+];
+
+fn digest<D: Digest>(bytes: &[u8]) -> Vec<u8> {
+    D::digest(bytes).to_vec()
+}
+
+fn prefix_argument<'c>(call: &Call<'_, 'c>) -> Result<&'c [u8], Fault> {
+    if *call.value(1) == Value::Missing { Ok(b"") } else { call.bytes(1) }
+}
+
+fn hex_with_prefix(call: &Call, prefix: &[u8]) -> CallResult<'static> {
+    Ok([prefix, &encode_hex(call.bytes(0)?).to_ascii_uppercase()[..]].concat().into())
+}
+
 fn encode_hex(bytes: &[u8]) -> Vec<u8> {
     bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]).map(|digit| b"0123456789abcdef"[usize::from(digit)]).collect()
 }
@@ -59,7 +86,9 @@ fn decode_hex<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
     let byte = |digits: &[u8]| {
         digits.iter().try_fold(0, |byte, digit| Some(byte * 16 + char::from(*digit).to_digit(16)? as u8))
     };
-    let bytes: Option<Vec<u8>> = call.bytes(0)?.rchunks(2).rev().map(byte).collect();
+    let digits =
+        call.bytes(0)?.strip_prefix(prefix_argument(call)?).ok_or_else(|| Fault::new("the prefix is missing"))?;
+    let bytes: Option<Vec<u8>> = digits.rchunks(2).rev().map(byte).collect();
     bytes.map(Value::from).ok_or_else(|| Fault::new("a character is not a hexadecimal digit"))
 }
 

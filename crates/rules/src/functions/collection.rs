@@ -1,6 +1,9 @@
 //! Functions of arrays and objects.
 
+use std::borrow::Cow;
+
 use super::call::{Call, CallResult, rows};
+use super::convert::to_object;
 use crate::fault::{DEPTH_MAX, Fault};
 use crate::path::{self, PathSegment};
 use crate::value::{Object, Value};
@@ -21,6 +24,12 @@ rows! {
     "map_put(path, value, object)": "A copy with a value at such a path.", "map_put('gps.lat', 48, map_new())" => r#"{"gps":{"lat":48}}"#, map_put;
     "mget(key, object[, default])": "The value of one key, which may have dots.", r#"mget('v1.2', map('{"v1.2": 5}'))"# => "5", mget;
     "mput(key, value, object)": "A copy with a value for one key.", "mput('v1.2', 5, map_new())" => r#"{"v1.2":5}"#, mput;
+    "map_keys(object)": "The keys, sorted. This function and the next three also take a JSON text.", "map_keys(payload)" => r#"["msg"]"#,
+        |call| map_members(call, |key, _| key);
+    "map_values(object)": "The values, in the order of their keys.", "map_values(payload)" => r#"["hello"]"#, |call| map_members(call, |_, value| value);
+    "map_to_entries(object)": "An array of objects with `key` and `value`.", "map_to_entries(payload)" => r#"[{"value":"hello","key":"msg"}]"#,
+        |call| map_members(call, |key, value| Value::object([("key", key), ("value", value)]));
+    "map_size(object)": "The number of members.", "map_size(payload)" => "1", |call| Ok(to_object(call, 0)?.iter().len().into());
 }
 
 fn require_element<'r>(element: Option<&Value<'r>>) -> CallResult<'r> {
@@ -53,17 +62,26 @@ fn map_put<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
 }
 
 fn mget<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
-    let object = require_object(call.value(1))?;
+    let object = object_argument(call, 1)?;
     let key = call.value(0).as_bytes().or(call.value(0).atom_name().map(str::as_bytes));
     Ok(key.and_then(|key| object.get(key)).unwrap_or(call.value(2)).clone())
 }
 
 fn mput<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
-    let mut object = require_object(call.value(2))?.clone();
+    let mut object = object_argument(call, 2)?.into_owned();
     *object.entry(call.value(0).to_text().into_owned().into()) = call.value(1).clone();
     Ok(Value::Object(object))
 }
 
-fn require_object<'v, 'r>(value: &'v Value<'r>) -> Result<&'v Object<'r>, Fault> {
-    if let Value::Object(object) = value { Ok(object) } else { Err(value.type_error("an object")) }
+fn map_members<'r>(call: &mut Call<'r, '_>, item: fn(Value<'r>, Value<'r>) -> Value<'r>) -> CallResult<'r> {
+    Ok(Value::array(to_object(call, 0)?.iter().map(|(key, value)| item(key.to_vec().into(), value.clone()))))
+}
+
+/// Reads an object. The extended dialect also takes a JSON text.
+fn object_argument<'r, 'c>(call: &mut Call<'r, 'c>, index: usize) -> Result<Cow<'c, Object<'r>>, Fault> {
+    match call.value(index) {
+        Value::Object(object) => Ok(Cow::Borrowed(object)),
+        other if call.dialect.is_classic() => Err(other.type_error("an object")),
+        _ => to_object(call, index).map(Cow::Owned),
+    }
 }

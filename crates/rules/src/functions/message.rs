@@ -29,6 +29,8 @@ rows! {
     "contains_topic_match(array, filter[, qos])": "Whether such an array has a topic that matches the filter.",
         r#"contains_topic_match(json_decode('[{"topic":"a/b","qos":1}]'), 'a/+', 2)"# => "false",
         |call| contains_topic(call, Comparison::Matches);
+    "getenv(name)": "The environment variable `EMQXVAR_` and the name, or an empty text.", "getenv('SITE')" => r#""""#,
+        |call| Ok(call.host.variable(&format!("EMQXVAR_{}", call.str(0)?)).unwrap_or_default().into());
     "null()": "A missing value.", "null() = payload.other" => "true", |_| Ok(Value::Missing);
 }
 

@@ -9,9 +9,10 @@ use unicode_segmentation::UnicodeSegmentation;
 use super::call::{Call, CallResult, Preparation, rows};
 use super::convert::flatten_to_text;
 use super::format::sprintf;
+use super::unescape::unescape;
 use crate::fault::Fault;
 use crate::pattern::Pattern;
-use crate::value::{VALUE_BYTES, Value};
+use crate::value::{Text, VALUE_BYTES, Value};
 
 rows! {
     "lower(text)": "In lower case.", "lower('ÖL')" => r#""öl""#, |call| Ok(call.str(0)?.chars().flat_map(char::to_lowercase).collect::<String>().into());
@@ -19,13 +20,20 @@ rows! {
     "trim(text)": "Without white space at the ends.", "trim(' on ')" => r#""on""#, |call| trim(call, Side::Both);
     "ltrim(text)": "Without white space at the start.", "ltrim(' on ')" => r#""on ""#, |call| trim(call, Side::Leading);
     "rtrim(text)": "Without white space at the end.", "rtrim(' on ')" => r#"" on""#, |call| trim(call, Side::Trailing);
+    "rtrim(text, characters)": "Without these characters at the end.", "rtrim('18.500', '0.')" => r#""18.5""#, trim_characters;
+    "rm_prefix(text, prefix)": "Without the prefix, if it has it.", "rm_prefix('plant/3', 'plant/')" => r#""3""#, remove_prefix;
     "strlen(text)": "The number of characters as a reader sees them.", "strlen('21°C')" => "4", |call| Ok(call.str(0)?.graphemes(true).count().into());
     "reverse(text)": "The characters in reverse order.", "reverse('21°C')" => r#""C°12""#,
         |call| Ok(call.str(0)?.graphemes(true).rev().collect::<String>().into());
     "substr(text, from[, n])": "Up to n characters from a position, which counts **from 0**.", "substr('pump-17', 5, 2)" => r#""17""#, substr;
     "ascii(text)": "The first byte.", "ascii('Z')" => "90",
         |call| call.bytes(0)?.first().map(|byte| Value::Int((*byte).into())).ok_or_else(|| Fault::new("the text is empty"));
-    "concat(a, b)": "Two texts joined, as by `+`.", "concat('pump', '-17')" => r#""pump-17""#, |call| Ok([call.bytes(0)?, call.bytes(1)?].concat().into());
+    "concat(a, b)": "Two texts joined, as by `+`.", "concat('pump', '-17')" => r#""pump-17""#, |call| Ok([call.text(0)?, call.text(1)?].concat().into());
+    "concat(array)": "The texts of all elements, joined.", "concat(['pump-', 17])" => r#""pump-17""#, |call| join(call, b"", call.array(0)?);
+    "join_to_string(array)": "The same with `, ` between them.", "join_to_string([7, 'x'])" => r#""7, x""#, |call| join(call, b", ", call.array(0)?);
+    "join_to_string(separator, array)": "The same with this separator.", "join_to_string('/', [7, 0.5])" => r#""7/0.5""#,
+        |call| join(call, call.bytes(0)?, call.array(1)?);
+    "unescape(text)": r"Replaces the escapes of C, such as `\n`, `\t` and `\x41`.", r"unescape('\x41\tB')" => r#""A\tB""#, |call| unescape(call.str(0)?).map(Value::from);
     "split(text, separator)": "The parts that are not empty.", "split('x;;y;z', ';')" => r#"["x","y","z"]"#, |call| split(call, (Side::Both, EmptyParts::Drop));
     "split(text, separator, how)":
         "`'notrim'` keeps empty parts. `'leading'` and `'trailing'` split at the first or last separator only. `'leading_notrim'` and `'trailing_notrim'` do both.",
@@ -43,6 +51,8 @@ rows! {
     "regex_replace(text, pattern, new)" [Preparation::Pattern]: r"Replaces all matches. In the new text, `&` is the match, and `\1` or `\g{1}` a group.",
         r"regex_replace('pump-17', '(.+)-(.+)', '\2/\1')" => r#""17/pump""#,
         |call| Ok(compiled_pattern(call)?.replace_all(&flatten_to_text(call.value(0))?, &flatten_to_text(call.value(2))?, call.budget)?.into());
+    "regex_extract(text, pattern)" [Preparation::Pattern]: "The groups of the first match. Empty without a match.",
+        r"regex_extract('pump-17', '(\w+)-(\d+)')" => r#"["pump","17"]"#, regex_extract;
     "sprintf(format, ...)": "Formats as Erlang's `io:format` does: `~s` a text, `~b` an integer, `~.2f` a decimal, `~p` any value.",
         "sprintf('~s: ~.1f V', 'cell', 3.25)" => r#""cell: 3.3 V""#, |call| sprintf(call.bytes(0)?, &call.arguments[1..], call.budget);
     "sprintf_s(format, array)": "The same with the values in an array.", "sprintf_s('~2..0b:~2.16.0B', [7, 10])" => r#""07:0A""#,
@@ -78,6 +88,27 @@ fn trim<'r>(call: &Call<'r, '_>, side: Side) -> CallResult<'r> {
     let text = if side == Side::Leading { text } else { text.trim_end_matches(is_blank) };
     let kept = if side == Side::Trailing { text } else { text.trim_start_matches(is_blank) };
     Ok(call.substring(text.len() - kept.len()..text.len()))
+}
+
+fn trim_characters<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
+    let mut characters: Vec<char> = call.str(1)?.chars().collect();
+    characters.sort_unstable();
+    Ok(call.substring(0..call.str(0)?.trim_end_matches(|it| characters.binary_search(&it).is_ok()).len()))
+}
+
+fn remove_prefix<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
+    let (text, prefix) = (call.bytes(0)?, call.bytes(1)?);
+    Ok(call.substring(if text.starts_with(prefix) { prefix.len() } else { 0 }..text.len()))
+}
+
+fn join(call: &Call, separator: &[u8], items: &[Value]) -> CallResult<'static> {
+    call.budget.check_bytes(items.len().saturating_mul(separator.len()))?;
+    Ok(items.iter().map(|item| call.dialect.text(item)).collect::<Vec<Text>>().join(separator).into())
+}
+
+fn regex_extract<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {
+    let groups = compiled_pattern(call)?.first_groups(&flatten_to_text(call.value(0))?, call.budget)?;
+    Ok(Value::array(groups.into_iter().map(Value::from)))
 }
 
 fn substr<'r>(call: &mut Call<'r, '_>) -> CallResult<'r> {

@@ -18,6 +18,7 @@ rows! {
         |call| from_rfc3339(call.bytes(0)?, units_per_second(call, 1)?).map(Value::from).ok_or_else(|| Fault::new("the text is not a time of RFC 3339"));
     "timezone_to_second(offset)": "An offset in seconds. An offset is such a number, `'Z'`, `'local'`, `'+01:00'` or `'+0100'`.",
         "timezone_to_second('-01:30')" => "-5400", |call| Ok(utc_offset_argument(call, 0)?.into());
+    "timezone_to_offset_seconds(offset)": "The same.", "timezone_to_offset_seconds('+08:00')" => "28800", |call| Ok(utc_offset_argument(call, 0)?.into());
     "format_date(unit, offset, format[, time])":
         "A time, or the present, with `%Y %m %d %H %M %S`, the fractions `%3N %6N %N` and the zones `%z %:z %::z`.",
         "format_date('second', '+09:00', '%m月%d日 %H:%M', 1720000000)" => r#""07月03日 18:46""#, format_date;

@@ -5,17 +5,18 @@ use super::{
     Case, ExprKind, ExprNode, FIELDS_MAX, Field, ForeachClauses, NESTING_MAX, Path, Query, SQL_BYTES_MAX, Segment,
     SyntaxError,
 };
+use crate::dialect::Dialect;
 use crate::operator::{Arithmetic, Comparison};
 use crate::path::PathSegment;
 use crate::value::number;
 
 type ParseResult<T> = Result<T, SyntaxError>;
 
-pub(crate) fn parse(sql: &str) -> ParseResult<Query<'_>> {
+pub(crate) fn parse(sql: &str, dialect: Dialect) -> ParseResult<Query<'_>> {
     if sql.len() > SQL_BYTES_MAX {
         return Err(SyntaxError::new(sql, 0, format!("expected a statement of at most {SQL_BYTES_MAX} bytes")));
     }
-    Parser { sql, lexemes: tokenize(sql), next: 0, depth: 0 }.parse_query()
+    Parser { sql, dialect, lexemes: tokenize(sql), next: 0, depth: 0 }.parse_query()
 }
 
 /// Operator precedence levels, from lowest to highest.
@@ -93,6 +94,7 @@ impl Infix {
 
 struct Parser<'s> {
     sql: &'s str,
+    dialect: Dialect,
     lexemes: Vec<Lexeme<'s>>,
     /// The index of the next lexeme. No grammar rule consumes the last lexeme, so the index is always valid.
     next: usize,
@@ -296,7 +298,10 @@ impl<'s> Parser<'s> {
         self.advance();
         let mut items = Vec::new();
         while !self.accept("]") {
-            items.push(self.parse_array_element("a column, a constant without a sign or `]`")?);
+            items.push(match self.dialect {
+                Dialect::Classic => self.parse_array_element("a column, a constant without a sign or `]`")?,
+                Dialect::Extended => self.parse_expression(Precedence::Compare, ExprPosition::Argument)?,
+            });
             if self.peek().text != "]" {
                 self.expect(",", "a comma or `]`")?;
             }

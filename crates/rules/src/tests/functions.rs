@@ -40,6 +40,28 @@ fn texts_are_cut_and_formatted() {
 }
 
 #[test]
+fn missing_and_empty_values_are_told_apart() {
+    check_values(
+        r#"
+        coalesce(payload.none, 1) => null
+        coalesce([payload.other]) => "undefined"
+        coalesce_ne([], 0) => 0
+        is_empty(payload.gps) => false
+        is_empty('x') => !is_empty
+        map_values(payload.gps) => [48,11]
+        regex_extract('b', '(a)?(b)(c)?') => ["","b"]
+        regex_extract('x', '(a)') => []
+        hexstr2bin('4F', '0x') => !the prefix is missing
+        hash('md4', '') => !argument 1 must be
+        unescape('\x20AC\\\') => "€\\\\"
+        unescape('\q') => !invalid escape
+        unescape('\xD800') => !invalid escape
+        subbits(hexstr2bin('FF'), 1, 8, 'integer', 'signed') => -1
+    "#,
+    );
+}
+
+#[test]
 fn regular_expressions_follow_pcre() {
     check_values(
         r#"

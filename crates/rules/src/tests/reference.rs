@@ -26,7 +26,8 @@ fn event(event: EventType) -> String {
     let from =
         if event == EventType::MessagePublish { "a topic filter".into() } else { format!("`\"{}\"`", event.topic()) };
     let columns: Vec<_> = event.columns().iter().map(|column| column.name()).collect();
-    format!("| {from} | {} | `{}` |", event.description()[0], columns.join(" "))
+    let added: Vec<_> = event.added_columns().iter().map(|column| format!("`{}`", column.name())).collect();
+    format!("| {from} | {} | `{}` | {} |", event.description()[0], columns.join(" "), added.join(" "))
 }
 
 #[test]
