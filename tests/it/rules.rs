@@ -10,6 +10,7 @@ mod parameters;
 pub mod receiver;
 mod replication;
 mod republish;
+mod sharing;
 
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,7 @@
 //! All types of resources and actions. A sink has one row in each list.
 
 use crate::component::{ActionType, Behaviour, ResourceType};
-use crate::form::{Field, FieldKind};
+use crate::form::{DIALECT, Field, FieldKind};
 use crate::{mqtt_sources, sinks};
 
 #[rustfmt::skip]
@@ -57,6 +57,7 @@ pub static ACTION_TYPES: &[&ActionType] = &[
     &DO_NOTHING,
     &INSPECT,
     &REPUBLISH,
+    &SHARED,
 ];
 
 pub fn resource_type(name: &str) -> Result<&'static ResourceType, String> {
@@ -125,7 +126,25 @@ pub const BUFFER: &[Field] = &[
     Field::new("batch_pool_size", FieldKind::Number(1, 1_024), ["Parallel batches", "并行批次"],
         ["The most batches on their way at a time, if the resource has so many connections. Not for web servers.",
          "同时发送的最大批次数，受资源连接数限制。不适用于 Web 服务器。"]).default("8").advanced(),
+    Field::new("enabled", FieldKind::Flag, ["Enabled", "启用"],
+        ["A disabled action discards its results. Waiting records are still sent.", "停用的动作会丢弃结果。等待中的记录仍会发送。"]).default("true").advanced(),
+    Field::new(SHARED_ID, FieldKind::Text, ["Shared as", "共享 ID"],
+        ["Shares the action under this id. A change applies to all rules that use it.", "以此 ID 共享该动作。修改将作用于所有使用它的规则。"]).advanced(),
 ];
+
+/// The parameter with the id of a shared action.
+pub const SHARED_ID: &str = "shared_id";
+
+#[rustfmt::skip]
+pub const SHARED: ActionType = ActionType {
+    name: "shared",
+    category: "data_forward",
+    title: ["Shared action", "共享动作"],
+    description: ["Runs an action that is shared under an id.", "执行以某个 ID 共享的动作。"],
+    fields: &[Field::new(SHARED_ID, FieldKind::Text, ["Id", "ID"], ["The id of the shared action.", "共享动作的 ID。"]).required()],
+    behaviour: Behaviour::Shared,
+    ..DO_NOTHING
+};
 
 #[rustfmt::skip]
 const REPUBLISH: ActionType = ActionType {
@@ -142,6 +161,16 @@ const REPUBLISH: ActionType = ActionType {
             ["true, false or a placeholder.", "true、false 或占位符。"]).default("false"),
         Field::new("payload_tmpl", FieldKind::LongText, ["Payload", "消息内容"],
             ["A template. Empty: the whole result as JSON.", "模板。留空则发送 JSON 格式的完整结果。"]).default("${payload}"),
+        Field::new("user_properties", FieldKind::Text, ["User properties", "用户属性"],
+            ["A placeholder for an object. `${pub_props.'User-Property'}` keeps those of the message.",
+             "对象的占位符。`${pub_props.'User-Property'}` 表示沿用原消息的用户属性。"]).advanced(),
+        Field::new("mqtt_properties", FieldKind::Object, ["Properties", "属性"],
+            ["Templates for `Payload-Format-Indicator`, `Message-Expiry-Interval`, `Content-Type`, `Response-Topic` and `Correlation-Data`.",
+             "`Payload-Format-Indicator`、`Message-Expiry-Interval`、`Content-Type`、`Response-Topic` 和 `Correlation-Data` 的模板。"]).advanced(),
+        Field::new("direct_dispatch", FieldKind::Suggested("[true, false]"), ["Only to subscribers", "仅发给订阅者"],
+            ["true, false or a placeholder. With true the message starts no rule by its topic, and is not retained.",
+             "true、false 或占位符。为 true 时，消息不会按主题触发规则，也不会被保留。"]).default("false").advanced(),
+        DIALECT,
     ],
     behaviour: Behaviour::Republish,
     ..DO_NOTHING

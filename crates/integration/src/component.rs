@@ -44,6 +44,8 @@ pub enum Behaviour {
     Republish,
     Inspect,
     DoNothing,
+    /// The action is a reference to a shared action, which takes its place before the rule runs.
+    Shared,
     /// The action sends records to its resource.
     Send(CompileActionFn),
 }

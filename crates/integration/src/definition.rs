@@ -1,10 +1,14 @@
 //! Rules and resources as users define them, and as the cluster stores them.
 
+use rules::{Dialect, Statement, SyntaxError};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::catalog;
-use crate::form::Params;
+use crate::form::{DIALECT, Params};
+
+/// Values that an API stores with a definition, and that have no effect. They hold no secret.
+pub type Annotations = serde_json::Map<String, serde_json::Value>;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Rule {
@@ -16,6 +20,10 @@ pub struct Rule {
     pub description: String,
     /// Milliseconds since 1970.
     pub created_at: u64,
+    #[serde(default, skip_serializing_if = "Dialect::is_classic", with = "dialect_name")]
+    pub dialect: Dialect,
+    #[serde(default, skip_serializing_if = "Annotations::is_empty")]
+    pub annotations: Annotations,
 }
 
 /// Whether the later actions of a rule run after one has failed.
@@ -46,9 +54,62 @@ pub struct Resource {
     pub description: String,
     /// Milliseconds since 1970.
     pub created_at: u64,
+    /// A disabled resource opens no connection, and its actions discard their results.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub disabled: bool,
+    #[serde(default, skip_serializing_if = "Annotations::is_empty")]
+    pub annotations: Annotations,
+}
+
+/// An action that exists on its own, and that several rules can name (ADR 0085). See [`crate::sharing`].
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SharedAction {
+    pub id: String,
+    /// The name of the action type.
+    pub name: String,
+    pub params: Params,
+    /// A topic filter whose messages the action gets without a rule. Usually empty.
+    pub topic: String,
+    pub description: String,
+    /// Milliseconds since 1970.
+    pub created_at: u64,
+    pub annotations: Annotations,
+}
+
+mod dialect_name {
+    use rules::Dialect;
+    use serde::{Deserialize, Deserializer, Serializer, de};
+
+    pub fn serialize<S: Serializer>(dialect: &Dialect, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(dialect.name())
+    }
+
+    pub fn deserialize<'a, D: Deserializer<'a>>(from: D) -> Result<Dialect, D::Error> {
+        Dialect::from_name(&String::deserialize(from)?).ok_or_else(|| de::Error::custom("unknown dialect"))
+    }
 }
 
 impl Rule {
+    pub fn compile_statement(&self) -> Result<Statement, SyntaxError> {
+        Statement::compile_in(self.dialect, &self.rawsql)
+    }
+
+    /// Gives the dialect of the rule to its own actions that can have one and name none.
+    pub fn pass_dialect_to_actions(&mut self) {
+        let dialect = self.dialect;
+        for_each_action_mut(&mut self.actions, &mut |action| {
+            let has_field = catalog::action_type(&action.name).is_ok_and(|kind| kind.fields.contains(&DIALECT));
+            if has_field
+                && !dialect.is_classic()
+                && action.shared_id().is_none()
+                && action.params.text(DIALECT.name).is_empty()
+            {
+                action.params.0.insert(DIALECT.name.into(), dialect.name().into());
+            }
+        });
+    }
+
     /// All actions, each followed by its fallbacks.
     pub fn all_actions(&self) -> impl Iterator<Item = &Action> {
         let mut stack: Vec<_> = self.actions.iter().rev().collect();
@@ -96,6 +157,15 @@ impl Action {
     /// True if a user has chosen the id. Generated ids, also those of EMQ X 4.4, begin with the type name and `_`.
     pub fn has_user_chosen_id(&self) -> bool {
         !self.id.is_empty() && !self.id.strip_prefix(&self.name).is_some_and(|rest| rest.starts_with('_'))
+    }
+
+    pub fn is_enabled(&self) -> bool {
+        self.params.scalar("enabled") != "false"
+    }
+
+    /// The id of the [`SharedAction`] that this action stands for, if any.
+    pub fn shared_id(&self) -> Option<&str> {
+        Some(self.params.text(catalog::SHARED_ID)).filter(|id| !id.is_empty())
     }
 
     /// The id of the resource that the action uses, if any.

@@ -8,6 +8,7 @@
 mod action;
 mod check;
 mod counters;
+mod detached;
 mod failed_sql;
 mod host;
 mod naming;
@@ -40,6 +41,7 @@ use crate::delivery::{Delivery, Queue};
 use crate::environment::Environment;
 use crate::events::EventState;
 use crate::source::{SourceReport, Sources};
+use detached::DetachedRunner;
 use host::{EventHost, KeyValueStores};
 use preview::Previewer;
 use resource::{CHECK_INTERVAL, RunningResource};
@@ -47,7 +49,7 @@ use rule::{RuleBuilder, RunningRule};
 use rule_set::RuleSet;
 use runner::RuleRunner;
 
-pub use check::{InvalidRule, check_resource, check_resource_change, check_rule};
+pub use check::{InvalidRule, check_resource, check_resource_change, check_rule, check_shared_action};
 pub use failed_sql::SQL_BUFFER;
 pub use preview::{ActionPreview, Sent};
 pub use sample::capture_event;
@@ -60,6 +62,7 @@ pub struct Engine {
     delivery: Delivery,
     publisher: node::Publisher,
     memories: KeyValueStores,
+    detached: Arc<DetachedRunner>,
     pub(crate) sources: Sources,
     /// The registration of the rule runner as an observer. Locked during a change; `None` while no rule is enabled.
     observation: tokio::sync::Mutex<Option<ObserverHandle<RuleRunner>>>,
@@ -93,12 +96,28 @@ impl RunningState {
 
 impl Engine {
     pub(crate) fn start(node: &Arc<Node>, delivery: &Delivery) -> Arc<Engine> {
+        let memories = KeyValueStores::new();
+        let detached = Arc::new(DetachedRunner {
+            set: Mutex::default(),
+            node: node.name().to_owned(),
+            memories: memories.clone_for_shard(),
+            publisher: node.publisher(),
+        });
+        let weak = Arc::downgrade(&detached);
+        node.watch_events(move |event| {
+            if let NodeEvent::Alarm(alarm) = event
+                && let Some(runner) = weak.upgrade()
+            {
+                runner.on_alarm(alarm);
+            }
+        });
         let engine = Arc::new(Engine {
             node: node.clone(),
             delivery: delivery.clone(),
             publisher: node.publisher(),
-            memories: KeyValueStores::new(),
-            sources: Sources::new(node, delivery),
+            memories,
+            sources: Sources::new(node, delivery, detached.clone()),
+            detached,
             observation: Default::default(),
             running: Mutex::default(),
             has_changed: Notify::new(),
@@ -250,6 +269,7 @@ impl Engine {
             (self.replace_rules(running, rules, &changed), Arc::new(self.rule_set(running)))
         };
         self.has_changed.notify_one();
+        *self.detached.set.lock() = Some(set.clone()).filter(|set| !set.rules.is_empty());
         match &*observation {
             _ if set.rules.is_empty() => *observation = None,
             Some(observation) => observation.update(|runner| runner.replace_rules(set)),
@@ -274,7 +294,9 @@ impl Engine {
     fn replace_resources(&self, running: &mut RunningState, resources: Vec<Resource>) -> BTreeSet<String> {
         let (mut before, mut changed) = (std::mem::take(&mut running.resources), BTreeSet::new());
         for new in resources {
-            let is_same = |old: &Resource| (&old.type_name, &old.config) == (&new.type_name, &new.config);
+            let is_same = |old: &Resource| {
+                (&old.type_name, &old.config, old.disabled) == (&new.type_name, &new.config, new.disabled)
+            };
             let resource = before.remove(&new.id).filter(|old| is_same(&old.definition)).unwrap_or_else(|| {
                 changed.insert(new.id.clone());
                 RunningResource::start(new.clone(), &self.environment(), &self.delivery, self.node.alarms().clone())

@@ -1,12 +1,14 @@
 //! The events of the broker as EMQ X 4.4 shows them to rules, web hooks and hook servers.
 
 mod columns;
+mod extended;
 pub(crate) mod properties;
 mod publishers;
 mod state;
 #[cfg(test)]
 pub(crate) mod tests;
 
+use broker::access::AclDecider;
 use broker::{Event, EventKind};
 use rules::EventType;
 
@@ -29,7 +31,9 @@ pub fn event_kinds(event: EventType) -> &'static [EventKind] {
         EventType::ClientConnack => &[Connecting, Connack],
         EventType::SessionSubscribed => &[Subscribed],
         EventType::SessionUnsubscribed => &[Unsubscribed],
-        EventType::ClientCheckAclComplete => &[AclChecked],
+        EventType::ClientCheckAclComplete | EventType::ClientCheckAuthzComplete => &[AclChecked],
+        EventType::ClientCheckAuthnComplete => &[Authenticated],
+        EventType::AlarmActivated | EventType::AlarmDeactivated | EventType::SourceMessage => &[],
     }
 }
 
@@ -38,7 +42,8 @@ pub fn needs_publishers(event: EventType) -> bool {
     matches!(event, EventType::MessageDelivered | EventType::MessageAcked | EventType::DeliveryDropped)
 }
 
-/// Maps a broker event to its rule event type. Returns `None` if rules have no such event.
+/// Maps a broker event to its rule event type. Returns `None` if rules have no such event. Each ACL check is
+/// also a [`EventType::ClientCheckAuthzComplete`].
 pub fn event_type(event: &Event<'_>) -> Option<EventType> {
     Some(match *event {
         Event::Published { .. } => EventType::MessagePublish,
@@ -55,7 +60,8 @@ pub fn event_type(event: &Event<'_>) -> Option<EventType> {
         Event::Connack { .. } => EventType::ClientConnack,
         Event::Subscribed { .. } => EventType::SessionSubscribed,
         Event::Unsubscribed { .. } => EventType::SessionUnsubscribed,
-        Event::AclChecked { .. } => EventType::ClientCheckAclComplete,
+        Event::AclChecked { source, .. } if source != AclDecider::Superuser => EventType::ClientCheckAclComplete,
+        Event::Authenticated { .. } => EventType::ClientCheckAuthnComplete,
         _ => return None,
     })
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use rules::Dialect;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -49,6 +50,11 @@ pub enum FieldKind {
     /// A path, or `{"file": CONTENT, "filename": NAME}`.
     File,
 }
+
+/// The field of an action that selects the dialect of its templates.
+#[rustfmt::skip]
+pub const DIALECT: Field = Field::new("dialect", FieldKind::Choice(&["classic", "extended"]), ["Dialect", "方言"],
+    ["The dialect of the templates. A new action gets that of its rule.", "模板所用的方言。新动作沿用其规则的方言。"]).advanced();
 
 impl Field {
     pub const fn new(name: &'static str, kind: FieldKind, title: Label, description: Label) -> Field {
@@ -143,6 +149,10 @@ pub struct Params(pub Map<String, Value>);
 impl Params {
     pub fn is_at_least_once(&self) -> bool {
         self.text("delivery") == "at_least_once"
+    }
+
+    pub fn dialect(&self) -> Dialect {
+        Dialect::from_name(self.text(DIALECT.name)).unwrap_or_default()
     }
 
     /// Validates the values, and adds the defaults of all fields that are not advanced.

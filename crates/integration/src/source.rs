@@ -12,6 +12,7 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use crate::delivery::{BoxFuture, KeyOrdering, Outcome, Record, Sink, SinkLimits};
+pub(crate) use channel::{RemoteMessages, SourceRules};
 pub use channel::{SourceChannel, SourceMetrics, SourceReport};
 pub(crate) use publishing::{filter_publishable, publish_until_confirmed};
 pub(crate) use running::{RunningSource, Sources};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use integration::definition::Resource;
+use integration::definition::{Resource, SharedAction};
 use integration::delivery::OldestStamps;
 use integration::engine::{ResourceStatus, check_resource, check_resource_change};
 use integration::form::Params;
@@ -14,11 +14,12 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
 
-use super::rules::{ApplyRules, already_exists, body_fields, is_test, not_found, unknown_id_refusal};
+use super::rules::{ApplyRules, already_exists, body_fields, commit, is_test, not_found, unknown_id_refusal};
 use crate::ctl::term::json_term;
 use crate::rest::answer::OfNode;
 use crate::rest::schema::{OptionalData, WithWarnings};
 use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table};
+use crate::rule_engine::draft::Draft;
 use crate::rule_engine::fields::Fields;
 use crate::rule_engine::secrets;
 use crate::rule_engine::store::Tables;
@@ -57,6 +58,8 @@ struct ResourceBody {
     r#type: Option<String>,
     config: Option<Params>,
     description: Option<String>,
+    /// A disabled resource has no connection, and its actions discard their results.
+    enabled: Option<bool>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -65,6 +68,7 @@ struct ResourceView {
     r#type: String,
     config: Params,
     description: String,
+    enabled: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     status: Option<ResourceHealth>,
     /// Probable mistakes.
@@ -82,8 +86,8 @@ enum ResourceHealth {
 impl ResourceView {
     fn new(resource: Resource, status: Option<ResourceHealth>) -> ResourceView {
         let warnings = warnings::for_resource(&resource);
-        let Resource { id, type_name, config, description, .. } = secrets::mask_resource_secrets(resource);
-        ResourceView { id, r#type: type_name, config, description, status, warnings }
+        let Resource { id, type_name, config, description, disabled, .. } = secrets::mask_resource_secrets(resource);
+        ResourceView { id, r#type: type_name, config, description, enabled: !disabled, status, warnings }
     }
 }
 
@@ -155,9 +159,11 @@ async fn update(admin: &Admin, request: Request) -> Result<Answer> {
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     let (id, tables) = (request.path_part("id"), admin.rules.lock().await?);
     refuse_if_used(&tables, &id)?;
-    admin.rules.remove(&tables.resources, &id).await?;
-    drop(tables);
-    query::ask_cluster(admin, ApplyRules).await?;
+    let mut draft = Draft::new(&tables);
+    let actions = tables.shared_actions.by_id.values().filter(|action| action.resource() == id);
+    actions.for_each(|action| draft.remove::<SharedAction>(&action.id));
+    draft.remove::<Resource>(&id);
+    commit(admin, tables, draft).await?;
     Answer::ok()
 }
 
@@ -170,6 +176,7 @@ fn build_checked_resource(
 ) -> Result<(Resource, Vec<String>)> {
     let stored = tables.resources.by_id.get(&resource.id);
     let mut resource = fields.apply_to_resource(resource).map_err(Refusal::bad_arguments)?;
+    tables.expand_resource(&mut resource);
     secrets::restore_resource_secrets(&mut resource, stored).map_err(Refusal::bad_arguments)?;
     let outcome = check_resource(&mut resource, &admin.integration.engine.environment());
     let warnings = [fields.unknown_resource_warnings(), warnings::for_resource(&resource)].concat();
@@ -178,6 +185,11 @@ fn build_checked_resource(
 }
 
 fn refuse_if_used(tables: &Tables, id: &str) -> Result<()> {
+    let sources = tables.resources.by_id.values().filter(|it| it.connection() == Some(id)).map(|it| &it.id);
+    let actions = tables.shared_actions.by_id.values().filter(|it| it.resource() == id && !it.topic.is_empty());
+    if let Some(user) = sources.chain(actions.map(|it| &it.id)).next() {
+        return Err(Refusal::bad_arguments(format!("{user} uses this resource")));
+    }
     let enabled = tables.rules.by_id.values().filter(|rule| rule.enabled);
     let users = enabled.filter(|rule| rule.all_actions().any(|action| action.resource() == Some(id)));
     let users: Vec<_> = users.map(|rule| &rule.id).collect();
@@ -201,6 +213,19 @@ async fn list(admin: &Admin, request: Request) -> Result<Answer> {
         ResourceView::new(resource, Some(status))
     };
     Answer::data(&all.into_iter().map(view).collect::<Vec<_>>())
+}
+
+/// Returns each running node with the status of its resources. With `only`, each node checks that resource now.
+pub(crate) async fn statuses_by_node(
+    admin: &Admin,
+    only: Option<&str>,
+) -> Result<Vec<(String, BTreeMap<String, ResourceStatus>)>> {
+    let Some(id) = only else { return query::ask_scope(admin, Scope::Cluster, Statuses).await };
+    let replies = query::ask_scope(admin, Scope::Cluster, Check(id.to_owned())).await?;
+    Ok(replies
+        .into_iter()
+        .map(|(node, status)| (node, status.map(|it| (id.to_owned(), it)).into_iter().collect()))
+        .collect())
 }
 
 /// Returns the last health check result of each resource. Waits briefly for the first check of new resources.
@@ -239,7 +264,12 @@ async fn status(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn reconnect(admin: &Admin, request: Request) -> Result<Answer> {
-    let id = request.path_part("id");
+    reconnect_everywhere(admin, request.path_part("id")).await?;
+    Answer::ok()
+}
+
+/// Connects a resource again on all nodes. Fails if a node cannot reach it.
+pub(crate) async fn reconnect_everywhere(admin: &Admin, id: String) -> Result<()> {
     for (node, outcome) in
         query::query_scope_outcomes(admin, Scope::Cluster, RECONNECT_TIMEOUT, Reconnect(id.clone())).await?
     {
@@ -251,5 +281,5 @@ async fn reconnect(admin: &Admin, request: Request) -> Result<Answer> {
             return Err(Refusal::bad_arguments(format!("{node}: {cause}")));
         }
     }
-    Answer::ok()
+    Ok(())
 }

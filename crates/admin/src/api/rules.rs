@@ -11,18 +11,21 @@ use integration::definition::{OnActionFailed, Rule};
 use integration::engine::{self, InvalidRule, RuleStatus};
 use node::NodeEvent;
 use platform::Clock;
-use rules::Statement;
+use rules::{Dialect, Statement};
 use schemars::JsonSchema;
 use serde_json::{Map, Value};
+use tokio::sync::OwnedMutexGuard;
 use tokio::task::JoinSet;
 
+use crate::access::records;
 use crate::rest::{
     Answer, Code, Done, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
 };
+use crate::rule_engine::draft::Draft;
 use crate::rule_engine::fields::Fields;
 use crate::rule_engine::import::inherit_action_ids;
-use crate::rule_engine::secrets;
 use crate::rule_engine::store::Tables;
+use crate::rule_engine::{declared, secrets};
 use crate::state::Admin;
 use trial::AnswerOrTestResult;
 use view::RuleView;
@@ -54,6 +57,8 @@ query_table! {
     "ResetRuleMetrics" ResetMetrics(id: String) -> () = |admin| admin.integration.engine.reset_metrics(&id);
     "SampleForRule" Sample(sql: String) -> Option<Value> =
         |admin| engine::capture_event(&admin.node, &Statement::compile(&sql).ok()?, SAMPLE_WAIT).await;
+    "SampleForExtendedRule" ExtendedSample(sql: String) -> Option<Value> =
+        |admin| engine::capture_event(&admin.node, &Statement::compile_in(Dialect::Extended, &sql).ok()?, SAMPLE_WAIT).await;
 }
 
 #[derive(JsonSchema)]
@@ -65,6 +70,8 @@ struct RuleBody {
     actions: Option<Vec<Map<String, Value>>>,
     enabled: Option<bool>,
     on_action_failed: Option<OnActionFailed>,
+    /// `classic` or `extended`. The default of a new rule is `rule_engine.dialect`.
+    dialect: Option<String>,
     description: Option<String>,
     /// The columns of the event in a test.
     ctx: Option<Map<String, Value>>,
@@ -76,7 +83,9 @@ async fn create(admin: &Admin, request: Request) -> Result<Answer> {
     if is_test(&request, &fields)? {
         let mut warnings = draft_warnings(admin, &fields).await?;
         // Invalid actions only cause a warning: they do not fail the test of the SQL statement.
-        let draft = fields.apply_to_rule(Rule::default()).map_err(|why| warnings.push(why)).unwrap_or_default();
+        let mut draft =
+            fields.apply_to_rule(new_rule(admin)).map_err(|why| warnings.push(why)).unwrap_or(new_rule(admin));
+        admin.rules.lock().await?.expand_rule(&mut draft);
         return trial::run(admin, Rule { rawsql: required_sql(&fields)?, ..draft }, request, warnings).await;
     }
     fields.require(&["rawsql", "actions"]).map_err(Refusal::bad_arguments)?;
@@ -87,17 +96,23 @@ async fn create(admin: &Admin, request: Request) -> Result<Answer> {
     let now = Clock::epoch().0;
     let times = tables.rules.by_id.values().map(|rule| rule.created_at).filter(|time| *time < now + 1_000);
     let created_at = times.fold(now, |latest, time| latest.max(time + 1));
-    let rule = fields.apply_to_rule(Rule { id, enabled: true, created_at, ..Rule::default() });
+    let rule = fields.apply_to_rule(Rule { id, enabled: true, created_at, ..new_rule(admin) });
     let rule = check_and_save_rule(admin, &tables, rule.map_err(Refusal::bad_arguments)?).await?;
     drop(tables);
     answer_with_rule(admin, rule, fields.unknown_rule_field_warnings()).await
 }
 
+/// Returns an empty rule in the dialect of the settings.
+fn new_rule(admin: &Admin) -> Rule {
+    let dialect = if admin.node.settings().rule_engine.is_extended { Dialect::Extended } else { Dialect::Classic };
+    Rule { dialect, ..Rule::default() }
+}
+
 /// Returns the warnings about a rule that is being tested. Its actions may be incomplete or missing.
 async fn draft_warnings(admin: &Admin, fields: &Fields<'_>) -> Result<Vec<String>> {
-    let rule = fields.apply_to_rule(Rule::default()).unwrap_or_default();
+    let rule = fields.apply_to_rule(new_rule(admin)).unwrap_or(new_rule(admin));
     let resources = admin.rules.lock().await?.resources.used_by(&rule);
-    let statement = Statement::compile(&required_sql(fields)?).map_err(trial::syntax_error)?;
+    let statement = Statement::compile_in(rule.dialect, &required_sql(fields)?).map_err(trial::syntax_error)?;
     Ok([view::rule_warnings(&statement, &rule.actions, &resources), fields.unknown_rule_field_warnings()].concat())
 }
 
@@ -130,7 +145,9 @@ pub(crate) async fn wait_for_same_rules(admin: &Admin) {
 /// After a join, accepts clients again once this node runs the rules, the web hook and the bridges of its new cluster.
 pub(crate) async fn admit_clients_after_join(admin: &Admin) {
     if let Some(arrived_at) = admin.node.awaited_rules().await {
+        crate::v5::cluster_files::wait_until_applied(admin).await;
         super::settings::rollout::apply_received_changes(admin).await;
+        declared::apply(admin).await;
         admin.rules.apply().await;
         admin.node.confirm_rules_run(arrived_at).await;
     }
@@ -145,8 +162,22 @@ pub(crate) async fn admit_clients_after_joins(admin: Arc<Admin>) {
     }
 }
 
+/// Writes the changes of a draft, and returns when all running nodes use them. `tables` is the lock under which it was made.
+pub(crate) async fn commit(admin: &Admin, tables: OwnedMutexGuard<Tables>, draft: Draft) -> Result<()> {
+    if draft.writes.is_empty() {
+        return Ok(());
+    }
+    records::write(&admin.node, draft.writes.into_iter().collect()).await?;
+    drop(tables);
+    query::ask_cluster(admin, ApplyRules).await?;
+    for id in &draft.rules_with_buffers {
+        delete_removed_action_buffers(admin, id).await?;
+    }
+    Ok(())
+}
+
 /// Deletes a rule's buffers in the Raft log whose actions were removed. All running nodes have stopped writing to them.
-async fn delete_removed_action_buffers(admin: &Admin, id: &str) -> Result<()> {
+pub(crate) async fn delete_removed_action_buffers(admin: &Admin, id: &str) -> Result<()> {
     let tables = admin.rules.lock().await?;
     let kept =
         tables.rules.by_id.get(id).into_iter().flat_map(Rule::all_actions).map(|action| action.id.clone()).collect();
@@ -156,6 +187,7 @@ async fn delete_removed_action_buffers(admin: &Admin, id: &str) -> Result<()> {
 /// Checks a rule, and writes it with the ids and defaults of its actions.
 async fn check_and_save_rule(admin: &Admin, tables: &Tables, mut rule: Rule) -> Result<Rule> {
     let earlier = tables.rules.by_id.get(&rule.id);
+    tables.expand_rule(&mut rule);
     let named: Vec<_> = rule.all_actions().map(|action| action.id.clone()).collect();
     // Compare with the masked rule: the request may repeat parameters from an answer, in which secrets are masked.
     inherit_action_ids(&mut rule, earlier.cloned().map(secrets::mask_rule_secrets).as_ref());
@@ -178,14 +210,16 @@ async fn check_and_save_rule(admin: &Admin, tables: &Tables, mut rule: Rule) -> 
             |why| match why {
                 InvalidRule::Syntax(error) => trial::syntax_error(error),
                 other => {
-                    let statement = Statement::compile(&rule.rawsql);
+                    let statement = rule.compile_statement();
                     let warnings = statement.map(|it| view::rule_warnings(&it, &rule.actions, &resources));
                     Refusal::bad_arguments(other).with_warnings(&warnings.unwrap_or_default())
                 }
             },
         )?;
     }
-    admin.rules.write(&tables.rules, &rule).await?;
+    let mut draft = Draft::new(tables);
+    draft.put_rule_with_its_actions(rule.clone()).map_err(Refusal::bad_arguments)?;
+    records::write(&admin.node, draft.writes.into_iter().collect()).await?;
     Ok(rule)
 }
 
@@ -239,18 +273,30 @@ const FILTERS: &[(&str, RuleFilter)] = &[
 ];
 
 async fn reset_metrics(admin: &Admin, request: Request) -> Result<Answer> {
-    query::ask_cluster(admin, ResetMetrics(find_rule(admin, &request).await?.id)).await?;
+    reset_counters(admin, find_rule(admin, &request).await?.id).await?;
     Answer::ok()
+}
+
+pub(crate) async fn reset_counters(admin: &Admin, id: String) -> Result<()> {
+    query::ask_cluster(admin, ResetMetrics(id)).await.map(drop)
 }
 
 /// Waits on all nodes for an event that matches the rule's `FROM`, and returns the first one.
 async fn sample(admin: &Arc<Admin>, request: Request) -> Result<Answer> {
-    let sql = required_sql(&body_fields(&request.body()?)?)?;
-    Statement::compile(&sql).map_err(trial::syntax_error)?;
+    let body = request.body()?;
+    let fields = body_fields(&body)?;
+    let (sql, dialect) = (required_sql(&fields)?, fields.dialect().map_err(Refusal::bad_arguments)?);
+    let dialect = dialect.unwrap_or(new_rule(admin).dialect);
+    Statement::compile_in(dialect, &sql).map_err(trial::syntax_error)?;
     let mut waiting = JoinSet::new();
     for node in query::nodes_in(&admin.node, Scope::Cluster).await {
-        let (admin, sample) = (admin.clone(), Sample(sql.clone()));
-        waiting.spawn(async move { query::ask_one(&admin, Scope::Node(node), sample).await });
+        let (admin, node, sql) = (admin.clone(), Scope::Node(node), sql.clone());
+        waiting.spawn(async move {
+            match dialect {
+                Dialect::Classic => query::ask_one(&admin, node, Sample(sql)).await,
+                Dialect::Extended => query::ask_one(&admin, node, ExtendedSample(sql)).await,
+            }
+        });
     }
     while let Some(reply) = waiting.join_next().await {
         if let Ok(Ok(Some(ctx))) = reply {
@@ -269,10 +315,12 @@ async fn answer_with_rule(admin: &Admin, rule: Rule, warnings: Vec<String>) -> R
     Answer::data(&view)
 }
 
-/// Returns the rules with the counters of all running nodes. Each node applies the latest rules before it replies.
-async fn rule_views_with_counters(admin: &Admin, rules: Vec<Rule>) -> Result<Vec<RuleView>> {
-    let mut parts =
-        rules.chunks(RULES_IN_QUERY).map(|part| RuleStatuses(part.iter().map(|rule| rule.id.clone()).collect()));
+/// Returns each running node with the counters of these rules. Each node applies the latest rules before it replies.
+pub(crate) async fn statuses_by_node(
+    admin: &Admin,
+    ids: &[String],
+) -> Result<Vec<(String, BTreeMap<String, RuleStatus>)>> {
+    let mut parts = ids.chunks(RULES_IN_QUERY).map(|part| RuleStatuses(part.to_vec()));
     let Some(first) = parts.next() else { return Ok(Vec::new()) };
     let rest: Vec<_> = parts.collect();
     // Only nodes that answer the first query get further ones, so an unresponsive node causes only one timeout.
@@ -285,6 +333,11 @@ async fn rule_views_with_counters(admin: &Admin, rules: Vec<Rule>) -> Result<Vec
             statuses.extend(more);
         }
     }
+    Ok(by_node)
+}
+
+async fn rule_views_with_counters(admin: &Admin, rules: Vec<Rule>) -> Result<Vec<RuleView>> {
+    let by_node = statuses_by_node(admin, &rules.iter().map(|rule| rule.id.clone()).collect::<Vec<_>>()).await?;
     let tables = admin.rules.lock().await?;
     let view = |rule| {
         let resources = tables.resources.used_by(&rule);

@@ -1,26 +1,29 @@
 //! Rules and resources as the rows of an export. EMQ X 4.4 ignores the fields that it does not write itself.
 
 use emqx4::{RuleRows, lenient};
-use integration::definition::{Action, Resource, Rule};
+use integration::definition::{Action, Resource, Rule, SharedAction};
+use integration::sharing::Definitions;
 use node::RecordSnapshot;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::fields::Fields;
-use super::records::{Definition, decode};
+use super::store::{KINDS, Tables};
 
 pub fn rows(snapshot: &RecordSnapshot) -> RuleRows {
-    RuleRows {
-        rules: rows_of(snapshot, |rule: Rule| {
-            let mut row = json!(rule);
-            row["actions"] = action_rows(&rule.actions);
-            row
-        }),
-        resources: rows_of(snapshot, |resource: Resource| json!(resource)),
-    }
-}
-
-fn rows_of<T: Definition>(snapshot: &RecordSnapshot, row: fn(T) -> Value) -> Vec<Value> {
-    snapshot.records(T::KIND).values().filter_map(|record| decode(record)).map(row).collect()
+    let mut tables = Tables::default();
+    tables.update(KINDS.map(|kind| snapshot.records(kind)));
+    let rule_row = |rule: &Rule| {
+        let mut row = json!(rule);
+        row["actions"] = action_rows(&rule.actions);
+        row
+    };
+    let others = Definitions {
+        resources: tables.resources.all(),
+        shared_actions: tables.shared_actions.all(),
+        rules: Vec::new(),
+    };
+    RuleRows { rules: tables.rules.by_id.values().map(rule_row).collect(), resources: others.resource_rows() }
 }
 
 fn action_rows(actions: &[Action]) -> Value {
@@ -36,6 +39,7 @@ pub fn read_rule(row: &Value, now: u64) -> Result<Rule, String> {
         id: fields.text("id")?.unwrap_or_default(),
         enabled: true,
         created_at,
+        annotations: row["annotations"].as_object().cloned().unwrap_or_default(),
         ..Rule::default()
     })
 }
@@ -44,5 +48,20 @@ pub fn read_resource(row: &Value, now: u64) -> Result<Resource, String> {
     let fields = Fields::from_json(row, "a resource")?;
     fields.require(&["id", "type"])?;
     let created_at = lenient::time(&row["created_at"]).unwrap_or(now);
-    fields.apply_to_resource(Resource { id: fields.text("id")?.unwrap_or_default(), created_at, ..Resource::default() })
+    fields.apply_to_resource(Resource {
+        id: fields.text("id")?.unwrap_or_default(),
+        created_at,
+        disabled: row["disabled"] == true,
+        annotations: row["annotations"].as_object().cloned().unwrap_or_default(),
+        ..Resource::default()
+    })
+}
+
+/// Reads the shared actions in the row of a resource. They use that resource.
+pub fn read_shared_actions(row: &Value) -> Result<Vec<SharedAction>, String> {
+    let read = Option::<Vec<SharedAction>>::deserialize(&row["shared_actions"]);
+    let mut all =
+        read.map_err(|_| "shared_actions must be an array of objects with id, name and params")?.unwrap_or_default();
+    all.iter_mut().for_each(|action| drop(action.params.0.insert("$resource".into(), row["id"].clone())));
+    Ok(all)
 }

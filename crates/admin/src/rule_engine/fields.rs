@@ -4,6 +4,7 @@
 use integration::definition::{Action, Resource, Rule};
 use integration::form::Params;
 use integration::{former, warnings};
+use rules::Dialect;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
@@ -14,6 +15,7 @@ const OF_RULE: &[&str] = &[
     "actions",
     "enabled",
     "on_action_failed",
+    "dialect",
     "description",
     "test",
     "ctx",
@@ -23,7 +25,8 @@ const OF_RULE: &[&str] = &[
     "warnings",
 ];
 const OF_ACTION: &[&str] = &["id", "name", "params", "args", "fallbacks", "metrics"];
-const OF_RESOURCE: &[&str] = &["id", "type", "config", "description", "test", "created_at", "status", "warnings"];
+const OF_RESOURCE: &[&str] =
+    &["id", "type", "config", "description", "enabled", "test", "created_at", "status", "warnings"];
 const UNKNOWN_MAX: usize = 10;
 
 /// The fields of a JSON object, with typed accessors. A field with `null` counts as missing.
@@ -36,14 +39,25 @@ impl<'a> Fields<'a> {
 
     /// Returns `rule` updated with these fields. Its id does not change.
     pub fn apply_to_rule(&self, rule: Rule) -> Result<Rule, String> {
-        Ok(Rule {
+        let mut rule = Rule {
+            dialect: self.dialect()?.unwrap_or(rule.dialect),
             rawsql: self.text("rawsql")?.unwrap_or(rule.rawsql),
             actions: self.actions("actions")?.unwrap_or(rule.actions),
             enabled: self.flag("enabled")?.unwrap_or(rule.enabled),
             on_action_failed: self.read("on_action_failed", "continue or stop")?.unwrap_or(rule.on_action_failed),
             description: self.text("description")?.unwrap_or(rule.description),
             ..rule
-        })
+        };
+        if self.value("actions").is_some() {
+            rule.pass_dialect_to_actions();
+        }
+        Ok(rule)
+    }
+
+    pub fn dialect(&self) -> Result<Option<Dialect>, String> {
+        let parse =
+            |name: String| Dialect::from_name(&name).ok_or_else(|| "dialect must be classic or extended".to_owned());
+        self.text("dialect")?.map(parse).transpose()
     }
 
     /// Returns `resource` updated with these fields. Its id does not change.
@@ -52,6 +66,7 @@ impl<'a> Fields<'a> {
             type_name: self.text("type")?.unwrap_or(resource.type_name),
             config: self.params("config")?.unwrap_or(resource.config),
             description: self.text("description")?.unwrap_or(resource.description),
+            disabled: self.flag("enabled")?.map_or(resource.disabled, |is_enabled| !is_enabled),
             ..resource
         }))
     }

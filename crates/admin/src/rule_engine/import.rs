@@ -7,7 +7,7 @@ use config::Settings;
 use emqx4::{ImportedData, Record, RuleRows, lenient};
 use integration::catalog;
 use integration::definition::{Resource, Rule, for_each_action_mut};
-use integration::engine::{check_resource, check_rule};
+use integration::engine::{check_resource, check_rule, check_shared_action};
 use integration::environment::Environment;
 use integration::form::{FieldKind, Params};
 use integration::warnings;
@@ -16,9 +16,9 @@ use platform::Clock;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use super::export::{read_resource, read_rule};
+use super::export::{read_resource, read_rule, read_shared_actions};
 use super::records::{Definition, DefinitionTable, encode};
-use super::store::Tables;
+use super::store::{KINDS, Tables};
 
 /// The state of one import of rules and resources. It works with or without a running node.
 pub struct RuleImport {
@@ -38,20 +38,22 @@ impl RuleImport {
     }
 
     pub(crate) fn with_stored_definitions(mut self, node: &Node) -> RuleImport {
-        self.known.rules.update(node.records(Rule::KIND).all());
-        self.known.resources.update(node.records(Resource::KIND).all());
+        self.known.update(node.records_of_kinds(KINDS));
         self
     }
 
     /// Converts the rows into records. An invalid rule or resource is listed in [`Data::others`], with the cause.
     pub fn convert(mut self, data: &mut ImportedData) {
-        let RuleRows { rules, resources } = std::mem::take(&mut data.rule_rows);
+        let RuleRows { rules, mut resources } = std::mem::take(&mut data.rule_rows);
+        // A source needs the resource in its `connection`.
+        resources.sort_by_key(|row| row["config"]["connection"].is_string());
         for row in &resources {
             let resource = self.read_checked_resource(row);
             if let Ok(Resource { id, type_name, config, .. }) = &resource {
                 report_ignored_params(data, "resources", id, type_name, config);
             }
             add_record_or_error(data, "resources", row, resource, &mut self.known.resources);
+            self.convert_shared_actions(row, data);
         }
         for row in &rules {
             let rule = self.read_checked_rule(row);
@@ -62,8 +64,24 @@ impl RuleImport {
         }
     }
 
+    fn convert_shared_actions(&mut self, resource: &Value, data: &mut ImportedData) {
+        let actions = read_shared_actions(resource).unwrap_or_else(|why| {
+            data.others
+                .entry("shared actions".to_owned())
+                .or_default()
+                .insert(format!("of {} ({why})", resource["id"]));
+            Vec::new()
+        });
+        for mut action in actions {
+            let (row, used) = (json!(action), self.known.resources.by_id.get(action.resource()).cloned());
+            let checked = check_shared_action(&mut action, used.as_slice(), &self.environment).map(|()| action);
+            add_record_or_error(data, "shared actions", &row, checked, &mut self.known.shared_actions);
+        }
+    }
+
     fn read_checked_resource(&self, row: &Value) -> Result<Resource, String> {
         let mut resource = read_resource(row, self.now)?;
+        self.known.expand_resource(&mut resource);
         let fields = catalog::resource_type(&resource.type_name)?.fields;
         resource.config.check(fields)?;
         // Check a copy with absolute file paths, because a command does not run in the installation directory.
@@ -78,10 +96,9 @@ impl RuleImport {
 
     fn read_checked_rule(&self, row: &Value) -> Result<Rule, String> {
         let mut rule = read_rule(row, self.now)?;
-        match self.known.rules.by_id.get(&rule.id) {
-            Some(earlier) => inherit_action_ids(&mut rule, Some(earlier)),
-            None => repair_action_ids(&mut rule),
-        }
+        self.known.expand_rule(&mut rule);
+        let earlier = self.known.rules.by_id.get(&rule.id);
+        assign_ids(&mut rule, earlier);
         // The resource of a disabled rule may have been deleted. The rule is checked when it is enabled.
         let resources = &self.known.resources;
         let is_orphan =
@@ -122,6 +139,11 @@ fn add_record_or_error<T: Definition>(
             data.others.entry(kind.to_owned()).or_default().insert(format!("{id} ({why})"));
         }
     }
+}
+
+/// Assigns the ids of the actions of a rule that comes from a file.
+pub(super) fn assign_ids(rule: &mut Rule, earlier: Option<&Rule>) {
+    if earlier.is_some() { inherit_action_ids(rule, earlier) } else { repair_action_ids(rule) }
 }
 
 /// Assigns the ids of a rule's actions. An id of the earlier rule is kept only for the same action type, because the records

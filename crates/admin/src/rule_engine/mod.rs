@@ -1,5 +1,7 @@
 //! The administration of rules and resources: their records, secrets, exports and metrics. The engine itself is in `integration`.
 
+pub mod declared;
+pub mod draft;
 pub mod export;
 pub mod fields;
 pub mod import;

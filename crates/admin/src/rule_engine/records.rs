@@ -1,20 +1,20 @@
-//! Rules and resources as replicated records (ADR 0042), and their limits.
+//! Rules, resources and shared actions as replicated records (ADR 0042), and their limits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use integration::definition::{Resource, Rule};
+use integration::definition::{Resource, Rule, SharedAction};
 use node::{RecordKind, RecordMap};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-/// The version of the stored format. A node ignores a record with another version.
-const FORMAT: u64 = 1;
+/// The latest version of the stored format. A node ignores a record with a later version.
+const FORMAT_MAX: u64 = 2;
 const ID_BYTES_MAX: usize = 256;
 
-/// A rule or a resource.
+/// A rule, a resource or a shared action.
 pub trait Definition: Clone + Serialize + DeserializeOwned {
     const KIND: RecordKind;
     const COUNT_MAX: usize;
@@ -22,10 +22,34 @@ pub trait Definition: Clone + Serialize + DeserializeOwned {
     const BYTES_MAX: usize;
 
     fn id(&self) -> &str;
+
+    /// Returns the form to store, and its version. Version 2 keeps a node of release 0.3 from running a definition wrongly.
+    fn stored(&self) -> (Self, u64) {
+        (self.clone(), 1)
+    }
 }
 
 impl Definition for Rule {
     const KIND: RecordKind = RecordKind("rule");
+    const COUNT_MAX: usize = 10_000;
+    const BYTES_MAX: usize = 128 << 10;
+
+    fn id(&self) -> &str {
+        &self.id
+    }
+
+    fn stored(&self) -> (Rule, u64) {
+        let is_old = self
+            .all_actions()
+            .all(|it| it.shared_id().is_none() && it.is_enabled() && it.params.dialect().is_classic());
+        let mut rule = self.clone();
+        rule.collapse();
+        (rule, if is_old && self.dialect.is_classic() { 1 } else { 2 })
+    }
+}
+
+impl Definition for SharedAction {
+    const KIND: RecordKind = RecordKind("action");
     const COUNT_MAX: usize = 10_000;
     const BYTES_MAX: usize = 128 << 10;
 
@@ -43,6 +67,14 @@ impl Definition for Resource {
     fn id(&self) -> &str {
         &self.id
     }
+
+    fn stored(&self) -> (Resource, u64) {
+        let is_old = !self.disabled
+            && ["connection", "source_name", "base_path"].iter().all(|it| self.config.text(it).is_empty());
+        let mut resource = self.clone();
+        resource.collapse();
+        (resource, if is_old { 1 } else { 2 })
+    }
 }
 
 /// Encodes a rule or resource as the value of a record. `others` is the number of other records of the same kind.
@@ -57,8 +89,9 @@ pub fn encode<T: Definition>(definition: &T, others: usize) -> Result<Value, Str
     if others >= T::COUNT_MAX {
         return Err(format!("a cluster has at most {} {kind}s", T::COUNT_MAX));
     }
-    let mut record = json!(definition);
-    record["format"] = FORMAT.into();
+    let (stored, format) = definition.stored();
+    let mut record = json!(stored);
+    record["format"] = format.into();
     if record.to_string().len() > T::BYTES_MAX {
         return Err(format!("a {kind} has at most {} KB", T::BYTES_MAX >> 10));
     }
@@ -71,11 +104,13 @@ pub fn encode<T: Definition>(definition: &T, others: usize) -> Result<Value, Str
 
 pub fn decode<T: Definition>(record: &[u8]) -> Option<T> {
     let record: Value = serde_json::from_slice(record).ok()?;
-    T::deserialize(&record).ok().filter(|_| record["format"] == FORMAT)
+    T::deserialize(&record)
+        .ok()
+        .filter(|_| record["format"].as_u64().is_some_and(|format| (1..=FORMAT_MAX).contains(&format)))
 }
 
 /// The decoded records of one kind.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct DefinitionTable<T> {
     records: RecordMap,
     pub by_id: BTreeMap<String, T>,
@@ -139,7 +174,7 @@ mod tests {
         let (mut table, first) = (DefinitionTable::<Rule>::default(), records(RULE));
         assert!(table.update(first.clone()) && !table.update(first));
         assert_eq!(encode(&table.by_id["r"], 0).unwrap().to_string(), RULE);
-        assert!(table.update(records(&RULE.replace(":1}", ":2}"))) && table.by_id.is_empty());
+        assert!(table.update(records(&RULE.replace(":1}", ":3}"))) && table.by_id.is_empty());
         let resource = r#"{"id":"w","type":"web_hook","config":{},"description":"","created_at":7,"format":1}"#;
         assert_eq!(encode(&decode::<Resource>(resource.as_bytes()).unwrap(), 0).unwrap().to_string(), resource);
     }

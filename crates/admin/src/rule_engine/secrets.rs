@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use config::secrets::is_secret_name;
 use integration::catalog;
-use integration::definition::{Resource, Rule, for_each_action_mut};
+use integration::definition::{Resource, Rule, SharedAction, for_each_action_mut};
 use integration::engine::ActionPreview;
 use integration::form::{Field, FieldKind, Params};
 use serde_json::Value;
@@ -39,6 +39,11 @@ pub fn mask_rule_secrets(mut rule: Rule) -> Rule {
     rule
 }
 
+pub fn mask_shared_action_secrets(mut action: SharedAction) -> SharedAction {
+    hide(&mut action.params, &action_fields(&action.name));
+    action
+}
+
 /// Masks the headers and URL query parameters whose names suggest a secret, in the preview records of a rule test.
 pub fn mask_preview_secrets(actions: &mut [ActionPreview]) {
     for action in actions {
@@ -65,6 +70,11 @@ pub fn restore_rule_secrets(rule: &mut Rule, stored: Option<&Rule>) -> Result<()
         outcomes.push(restore(&mut action.params, stored.map(|stored| &stored.params), &action_fields(&action.name)));
     });
     outcomes.into_iter().collect()
+}
+
+/// Replaces each mask `******` in a shared action with the stored secret.
+pub fn restore_shared_action_secrets(action: &mut SharedAction, stored: Option<&SharedAction>) -> Result<(), String> {
+    restore(&mut action.params, stored.map(|stored| &stored.params), &action_fields(&action.name))
 }
 
 fn resource_fields(name: &str) -> &'static [Field] {

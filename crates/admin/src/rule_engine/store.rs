@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use integration::definition::{Resource, Rule};
+use integration::definition::{Resource, Rule, SharedAction};
 use integration::engine::Engine;
-use node::Node;
+use node::{Node, RecordKind, RecordMap};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use super::records::{Definition, DefinitionTable, encode};
@@ -18,11 +18,62 @@ pub struct RuleStore {
     tables: Arc<Mutex<Tables>>,
 }
 
-/// The rules and resources that the engine has.
-#[derive(Default)]
+pub const KINDS: [RecordKind; 3] = [Rule::KIND, Resource::KIND, SharedAction::KIND];
+
+/// The definitions that the engine has, in their expanded form. See [`integration::sharing`].
+#[derive(Clone, Default)]
 pub struct Tables {
     pub rules: DefinitionTable<Rule>,
     pub resources: DefinitionTable<Resource>,
+    pub shared_actions: DefinitionTable<SharedAction>,
+}
+
+impl Tables {
+    /// Decodes the records of [`KINDS`] that have changed. Returns true if there are any.
+    pub fn update(&mut self, [rules, resources, shared_actions]: [RecordMap; 3]) -> bool {
+        let has_changed =
+            self.rules.update(rules) | self.resources.update(resources) | self.shared_actions.update(shared_actions);
+        if has_changed {
+            self.expand_all();
+        }
+        has_changed
+    }
+
+    /// Renews the copies that rules and sources have of other definitions.
+    pub fn expand_all(&mut self) {
+        for rule in self.rules.by_id.values_mut() {
+            rule.collapse();
+            rule.expand(|id| self.shared_actions.by_id.get(id));
+        }
+        let sources: Vec<_> = self.resources.by_id.values().filter(|it| it.connection().is_some()).cloned().collect();
+        for mut source in sources {
+            self.expand_resource(&mut source);
+            self.resources.by_id.insert(source.id.clone(), source);
+        }
+    }
+
+    pub fn expand_rule(&self, rule: &mut Rule) {
+        rule.expand(|id| self.shared_actions.by_id.get(id));
+    }
+
+    pub fn expand_resource(&self, resource: &mut Resource) {
+        resource.expand(self.connection_of(resource));
+    }
+
+    pub fn connection_of(&self, source: &Resource) -> Option<&Resource> {
+        self.resources.by_id.get(source.connection()?)
+    }
+
+    /// Gives the definitions to the engine, together with the rules that actions and sources imply.
+    async fn apply_to(&self, engine: &Engine) {
+        let (mut rules, mut resources) = (self.rules.all(), self.resources.all());
+        rules.extend(self.shared_actions.by_id.values().filter_map(SharedAction::implicit_rule));
+        rules.extend(resources.iter().filter_map(Resource::implicit_rule));
+        for resource in &mut resources {
+            resource.disabled |= self.connection_of(resource).is_some_and(|connection| connection.disabled);
+        }
+        engine.apply(rules, resources).await;
+    }
 }
 
 impl RuleStore {
@@ -37,9 +88,8 @@ impl RuleStore {
         let mut tables = tables.lock_owned().await;
         // The spawned task continues if the request is cancelled, so that no change is applied only in part.
         let applied = tokio::spawn(async move {
-            let [rules, resources] = node.records_of_kinds([Rule::KIND, Resource::KIND]);
-            if tables.rules.update(rules) | tables.resources.update(resources) {
-                engine.apply(tables.rules.all(), tables.resources.all()).await;
+            if tables.update(node.records_of_kinds(KINDS)) {
+                tables.apply_to(&engine).await;
             }
             tables
         });
@@ -54,13 +104,13 @@ impl RuleStore {
     /// Makes the rule engine reread the settings and the on/off state of its plugin.
     pub async fn apply_settings(&self) {
         if let Ok(tables) = self.lock().await {
-            self.engine.apply(tables.rules.all(), tables.resources.all()).await;
+            tables.apply_to(&self.engine).await;
         }
     }
 
     /// Applies each change of rules and resources. Runs until the future is dropped.
     pub async fn run_apply_loop(self) {
-        let has_changed = self.node.watch_records(&[Rule::KIND, Resource::KIND]);
+        let has_changed = self.node.watch_records(&KINDS);
         loop {
             self.apply().await;
             has_changed.notified().await;

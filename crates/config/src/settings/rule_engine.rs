@@ -1,7 +1,8 @@
-//! `etc/plugins/emqx_rule_engine.conf`. The rules themselves are not settings, but data that the cluster stores.
+//! `etc/plugins/emqx_rule_engine.conf`. The rules themselves are data that the cluster stores; a setting can declare them.
 
-use crate::reader::{Setting, flag};
+use crate::reader::{Setting, flag, path, secret};
 use crate::table::settings;
+use crate::value::Secret;
 use crate::values::Values;
 
 /// The events that can be published.
@@ -25,7 +26,22 @@ settings! {
         /// client_connected, client_disconnected, session_subscribed, session_unsubscribed, message_delivered, message_acked,
         /// message_dropped.
         events: Vec<(String, u8)> = read_published_events, ["rule_engine.events.$name": Text = "off, qos1"];
+        /// The dialect of a new rule whose request names none.
+        is_extended: bool = |it| it.has_value("extended"), ["rule_engine.dialect": OneOf["classic", "extended"] = "classic"];
+        /// Rules and resources as JSON in the form of an export, or the path of a file with that text. At each start and reload,
+        /// the cluster takes over the definitions that were added, changed or removed here.
+        definitions: Secret = read_definitions, ["rule_engine.definitions": Text];
     }
+}
+
+/// Returns the JSON text of the definitions. The rule engine checks its content.
+fn read_definitions(setting: &Setting) -> Secret {
+    let text = secret(setting);
+    if text.reveal().is_empty() || text.reveal().starts_with('{') {
+        return text;
+    }
+    let content = crate::text_file::read(&path(setting), None);
+    Secret::new(content.map_err(|why| setting.report_invalid(&why.to_string())).unwrap_or_default())
 }
 
 /// Returns the name and the QoS of each event whose publishing is enabled.

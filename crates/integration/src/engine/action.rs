@@ -24,6 +24,8 @@ use crate::record_id::RecordId;
 
 pub(super) struct RunningAction {
     pub id: String,
+    /// False if the action or its resource is disabled.
+    pub is_enabled: bool,
     /// The compiled action, or the error if this node cannot compile it. In that case every run fails with this error.
     pub effect: Result<CompiledAction, String>,
     pub queue: Option<Arc<Queue>>,
@@ -54,6 +56,7 @@ impl CompiledAction {
             Behaviour::Republish => CompiledAction::Republish(Box::new(Republish::compile(&params)?)),
             Behaviour::Inspect => CompiledAction::Inspect,
             Behaviour::DoNothing => CompiledAction::DoNothing,
+            Behaviour::Shared => return Err(format!("there is no shared action {}", params.text(catalog::SHARED_ID))),
             Behaviour::Send(compile) => {
                 let resource =
                     resource.ok_or_else(|| format!("Resource {} Not Found", action.resource().unwrap_or_default()))?;
@@ -80,6 +83,10 @@ impl CompiledAction {
 impl RunningAction {
     /// Runs the action, and its fallbacks if it fails at once. Returns the error of the action.
     pub fn run(&self, run: &ActionInput<'_>, output: &mut ActionOutput) -> Result<(), String> {
+        if !self.is_enabled {
+            self.counters.count(RunOutcome::NoResult);
+            return Ok(());
+        }
         self.execute(run, output).map(|count| self.counters.count(count)).inspect_err(|error| {
             // The result could not be rendered. It is queued anyway, and becomes a dead letter or waits for a fixed action.
             let keeps = |queue: &&Arc<Queue>| {
@@ -97,7 +104,7 @@ impl RunningAction {
 
     /// The reason for back-pressure, if the message that caused this result must wait for the buffer of the action.
     pub fn backpressure(&self, run: &ActionInput<'_>, of: BackpressureLookup<'_>) -> Option<DropReason> {
-        let queue = self.queue.as_ref().filter(|queue| queue.may_apply_backpressure(of))?;
+        let queue = self.queue.as_ref().filter(|queue| self.is_enabled && queue.may_apply_backpressure(of))?;
         let key = match &self.effect {
             Ok(CompiledAction::Send(sender)) => sender.render(run, RecordId::default(), &mut Vec::new()).ok(),
             _ => None,

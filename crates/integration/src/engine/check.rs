@@ -8,7 +8,7 @@ use rules::{Statement, SyntaxError};
 use super::action::CompiledAction;
 use super::resource;
 use crate::catalog;
-use crate::definition::{Action, Resource, Rule};
+use crate::definition::{Action, Resource, Rule, SharedAction};
 use crate::environment::Environment;
 use crate::sinks::http;
 
@@ -38,7 +38,7 @@ pub fn check_rule(
     resources: &[Resource],
     environment: &Environment,
 ) -> Result<Statement, InvalidRule> {
-    let statement = Statement::compile(&rule.rawsql).map_err(InvalidRule::Syntax)?;
+    let statement = rule.compile_statement().map_err(InvalidRule::Syntax)?;
     let mut ids = BTreeSet::new();
     if !rule
         .all_actions()
@@ -55,6 +55,25 @@ pub fn check_rule(
     Ok(statement)
 }
 
+/// Validates a shared action, and fills in its default parameters.
+pub fn check_shared_action(
+    shared: &mut SharedAction,
+    resources: &[Resource],
+    environment: &Environment,
+) -> Result<(), String> {
+    let has_both_quotes = shared.topic.contains('"') && shared.topic.contains('\'');
+    if !shared.topic.is_empty() && (has_both_quotes || !mqtt::topic::valid_filter(&shared.topic, None)) {
+        return Err("the topic is no valid topic filter".into());
+    }
+    let mut actions = [shared.to_action()];
+    if actions[0].is_reference() {
+        return Err("a shared action cannot name another one".into());
+    }
+    check_actions(&mut actions, resources, environment)?;
+    *shared = std::mem::take(shared).with_values_of(&actions[0]);
+    Ok(())
+}
+
 fn check_actions(actions: &mut [Action], resources: &[Resource], environment: &Environment) -> Result<(), String> {
     for action in actions {
         let kind = catalog::action_type(&action.name)?;
@@ -68,7 +87,13 @@ fn check_actions(actions: &mut [Action], resources: &[Resource], environment: &E
         if let Some(resource) = resource.filter(|_| kind.name == http::DATA_TO_WEBSERVER.name) {
             http::former::remove_overriding_defaults(&mut action.params, &written, &resource.config);
         }
-        CompiledAction::compile(action, resource, environment).map_err(named)?;
+        if action.shared_id().is_some() && resource.is_none() && !action.is_reference() {
+            return Err(named("a shared action needs a resource".into()));
+        }
+        // A rule may name a shared action that is made later.
+        if !action.is_reference() {
+            CompiledAction::compile(action, resource, environment).map_err(named)?;
+        }
         check_actions(&mut action.fallbacks, resources, environment)?;
     }
     Ok(())
@@ -87,6 +112,9 @@ fn check_at_least_once(action: &Action, environment: &Environment) -> Result<(),
 /// Checks a resource, and adds its defaults. It opens no connection.
 pub fn check_resource(resource: &mut Resource, environment: &Environment) -> Result<(), String> {
     resource.config.check(catalog::resource_type(&resource.type_name)?.fields)?;
+    for action in resource.implicit_rule().iter().flat_map(Rule::all_actions) {
+        CompiledAction::compile(action, None, environment).map_err(|why| format!("local_topic: {why}"))?;
+    }
     resource::open(resource, environment).map(drop)
 }
 

@@ -25,7 +25,7 @@ thread_local! {
 pub(super) enum RunOutcome {
     Success,
     Error,
-    /// Only for a rule: `WHERE` was false.
+    /// For a rule, `WHERE` was false. An action is disabled.
     NoResult,
     /// Only for an action: the record was queued, and the queue counts its final outcome.
     Queued,

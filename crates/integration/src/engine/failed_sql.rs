@@ -54,12 +54,13 @@ impl FailedEvent<'_> {
     }
 }
 
-struct StoredColumns<'a>(&'a Value<'a>);
+/// The columns of an event as the members of an object.
+pub(super) struct StoredColumns<'a>(pub &'a Value<'a>);
 
 impl<'a> Columns<'a> for StoredColumns<'a> {
     fn event(&self) -> EventType {
-        let name = self.0.get("event").and_then(Value::as_str);
-        EventType::ALL.into_iter().find(|event| Some(event.name()) == name).unwrap_or(EventType::MessagePublish)
+        let name = self.0.get("event").and_then(Value::as_str).unwrap_or_default();
+        EventType::ALL.into_iter().find(|event| event.name() == name).unwrap_or_else(|| EventType::from_topic(name))
     }
 
     fn column(&self, column: Column) -> Value<'a> {
@@ -114,7 +115,8 @@ impl RerunSink {
         let (input, memories) = (Input::new(&columns), &mut self.memories.clone_for_shard());
         let mut host = EventHost { node: &self.node, client_id: origin.client_id, memories };
         let results = statement.run(&input, &self.rule_id, &mut host).map_err(|fault| fault.to_string())?;
-        let is_indirect = event_type != EventType::MessagePublish && origin.message.is_some();
+        let is_indirect =
+            !matches!(event_type, EventType::MessagePublish | EventType::SourceMessage) && origin.message.is_some();
         let runs = results.iter().map(|result| ActionInput { result, origin, now, is_indirect });
         // Each action counts its own error, and has its own dead letters.
         let _ = run_actions(&self.actions, self.on_action_failed, runs, output);

@@ -1,6 +1,7 @@
 //! Time, randomness and key-value stores for the functions of rules.
 
 use std::collections::HashMap;
+use std::os::unix::ffi::OsStringExt;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -43,7 +44,7 @@ impl KeyValueStores {
             | Event::Dropped { client: Some(client), .. }
             | Event::Subscribed { client, .. }
             | Event::Unsubscribed { client, .. } => client.is_connected(),
-            Event::Connack { reason, .. } => !reason.is_error(),
+            Event::Connack { reason, .. } | Event::Authenticated { reason, .. } => !reason.is_error(),
             Event::Disconnected { .. } | Event::DroppedOnDisk { .. } => false,
             _ => true,
         };
@@ -68,6 +69,10 @@ impl Host for EventHost<'_> {
 
     fn node_name(&self) -> &str {
         self.node
+    }
+
+    fn variable(&self, name: &str) -> Option<Vec<u8>> {
+        std::env::var_os(name).map(OsStringExt::into_vec)
     }
 
     fn with_memory(&mut self, scope: MemoryScope, access: &mut dyn FnMut(&mut KeyValueStore)) {

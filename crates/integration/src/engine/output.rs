@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use broker::replica::{RecordTrigger, Records};
 use mqtt::{Epoch, Message, QoS};
-use node::AckHold;
+use node::{AckHold, Publisher};
 
 use super::republish::DEPTH_MAX;
 use crate::delivery::{Queue, Record, StampTiming};
@@ -115,6 +115,15 @@ impl ActionOutput {
     pub fn end_turn(&mut self) {
         self.flush();
         self.awaited.clear();
+    }
+
+    /// Passes on all messages and records from outside the shards, without waiting for a confirmation.
+    pub fn submit_unconfirmed(mut self, publisher: &Publisher) {
+        std::iter::from_fn(|| self.next_message()).for_each(|message| publisher.publish_unconfirmed(message));
+        self.flush();
+        if !self.replicated.is_empty() {
+            publisher.append_records_unconfirmed(self.replicated);
+        }
     }
 
     /// Hands the records to their queues.

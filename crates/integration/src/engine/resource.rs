@@ -36,7 +36,7 @@ pub(super) struct Health {
     last_error: Mutex<Option<(String, u64)>>,
     source: Mutex<Option<RunningSource>>,
     wants_check: Arc<Notify>,
-    /// `None` once the resource has been replaced or deleted.
+    /// `None` if the resource is disabled, or has been replaced or deleted.
     alarm: Mutex<Option<Alarm>>,
 }
 
@@ -62,15 +62,18 @@ impl RunningResource {
         delivery: &Delivery,
         alarms: AlarmHandle,
     ) -> RunningResource {
-        let (opened, id, type_name) =
-            (open(&definition, environment), definition.id.clone(), definition.type_name.clone());
-        let is_open = opened.is_ok();
+        let Resource { id, type_name, disabled, .. } = definition.clone();
+        let opened = if disabled { Err("the resource is disabled".into()) } else { open(&definition, environment) };
+        let is_open = disabled || opened.is_ok();
         let health = Arc::new(Health {
             sink: opened.unwrap_or_else(|why| Arc::new(UnavailableSink(why))),
             last_error: Mutex::new(Some(("no answer yet".into(), Clock::epoch().0))),
             source: Mutex::default(),
             wants_check: Arc::default(),
-            alarm: Mutex::new(Some(Alarm { alarms, name: format!("resource/{type_name}/{id}/down"), id, type_name })),
+            alarm: Mutex::new(
+                Some(Alarm { alarms, name: format!("resource/{type_name}/{id}/down"), id, type_name })
+                    .filter(|_| !disabled),
+            ),
         });
         let watched = health.clone();
         let checking = delivery.spawn(async move {

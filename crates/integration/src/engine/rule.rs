@@ -4,17 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rules::Statement;
+use mqtt::Epoch;
+use rules::{Dialect, Input, Statement};
 
-use super::action::{CompiledAction, RunningAction, actions_and_fallbacks, run_deferred_fallbacks};
-use super::counters::Counters;
-use super::failed_sql::{RerunSink, SQL_BUFFER};
-use super::host::KeyValueStores;
+use super::action::{CompiledAction, RunningAction, actions_and_fallbacks, run_actions, run_deferred_fallbacks};
+use super::counters::{Counters, RunOutcome};
+use super::failed_sql::{RerunSink, SQL_BUFFER, failed_event_record};
+use super::host::{EventHost, KeyValueStores};
 use super::naming;
 use super::output::ActionOutput;
 use super::resource::{RunningResource, UnavailableSink};
 use super::rule_set::{events_matching_topics, stamp_timing};
+use super::run::ActionInput;
 use super::status::{ActionMetrics, RuleMetrics, RuleStatus};
+use crate::component::ResultOrigin;
 use crate::definition::{Action, Rule};
 use crate::delivery::{DeadLetterLimit, Delivery, OnFailure, Queue, QueueOptions, Storage};
 use crate::environment::Environment;
@@ -53,7 +56,51 @@ struct ActionPosition<'a> {
     has_stamps: bool,
 }
 
+/// An event, as all its rules get it.
+pub(super) struct Trigger<'a, 'i> {
+    pub input: &'a Input<'i>,
+    pub origin: ResultOrigin<'a>,
+    pub now: Epoch,
+    /// See [`ActionInput::is_indirect`].
+    pub is_indirect: bool,
+}
+
 impl RunningRule {
+    /// Runs the statement and the actions, and counts the outcome. Returns the number of results, or the first error.
+    #[inline]
+    pub fn run(
+        &self,
+        trigger: &Trigger<'_, '_>,
+        host: &mut EventHost<'_>,
+        output: &mut ActionOutput,
+    ) -> Result<usize, String> {
+        let Trigger { input, origin, now, is_indirect } = *trigger;
+        let statement = self.statement.as_ref().expect("a rule without a statement has no topics");
+        match statement.run(input, &self.definition.id, host) {
+            Ok(results) if results.is_empty() => {
+                self.counters.count(RunOutcome::NoResult);
+                Ok(0)
+            }
+            Ok(results) => {
+                self.counters.count(RunOutcome::Success);
+                let runs = results.iter().map(|result| ActionInput { result, origin, now, is_indirect });
+                run_actions(&self.actions, self.definition.on_action_failed, runs, output).map(|()| results.len())
+            }
+            Err(fault) => {
+                let fault = fault.to_string();
+                self.counters.record_error(&self.definition.id, &fault);
+                if let Some(queue) = self.durable_failed_sql_queue() {
+                    let result = &input.all_columns(self.definition.dialect);
+                    output.send(
+                        queue,
+                        failed_event_record(&ActionInput { result, origin, now, is_indirect: false }, &fault),
+                    );
+                }
+                Err(fault)
+            }
+        }
+    }
+
     pub fn all_actions(&self) -> impl Iterator<Item = &RunningAction> {
         actions_and_fallbacks(&self.actions)
     }
@@ -106,8 +153,8 @@ impl RuleBuilder<'_> {
     /// Builds a running rule. It inherits the counters and the buffered records of its `earlier` version.
     pub fn build_rule(&self, definition: Rule, earlier: Option<&RunningRule>) -> RunningRule {
         let counters = earlier.map(|rule| rule.counters.clone()).unwrap_or_default();
-        let statement = Statement::compile(&definition.rawsql)
-            .map_err(|why| counters.record_error(&definition.id, &why.to_string()));
+        let statement =
+            definition.compile_statement().map_err(|why| counters.record_error(&definition.id, &why.to_string()));
         let has_stamps = statement
             .as_ref()
             .is_ok_and(|it| events_matching_topics(it.topics()).any(|event| stamp_timing(event).is_some()));
@@ -154,7 +201,10 @@ impl RuleBuilder<'_> {
         let compiled = CompiledAction::compile(action, resource.map(|resource| &resource.definition), self.environment);
         let (name, mut queue) = (format!("{}/{}", rule.id, action.id), None);
         let titled = |options| QueueOptions { subject: Some(naming::action_alarm_subject(rule, action)), ..options };
-        let effect = compiled.and_then(|(effect, params)| {
+        let effect = compiled.and_then(|(mut effect, params)| {
+            if let (CompiledAction::Republish(republish), Dialect::Extended) = (&mut effect, params.dialect()) {
+                republish.publisher = Some(rule.id.clone());
+            }
             if let (CompiledAction::Send(sender), Some(resource)) = (&effect, resource) {
                 let options =
                     titled(queue_options(&params, &resource.definition.config, self.fallback_callback(&fallbacks)));
@@ -183,7 +233,15 @@ impl RuleBuilder<'_> {
             queue = self.delivery.open(&name, options, Arc::new(UnavailableSink(why.clone()))).ok().map(Arc::new);
         }
         let counters = earlier.map(|action| action.counters.clone());
-        RunningAction { id: action.id.clone(), effect, queue, fallbacks, counters: counters.unwrap_or_default() }
+        let is_enabled = action.is_enabled() && !resource.is_some_and(|resource| resource.definition.disabled);
+        RunningAction {
+            id: action.id.clone(),
+            is_enabled,
+            effect,
+            queue,
+            fallbacks,
+            counters: counters.unwrap_or_default(),
+        }
     }
 
     fn fallback_callback(&self, fallbacks: &Arc<[RunningAction]>) -> Option<OnFailure> {
@@ -194,11 +252,7 @@ impl RuleBuilder<'_> {
         Some(Arc::new(move |record, _| {
             let mut output = ActionOutput::default();
             run_deferred_fallbacks(&fallbacks, record, &mut output);
-            std::iter::from_fn(|| output.next_message()).for_each(|message| publisher.publish_unconfirmed(message));
-            output.flush();
-            if !output.replicated.is_empty() {
-                publisher.append_records_unconfirmed(output.replicated);
-            }
+            output.submit_unconfirmed(&publisher);
         }))
     }
 }

@@ -6,7 +6,7 @@ use broker::routing::routes::{Member, Table};
 use broker::{EventKind, Selector, SelectorScope};
 use config::Settings;
 use mqtt::{QoS, topic};
-use rules::EventType;
+use rules::{EventType, source_name};
 
 use super::rule::RunningRule;
 use crate::delivery::StampTiming;
@@ -36,8 +36,8 @@ impl Member for RuleIndex {
 
 /// The events other than `message.publish` that the topics of `FROM` match.
 pub(super) fn events_matching_topics(topics: &[String]) -> impl Iterator<Item = EventType> {
-    let filters: Vec<_> = topics.iter().filter(|filter| filter.starts_with("$events/")).collect();
-    let is_named = move |event: &EventType| filters.iter().any(|filter| topic::matches(filter, event.topic()));
+    let filters: Vec<_> = topics.iter().filter(|filter| !is_for_messages(filter)).collect();
+    let is_named = move |event: &EventType| filters.iter().any(|filter| event.is_selected_by(filter));
     EventType::ALL.into_iter().filter(|event| *event != EventType::MessagePublish).filter(is_named)
 }
 
@@ -49,19 +49,28 @@ pub(super) fn stamp_timing(event: EventType) -> Option<StampTiming> {
         EventType::ClientConnected
         | EventType::ClientConnack
         | EventType::ClientCheckAclComplete
+        | EventType::ClientCheckAuthzComplete
+        | EventType::ClientCheckAuthnComplete
         | EventType::SessionSubscribed
         | EventType::SessionUnsubscribed => Some(StampTiming::Now),
         EventType::MessagePublish
         | EventType::MessageDelivered
         | EventType::MessageAcked
         | EventType::MessageDropped
-        | EventType::DeliveryDropped => None,
+        | EventType::DeliveryDropped
+        | EventType::AlarmActivated
+        | EventType::AlarmDeactivated
+        | EventType::SourceMessage => None,
     }
 }
 
 /// The filters of `FROM` that apply to messages. Event topics are left out, so that a client cannot forge an event.
 pub(super) fn message_filters(topics: &[String]) -> impl Iterator<Item = &String> {
-    topics.iter().filter(|filter| !filter.starts_with("$events/") && topic::valid_filter(filter, None))
+    topics.iter().filter(|filter| is_for_messages(filter) && topic::valid_filter(filter, None))
+}
+
+fn is_for_messages(filter: &str) -> bool {
+    !filter.starts_with("$events/") && source_name(filter).is_none()
 }
 
 pub(super) fn selector_for_topics(topics: &[String]) -> Selector {
@@ -102,6 +111,11 @@ impl RuleSet {
             has_connection_memory,
             selector,
         }
+    }
+
+    /// The rules for an event other than `message.publish`.
+    pub fn of_event(&self, event: EventType) -> impl Iterator<Item = &RunningRule> {
+        self.by_event[event as usize].iter().map(|at| &*self.rules[*at])
     }
 
     /// Fills the empty list `found` with the indexes of the rules that match an event, sorted and without duplicates.

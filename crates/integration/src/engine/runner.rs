@@ -6,14 +6,13 @@ use broker::replica::Records;
 use broker::{DropReason, Event, Selector};
 use mqtt::{Epoch, Message, MessageRef};
 use node::{AckHold, BackpressureLookup, Observer};
-use rules::{EventType, Input};
+use rules::{Dialect, EventType, Input};
 
-use super::action::{CompiledAction, run_actions};
-use super::counters::RunOutcome;
-use super::failed_sql;
+use super::action::CompiledAction;
 use super::host::{EventHost, KeyValueStores};
 use super::output::ActionOutput;
-use super::republish::plain_message;
+use super::republish::{is_direct, plain_message};
+use super::rule::Trigger;
 use super::rule_set::{RuleSet, stamp_timing};
 use super::run::ActionInput;
 use crate::component::ResultOrigin;
@@ -46,14 +45,16 @@ impl Observer for RuleRunner {
             self.state.record_publisher(event);
         }
         if let Some(event_type) = events::event_type(event)
-            && !message
-                .is_some_and(|message| self.ignores_message(message) || is_from_cluster_link(event_type, message))
+            && !message.is_some_and(|message| self.ignores_message(message) || skips_topic_rules(event_type, message))
         {
             self.set.find(event_type, message.map_or("", |message| message.topic), &mut self.found);
             if !self.found.is_empty() {
                 let origin = ResultOrigin { client_id, message: message.copied(), ..ResultOrigin::default() };
                 self.run_matched_rules(event, event_type, origin, now);
             }
+        }
+        if let Event::AclChecked { .. } = event {
+            self.run_authz_rules(event, client_id, now);
         }
         if self.set.has_connection_memory {
             self.memories.forget_if_disconnected(event, client_id);
@@ -144,7 +145,7 @@ impl RuleRunner {
         chain: &mut ActionOutput,
     ) -> Option<DropReason> {
         let runs_rules =
-            |it: &&MessageRef<'_>| !self.ignores_message(it) && !is_from_cluster_link(EventType::MessagePublish, it);
+            |it: &&MessageRef<'_>| !self.ignores_message(it) && !skips_topic_rules(EventType::MessagePublish, it);
         let (message, mut found) = (event.client_and_message().1.filter(runs_rules)?, Vec::new());
         self.set.find(EventType::MessagePublish, message.topic, &mut found);
         let columns = EventColumns::new(event, EventType::MessagePublish, now, &self.state);
@@ -168,50 +169,44 @@ impl RuleRunner {
         })
     }
 
+    /// Runs the rules of the second event that an ACL check causes.
+    #[inline(never)]
+    fn run_authz_rules(&mut self, event: &Event<'_>, client_id: &str, now: Epoch) {
+        self.found.clear();
+        self.outcomes.clear();
+        self.set.find(EventType::ClientCheckAuthzComplete, "", &mut self.found);
+        if !self.found.is_empty() {
+            let origin = ResultOrigin { client_id, ..ResultOrigin::default() };
+            self.run_matched_rules(event, EventType::ClientCheckAuthzComplete, origin, now);
+        }
+    }
+
     fn run_matched_rules(&mut self, event: &Event<'_>, event_type: EventType, origin: ResultOrigin<'_>, now: Epoch) {
         let columns = EventColumns::new(event, event_type, now, &self.state);
         let input = Input::new(&columns);
         self.output.replicated.trigger = event.into();
         self.output.dating = stamp_timing(event_type);
         if let Some(qos) = self.set.published_events[event_type as usize] {
-            let payload = input.all_columns().to_json();
+            let payload = input.all_columns(Dialect::Classic).to_json();
             let message = plain_message(EVENTS_PUBLISHER, event_type.topic(), qos, payload.as_bytes(), now);
             if let Err(error) = self.output.publish(message.to_message()) {
                 tracing::error!(event = event_type.name(), error, "an event is not published");
             }
         }
         let mut host = EventHost { node: self.state.node(), client_id: origin.client_id, memories: &mut self.memories };
-        for rule in self.found.iter().map(|at| &self.set.rules[*at]) {
-            let statement = rule.statement.as_ref().expect("a rule without a statement has no topics");
-            self.outcomes.push(match statement.run(&input, &rule.definition.id, &mut host) {
-                Ok(results) if results.is_empty() => {
-                    rule.counters.count(RunOutcome::NoResult);
-                    Ok(0)
-                }
-                Ok(results) => {
-                    rule.counters.count(RunOutcome::Success);
-                    let is_indirect = event_type != EventType::MessagePublish && origin.message.is_some();
-                    let runs = results.iter().map(|result| ActionInput { result, origin, now, is_indirect });
-                    run_actions(&rule.actions, rule.definition.on_action_failed, runs, &mut self.output)
-                        .map(|()| results.len())
-                }
-                Err(fault) => {
-                    let fault = fault.to_string();
-                    rule.counters.record_error(&rule.definition.id, &fault);
-                    if let Some(queue) = rule.durable_failed_sql_queue() {
-                        let event = ActionInput { result: &input.all_columns(), origin, now, is_indirect: false };
-                        self.output.send(queue, failed_sql::failed_event_record(&event, &fault));
-                    }
-                    Err(fault)
-                }
-            });
+        let is_indirect = event_type != EventType::MessagePublish && origin.message.is_some();
+        let trigger = Trigger { input: &input, origin, now, is_indirect };
+        for at in &self.found {
+            self.outcomes.push(self.set.rules[*at].run(&trigger, &mut host, &mut self.output));
         }
     }
 }
 
-/// Detects a message from a cluster link. The rules for its topic have already run in the cluster of its publisher.
-fn is_from_cluster_link(event_type: EventType, message: &MessageRef<'_>) -> bool {
-    message.publisher == broker::routing::linked::PUBLISHER && event_type == EventType::MessagePublish
+/// Detects a message with `direct_dispatch`, and one from a cluster link, for which the rules have run in the cluster of its
+/// publisher.
+fn skips_topic_rules(event_type: EventType, message: &MessageRef<'_>) -> bool {
+    (message.publisher == broker::routing::linked::PUBLISHER || is_direct(message))
+        && event_type == EventType::MessagePublish
 }
 
 /// A clone is for another shard, so it starts without the pending output of the original.

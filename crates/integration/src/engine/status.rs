@@ -51,6 +51,8 @@ pub struct RuleMetrics {
 pub struct ActionMetrics {
     /// Results that the action got.
     pub taken: u64,
+    /// Results that it has left out, because it or its resource is disabled.
+    pub discarded: u64,
     /// Results in the last second.
     pub speed: f64,
     /// An action without a buffer has only `success`, `failed` and its last error.
@@ -96,11 +98,16 @@ impl RuleMetrics {
 
 impl ActionMetrics {
     pub(super) fn new(counters: &Counters, mut queue: QueueMetrics) -> ActionMetrics {
-        let [success, failed, _, queued] = counters.sums();
+        let [success, failed, discarded, queued] = counters.sums();
         queue.success += success;
         queue.failed += failed;
         queue.add_error(counters.last_error(), counters.outcome_times());
-        ActionMetrics { taken: success + failed + queued, speed: round_to_hundredths(counters.rate().current), queue }
+        ActionMetrics {
+            taken: success + failed + discarded + queued,
+            discarded,
+            speed: round_to_hundredths(counters.rate().current),
+            queue,
+        }
     }
 }
 

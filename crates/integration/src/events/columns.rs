@@ -6,8 +6,9 @@ use std::net::{IpAddr, SocketAddr};
 use broker::access::Verdict;
 use broker::{ConnectRequest, DropReason, Event, Profile, Protocol, ProtocolVersion, SentPublishFields};
 use mqtt::{Epoch, MessageRef, Properties, Property};
-use rules::{Column, Columns, EventType, Value};
+use rules::{Column, Columns, Dialect, EventType, Value};
 
+use super::extended;
 use super::properties::{USER, USER_PAIRS, properties_to_fields};
 use super::state::{EventState, message_drop_reason};
 
@@ -35,11 +36,23 @@ impl<'a> Columns<'a> for EventColumns<'a> {
             (Column::Node, _) => self.state.node().into(),
             (Column::ClientId, _) => client.map(|client| client.client_id).or_else(|| publisher_id(message?)).into(),
             (Column::Username, _) => client.and_then(|client| client.username).into(),
+            (Column::ClientAttrs, _) => extended::client_attributes(self.event),
             _ if !self.event_type.has_column(column) => Value::Missing,
             (Column::PeerHost, _) => client.map(|client| format_ip(client.peer.ip())).into(),
             (Column::PeerName, _) => client.map(|client| format_address(client.peer)).into(),
             (_, Some(message)) => self.message_column(message, column),
             (_, None) => client_event_column(self.event, column),
+        }
+    }
+
+    fn extended_column(&self, column: Column) -> Value<'a> {
+        let (client, _) = self.event.client_and_message();
+        match (column, *self.event) {
+            (Column::ClientId | Column::Username | Column::ClientAttrs, _) => self.column(column),
+            _ if !self.event_type.has_column_in(Dialect::Extended, column) => Value::Missing,
+            (Column::PeerName, _) => client.map(|client| format_address(client.peer)).into(),
+            (Column::ConnectedAt, Event::Disconnected { client, .. }) => connection_column(client, column),
+            _ => extended::convert(self.event, column, self.column(column)),
         }
     }
 }
@@ -141,7 +154,12 @@ impl<'a> EventColumns<'a> {
 
 fn client_event_column<'a>(event: &Event<'a>, column: Column) -> Value<'a> {
     match (*event, column) {
-        (Event::Connack { reason, .. }, Column::ReasonCode) => reason.name().into(),
+        (Event::Connack { reason, .. } | Event::Authenticated { reason, .. }, Column::ReasonCode) => {
+            reason.name().into()
+        }
+        (Event::Authenticated { is_superuser, .. }, Column::IsSuperuser) => is_superuser.into(),
+        (Event::Authenticated { is_anonymous, .. }, Column::IsAnonymous) => is_anonymous.into(),
+        (Event::AclChecked { source, .. }, Column::AuthzSource) => extended::decider_name(source).into(),
         (Event::Connack { request, .. }, _) => connect_request_column(request, column),
         (Event::Connected { properties, .. }, Column::ConnProps) => properties_object(properties),
         (Event::Disconnected { cause, packet, .. }, Column::Reason) => cause.name_with_reason_code(packet).into(),

@@ -65,7 +65,7 @@ impl RemoteSession {
             client_id,
             username: config.text("username").to_owned(),
             password: Secret::new(config.text("password").to_owned()),
-            clean_start: false,
+            clean_start: config.flag("clean_start"),
             session_expiry: config.duration("session_expiry"),
             is_source: true,
             bridge_mode: false,

@@ -15,9 +15,9 @@ use crate::delivery::{BoxFuture, Sink};
 use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, SERVER_NAME, VERIFY};
 use crate::form::{Field, FieldKind, Params};
 use crate::sinks::mqtt::subscribed::RemoteFilterFile;
-use crate::sinks::mqtt::target::{Mountpoint, parse_filter, parse_mqtt_version};
+use crate::sinks::mqtt::target::{Mountpoint, parse_filter, parse_mqtt_version, with_random_suffix};
 use crate::source::election::Election;
-use crate::source::{self, Source, SourceChannel};
+use crate::source::{self, RemoteMessages, Source, SourceChannel};
 
 #[rustfmt::skip]
 pub const MQTT_SUBSCRIBER: ResourceType = ResourceType {
@@ -39,6 +39,24 @@ pub const MQTT_SUBSCRIBER: ResourceType = ResourceType {
         Field::new("proto_ver", FieldKind::Choice(&["mqttv3", "mqttv4", "mqttv5"]), ["MQTT version", "MQTT 版本"],
             ["3.1, 3.1.1 or 5.0.", "3.1、3.1.1 或 5.0。"]).default("mqttv5"),
         Field::new("mountpoint", FieldKind::Text, ["Mount point", "挂载点"], ["A prefix of each topic in this cluster.", "本集群中每个主题的前缀。"]).advanced(),
+        Field::new("connection", FieldKind::Text, ["Connection", "连接"],
+            ["The id of a `bridge_mqtt` resource. Its address, login, client id, version and TLS settings replace those here.",
+             "`bridge_mqtt` 资源的 ID。其地址、登录信息、客户端 ID、版本和 TLS 设置将取代此处的设置。"]).advanced(),
+        Field::new("clean_start", FieldKind::Flag, ["Clean start", "清除会话"],
+            ["The other broker keeps no messages while there is no connection. The suffix of the client id is random then.",
+             "没有连接时，对端服务器不保留消息。此时客户端 ID 的后缀是随机的。"]).default("false").advanced(),
+        Field::new("keep_echoes", FieldKind::Flag, ["Take own messages", "接收自己的消息"],
+            ["Also takes the messages that this cluster has sent to the other broker.", "同时接收本集群发往对端服务器的消息。"]).default("false").advanced(),
+        Field::new("source_name", FieldKind::Text, ["Name for rules", "规则中的名称"],
+            ["The messages are not published. Rules read them with `FROM \"$sources/NAME\"`.", "消息不会被发布。规则通过 `FROM \"$sources/NAME\"` 读取。"]).advanced(),
+        Field::new("local_topic", FieldKind::Text, ["Local topic", "本地主题"],
+            ["With `source_name`: a template for a topic to which each message is published too.", "配合 `source_name` 使用：每条消息还会发布到此模板给出的主题。"]).advanced(),
+        Field::new("local_qos", FieldKind::Suggested(r#"[0, 1, 2, "${qos}"]"#), ["Local QoS", "本地 QoS"],
+            ["Its QoS. Empty: that of the message.", "其 QoS。留空则沿用消息的 QoS。"]).advanced(),
+        Field::new("local_retain", FieldKind::Suggested(r#"[true, false, "${retain}"]"#), ["Local retain", "本地保留"],
+            ["Its retain flag. Empty: that of the message.", "其保留标志。留空则沿用消息的标志。"]).advanced(),
+        Field::new("local_payload", FieldKind::LongText, ["Local payload", "本地消息内容"],
+            ["A template for its payload. Empty: all columns as JSON.", "其消息内容的模板。留空则发送 JSON 格式的所有列。"]).advanced(),
         KEEPALIVE, RECONNECT_INTERVAL, SESSION_EXPIRY, SSL, CACERTFILE, CERTFILE, KEYFILE, VERIFY, SERVER_NAME,
     ],
     open,
@@ -49,11 +67,23 @@ struct Subscriber {
     subscriptions: Subscriptions,
     mountpoint: Mountpoint,
     appends: bool,
+    is_clean: bool,
+    route: Route,
+}
+
+/// The way of the received messages.
+#[derive(Clone)]
+struct Route {
+    keeps_echoes: bool,
+    /// Empty if the messages are published.
+    source_name: String,
+    server: String,
 }
 
 struct PublishingConsumer {
     receiver: Arc<BridgeReceiver>,
     channel: Arc<SourceChannel>,
+    route: Route,
 }
 
 fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
@@ -62,7 +92,7 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
         let options = SubscriptionOptions {
             qos: QoS::from_bits(row.number("qos") as u8).unwrap_or_default(),
             no_local: false,
-            retain_as_published: true,
+            retain_as_published: config.text("source_name").is_empty(),
             retain_handling: RetainHandling::IfNew,
         };
         Ok((row.text("topic").to_owned(), options))
@@ -86,6 +116,12 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
         subscriptions,
         mountpoint: Mountpoint::new(config.text("mountpoint"), &environment.node)?,
         appends,
+        is_clean: config.flag("clean_start"),
+        route: Route {
+            keeps_echoes: config.flag("keep_echoes"),
+            source_name: config.text("source_name").to_owned(),
+            server: config.text("address").to_owned(),
+        },
     }))
 }
 
@@ -109,11 +145,21 @@ impl Subscriber {
         let subscribed = RemoteFilterFile::load(node, id, &self.subscriptions).await;
         let receiver =
             Arc::new(BridgeReceiver::new(id, self.remote.broker, &self.mountpoint, id.clone(), node, Arc::default()));
-        receiver.set_echo_filters(self.subscriptions.keys().cloned().collect());
-        let suffix = if self.appends { format!("_{:012x}", xxh3_64(id.as_bytes()) >> 16) } else { String::new() };
+        if !self.route.keeps_echoes {
+            receiver.set_echo_filters(self.subscriptions.keys().cloned().collect());
+        }
+        let suffix = match (self.appends, self.is_clean) {
+            (true, true) => with_random_suffix(""),
+            (true, false) => format!("_{:012x}", xxh3_64(id.as_bytes()) >> 16),
+            (false, _) => String::new(),
+        };
         let client = self.remote.create_client(
             &suffix,
-            Arc::new(PublishingConsumer { receiver: receiver.clone(), channel: channel.clone() }),
+            Arc::new(PublishingConsumer {
+                receiver: receiver.clone(),
+                channel: channel.clone(),
+                route: self.route.clone(),
+            }),
         );
         client.subscribe(self.subscriptions.clone());
         client.set_removes_unknown_filters(true);
@@ -129,7 +175,9 @@ impl Consumer for PublishingConsumer {
     fn consume(self: Arc<Self>, mut messages: Vec<Message>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let received = messages.len();
-            self.receiver.drop_echoes(&mut messages).await;
+            if !self.route.keeps_echoes {
+                self.receiver.drop_echoes(&mut messages).await;
+            }
             self.channel.count_skipped(received - messages.len());
             let mount = |message: &Message| {
                 self.receiver
@@ -137,7 +185,13 @@ impl Consumer for PublishingConsumer {
                     .map_err(|why| self.channel.count_failed(why.into()))
                     .ok()
             };
-            self.channel.publish(&messages.iter().filter_map(mount).collect::<Vec<_>>()).await;
+            let messages: Vec<_> = messages.iter().filter_map(mount).collect();
+            let Route { source_name, server, .. } = &self.route;
+            if source_name.is_empty() {
+                self.channel.publish(&messages).await;
+            } else {
+                self.channel.pass_to_rules(RemoteMessages { source_name, server, messages: &messages }).await;
+            }
         })
     }
 }

@@ -14,8 +14,26 @@ use tokio::sync::{Notify, watch};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::publishing::{filter_publishable, publish_until_confirmed};
+use crate::delivery::BoxFuture;
 
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// Maximum number of messages on which the rules run before other tasks of the thread get their turn.
+const RULE_BATCH_MAX: usize = 100;
+
+/// The rules of the node, for a source whose messages they read.
+pub(crate) trait SourceRules: Send + Sync {
+    /// Runs the rules, and waits until their records are buffered. Returns the messages that they republish.
+    fn run<'a>(&'a self, remote: RemoteMessages<'a>) -> BoxFuture<'a, Result<Vec<Message>, String>>;
+}
+
+/// Messages of a source that are only for rules.
+#[derive(Clone, Copy)]
+pub(crate) struct RemoteMessages<'a> {
+    /// The name behind `$sources/` in `FROM`.
+    pub source_name: &'a str,
+    pub server: &'a str,
+    pub messages: &'a [Message],
+}
 
 /// Publishes the messages of one source, and counts them.
 pub struct SourceChannel {
@@ -23,6 +41,7 @@ pub struct SourceChannel {
     pub id: String,
     pub node: Arc<Node>,
     publisher: Publisher,
+    rules: Arc<dyn SourceRules>,
     pub(super) metrics: Mutex<SourceMetrics>,
     pub(super) is_ending: watch::Sender<bool>,
     is_deleted: AtomicBool,
@@ -37,7 +56,7 @@ pub struct SourceChannel {
 pub struct SourceMetrics {
     /// This node takes the messages. Otherwise it stands by.
     pub is_active: bool,
-    /// Messages that were published and are safe.
+    /// Messages that were published, or passed to rules, and are safe.
     pub published: u64,
     /// Messages that were received and are not safe yet.
     pub waiting: u64,
@@ -82,11 +101,17 @@ fn deserialize_shared<'a, D: serde::Deserializer<'a>>(from: D) -> Result<Arc<BTr
 struct WaitingGuard<'a>(&'a SourceChannel, u64);
 
 impl SourceChannel {
-    pub(super) fn new(id: &str, node: &Arc<Node>, wants_check: Arc<Notify>) -> SourceChannel {
+    pub(super) fn new(
+        id: &str,
+        node: &Arc<Node>,
+        rules: Arc<dyn SourceRules>,
+        wants_check: Arc<Notify>,
+    ) -> SourceChannel {
         SourceChannel {
             id: id.to_owned(),
             node: node.clone(),
             publisher: node.publisher(),
+            rules,
             metrics: Mutex::default(),
             is_ending: watch::Sender::new(false),
             is_deleted: AtomicBool::new(false),
@@ -105,6 +130,25 @@ impl SourceChannel {
         let _waiting = WaitingGuard(self, count);
         publish_until_confirmed(&self.node, &self.publisher, messages).await;
         self.metrics.lock().published += count;
+    }
+
+    /// Passes messages to the rules that read the source, and returns when their results are safe. Subscribers get only what
+    /// these rules republish.
+    pub(crate) async fn pass_to_rules(&self, remote: RemoteMessages<'_>) {
+        for messages in remote.messages.chunks(RULE_BATCH_MAX) {
+            let count = messages.len() as u64;
+            self.metrics.lock().waiting += count;
+            let _waiting = WaitingGuard(self, count);
+            match self.rules.run(RemoteMessages { messages, ..remote }).await {
+                Ok(results) => {
+                    let results = filter_publishable(&self.node, &results, |why| self.count_failed(why));
+                    publish_until_confirmed(&self.node, &self.publisher, &results).await;
+                    self.metrics.lock().published += count;
+                }
+                Err(why) => messages.iter().for_each(|_| self.count_failed(why.clone())),
+            }
+            tokio::task::yield_now().await;
+        }
     }
 
     /// Waits until the source has to stop, because the resource was changed or deleted, or the node is stopping.

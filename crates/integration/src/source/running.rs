@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use super::{Source, SourceChannel, SourceMetrics};
+use super::{Source, SourceChannel, SourceMetrics, SourceRules};
 use crate::delivery::Delivery;
 
 const START_POLL: Duration = Duration::from_millis(50);
@@ -20,6 +20,7 @@ const END_LIMIT: Duration = Duration::from_secs(2);
 pub(crate) struct Sources {
     node: Arc<Node>,
     delivery: Delivery,
+    rules: Arc<dyn SourceRules>,
     tasks: Mutex<Vec<(Arc<SourceChannel>, JoinHandle<()>)>>,
 }
 
@@ -27,12 +28,13 @@ pub(crate) struct Sources {
 pub(crate) struct RunningSource(Arc<SourceChannel>);
 
 impl Sources {
-    pub fn new(node: &Arc<Node>, delivery: &Delivery) -> Sources {
-        Sources { node: node.clone(), delivery: delivery.clone(), tasks: Mutex::default() }
+    pub fn new(node: &Arc<Node>, delivery: &Delivery, rules: Arc<dyn SourceRules>) -> Sources {
+        Sources { node: node.clone(), delivery: delivery.clone(), rules, tasks: Mutex::default() }
     }
 
     pub fn start(&self, id: &str, source: Arc<dyn Source>, wants_check: Arc<Notify>) -> RunningSource {
-        let (channel, mut tasks) = (Arc::new(SourceChannel::new(id, &self.node, wants_check)), self.tasks.lock());
+        let (channel, mut tasks) =
+            (Arc::new(SourceChannel::new(id, &self.node, self.rules.clone(), wants_check)), self.tasks.lock());
         tasks.retain(|(_, task)| !task.is_finished());
         let former = tasks.extract_if(.., |(other, _)| other.id == id).next().map(|(_, task)| task);
         tasks.push((channel.clone(), self.delivery.spawn(run(source, channel.clone(), former))));

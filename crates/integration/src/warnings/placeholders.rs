@@ -1,6 +1,6 @@
 //! Warnings about placeholders that never have a value, or whose value is not escaped.
 
-use rules::{Selection, Template};
+use rules::{Dialect, Selection, Template};
 use serde_json::Value;
 
 use super::WARNINGS_MAX;
@@ -21,11 +21,17 @@ pub(super) fn check_action_templates(
     for Field { name, .. } in fields {
         let text = params.text(name);
         let templates = match (action, *name) {
-            (_, "$resource") => continue,
+            (_, "$resource" | "user_properties") => continue,
             (_, "sql") => sql::templates_in(action, text),
             // Only the key `username` must be selected by the rule. The keys `clientid` and `topic` can come from the event.
             ("data_to_kafka", "key") if text == "username" => vec!["${username}".to_owned()],
             _ => params.0.get(*name).map(strings_in_json).unwrap_or_default(),
+        };
+        let templates: Vec<_> = match params.dialect() {
+            Dialect::Classic => templates,
+            // These actions have a default for a missing QoS or flag.
+            Dialect::Extended if matches!(*name, "target_qos" | "target_retain") => continue,
+            Dialect::Extended => templates.iter().map(|text| in_classic_form(text)).collect(),
         };
         let bodies = match (action, *name) {
             // A MongoDB document is parsed before values are inserted, so it needs no escaping.
@@ -41,9 +47,16 @@ pub(super) fn check_action_templates(
     found
 }
 
+/// Rewrites the placeholders of an extended template, and removes those that always have a value.
+fn in_classic_form(text: &str) -> String {
+    let names = Template::names_in(text).map(|name| name.strip_prefix('.').unwrap_or(name).replace('\'', ""));
+    names.filter(|name| !matches!(name.as_str(), "" | "$")).map(|name| format!("${{{name}}}")).collect()
+}
+
 pub(super) fn check_resource_templates(fields: &[Field], config: &Params) -> Vec<String> {
     let mut found = Vec::new();
-    for field in fields.iter().filter(|field| matches!(field.kind, FieldKind::Text | FieldKind::LongText)) {
+    let texts = fields.iter().filter(|field| matches!(field.kind, FieldKind::Text | FieldKind::LongText));
+    for field in texts.filter(|field| !matches!(field.name, "base_path" | "local_topic" | "local_payload")) {
         let takes_node = matches!(field.name, "clientid" | "mountpoint");
         if Template::names_in(config.text(field.name)).any(|name| name != "node" || !takes_node) {
             found.push(format!("`{}` is no template, so its placeholder stays as it is", field.name));

@@ -4,7 +4,7 @@ use std::marker::PhantomData;
 
 use integration::definition::Rule;
 use integration::engine::ActionPreview;
-use rules::{Statement, SyntaxError};
+use rules::SyntaxError;
 use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Value, json};
 
@@ -18,7 +18,7 @@ use crate::state::Admin;
 pub(super) async fn run(admin: &Admin, rule: Rule, request: Request, warnings: Vec<String>) -> Result<Answer> {
     let (engine, rule) = (admin.integration.engine.clone(), secrets::mask_rule_secrets(rule));
     let test = move || {
-        let (statement, ctx) = (Statement::compile(&rule.rawsql).map_err(syntax_error)?, request.raw_field("ctx"));
+        let (statement, ctx) = (rule.compile_statement().map_err(syntax_error)?, request.raw_field("ctx"));
         let refusal = match engine.test_rule(&statement, &rule, ctx.as_ref().map_or("{}", |ctx| ctx.get())) {
             Ok(Some((data, mut actions))) => {
                 secrets::mask_preview_secrets(&mut actions);

@@ -23,6 +23,8 @@ pub(super) struct RuleView {
     actions: Vec<ActionView>,
     enabled: bool,
     on_action_failed: OnActionFailed,
+    /// `classic` or `extended`.
+    dialect: &'static str,
     description: String,
     /// Milliseconds since 1970.
     created_at: u64,
@@ -52,7 +54,7 @@ impl RuleView {
         let mut warnings =
             statement.as_deref().map(|it| rule_warnings(it, &rule.actions, resources)).unwrap_or_default();
         let unrecorded = disabled_rule_warning(&rule);
-        let Rule { id, rawsql, actions, enabled, on_action_failed, description, created_at } =
+        let Rule { id, rawsql, actions, enabled, on_action_failed, description, created_at, dialect, .. } =
             secrets::mask_rule_secrets(rule);
         let statuses: Vec<_> = by_node.iter().filter_map(|(node, all)| Some((node, all.get(&id)?))).collect();
         let topics = statement.as_deref().map(Statement::topics).unwrap_or_default().to_vec();
@@ -62,7 +64,19 @@ impl RuleView {
         warnings.extend(unrecorded.map(str::to_owned));
         let metrics = statuses.iter().map(|(node, status)| OfNode::new(node, &status.metrics)).collect();
         let actions = action_views(actions, &statuses);
-        RuleView { id, rawsql, topics, actions, enabled, on_action_failed, description, created_at, metrics, warnings }
+        RuleView {
+            id,
+            rawsql,
+            topics,
+            actions,
+            enabled,
+            on_action_failed,
+            dialect: dialect.name(),
+            description,
+            created_at,
+            metrics,
+            warnings,
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::sync::Arc;
 
-use rules::{Escape, Template, Value};
+use rules::{Dialect, Escape, Template, Value};
 
 use super::completing::ConstantHeadersSink;
 use super::request::RequestHead;
@@ -11,7 +11,7 @@ use super::{HttpOptions, HttpSink, POOL_SIZE_MAX};
 use crate::component::{ActionType, Behaviour, Encoder, ResourceType, ResultOrigin};
 use crate::delivery::Sink;
 use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, SERVER_NAME, VERIFY};
-use crate::form::{Field, FieldKind, Params};
+use crate::form::{DIALECT, Field, FieldKind, Params};
 
 const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
@@ -33,6 +33,8 @@ pub const WEB_HOOK: ResourceType = ResourceType {
         Field::new("enable_pipelining", FieldKind::Flag, ["Pipelining", "管线化"],
             ["A fast server gets the requests of several clients at once on a connection.", "服务器较快时，在一个连接上同时发送多个客户端的请求。"]).default("true"),
         CACERTFILE, KEYFILE, CERTFILE, VERIFY, SERVER_NAME,
+        Field::new("base_path", FieldKind::Text, ["Path template", "路径模板"],
+            ["A template that stands between the path of the URL and that of each action.", "位于 URL 路径与各动作路径之间的模板。"]).advanced(),
     ],
     open,
 };
@@ -56,6 +58,7 @@ pub const DATA_TO_WEBSERVER: ActionType = ActionType {
              "名称和值均为模板。使用 `at_least_once` 时，若此处未设置 `Idempotency-Key`，其值为记录的 ID。"]).default(r#"{"content-type": "application/json"}"#),
         Field::new("body", FieldKind::LongText, ["Body", "请求体"],
             ["A template. Empty: the whole result as JSON.", "模板。留空则发送 JSON 格式的完整结果。"]).default(""),
+        DIALECT,
     ],
     behaviour: Behaviour::Send(compile),
 };
@@ -89,12 +92,34 @@ enum HeaderName {
     Template(Template),
 }
 
-fn compile(params: &Params, _resource: &Params, _: &Environment) -> Result<Box<dyn Encoder>, String> {
-    Ok(Box::new(compile_templates(params)?))
+fn compile(params: &Params, resource: &Params, _: &Environment) -> Result<Box<dyn Encoder>, String> {
+    let (mut params, base) = (params.clone(), resource.text("base_path"));
+    let mut path = if base.is_empty() { params.text("path").to_owned() } else { join_paths(base, params.text("path")) };
+    // The sink removes the last slash of the URL's path, so a query alone must bring it back.
+    let url = url::Url::parse(resource.text("url"));
+    if path.starts_with('?') && !params.dialect().is_classic() && url.is_ok_and(|url| url.path().ends_with('/')) {
+        path.insert(0, '/');
+    }
+    params.0.insert("path".into(), path.into());
+    Ok(Box::new(compile_templates(&params)?))
+}
+
+/// Joins two paths, each of which may have a query.
+fn join_paths(first: &str, second: &str) -> String {
+    let [(first, first_query), (second, second_query)] =
+        [first, second].map(|it| it.split_once('?').unwrap_or((it, "")));
+    let path = match (first, second) {
+        ("", only) | (only, "") => only.to_owned(),
+        _ => format!("{}/{}", first.trim_end_matches('/'), second.trim_start_matches('/')),
+    };
+    let queries: Vec<_> = [second_query, first_query].into_iter().filter(|query| !query.is_empty()).collect();
+    if queries.is_empty() { path } else { format!("{path}?{}", queries.join("&")) }
 }
 
 pub(super) fn compile_templates(params: &Params) -> Result<RequestTemplates, String> {
-    let template = |field, text: &str, escape| Template::new(text, escape).map_err(|why| format!("{field}: {why}"));
+    let dialect = params.dialect();
+    let template =
+        |field, text: &str, escape| Template::new_in(dialect, text, escape).map_err(|why| format!("{field}: {why}"));
     let (mut constant, mut headers, mut taken_names) = (Vec::new(), Vec::new(), vec!["authorization".to_owned()]);
     // The dashboard of EMQ X 4.4 also stores the empty row of its header form.
     for (name, value) in params.pairs("headers").filter(|pair| *pair != ("", "")) {
@@ -103,7 +128,7 @@ pub(super) fn compile_templates(params: &Params) -> Result<RequestTemplates, Str
             headers.push((HeaderName::Template(template("headers", name, Escape::HeaderName)?), value_template));
             continue;
         }
-        let name = normalize_header_name(name);
+        let name = if dialect.is_classic() { normalize_header_name(name) } else { name.to_ascii_lowercase() };
         taken_names.push(name.clone());
         if value.contains("${") {
             template("headers", &name, Escape::HeaderName)?;
@@ -122,7 +147,12 @@ pub(super) fn compile_templates(params: &Params) -> Result<RequestTemplates, Str
             head.declare_header(name);
         }
     }
-    let path = template("path", &normalize_path(params.text("path")), Escape::UrlPath)?;
+    let path = match (dialect, params.text("path")) {
+        (Dialect::Classic, path) => normalize_path(path),
+        (Dialect::Extended, path) if path.is_empty() || path.starts_with(['/', '?']) => path.to_owned(),
+        (Dialect::Extended, path) => format!("/{path}"),
+    };
+    let path = template("path", &path, Escape::UrlPath)?;
     let body = template("body", params.text("body"), Escape::Body)?;
     Ok(RequestTemplates { head, constant, path, headers, taken_names, sends_id, body })
 }

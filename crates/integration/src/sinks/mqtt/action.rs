@@ -5,16 +5,17 @@ use std::time::Duration;
 
 use config::value::Secret;
 use connectors::mqtt::{Client, Options};
-use mqtt::{Epoch, MessageRef, Properties, QoS};
-use rules::{Escape, Template, Value};
+use mqtt::{Epoch, MessageRef, QoS};
+use rules::{Dialect, Escape, Template, Value};
 
 use super::echoes::ExpectedEchoes;
-use super::target::{Address, EXAMPLE_FILES, INFLIGHT_DEFAULT, Mountpoint, parse_mqtt_version, with_random_suffix};
+use super::target::{Address, EXAMPLE_FILES, Mountpoint, parse_mqtt_version, with_random_suffix};
 use super::{MqttSink, mark};
 use crate::component::{ActionType, Behaviour, Encoder, ResourceType, ResultOrigin};
 use crate::delivery::Sink;
 use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, SERVER_NAME, VERIFY};
-use crate::form::{Field, FieldKind, Params};
+use crate::form::{DIALECT, Field, FieldKind, Params};
+use crate::message_fields::{ConstantOrTemplate, PropertyList, parse_qos, parse_retain};
 
 /// The default of `ciphers`. FlockMQ ignores the value, but EMQ X 4.4 uses it when it imports the resource.
 const CIPHERS: &str = "ECDHE-ECDSA-AES256-GCM-SHA384,ECDHE-RSA-AES256-GCM-SHA384,ECDHE-ECDSA-AES128-GCM-SHA256,ECDHE-RSA-AES128-GCM-SHA256";
@@ -54,6 +55,18 @@ pub const BRIDGE_MQTT: ResourceType = ResourceType {
             ["No effect: the node offers its safe suites.", "不起作用：节点使用自身的安全套件。"]).default(CIPHERS),
         VERIFY,
         SERVER_NAME,
+        Field::new("max_inflight", FieldKind::Number(1, 65_535), ["Inflight window", "飞行窗口"],
+            ["The most unacknowledged messages of a connection.", "每个连接上未确认消息的最大数量。"]).default("32").advanced(),
+        Field::new("static_clientids", FieldKind::Rows(&[
+            Field::new("node", FieldKind::Text, ["Node", "节点"], ["The name of a node.", "节点名称。"]).required(),
+            Field::new("clientid", FieldKind::Text, ["Client id", "客户端 ID"], ["The whole client id.", "完整的客户端 ID。"]).required(),
+            Field::new("username", FieldKind::Text, ["User name", "用户名"], ["Empty: the login of the resource.", "留空则使用资源的登录信息。"]),
+            Field::new("password", FieldKind::Password, ["Password", "密码"], ["The password of that login.", "该用户的密码。"]),
+        ]), ["Fixed client ids", "固定客户端 ID"],
+            ["One connection for each row, for a broker that admits only known ids. A node without a row cannot send.",
+             "每行一个连接，用于只接受已知 ID 的服务器。没有对应行的节点无法发送。"]).advanced(),
+        Field::new("clean_start", FieldKind::Flag, ["Clean start of sources", "数据源清除会话"],
+            ["Only for the sources that name this resource as their `connection`.", "仅用于将此资源作为 `connection` 的数据源。"]).default("true").advanced(),
     ],
     open,
 };
@@ -77,6 +90,11 @@ pub const DATA_TO_MQTT_BROKER: ActionType = ActionType {
         Field::new("linked", FieldKind::Flag, ["Way back of a link", "集群连接的反方向"],
             ["Keeps the properties of the message, and marks it so that no `cluster_link` takes it from the other broker. Needs `mqttv5`.",
              "保留消息的属性并加上标记，使 `cluster_link` 不会再从对端服务器取回该消息。需要 `mqttv5`。"]).default("false").advanced(),
+        Field::new("target_qos", FieldKind::Suggested(r#"[0, 1, 2, "${qos}"]"#), ["QoS by a placeholder", "按占位符的 QoS"],
+            ["0, 1, 2 or a placeholder. It replaces `qos`.", "0、1、2 或占位符。设置后取代 `qos`。"]).advanced(),
+        Field::new("target_retain", FieldKind::Suggested(r#"[true, false, "${flags.retain}"]"#), ["Retain", "保留"],
+            ["true, false or a placeholder. Empty: the flag of the message.", "true、false 或占位符。留空则沿用消息的标志。"]).advanced(),
+        DIALECT,
     ],
     behaviour: Behaviour::Send(compile),
 };
@@ -87,18 +105,18 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
     let tls = config.flag("ssl").then(|| environment.tls(config)).transpose()?;
     let server = address.server_settings(tls, config.duration("retry_interval"))?;
     let (client_id, appends) = (config.text("clientid").replace("${node}", &environment.node), config.flag("append"));
-    let client = |_| {
+    let client = |(client_id, login): (String, &Params)| {
         let options = Options {
             version: parse_mqtt_version(config.text("proto_ver")),
-            client_id: if appends { with_random_suffix(&client_id) } else { client_id.clone() },
-            username: config.text("username").to_owned(),
-            password: Secret::new(config.text("password").to_owned()),
+            client_id,
+            username: login.text("username").to_owned(),
+            password: Secret::new(login.text("password").to_owned()),
             clean_start: true,
             session_expiry: Duration::ZERO,
             is_source: false,
             bridge_mode: config.flag("bridge_mode"),
             keep_alive: config.duration("keepalive"),
-            inflight_max: INFLIGHT_DEFAULT,
+            inflight_max: config.number("max_inflight") as u16,
             reconnect_max: config.duration("reconnect_interval"),
         };
         options.check().map(|()| Arc::new(Client::new(server.clone(), options, None)))
@@ -106,7 +124,19 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
     // Without a random suffix there is only one connection, as connections with the same client id would disconnect each
     // other.
     let count = if appends { config.number("pool_size") } else { 1 };
-    let clients = (0..count).map(client).collect::<Result<_, _>>()?;
+    let fixed: Vec<_> = config.rows("static_clientids").collect();
+    let clients: Vec<_> = if fixed.is_empty() {
+        let id = || if appends { with_random_suffix(&client_id) } else { client_id.clone() };
+        (0..count).map(|_| client((id(), config))).collect::<Result<_, _>>()?
+    } else {
+        let own = fixed.iter().filter(|row| row.text("node") == environment.node);
+        let logins = own
+            .map(|row| (row.text("clientid").to_owned(), if row.text("username").is_empty() { config } else { row }));
+        logins.map(client).collect::<Result<_, _>>()?
+    };
+    if clients.is_empty() {
+        return Err(format!("static_clientids has no row for the node {}", environment.node));
+    }
     Ok(Arc::new(MqttSink {
         clients,
         echoes: ExpectedEchoes::for_broker(address.key()),
@@ -121,12 +151,20 @@ struct MqttForwardEncoder {
     mountpoint: Mountpoint,
     topic: Option<Template>,
     payload: Template,
-    qos: Option<QoS>,
+    qos: Option<ConstantOrTemplate<QoS>>,
+    retain: Option<ConstantOrTemplate<bool>>,
+    dialect: Dialect,
     is_linked: bool,
 }
 
 fn compile(params: &Params, resource: &Params, environment: &Environment) -> Result<Box<dyn Encoder>, String> {
-    let template = |name, escape| Template::new(params.text(name), escape).map_err(|why| format!("{name}: {why}"));
+    let dialect = params.dialect();
+    let template = |name, escape| -> Result<Template, String> {
+        let template = Template::new_in(dialect, params.text(name), escape).map_err(|why| format!("{name}: {why}"))?;
+        Ok(if dialect.is_classic() { template } else { template.hiding_missing_values() })
+    };
+    let given = |name| Some(params.scalar(name)).filter(|text| !text.is_empty());
+    let qos = given("target_qos").or_else(|| given("qos").filter(|text| text.parse::<u8>().is_ok()));
     let is_linked = params.flag("linked");
     if is_linked && !parse_mqtt_version(resource.text("proto_ver")).is_v5() {
         return Err("linked needs a resource with proto_ver mqttv5".into());
@@ -139,7 +177,11 @@ fn compile(params: &Params, resource: &Params, environment: &Environment) -> Res
             .then(|| template("forward_topic", Escape::Topic))
             .transpose()?,
         payload: template("payload_tmpl", Escape::Body)?,
-        qos: params.text("qos").parse().ok().and_then(QoS::from_bits),
+        qos: qos.map(|text| ConstantOrTemplate::compile(&text, parse_qos, dialect)).transpose()?,
+        retain: given("target_retain")
+            .map(|text| ConstantOrTemplate::compile(&text, parse_retain, dialect))
+            .transpose()?,
+        dialect,
     }))
 }
 
@@ -160,15 +202,19 @@ impl Encoder for MqttForwardEncoder {
         if original.is_some_and(|message| mark::would_cause_loop(message, self.broker, None, topic)) {
             return Ok(());
         }
-        // The properties of the original message are not copied, because they describe a different payload.
+        // The properties of the original message describe a different payload. So only those that a rule selects are sent.
+        let selected = result.get("pub_props").filter(|_| self.dialect == Dialect::Extended);
+        let list = selected.map(PropertyList::from_object).unwrap_or_default();
+        let qos = self.qos.as_ref().map(|qos| qos.value(result, out)).transpose()?;
+        let retain = self.retain.as_ref().map(|retain| retain.value(result, out)).transpose()?;
         let message = MessageRef {
             topic,
             payload: b"",
-            properties: Properties::NONE,
-            qos: self.qos.or(original.map(|message| message.qos)).unwrap_or(QoS::AtLeastOnce),
-            retain: original.is_some_and(|message| message.retain),
+            properties: list.properties(),
+            qos: qos.or(original.map(|message| message.qos)).unwrap_or(QoS::AtLeastOnce),
+            retain: retain.unwrap_or(original.is_some_and(|message| message.retain)),
             created: original.map_or(Epoch(0), |message| message.created),
-            expiry: None,
+            expiry: list.expiry.filter(|_| original.is_some()),
             publisher: b"",
         };
         if self.is_linked {

@@ -1,0 +1,256 @@
+//! Turns the definitions of `rule_engine.definitions` into records (ADR 0085).
+//!
+//! A node acts only on the definitions that have changed since it last read the setting. So a change by the API lasts, and
+//! nodes with older or fewer files undo nothing. Two kinds of records hold digests for that: `declared` has the definition that
+//! was last taken over, and `declared_by` all that a node has last read.
+
+mod alarm;
+#[cfg(test)]
+mod tests;
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use integration::catalog;
+use integration::definition::{Resource, Rule, SharedAction};
+use integration::engine::{check_rule, check_shared_action};
+use integration::environment::Environment;
+use integration::sharing::Definitions;
+use node::{NodeEvent, RecordKind, RecordMap};
+use platform::Clock;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+
+use super::draft::{Draft, InTables};
+use super::export::{read_resource, read_rule, read_shared_actions};
+use super::import::assign_ids;
+use super::records::Definition;
+use crate::state::Admin;
+
+const TAKEN: RecordKind = RecordKind("declared");
+const READ_BY: RecordKind = RecordKind("declared_by");
+
+/// The digests of definitions, each under `KIND/ID`.
+type Digests = BTreeMap<String, String>;
+
+/// The content of the setting.
+#[derive(Default)]
+struct Declaration {
+    definitions: Definitions,
+    /// The problems that the author of the text has found already. `None` if it has not looked.
+    problems: Option<Vec<String>>,
+}
+
+/// Applies the setting after each change, and when the node has left its cluster. Runs until the future is dropped.
+pub async fn run(admin: Arc<Admin>) {
+    let is_alone = admin.node.notify_on_events(|event| matches!(event, NodeEvent::LeftCluster));
+    // The start applies the first value itself, once the node has the records of its peers.
+    let (is_first, admin) = (Cell::new(true), &*admin);
+    let after_change = |_| {
+        let is_first = is_first.replace(false);
+        async move {
+            if !is_first {
+                apply(admin).await;
+            }
+        }
+    };
+    let after_leaving = async {
+        loop {
+            is_alone.notified().await;
+            apply(admin).await;
+        }
+    };
+    tokio::select! {
+        () = admin.node.clone().run_with_settings(|settings| settings.rule_engine.definitions.clone(), after_change) => {}
+        () = after_leaving => {}
+    }
+}
+
+/// Writes the definitions that have changed in the setting, and returns when the rule engine of this node uses them.
+pub async fn apply(admin: &Admin) {
+    let node = &admin.node;
+    let declaration = match Declaration::parse(node.settings().rule_engine.definitions.reveal()) {
+        Ok(declaration) => declaration,
+        Err(why) => return alarm::report(node, &[format!("rule_engine.definitions: {why}")]),
+    };
+    let status = node.cluster_status().await;
+    let Ok(tables) = admin.rules.lock().await else { return };
+    let mut draft = Draft::new(&tables);
+    let members = [status.running_nodes, status.stopped_nodes].concat();
+    let history = History::new(node.name(), &members, node.records_of_kinds([TAKEN, READ_BY]));
+    let problems = declaration.add_changes(&history, &mut draft, &admin.integration.engine.environment());
+    alarm::report(node, &problems);
+    if draft.writes.is_empty() {
+        return;
+    }
+    // These writes lose against those of an operator that this node has not got yet, and do not make a new node count as used.
+    let bytes = |value: Value| value.to_string().into_bytes();
+    node.write_records_low_priority(draft.writes.into_iter().map(|(key, value)| (key, value.map(bytes))).collect())
+        .await;
+    drop(tables);
+    admin.rules.apply().await;
+    for rule in draft.rules_with_buffers {
+        if let Err(refusal) = crate::api::rules::delete_removed_action_buffers(admin, &rule).await {
+            tracing::warn!(rule, why = refusal.message, "the buffers of a changed rule remain");
+        }
+    }
+}
+
+/// The digests that the cluster has stored.
+struct History<'a> {
+    node: &'a str,
+    taken: Digests,
+    /// The definitions that this node has last read.
+    read: Option<Digests>,
+    /// The nodes that have a record, and are no members.
+    former_nodes: Vec<String>,
+}
+
+impl<'a> History<'a> {
+    fn new(node: &'a str, members: &[String], [taken, read_by]: [RecordMap; 2]) -> History<'a> {
+        let decode = |record: &[u8]| serde_json::from_slice::<Value>(record).ok().filter(|it| it["format"] == 1);
+        let digests =
+            |name: &str| serde_json::from_value::<Digests>(decode(read_by.get(name)?)?["digests"].take()).ok();
+        let is_former = |name: &String| name != node && !members.contains(name);
+        let former_nodes: Vec<_> = read_by.keys().map(ToString::to_string).filter(is_former).collect();
+        // A single node whose name has changed, such as a container with a new address, continues its own history.
+        let of_former_name = || digests(former_nodes.first().filter(|_| members.len() <= 1)?);
+        let digest = |(key, record): (&Arc<str>, &Arc<[u8]>)| {
+            Some((key.to_string(), decode(record)?["digest"].as_str()?.to_owned()))
+        };
+        History {
+            node,
+            taken: taken.iter().filter_map(digest).collect(),
+            read: digests(node).or_else(of_former_name),
+            former_nodes,
+        }
+    }
+
+    fn is_new(&self, key: &str, digest: &String) -> bool {
+        self.read.as_ref().and_then(|read| read.get(key)) != Some(digest) && self.taken.get(key) != Some(digest)
+    }
+}
+
+impl Declaration {
+    fn parse(text: &str) -> Result<Declaration, String> {
+        if text.trim().is_empty() {
+            return Ok(Declaration::default());
+        }
+        let all: Value = text.parse().map_err(|why| format!("the text is no JSON: {why}"))?;
+        if !all.is_object() || ["resources", "rules"].iter().any(|name| !all[name].is_array() && !all[name].is_null()) {
+            return Err("the text must be an object with the arrays resources and rules".into());
+        }
+        let rows = |name: &str| all[name].as_array().into_iter().flatten().zip(1..);
+        let mut definitions = Definitions::default();
+        for (row, number) in rows("resources") {
+            let located = |why: String| format!("resource {number}: {why}");
+            definitions.resources.push(read_resource(row, 0).map_err(located)?);
+            definitions.shared_actions.extend(read_shared_actions(row).map_err(located)?);
+        }
+        for (row, number) in rows("rules") {
+            definitions.rules.push(read_rule(row, 0).map_err(|why| format!("rule {number}: {why}"))?);
+        }
+        Ok(Declaration { definitions, problems: serde_json::from_value(all["problems"].clone()).ok() })
+    }
+
+    /// Adds the new and removed definitions to a draft. Returns the problems of all definitions.
+    fn add_changes(self, history: &History<'_>, draft: &mut Draft, environment: &Environment) -> Vec<String> {
+        let Definitions { resources, shared_actions, rules } = self.definitions;
+        let mut pass = Pass {
+            history,
+            draft,
+            digests: Digests::new(),
+            invalid: Vec::new(),
+            unstored: Vec::new(),
+            now: Clock::epoch().0,
+        };
+        for resource in resources {
+            pass.take(resource, |resource, draft, now| {
+                let earlier = draft.tables.resources.by_id.get(&resource.id).map(|it| it.created_at);
+                resource.created_at = creation_time(resource.created_at, earlier, now);
+                draft.tables.expand_resource(resource);
+                resource.config.check(catalog::resource_type(&resource.type_name)?.fields)
+            });
+        }
+        for action in shared_actions {
+            pass.take(action, |action, draft, now| {
+                let earlier = draft.tables.shared_actions.by_id.get(&action.id).map(|it| it.created_at);
+                action.created_at = creation_time(action.created_at, earlier, now);
+                let resource = draft.tables.resources.by_id.get(action.resource()).cloned();
+                check_shared_action(action, resource.as_slice(), environment)
+            });
+        }
+        for rule in rules {
+            pass.take(rule, |rule, draft, now| {
+                let earlier = draft.tables.rules.by_id.get(&rule.id);
+                rule.created_at = creation_time(rule.created_at, earlier.map(|it| it.created_at), now);
+                draft.tables.expand_rule(rule);
+                assign_ids(rule, earlier);
+                let resources = draft.tables.resources.used_by(rule);
+                let statement = check_rule(rule, &resources, environment).map_err(|why| why.to_string())?;
+                statement.missing_features().first().cloned().map_or(Ok(()), Err)
+            });
+        }
+        pass.finish();
+        [self.problems.unwrap_or(pass.invalid), pass.unstored].concat()
+    }
+}
+
+fn creation_time(declared: u64, earlier: Option<u64>, now: u64) -> u64 {
+    Some(declared).filter(|time| *time > 0).or(earlier).unwrap_or(now)
+}
+
+/// One reading of the setting.
+struct Pass<'a> {
+    history: &'a History<'a>,
+    draft: &'a mut Draft,
+    digests: Digests,
+    /// The definitions that are stored, and cannot run.
+    invalid: Vec<String>,
+    unstored: Vec<String>,
+    /// It grows with each definition, as rules run in the order of their creation.
+    now: u64,
+}
+
+impl Pass<'_> {
+    /// Completes and checks a definition by `prepare`, and stores it if it is new. An invalid one is stored too, so that the
+    /// API shows it with its error.
+    fn take<T: InTables>(
+        &mut self,
+        mut definition: T,
+        prepare: impl FnOnce(&mut T, &Draft, u64) -> Result<(), String>,
+    ) {
+        let key = format!("{}/{}", T::KIND.0, definition.id());
+        let digest = format!("{:.32x}", Sha256::digest(json!(definition).to_string()));
+        self.now += 1;
+        let outcome = prepare(&mut definition, self.draft, self.now);
+        self.invalid.extend(outcome.err().map(|why| format!("{key}: {why}")));
+        if self.history.is_new(&key, &digest) {
+            if let Err(why) = self.draft.put(definition) {
+                return self.unstored.push(format!("{key}: {why}"));
+            }
+            self.draft.writes.insert(TAKEN.key(&key), Some(json!({"format": 1, "digest": digest})));
+        }
+        self.digests.insert(key, digest);
+    }
+
+    /// Removes the definitions that this node has read before and no longer finds, and stores what it has read now.
+    fn finish(&mut self) {
+        let History { node, taken, read, former_nodes } = self.history;
+        let is_gone = |key: &&String| !self.digests.contains_key(*key) && taken.contains_key(*key);
+        for key in read.iter().flat_map(Digests::keys).filter(is_gone) {
+            match key.split_once('/').unwrap_or_default() {
+                (kind, id) if kind == Rule::KIND.0 => self.draft.remove::<Rule>(id),
+                (kind, id) if kind == Resource::KIND.0 => self.draft.remove::<Resource>(id),
+                (_, id) => self.draft.remove::<SharedAction>(id),
+            }
+            self.draft.writes.insert(TAKEN.key(key), None);
+        }
+        self.draft.writes.extend(former_nodes.iter().map(|name| (READ_BY.key(name), None)));
+        let is_unused = read.is_none() && self.digests.is_empty() && taken.is_empty();
+        if !is_unused && (read.as_ref() != Some(&self.digests) || !former_nodes.is_empty()) {
+            self.draft.writes.insert(READ_BY.key(node), Some(json!({"format": 1, "digests": self.digests})));
+        }
+    }
+}
