@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 
 use crate::metrics::Metrics;
 use lost_clients::start_lost_client_events;
-use presence::start_presence_events;
+use presence::{run_subscription_events, start_presence_events};
 
 /// Minimum interval between publications, even if the settings have a shorter interval.
 const PERIOD_MIN: Duration = Duration::from_millis(100);
@@ -33,10 +33,14 @@ pub fn start(node: &Arc<Node>, metrics: Arc<Metrics>) -> impl Future<Output = ()
     start_lost_client_events(node);
     let (node, members_changed) =
         (node.clone(), node.notify_on_events(|event| matches!(event, NodeEvent::MembersChanged)));
-    node.clone().run_with_settings(
+    let subscriptions = run_subscription_events(node.clone());
+    let periodic = node.clone().run_with_settings(
         |settings| [settings.broker.sys_interval, settings.broker.sys_heartbeat],
         move |periods| publish_periodically(periods, node.clone(), metrics.clone(), members_changed.clone()),
-    )
+    );
+    async {
+        tokio::join!(subscriptions, periodic);
+    }
 }
 
 /// Publishes the periodic messages until the future is dropped. When the members change, it publishes the retained messages
@@ -53,7 +57,7 @@ async fn publish_periodically(
         tokio::select! {
             _ = interval.tick() => {
                 topics.publish_retained_node_info(&node).await;
-                topics.send_metrics(&metrics).await;
+                topics.send_metrics(&node, &metrics).await;
             }
             () = members_changed.notified() => topics.publish_retained_node_info(&node).await,
             _ = heartbeat.tick() => {
@@ -93,9 +97,10 @@ impl NodeTopics {
         retain(&format!("{}/sysdescr", self.prefix), PRODUCT);
     }
 
-    async fn send_metrics(&self, metrics: &Metrics) {
+    async fn send_metrics(&self, node: &Node, metrics: &Metrics) {
+        let separator = if node.settings().broker.is_sys_extended { "/" } else { "." };
         for (name, value) in metrics.stats().await {
-            self.send(&format!("stats/{name}"), &value.to_string());
+            self.send(&format!("stats/{}", name.replace('.', separator)), &value.to_string());
         }
         for (name, value) in metrics.counters().await {
             self.send(&format!("metrics/{}", name.replace('.', "/")), &value.to_string());

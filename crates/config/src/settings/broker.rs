@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::zone::Zone;
-use crate::reader::{Reader, Setting, bytes, choice_converter, duration, flag, nonzero, number};
+use crate::reader::{Reader, Setting, bytes, choice_converter, duration, flag, list, nonzero, number};
 use crate::table::{Row, rows, settings};
 use crate::values::Values;
 
@@ -16,6 +16,12 @@ settings! {
         sys_interval: Duration = duration, ["broker.sys_interval": Duration = "1m"];
         /// Interval at which uptime and time of day are published under `$SYS`.
         sys_heartbeat: Duration = duration, ["broker.sys_heartbeat": Duration = "30s"];
+        /// The events of clients that `emqx_mod_presence` publishes under `$SYS`: `connected`, `disconnected`, `subscribed` and
+        /// `unsubscribed`, or `none`.
+        sys_client_events: Vec<String> = read_client_events, ["broker.sys_client_events": Text = "connected, disconnected"];
+        /// With `extended`, messages about clients have `protocol` and no `connack`, and their `expiry_interval` is in milliseconds.
+        /// Those of gateways are below `gateway/NAME/clients`, and the names below `stats` have slashes in place of dots.
+        is_sys_extended: bool = |it| it.has_value("extended"), ["broker.sys_format": OneOf["classic", "extended"] = "classic"];
         /// Looks up each client id on all nodes, so that a client finds its session from every node. off: looks it up on this
         /// node only.
         enable_session_registry: bool = flag, ["broker.enable_session_registry": Flag = "on" @ Restart];
@@ -49,6 +55,14 @@ settings! {
         /// Publishes a client as disconnected under `$SYS` when another connection takes over its session.
         client_disconnect_takeovered: bool = flag, ["broker.client_disconnect_takeovered": Flag = "off"];
     }
+}
+
+fn read_client_events(setting: &Setting) -> Vec<String> {
+    let events: Vec<String> = list(setting).into_iter().filter(|event| event != "none").collect();
+    let is_known =
+        |event: &String| ["connected", "disconnected", "subscribed", "unsubscribed"].contains(&event.as_str());
+    setting.require(events.iter().all(is_known), "the events are connected, disconnected, subscribed and unsubscribed");
+    events
 }
 
 pub(crate) fn rows() -> Vec<Row> {

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mqtt::QoS;
 use platform::Clock;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -13,6 +12,7 @@ use node::replica::is_replication_enabled;
 use node::{Busy, FullQueuePolicy, Node, NodeEvent};
 
 use super::client_topic::client_topic;
+use super::presence::qos_of_event;
 
 /// The delay before the events are published, in which clients and subscribers can reconnect, and the node can return.
 const GRACE: Duration = Duration::from_secs(7);
@@ -38,7 +38,7 @@ pub fn start_lost_client_events(node: &Arc<Node>) {
 }
 
 async fn publish_disconnected_events(node: Arc<Node>, name: String, ids: Vec<Arc<str>>) -> Option<()> {
-    let qos = node.settings().modules.presence_qos.and_then(QoS::from_bits)?;
+    let qos = qos_of_event(&node.settings(), "disconnected")?;
     let (lost_at, until) = (Clock::epoch().0, Instant::now() + LIMIT);
     let pause = || (Instant::now() < until).then(|| sleep(RETRY_AFTER));
     sleep(GRACE).await;
