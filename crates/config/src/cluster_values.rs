@@ -33,12 +33,14 @@ pub(crate) fn parse(text: &str) -> ClusterValues {
     pairs.filter(|(key, _)| find_declaration(key).is_some() || removed_object(key).is_some()).collect()
 }
 
-/// Returns the prefix of a key that names its listener, zone, bridge or hook server.
+/// Returns the prefix of a key that names its listener, zone, bridge, hook server, or source of authentication or ACL.
 pub fn object_prefix(key: &str) -> Option<&str> {
     let words: Vec<&str> = split_words(key).collect();
     let own = match words[..] {
         ["zone", _, ..] => &words[..2],
-        ["listener" | "bridge", _, _, ..] | ["exhook", "server", _, ..] => &words[..3],
+        ["listener" | "bridge", _, _, ..] | ["exhook", "server", _, ..] | ["auth" | "acl", "source", _, ..] => {
+            &words[..3]
+        }
         _ => return None,
     };
     key.get(..own.join(".").len())
@@ -59,7 +61,8 @@ pub fn is_per_node(key: &str) -> bool {
         Some(rest) => rest == "dir" || rest.ends_with("file"),
         None => key.ends_with(".data_dir") || key.ends_with(".replayq_dir"),
     };
-    is_written || (STARTS.iter().any(|start| key.starts_with(start)) && !OF_ALL.contains(&key))
+    let is_of_all = OF_ALL.contains(&key) || key.starts_with("plugins.preset.");
+    is_written || (STARTS.iter().any(|start| key.starts_with(start)) && !is_of_all)
 }
 
 /// Returns the file path in a setting's value, if the node would open that file.

@@ -115,6 +115,11 @@ impl Settings {
         hidden.map(|(value, origin)| (Some(redacted_value(key, value)), Some(origin.clone()))).collect()
     }
 
+    /// Returns the value of a key, or else its default. Secrets are not hidden.
+    pub fn effective_value(&self, key: &str) -> Option<&str> {
+        effective_value(&self.values, key)
+    }
+
     pub(crate) fn next_values(&self) -> &Values {
         self.layers.after_restart.as_deref().unwrap_or(&self.values)
     }

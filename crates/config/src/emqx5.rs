@@ -1,11 +1,9 @@
 //! Help for users with a configuration of EMQX 5: the names of its keys in 4.x.
 
-mod access;
-mod hocon;
-
 use crate::groups::find_declaration;
 
-pub use access::UnappliedAccessSetting;
+/// The advice for a user whose files or variables are those of EMQX 5.
+pub(crate) const MODE_ADVICE: &str = "Set EMQX_COMPAT=5 to run an installation of EMQX 5 as it is";
 
 /// Keys of EMQX 5 and the equivalent keys of 4.x. `*` stands for one user-chosen word, the same on both sides. The first
 /// match wins.
@@ -60,7 +58,7 @@ const KEYS: &[(&str, &str)] = &[
 ];
 
 /// Returns the key of 4.x with the meaning of a key of EMQX 5.
-pub(crate) fn emqx4_key_for(key: &str) -> Option<String> {
+pub fn emqx4_key_for(key: &str) -> Option<String> {
     // Keys of list elements contain an index, such as `authentication.1.backend`.
     let key = if key.starts_with("authentication.") { "authentication" } else { key };
     let key = if key.starts_with("authorization.sources.") { "authorization.sources" } else { key };

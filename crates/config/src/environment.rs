@@ -2,10 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use crate::front_end::FrontEnd;
+
 /// Environment variables.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default)]
 pub struct Environment {
     variables: BTreeMap<String, String>,
+    /// The reader of the files and variables, if they do not have the form of 4.x.
+    pub(crate) front_end: Option<&'static dyn FrontEnd>,
 }
 
 impl Environment {
@@ -18,7 +22,17 @@ impl Environment {
 
     /// Returns an environment with these variables.
     pub fn from_pairs<K: Into<String>, V: Into<String>>(variables: impl IntoIterator<Item = (K, V)>) -> Self {
-        Self { variables: variables.into_iter().map(|(name, value)| (name.into(), value.into())).collect() }
+        let variables = variables.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
+        Self { variables, front_end: None }
+    }
+
+    /// Lets `front_end` read the configuration. No variable has its meaning of 4.x then.
+    pub fn with_front_end(self, front_end: &'static dyn FrontEnd) -> Self {
+        Self { front_end: Some(front_end), ..self }
+    }
+
+    pub fn has_front_end(&self) -> bool {
+        self.front_end.is_some()
     }
 
     /// Returns the value of a variable. It may be empty.
@@ -29,7 +43,7 @@ impl Environment {
     /// Returns the names in a variable that holds a list. Any character except letters, digits and `_` separates them.
     pub fn list_items(&self, name: &str) -> impl Iterator<Item = String> {
         let is_separator = |c: char| !c.is_ascii_alphanumeric() && c != '_';
-        let names = self.variable(name).unwrap_or_default().split(is_separator);
+        let names = self.variable(name).filter(|_| !self.has_front_end()).unwrap_or_default().split(is_separator);
         names.filter(|name| !name.is_empty()).map(str::to_owned)
     }
 
@@ -56,7 +70,7 @@ impl Environment {
     }
 
     /// Returns all variables with their values.
-    pub(crate) fn variables(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub fn variables(&self) -> impl Iterator<Item = (&str, &str)> {
         self.variables.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 }

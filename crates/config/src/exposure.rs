@@ -91,7 +91,7 @@ fn check_stomp_logins(settings: &Settings) -> Option<String> {
         Options::Stomp(stomp) => Some(stomp),
         _ => None,
     })?;
-    let has_guest = stomp.login == "guest" && stomp.passcode.reveal() == "guest";
+    let has_guest = stomp.login.as_deref() == Some("guest") && stomp.passcode.reveal() == "guest";
     let remedy = match (stomp.allow_anonymous, has_guest) {
         (true, true) => "set stomp.allow_anonymous = false, and change stomp.default_user.passcode",
         (true, false) => "set stomp.allow_anonymous = false",

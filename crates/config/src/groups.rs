@@ -6,8 +6,8 @@ use std::sync::LazyLock;
 use crate::settings::back_ends::BackEnds;
 use crate::settings::back_ends::table::BACK_ENDS;
 use crate::settings::{
-    access, alarms, bridge, broker, cluster, exhook, gateways, listener, log, management, modules, monitoring, node,
-    retainer, rule_engine, zone,
+    access, alarms, back_ends, bridge, broker, cluster, exhook, gateways, listener, log, management, modules,
+    monitoring, node, retainer, rule_engine, zone,
 };
 use crate::table::{Applies, Effect, Row, split_words};
 
@@ -36,6 +36,11 @@ pub(crate) static GROUPS: LazyLock<Vec<SettingGroup>> = LazyLock::new(|| {
         ("core", "Node", [node::rows(), rows_with_prefixes(&listeners, &["node."])].concat()),
         ("core", "Log", log::rows()),
         ("core", "Authentication and ACL", access),
+        (
+            "core",
+            "Named sources of authentication and ACL",
+            back_ends::named::rows().into_iter().flat_map(expand_row).collect(),
+        ),
         ("core", "MQTT", rows_with_prefixes(&zones, &["mqtt."])),
         ("core", "Zones", rows_with_prefixes(&zones, &["zone."])),
         ("core", "Listeners for TCP, TLS and QUIC", sockets),
@@ -121,6 +126,16 @@ pub(crate) fn find_declaration(key: &str) -> Option<(&'static str, &'static Row)
         return Some(*found);
     }
     INDEX.free.get(&split_words(key).count())?.iter().find(|(_, row)| row.matches(key)).copied()
+}
+
+/// Returns whether a key is that of a setting.
+pub fn is_setting(key: &str) -> bool {
+    find_declaration(key).is_some()
+}
+
+/// Returns whether a key is that of a setting which is not merely accepted.
+pub fn has_effect(key: &str) -> bool {
+    find_declaration(key).is_some_and(|(_, row)| row.effect == Effect::Works)
 }
 
 /// Returns when a running node starts to use a new value of a key. A key without an effect never needs a restart.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::cluster_values::{ClusterValues, object_prefix};
 use crate::environment::Environment;
+use crate::front_end::Translated;
 use crate::overrides::overrides;
 use crate::problem::Origin;
 use crate::values::Values;
@@ -16,7 +17,9 @@ pub struct Layers {
     /// The values from the files, before `$(key)` and `file://` are replaced.
     pub files: Arc<Values>,
     pub cluster: ClusterValues,
-    pub(crate) environment: Arc<Environment>,
+    pub environment: Arc<Environment>,
+    /// The result of the environment's front end, if it has one. `files` has those of its values that rank as files.
+    pub translated: Option<Arc<Translated>>,
     /// The directory that replaces a read-only `etc/certs`.
     pub(crate) certificate_dir: Option<PathBuf>,
     /// The values for the next start, if some changes still wait for a restart.
@@ -28,10 +31,7 @@ impl Layers {
         let mut values = Values::clone(&self.files);
         values.entries.retain(|key, _| self.cluster_value(key).is_none());
         let of_cluster = self.cluster.iter().map(|(key, value)| (key.clone(), value.clone(), Origin::Cluster));
-        let variables = overrides(&self.environment).into_iter();
-        for (key, value, origin) in
-            of_cluster.chain(variables.map(|(key, value, name)| (key, value, Origin::Variable(name))))
-        {
+        for (key, value, origin) in of_cluster.chain(self.variables()) {
             if value.is_empty() {
                 values.entries.remove(&key);
             } else {
@@ -49,7 +49,16 @@ impl Layers {
 
     /// Returns the variable that sets or unsets a key.
     pub(crate) fn overriding_variable(&self, key: &str) -> Option<Origin> {
-        let found = overrides(&self.environment).into_iter().rfind(|(its, ..)| its == key);
-        found.map(|(.., name)| Origin::Variable(name))
+        self.variables().into_iter().rfind(|(its, ..)| its == key).map(|(.., origin)| origin)
+    }
+
+    /// Returns the keys and values that variables set, in the order in which they apply.
+    fn variables(&self) -> Vec<(String, String, Origin)> {
+        let Some(translated) = &self.translated else {
+            let all = overrides(&self.environment).into_iter();
+            return all.map(|(key, value, name)| (key, value, Origin::Variable(name))).collect();
+        };
+        let strong = translated.values.iter().filter(|(_, value)| value.wins_over_cluster);
+        strong.map(|(key, value)| (key.clone(), value.text.clone(), value.origin.clone())).collect()
     }
 }

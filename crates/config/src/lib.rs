@@ -10,13 +10,18 @@ mod emqx5;
 mod environment;
 pub mod erlang_term;
 mod exposure;
+pub mod expression;
 pub mod foreign_file;
+mod front_end;
 mod groups;
 mod layers;
 mod lines;
 mod listing;
 mod load;
 mod overrides;
+mod own_form;
+mod password_scheme;
+mod pattern;
 mod problem;
 mod reader;
 #[cfg(test)]
@@ -29,6 +34,7 @@ pub mod ssl_dist;
 mod suggest;
 mod switches;
 mod table;
+pub mod template;
 pub mod text_file;
 pub mod value;
 mod values;
@@ -36,13 +42,17 @@ mod warnings;
 
 pub use cluster_values::ClusterValues;
 pub use difference::{ChangeEffect, Difference, InactiveValue};
-pub use emqx5::UnappliedAccessSetting;
+pub use emqx5::emqx4_key_for;
 pub use environment::{EPMD_PORT, Environment};
 pub use exposure::{Exposure, SHIPPED_COOKIE};
-pub use groups::when_change_applies;
+pub use front_end::{FrontEnd, Translated, TranslatedValue};
+pub use groups::{has_effect, is_setting, when_change_applies};
 pub use layers::Layers;
 pub use listing::{EditedSetting, ListedSetting};
 pub use load::{ReloadSection, load, locate_node, reload};
+pub use own_form::changes_to_shipped_file;
+pub use password_scheme::{DigestAlgorithm, HashScheme, Mac, SaltPosition, UserHash};
+pub use pattern::Pattern;
 pub use problem::{Origin, Problem, Problems};
 pub use settings::Settings;
 pub use settings::access::{Access, AclCacheRules, BuiltInUser};
@@ -51,6 +61,12 @@ pub use settings::back_ends::http::{HttpBackEnd, HttpRequest};
 pub use settings::back_ends::jwt::JwtBackEnd;
 pub use settings::back_ends::ldap::{LdapBackEnd, LdapFilter};
 pub use settings::back_ends::mongo::{MongoBackEnd, MongoQuery, MongoSelector, MongoServers};
+pub use settings::back_ends::named::NamedSource;
+pub use settings::back_ends::named::fields::{JSON_FIELDS, SourceField, SourcePurpose, SourceType};
+pub use settings::back_ends::named::kinds::{
+    BuiltInSource, FileSource, HttpSource, JwtSource, MongoSource, RedisSource, SourceConnection, SourceDatabase,
+    SourceSettings, SqlSource,
+};
 pub use settings::back_ends::redis::{RedisBackEnd, RedisCommands, RedisServers};
 pub use settings::back_ends::server::{BackEndTls, ServerAddress};
 pub use settings::back_ends::sql::SqlBackEnd;
@@ -80,8 +96,8 @@ pub use settings::tls::{
 };
 pub use settings::web_hook::{PayloadEncoding, WebHook};
 pub use settings::zone::{
-    AnonymousPolicy, DefaultPriority, DenyAction, FixedSettingReasons, OverflowPolicy, QueueLimit, SessionDurability,
-    Verdict, Zone, Zones,
+    AnonymousPolicy, DefaultPriority, DenyAction, FixedSettingReasons, OverflowPolicy, PlaceholderRules, QueueLimit,
+    SessionDurability, Verdict, Zone, Zones,
 };
 pub use suggest::nearest_word;
 pub use switches::{EnabledList, EnabledListFile, EnabledState};

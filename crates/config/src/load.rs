@@ -9,6 +9,7 @@ use std::sync::Arc;
 use crate::cluster_values::{self, ClusterValues};
 use crate::environment::Environment;
 use crate::foreign_file::{self, ExpectedFormat};
+use crate::front_end::Translated;
 use crate::groups::{GROUPS, all_rows, file_of, find_declaration, rows_of};
 use crate::layers::Layers;
 use crate::overrides::SECRET_FILE;
@@ -21,14 +22,21 @@ use crate::values::Values;
 use crate::warnings::warnings;
 use crate::{emqx5, lines, shipped, suggest, text_file, value};
 
-/// Loads `etc/emqx.conf` under `root`, its includes, the files of the plugins, the values of the cluster and the variables.
+/// The value of `plugins.etc_dir` with which `etc/emqx.conf` also has the settings of the plugins.
+pub(crate) const NO_PLUGIN_FILES: &str = "none";
+
+/// Loads `etc/emqx.conf` under `root`, its includes, the files of the plugins, the values of the cluster and the variables. If the
+/// environment has a front end, that reads the files and variables.
 ///
 /// # Errors
 /// All problems in the configuration. Nothing has been changed.
 pub fn load(root: &Path, environment: &Environment) -> Result<Settings, Problems> {
     let mut loader = Loader::new(root, Values::default());
-    loader.load_all_files(&Values::default())?;
-    let mut layers = loader.take_layers(environment);
+    let translated = loader.translate(environment)?;
+    if translated.is_none() {
+        loader.load_all_files(&Values::default())?;
+    }
+    let mut layers = Layers { translated, ..loader.take_layers(environment) };
     let file = node_name_and_data_dir(root, &layers).1.join(cluster_values::FILE);
     if file.exists() {
         let text = loader.read_file(&file.display().to_string(), None);
@@ -100,20 +108,25 @@ pub fn reload(
 ) -> Result<Settings, Problems> {
     let mut loader = Loader::new(&running.root, Values::default());
     let known = &running.layers.files;
+    let mut translated = running.layers.translated.clone();
     match section {
         ReloadSection::None => {}
+        _ if translated.is_some() => {
+            let read = loader.translate(&running.layers.environment)?;
+            translated = read.filter(|_| section == ReloadSection::All).or(translated);
+        }
         ReloadSection::All => loader.load_all_files(known)?,
-        ReloadSection::Plugin(plugin) => {
+        ReloadSection::Plugin(plugin) if has_plugin_files(known) => {
             loader.load_plugin_file(plugin, &plugin_file_path(&running.values, plugin), known)
         }
-        ReloadSection::Prefix(_) => loader.load_main_file(),
+        ReloadSection::Plugin(_) | ReloadSection::Prefix(_) => loader.load_main_file(),
     }
     if section != ReloadSection::All {
         loader.files.clone_from(&running.files);
     }
     loader.values.replace_keys_from(known, |key| !section.contains_key(key));
     let certificate_dir = running.layers.certificate_dir.clone();
-    let mut layers = Layers { cluster, certificate_dir, ..loader.take_layers(&running.layers.environment) };
+    let mut layers = Layers { cluster, certificate_dir, translated, ..loader.take_layers(&running.layers.environment) };
     loader.merge(&layers, running.next_values(), section);
     let next = loader.finish(&layers, Some(modules))?;
 
@@ -132,6 +145,10 @@ pub fn reload(
     })
 }
 
+fn has_plugin_files(values: &Values) -> bool {
+    values.text("plugins.etc_dir") != Some(NO_PLUGIN_FILES)
+}
+
 /// Returns the path of a plugin's configuration file, in the form that messages show.
 fn plugin_file_path(values: &Values, plugin: &str) -> String {
     let etc = values.entry("plugins.etc_dir").map_or("etc/plugins", |(value, _)| value);
@@ -141,6 +158,10 @@ fn plugin_file_path(values: &Values, plugin: &str) -> String {
 /// Returns the name and the data directory of the node. Ignores all problems: `emqx stop` must find a running node even if its
 /// configuration has become invalid.
 pub fn locate_node(root: &Path, environment: &Environment) -> (String, PathBuf) {
+    if let Some(front_end) = environment.front_end {
+        let (name, data_dir) = front_end.locate_node(root, environment);
+        return (name, root.join(data_dir));
+    }
     let mut loader = Loader::new(root, Values::default());
     loader.load_main_file();
     node_name_and_data_dir(root, &loader.take_layers(environment))
@@ -148,7 +169,7 @@ pub fn locate_node(root: &Path, environment: &Environment) -> (String, PathBuf) 
 
 fn node_name_and_data_dir(root: &Path, layers: &Layers) -> (String, PathBuf) {
     let mut loader = Loader::new(root, layers.merged());
-    loader.substitute_references();
+    loader.substitute_references(layers);
     let value = |key: &str| {
         let default = find_declaration(key).and_then(|(_, row)| row.default).unwrap_or_default();
         loader.values.entry(key).map_or(default, |(value, _)| value).to_owned()
@@ -168,6 +189,16 @@ impl<'a> Loader<'a> {
         Loader { root, values, files: Vec::new(), problems: Vec::new() }
     }
 
+    /// Lets the front end of the environment read the configuration, if there is one.
+    fn translate(&mut self, environment: &Environment) -> Result<Option<Arc<Translated>>, Problems> {
+        let Some(front_end) = environment.front_end else { return Ok(None) };
+        let translated = front_end.read(self.root, environment)?;
+        let of_files = translated.values.iter().filter(|(_, value)| !value.wins_over_cluster && !value.text.is_empty());
+        self.values.entries = of_files.map(|(key, it)| (key.clone(), (it.text.clone(), it.origin.clone()))).collect();
+        self.files.clone_from(&translated.files);
+        Ok(Some(Arc::new(translated)))
+    }
+
     /// Moves the values that were read from the files into new [`Layers`].
     fn take_layers(&mut self, environment: &Environment) -> Layers {
         let files = Arc::new(std::mem::take(&mut self.values));
@@ -182,7 +213,7 @@ impl<'a> Loader<'a> {
             }
         }
         self.values = layers.merged();
-        self.substitute_references();
+        self.substitute_references(layers);
         let mut unread = BTreeSet::new();
         for (key, (value, _)) in &mut self.values.entries {
             let Some(path) = value.strip_prefix(SECRET_FILE).filter(|_| is_secret(key)) else { continue };
@@ -220,6 +251,7 @@ impl<'a> Loader<'a> {
             problems
         })?;
         let mut warnings = warnings(&self.values, environment);
+        warnings.extend(layers.translated.iter().flat_map(|translated| translated.warnings.clone()));
         warnings.extend(settings.gateways.iter().flat_map(|gateway| gateway.warnings.clone()));
         Ok(Settings { files: self.files, warnings, layers: layers.clone(), ..settings })
     }
@@ -245,7 +277,8 @@ impl<'a> Loader<'a> {
                 && let Some(line) = foreign_file::first_hocon_block_line(&text)
             {
                 let text = format!(
-                    "{shown} is a file of EMQX 5 (HOCON: line {line} opens a block), and a file of EMQ X 4.x is needed: take etc/emqx.conf as distributed and set in it what yours sets, one `key = value` a line"
+                    "{shown} is a file of EMQX 5 (HOCON: line {line} opens a block), and a file of EMQ X 4.x is needed: take etc/emqx.conf as distributed and set in it what yours sets, one `key = value` a line. {}",
+                    emqx5::MODE_ADVICE
                 );
                 self.add_problem(Phase::Foreign, None, None, text);
                 continue;
@@ -254,7 +287,10 @@ impl<'a> Loader<'a> {
                 continue;
             }
             self.problems.extend(lines.problems);
-            self.add_file_settings(lines.settings, &shown, "core");
+            let has_all =
+                lines.settings.iter().any(|(key, value, _)| key == "plugins.etc_dir" && value == NO_PLUGIN_FILES);
+            let group = (!has_all && has_plugin_files(&self.values)).then_some("core");
+            self.add_file_settings(lines.settings, &shown, group);
             for (path, line) in lines.includes {
                 waiting.push((path, Some(Origin::Line { file: shown.clone(), line })));
             }
@@ -273,7 +309,8 @@ impl<'a> Loader<'a> {
             self.add_problem(Phase::Parsing, None, None, text.to_owned());
         }
         let plugins: BTreeSet<&str> = GROUPS.iter().map(|group| group.name).filter(|name| *name != "core").collect();
-        for plugin in plugins {
+        let has_files = has_plugin_files(&self.values);
+        for plugin in plugins.into_iter().filter(|_| has_files) {
             self.load_plugin_file(plugin, &plugin_file_path(&self.values, plugin), known);
         }
         Ok(())
@@ -301,7 +338,7 @@ impl<'a> Loader<'a> {
             let text = format!("include {path}: a plugin's file cannot include another");
             self.add_problem(Phase::Parsing, Some(origin), None, text);
         }
-        self.add_file_settings(lines.settings, shown, plugin);
+        self.add_file_settings(lines.settings, shown, Some(plugin));
     }
 
     /// Reports a file of another product as one problem, instead of one problem per line. Returns whether it did.
@@ -311,9 +348,12 @@ impl<'a> Loader<'a> {
         let found = has_faults
             .then(|| foreign_file::describe_actual_format(text.as_bytes(), ExpectedFormat::Settings))
             .flatten();
-        found
-            .map(|why| self.add_problem(Phase::Foreign, None, None, format!("{shown} cannot be read: {why}")))
-            .is_some()
+        let Some(why) = found else { return false };
+        // EMQX 5 also takes its whole configuration as JSON.
+        let is_of_5 = shown == "etc/emqx.conf" && text.trim_start().starts_with('{') && text.contains("\"node\"");
+        let advice = if is_of_5 { format!(". {}", emqx5::MODE_ADVICE) } else { String::new() };
+        self.add_problem(Phase::Foreign, None, None, format!("{shown} cannot be read: {why}{advice}"));
+        true
     }
 
     fn read_file(&mut self, shown: &str, origin: Option<Origin>) -> Option<String> {
@@ -327,22 +367,24 @@ impl<'a> Loader<'a> {
         }
     }
 
-    /// Adds the settings of a file. Within a file the last line for a key wins; between files the first file wins.
-    fn add_file_settings(&mut self, lines: Vec<(String, String, u32)>, shown: &str, group: &str) {
+    /// Adds the settings of a file. Within a file the last line for a key wins; between files the first file wins. Without
+    /// a `group` the file may have any setting.
+    fn add_file_settings(&mut self, lines: Vec<(String, String, u32)>, shown: &str, group: Option<&str>) {
         let mut of_file: BTreeMap<String, (String, Origin)> = BTreeMap::new();
         for (key, value, line) in lines {
             of_file.insert(key, (value, Origin::Line { file: shown.to_owned(), line }));
         }
         for (key, (value, origin)) in of_file {
             if !self.key_belongs_to_group(&key, group) {
-                self.report_unknown_key(&key, group, origin);
+                self.report_unknown_key(&key, group.unwrap_or("core"), origin);
                 continue;
             }
             self.values.entries.entry(key).or_insert((value, origin));
         }
     }
 
-    fn key_belongs_to_group(&self, key: &str, group: &str) -> bool {
+    fn key_belongs_to_group(&self, key: &str, group: Option<&str>) -> bool {
+        let Some(group) = group else { return find_declaration(key).is_some() };
         find_declaration(key).is_some_and(|(owner, _)| owner == group) || rows_of(group).any(|row| row.matches(key))
     }
 
@@ -357,7 +399,7 @@ impl<'a> Loader<'a> {
             text.push_str(&format!("    {candidate}\n"));
         }
         if let Some(in_4) = in_4 {
-            text.push_str(&format!("  {key} is a name of EMQX 5; in 4.x it is {in_4}.\n"));
+            text.push_str(&format!("  {key} is a name of EMQX 5; in 4.x it is {in_4}.\n  {}.\n", emqx5::MODE_ADVICE));
         }
         if let Some((owner, _)) = find_declaration(key) {
             text.push_str(&format!("  {key} belongs in {}.\n", file_of(owner)));
@@ -367,7 +409,10 @@ impl<'a> Loader<'a> {
     }
 
     /// Replaces each `$(key)` with the value of that key, which may itself contain references.
-    fn substitute_references(&mut self) {
+    fn substitute_references(&mut self, layers: &Layers) {
+        if layers.translated.is_some() {
+            return;
+        }
         let keys: Vec<String> = self.values.entries.keys().cloned().collect();
         for key in keys {
             let mut path = vec![key.clone()];

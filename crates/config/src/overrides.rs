@@ -56,6 +56,7 @@ pub(crate) const VARIABLES: &[&str] = &[
     "EMQX_MAX_PORTS",
     "EMQX_MAX_PACKET_SIZE",
     "EMQX_SSL_DIST_OPTFILE",
+    "EMQX_COMPAT",
     "EMQX_NAME",
     "EMQX_HOST",
     "EMQX_LOADED_MODULES",

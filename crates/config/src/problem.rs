@@ -16,6 +16,8 @@ pub enum Origin {
     Variable(String),
     /// The cluster-wide values.
     Cluster,
+    /// A default of a [`FrontEnd`](crate::FrontEnd).
+    Default,
 }
 
 impl fmt::Display for Origin {
@@ -24,6 +26,7 @@ impl fmt::Display for Origin {
             Origin::Line { file, line } => write!(f, "{file} line {line}"),
             Origin::Variable(name) => write!(f, "environment {name}"),
             Origin::Cluster => f.write_str("value of the cluster"),
+            Origin::Default => f.write_str("default value"),
         }
     }
 }
@@ -67,6 +70,13 @@ pub struct Problem {
     /// Description, sometimes of several lines.
     pub text: String,
     pub(crate) phase: Phase,
+}
+
+impl Problem {
+    /// Returns a problem that a [`FrontEnd`](crate::FrontEnd) has found.
+    pub fn new(origin: Option<Origin>, key: Option<String>, text: String) -> Problem {
+        Problem { origin, key, text, phase: Phase::Parsing }
+    }
 }
 
 impl fmt::Display for Problem {

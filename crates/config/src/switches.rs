@@ -2,7 +2,7 @@
 //!
 //! As in 4.4 they contain Erlang terms such as `{emqx_mod_presence, true}.`. A missing file counts as the shipped one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 
@@ -24,14 +24,26 @@ pub struct EnabledListFile {
     pub(crate) shipped: &'static [(&'static str, bool)],
     /// Names that an environment variable switches on, whatever the file says.
     pub forced: BTreeSet<String>,
+    /// The states of names that the file does not list, from `plugins.preset.*`.
+    pub(crate) presets: BTreeMap<String, bool>,
 }
 
 impl EnabledListFile {
-    /// Reads the file.
+    /// Reads the file, and adds the presets.
     ///
     /// # Errors
     /// A sentence with the name of the file.
     pub fn read(&self) -> Result<EnabledList, String> {
+        let mut all = self.read_file()?;
+        for (name, is_on) in &self.presets {
+            if all.find(name).is_none() {
+                all.set(name, if *is_on { EnabledState::On } else { EnabledState::Unloaded });
+            }
+        }
+        Ok(all)
+    }
+
+    fn read_file(&self) -> Result<EnabledList, String> {
         match crate::text_file::read(&self.path, Some('%')) {
             Ok(text) => EnabledList::parse(&text).map_err(|why| {
                 format!(
@@ -40,7 +52,11 @@ impl EnabledListFile {
                     foreign_file::describe_actual_format(text.as_bytes(), ExpectedFormat::Terms).unwrap_or(why)
                 )
             }),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(EnabledList::from_entries(self.shipped)),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                let mut shipped = EnabledList::from_entries(self.shipped);
+                shipped.0.retain(|(name, _)| !self.presets.contains_key(name));
+                Ok(shipped)
+            }
             Err(error) => Err(format!("{} cannot be read: {error}", self.shown)),
         }
     }
@@ -50,11 +66,13 @@ impl EnabledListFile {
     /// # Errors
     /// As for [`EnabledListFile::read`].
     pub fn text_after_change(&self, name: &str, switch: EnabledState) -> Result<Option<String>, String> {
-        let mut all = self.read()?;
+        let all = self.read()?;
         let is_listed_so = if switch == EnabledState::On { all.is_listed_on(name) } else { !all.is_on(name) };
         if is_listed_so {
             return Ok(None);
         }
+        // The presets stay out of the file, so that their later changes count.
+        let mut all = self.read_file()?;
         // List the names that the environment variable enables before the new name, because the list order is the order of
         // authentication.
         for forced in &self.forced {
@@ -176,6 +194,7 @@ mod tests {
             shown: "loaded_plugins".into(),
             shipped: &[("z", true), ("a", true)],
             forced: BTreeSet::from(["forced".to_owned()]),
+            presets: BTreeMap::new(),
         };
         assert_eq!(file.text_after_change("z", EnabledState::On), Ok(None));
         let text = file.text_after_change("My-plugin", EnabledState::On).expect("a list").expect("a change");
@@ -184,6 +203,24 @@ mod tests {
         assert!(file.read().expect("a list").enabled_names().eq(["z", "a", "My-plugin"]));
         std::fs::write(&file.path, "{a").expect("a file");
         assert!(file.read().is_err_and(|why| why.starts_with("loaded_plugins: line 1")));
+    }
+
+    #[test]
+    fn a_preset_counts_until_the_file_lists_its_name() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let file = EnabledListFile {
+            key: "plugins.loaded_file".into(),
+            path: dir.path().join("loaded_plugins"),
+            shown: "loaded_plugins".into(),
+            shipped: &[("a", true), ("b", true)],
+            forced: BTreeSet::new(),
+            presets: [("b", false), ("c", true), ("d", true)].map(|(name, is_on)| (name.to_owned(), is_on)).into(),
+        };
+        assert!(file.read().expect("a list").enabled_names().eq(["a", "c", "d"]));
+        let text = file.text_after_change("c", EnabledState::Unloaded).expect("a list").expect("a change");
+        assert_eq!(text, "{a, true}.\n{c, false}.\n");
+        std::fs::write(&file.path, text).expect("a file");
+        assert!(file.read().expect("a list").enabled_names().eq(["a", "d"]));
     }
 
     #[test]

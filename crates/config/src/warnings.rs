@@ -5,17 +5,22 @@ use crate::environment::Environment;
 use crate::groups::find_declaration;
 use crate::overrides::{VARIABLES, key_for_variable, secret_key_for_file_key};
 use crate::settings::sources::{known_sources, source_name, split_source_list};
-use crate::suggest;
 use crate::table::Effect;
 use crate::value::{has_trailing_comment, is_quoted};
 use crate::values::Values;
+use crate::{emqx5, suggest};
 
 /// Returns a line for each warning. No line contains a value, because values may be secret.
 pub(crate) fn warnings(values: &Values, environment: &Environment) -> Vec<String> {
     let variables = environment
         .variables()
-        .filter(|(name, value)| !is_known_variable(name) && !is_service_link_variable(name, value));
+        .filter(|(name, value)| !is_known_variable(name) && !is_service_link_variable(name, value))
+        .filter(|_| !environment.has_front_end());
     let mut lines: Vec<String> = variables.filter_map(|(name, _)| unknown_variable_warning(name)).collect();
+    let is_of_5 = |key: String| find_declaration(&key).is_none() && emqx5::emqx4_key_for(&key).is_some();
+    if !lines.is_empty() && environment.variables().filter_map(|(name, _)| key_for_variable(name)).any(is_of_5) {
+        lines.push(format!("Some variables are those of EMQX 5. {}", emqx5::MODE_ADVICE));
+    }
     lines.extend(crate::settings::rule_engine::warnings(values));
     for key in ["auth_order", "acl_order"] {
         if values.entry(key).is_some_and(|(list, _)| split_source_list(list).any(|word| source_name(word).is_none())) {
@@ -25,7 +30,7 @@ pub(crate) fn warnings(values: &Values, environment: &Environment) -> Vec<String
     for (key, value, origin) in values.iter_with_origins() {
         let works = find_declaration(key).is_some_and(|(_, row)| row.effect == Effect::Works);
         let (mistake, remedy) = match value {
-            _ if !works || values.is_as_shipped(key) => continue,
+            _ if !works || environment.has_front_end() || values.is_as_shipped(key) => continue,
             _ if is_quoted(value) => ("the pair of quotes around the value of", "Remove it"),
             _ if has_trailing_comment(value) => ("the comment behind the value of", "Give it a line of its own"),
             _ => continue,
@@ -91,7 +96,11 @@ mod tests {
         ];
         for (name, hint) in cases {
             let lines = of_variables(&[(name, "s3cret")]);
-            assert!(lines.len() == 1 && lines[0].ends_with(hint), "{lines:?}");
+            let is_of_5 = ["EMQX_LISTENERS", "EMQX_CLUSTER", "EMQX_AUTHENTICATION", "EMQX_LOG"]
+                .iter()
+                .any(|it| name.starts_with(it));
+            assert!(lines.len() == 1 + usize::from(is_of_5) && lines[0].ends_with(hint), "{lines:?}");
+            assert_eq!(lines.concat().contains("Set EMQX_COMPAT=5"), is_of_5, "{lines:?}");
             assert!(lines[0].starts_with(&format!("environment {name}: it has no effect")), "{lines:?}");
             assert!(!lines[0].contains("s3cret"));
         }

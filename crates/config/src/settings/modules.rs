@@ -1,12 +1,13 @@
 //! The lists of modules and plugins, and the settings of modules.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::back_ends::is_back_end;
 use super::monitoring::PushGateway;
 use super::rewriting::Rewriting;
 use crate::environment::Environment;
-use crate::reader::{Reader, Setting, duration, list, nonzero, number};
+use crate::reader::{Reader, Setting, duration, flag, list, nonzero, number};
 use crate::switches::{EnabledList, EnabledListFile, EnabledState};
 use crate::table::{Row, rows, settings};
 use crate::value::{check_between, check_not_negative};
@@ -15,14 +16,17 @@ settings! {
     /// Modules and plugins, and `module.*`. The lists of a running node replace those of the files.
     #[derive(Debug, Clone)]
     pub struct Modules(reader, environment: &Environment, running: Option<&Modules>) @ AtOnce {
+        /// Switches the plugin or module with this name on or off, such as `plugins.preset.emqx_mod_delayed = on`. A line for that
+        /// name in `plugins.loaded_file` or `modules.loaded_file` wins; a load or an unload writes such a line.
+        presets: BTreeMap<String, bool> = read_presets, ["plugins.preset.$name": Flag];
         /// File that lists the modules and whether they are on.
-        module_file: EnabledListFile = |it| locate_enabled_list_file(it, "data/loaded_modules", MODULES, environment.list_items("EMQX_LOADED_MODULES")),
+        module_file: EnabledListFile = |it| locate_enabled_list_file(it, "data/loaded_modules", MODULES, presets_of(&presets, is_module), environment.list_items("EMQX_LOADED_MODULES")),
             ["modules.loaded_file": Text @ Restart];
         /// The list of modules.
-        loaded: EnabledList = running.map_or_else(|| read_enabled_list(reader, &module_file), |it| it.loaded.clone());
+        loaded: EnabledList = running.filter(|it| it.module_file.presets == module_file.presets).map_or_else(|| read_enabled_list(reader, &module_file), |it| it.loaded.clone());
         /// The file of the list of plugins. The loader reads the directory, before there are any settings.
-        plugin_file: EnabledListFile = |[_directory, it]| locate_enabled_list_file(it, "data/loaded_plugins", PLUGINS, environment.list_items("EMQX_LOADED_PLUGINS")), {
-            /// Directory of the configuration files of the plugins.
+        plugin_file: EnabledListFile = |[_directory, it]| locate_enabled_list_file(it, "data/loaded_plugins", PLUGINS, presets_of(&presets, |name| !is_module(name)), environment.list_items("EMQX_LOADED_PLUGINS")), {
+            /// Directory of the configuration files of the plugins. With `none` in `etc/emqx.conf`, that file has their settings too.
             "plugins.etc_dir": Text @ Restart;
             /// File that lists the plugins and whether they are on. Without `emqx_retainer` in it no message is retained.
             "plugins.loaded_file": Text @ Restart;
@@ -133,11 +137,28 @@ fn locate_enabled_list_file(
     setting: &Setting,
     usual: &str,
     shipped: &'static [(&'static str, bool)],
+    presets: BTreeMap<String, bool>,
     forced: impl Iterator<Item = String>,
 ) -> EnabledListFile {
     let shown = setting.text().unwrap_or(usual).to_owned();
     let path = setting.reader.root.join(&shown);
-    EnabledListFile { key: setting.key.clone(), path, shown, shipped, forced: forced.collect() }
+    EnabledListFile { key: setting.key.clone(), path, shown, shipped, forced: forced.collect(), presets }
+}
+
+fn read_presets(setting: &Setting) -> BTreeMap<String, bool> {
+    let read = |(name, line): (&str, Setting)| {
+        line.require(is_back_end(name) || SUPPORTED.contains(&name), "there is no plugin or module with this name");
+        (name.to_owned(), flag(&line))
+    };
+    setting.instances().into_iter().map(read).collect()
+}
+
+fn is_module(name: &str) -> bool {
+    name.starts_with("emqx_mod_")
+}
+
+fn presets_of(all: &BTreeMap<String, bool>, is_wanted: fn(&str) -> bool) -> BTreeMap<String, bool> {
+    all.clone().into_iter().filter(|(name, _)| is_wanted(name)).collect()
 }
 
 /// Reads a module or plugin list, and switches on the names that an environment variable forces.
@@ -153,22 +174,22 @@ fn read_enabled_list(reader: &Reader, file: &EnabledListFile) -> EnabledList {
 fn plugin_names(setting: &Setting) -> Vec<String> {
     let names = list(setting);
     for name in &names {
-        let is_plugin = is_back_end(name) || (SUPPORTED.contains(&name.as_str()) && !name.starts_with("emqx_mod_"));
+        let is_plugin = is_back_end(name) || (SUPPORTED.contains(&name.as_str()) && !is_module(name));
         let unknown = format!("{name} is not among the names of `emqx_ctl plugins list`");
         setting.require(is_plugin, if name == "emqx_exproto" { EXPROTO_REFUSAL } else { &unknown });
     }
     names
 }
 
-/// Returns the list of enabled plugins. A running node keeps its current list, and reads it again only if `enabled` has
-/// changed.
+/// Returns the list of enabled plugins. A running node keeps its current list, and reads it again only if `enabled` or a
+/// preset has changed.
 fn enabled_plugin_list(
     reader: &Reader,
     file: &EnabledListFile,
     enabled: &[String],
     running: Option<&Modules>,
 ) -> EnabledList {
-    if let Some(running) = running.filter(|it| it.enabled == enabled) {
+    if let Some(running) = running.filter(|it| it.enabled == enabled && it.plugin_file.presets == file.presets) {
         return running.plugins.clone();
     }
     let mut all = read_enabled_list(reader, file);

@@ -67,7 +67,7 @@ pub(super) fn begin(
     let is_passcode = |given: &[u8]| given.ct_eq(settings.passcode.reveal().as_bytes()).into();
     let is_authenticated = match username {
         None if settings.allow_anonymous => true,
-        Some(name) if name != settings.login => false,
+        Some(name) if Some(name) != settings.login.as_deref() => false,
         Some(_) if password.is_some_and(is_passcode) => true,
         _ => return Err(Fault::Login),
     };

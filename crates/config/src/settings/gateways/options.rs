@@ -40,8 +40,8 @@ settings! {
     /// `stomp.*`.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct Stomp(reader) @ AtOnce {
-        /// Login of a user that needs no entry among the built-in users or in a back end.
-        login: String = string, ["stomp.default_user.login": Text = "guest"];
+        /// Login of a user that needs no entry among the built-in users or in a back end. With `none` there is no such user.
+        login: Option<String> = |it| Some(string(it)).filter(|login| login != "none"), ["stomp.default_user.login": Text = "guest"];
         /// Passcode of that user.
         passcode: Secret = secret, ["stomp.default_user.passcode": Text = "guest"];
         /// Accepts clients without a login. The node's `allow_anonymous` does not count for STOMP.

@@ -1,19 +1,19 @@
-//! Finds EMQX 5 settings that restrict access but have no effect in FlockMQ: authentication, the ACL, client certificates
-//! and the limits of listeners.
+//! Finds the settings of EMQX 5 that restrict access, for a node without `EMQX_COMPAT=5`: authentication, the ACL, client
+//! certificates and the limits of listeners.
 //!
 //! A node that ignored them would admit clients that EMQX 5 refused. All other settings of that version only cause warnings.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::ErrorKind;
 use std::path::Path;
 
-use super::{emqx4_key_for, hocon};
-use crate::groups::find_declaration;
-use crate::overrides::key_for_variable;
-use crate::settings::Settings;
-use crate::text_file;
-use crate::value::{self, ListenAddress};
+use config::value::{self, ListenAddress};
+use config::{Origin, Settings, emqx4_key_for};
 
+use crate::layers;
+use crate::tree::{Tree, Value};
+
+/// The value of a key that holds a list. Each element follows under the key and its position.
+const LIST: &str = "[]";
 const AUTHENTICATION: &str = "authentication";
 const ACL: &str = "an ACL";
 const CERTIFICATES: &str = "client certificates";
@@ -33,65 +33,66 @@ pub struct UnappliedAccessSetting {
 #[derive(Default)]
 struct Layers(BTreeMap<String, (String, String)>);
 
-impl Settings {
-    /// Finds ignored EMQX 5 access settings in the environment variables, `etc/base.hocon`, and a data directory.
-    pub fn unapplied_access_settings(&self, data_dir: &Path) -> Vec<UnappliedAccessSetting> {
-        let (mut layers, mut found) = (Layers::default(), BTreeSet::new());
-        let in_data = ["cluster.hocon", "cluster-override.conf", "local-override.conf"];
-        let in_data = in_data.map(|name| data_dir.join("configs").join(name));
-        for file in [self.root.join("etc/base.hocon")].into_iter().chain(in_data) {
-            let source = file.display().to_string();
-            match text_file::read(&file, Some('#')).map(|text| hocon::parse_file(&text)) {
-                Ok(Some(entries)) => layers.add(entries, &source),
-                Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {}
-                _ => {
-                    let cause = "cannot be read, and may set authentication or an ACL".to_owned();
-                    found.insert(UnappliedAccessSetting { source, cause });
-                }
-            }
-        }
-        for (name, value) in self.layers.environment.variables() {
-            if let Some(key) =
-                key_for_variable(name).filter(|key| find_declaration(key).is_none() && !value.trim().is_empty())
-            {
-                layers.add(hocon::parse_variable(&key, value), &format!("environment {name}"));
-            }
-        }
-        for (key, (value, source)) in &layers.0 {
-            let words: Vec<&str> = key.split('.').collect();
-            if let Some((subject, length)) = self.ignored_restriction(&layers, &words, value) {
-                let cause = format!("sets {subject} ({})", words[..length.min(words.len())].join("."));
-                found.insert(UnappliedAccessSetting { source: source.clone(), cause });
-            }
-        }
-        let edited = data_dir.join(EDITED_ACL);
-        if edited.exists() && !layers.0.contains_key("authorization.sources") && !self.is_acl_file(&edited) {
-            found.insert(UnappliedAccessSetting { source: edited.display().to_string(), cause: format!("sets {ACL}") });
-        }
-        found.into_iter().collect()
+/// Finds ignored EMQX 5 access settings in the environment variables, `etc/base.hocon`, and a data directory. In the mode there
+/// are none.
+pub fn unapplied_access_settings(settings: &Settings, data_dir: &Path) -> Vec<UnappliedAccessSetting> {
+    if crate::is_on(settings) {
+        return Vec::new();
     }
+    let (mut layers, mut found) = (Layers::default(), BTreeSet::new());
+    let (guard, configs) = (Guard(settings), data_dir.join("configs"));
+    let in_data = ["cluster.hocon", "cluster-override.conf", "local-override.conf"].map(|name| configs.join(name));
+    for file in [settings.root.join("etc/base.hocon")].into_iter().chain(in_data) {
+        match layers::read_file(Path::new(""), &file, &configs) {
+            Ok(tree) => tree.iter().for_each(|tree| layers.add("", tree)),
+            Err(_) => {
+                let cause = "cannot be read, and may set authentication or an ACL".to_owned();
+                found.insert(UnappliedAccessSetting { source: file.display().to_string(), cause });
+            }
+        }
+    }
+    for variable in layers::variables(&settings.layers.environment) {
+        let key = variable.path.join(".");
+        if !config::is_setting(&key) && !matches!(&variable.value.value, Value::Text(text) if text.trim().is_empty()) {
+            layers.add(&key, &variable.value);
+        }
+    }
+    for (key, (value, source)) in &layers.0 {
+        let words: Vec<&str> = key.split('.').collect();
+        if let Some((subject, length)) = guard.ignored_restriction(&layers, &words, value) {
+            let cause = format!("sets {subject} ({})", words[..length.min(words.len())].join("."));
+            found.insert(UnappliedAccessSetting { source: source.clone(), cause });
+        }
+    }
+    let edited = data_dir.join(EDITED_ACL);
+    if edited.exists() && !layers.0.contains_key("authorization.sources") && !guard.is_acl_file(&edited) {
+        found.insert(UnappliedAccessSetting { source: edited.display().to_string(), cause: format!("sets {ACL}") });
+    }
+    found.into_iter().collect()
+}
 
+/// The settings with which the node would run.
+struct Guard<'a>(&'a Settings);
+
+impl Guard<'_> {
     /// If a key sets a restriction that FlockMQ ignores, returns its description and how many words of the key name it.
     fn ignored_restriction(&self, layers: &Layers, words: &[&str], value: &str) -> Option<(&'static str, usize)> {
         let value = value.trim_matches('\'');
         if let Some(subject) = self.ignored_listener_limit(layers, words, value) {
             return Some((subject, words.len()));
         }
-        if ["", hocon::LIST, "null", "false", "marked_for_deletion"].contains(&value)
-            || layers.is_in_disabled_object(words)
-        {
+        if ["", LIST, "null", "false", "marked_for_deletion"].contains(&value) || layers.is_in_disabled_object(words) {
             return None;
         }
         // A gateway that is not loaded has no port.
         if let ["gateway", name, ..] = words
-            && self.gateways.iter().all(|gateway| gateway.kind.listener_prefix() != *name)
+            && self.0.gateways.iter().all(|gateway| gateway.kind.listener_prefix() != *name)
         {
             return None;
         }
-        let has = |key: &str, wanted: &str| self.values.text(key) == Some(wanted);
+        let has = |key: &str, wanted: &str| self.0.values.entry(key).is_some_and(|(text, _)| text == wanted);
         let has_same = |words: &[&str]| emqx4_key_for(&words.join(".")).is_some_and(|key| has(&key, value));
         let (subject, length, is_harmless) = match words {
-            [hocon::INCLUDE] => ("another file, which may set authentication or an ACL", 1, false),
             [AUTHENTICATION, ..] | ["psk_authentication", "enable"] => (AUTHENTICATION, 1, false),
             ["gateway", _, AUTHENTICATION, ..] => (AUTHENTICATION, 3, false),
             ["listeners", _, _, AUTHENTICATION, ..] => (AUTHENTICATION, 4, false),
@@ -99,7 +100,7 @@ impl Settings {
             ["listeners", _, _, "enable_authn"] => {
                 (AUTHENTICATION, 4, value == "true" || !has("allow_anonymous", "true"))
             }
-            ["exhook", "servers", ..] => ("a hook server, which may check clients", 2, self.exhook.is_some()),
+            ["exhook", "servers", ..] => ("a hook server, which may check clients", 2, self.0.exhook.is_some()),
             ["authorization", "no_match"] => {
                 (ACL, 2, value == "allow" || has_same(words) || has("zone.external.acl_nomatch", value))
             }
@@ -139,7 +140,7 @@ impl Settings {
             _ => return None,
         };
         let name = if name == "default" { "external" } else { name };
-        let ours = self.listeners.iter().find(|it| it.protocol.as_str() == kind && it.name == name)?;
+        let ours = self.0.listeners.iter().find(|it| it.protocol.as_str() == kind && it.name == name)?;
         let is_open =
             |address: &ListenAddress| matches!(address, ListenAddress::Socket(it) if it.ip().is_unspecified());
         match key {
@@ -160,24 +161,34 @@ impl Settings {
     fn is_own_acl_source(&self, layers: &Layers, element: &[&str]) -> bool {
         let field = |name| layers.text(&format!("authorization.sources.{}.{name}", element.first()?));
         let path = field("path").unwrap_or("etc/acl.conf").replace("${EMQX_ETC_DIR}", "etc");
-        field("type") == Some("file") && field("rules").is_none() && self.is_acl_file(&self.root.join(path))
+        field("type") == Some("file") && field("rules").is_none() && self.is_acl_file(&self.0.root.join(path))
     }
 
     fn is_acl_file(&self, path: &Path) -> bool {
         let is_same = |own: &Path| {
             own == path || own.canonicalize().is_ok_and(|own| path.canonicalize().is_ok_and(|path| path == own))
         };
-        self.modules.acl_internal && self.access.acl_file.as_deref().is_some_and(is_same)
+        self.0.modules.acl_internal && self.0.access.acl_file.as_deref().is_some_and(is_same)
     }
 }
 
 impl Layers {
-    /// Adds a layer of HOCON entries. Objects are merged; any other value replaces everything under its key.
-    fn add(&mut self, entries: hocon::Entries, source: &str) {
-        for (key, value) in entries {
-            let below = format!("{key}.")..format!("{key}/");
-            self.0.extract_if(below, |_, _| true).for_each(drop);
-            self.0.insert(key, (value, source.to_owned()));
+    /// Adds a value with all below it. Objects are merged; any other value replaces everything under its key.
+    fn add(&mut self, key: &str, tree: &Tree) {
+        let text = match &tree.value {
+            Value::Object(_) => None,
+            Value::List(_) => Some(LIST.to_owned()),
+            Value::Text(text) => Some(text.clone()),
+            _ => Some(tree.to_json().to_string()),
+        };
+        if let Some(text) = text {
+            self.0.extract_if(format!("{key}.")..format!("{key}/"), |_, _| true).for_each(drop);
+            let source =
+                if let Origin::Line { file, .. } = &tree.origin { file.clone() } else { tree.origin.to_string() };
+            self.0.insert(key.to_owned(), (text, source));
+        }
+        for (word, child) in tree.children() {
+            self.add(format!("{key}.{word}").to_lowercase().trim_start_matches('.'), child);
         }
     }
 
@@ -198,7 +209,7 @@ impl Layers {
 mod tests {
     use std::fs;
 
-    use crate::{Environment, load};
+    use config::{Environment, load};
 
     /// Returns the findings for `NAME=VALUE` on each line of `variables`, with the shipped settings and these files in `data`.
     fn found(variables: &str, files: &[(&str, &str)]) -> Vec<String> {
@@ -210,7 +221,7 @@ mod tests {
         }
         let pairs = variables.lines().filter_map(|line| line.trim().split_once('='));
         let environment = Environment::from_pairs(pairs.map(|(name, value)| (format!("EMQX_{name}"), value)));
-        let all = load(dir.path(), &environment).unwrap().unapplied_access_settings(&data);
+        let all = super::unapplied_access_settings(&load(dir.path(), &environment).unwrap(), &data);
         all.iter().map(|it| format!("{} {}", it.source.trim_start_matches(data.to_str().unwrap()), it.cause)).collect()
     }
 
@@ -288,7 +299,8 @@ mod tests {
                         authorization { no_match = allow, sources = [{type = file, path = \"etc/acl.conf\"}] }";
         assert_eq!(in_file(defaults), [""; 0]);
         assert!(in_file("log {")[0].contains("cannot be read"));
-        assert!(in_file("include \"more\"")[0].contains("another file"));
+        let included = found("", &[("configs/cluster.hocon", "include \"more\""), ("configs/more", chain)]);
+        assert_eq!(included, ["/configs/more sets authentication (authentication)"]);
         assert_eq!(found("", &[("authz/acl.conf", "")]), ["/authz/acl.conf sets an ACL"]);
         assert_eq!(found("ACL_FILE=data/authz/acl.conf", &[("authz/acl.conf", "")]), [""; 0]);
     }

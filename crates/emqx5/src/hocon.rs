@@ -1,0 +1,50 @@
+//! Reads and writes the dialect of HOCON that EMQX 5 uses (ADR 0080).
+//!
+//! The dialect differs from the standard: a line end separates nothing, neighbouring texts are joined without a blank, words
+//! without quotes may contain `@`, and `"""~` removes indentation.
+
+mod parser;
+#[cfg(test)]
+mod tests;
+mod tokens;
+mod writer;
+
+use std::path::Path;
+
+use config::{Origin, Problem, text_file};
+
+use crate::tree::{Tree, Value};
+use parser::Source;
+pub use writer::write;
+
+/// Maximum size of a text, together with its includes and the copies that its substitutions make.
+const BYTES_MAX: usize = 16 << 20;
+
+/// Parses a text that is not among the node's files, so it cannot include one. `name` stands for it in messages.
+///
+/// # Errors
+/// The line and the cause. The message never quotes the text, which may be a secret.
+pub fn parse(text: &str, name: &str) -> Result<Tree, Problem> {
+    parser::parse(text, &Source::Text(name))
+}
+
+/// Like [`parse`], for the bytes of a file in UTF-8 or UTF-16, with any line ends.
+///
+/// # Errors
+/// As for [`parse`].
+pub fn parse_bytes(bytes: &[u8], name: &str) -> Result<Tree, Problem> {
+    let text = text_file::decode(bytes, Some('#'));
+    parse(&text.map_err(|why| Problem::new(None, None, format!("{name} cannot be read: {why}")))?, name)
+}
+
+/// Parses the text of a file. `shown` is its path from `root`. An included file is looked for beside it, and then in `fallback`.
+pub(crate) fn parse_file(text: &str, root: &Path, shown: &Path, fallback: &Path) -> Result<Tree, Problem> {
+    parser::parse(text, &Source::File { root, shown, fallback })
+}
+
+/// Parses the value of a variable. A value that is not valid HOCON is plain text.
+pub(crate) fn parse_variable(name: &str, text: &str) -> Tree {
+    let parsed = parser::parse(&format!("value={text}"), &Source::Variable(name));
+    let value = parsed.ok().and_then(|tree| tree.member("value").cloned());
+    value.unwrap_or_else(|| Tree { value: Value::Text(text.to_owned()), origin: Origin::Variable(name.to_owned()) })
+}
