@@ -3,6 +3,7 @@
 //! The program finds the directory of its node from its own path (`home.rs`).
 
 mod arguments;
+mod convert;
 mod full_disk;
 mod home;
 mod import;
@@ -41,10 +42,10 @@ struct Installation {
 }
 
 impl Installation {
-    fn from_current_process() -> io::Result<Self> {
-        let program = std::env::current_exe()?;
+    fn from_current_process() -> Result<Self, String> {
+        let program = std::env::current_exe().map_err(|error| format!("This program cannot be found: {error}"))?;
         let root = home::node_dir_for_program(&program);
-        let environment = Environment::from_process();
+        let environment = emqx5::select_mode(Environment::from_process())?;
         let (node_name, data_dir) = config::locate_node(&root, &environment);
         Ok(Self { root, environment, node_name, data_dir })
     }
@@ -66,7 +67,7 @@ pub fn main(node: RunNodeFn, commit: &str) -> ExitCode {
     let words: Vec<String> = arguments.map(|word: OsString| word.to_string_lossy().into_owned()).collect();
     let install = match Installation::from_current_process() {
         Ok(install) => install,
-        Err(error) => return fail(&format!("This program cannot be found: {error}")),
+        Err(why) => return fail(&why),
     };
     if Path::new(&called).file_name().is_some_and(|name| name == "emqx_ctl") {
         return run_ctl(&install, &words);
@@ -76,6 +77,7 @@ pub fn main(node: RunNodeFn, commit: &str) -> ExitCode {
         let _ = write!(io::stdout(), "{}", texts::usage());
         return ExitCode::FAILURE;
     };
+    let command = if command == "check_config" { "check_conf" } else { command };
     let rest: Vec<String> = words.map(str::to_owned).collect();
     if let Some(status) = print_help_if_requested(command, &rest) {
         return status;
@@ -112,7 +114,8 @@ fn fail_unknown_command(command: &str) -> ExitCode {
 
 fn run_command(install: &Installation, node: RunNodeFn, command: &str, rest: &[String]) -> ExitCode {
     // These commands report all errors of the configuration. The other commands need only the name of the node.
-    let reads_all = ["start", "restart", "reboot", "console", "foreground", "check_conf", "import-4.4", serve::SERVE];
+    let reads_all =
+        ["start", "restart", "reboot", "console", "foreground", "check_conf", "convert", "import-4.4", serve::SERVE];
     if !reads_all.contains(&command)
         && let Err(why) = config::validate_node_name(&install.node_name)
     {
@@ -139,6 +142,10 @@ fn run_command(install: &Installation, node: RunNodeFn, command: &str, rest: &[S
         }
         "ctl" => run_ctl(install, rest),
         "check_conf" => check_conf(install),
+        "convert" => convert::convert(install),
+        "import-4.4" if install.environment.has_front_end() => fail(
+            "With EMQX_COMPAT=5 the first start takes over the data directory. Remove that variable to import from EMQ X 4.4",
+        ),
         "import-4.4" => import::import(install, rest),
         "root_dir" => succeed(&install.root.display().to_string()),
         "init" => match init::init(install, rest.first().map(String::as_str)) {
@@ -232,7 +239,8 @@ fn load_and_check_settings(install: &Installation) -> Result<(Settings, StartChe
 
 fn run_ctl(install: &Installation, words: &[String]) -> ExitCode {
     let (mut out, mut err) = (io::stdout().lock(), io::stderr().lock());
-    ExitCode::from(ctl::run(words, &install.controlled_node(), &mut out, &mut err))
+    let run = if install.environment.has_front_end() { admin::v5::run_command } else { ctl::run };
+    ExitCode::from(run(words, &install.controlled_node(), &mut out, &mut err))
 }
 
 /// Prints a line on standard output. Errors are ignored: the reader may have closed the pipe.

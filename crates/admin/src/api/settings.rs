@@ -4,10 +4,9 @@ pub mod changes;
 pub mod comparison;
 pub mod rollout;
 
-use std::path::Path;
 use std::sync::Arc;
 
-use config::{EditedSetting, Environment, InactiveValue, ListedSetting, Problem, Settings, Values};
+use config::{EditedSetting, InactiveValue, ListedSetting, Problem, Settings, Values};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -108,11 +107,12 @@ fn local_settings(settings: &Settings) -> Vec<SettingJson> {
 }
 
 async fn local_pending_settings(settings: Arc<Settings>) -> Option<PendingSettings> {
-    run_blocking(move || compare_with_files(&settings.values, &settings.root)).await.ok()
+    run_blocking(move || compare_with_files(&settings)).await.ok()
 }
 
 /// Reads the files as the next start would, and compares them with the values in use.
-fn compare_with_files(values: &Values, root: &Path) -> PendingSettings {
+fn compare_with_files(settings: &Settings) -> PendingSettings {
+    let values = &settings.values;
     let edit = |EditedSetting { in_use, in_files }| PendingSetting {
         plugin: plugin_of_setting(values, &in_use.key),
         name: in_use.key,
@@ -124,7 +124,7 @@ fn compare_with_files(values: &Values, root: &Path) -> PendingSettings {
         None => problem.key.or_else(|| syntax_error_location(&problem.text)).unwrap_or_else(|| "etc".to_owned()),
         origin => source_name(origin),
     };
-    let (edits, errors) = match config::load(root, &Environment::from_process()) {
+    let (edits, errors) = match config::load(&settings.root, &settings.layers.environment) {
         Ok(files) => (values.edited_settings(&files.values).into_iter().map(edit).collect(), Vec::new()),
         Err(problems) => (Vec::new(), problems.0.into_iter().take(ERRORS_MAX).map(location).collect()),
     };

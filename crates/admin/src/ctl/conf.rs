@@ -95,7 +95,7 @@ fn undo(call: &mut CommandCall<'_>) -> Outcome {
     send_and_print_report(call, Method::POST, &format!("{PATH}/undo"), body)
 }
 
-fn send_and_print_report(call: &mut CommandCall<'_>, method: Method, path: &str, body: Value) -> Outcome {
+pub(crate) fn send_and_print_report(call: &mut CommandCall<'_>, method: Method, path: &str, body: Value) -> Outcome {
     let report: Report = call.api.send(method, path, Some(body)).map_err(|failure| match failure {
         Failure::Refused(Refused { error, message, .. }) => Failure::message(
             &error,
@@ -188,7 +188,7 @@ fn diff(call: &mut CommandCall<'_>) -> Outcome {
     call.print(&all, printable_lines(all.iter().flat_map(setting_lines).chain(none)))
 }
 
-fn show_cluster_values(call: &mut CommandCall<'_>) -> Outcome {
+pub(crate) fn show_cluster_values(call: &mut CommandCall<'_>) -> Outcome {
     let all = fetch_settings(call)?.values;
     call.print(
         &all,

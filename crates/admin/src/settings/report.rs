@@ -179,7 +179,7 @@ pub fn fault_lines(faults: &[Fault]) -> Vec<String> {
 /// Returns the source of a value as the API names it.
 pub fn source_name(origin: Option<Origin>) -> String {
     match origin {
-        None => "default".to_owned(),
+        None | Some(Origin::Default) => "default".to_owned(),
         Some(Origin::Line { file, line }) => format!("{file}:{line}"),
         Some(Origin::Variable(name)) => name,
         Some(Origin::Cluster) => "cluster".to_owned(),

@@ -5,7 +5,7 @@ pub(super) const NO_ARGUMENTS: &str = "A node takes its settings from etc/emqx.c
      EMQX_… variables. `emqx init DIR` makes another installation.";
 
 /// Commands without arguments.
-const PLAIN: [&str; 11] = [
+const PLAIN: [&str; 12] = [
     "start",
     "stop",
     "restart",
@@ -15,6 +15,7 @@ const PLAIN: [&str; 11] = [
     "ping",
     "pid",
     "check_conf",
+    "convert",
     "root_dir",
     "versions",
 ];

@@ -23,7 +23,7 @@ use old_data::OldDataDir;
 use report::ImportReport;
 
 const USAGE: &str = "Usage: emqx import-4.4 [--yes] [--json] [ETC DATA] [EXPORT.json]";
-const OF_5: &str = "The database is of EMQX 5. Its settings, rules, accounts and messages are not taken over";
+const OF_5: &str = "The database is of EMQX 5. Its settings, rules, accounts and messages are taken over only by a start with EMQX_COMPAT=5";
 
 /// The arguments of `emqx import-4.4`.
 #[derive(Default)]

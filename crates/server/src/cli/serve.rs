@@ -164,7 +164,8 @@ pub(super) fn run_in_background(install: &Installation, node: RunNodeFn) -> Exit
 /// Runs the node in this terminal.
 pub(super) fn run_in_foreground(install: &Installation, node: RunNodeFn) -> ExitCode {
     let mut install = install.clone();
-    install.environment.or_insert("EMQX_LOG__TO", "console");
+    let variable = if install.environment.has_front_end() { "EMQX_DEFAULT_LOG_HANDLER" } else { "EMQX_LOG__TO" };
+    install.environment.or_insert(variable, "console");
     match config::load(&install.root, &install.environment) {
         Ok(settings) => {
             print_warnings(&settings);

@@ -1,5 +1,6 @@
 //! Texts of `bin/emqx` that are longer than a line, and those about settings.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::arguments::NO_ARGUMENTS;
@@ -61,7 +62,12 @@ const COMMANDS: &[CommandHelp] = &[
     CommandHelp {
         words: "check_conf",
         about: "check etc/emqx.conf and etc/plugins/*.conf, and say which settings have no effect",
-        more: "",
+        more: "With EMQX_COMPAT=5 it checks the files and variables of EMQX 5. check_config is the same command.",
+    },
+    CommandHelp {
+        words: "convert",
+        about: "print the configuration of EMQX 5 as one etc/emqx.conf for a node without EMQX_COMPAT",
+        more: "The output has secrets in clear text. Write it to a new file, as etc/emqx.conf is among the inputs.",
     },
     CommandHelp {
         words: "import-4.4",
@@ -176,6 +182,11 @@ pub fn settings_without_effect(settings: &Settings, is_wanted: impl Fn(&str) -> 
     if settings.modules.plugins.is_on("emqx_exproto") {
         lines.push(format!("{}.", config::EXPROTO_REFUSAL));
     }
+    let mut translated: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (why, key) in settings.layers.translated.iter().flat_map(|translated| &translated.ignored) {
+        translated.entry(why).or_default().push(key);
+    }
+    lines.extend(translated.iter().map(|(why, keys)| format!("No effect here: {}: {why}.", keys.join(", "))));
     for (effect, keys) in settings.values.without_effect() {
         let keys: Vec<&str> = keys.into_iter().filter(|key| is_wanted(key)).collect();
         if keys.is_empty() {

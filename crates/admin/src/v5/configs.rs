@@ -1,0 +1,143 @@
+//! The settings as HOCON, and the commands `conf`.
+
+use std::path::Path;
+
+use axum::http::Method;
+use config::Settings;
+use emqx5::{Overlay, Tree, Trust, hocon};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, json};
+
+use super::rules::{self, LoadMode};
+use super::{Error, Reply, Request, Result, Route, route_table};
+use crate::api::settings::changes::{self, Requester};
+use crate::ctl::api_client::percent_encode;
+use crate::ctl::command::{Command, CommandCall, command_table};
+use crate::ctl::conf;
+use crate::ctl::failure::{Failure, Outcome};
+use crate::plugins::handle::ApplyMode;
+use crate::rest::refusal::run_blocking;
+use crate::settings::edits::EditRequest;
+use crate::settings::report::{SettingEffect, fault_lines};
+use crate::state::Admin;
+
+pub(super) const ROUTES: &[Route] = route_table! {
+    GET "configs" Viewer show, "Shows the settings that have an effect as HOCON, without secrets. `key` selects one section.";
+    POST "configs/load" Administrator load, "Serves `emqx ctl conf load`, only on the Unix socket.";
+};
+
+pub(super) const COMMANDS: &[Command] = command_table! {
+    "conf show" => show_command, "Show the settings as HOCON";
+    "conf show --cluster" => conf::show_cluster_values, "Show the values that are set for the cluster";
+    "conf show <Prefix>" => show_command, "Show one section of the settings as HOCON";
+    "conf show_keys" => show_sections, "List the sections of the settings";
+    "conf load --merge <File>" => |call| load_command(call, false), "Lay a HOCON file over the settings of all nodes";
+    "conf load --replace <File>" => |call| load_command(call, true), "Replace the sections that a HOCON file has, on all nodes";
+    "conf load <File>" => |call| load_command(call, false), "";
+    "conf reload --merge" => reload_command, "";
+    "conf reload --replace" => reload_command, "";
+};
+
+#[derive(Serialize, Deserialize)]
+struct LoadBody {
+    /// The name of the file, for messages.
+    file: String,
+    text: String,
+    replace: bool,
+}
+
+async fn show(admin: &Admin, request: Request) -> Result<Reply> {
+    let mut document = emqx5::to_document(&admin.node.settings());
+    let key = request.query("key");
+    if key.is_none_or(|key| emqx5::RULE_SECTIONS.contains(&key)) {
+        document.extend(rules::document(admin).await?);
+    }
+    if let Some(key) = key {
+        let section = document.remove(key).or_else(|| emqx5::is_section(key).then(|| json!({})));
+        document = Map::from_iter([(key.to_owned(), section.ok_or_else(|| Error::bad_request("key_not_found"))?)]);
+    }
+    if request.accepts_json() { Reply::ok(&document) } else { Reply::text(hocon::write(&document)) }
+}
+
+/// Translates a layer into edits of the cluster's values, and notes about its keys without an effect.
+///
+/// # Errors
+/// A line for each problem.
+pub(crate) fn edits(
+    settings: &Settings,
+    layer: &Tree,
+    overlay: Overlay,
+    requester: &Requester,
+) -> std::result::Result<(EditRequest, Vec<String>), Vec<String>> {
+    let trust = if requester.owns_node { Trust::Owner } else { Trust::Request };
+    match emqx5::changes(settings, layer, overlay, trust) {
+        Ok(changes) => Ok((EditRequest { set: changes.values, ..EditRequest::default() }, changes.notes)),
+        Err(problems) => Err(problems.0.iter().map(ToString::to_string).collect()),
+    }
+}
+
+/// Applies a layer, and answers with the notes about it.
+async fn load(admin: &Admin, request: Request) -> Result<Reply> {
+    let (requester, settings) = (request.requester(), admin.node.settings());
+    if !requester.owns_node {
+        return Err(Error::forbidden("only `emqx ctl conf load` loads a configuration"));
+    }
+    let LoadBody { file, text, replace } = request.body()?;
+    let overlay = if replace { Overlay::Replace } else { Overlay::Merge };
+    let translated = run_blocking(move || {
+        let layer = hocon::parse(&text, &file).map_err(|problem| vec![problem.to_string()])?;
+        edits(&settings, &layer, overlay, &requester).map(|edits| (edits, layer.to_json()))
+    });
+    let refuse = |lines: Vec<String>| Error::bad_request(lines.join("\n"));
+    let ((edits, mut notes), document) = translated.await?.map_err(refuse)?;
+    // All checks come before the first change.
+    let checked = changes::edit_settings(admin, edits.clone(), request.requester(), ApplyMode::DryRun).await;
+    checked.map_err(|faults| refuse(fault_lines(&faults)))?;
+    let acl = emqx5::access::inline_acl_rules(&document);
+    if let Some(text) = acl.map(str::to_owned) {
+        run_blocking(move || node::acl_file::record(&text).map(drop)).await?.map_err(refuse)?;
+    }
+    if emqx5::RULE_SECTIONS.iter().any(|section| document.get(section).is_some()) {
+        notes.extend(rules::load(admin, &document, overlay, LoadMode::Store).await?);
+    }
+    if let Some(text) = acl {
+        let stored = admin.node.store_acl_file(Some(text.to_owned())).await;
+        notes.extend(stored.map_err(|_| Error::internal("the rules of the ACL could not be stored"))?);
+    }
+    let report = changes::apply(admin, edits, request.requester()).await?;
+    notes.extend(report.changes.iter().filter_map(|change| match change.effect {
+        SettingEffect::Restart => Some(format!("{} needs a restart", change.name)),
+        SettingEffect::Shadowed => Some(format!("{} is not in effect: {} wins", change.name, change.by.as_deref()?)),
+        SettingEffect::Live | SettingEffect::None => None,
+    }));
+    Reply::ok(&notes)
+}
+
+fn show_command(call: &mut CommandCall<'_>) -> Outcome {
+    let text = call.api.v5_text(Method::GET, &format!("configs?key={}", percent_encode(&call.arg(0))), "")?;
+    let document = hocon::parse(&text, "the answer").map_err(Failure::invalid_answer)?.to_json();
+    call.print(&document, text + "\n")
+}
+
+fn show_sections(call: &mut CommandCall<'_>) -> Outcome {
+    let text = call.api.v5_text(Method::GET, "configs", "")?;
+    let document = hocon::parse(&text, "the answer").map_err(Failure::invalid_answer)?.to_json();
+    let sections: Vec<&str> = document.as_object().into_iter().flat_map(Map::keys).map(String::as_str).collect();
+    call.print(&sections, sections.join("\n") + "\n")
+}
+
+fn load_command(call: &mut CommandCall<'_>, replace: bool) -> Outcome {
+    let file = call.arg(0);
+    let text = config::text_file::read(Path::new(&file), Some('#')).map_err(|why| {
+        let message = format!("{file} cannot be read: {why}");
+        Failure::message("bad_parameter", &message, format!("Error: {message}\n"))
+    })?;
+    let notes: Vec<String> =
+        call.api.v5(Method::POST, "configs/load", Some(json!(LoadBody { file: file.clone(), text, replace })))?;
+    let lines: String = notes.iter().map(|note| format!("WARNING: {note}\n")).collect();
+    call.print(&notes, format!("{lines}load {file} on cluster ok\n"))
+}
+
+fn reload_command(call: &mut CommandCall<'_>) -> Outcome {
+    conf::send_and_print_report(call, Method::POST, "/api/v4/settings/reload", json!({}))
+}
