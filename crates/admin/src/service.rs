@@ -70,6 +70,7 @@ impl Service {
             discovery,
             accounts: Accounts::new(node.clone()),
             dashboard_sessions: Default::default(),
+            users_with_public_password: Default::default(),
             audit: Audit::open(settings.log.audit.as_ref()),
             donor,
             rebalance: Default::default(),

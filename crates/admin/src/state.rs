@@ -1,5 +1,6 @@
 //! The state that endpoints, queries and background tasks share.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Instant;
@@ -32,6 +33,8 @@ pub struct Admin {
     pub discovery: Arc<DiscoveryHandle>,
     pub accounts: Accounts,
     pub dashboard_sessions: Mutex<Sessions>,
+    /// The users who have logged in from another host with the default password, and still have it.
+    pub users_with_public_password: Mutex<BTreeSet<String>>,
     pub audit: Audit,
     pub donor: Arc<Donor>,
     /// The rebalance that this node coordinates, with its random id.

@@ -173,6 +173,26 @@ fn logins_have_the_guards_of_version_4() {
 }
 
 #[test]
+fn the_default_password_counts_in_private_networks_and_raises_an_alarm() {
+    let node = with_keys("");
+    // A request that names the node as a sibling container does is not local.
+    let named = |api: Api| api.with_header("Host", "emqx:18083");
+    let login = |api: &Api| api.post("login", json!({"username": "admin", "password": "public"})).status;
+    let (sibling, has_alarm) =
+        (named(Api::open(&node)), || node.ctl(&["alarms", "list"]).out.contains("open_access/public_password"));
+    assert_eq!(login(&sibling.with_header("Origin", "http://emqx:18083")), 401, "a page under a name");
+    assert_eq!(named(Api::key(&node, "admin:public")).get("/api/v4/nodes").status, 401, "only a login may");
+    assert_eq!((login(&Api::open(&node)), has_alarm()), (200, false));
+    assert_eq!(login(&sibling), 200);
+    until("the alarm is active", has_alarm);
+    assert_eq!(sibling.get("/ready").status, 200);
+    node.ctl(&["conf", "set", "dashboard.public_password_from", "host"]).ok();
+    assert_eq!(login(&sibling), 401);
+    node.ctl(&["admins", "passwd", "admin", "longer-secret1"]).ok();
+    until("the alarm has ended", || !has_alarm());
+}
+
+#[test]
 fn a_token_holds_on_all_nodes_until_its_logout_or_its_end() {
     let nodes = two_nodes();
     let [first, second] = &nodes;

@@ -88,8 +88,10 @@ impl Api {
     pub fn send(&self, method: &str, path: &str, body: &[u8]) -> Reply {
         let prefix = if path.starts_with('/') { "" } else { "/api/v5/" };
         let (headers, length) = (&self.headers, body.len());
+        let host =
+            if headers.contains("\nHost: ") || headers.starts_with("Host: ") { "" } else { "Host: localhost\r\n" };
         let head = format!(
-            "{method} {prefix}{path} HTTP/1.1\r\nHost: localhost\r\n{headers}Connection: close\r\nContent-Length: {length}\r\n\r\n"
+            "{method} {prefix}{path} HTTP/1.1\r\n{host}{headers}Connection: close\r\nContent-Length: {length}\r\n\r\n"
         );
         let mut stream = TcpStream::connect(("127.0.0.1", self.port)).unwrap();
         stream.set_read_timeout(Some(3 * LIMIT)).unwrap();

@@ -37,7 +37,8 @@ async fn open_access_findings(admin: &Admin) -> Vec<Finding> {
     let mut all: BTreeSet<_> = own.collect();
     for (node, alarms) in active_alarms(admin, ALARMS_LIMIT).await {
         let is_warning = |name: &str| {
-            name == "access_settings_ignored" || (name.starts_with(exposures::ALARM) && node != admin.node.name())
+            ["access_settings_ignored", exposures::PUBLIC_PASSWORD_ALARM].contains(&name)
+                || (name.starts_with(exposures::ALARM) && node != admin.node.name())
         };
         let alarms = alarms.into_iter().flatten().filter(|alarm| is_warning(&alarm.name));
         all.extend(alarms.map(|alarm| (node.clone(), alarm.name, alarm.message)));

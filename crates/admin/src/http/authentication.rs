@@ -23,16 +23,15 @@ use super::connections::Peer;
 use super::guard::{LoginAttempt, LoginThrottle};
 use super::pages::is_page;
 use super::paths::{METRICS, OPEN};
+use super::public_password::{KNOWN_PASSWORD, is_from_private_network, is_local};
 use super::rate::{FILES_MAX, REQUESTS_MAX, RateLimiter};
 use super::roles::{needed_role, reaches_accounts};
 use super::{cookie, cross_site};
 use crate::api::audit::{self, Author};
 use crate::api::dashboard_sessions;
+use crate::exposures;
 use crate::rest::request::{AccountName, ApiKeyMarker, HttpPortMarker};
 use crate::state::Admin;
-
-/// The well-known default password. It is accepted only in requests from the host of the node.
-const KNOWN_PASSWORD: &str = "public";
 
 /// Authenticates the requests to a port.
 pub(crate) struct Authenticator {
@@ -137,6 +136,26 @@ impl Authenticator {
         }
         let account = account.ok_or(AuthFailure::Unknown)?;
         Ok(Principal { name: name.to_owned(), role: account.role, kind })
+    }
+
+    /// Checks the login that starts a session of a user. Only here can the default password count beyond the host: a page of
+    /// another site can send it by Basic authentication without an `Origin`.
+    pub async fn log_in_user(
+        &self,
+        (name, password): (&str, &str),
+        peer: Peer,
+        headers: &HeaderMap,
+    ) -> Result<Principal, AuthFailure> {
+        let kind = AccountKind::User;
+        let trusts_networks = self.admin.node.settings().management.public_password_in_private_networks;
+        match self.login(kind, (name, password), peer, headers).await {
+            Err(AuthFailure::KnownPassword(_)) if trusts_networks && is_from_private_network(peer, headers) => {
+                let account = self.admin.accounts.find(kind, name).ok_or(AuthFailure::Unknown)?;
+                exposures::report_public_password(&self.admin, name, peer.address.ip());
+                Ok(Principal { name: name.to_owned(), role: account.role, kind })
+            }
+            outcome => outcome,
+        }
     }
 
     /// Returns the account of a browser that has logged in.
@@ -299,7 +318,7 @@ pub(super) async fn check_login(
     let Ok(given) = serde_json::from_slice::<LoginJson>(&body) else {
         return (StatusCode::BAD_REQUEST, "Bad Request").into_response();
     };
-    match authenticator.login(AccountKind::User, (&given.username, &given.password), peer, &headers).await {
+    match authenticator.log_in_user((&given.username, &given.password), peer, &headers).await {
         Ok(principal) => {
             let key = cookie::new_key();
             dashboard_sessions::start(&authenticator.admin, &key, &principal.name).await;
@@ -311,24 +330,6 @@ pub(super) async fn check_login(
         Err(AuthFailure::KnownPassword(advice)) => Json(json!({"message": advice})).into_response(),
         Err(refused) => refused.into_response(),
     }
-}
-
-/// True if the request was made on the host of the node. False if a proxy has forwarded it. Also false if it comes from a
-/// web page whose domain name resolves to this host (DNS rebinding): its `Host` header is that name.
-fn is_local(peer: Peer, headers: &HeaderMap) -> bool {
-    let is_forwarded =
-        ["forwarded", "x-forwarded-for", "x-real-ip", "via"].iter().any(|name| headers.contains_key(*name));
-    let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
-    let name = without_port(host);
-    let is_plain = name == "localhost" || host.parse::<IpAddr>().is_ok() || name.parse::<IpAddr>().is_ok();
-    // A proxy that adds no header is detected by the `Origin` header of the page.
-    let is_page_here = cross_site::origin(headers)
-        .is_none_or(|origin| origin == host || ["localhost", "127.0.0.1", "::1"].contains(&without_port(origin)));
-    peer.is_this_host && !is_forwarded && is_plain && is_page_here
-}
-
-fn without_port(host: &str) -> &str {
-    host.rsplit_once(':').map_or(host, |(name, _)| name).trim_matches(['[', ']'])
 }
 
 /// Returns the token of the header `Authorization: Bearer …`.
@@ -367,27 +368,4 @@ pub(crate) fn with_security_headers(mut response: Response) -> Response {
         headers.entry(name).or_insert(HeaderValue::from_static(value));
     }
     response
-}
-
-#[cfg(test)]
-mod tests {
-    use axum::http::HeaderName;
-
-    use super::*;
-
-    #[test]
-    fn only_requests_that_were_made_on_the_host_are_local() {
-        let peer =
-            Peer { address: "127.0.0.1:5".parse().expect("an address"), is_this_host: true, is_encrypted: false };
-        let is_local_with = |pairs: &[(&'static str, &'static str)]| {
-            let pairs =
-                pairs.iter().map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)));
-            is_local(peer, &pairs.collect())
-        };
-        assert!(is_local_with(&[("host", "localhost:8081")]) && is_local_with(&[("host", "[::1]:8081")]));
-        assert!(is_local_with(&[("host", "127.0.0.1")]));
-        assert!(!is_local_with(&[("host", "localhost"), ("x-forwarded-for", "10.0.0.1")]), "a proxy");
-        assert!(!is_local_with(&[("host", "evil.example:8081")]), "a name that leads here");
-        assert!(!is_local(Peer { is_this_host: false, ..peer }, &HeaderMap::new()));
-    }
 }

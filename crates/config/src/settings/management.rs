@@ -32,9 +32,13 @@ settings! {
         first_user: InitialAccount = read_initial_account, {
             /// User who can log in while no user has this name.
             "dashboard.default_user.login": Text = "admin";
-            /// Password of that user. `public` counts only for requests from this host.
+            /// Password of that user. `public` counts only for requests from this host, or as `dashboard.public_password_from` says.
             "dashboard.default_user.password": Text = "public";
         };
+        /// Places from which a user of the dashboard can log in with the password `public`. `private_networks` adds private
+        /// addresses, unless a proxy has forwarded the request. Such a login raises an alarm.
+        public_password_in_private_networks: bool = |it| it.has_value("private_networks"),
+            ["dashboard.public_password_from": OneOf["host", "private_networks"] = "host"];
         /// Also serves `/api/v5` and `/status` on the dashboard's port, and lets applications log in there as API keys.
         api_v5: bool = flag, ["dashboard.api_v5": Flag = "off"];
         /// Lifetime of a token from `POST /api/v5/login`; at most 30 days.
