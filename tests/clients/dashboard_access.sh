@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: the dashboard in a browser: named sources, users and their import, ACL lists, the ACL file, gateways; also with EMQX_COMPAT=5.
-# Takes: 90 s
+# Takes: 60 s
 set -euo pipefail
 SETTINGS="mqtt.client_attrs=site=username"
 . "$(dirname "$0")/dashboard/lib.sh"

@@ -49,7 +49,7 @@ export function KnownPassword() {
   if (!useStore(isKnown)) return null;
   return html`
     <div class="message warn banner" role="status">
-      <span>${t("Your password is the shipped one, which everybody knows. It works only on the host of the node.")}</span>
+      <span>${t("Your password is the shipped one, which everybody knows.")}</span>
       <button onClick=${() => askPassword(name, KNOWN_PASSWORD)}>${t("Set a new password")}</button>
       <button onClick=${() => isKnown.set(false)}>${t("Later")}</button>
     </div>

@@ -1,6 +1,7 @@
 // A node with EMQX_COMPAT=5, where named sources take the place of the plugins.
 import assert from "node:assert/strict";
-import { a, act, card, click, connect, dialog, fill, heading, loaded, mayConnect, mayPublish, open, page, picture, row, shows, step, submit, until } from "./browser.js";
+import { readFileSync } from "node:fs";
+import { a, act, card, click, connect, dialog, fill, get, heading, loaded, mayConnect, mayPublish, open, page, picture, row, send, shows, step, submit, until } from "./browser.js";
 
 const ann = { username: "ann", password: "hidden-1" };
 
@@ -49,6 +50,22 @@ await step("the ACL file and built-in rules decide", async () => {
   await until(async () => !(await mayPublish(client, "room/ann")));
 });
 
+await step("a resource is switched off and on, and a changed rule keeps its dialect", async () => {
+  await send("POST", "resources", { id: "hook", type: "web_hook", config: { url: `${a.address}/status` } });
+  await open("rules/resources");
+  for (const [button, enabled] of [["Switch off", false], ["Switch on", true]]) {
+    await act(button, row("hook"));
+    assert.equal((await get("resources/hook")).enabled, enabled);
+  }
+  await send("POST", "rules", { id: "old", dialect: "classic", rawsql: 'SELECT * FROM "t"', actions: [] });
+  await open("rules/edit/old");
+  await fill({ description: "kept" }, page.locator("main"));
+  await click("Save");
+  await shows("The rule is saved");
+  const { dialect, description } = await get("rules/old");
+  assert.deepEqual([dialect, description], ["classic", "kept"]);
+});
+
 await step("a new API key opens the API of version 5", async () => {
   await open("accounts/applications");
   await click("Add");
@@ -56,4 +73,13 @@ await step("a new API key opens the API of version 5", async () => {
   const authorization = `Basic ${btoa(`exporter:${await dialog.locator('[aria-label="Secret"]').inputValue()}`)}`;
   await click("Done");
   assert.equal((await fetch(`${a.address}/api/v5/nodes`, { headers: { authorization, connection: "close" } })).status, 200);
+});
+
+await step("an archive is uploaded, and downloaded unchanged", async () => {
+  const archive = "tests/it/emqx5/installations/backup.tar.gz";
+  await open("backups");
+  const [chooser] = await Promise.all([page.waitForEvent("filechooser"), click("Upload a file")]);
+  await chooser.setFiles(archive);
+  const [download] = await Promise.all([page.waitForEvent("download"), click("Download", row("backup.tar.gz"))]);
+  assert.deepEqual(readFileSync(await download.path()), readFileSync(archive));
 });

@@ -12,7 +12,16 @@ import { ask, note } from "./dialog.js";
 const ROWS_MAX = 100_000;
 const ROWS_PER_REQUEST = 2000;
 
-/** @param {string} name @param {string} type @param {string} content */
+/** Reads a file that the operator has chosen. @param {File} file @returns {Promise<string>} */
+export const base64Of = (file) =>
+  new Promise((resolve, reject) => {
+    const reader = new FileReader();
+    reader.onload = () => resolve(String(reader.result).split(";base64,")[1] ?? "");
+    reader.onerror = () => reject(new Error(t("The file has changed or cannot be read. Choose it again.")));
+    reader.readAsDataURL(file);
+  });
+
+/** @param {string} name @param {string} type @param {BlobPart} content */
 export function saveFile(name, type, content) {
   const link = document.createElement("a");
   link.href = URL.createObjectURL(new Blob([content], { type }));

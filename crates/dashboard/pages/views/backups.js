@@ -5,7 +5,7 @@ import { may, request, segment } from "../api.js";
 import { bytes, number } from "../format.js";
 import { html } from "../html.js";
 import { ask, change, note } from "../parts/dialog.js";
-import { saveFile } from "../parts/download.js";
+import { base64Of, saveFile } from "../parts/download.js";
 import { nodeLink } from "../parts/names.js";
 import { Card, Meter, Page, Silent, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
@@ -41,7 +41,8 @@ function Files() {
     if (!file) return;
     const { name } = file;
     const send = async () => {
-      const body = { filename: name, file: await file.text() };
+      const content = name.endsWith(".tar.gz") ? { file: await base64Of(file), encoding: "base64" } : { file: await file.text() };
+      const body = { filename: name, ...content };
       // The node closes the connection at longer bodies, without an answer.
       const isTooLarge = new Blob([JSON.stringify(body)]).size > BODY_MAX;
       if (isTooLarge) throw new Error(t("The file is larger than 8 MB. Copy it to data/backup on the host of the node."));
@@ -97,7 +98,7 @@ function Files() {
     },
   ];
   const actions = html`
-    <input type="file" accept=".json" hidden ref=${picker} onChange=${upload} />
+    <input type="file" accept=".json,.gz" hidden ref=${picker} onChange=${upload} />
     <button onClick=${() => picker.current?.click()}>${t("Upload a file")}</button>
     <button class="main" onClick=${() => makeExport(found.reload)}>${t("Make a backup")}</button>
   `;
@@ -154,6 +155,9 @@ const kindName = (kind) =>
   ({
     users: t("users of devices"),
     rights: t("ACL rules"),
+    "ACL lists": t("ACL lists"),
+    "ACL file": t("ACL file"),
+    settings: t("settings"),
     bans: t("bans"),
     applications: t("applications"),
     "dashboard users": t("users of the dashboard"),
@@ -196,6 +200,13 @@ function Progress() {
 
 /** Saves a file of this node. @param {string} filename */
 async function download(filename) {
-  const answer = /** @type {{ file?: string }} */ (await request("GET", `data/file/${segment(filename)}`, { hasCode: false }));
-  saveFile(filename, "application/json", answer.file ?? "");
+  const answer = await request("GET", `data/file/${segment(filename)}`, { hasCode: false });
+  const { file = "", encoding } = /** @type {{ file?: string, encoding?: string }} */ (answer);
+  if (encoding)
+    saveFile(
+      filename,
+      "application/gzip",
+      Uint8Array.from(atob(file), (char) => char.charCodeAt(0)),
+    );
+  else saveFile(filename, "application/json", file);
 }

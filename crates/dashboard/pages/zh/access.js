@@ -175,4 +175,5 @@ export const access = {
   "The service answers with {answer}. The result may also be deny or ignore.":
     "服务应返回 {answer}。结果也可以是 deny 或 ignore。",
   "No named source of authentication checks its clients.": "没有命名的认证数据源检查它的客户端。",
+  "ACL lists": "ACL 列表",
 };

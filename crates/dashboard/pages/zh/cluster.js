@@ -500,4 +500,5 @@ export const cluster = {
   "Rules of the configuration cannot run": "配置中的规则无法运行",
   "They handle no messages. The other rules run.": "它们不会处理任何消息。其他规则正常运行。",
   "Correct the definitions that the alarm names, and reload the files.": "请修正告警中指出的定义，然后重载文件。",
+  settings: "配置",
 };

@@ -1220,4 +1220,8 @@ export const descriptions = {
     "可为服务器作保的证书颁发机构的证书。未设置时使用系统的证书。",
   "`false`: the certificate of the server is not checked, and anybody between the node and the server can pass for it.":
     "`false`：不校验服务器的证书，节点与服务器之间的任何人都可以冒充它。",
+  "Password of that user. `public` counts only for requests from this host, or as `dashboard.public_password_from` says.":
+    "该用户的密码。`public` 只对本机请求有效，或按 `dashboard.public_password_from` 的规定。",
+  "Places from which a user of the dashboard can log in with the password `public`. `private_networks` adds private addresses, unless a proxy has forwarded the request. Such a login raises an alarm.":
+    "控制台用户可以从哪些位置用密码 `public` 登录。`private_networks` 增加私有地址，但经代理转发的请求除外。这样的登录会触发告警。",
 };

@@ -546,10 +546,12 @@ export const reports = {
   "{host} gave no valid answer: {+why}": "{host} 的应答无效：{+why}",
   "the answer is {n} {reason}": "应答为 {n} {reason}",
   "A source lets it in.": "有数据源允许它连接。",
-  "A source refuses it, unless it sends the right password.": "除非它发送正确的密码，否则会被数据源拒绝。",
   "auth.on_error = deny, and a source has failed.": "auth.on_error = deny，且有数据源出错。",
   "No source of its listener knows it.": "它所在监听器的数据源都不认识它。",
   "enable_authn of the listener refuses clients without a user name.": "监听器的 enable_authn 会拒绝没有用户名的客户端。",
   "default value": "默认值",
   "Rules or resources of the configuration cannot run: {+problems}": "配置中的规则或资源无法运行：{+problems}",
+  "A source refuses it.": "有数据源拒绝它。",
+  "The dashboard user {user} has logged in from {from} with the password `public`, as everybody in a private network can. Set another one: emqx_ctl admins passwd {name} NEW":
+    "控制台用户 {user} 从 {from} 使用密码 `public` 登录，私有网络中的任何人都可以这样做。请设置其他密码：emqx_ctl admins passwd {name} NEW",
 };

@@ -45,8 +45,7 @@ export const shared = {
   "Log in": "登录",
   "On the host of the node, admin with the password public works until you set another one.":
     "修改密码之前，可在节点主机上使用用户名 admin 和密码 public 登录。",
-  "Your password is the shipped one, which everybody knows. It works only on the host of the node.":
-    "您正在使用众所周知的默认密码，它只能在节点主机上使用。",
+  "Your password is the shipped one, which everybody knows.": "您正在使用众所周知的默认密码。",
   "Set a new password": "设置新密码",
   Later: "稍后",
   "Old password": "旧密码",

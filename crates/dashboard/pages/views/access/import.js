@@ -5,7 +5,7 @@ import { request } from "../../api.js";
 import { number } from "../../format.js";
 import { html } from "../../html.js";
 import { note } from "../../parts/dialog.js";
-import { saveFile } from "../../parts/download.js";
+import { base64Of, saveFile } from "../../parts/download.js";
 import { Field } from "../../parts/field.js";
 import { choices } from "../../parts/filters.js";
 import { Card, Facts, State } from "../../parts/page.js";
@@ -28,15 +28,6 @@ const EXAMPLES = {
   "hashes.csv": "user_id,password_hash,salt,is_superuser\nmeter-1,b6c743545a78…,e378187547bf,false\n",
   "users.json": '[{"user_id": "meter-1", "password": "first-secret"}]\n',
 };
-
-/** The node gets the bytes, because spreadsheets save in several encodings. @param {File} file @returns {Promise<string>} */
-const base64Of = (file) =>
-  new Promise((resolve, reject) => {
-    const reader = new FileReader();
-    reader.onload = () => resolve(String(reader.result).split(";base64,")[1] ?? "");
-    reader.onerror = () => reject(new Error(t("The file has changed or cannot be read. Choose it again.")));
-    reader.readAsDataURL(file);
-  });
 
 export function UserImport() {
   /** @type {import("../../answer.js").Live<Group[]>} */
@@ -76,6 +67,7 @@ function ImportForm({ groups }) {
   const check = async (/** @type {File} */ file) => {
     if (file.size > FILE_BYTES_MAX) throw new Error(t("The file is larger than 64 MB. Split it."));
     const given = { ...options, hash: options.hash || undefined, overwrite: options.overwrite === "true" };
+    // The node gets the bytes, because spreadsheets save in several encodings.
     const body = { ...given, filename: file.name, content_base64: await base64Of(file) };
     const { data } = await request("POST", "auth_import", { body: { ...body, dry_run: true } });
     setState({ plan: { body, counts: data } });
