@@ -29,8 +29,8 @@ pub(crate) struct FlapDetector {
     period_ends_at: u64,
     /// The end time of the last silent period, and the number of outages it counts as. `None` after the next heartbeat.
     silence: Option<(u64, u32)>,
-    /// Number of consecutive outages: silences after which the next heartbeat was on time, or long silences without a
-    /// heartbeat after them.
+    /// Number of outages since the last late heartbeat: silences after which the next heartbeat was on time, or long
+    /// silences without a heartbeat after them.
     outages: u32,
     reconnected_at: Option<u64>,
     /// The time at which the control link last carried bytes again after a silent period.
@@ -78,11 +78,12 @@ impl FlapDetector {
         if at.saturating_sub(delay) <= self.link_resumed_at {
             return;
         }
-        if delay >= RETRANSMIT_DELAY {
-            self.loss_until = at + LOSS_FOR;
-        }
         if let Some((_, outages)) = self.silence.take_if(|(ended_at, _)| at - delay > *ended_at) {
-            self.outages = if delay < RETRANSMIT_DELAY { self.outages + outages } else { 0 };
+            self.outages += outages;
+        }
+        // Any late heartbeat ends the count. Under packet loss most heartbeats are on time, also those after a silence.
+        if delay >= RETRANSMIT_DELAY {
+            (self.loss_until, self.outages) = (at + LOSS_FOR, 0);
         }
     }
 
@@ -140,6 +141,14 @@ mod tests {
         detector.record_heartbeat(2_400, 2_610);
         assert!(detector.may_lose_packets(2_610));
         assert!(!detector.may_lose_packets(2_610 + LOSS_FOR));
+    }
+
+    #[test]
+    fn late_heartbeats_between_the_silences_show_packet_loss() {
+        let long_silence = [2, 2, 1_700, 1_300, 900, 500, 100, 3, 2];
+        assert!(is_flapping_after(&long_silence));
+        assert!(!is_flapping_after(&[&long_silence[..], &[210, 2]].concat()));
+        assert!(!is_flapping_after(&[2, 700, 300, 3, 210, 2].repeat(10)));
     }
 
     #[test]
