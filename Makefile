@@ -16,10 +16,11 @@ release: ## the release directory _rel/emqx
 	@tools/setup.sh build
 	@tools/release.sh
 
-image: ## the container image, as an archive in _rel/image and in the storage of podman; IMAGE_MB=n limits its size
+image: ## the container image and its variant for EMQX 5, as archives in _rel/image and in the storage of podman; IMAGE_MB=n limits the size of the first
 	@tools/setup.sh image
 	@tools/release.sh
 	@INSTALLATION=_rel/emqx tools/image.sh
+	@INSTALLATION=_rel/emqx tools/image.sh --emqx5
 
 packages: ## the packages for Debian and Red Hat, in _rel/packages
 	@tools/setup.sh packages

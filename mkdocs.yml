@@ -28,6 +28,7 @@ nav:
   - Migration:
       - guide/migration.md
       - differences.md
+      - guide/migration-5.md
   - MQTT:
       - guide/mqtt-features.md
       - guide/sessions.md
@@ -35,6 +36,7 @@ nav:
       - guide/topic-rewriting.md
   - Security:
       - guide/authentication.md
+      - guide/users.md
       - guide/acl.md
       - guide/back-ends.md
       - guide/bans.md

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Makes all files of a release from $INSTALLATION: archive, packages, container image, Helm chart and checksums.
+# Makes all files of a release from $INSTALLATION: archive, packages, container images, Helm chart and checksums.
 #
 # Usage: tools/dist.sh [FOLDER]     FOLDER is _rel/dist by default
 set -euo pipefail
@@ -27,6 +27,7 @@ archive "$work" emqx >"$out/flockmq-$version-linux-$(uname -m).tar.gz"
 archive deploy/helm emqx >"$out/emqx-$version-chart.tgz"
 tools/packages.sh "$out" >/dev/null
 tools/image.sh "$out" >/dev/null
+tools/image.sh --emqx5 "$out" >/dev/null
 gzip -$level -f "$out"/flockmq-*.tar
 (cd "$out" && sha256sum -- * >SHA256SUMS)
 ls -lh "$out"

@@ -250,6 +250,7 @@ install() {
 	packages
 	apt lintian mmdebstrap systemd-container
 	command -v buildah >/dev/null || apt buildah
+	[[ -x /usr/bin/curl ]] || apt curl
 	command -v docker-compose >/dev/null || apt docker-compose python3-yaml
 	# A database of EMQ X 4.4.
 	apt erlang-mnesia erlang-crypto
@@ -308,7 +309,7 @@ chaos) lab; postgres ;;
 released) released ;;
 packages) packages ;;
 image)
-	apt buildah
+	apt buildah curl
 	# The image gets the newest packages, and old ones cannot be fetched.
 	[[ $(id -u) != 0 ]] || apt_update
 	;;

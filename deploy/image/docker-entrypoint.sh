@@ -1,5 +1,6 @@
 #!/bin/sh
-# Names the node as the image emqx/emqx:4.4 does, says why a volume cannot be written, and runs the command.
+# Names the node as the image emqx/emqx:4.4 does, or with EMQX_COMPAT=5 as emqx/emqx:5 does,
+# says why a volume cannot be written, and runs the command.
 set -eu
 
 # Prints the first IPv4 address of this container, or its first IPv6 address if it has no other.
@@ -33,10 +34,17 @@ explain() {
 	esac >&2
 }
 
+if [ "${EMQX_COMPAT:-}" = 5 ]; then
+	export EMQX_NAME="${EMQX_NAME:-emqx}"
+	discovery=${EMQX_CLUSTER__DISCOVERY_STRATEGY:-}-${EMQX_CLUSTER__DNS__RECORD_TYPE:-}
+else
+	discovery=${EMQX_CLUSTER__DISCOVERY:-}-${EMQX_CLUSTER__DNS__TYPE:-}
+fi
+
 if [ -z "${EMQX_NODE_NAME:-}${EMQX_NODE__NAME:-}" ]; then
 	host=${EMQX_HOST:-}
 	# These strategies find nodes by names instead of addresses.
-	[ -n "$host" ] || case ${EMQX_CLUSTER__DISCOVERY:-}-${EMQX_CLUSTER__DNS__TYPE:-}-${EMQX_CLUSTER__K8S__ADDRESS_TYPE:-} in
+	[ -n "$host" ] || case $discovery-${EMQX_CLUSTER__K8S__ADDRESS_TYPE:-} in
 	dns-srv-*) host=$(full_name "${EMQX_CLUSTER__DNS__NAME:-}") ;;
 	k8s-*-dns)
 		export EMQX_CLUSTER__K8S__SUFFIX="${EMQX_CLUSTER__K8S__SUFFIX:-pod.cluster.local}"
@@ -58,7 +66,7 @@ fi
 explain "${EMQX_NODE__DATA_DIR:-data}"
 [ "${EMQX_LOG__TO:-console}" = console ] || explain "${EMQX_LOG__DIR:-log}"
 # This volume comes from the image emqx/emqx:4.4. The node does not start without the users that it has.
-if [ -d "${EMQX_NODE__DATA_DIR:-data}/mnesia" ] && [ ! -d "${EMQX_NODE__DATA_DIR:-data}/store" ]; then
+if [ -z "${EMQX_COMPAT:-}" ] && [ -d "${EMQX_NODE__DATA_DIR:-data}/mnesia" ] && [ ! -d "${EMQX_NODE__DATA_DIR:-data}/store" ]; then
 	/opt/emqx/bin/emqx import-4.4 --yes || true
 fi
 exec "$@"

@@ -5,7 +5,8 @@ SCRIPT=$(realpath "$0")
 PATH=$TARGET_DIR/containers/bin:$PATH
 DIR=${SANDBOX_DIR:-$DIR}
 
-# sandbox [COMMIT] : builds the image in $DIR/new, and that of the release in $DIR/old. Then runs the test again in sandbox.sh, where
+# sandbox [COMMIT] : builds the image in $DIR/new, with the options in $IMAGE_OPTION,
+# and that of the release in $DIR/old. Then runs the test again in sandbox.sh, where
 # this function returns at once.
 sandbox() {
 	[[ -z ${SANDBOX_DIR:-} ]] || return 0
@@ -27,13 +28,13 @@ sandbox() {
 
 # build_image SOURCE NAME : puts the image of a source tree and $INSTALLATION into $DIR/NAME. The next tests reuse it.
 build_image() (
-	kept=$TARGET_DIR/images/$2
-	sum=$(cat "$INSTALLATION/bin/emqx" "$1"/tools/image.sh "$1"/deploy/image/* | cksum)
+	kept=$TARGET_DIR/images/$2${IMAGE_OPTION:-}
+	sum=$(cat "$INSTALLATION/bin/emqx" "$1"/tools/image.sh $(find "$1/deploy/image" -type f | sort) | cksum)
 	exec 9>"$kept.lock"
 	flock 9
 	if [[ $(cat "$kept/sum" 2>/dev/null) != "$sum" ]]; then
 		rm -rf "$kept"
-		"$1/tools/image.sh" "$kept"
+		"$1/tools/image.sh" ${IMAGE_OPTION:-} "$kept"
 		echo "$sum" >"$kept/sum"
 	fi
 	ln "$kept"/*.tar "$DIR/$2/"
