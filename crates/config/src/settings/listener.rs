@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use super::deflate::{Deflate, read_deflate_options};
 use super::gateways::kind::Kind;
-use super::sources::parse_source_names;
 use super::tls::{CertPart, ListenerTls, Psk, RevocationPace};
 use super::zone::{AnonymousPolicy, Zone, Zones};
 use crate::reader::{
@@ -52,10 +51,6 @@ settings! {
             "listener.{tcp,ssl,ws,wss,quic}.$name.zone": Text @ AtOnce;
             /// Replaces `mountpoint` of the zone for this listener.
             "listener.{tcp,ssl,ws,wss,quic}.$name.mountpoint": Text;
-            /// Replaces `auth_sources` of the zone for this listener.
-            "listener.{tcp,ssl,ws,wss,quic}.$name.auth_sources": Text;
-            /// Replaces `allow_anonymous` of the zone for this listener.
-            "listener.{tcp,ssl,ws,wss,quic}.$name.allow_anonymous": OneOf["true", "false", "false_quick_deny"];
             /// With `false` every client of this listener is accepted without authentication; bans and the ACL still apply.
             /// `quick_deny_anonymous` refuses clients without a user name, or with an empty one, before any other check.
             "listener.{tcp,ssl,ws,wss,quic}.$name.enable_authn": OneOf["true", "false", "quick_deny_anonymous"] = "true";
@@ -276,13 +271,10 @@ pub struct OriginCheck {
     pub allowed: Vec<String>,
 }
 
-fn read_listener_zone([name, mountpoint, sources, anonymous, authn]: &[Setting; 5], zones: &Zones) -> Arc<Zone> {
+fn read_listener_zone([name, mountpoint, authn]: &[Setting; 3], zones: &Zones) -> Arc<Zone> {
     let shared = &zones[&string(name)];
-    let policies = [AnonymousPolicy::Allow, AnonymousPolicy::Deny, AnonymousPolicy::QuickDeny];
     let mut zone = Zone {
         mountpoint: optional(string)(mountpoint).or_else(|| shared.mountpoint.clone()),
-        auth_sources: sources.parse(parse_source_names).unwrap_or_else(|| shared.auth_sources.clone()),
-        allow_anonymous: optional(choice_converter(policies))(anonymous).unwrap_or(shared.allow_anonymous),
         needs_username: authn.has_value("quick_deny_anonymous"),
         ..Zone::clone(shared)
     };
