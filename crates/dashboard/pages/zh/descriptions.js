@@ -1089,8 +1089,6 @@ export const descriptions = {
   "Login of a user that needs no entry among the built-in users or in a back end. With `none` there is no such user.":
     "无需在内置用户或后端中登记的用户的登录名。设为 `none` 则没有这样的用户。",
   "Replaces `mountpoint` of the zone for this listener.": "对此监听器取代区域的 `mountpoint`。",
-  "Replaces `auth_sources` of the zone for this listener.": "对此监听器取代区域的 `auth_sources`。",
-  "Replaces `allow_anonymous` of the zone for this listener.": "对此监听器取代区域的 `allow_anonymous`。",
   "With `false` every client of this listener is accepted without authentication; bans and the ACL still apply. `quick_deny_anonymous` refuses clients without a user name, or with an empty one, before any other check.":
     "设为 `false` 时，此监听器不经认证即接受所有客户端；封禁和 ACL 仍然生效。`quick_deny_anonymous` 在其他检查之前拒绝没有用户名或用户名为空的客户端。",
   "File with applications, a line `id:secret` for each. They are created at each start, with these secrets. With `dashboard.api_v5` a secret has no colon, and `:ROLE` may follow it.":
