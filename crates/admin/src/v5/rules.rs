@@ -211,7 +211,7 @@ fn complete_from(present: &Value, wanted: &mut Value, depth: usize) {
     wanted.as_object_mut().into_iter().flatten().for_each(|(name, it)| complete_from(&present[name], it, depth - 1));
 }
 
-/// Removes the definitions of each section in `document` that the draft has not written. Those that EMQX 5 cannot express stay.
+/// Removes the definitions of each section in `document` that the draft has not written. Definitions that EMQX 5 lacks stay.
 fn remove_unnamed(document: &Value, draft: &mut Draft) -> Result<()> {
     let before = draft.tables.clone();
     for section in Section::ALL.into_iter().filter(|section| document.get(section.key()).is_some()) {

@@ -20,7 +20,7 @@ settings! {
         /// `unsubscribed`, or `none`.
         sys_client_events: Vec<String> = read_client_events, ["broker.sys_client_events": Text = "connected, disconnected"];
         /// With `extended`, messages about clients have `protocol` and no `connack`, and their `expiry_interval` is in milliseconds.
-        /// Those of gateways are below `gateway/NAME/clients`, and the names below `stats` have slashes in place of dots.
+        /// Messages of gateways are below `gateway/NAME/clients`, and the names below `stats` have slashes in place of dots.
         is_sys_extended: bool = |it| it.has_value("extended"), ["broker.sys_format": OneOf["classic", "extended"] = "classic"];
         /// Looks up each client id on all nodes, so that a client finds its session from every node. off: looks it up on this
         /// node only.

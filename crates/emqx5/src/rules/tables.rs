@@ -119,7 +119,7 @@ pub(super) const REPUBLISH: &[Key] = &[
 /// The parameters that a new definition gets although EMQX 5 has no key for them.
 const PRESETS: [&str; 5] = ["append", "dialect", "mountpoint", "reconnect_interval", "request_timeout"];
 
-/// Returns the parameters of a changed definition. Those for which EMQX 5 has no key keep their values.
+/// Returns the parameters of a changed definition. A parameter for which EMQX 5 has no key keeps its value.
 pub fn merge_params(earlier: &Params, new: Params) -> Params {
     let mut merged = earlier.clone();
     merged.0.extend(new.0.into_iter().filter(|(name, _)| !PRESETS.contains(&name.as_str())));

@@ -25,7 +25,7 @@ pub(super) struct Republish {
 
 enum UserProperties {
     None,
-    /// Those of the original message, in their order and with repeated names.
+    /// The user properties of the original message, in their order and with repeated names.
     Original,
     Object(Template),
 }

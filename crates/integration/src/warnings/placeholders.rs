@@ -21,7 +21,9 @@ pub(super) fn check_action_templates(
     for Field { name, .. } in fields {
         let text = params.text(name);
         let templates = match (action, *name) {
-            (_, "$resource" | "user_properties") => continue,
+            (_, "$resource") => continue,
+            // These placeholders are optional, or read the original message.
+            (_, "user_properties") if text == "${user_properties}" || text.contains("'User-Property'") => continue,
             (_, "sql") => sql::templates_in(action, text),
             // Only the key `username` must be selected by the rule. The keys `clientid` and `topic` can come from the event.
             ("data_to_kafka", "key") if text == "username" => vec!["${username}".to_owned()],
