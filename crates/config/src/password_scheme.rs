@@ -3,8 +3,6 @@
 use std::fmt;
 use std::ops::RangeInclusive;
 
-use crate::Settings;
-
 /// Cost of new bcrypt hashes, unless the setting names one.
 const BCRYPT_COST: u32 = 10;
 /// Longest accepted key of pbkdf2, in bytes.
@@ -137,11 +135,6 @@ impl DigestAlgorithm {
     /// Returns the algorithm of that name.
     pub fn parse(word: &str) -> Option<DigestAlgorithm> {
         [Self::Plain, Self::Md5, Self::Sha, Self::Sha256, Self::Sha512].into_iter().find(|it| it.as_str() == word)
-    }
-
-    /// Returns the algorithm of the passwords that come from EMQ X 4.4: `auth.mnesia.password_hash`.
-    pub fn from_settings(settings: &Settings) -> DigestAlgorithm {
-        DigestAlgorithm::parse(&settings.access.password_hash).expect("the setting allows only these names")
     }
 }
 

@@ -51,6 +51,7 @@ use self::web_hook::WebHook;
 use self::zone::Zone;
 use crate::environment::Environment;
 use crate::layers::Layers;
+use crate::password_scheme::DigestAlgorithm;
 use crate::reader::Reader;
 use crate::values::Values;
 
@@ -197,6 +198,13 @@ impl Settings {
                 }
             }
         }
+    }
+}
+
+impl DigestAlgorithm {
+    /// Returns the algorithm of the passwords that come from EMQ X 4.4: `auth.mnesia.password_hash`.
+    pub fn from_settings(settings: &Settings) -> DigestAlgorithm {
+        DigestAlgorithm::parse(&settings.access.password_hash).expect("the setting allows only these names")
     }
 }
 

@@ -1,17 +1,16 @@
 //! Named sources of authentication and ACL: `auth.source.NAME.*` and `acl.source.NAME.*` (ADR 0081).
 
 pub(crate) mod fields;
+mod forms;
 pub(crate) mod kinds;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use self::fields::{SourcePurpose, SourceType};
 use self::kinds::{BuiltInSource, SourceSettings};
-use crate::overrides::SECRET_FILE;
 use crate::problem::{Origin, Problems};
 use crate::reader::{Reader, Setting, flag, number, string};
-use crate::secrets::is_secret;
 use crate::settings::gateways::Kind;
 use crate::table::{Row, settings};
 use crate::values::Values;
@@ -128,33 +127,6 @@ impl NamedSource {
         Some(NamedSource { purpose, name, kind, is_enabled, position, listener, built_in, files, root, values })
     }
 
-    /// Makes a source that is not among the settings, for a test. `fields` has the keys without their prefix.
-    ///
-    /// # Errors
-    /// A line for each fault, without secrets.
-    pub fn from_fields(
-        root: &Path,
-        purpose: SourcePurpose,
-        name: &str,
-        fields: &BTreeMap<String, String>,
-    ) -> Result<NamedSource, String> {
-        let mut values = Values::default();
-        for (field, value) in fields.iter().filter(|(field, _)| !["listener", "enable"].contains(&field.as_str())) {
-            let key = format!("{}.{field}", purpose.key_of(name));
-            crate::cluster_values::check(&key, value)?;
-            if let Some(path) = value.strip_prefix(SECRET_FILE).filter(|_| is_secret(&key)) {
-                values.secret_files.insert(key.clone(), root.join(path));
-            }
-            values.entries.insert(key, (value.clone(), Origin::Cluster));
-        }
-        let problems = values.read_secret_files(|_| true);
-        let reader = Reader::new(root, &values, problems);
-        let source = NamedSource::read(&reader, purpose, name);
-        let lines = |problems: Problems| Vec::from_iter(problems.0.into_iter().map(|it| it.text)).join("\n");
-        reader.finish().map_err(lines)?;
-        source.ok_or_else(|| "a source needs a type".to_owned())
-    }
-
     pub fn is_valid_name(name: &str) -> bool {
         let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
         (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_legal)
@@ -169,7 +141,7 @@ impl NamedSource {
     pub fn fields(&self) -> BTreeMap<String, String> {
         let start = self.key().len() + 1;
         let field = |(key, value): (&str, &str)| {
-            let file = self.values.secret_files.get(key).map(|file| format!("{SECRET_FILE}{}", file.display()));
+            let file = self.values.secret_files.get(key).map(|file| format!("file://{}", file.display()));
             (key[start..].to_owned(), file.unwrap_or_else(|| value.to_owned()))
         };
         self.values.iter().map(field).collect()

@@ -1,9 +1,5 @@
 //! The types of named sources, and the settings that each of them has.
 
-use crate::groups::find_declaration;
-use crate::secrets::is_secret;
-use crate::table::Kind;
-
 /// The question that a source answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SourcePurpose {
@@ -106,41 +102,5 @@ impl SourceType {
         let tls = if matches!(self, Self::BuiltIn | Self::File) { "" } else { TLS };
         let words = ["type! enable position", both, own[0], tls, own[1]].into_iter().flat_map(str::split_whitespace);
         words.map(|word| (word.trim_end_matches('!'), word.ends_with('!')))
-    }
-
-    /// Describes the type's settings.
-    pub fn fields(self, purpose: SourcePurpose) -> Vec<SourceField> {
-        let describe = |(name, is_required): (&'static str, bool)| {
-            let key = format!("{}.{name}", purpose.key_of("a"));
-            let (_, row) = find_declaration(&key)?;
-            let (kind, choices): (_, &[&str]) = match row.kind {
-                _ if JSON_FIELDS.contains(&name) => ("json", &[]),
-                _ if name == "topology" && self == Self::Redis => ("choice", &["single", "sentinel", "cluster"]),
-                _ if name == "topology" => ("choice", &["single", "rs", "sharded"]),
-                Kind::OneOf(words) => ("choice", words),
-                Kind::File => ("path", &[]),
-                Kind::Boolean => ("boolean", &[]),
-                Kind::Integer => ("integer", &[]),
-                Kind::Duration => ("duration", &[]),
-                _ => ("text", &[]),
-            };
-            let (default, description, is_secret) = (row.default, row.doc, is_secret(&key) && kind != "json");
-            Some(SourceField { name, kind, choices, default, description, is_required, is_secret })
-        };
-        self.field_names(purpose).filter_map(describe).collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_field_of_a_type_is_a_setting() {
-        for purpose in [SourcePurpose::Login, SourcePurpose::Acl] {
-            for kind in SourceType::ALL.into_iter().filter(|kind| kind.serves(purpose)) {
-                assert_eq!(kind.fields(purpose).len(), kind.field_names(purpose).count(), "{kind:?} {purpose:?}");
-            }
-        }
     }
 }
