@@ -15,7 +15,7 @@ use serde_json::{Map, Value, json};
 
 use crate::entry::Entry;
 use crate::keys::extend;
-use crate::translation::{Listener, Translation};
+use crate::translation::{Listener, OWN_SECTION, Translation};
 pub(crate) use cluster::{DATA_DIR, node_name};
 
 /// Translates these sections, and returns the listeners and gateways that are on.
@@ -32,7 +32,7 @@ pub(crate) fn translate<'a>(root: &Entry<'a>, environment: &Environment, out: &m
 
 /// Applies the section `flockmq`, which wins over the others, and then completes the zones.
 pub(crate) fn finish(root: &Entry, listeners: &[Listener], out: &mut Translation) {
-    own_keys::translate(&root.get(crate::OWN_SECTION), out);
+    own_keys::translate(&root.get(OWN_SECTION), out);
     out.complete_zones();
     for listener in listeners {
         tls::check_revocation_sources(&listener.section, &format!("{}.", listener.key), out);
@@ -46,7 +46,7 @@ pub fn to_document(settings: &Settings) -> Map<String, Value> {
         "listeners": listeners::show(settings),
         "gateway": gateways::show(settings),
     });
-    document[crate::OWN_SECTION] = own_keys::show(settings);
+    document[OWN_SECTION] = own_keys::show(settings);
     for sections in [cluster::show, zones::show, dashboard::show, features::show, crate::access::to_document] {
         extend(&mut document, sections(settings));
     }

@@ -7,6 +7,9 @@ use crate::entry::Entry;
 use crate::translation::Translation;
 use crate::units::{ZERO_DURATION, bytes_text, duration_text, parse_rate};
 
+/// Our value of `max_connections` for `infinity`.
+pub const UNLIMITED_CONNECTIONS: &str = "2147483647";
+
 /// A key of EMQX 5, and our key with the same meaning.
 #[derive(Clone, Copy)]
 pub(crate) struct Key {

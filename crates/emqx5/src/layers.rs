@@ -7,8 +7,9 @@ use std::path::Path;
 use config::{Environment, Origin, Problem, text_file};
 
 use crate::entry::Reading;
+use crate::translation::OWN_SECTION;
 use crate::tree::{Tree, Value};
-use crate::{OWN_SECTION, general, hocon};
+use crate::{general, hocon};
 
 const MAIN_FILE: &str = "etc/emqx.conf";
 const BASE_FILE: &str = "etc/base.hocon";

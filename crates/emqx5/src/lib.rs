@@ -26,12 +26,8 @@ pub use changes::{Changes, Overlay, RULE_SECTIONS, Trust, changes, cluster_layer
 pub use configuration::{Configuration, is_on, select_mode};
 pub use entry::{Entry, Findings, Leftover, Reading, translate_json};
 pub use general::to_document;
+pub use keys::UNLIMITED_CONNECTIONS;
 pub use layers::is_section;
 pub use translation::{DEFAULT_ZONE, Listener, Translation, key_word};
 pub use tree::Tree;
 pub use without_mode::{UnappliedAccessSetting, unapplied_access_settings};
-
-/// Our value of `max_connections` for `infinity`.
-pub const UNLIMITED_CONNECTIONS: &str = "2147483647";
-/// The section whose keys are those of our settings.
-const OWN_SECTION: &str = "flockmq";

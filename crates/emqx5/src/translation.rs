@@ -8,6 +8,8 @@ use crate::entry::Entry;
 
 /// The zone that has the `mqtt.*` values of EMQX 5. Other zones inherit each key that they do not set.
 pub const DEFAULT_ZONE: &str = "default";
+/// The section whose keys are those of our settings.
+pub(crate) const OWN_SECTION: &str = "flockmq";
 
 /// Values for our settings. An empty value unsets its key.
 #[derive(Debug, Clone, Default)]

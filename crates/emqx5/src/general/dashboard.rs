@@ -26,6 +26,7 @@ pub(super) fn translate(root: &Entry, out: &mut Translation) {
         dashboard.get("default_password").refuse("must not be empty");
     }
     out.set_default("dashboard.api_v5", "on");
+    out.set_default("dashboard.public_password_from", "private_networks");
     out.set_default("management.default_application.enable", "off");
     for scheme in ["http", "https"] {
         translate_listener(&dashboard.get("listeners").get(scheme), scheme, out);

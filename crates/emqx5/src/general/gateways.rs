@@ -5,9 +5,8 @@ use serde_json::{Value, json};
 
 use super::listeners::is_on;
 use super::tls;
-use crate::UNLIMITED_CONNECTIONS;
 use crate::entry::Entry;
-use crate::keys::{self, Form, Key, key};
+use crate::keys::{self, Form, Key, UNLIMITED_CONNECTIONS, key};
 use crate::translation::{Listener, Translation};
 
 struct Gateway {

@@ -4,9 +4,8 @@ use config::{Protocol, Settings};
 use serde_json::{Value, json};
 
 use super::{tls, zones};
-use crate::UNLIMITED_CONNECTIONS;
 use crate::entry::Entry;
-use crate::keys::{self, Form, Key, key};
+use crate::keys::{self, Form, Key, UNLIMITED_CONNECTIONS, key};
 use crate::translation::{DEFAULT_ZONE, Listener, Translation, key_word};
 
 pub(super) const CERTIFICATE_PARTS: &[&str] = &["disabled", "cn", "dn", "crt", "pem", "md5"];

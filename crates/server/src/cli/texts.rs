@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::arguments::NO_ARGUMENTS;
-use super::{PRODUCT, VERSION};
 use config::{Effect, Settings};
+use platform::product::{PRODUCT, VERSION};
 
 /// The help for a command: its syntax, a line for the list of commands, and further text for `emqx COMMAND --help`.
 struct CommandHelp {
