@@ -5,6 +5,7 @@ mod database;
 pub mod files;
 #[cfg(test)]
 mod fuzz;
+mod precedence;
 mod rows;
 mod state;
 #[cfg(test)]
@@ -12,5 +13,6 @@ mod tests;
 
 pub use database::{DatabaseContent, OldDatabase};
 pub use files::file_in_force;
+pub use precedence::backup_changes;
 pub use rows::{USERS_WITHOUT_CHAIN, account_without_password};
 pub use state::TakeoverState;

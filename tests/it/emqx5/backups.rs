@@ -43,6 +43,32 @@ fn the_recorded_backup_is_imported_into_a_running_cluster_and_lasts() {
 }
 
 #[test]
+fn the_main_file_and_variables_win_over_a_backup() {
+    let by_file = "authorization { deny_action = disconnect, sources = [{type = file, path = \"etc/own.conf\"}] }";
+    let by_variables = "EMQX_AUTHORIZATION__DENY_ACTION=disconnect
+        EMQX_AUTHORIZATION__SOURCES__1__TYPE=built_in_database
+        EMQX_AUTHORIZATION__SOURCES__1__ENABLE=false
+        EMQX_AUTHORIZATION__SOURCES__2__TYPE=file
+        EMQX_AUTHORIZATION__SOURCES__2__PATH=etc/own.conf";
+    for (file, variables) in [(by_file, ""), ("", by_variables)] {
+        let mut node = node_at_recording();
+        installation::write(&node, "etc/emqx.conf", file);
+        installation::write(&node, "etc/own.conf", "{allow, all, all, [\"own\"]}.\n");
+        installation::set_variables(&mut node, variables, &[]);
+        node.env("EMQX_AUTHORIZATION__NO_MATCH", "deny");
+        node.start();
+        let access =
+            || ["settings", "sources"].map(|part| Api::admin(&node).get(&format!("authorization/{part}")).expect(200));
+        let before = access();
+        backup(&node, drop);
+        node.ctl(&["data", "import", "backup.tar.gz"]).ok();
+        assert!(admits(&node, "pump-7", "secret") && !admits(&node, "pump-7", "wrong"));
+        assert_eq!(access(), before);
+        node.ctl(&["conf", "show", "mqtt"]).has("max_inflight = 64").ok();
+    }
+}
+
+#[test]
 fn a_backup_with_a_fault_changes_nothing() {
     let mut node = node_at_recording();
     node.start();

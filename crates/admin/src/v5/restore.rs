@@ -88,18 +88,17 @@ impl Plan {
 
     fn of_backup(backup: Backup, settings: &Settings, trust: Trust) -> Result<Plan, String> {
         let mut data = ImportedData::default();
-        let Some((tree, files)) = backup.with_certificate_paths(&|text| path_of(text, settings)) else {
+        let Some((mut tree, files)) = backup.with_certificate_paths(&|text| path_of(text, settings)) else {
             return Ok(Plan { data, backup: Some(backup), files: Vec::new(), document: None });
         };
+        let changes = emqx5::data::backup_changes(settings, &mut tree, trust)
+            .map_err(|problems| Vec::from_iter(problems.0.iter().map(ToString::to_string)).join("; "))?;
         let document = tree.to_json();
         if let Some(text) = emqx5::access::inline_acl_rules(&document) {
             auth::acl_file::parse(text)
                 .map_err(|faults| format!("the ACL file in cluster.hocon, {}", faults.join("; ")))?;
             data.acl_file = Some(text.to_owned());
         }
-        let changes = emqx5::changes(settings, &tree, Overlay::Merge, trust);
-        let changes =
-            changes.map_err(|problems| Vec::from_iter(problems.0.iter().map(ToString::to_string)).join("; "))?;
         data.settings = changes.values;
         changes.notes.iter().for_each(|note| tracing::info!(note, "a key of a backup has no effect"));
         Ok(Plan { data, backup: Some(backup), files, document: Some(document) })
