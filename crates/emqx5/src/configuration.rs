@@ -60,7 +60,8 @@ struct Emqx5;
 impl FrontEnd for Emqx5 {
     fn read(&self, root: &Path, environment: &Environment) -> Result<Translated, Problems> {
         let layers = Layers::read(root, environment).map_err(|problem| Problems(vec![problem]))?;
-        let (mut unknown, mut tree) = (BTreeSet::new(), layers.merge(&BTreeSet::new()));
+        let mut unknown = layers.misplaced_login_variables();
+        let mut tree = layers.merge(&unknown);
         let (mut out, mut findings) = translate(Reading::new(&tree, root, environment));
         // EMQX 5 drops an unknown variable before it merges. One that stayed could make up a listener, or replace a value.
         unknown.extend(unknown_variables(&layers, &findings.leftovers));

@@ -8,7 +8,7 @@ use config::{Environment, Origin, Problem, text_file};
 
 use crate::entry::Reading;
 use crate::translation::OWN_SECTION;
-use crate::tree::{Tree, Value};
+use crate::tree::{Tree, Value, position};
 use crate::{general, hocon};
 
 const MAIN_FILE: &str = "etc/emqx.conf";
@@ -80,6 +80,22 @@ impl Layers {
         }
         self.overrides.iter().for_each(|layer| tree.merge(layer.clone()));
         tree
+    }
+
+    /// Returns the names of variables such as `EMQX_AUTHENTICATION__ENABLE`, which name no place in the chain. EMQX 5.8 ignores
+    /// them. Those that describe a single authenticator count, as in the first releases, but they cannot switch it off.
+    pub fn misplaced_login_variables(&self) -> BTreeSet<String> {
+        let names = |start: &str| -> BTreeSet<String> {
+            let is_misplaced = |variable: &&Variable| match &variable.path[..] {
+                [first, word, ..] => first == "authentication" && position(word).is_none() && word.starts_with(start),
+                _ => false,
+            };
+            self.variables.iter().filter(is_misplaced).map(|variable| variable.name.clone()).collect()
+        };
+        let [without, with] = [names(""), BTreeSet::new()]
+            .map(|skipped| self.merge(&skipped).member("authentication").map(Tree::to_json).unwrap_or_default());
+        let is_single = without.get(0).or(without.get("1")).is_none() && with.get("mechanism").is_some();
+        names(if is_single { "enable" } else { "" })
     }
 
     /// Returns the layers without those that the cluster has written.

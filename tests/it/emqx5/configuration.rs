@@ -169,3 +169,27 @@ fn a_converted_configuration_runs_without_the_mode() {
     assert_eq!(value(&node, "acl_nomatch"), "deny");
     assert!(node.ctl(&["conf", "show", "management.listener.http"]).out.lines().all(|line| !line.contains("8081")));
 }
+
+#[test]
+fn login_variables_without_a_place_neither_stop_the_start_nor_change_the_chain() {
+    let users = "{mechanism = password_based, backend = built_in_database}";
+    let of_token = "EMQX_AUTHENTICATION__MECHANISM=jwt\nEMQX_AUTHENTICATION__SECRET=a";
+    for (chain, variables, ids) in [
+        ("[]", "EMQX_AUTHENTICATION__ALLOW_ANONYMOUS=true\nEMQX_AUTHENTICATION__ENABLE=false", json!([])),
+        (users, "EMQX_AUTHENTICATION__ENABLE=false", json!(["password_based:built_in_database"])),
+        (&format!("[{users}]"), of_token, json!(["password_based:built_in_database"])),
+        ("[]", of_token, json!(["jwt"])),
+    ] {
+        let mut node = with_conf(&format!("authentication = {chain}"));
+        installation::set_variables(&mut node, variables, &[]);
+        let all = Api::admin(node.start()).get("authentication").expect(200);
+        let enabled = all.as_array().unwrap().iter().filter(|it| it["enable"] == true);
+        assert_eq!(json!(Vec::from_iter(enabled.map(|it| &it["id"]))), ids, "{chain} {variables}");
+    }
+}
+
+#[test]
+fn flapping_is_off_in_the_form_of_release_5_1() {
+    let mut node = with_conf("flapping_detect { window_time = disable, max_count = 15, ban_time = 5m }");
+    assert_eq!(value(node.start(), "zone.default.enable_flapping_detect"), "off");
+}

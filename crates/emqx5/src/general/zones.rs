@@ -133,6 +133,11 @@ fn translate_rest(zone: &Entry, prefix: &str, out: &mut Translation) {
 fn translate_flapping(flapping: &Entry, out: &mut Translation) {
     let parts = ["max_count", "window_time", "ban_time"].map(|word| flapping.get(word));
     let [count, window, ban] = &parts;
+    // Release 5.1.0 has this word in place of `enable = false`.
+    if window.is("disable") {
+        flapping.accept();
+        return out.set(format!("zone.{DEFAULT_ZONE}.enable_flapping_detect"), "off", window);
+    }
     let time =
         |entry: &Entry, minutes: u64| duration_text(entry.duration().unwrap_or(Duration::from_secs(60 * minutes)));
     let policy = format!("{}, {}, {}", count.integer::<u32>().unwrap_or(15), time(window, 1), time(ban, 5));
