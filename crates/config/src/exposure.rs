@@ -3,10 +3,11 @@
 
 use crate::settings::Settings;
 use crate::settings::back_ends::table::BackEndSettings;
-use crate::settings::gateways::Options;
+use crate::settings::gateways::{Kind, Options, Stomp};
 use crate::settings::listener::Listener;
 use crate::settings::zone::AnonymousPolicy;
 use crate::value::{ListenAddress, Secret};
+use crate::{NamedSource, SourcePurpose};
 
 /// The cookie of the shipped configuration, which everybody knows.
 pub const SHIPPED_COOKIE: &str = "emqxsecretcookie";
@@ -22,11 +23,14 @@ pub struct Exposure {
 
 type Check = fn(&Settings) -> Option<String>;
 
-const CHECKS: [(&str, Check); 4] = [
+const CHECKS: [(&str, Check); 7] = [
     ("cookie", check_shipped_cookie),
     ("internal_zone", check_internal_zone),
     ("emqx_auth_jwt", check_jwt_secret),
-    ("emqx_stomp", check_stomp_logins),
+    ("emqx_stomp", |settings| check_gateway_sources(settings, Kind::Stomp).or_else(|| check_stomp_logins(settings))),
+    ("emqx_sn", |settings| check_gateway_sources(settings, Kind::Sn)),
+    ("emqx_coap", |settings| check_gateway_sources(settings, Kind::Coap)),
+    ("emqx_lwm2m", |settings| check_gateway_sources(settings, Kind::Lwm2m)),
 ];
 
 impl Exposure {
@@ -40,6 +44,14 @@ impl Settings {
     /// Returns the ways in which unauthenticated clients or peers can get into a node with these settings.
     pub fn exposures(&self) -> Vec<Exposure> {
         CHECKS.iter().filter_map(|(name, check)| Some(Exposure { name, text: check(self)? })).collect()
+    }
+
+    fn named_logins(&self) -> impl Iterator<Item = &NamedSource> {
+        self.back_ends.named_for(SourcePurpose::Login).filter(|source| source.is_enabled)
+    }
+
+    fn has_named_login_for(&self, gateway: Kind) -> bool {
+        self.named_logins().any(|source| source.listener.is_empty() || source.listener == gateway.listener_prefix())
     }
 
     fn refuses_anonymous(&self) -> bool {
@@ -86,20 +98,39 @@ fn check_jwt_secret(settings: &Settings) -> Option<String> {
     }
 }
 
+/// Reports a gateway that admits everybody, while named sources protect only other listeners.
+fn check_gateway_sources(settings: &Settings, kind: Kind) -> Option<String> {
+    let (gateway, word) = (settings.gateways.iter().find(|gateway| gateway.kind == kind)?, kind.listener_prefix());
+    let is_left_out = settings.named_logins().next().is_some() && !settings.has_named_login_for(kind);
+    let is_open = |listener: &Listener| match &gateway.options {
+        Options::Stomp(stomp) => stomp.allow_anonymous || has_guest(stomp),
+        _ => listener.tls.is_none() && listener.zone.allow_anonymous == AnonymousPolicy::Allow,
+    };
+    (is_left_out && gateway.listeners.iter().any(is_open)).then(|| {
+        format!(
+            "{} admits everybody, although other listeners ask for a login: add a source of authentication for the \
+             listener {word}",
+            kind.protocol_name()
+        )
+    })
+}
+
+fn has_guest(stomp: &Stomp) -> bool {
+    stomp.login.as_deref() == Some("guest") && stomp.passcode.reveal() == "guest"
+}
+
 fn check_stomp_logins(settings: &Settings) -> Option<String> {
     let stomp = settings.gateways.iter().find_map(|gateway| match &gateway.options {
         Options::Stomp(stomp) => Some(stomp),
         _ => None,
     })?;
-    let has_guest = stomp.login.as_deref() == Some("guest") && stomp.passcode.reveal() == "guest";
-    let remedy = match (stomp.allow_anonymous, has_guest) {
+    let remedy = match (stomp.allow_anonymous, has_guest(stomp)) {
         (true, true) => "set stomp.allow_anonymous = false, and change stomp.default_user.passcode",
         (true, false) => "set stomp.allow_anonymous = false",
         (false, true) => "change stomp.default_user.passcode",
         (false, false) => return None,
     };
-    settings
-        .refuses_anonymous()
+    (settings.refuses_anonymous() && !settings.has_named_login_for(Kind::Stomp))
         .then(|| format!("STOMP admits everybody, although the node refuses anonymous clients: {remedy}"))
 }
 

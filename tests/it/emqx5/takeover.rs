@@ -180,6 +180,8 @@ fn the_recorded_data_directory_goes_on_and_its_files_stay_as_they_are() {
     has_recorded_content(&node, "longer-secret1", &receiver);
     has_recorded_messages(&node);
     Api::open(&node).post("login", json!({"username": "admin", "password": "public"})).expect(401);
+    let exports = Api::key(&node, "tool:tool-secret").get("/api/v4/data/export").expect(200);
+    assert_eq!(exports["data"], json!([]), "no state of the node can be deleted as an export");
 
     Api::key(&node, "tool:tool-secret").delete(&format!("{USERS}/pump-7")).expect(204);
     node.kill();
@@ -208,9 +210,9 @@ fn a_damaged_table_stops_the_start_and_the_takeover_is_repeated_whole() {
     }
     fs::write(&table, intact).unwrap();
     // The last step of the takeover fails, as if the node had crashed before it.
-    fs::create_dir(node.root.join("data/takeover.json.new")).unwrap();
-    node.emqx(&["foreground"]).has("takeover.json cannot be written").fails();
-    fs::remove_dir(node.root.join("data/takeover.json.new")).unwrap();
+    fs::create_dir(node.root.join("data/takeover.state.new")).unwrap();
+    node.emqx(&["foreground"]).has("takeover.state cannot be written").fails();
+    fs::remove_dir(node.root.join("data/takeover.state.new")).unwrap();
     node.start();
     assert!(admits(&node, "pump-7", "secret"));
     assert_eq!(delayed_count(&node), 1);

@@ -52,7 +52,7 @@ impl Gateway {
             Kind::Coap => Options::Coap(Coap::read(reader).into()),
             Kind::Lwm2m => Options::Lwm2m(Lwm2m::read(reader).into()),
         };
-        let mut listeners = listeners::read(reader, kind, zones, options.publish_qos());
+        let mut listeners = listeners::read(reader, kind, zones, &options);
         let problems = reader.findings.borrow_mut().problems.split_off(problems_before);
         if !problems.is_empty() {
             listeners.clear();

@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::files::write_atomically;
 
-const FILE: &str = "takeover.json";
+/// The name must not end in `.json`: operators would find it among the exports, and delete it with the old ones.
+const FILE: &str = "takeover.state";
 const FORMAT: u32 = 1;
 
 /// It exists from the first start in the mode on.

@@ -75,11 +75,16 @@ const NO_SETTING: &str = "this gateway has no such setting";
 
 pub(super) fn translate<'a>(section: &Entry<'a>, out: &mut Translation) -> Vec<Listener<'a>> {
     let mut all = Vec::new();
-    for (name, section) in section.members().into_iter().filter(|(_, section)| is_on(section)) {
+    for (name, section) in section.members() {
         let gateway = GATEWAYS.iter().find(|gateway| gateway.name == name);
+        if !is_on(&section) {
+            gateway.into_iter().for_each(|gateway| keep_closed(gateway, &section, out));
+            continue;
+        }
         let Some(gateway) = gateway.filter(|gateway| translate_listeners(gateway, &section, out)) else {
             section.warn("this gateway stays off: it does not exist here, or none of its listeners can be opened");
             section.accept();
+            gateway.into_iter().for_each(|gateway| keep_closed(gateway, &section, out));
             continue;
         };
         out.switch(gateway.plugin, true, &section);
@@ -92,6 +97,20 @@ pub(super) fn translate<'a>(section: &Entry<'a>, out: &mut Translation) -> Vec<L
         all.push(listener);
     }
     all
+}
+
+/// The authenticator of a gateway that stays off is not translated. An operator who loads that gateway must not open it to all.
+fn keep_closed(gateway: &Gateway, section: &Entry, out: &mut Translation) {
+    if !section.get("authentication").is_set() {
+        return;
+    }
+    let (id, key) = (gateway.name.to_owned(), gateway.key.to_owned());
+    let zone = out.own_zone(&Listener { id, key, section: section.clone(), is_gateway: true });
+    out.set_default(format!("{zone}.allow_anonymous"), "false");
+    if gateway.name == "stomp" {
+        out.set_default("stomp.allow_anonymous", "false");
+        out.set_default("stomp.default_user.login", "none");
+    }
 }
 
 fn translate_protocol(name: &str, section: &Entry, out: &mut Translation) {

@@ -12,8 +12,9 @@ use serde_json::{Value, json};
 
 use super::{BAD_PASSWORD, NOT_AUTHORIZED, login, may_publish};
 use crate::client::Connect;
+use crate::emqx5::api::Api;
 use crate::emqx5::installation;
-use crate::node::Node;
+use crate::node::{Node, until};
 use crate::process::{Process, free_port, openssl};
 
 /// `/login` and `/acl` are those of the installations. `/echo` answers as its parameter `say` tells: `STATUS|TYPE|BODY`.
@@ -233,11 +234,48 @@ fn a_gateway_asks_only_its_own_authenticator() {
     for (headers, is_admitted) in
         [("login:u\npasscode:secret\n", true), ("login:guest\npasscode:guest\n", false), ("", false)]
     {
-        let mut stream = TcpStream::connect(stomp).unwrap();
-        stream.set_read_timeout(Some(crate::client::LIMIT)).unwrap();
-        stream.write_all(format!("CONNECT\naccept-version:1.2\n{headers}\n\0").as_bytes()).unwrap();
-        let mut first = [0; 5];
-        stream.read_exact(&mut first).unwrap();
-        assert_eq!(&first == b"CONNE", is_admitted, "{headers}");
+        assert_eq!(is_admitted_by_stomp(stomp, headers), is_admitted, "{headers}");
+    }
+}
+
+#[test]
+fn a_gateway_without_an_authenticator_admits_any_login_and_raises_an_alarm() {
+    let stomp = SocketAddr::from(([127, 0, 0, 1], free_port()));
+    let mut node = installation::with_conf(&format!(
+        r#"authentication {{ mechanism = password_based, backend = built_in_database }}
+           gateway.stomp.listeners.tcp.default.bind = "{stomp}""#
+    ));
+    node.start();
+    assert!(["", "login:u\npasscode:p\n"].iter().all(|headers| is_admitted_by_stomp(stomp, headers)));
+    let api = Api::admin(&node);
+    until("the alarm is raised", || api.get("alarms").text().contains("open_access/emqx_stomp"));
+}
+
+fn is_admitted_by_stomp(address: SocketAddr, headers: &str) -> bool {
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(crate::client::LIMIT)).unwrap();
+    stream.write_all(format!("CONNECT\naccept-version:1.2\n{headers}\n\0").as_bytes()).unwrap();
+    let mut first = [0; 5];
+    stream.read_exact(&mut first).unwrap();
+    &first == b"CONNE"
+}
+
+#[test]
+fn a_gateway_that_is_loaded_later_stays_closed_if_it_had_an_authenticator_and_else_causes_a_warning() {
+    let stomp = SocketAddr::from(([127, 0, 0, 1], free_port()));
+    let mut node = installation::with_conf(&format!(
+        r#"authentication {{ mechanism = password_based, backend = built_in_database }}
+           gateway.stomp {{ enable = false, authentication {{ mechanism = password_based, backend = built_in_database }} }}
+           flockmq.stomp.listener = "{stomp}""#
+    ));
+    node.start();
+    let api = Api::admin(&node);
+    let warnings = |plugin: &str| api.get(&format!("/api/v4/nodes/{}/plugins/{plugin}/warnings", node.name)).text();
+    assert!(warnings("emqx_sn").contains("MQTT-SN admits everybody"), "{}", warnings("emqx_sn"));
+    assert!(!warnings("emqx_stomp").contains("admits everybody"));
+    api.put("/api/v4/plugins/emqx_stomp/load", json!({})).expect(200);
+    until("STOMP listens", || TcpStream::connect(stomp).is_ok());
+    for headers in ["", "login:guest\npasscode:guest\n", "login:u\npasscode:p\n"] {
+        assert!(!is_admitted_by_stomp(stomp, headers), "{headers}");
     }
 }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::Options;
 use super::kind::Kind;
 use crate::reader::{Reader, Setting, choice_converter, duration, flag, list, number, optional, path, size, string};
 use crate::settings::listener::{Listener, OriginCheck, Protocol, WebSocket};
@@ -43,7 +44,7 @@ settings! {
             "stomp.listener.max_connections": Integer = "512" @ NewConnections
         ];
         /// Zone of the clients. Without this line the `mqtt.*` settings, the ACL and bans apply to them.
-        zone: Arc<Zone> = |it| Arc::new(read_gateway_zone(it, kind, zones)), [
+        zone: Arc<Zone> = |it| Arc::new(read_gateway_zone(it, zones)), [
             "{coap,lwm2m,stomp}.zone": Text;
             /// Zone of the clients of this listener.
             "mqtt.sn.zone": Text = "external"
@@ -139,13 +140,19 @@ pub(super) fn rows() -> Vec<Row> {
 }
 
 /// Reads the listeners of a gateway.
-pub(super) fn read(reader: &Reader, kind: Kind, zones: &Zones, publish_qos: u8) -> Vec<Listener> {
+pub(super) fn read(reader: &Reader, kind: Kind, zones: &Zones, options: &Options) -> Vec<Listener> {
     let reader = reader.with_scope(&kind.key_prefix().split('.').collect::<Vec<_>>());
-    let Ports { all, max_connections, zone, buffers: [recbuf, sndbuf], as_username, as_client_id } =
+    let Ports { all, max_connections, mut zone, buffers: [recbuf, sndbuf], as_username, as_client_id } =
         Ports::read(&reader, kind, zones);
+    // STOMP refuses a user name that no back end knows, as EMQ X 4.4 does, and admits anonymous clients itself. If it has no
+    // login of its own at all, the zone decides about user names.
+    if matches!(options, Options::Stomp(stomp) if stomp.login.is_some() || !stomp.allow_anonymous) {
+        let zone = Arc::make_mut(&mut zone);
+        (zone.allow_anonymous, zone.bypass_auth_plugins) = (AnonymousPolicy::Deny, false);
+    }
     let listener = |(protocol, name, address): ListenerBinding| Listener {
         gateway: Some(kind),
-        publish_qos,
+        publish_qos: options.publish_qos(),
         protocol,
         name,
         address,
@@ -195,20 +202,13 @@ fn read_cert_name_part(setting: &Setting) -> CertPart {
     choice_converter([CertPart::CommonName, CertPart::DistinguishedName])(setting)
 }
 
-fn read_gateway_zone(setting: &Setting, kind: Kind, zones: &Zones) -> Zone {
+fn read_gateway_zone(setting: &Setting, zones: &Zones) -> Zone {
     let name = string(setting);
     setting.require(setting.written.is_none() || zones.contains_key(&name), &format!("there is no zone {name}"));
-    let mut zone = match zones.get(&name) {
+    match zones.get(&name) {
         Some(zone) if !name.is_empty() => Zone::clone(zone),
         _ => Zone { enable_acl: true, enable_ban: true, ignore_loop_deliver: false, ..Zone::clone(&zones[""]) },
-    };
-    if kind == Kind::Stomp {
-        // Refuse a user name that no back end knows, as EMQ X 4.4 does. Anonymous clients are admitted by the gateway
-        // itself.
-        zone.allow_anonymous = AnonymousPolicy::Deny;
-        zone.bypass_auth_plugins = false;
     }
-    zone
 }
 
 fn read_websocket(reader: &Reader) -> WebSocket {
