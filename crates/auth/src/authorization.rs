@@ -93,7 +93,11 @@ impl AccessControl {
                 }
             }
             let AclSource::BackEnd(number) = source else {
-                if let Some(verdict) = sources.local_verdict(source, who, operation, topic, trail) {
+                let verdict = sources.local_verdict(source, who, operation, topic, trail);
+                if let Some(usage) = sources.usage_of_rules(source).filter(|_| is_real) {
+                    usage.count_outcome(Ok(verdict));
+                }
+                if let Some(verdict) = verdict {
                     return (verdict, false, decider);
                 }
                 continue;
@@ -304,7 +308,7 @@ mod tests {
         for (refuses, failed) in [(true, (Verdict::Deny, false)), (false, (Verdict::Allow, true))] {
             let access = access(table(), refuses);
             let who = AclSubject { no_match: Verdict::Allow, ..AclSubject::new("c", None, client().peer) };
-            assert!(Authorizer(access.sources()).needs_back_end(&who, Operation::PUBLISH, "yes"));
+            assert!(Authorizer::new(access.sources()).needs_back_end(&who, Operation::PUBLISH, "yes"));
             let wanted = ["yes", "no", "unknown", "missing"].map(|topic| (Operation::PUBLISH, topic.to_owned()));
             let request = AclRequest {
                 client: Arc::new(client()),
@@ -322,7 +326,7 @@ mod tests {
 
     #[test]
     fn a_superuser_and_the_acl_entries_of_a_token_need_no_back_end() {
-        let access = Authorizer(access(table(), true).sources());
+        let access = Authorizer::new(access(table(), true).sources());
         let acl = |filter: &str| {
             let rule = Rule {
                 verdict: Verdict::Allow,

@@ -18,7 +18,7 @@ use crate::lists::Lists;
 use crate::method::Method;
 use crate::methods::built_in::BuiltInUsers;
 use crate::named::{Engine, OpenSource};
-use crate::usage::{SourceState, SourceStatus, SourceUsage};
+use crate::usage::{ShardAnswers, SourceState, SourceStatus, SourceUsage};
 
 /// The usage metrics of each source, by source name.
 type UsageBySource = BTreeMap<&'static str, Arc<SourceUsage>>;
@@ -56,7 +56,7 @@ pub struct Sources {
     /// Whether the failure of a back end refuses clients that no other source accepts.
     pub(crate) refuses_on_error: bool,
     pub(crate) login_usage: UsageBySource,
-    /// Usage metrics of the ACL sources. Only back ends and the hook have an entry.
+    /// Usage metrics of the ACL sources. Only back ends, the hook and named sources have an entry.
     pub(crate) acl_usage: UsageBySource,
 }
 
@@ -152,8 +152,9 @@ impl Sources {
         let has_remote_acl = self.acl_sources.iter().any(|(_, source)| source.is_remote());
         let kept = |usages: &UsageBySource, name: &'static str| (name, usages.get(name).cloned().unwrap_or_default());
         self.login_usage = self.methods.iter().map(|method| kept(&current.login_usage, method.name())).collect();
-        let remote = self.acl_sources.iter().filter(|(_, source)| source.is_remote());
-        self.acl_usage = remote.map(|(name, _)| kept(&current.acl_usage, name)).collect();
+        let is_named = |name: &str| self.named.iter().any(|source| source.name == name);
+        let counted = self.acl_sources.iter().filter(|(name, source)| source.is_remote() || is_named(name));
+        self.acl_usage = counted.map(|(name, _)| kept(&current.acl_usage, name)).collect();
         let edited_rules = current.edited_rules.clone();
         Sources { generation: current.generation.wrapping_add(1), hook, has_remote_acl, edited_rules, ..self }
     }
@@ -253,12 +254,27 @@ impl Sources {
         self.has_remote_acl
     }
 
-    /// Decides whether a client may publish or subscribe, using only local sources: no back end and no hook.
-    fn authorize(&self, who: &AclSubject<'_>, operation: Operation, topic: &str) -> Verdict {
-        let answer = |source| self.local_verdict(source, who, operation, topic, &mut DecisionTrace::default());
-        login_grant_verdict(who, operation, topic)
-            .or_else(|| self.sources_for(who).find_map(answer))
-            .unwrap_or(who.no_match)
+    /// Decides whether a client may publish or subscribe, using only local sources: no back end and no hook. `on_answer` gets
+    /// the answer of each source that is asked. Returns `None` if no rule matches.
+    fn authorize(
+        &self,
+        who: &AclSubject<'_>,
+        operation: Operation,
+        topic: &str,
+        on_answer: impl Fn(AclSource, Option<Verdict>),
+    ) -> Option<Verdict> {
+        let answer = |source| {
+            let verdict = self.local_verdict(source, who, operation, topic, &mut DecisionTrace::default());
+            on_answer(source, verdict);
+            verdict
+        };
+        login_grant_verdict(who, operation, topic).or_else(|| self.sources_for(who).find_map(answer))
+    }
+
+    /// Returns the counters of a named source whose rules are in memory.
+    pub(crate) fn usage_of_rules(&self, source: AclSource) -> Option<&Arc<SourceUsage>> {
+        let mut names = self.acl_sources.iter().filter(|(_, known)| *known == source && !source.is_remote());
+        names.find_map(|(name, _)| self.acl_usage.get(name))
     }
 
     /// Returns the sources that are asked about the ACL of a client, in their order.
@@ -307,11 +323,31 @@ impl Sources {
 
 /// Authorizes publishes and subscriptions for a shard. The shard receives new sources by a command, so they never change in
 /// the middle of a packet.
-pub struct Authorizer(pub Arc<Sources>);
+pub struct Authorizer {
+    sources: Arc<Sources>,
+    /// This shard's counters of the named sources whose rules are in memory.
+    answers: Vec<(AclSource, Arc<ShardAnswers>)>,
+}
+
+impl Authorizer {
+    pub fn new(sources: Arc<Sources>) -> Authorizer {
+        let counters = |source: AclSource| Some((source, sources.usage_of_rules(source)?.counters_for_shard()));
+        let answers = sources.acl_sources.iter().filter_map(|(_, source)| counters(*source)).collect();
+        Authorizer { sources, answers }
+    }
+}
 
 impl Access for Authorizer {
     fn check_permission(&self, who: &AclSubject<'_>, operation: Operation, topic: &str) -> Verdict {
-        self.0.authorize(who, operation, topic)
+        self.sources.authorize(who, operation, topic, |_, _| {}).unwrap_or(who.no_match)
+    }
+
+    fn check_and_count(&self, who: &AclSubject<'_>, operation: Operation, topic: &str) -> Option<Verdict> {
+        self.sources.authorize(who, operation, topic, |source, verdict| {
+            if let Some((_, answers)) = self.answers.iter().find(|(counted, _)| *counted == source) {
+                answers.count(verdict);
+            }
+        })
     }
 
     fn verdict_for_all_topics(&self, who: &AclSubject<'_>, operation: Operation) -> Option<Verdict> {
@@ -320,40 +356,40 @@ impl Access for Authorizer {
         }
         let depends = |source| match source {
             AclSource::BackEnd(_) | AclSource::Hook => true,
-            AclSource::BuiltIn => self.0.lists.read().has_acl_for(who),
+            AclSource::BuiltIn => self.sources.lists.read().has_acl_for(who),
             AclSource::File | AclSource::NamedFile(_) => false,
         };
-        if who.grant.is_some_and(|grant| grant.acl.is_some()) || self.0.sources_for(who).any(depends) {
+        if who.grant.is_some_and(|grant| grant.acl.is_some()) || self.sources.sources_for(who).any(depends) {
             return None;
         }
-        let mut files = self.0.sources_for(who).filter(|source| *source != AclSource::BuiltIn);
+        let mut files = self.sources.sources_for(who).filter(|source| *source != AclSource::BuiltIn);
         match (files.next(), files.next()) {
             (None, _) => Some(who.no_match),
-            (Some(only), None) => self.0.rules_of(only).rules.verdict_for_all_topics(who, operation),
+            (Some(only), None) => self.sources.rules_of(only).rules.verdict_for_all_topics(who, operation),
             (Some(_), Some(_)) => None,
         }
     }
 
     fn deciding_source(&self, who: &AclSubject<'_>, operation: Operation, topic: &str) -> Option<&str> {
         let decides = |source: &AclSource| {
-            self.0.local_verdict(*source, who, operation, topic, &mut DecisionTrace::default()).is_some()
+            self.sources.local_verdict(*source, who, operation, topic, &mut DecisionTrace::default()).is_some()
         };
-        self.0.sources_for(who).find(decides).map(|source| self.0.name_in_events(source))
+        self.sources.sources_for(who).find(decides).map(|source| self.sources.name_in_events(source))
     }
 
     fn version(&self) -> u32 {
-        self.0.version.load(Ordering::Acquire)
+        self.sources.version.load(Ordering::Acquire)
     }
 
     fn needs_back_end(&self, who: &AclSubject<'_>, operation: Operation, topic: &str) -> bool {
-        if !self.0.has_remote_acl || login_grant_verdict(who, operation, topic).is_some() {
+        if !self.sources.has_remote_acl || login_grant_verdict(who, operation, topic).is_some() {
             return false;
         }
         let decides = |source: &AclSource| {
             source.is_remote()
-                || self.0.local_verdict(*source, who, operation, topic, &mut DecisionTrace::default()).is_some()
+                || self.sources.local_verdict(*source, who, operation, topic, &mut DecisionTrace::default()).is_some()
         };
-        self.0.sources_for(who).find(decides).is_some_and(AclSource::is_remote)
+        self.sources.sources_for(who).find(decides).is_some_and(AclSource::is_remote)
     }
 }
 

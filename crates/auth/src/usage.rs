@@ -29,6 +29,27 @@ pub(crate) struct SourceUsage {
     is_failing: AtomicBool,
     times_ms: Mutex<VecDeque<f64>>,
     last_error: Mutex<Option<(u64, String)>>,
+    of_shards: Mutex<Vec<Arc<ShardAnswers>>>,
+}
+
+/// The answers that rules in memory have given to one shard. Only that shard writes them, in a cache line of their own.
+#[derive(Default)]
+#[repr(align(128))]
+pub(crate) struct ShardAnswers {
+    allowed: AtomicU64,
+    denied: AtomicU64,
+    no_match: AtomicU64,
+}
+
+impl ShardAnswers {
+    pub fn count(&self, verdict: Option<Verdict>) {
+        let counter = match verdict {
+            Some(Verdict::Allow) => &self.allowed,
+            Some(Verdict::Deny) => &self.denied,
+            None => &self.no_match,
+        };
+        counter.store(counter.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
+    }
 }
 
 /// A source of authentication or ACL on one node.
@@ -37,7 +58,7 @@ pub struct SourceStatus {
     /// The name in `auth_order` or `acl_order`.
     pub name: String,
     pub state: SourceState,
-    /// Since the source was switched on. `null` for the built-in ACL rules and the file, which are on the path of messages.
+    /// Since the source was switched on. `null` for the ACL rules of `emqx_auth_mnesia` and `acl_file`, which are not counted.
     pub answers: Option<SourceAnswers>,
     /// The median wait for the last 200 answers, without errors and answers that needed no wait.
     pub latency_ms_p50: Option<f64>,
@@ -69,6 +90,16 @@ pub struct SourceAnswers {
 }
 
 impl SourceUsage {
+    /// Returns counters that no other shard has. It reuses the counters that a shard has given up, so the list does not grow.
+    pub fn counters_for_shard(&self) -> Arc<ShardAnswers> {
+        let mut all = self.of_shards.lock();
+        let free = all.iter_mut().position(|answers| Arc::get_mut(answers).is_some()).unwrap_or(all.len());
+        if free == all.len() {
+            all.push(Arc::default());
+        }
+        all[free].clone()
+    }
+
     /// Wraps the check of an authentication method, so that its answer is counted now or when it arrives.
     pub fn instrument_check(self: &Arc<Self>, check: CheckOutcome) -> CheckOutcome {
         let timed = |work: CheckWork| -> CheckWork {
@@ -101,7 +132,7 @@ impl SourceUsage {
         self.count_outcome(outcome);
     }
 
-    fn count_outcome(&self, outcome: Outcome<'_>) {
+    pub fn count_outcome(&self, outcome: Outcome<'_>) {
         let counter = match outcome {
             Ok(Some(Verdict::Allow)) => &self.allowed,
             Ok(Some(Verdict::Deny)) => &self.denied,
@@ -119,8 +150,13 @@ impl SourceUsage {
         let mut times = Vec::from(self.times_ms.lock().clone());
         times.sort_by(f64::total_cmp);
         let percentile = |percent: usize| times.get(times.len() * percent / 100).copied();
-        let [allowed, denied, no_match, failed] =
+        let [mut allowed, mut denied, mut no_match, failed] =
             [&self.allowed, &self.denied, &self.no_match, &self.failed].map(|count| count.load(Ordering::Relaxed));
+        for shard in self.of_shards.lock().iter() {
+            allowed += shard.allowed.load(Ordering::Relaxed);
+            denied += shard.denied.load(Ordering::Relaxed);
+            no_match += shard.no_match.load(Ordering::Relaxed);
+        }
         let (error_at, error) = self.last_error.lock().clone().unzip();
         SourceStatus {
             state: if self.is_failing.load(Ordering::Relaxed) { SourceState::Failing } else { SourceState::Up },

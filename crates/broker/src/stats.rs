@@ -51,6 +51,14 @@ counters! {
         client_acl_deny = "client.acl.deny",
         /// Answers from the ACL cache.
         client_acl_cache_hit = "client.acl.cache_hit",
+        /// ACL checks in which a rule allows. Cached answers do not count, and an answer for all topics counts once.
+        client_acl_matched_allow = "client.acl.matched.allow",
+        /// ACL checks in which a rule denies, counted in the same way.
+        client_acl_matched_deny = "client.acl.matched.deny",
+        /// ACL checks in which no rule matches, counted in the same way.
+        client_acl_nomatch = "client.acl.nomatch",
+        /// ACL checks of superusers, counted in the same way.
+        client_acl_superuser = "client.acl.superuser",
         /// Messages that a session did not get, for any reason.
         delivery_dropped = "delivery.dropped",
         /// Messages dropped because the client had published them itself.

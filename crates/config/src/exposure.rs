@@ -2,8 +2,9 @@
 //! responses to setting changes all use this list (ADR 0073).
 
 use crate::settings::Settings;
+use crate::settings::back_ends::named::listener_key;
 use crate::settings::back_ends::table::BackEndSettings;
-use crate::settings::gateways::{Kind, Options, Stomp};
+use crate::settings::gateways::{Gateway, Kind, Options, Stomp};
 use crate::settings::listener::Listener;
 use crate::settings::zone::AnonymousPolicy;
 use crate::value::{ListenAddress, Secret};
@@ -15,7 +16,7 @@ pub const SHIPPED_COOKIE: &str = "emqxsecretcookie";
 /// A way to get into the node without real credentials, which its operator probably did not intend.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Exposure {
-    /// The name of the plugin that causes the exposure, or `cookie` or `internal_zone`.
+    /// The name of the plugin that causes the exposure, or `cookie`, `internal_zone` or `removed_source`.
     pub name: &'static str,
     /// A message for the operator, which includes the remedy.
     pub text: String,
@@ -23,9 +24,10 @@ pub struct Exposure {
 
 type Check = fn(&Settings) -> Option<String>;
 
-const CHECKS: [(&str, Check); 7] = [
+const CHECKS: [(&str, Check); 8] = [
     ("cookie", check_shipped_cookie),
     ("internal_zone", check_internal_zone),
+    ("removed_source", check_removed_sources),
     ("emqx_auth_jwt", check_jwt_secret),
     ("emqx_stomp", |settings| check_gateway_sources(settings, Kind::Stomp).or_else(|| check_stomp_logins(settings))),
     ("emqx_sn", |settings| check_gateway_sources(settings, Kind::Sn)),
@@ -102,16 +104,46 @@ fn check_jwt_secret(settings: &Settings) -> Option<String> {
 fn check_gateway_sources(settings: &Settings, kind: Kind) -> Option<String> {
     let (gateway, word) = (settings.gateways.iter().find(|gateway| gateway.kind == kind)?, kind.listener_prefix());
     let is_left_out = settings.named_logins().next().is_some() && !settings.has_named_login_for(kind);
-    let is_open = |listener: &Listener| match &gateway.options {
-        Options::Stomp(stomp) => stomp.allow_anonymous || has_guest(stomp),
-        _ => listener.tls.is_none() && listener.zone.allow_anonymous == AnonymousPolicy::Allow,
-    };
-    (is_left_out && gateway.listeners.iter().any(is_open)).then(|| {
+    (is_left_out && is_open_without_sources(gateway)).then(|| {
         format!(
             "{} admits everybody, although other listeners ask for a login: add a source of authentication for the \
              listener {word}",
             kind.protocol_name()
         )
+    })
+}
+
+fn is_open_without_sources(gateway: &Gateway) -> bool {
+    gateway.listeners.iter().any(|listener| match &gateway.options {
+        Options::Stomp(stomp) => stomp.allow_anonymous || has_guest(stomp),
+        _ => listener.tls.is_none() && listener.zone.allow_anonymous == AnonymousPolicy::Allow,
+    })
+}
+
+/// Reports a listener that the files protect with a source, which a value of the cluster has removed or switched off. That
+/// outlasts a restart, so the files alone give a wrong picture.
+fn check_removed_sources(settings: &Settings) -> Option<String> {
+    let covers = |scope: &str, name: &str| scope.is_empty() || scope == name || name.split(':').next() == Some(scope);
+    let needs_certificate = |name: &str| {
+        let value = |field: &str| settings.values.text(&format!("{}.{field}", listener_key(name)?));
+        value("verify") == Some("verify_peer") && value("fail_if_no_peer_cert") == Some("true")
+    };
+    let is_open = |it: &&Listener| it.zone.allow_anonymous == AnonymousPolicy::Allow && !it.zone.bypass_auth_plugins;
+    let of_mqtt = settings.listeners.iter().filter(is_open).map(Listener::full_name);
+    let gateways = settings.gateways.iter().filter(|gateway| is_open_without_sources(gateway));
+    let mut open: Vec<String> = of_mqtt.chain(gateways.map(|it| it.kind.listener_prefix().to_owned())).collect();
+    open.retain(|name| !needs_certificate(name) && !settings.named_logins().any(|it| covers(&it.listener, name)));
+    settings.layers.files.names_under_prefix("auth.source").into_iter().find_map(|name| {
+        let source = SourcePurpose::Login.key_of(name);
+        let in_files = |field: &str| settings.layers.files.text(&format!("{source}.{field}"));
+        let in_cluster = |field: &str| settings.layers.cluster_value(&format!("{source}.{field}"));
+        let is_on_in_files = in_files("type").is_some() && in_files("enable") != Some("false");
+        let is_removed = is_on_in_files && (in_cluster("type") == Some("") || in_cluster("enable") == Some("false"));
+        let listener = open.iter().find(|it| is_removed && covers(in_files("listener").unwrap_or_default(), it))?;
+        Some(format!(
+            "{listener} admits everybody, because a value of the cluster removes or disables {source} of the configuration. \
+             Restore the source with `emqx_ctl conf unset {source}`, or delete it from the configuration too"
+        ))
     })
 }
 

@@ -253,6 +253,7 @@ impl<'a> Loader<'a> {
         let mut warnings = warnings(&self.values, environment);
         warnings.extend(layers.translated.iter().flat_map(|translated| translated.warnings.clone()));
         warnings.extend(settings.gateways.iter().flat_map(|gateway| gateway.warnings.clone()));
+        warnings.extend(settings.back_ends.named.iter().filter_map(|it| it.missing_listener_warning(&self.values)));
         Ok(Settings { files: self.files, warnings, layers: layers.clone(), ..settings })
     }
 

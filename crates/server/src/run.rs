@@ -252,7 +252,7 @@ fn start_shards(
             node_key,
             seed: u64::from_ne_bytes(platform::random::bytes()),
             settings: broker_settings(settings),
-            access: Box::new(Authorizer(shared.access_control.sources())),
+            access: Box::new(Authorizer::new(shared.access_control.sources())),
         };
         let thread = unstarted
             .start(number, config, shared.clone(), handles.to_vec(), replica.take())

@@ -1,6 +1,7 @@
 //! Authenticators and ACL sources of EMQX 5, and the named sources that they become.
 
 mod changes;
+mod counters;
 mod databases;
 mod web;
 

@@ -18,9 +18,6 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("GET clients_v2", "status", "it has the same clients as `clients`"),
     ("PUT configs", "status", "it resets the keys that it does not name; `conf load` does the work"),
     ("GET metrics", "is new", "the node has further counters"),
-    ("GET metrics", "authorization.matched.", "the ACL sources count their own matches"),
-    ("GET metrics", "authorization.nomatch", "the ACL sources count their own matches"),
-    ("GET metrics", "authorization.superuser", "superusers are counted as allowed"),
 ];
 
 /// Adds the differences between an answer and a shape to `found`.

@@ -264,6 +264,7 @@ pub(super) async fn authorize_request(
             request.extensions_mut().insert(ApiKeyMarker);
         }
         request.extensions_mut().insert(AccountName(principal.name.clone()));
+        request.extensions_mut().insert(principal.role);
         next.run(request).await
     };
     if !audit::is_audited_change(&method, &path) {

@@ -68,6 +68,8 @@ pub(crate) struct Request {
     pub account: String,
     /// True for an application on the port of the dashboard. It must neither read nor change accounts.
     pub is_api_key: bool,
+    /// True on the Unix socket, and for an account with the role of an administrator.
+    pub is_administrator: bool,
 }
 
 impl Request {
@@ -82,6 +84,7 @@ impl Request {
             port: Some(AccountKind::User),
             account: account.to_owned(),
             is_api_key: kind == AccountKind::Application,
+            is_administrator: false,
         }
     }
 
@@ -90,6 +93,7 @@ impl Request {
         let port = http.extensions().get::<HttpPortMarker>().map(|HttpPortMarker(kind)| *kind);
         let AccountName(account) = http.extensions().get().cloned().unwrap_or_default();
         let is_api_key = http.extensions().get::<ApiKeyMarker>().is_some();
+        let is_administrator = port.is_none() || http.extensions().get() == Some(&auth::Role::Administrator);
         let (mut parts, body) = http.into_parts();
         let bad = |text: String| http_error(StatusCode::BAD_REQUEST, Code::BadParameter, "bad_request", &text);
         let Path(path) = Path::from_request_parts(&mut parts, &()).await.map_err(|error| bad(error.body_text()))?;
@@ -104,7 +108,17 @@ impl Request {
                 // wins.
                 let in_body = if body_selects { fields_as_text(&body) } else { Vec::new() };
                 let query = query.into_iter().chain(in_body).rev().collect();
-                return Ok(Request { own_name, row_limit, path, query, body, port, account, is_api_key });
+                return Ok(Request {
+                    own_name,
+                    row_limit,
+                    path,
+                    query,
+                    body,
+                    port,
+                    account,
+                    is_api_key,
+                    is_administrator,
+                });
             }
             Ok(Err(error)) => (error.status(), error.body_text()),
             Err(_) => (StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time".to_owned()),

@@ -112,6 +112,7 @@ impl EditRequest {
         values.extend(self.set.clone());
         let edits = edits_between(present, &values);
         collect_faults(self.remove.iter().map(|name| (name, check_zone_unused(name, &edits, settings))))?;
+        collect_faults(self.set.keys().map(|key| (key, check_listener_exists(key, &edits, settings))))?;
         // Check the size only if values are set: after a network split the settings may exceed the limits, and must be able
         // to shrink.
         if !self.set.is_empty() {
@@ -154,6 +155,20 @@ fn check_zone_unused(name: &str, edits: &Edits, settings: &Settings) -> Result<(
     let stays = |key: &str| edits.keys().all(|edited| edited != key && removed_object(edited) != object_prefix(key));
     let user = settings.zones_of_listeners().find(|(key, used)| Some(*used) == zone.as_deref() && stays(key));
     user.map_or(Ok(()), |(key, _)| Err(format!("{name} is in use: change {key} first")))
+}
+
+/// Refuses to assign a source to an unknown listener. A node that applies such a value only warns.
+fn check_listener_exists(key: &str, edits: &Edits, settings: &Settings) -> Result<(), String> {
+    let new_value = |key: &str| edits.get(key)?.new.as_deref();
+    let Some(name) = new_value(key) else { return Ok(()) };
+    let exists = |listener: String| match new_value(&listener) {
+        Some(address) => !address.is_empty(),
+        None => settings.values.entry(&listener).is_some(),
+    };
+    if config::NamedSource::listener_named_by(key, name).is_none_or(exists) {
+        return Ok(());
+    }
+    Err(format!("{key}: this node has no listener {name}"))
 }
 
 fn check_size(keys: usize, bytes: usize) -> Result<(), Faults> {

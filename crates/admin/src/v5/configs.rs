@@ -56,6 +56,9 @@ async fn show(admin: &Admin, request: Request) -> Result<Reply> {
         let section = document.remove(key).or_else(|| emqx5::is_section(key).then(|| json!({})));
         document = Map::from_iter([(key.to_owned(), section.ok_or_else(|| Error::bad_request("key_not_found"))?)]);
     }
+    if request.caller.role < auth::Role::Administrator {
+        document.values_mut().for_each(auth::masking::hide_constants);
+    }
     if request.accepts_json() { Reply::ok(&document) } else { Reply::text(hocon::write(&document)) }
 }
 

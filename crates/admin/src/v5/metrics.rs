@@ -23,13 +23,17 @@ pub(super) const ROUTES: &[Route] = route_table! {
 pub(super) type Numbers = BTreeMap<String, u64>;
 
 /// Our names, and those of version 5.
-const RENAMED: [(&str, &str); 8] = [
+const RENAMED: [(&str, &str); 12] = [
     ("client.auth.success", "authentication.success"),
     ("client.auth.success.anonymous", "authentication.success.anonymous"),
     ("client.auth.failure", "authentication.failure"),
     ("client.acl.allow", "authorization.allow"),
     ("client.acl.deny", "authorization.deny"),
     ("client.acl.cache_hit", "authorization.cache_hit"),
+    ("client.acl.matched.allow", "authorization.matched.allow"),
+    ("client.acl.matched.deny", "authorization.matched.deny"),
+    ("client.acl.nomatch", "authorization.nomatch"),
+    ("client.acl.superuser", "authorization.superuser"),
     ("client.check_acl", "client.authorize"),
     ("session.takeovered", "session.takenover"),
 ];

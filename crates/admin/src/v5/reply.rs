@@ -75,6 +75,14 @@ impl Reply {
         self.body.and_then(|(_, bytes)| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
     }
 
+    /// Hides the constants of requests to back ends in a JSON answer: see [`auth::masking::hide_constants`].
+    pub fn without_constants(self) -> Result<Reply> {
+        let status = self.status;
+        let mut json = self.into_json();
+        auth::masking::hide_constants(&mut json);
+        Reply::json(status, &json)
+    }
+
     fn page_with_count<T: Serialize>(listing: &Listing<T>, page: Page, count: Option<usize>) -> Result<Reply> {
         let hasnext = page.skip().saturating_add(page.limit) < listing.count;
         let meta = PageMeta { page: page.page, limit: page.limit, count, hasnext };

@@ -23,10 +23,32 @@ pub fn mask(field: &str, value: &str) -> String {
     }
     let Ok(mut json) = serde_json::from_str::<Value>(value) else { return HIDDEN.to_owned() };
     let has_secret = match field {
-        "headers" => hide_members(&mut json, false, &|name| !HARMLESS_HEADERS.contains(&&*name.to_ascii_lowercase())),
+        "headers" => hide_members(&mut json, false, &is_secret_header),
         _ => hide_members(&mut json, false, &is_secret_name),
     };
     if has_secret { json.to_string() } else { value.to_owned() }
+}
+
+/// Hides the constants in each `body`, `filter` and `headers` of a document, for a reader who is no administrator. They may
+/// be API keys, under any name.
+pub fn hide_constants(document: &mut Value) {
+    match document {
+        Value::Object(members) => {
+            for (name, value) in members.iter_mut().filter(|(_, value)| value.is_object() || value.is_array()) {
+                match name.as_str() {
+                    "headers" => _ = hide_members(value, false, &is_secret_header),
+                    "body" | "filter" => _ = hide_members(value, true, &is_secret_name),
+                    _ => hide_constants(value),
+                }
+            }
+        }
+        Value::Array(items) => items.iter_mut().for_each(hide_constants),
+        _ => {}
+    }
+}
+
+fn is_secret_header(name: &str) -> bool {
+    !HARMLESS_HEADERS.contains(&&*name.to_ascii_lowercase())
 }
 
 /// Returns whether a value was hidden.

@@ -139,6 +139,12 @@ pub trait Access: Send {
     /// filter after the group name.
     fn check_permission(&self, subject: &AclSubject<'_>, operation: Operation, topic: &str) -> Verdict;
 
+    /// Decides as [`Access::check_permission`] does, and counts the answer of each source. `None`: no rule matches, so
+    /// [`AclSubject::no_match`] applies.
+    fn check_and_count(&self, subject: &AclSubject<'_>, operation: Operation, topic: &str) -> Option<Verdict> {
+        Some(self.check_permission(subject, operation, topic))
+    }
+
     /// Returns the verdict if it is the same for all topics, QoS levels and retain flags; otherwise `None`.
     fn verdict_for_all_topics(&self, subject: &AclSubject<'_>, operation: Operation) -> Option<Verdict>;
 
@@ -179,30 +185,58 @@ impl Access for AllowAll {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct AllTopicsVerdicts {
     version: u32,
-    /// False until the verdicts have been computed.
-    is_known: bool,
+    /// `None` until the verdicts have been computed.
+    computed: Option<VerdictPair>,
+    /// The verdicts that have been used before. The first use is counted in the metrics, and later ones pay nothing for that.
+    used: VerdictPair,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct VerdictPair {
     publish: Option<Verdict>,
     subscribe: Option<Verdict>,
+}
+
+impl VerdictPair {
+    fn for_operation(&self, operation: Operation) -> Option<Verdict> {
+        match operation {
+            Operation::Publish { .. } => self.publish,
+            Operation::Subscribe { .. } => self.subscribe,
+        }
+    }
 }
 
 impl AllTopicsVerdicts {
     pub(crate) fn compute(access: &dyn Access, subject: &AclSubject<'_>) -> AllTopicsVerdicts {
         AllTopicsVerdicts {
             version: access.version(),
-            is_known: true,
-            publish: access.verdict_for_all_topics(subject, Operation::PUBLISH),
-            subscribe: access.verdict_for_all_topics(subject, Operation::SUBSCRIBE),
+            computed: Some(VerdictPair {
+                publish: access.verdict_for_all_topics(subject, Operation::PUBLISH),
+                subscribe: access.verdict_for_all_topics(subject, Operation::SUBSCRIBE),
+            }),
+            used: VerdictPair::default(),
         }
     }
 
     pub(crate) fn is_for_version(&self, version: u32) -> bool {
-        self.is_known && self.version == version
+        self.computed.is_some() && self.version == version
     }
 
     pub(crate) fn for_operation(&self, operation: Operation) -> Option<Verdict> {
+        self.computed?.for_operation(operation)
+    }
+
+    /// Returns the verdict only after [`AllTopicsVerdicts::use_first`].
+    pub(crate) fn use_again(&self, operation: Operation) -> Option<Verdict> {
+        self.used.for_operation(operation)
+    }
+
+    pub(crate) fn use_first(&mut self, operation: Operation) -> Option<Verdict> {
+        let verdict = self.for_operation(operation);
         match operation {
-            Operation::Publish { .. } => self.publish,
-            Operation::Subscribe { .. } => self.subscribe,
+            Operation::Publish { .. } => self.used.publish = verdict,
+            Operation::Subscribe { .. } => self.used.subscribe = verdict,
         }
+        verdict
     }
 }

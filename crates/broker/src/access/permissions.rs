@@ -46,7 +46,7 @@ impl Permissions {
         }
         let verdict = client
             .verdicts
-            .for_operation(operation)
+            .use_again(operation)
             .unwrap_or_else(|| self.check_topic(client, operation, topic, now, stats));
         match verdict {
             Verdict::Allow => stats.client_acl_allow += 1,
@@ -70,7 +70,7 @@ impl Permissions {
         client.acl_cache = None;
     }
 
-    /// Returns the ACL verdict for an operation whose permission depends on the topic.
+    /// Returns the ACL verdict for an operation whose permission depends on the topic, or that the client has not done yet.
     #[inline(never)]
     fn check_topic(
         &self,
@@ -84,14 +84,39 @@ impl Permissions {
             stats.client_acl_cache_hit += 1;
             return verdict;
         }
+        self.check_uncached(client, operation, topic, now, stats)
+    }
+
+    #[inline(never)]
+    fn check_uncached(
+        &self,
+        client: &mut Client,
+        operation: Operation,
+        topic: &str,
+        now: Now,
+        stats: &mut Stats,
+    ) -> Verdict {
+        if let Some(verdict) = client.verdicts.use_first(operation) {
+            if client.grant().is_some_and(|grant| grant.is_superuser) {
+                stats.client_acl_superuser += 1;
+            } else {
+                count_match(self.rules.check_and_count(&client.acl_subject(), operation, topic), stats);
+            }
+            return verdict;
+        }
         let awaited = client.acl_cache.as_ref().and_then(|cache| cache.back_end_answer(operation, topic));
         let (verdict, may_be_cached) = match awaited {
-            Some(answer) => (answer.verdict, answer.may_be_cached),
-            // Cache no subscribe verdict for a gateway's device: it subscribes once, and the entry takes 1/6 of its memory.
-            None => (
-                self.rules.check_permission(&client.acl_subject(), operation, topic),
-                client.info.listener.gateway.is_none() || matches!(operation, Operation::Publish { .. }),
-            ),
+            Some(answer) => {
+                count_match(answer.source.is_some().then_some(answer.verdict), stats);
+                (answer.verdict, answer.may_be_cached)
+            }
+            None => {
+                let matched = self.rules.check_and_count(&client.acl_subject(), operation, topic);
+                count_match(matched, stats);
+                // Cache no subscribe verdict for a gateway's device: it subscribes once, and the entry takes 1/6 of its memory.
+                let may_be_cached = client.info.listener.gateway.is_none() || operation.is_publish();
+                (matched.unwrap_or(client.zone.acl_nomatch), may_be_cached)
+            }
         };
         if let Some(rules) = self.cache
             && may_be_cached
@@ -203,6 +228,14 @@ impl Permissions {
     pub(crate) fn set_rules(&mut self, rules: Box<dyn Access>) {
         self.rules = rules;
         self.rechecked = None;
+    }
+}
+
+fn count_match(matched: Option<Verdict>, stats: &mut Stats) {
+    match matched {
+        Some(Verdict::Allow) => stats.client_acl_matched_allow += 1,
+        Some(Verdict::Deny) => stats.client_acl_matched_deny += 1,
+        None => stats.client_acl_nomatch += 1,
     }
 }
 

@@ -14,6 +14,11 @@ export const metrics = {
   "Bytes from clients.": "来自客户端的字节。",
   "Bytes to clients.": "发给客户端的字节。",
   "Publications and subscriptions that the rules allow.": "规则允许的发布和订阅。",
+  "ACL checks in which a rule allows. Cached answers do not count, and an answer for all topics counts once.":
+    "由规则允许的 ACL 检查。缓存命中不计入，适用于所有主题的结果只计一次。",
+  "ACL checks in which a rule denies, counted in the same way.": "由规则拒绝的 ACL 检查，计数方式相同。",
+  "ACL checks in which no rule matches, counted in the same way.": "没有规则匹配的 ACL 检查，计数方式相同。",
+  "ACL checks of superusers, counted in the same way.": "超级用户的 ACL 检查，计数方式相同。",
   "Answers from the ACL cache.": "ACL 缓存命中次数。",
   "Publications and subscriptions that the rules deny.": "规则拒绝的发布和订阅。",
   "Accepted clients without a login.": "匿名接入的客户端。",

@@ -215,6 +215,13 @@ export const reports = {
     "{key} 仍是出厂 cookie，而集群端口监听在 {address}。任何能访问该端口的人都可以加入集群。请设置保密的 cookie；单节点可设置 node.dist_use_interface = 127.0.0.1",
   "{listener} on {address} admits everybody, although the node refuses anonymous clients: bind it to 127.0.0.1, or give it another zone than internal":
     "节点拒绝匿名客户端，但 {address} 上的 {listener} 允许任何人接入：请将其绑定到 127.0.0.1，或为其指定 internal 以外的 zone",
+  "{protocol} admits everybody, although other listeners ask for a login: add a source of authentication for the listener {listener}":
+    "其他监听器要求登录，但 {protocol} 允许任何人接入：请为监听器 {listener} 添加认证源",
+  "{listener} admits everybody, because a value of the cluster removes or disables {source} of the configuration. Restore the source with `emqx_ctl conf unset {name}`, or delete it from the configuration too":
+    "集群的设置值删除或停用了配置中的 {source}，因此 {listener} 允许任何人接入。请用 `emqx_ctl conf unset {name}` 恢复该认证源，或将其从配置中一并删除",
+  "{source} has no effect on this node, which has no listener {listener}":
+    "本节点没有监听器 {listener}，因此 {source} 在本节点不生效",
+  "{key}: this node has no listener {listener}": "{key}：本节点没有监听器 {listener}",
   "STOMP admits everybody, although the node refuses anonymous clients: {+remedy}":
     "节点拒绝匿名客户端，但 STOMP 允许任何人接入：{+remedy}",
   "set stomp.allow_anonymous = false, and change stomp.default_user.passcode":

@@ -159,3 +159,81 @@ fn named_sources_work_without_the_mode_and_keep_their_secrets() {
     let answer = call("POST", "source_test/acl", json!({"settings": rules, "clientid": "c", "topic": "c/x"}));
     assert_eq!(answer["data"]["result"], "deny", "{answer}");
 }
+
+#[test]
+fn a_listener_that_a_removed_authenticator_leaves_open_raises_an_alarm() {
+    const USERS: &str = "authentication/password_based:built_in_database";
+    let users = json!({"mechanism": "password_based", "backend": "built_in_database", "enable": false});
+    let mut node =
+        installation::with_conf("authentication { mechanism = password_based, backend = built_in_database }");
+    node.start();
+    let has_alarm = |api: &Api| api.get("alarms").text().contains("open_access/removed_source");
+    let api = Api::admin(&node);
+    assert!(!has_alarm(&api));
+    api.put(USERS, users).expect(204);
+    until("switching off raises the alarm", || has_alarm(&api));
+    api.post("authentication", json!({"mechanism": "jwt", "algorithm": "hmac-based", "secret": "s"})).expect(200);
+    until("another authenticator ends it", || !has_alarm(&api));
+    api.delete("authentication/jwt").expect(204);
+    api.delete(USERS).expect(204);
+    node.stop();
+    node.emqx(&["check_conf"]).has("emqx_ctl conf unset auth.source.built_in");
+    node.start();
+    let api = Api::admin(&node);
+    until("the alarm is back", || has_alarm(&api));
+    assert_eq!(login(&node, "u", "any"), 0);
+    node.ctl(&["conf", "unset", "auth.source.built_in"]).ok();
+    until("the remedy ends it", || !has_alarm(&api));
+    assert_eq!(login(&node, "u", "any"), NOT_AUTHORIZED);
+}
+
+#[test]
+fn an_authenticator_of_the_cluster_outlives_its_listener() {
+    let listener = format!(r#"listeners.tcp.extra.bind = "127.0.0.1:{}""#, free_port());
+    let mut node = installation::with_conf(&listener);
+    node.start();
+    let users = json!({"mechanism": "password_based", "backend": "built_in_database"});
+    Api::admin(&node).post("listeners/tcp:extra/authentication", users).expect(200);
+    let mistyped = json!({"name": "a", "settings": {"type": "built_in", "listener": "mqtt:tcp:exrta"}});
+    let answer = Api::admin(&node).post("/api/v4/sources/auth", mistyped).text();
+    assert!(answer.contains("has no listener mqtt:tcp:exrta"), "{answer}");
+    node.stop();
+    for conf in [format!("{listener}\nlisteners.tcp.extra.enable = false"), "mqtt.max_inflight = 5".to_owned()] {
+        installation::write(&node, "etc/emqx.conf", &conf);
+        node.emqx(&["check_conf"]).has("has no listener mqtt:tcp:extra").ok();
+    }
+    node.start();
+    Api::admin(&node).put("authorization/settings", json!({"no_match": "deny"})).expect(200);
+
+    let plain = Node::new();
+    plain.set("auth.source.a.type", "built_in");
+    plain.set("auth.source.a.listener", "mqtt:tcp:exrta");
+    plain.emqx(&["check_conf"]).has("or a listener such as").fails();
+}
+
+#[test]
+fn only_an_administrator_sees_the_constants_of_requests() {
+    let url = format!("http://127.0.0.1:{}", free_port());
+    let request = format!(r#"method = post, url = "{url}", body {{ site = c0nstant, user = "${{username}}" }}"#);
+    let mut node = installation::with_conf(&format!(
+        r#"authentication {{ mechanism = password_based, backend = http, {request} }}
+           authorization.sources = [{{ type = http, {request} }}]
+           connectors.http.web {{ url = "{url}", headers.x-site = c0nstant }}
+           actions.http.web {{ connector = web, parameters.headers.x-plant = c0nstant }}"#
+    ));
+    node.start();
+    let admin = Api::admin(&node);
+    let others = ["viewer", "operator"].map(|role| {
+        admin.post("users", json!({"username": role, "password": "secret-123", "role": role})).expect(200);
+        Api::user(&node, role, "secret-123")
+    });
+    let lists = "authentication authorization/sources connectors actions bridges configs /api/v4/sources";
+    for path in lists.split(' ').chain([HTTP, "authorization/sources/http", "connectors/http:web", "actions/http:web"])
+    {
+        assert!(admin.get(path).text().contains("c0nstant"), "{path}");
+        for reply in others.iter().map(|api| api.get(path)) {
+            assert!(reply.status == 200 && !reply.text().contains("c0nstant"), "{path}: {}", reply.text());
+        }
+    }
+    assert_eq!(others[0].get(HTTP).expect(200)["body"], json!({"site": "******", "user": "${username}"}));
+}

@@ -11,11 +11,14 @@ use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
 
 use super::{BAD_PASSWORD, NOT_AUTHORIZED, login, may_publish};
+use crate::authority::Authority;
+use crate::carriers::{client_config, tls};
 use crate::client::Connect;
 use crate::emqx5::api::Api;
 use crate::emqx5::installation;
 use crate::node::{Node, until};
 use crate::process::{Process, free_port, openssl};
+use crate::wire::Wire;
 
 /// `/login` and `/acl` are those of the installations. `/echo` answers as its parameter `say` tells: `STATUS|TYPE|BODY`.
 const SERVICE: &str = r#"
@@ -159,6 +162,33 @@ fn an_answer_brings_a_superuser_attributes_rules_and_an_end() {
         assert_eq!(login(&node, "u", &answer(fields)), BAD_PASSWORD);
     }
     assert_eq!(open(json!({"expire_at": now() + 5})).ended(), Some(NOT_AUTHORIZED));
+}
+
+#[test]
+fn a_request_can_have_the_certificate_of_the_client() {
+    let (mut node, [port, secure]) = (installation::new(), [(); 2].map(|()| free_port()));
+    let authority = Authority::new(&node.root.join("etc"), "root");
+    let (own, device) = (authority.issue("server", &["localhost"]), authority.issue("device", &[]));
+    let conf = format!(
+        r#"authentication {{ mechanism = password_based, backend = http, method = post, url = "http://127.0.0.1:{port}/login"
+             body {{ password = secret, certificate = "${{cert_pem}}" }} }}
+           listeners.ssl.own {{ bind = "127.0.0.1:{secure}"
+             ssl_options {{ verify = verify_peer, cacertfile = {:?}, certfile = {:?}, keyfile = {:?} }} }}"#,
+        authority.file(),
+        own.cert(),
+        own.key()
+    );
+    installation::write(&node, "etc/emqx.conf", &conf);
+    let _service = service(&node, port);
+    node.start();
+    let config = client_config(authority.file().as_ref(), device.files());
+    let stream = tls(TcpStream::connect(("127.0.0.1", secure)).unwrap(), &config).unwrap();
+    assert_eq!(Wire::on(stream).send("10 * 'MQTT' 04 c2 003c 'c' 'u' 'p'").packet(), [0x20, 2, 0, 0]);
+    let pem = fs::read_to_string(&device.cert).unwrap();
+    let base64: String = pem.lines().skip(1).take_while(|line| !line.starts_with("-----")).collect();
+    assert_eq!(last_request(&node)["asked"]["certificate"], base64);
+    assert_eq!(login(&node, "u", "p"), 0);
+    assert_eq!(last_request(&node)["asked"]["certificate"], "");
 }
 
 /// Signs the claims with `openssl dgst` and these options.

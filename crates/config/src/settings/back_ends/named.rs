@@ -132,6 +132,11 @@ impl NamedSource {
         (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_legal)
     }
 
+    /// Returns the key of the listener that a setting assigns a source to, if the setting does that.
+    pub fn listener_named_by(key: &str, value: &str) -> Option<String> {
+        listener_key(value).filter(|_| key.starts_with("auth.source.") && key.ends_with(".listener"))
+    }
+
     /// Returns the start of the source's keys, such as `auth.source.devices`. Status, metrics and alarms use it as its name.
     pub fn key(&self) -> String {
         self.purpose.key_of(&self.name)
@@ -156,6 +161,15 @@ impl NamedSource {
     /// Returns whether the source is for one listener, which then asks no general sources.
     pub fn is_of_one_listener(&self) -> bool {
         self.listener.contains(':')
+    }
+
+    /// Returns a warning if the source is for a listener that `values`, the settings of a node, lack.
+    pub(crate) fn missing_listener_warning(&self, values: &Values) -> Option<String> {
+        let (source, listener) = (self.key(), &self.listener);
+        values
+            .text(&listener_key(listener)?)
+            .is_none()
+            .then(|| format!("{source} has no effect on this node, which has no listener {listener}"))
     }
 
     /// Returns the settings, with the secrets reread from their files.
@@ -183,13 +197,22 @@ pub(super) fn read_sources(reader: &Reader) -> Vec<NamedSource> {
     all
 }
 
-/// Refuses a name that no listener has: the source would protect nothing.
+/// Returns the key of the listener with a full name such as `mqtt:tcp:external`.
+pub(crate) fn listener_key(full_name: &str) -> Option<String> {
+    let (protocol, name) = full_name.strip_prefix("mqtt:")?.split_once(':')?;
+    Some(format!("listener.{protocol}.{}", name.replace('.', "\\.")))
+}
+
+/// Refuses a name that no listener has: the source would protect nothing. A value of the cluster may name a listener that
+/// this node lacks, since it outlives the lines of that listener.
 fn read_listener(setting: &Setting) -> String {
     let text = string(setting);
     let is_known = match text.splitn(3, ':').collect::<Vec<_>>()[..] {
         ["" | "mqtt"] => true,
-        ["mqtt", protocol, name] => {
-            setting.reader.values.text(&format!("listener.{protocol}.{}", name.replace('.', "\\."))).is_some()
+        ["mqtt", _, _] => {
+            let values = setting.reader.values;
+            matches!(values.entry(&setting.key), Some((_, Origin::Cluster)))
+                || listener_key(&text).is_some_and(|key| values.text(&key).is_some())
         }
         [gateway] => Kind::ALL.iter().any(|kind| kind.listener_prefix() == gateway),
         _ => false,

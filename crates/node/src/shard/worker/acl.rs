@@ -110,7 +110,7 @@ impl Worker {
     /// Switches to the current authentication and ACL sources. Answers of the old sources are not used for later packets.
     pub(super) fn reload_access_sources(&mut self) {
         self.sources = self.shared.access_control.sources();
-        self.shard.set_access(Box::new(Authorizer(self.sources.clone())));
+        self.shard.set_access(Box::new(Authorizer::new(self.sources.clone())));
         let open: Vec<u32> = self.conns.iter().filter(|(_, conn)| conn.is_open()).map(|(at, _)| at as u32).collect();
         for &at in &open {
             if self.asked_clients.get_mut(&at).and_then(|client| client.awaited.take()).is_some() {
