@@ -15,6 +15,10 @@ pub fn translate(root: &Entry, listeners: &[Listener], out: &mut Translation) {
     for (name, zone) in root.get("zones").members() {
         translate_expressions(&zone.get("mqtt"), &key_word(name), out);
     }
+    translate_mountpoints(listeners, out);
+}
+
+pub(crate) fn translate_mountpoints(listeners: &[Listener], out: &mut Translation) {
     // LwM2M has a mountpoint of its own, with the name of the endpoint.
     for listener in listeners.iter().filter(|listener| listener.id != "lwm2m") {
         let entry = listener.section.get("mountpoint");

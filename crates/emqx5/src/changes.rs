@@ -38,6 +38,8 @@ pub struct Changes {
     pub values: ClusterValues,
     /// The parts of the layer that have no effect, a line for each cause.
     pub notes: Vec<String>,
+    /// The keys of a backup that are left alone, because the main file or a variable sets them.
+    pub overridden: Vec<String>,
 }
 
 /// Returns the values that make a running cluster follow `layer`. The rules and their connectors are left out.
@@ -88,7 +90,7 @@ pub fn changes(settings: &Settings, layer: &Tree, overlay: Overlay, trust: Trust
     for (keys, cause) in [(per_node, "Each node has its own value"), (ignored, "No effect here")] {
         notes.extend((!keys.is_empty()).then(|| format!("{cause}: {}", keys.join(", "))));
     }
-    Ok(Changes { values, notes })
+    Ok(Changes { values, notes, overridden: Vec::new() })
 }
 
 /// Returns the values that the files which the cluster has written add to the other layers of this node.
@@ -124,7 +126,7 @@ fn present_tree(configuration: &Configuration, settings: &Settings) -> Tree {
     tree
 }
 
-fn without_rules(mut tree: Tree) -> Tree {
+pub(crate) fn without_rules(mut tree: Tree) -> Tree {
     let engine = tree.member("rule_engine").cloned();
     RULE_SECTIONS.iter().for_each(|section| tree.remove(section));
     if let Some(mut engine) = engine {

@@ -10,7 +10,7 @@ use crate::entry::{Findings, Leftover, Reading};
 use crate::layers::{self, Layers};
 use crate::translation::Translation;
 use crate::tree::Tree;
-use crate::{access, attributes, general, rules, sys_topics};
+use crate::{access, attributes, general, hocon, rules, sys_topics};
 
 /// The words of keys that restrict clients. A translator must take each key with such a word.
 const PROTECTING: [&str; 6] =
@@ -70,8 +70,9 @@ impl FrontEnd for Emqx5 {
             (out, findings) = translate(Reading::new(&tree, root, environment));
         }
         judge_leftovers(&mut findings);
-        let Findings { problems, mut warnings, ignored, .. } = findings;
+        let Findings { mut problems, mut warnings, ignored, .. } = findings;
         if !problems.is_empty() {
+            problems.extend(syntax_errors(&problems, environment));
             return Err(Problems(problems));
         }
         warnings.extend(environment.variables().filter_map(|(name, _)| variable_warning(name, &layers, &unknown)));
@@ -98,6 +99,15 @@ pub(crate) fn translate(reading: Reading) -> (Translation, Findings) {
     (out, reading.finish())
 }
 
+/// Returns the syntax errors of the refused variables that begin like an object or a list. These have counted as plain text.
+fn syntax_errors(problems: &[Problem], environment: &Environment) -> Vec<Problem> {
+    let is_refused = |name: &str| problems.iter().any(|it| it.origin == Some(Origin::Variable(name.to_owned())));
+    let refused =
+        environment.variables().filter(|(name, text)| text.trim_start().starts_with(['{', '[']) && is_refused(name));
+    let errors = refused.filter_map(|(name, text)| hocon::variable_error(name, text));
+    errors.map(|it| Problem::new(it.origin, it.key, format!("this is not valid HOCON: {}", it.text))).collect()
+}
+
 fn may_protect(leftover: &Leftover) -> bool {
     !leftover.is_unknown_to_emqx && leftover.key.split('.').any(|word| PROTECTING.contains(&word))
 }
@@ -107,7 +117,9 @@ fn unknown_variables(layers: &Layers, leftovers: &[Leftover]) -> Vec<String> {
     let unknown = layers.variables.iter().filter(|variable| {
         let mut values = 0;
         variable.value.visit(&mut |tree| values += usize::from(tree.is_scalar()));
-        let own = leftovers.iter().filter(|it| it.origin == variable.value.origin && !may_protect(it));
+        let own = leftovers
+            .iter()
+            .filter(|it| it.origin == variable.value.origin && !may_protect(it) && !it.replaces_section);
         values > 0 && own.count() == values
     });
     unknown.map(|variable| variable.name.clone()).collect()
@@ -125,6 +137,7 @@ pub(crate) fn judge_leftovers(findings: &mut Findings) {
                 findings.warnings.extend(sections.insert(section.to_owned()).then_some(line));
                 continue;
             }
+            _ if leftover.replaces_section => "must be an object such as {KEY = VALUE}",
             _ if may_protect(&leftover) => "this key is unknown or cannot be applied here, and it may restrict clients",
             Origin::Variable(_) => {
                 findings.warnings.push(format!("{origin}: {key} has no effect, as EMQX 5 has no such key"));

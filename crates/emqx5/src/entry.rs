@@ -25,6 +25,8 @@ pub struct Reading<'a> {
     taken: RefCell<HashSet<*const Tree>>,
     /// Addresses of the objects for which [`Entry::mark_complete`] was called.
     complete: RefCell<HashSet<*const Tree>>,
+    /// Addresses of the plain values in which a translator has looked for a key.
+    entered: RefCell<HashSet<*const Tree>>,
     findings: RefCell<Findings>,
 }
 
@@ -45,6 +47,8 @@ pub struct Leftover {
     pub origin: Origin,
     /// True if the translator has said that it knows all keys that EMQX 5 has in this place.
     pub is_unknown_to_emqx: bool,
+    /// True if the value is not empty, and stands where a section is expected.
+    pub replaces_section: bool,
 }
 
 /// Translates the body of a request.
@@ -70,8 +74,8 @@ impl<'a> Reading<'a> {
 
     /// `root` is the directory of the installation.
     pub fn new(tree: &'a Tree, root: &'a Path, environment: &'a Environment) -> Self {
-        let (taken, complete, findings) = Default::default();
-        Reading { tree, root, environment, reads_files: true, taken, complete, findings }
+        let (taken, complete, entered, findings) = Default::default();
+        Reading { tree, root, environment, reads_files: true, taken, complete, entered, findings }
     }
 
     pub fn root(&self) -> Entry<'_> {
@@ -85,7 +89,10 @@ impl<'a> Reading<'a> {
     pub fn finish(self) -> Findings {
         let mut findings = self.findings.take();
         self.root().for_each_leftover(false, &mut |entry, is_unknown_to_emqx| {
-            findings.leftovers.push(Leftover { key: entry.key.clone(), origin: entry.origin(), is_unknown_to_emqx });
+            let is_entered = entry.tree.is_some_and(|tree| self.entered.borrow().contains(&std::ptr::from_ref(tree)));
+            let replaces_section = is_entered && entry.scalar().is_some_and(|text| !text.trim().is_empty());
+            let (key, origin) = (entry.key.clone(), entry.origin());
+            findings.leftovers.push(Leftover { key, origin, is_unknown_to_emqx, replaces_section });
         });
         findings
     }
@@ -103,6 +110,7 @@ pub struct Entry<'a> {
 
 impl<'a> Entry<'a> {
     fn child(&self, word: &str, tree: Option<&'a Tree>) -> Entry<'a> {
+        self.reading.entered.borrow_mut().extend(self.tree.filter(|own| own.is_scalar()).map(std::ptr::from_ref));
         let tree = tree.filter(|tree| tree.value != Value::Null);
         let key = if self.key.is_empty() { word.to_owned() } else { format!("{}.{word}", self.key) };
         Entry { reading: self.reading, tree, key, origin: tree.map_or(self.origin, |tree| &tree.origin) }
@@ -329,6 +337,13 @@ impl<'a> Entry<'a> {
     /// Adds a warning for the start and for `check_conf`.
     pub fn warn(&self, text: &str) {
         self.reading.findings.borrow_mut().warnings.push(format!("{}: {}: {text}", self.origin, self.key));
+    }
+
+    /// Runs a translator whose findings do not count, for a part that is switched off. Returns whether it has found no problem.
+    pub(crate) fn try_quietly(&self, translate: impl FnOnce()) -> bool {
+        let before = self.reading.findings.take();
+        translate();
+        self.reading.findings.replace(before).problems.is_empty()
     }
 
     fn report(&self, why: String) {

@@ -44,7 +44,15 @@ pub(crate) fn parse_file(text: &str, root: &Path, shown: &Path, fallback: &Path)
 
 /// Parses the value of a variable. A value that is not valid HOCON is plain text.
 pub(crate) fn parse_variable(name: &str, text: &str) -> Tree {
-    let parsed = parser::parse(&format!("value={text}"), &Source::Variable(name));
-    let value = parsed.ok().and_then(|tree| tree.member("value").cloned());
+    let value = parse_as_member(name, text).ok().and_then(|tree| tree.member("value").cloned());
     value.unwrap_or_else(|| Tree { value: Value::Text(text.to_owned()), origin: Origin::Variable(name.to_owned()) })
+}
+
+/// Returns why the value of a variable is not valid HOCON.
+pub(crate) fn variable_error(name: &str, text: &str) -> Option<Problem> {
+    parse_as_member(name, text).err()
+}
+
+fn parse_as_member(name: &str, text: &str) -> Result<Tree, Problem> {
+    parser::parse(&format!("value={text}"), &Source::Variable(name))
 }

@@ -30,6 +30,10 @@ pub(crate) enum Form {
     Secret,
     Path,
     List,
+    /// A list that EMQX 5 shows as one text with commas.
+    Words,
+    /// `70%`, or a fraction such as `0.7`.
+    Percent,
     /// Our setting takes `true` and `false`.
     Boolean,
     /// Our setting takes `on` and `off`.
@@ -66,6 +70,12 @@ impl Key {
             Form::Secret => entry.secret(),
             Form::Path => entry.path(),
             Form::List => entry.texts().map(|texts| texts.join(",")),
+            Form::Words => entry.texts().map(|texts| texts.join(", ")),
+            Form::Percent => entry.parse("a percentage such as 70%, or a fraction such as 0.7", |text| {
+                let (number, factor) = text.strip_suffix('%').map_or((text, 100.0), |number| (number, 1.0));
+                let percent = number.trim().parse::<f64>().ok()? * factor;
+                (0.0..=100.0).contains(&percent).then(|| format!("{percent:.0}%"))
+            }),
             Form::Boolean => entry.flag().map(|flag| flag.to_string()),
             Form::Flag => entry.flag().map(|flag| if flag { "on" } else { "off" }.to_owned()),
             Form::Integer => entry.integer::<u64>().map(|number| number.to_string()),

@@ -17,7 +17,7 @@ const BASE_FILE: &str = "etc/base.hocon";
 const SHIPPED: &str = "dashboard.listeners.http.bind = 18083";
 
 /// The top-level keys. EMQX 5 ignores a variable that begins with another word.
-const SECTIONS: &str = "actions alarm api_key authentication authorization auto_subscribe banned bridges broker cluster \
+const SECTIONS: &str = "actions alarm api_key authentication authentication_settings authorization auto_subscribe banned bridges broker cluster \
     conn_congestion connectors crl_cache dashboard delayed durable_sessions durable_storage exhook flapping_detect flockmq force_gc \
     force_shutdown gateway license limiter listeners log mqtt node opentelemetry overload_protection plugins prometheus \
     psk_authentication retainer rewrite rpc rule_engine slow_subs sources stats sys_topics sysmon telemetry topic_metrics trace zones";
@@ -51,7 +51,7 @@ impl Layers {
     pub fn read(root: &Path, environment: &Environment) -> Result<Layers, Problem> {
         let configs = Path::new(&locate_node(root, environment).1).join("configs");
         let variables = variables(environment);
-        let main = read_main_file(root, &configs, &variables)?;
+        let (main, is_blank) = read_main_file(root, &configs)?;
         let mut files = vec![MAIN_FILE.to_owned()];
         let mut read = |shown: &Path| {
             let tree = read_file(root, shown, &configs)?;
@@ -68,7 +68,16 @@ impl Layers {
             }
             None => (read(Path::new(BASE_FILE))?, read(&in_force("cluster.hocon"))?, Vec::new()),
         };
-        Ok(Layers { base, cluster, main, variables, overrides, files })
+        let layers = Layers { base, cluster, main, variables, overrides, files };
+        // A full disk or an unfinished copy leaves an empty file. EMQX 5 stops then too, unless other layers have these two keys.
+        let has =
+            |word: &str| layers.merge(&BTreeSet::new()).member("node").is_some_and(|it| it.member(word).is_some());
+        if is_blank && !(has("cookie") && has("data_dir")) {
+            return Err(problem(format!(
+                "{MAIN_FILE} is empty: restore it, or set node.cookie and node.data_dir in it"
+            )));
+        }
+        Ok(layers)
     }
 
     /// Returns the merged layers, without the variables whose names are in `unknown`.
@@ -144,20 +153,16 @@ pub(crate) fn read_file(root: &Path, shown: &Path, configs: &Path) -> Result<Opt
     }
 }
 
-fn read_main_file(root: &Path, configs: &Path, variables: &[Variable]) -> Result<Tree, Problem> {
+/// Also returns whether the file is blank.
+fn read_main_file(root: &Path, configs: &Path) -> Result<(Tree, bool), Problem> {
     let text = text_file::read(&root.join(MAIN_FILE), Some('#'));
     let text = text.map_err(|why| problem(format!("{MAIN_FILE} cannot be read: {why}")))?;
-    // A full disk or an unfinished copy leaves an empty file. EMQX 5 stops then too, as it misses these two keys.
-    let is_variable = |word: &str| variables.iter().any(|variable| variable.path == ["node", word]);
-    if text.trim().is_empty() && !(is_variable("cookie") && is_variable("data_dir")) {
-        return Err(problem(format!("{MAIN_FILE} is empty: restore it, or set node.cookie and node.data_dir in it")));
-    }
     let error = match hocon::parse_file(&text, root, Path::new(MAIN_FILE), configs) {
-        Ok(tree) => return Ok(tree),
+        Ok(tree) => return Ok((tree, text.trim().is_empty())),
         Err(error) => error,
     };
     match config::changes_to_shipped_file(&text).as_deref() {
-        Some([]) => Ok(Tree::from_json(&hocon::parse(SHIPPED, MAIN_FILE)?.to_json(), &Origin::Default)),
+        Some([]) => Ok((Tree::from_json(&hocon::parse(SHIPPED, MAIN_FILE)?.to_json(), &Origin::Default), false)),
         Some(keys) if text.contains("\nlistener.") => Err(problem(format!(
             "{MAIN_FILE} has the form of 4.x and changes {}. With EMQX_COMPAT=5 it must be HOCON, or the shipped file. \
              Remove that variable, or move the changes into a section {OWN_SECTION} {{ … }}",

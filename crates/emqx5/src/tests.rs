@@ -163,7 +163,6 @@ fn a_restriction_that_cannot_be_applied_stops_the_start() {
         ("listeners.tcp.default.access_rules = [\"deny some\"]", "must be allow or deny"),
         ("listeners.tcp.default.proxy_protocol = true\nmqtt.peer_cert_as_username = dn", "only cn"),
         ("dashboard.listeners.https { bind = 18084, ssl_options.ciphers = [a] }", "cipher suites"),
-        ("dashboard.default_password = \"\"", "must not be empty"),
         ("exhook.servers = [{name = a, url = \"http://s3cret\"}]", "may check clients"),
         ("plugins.states = [{name_vsn = a}]", "may check clients"),
         ("rpc.protocol = ssl", "would lack TLS"),

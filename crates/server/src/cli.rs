@@ -199,7 +199,9 @@ fn check_conf(install: &Installation) -> ExitCode {
     // Check as the node's user, who may not be able to read every file that root can read.
     user::become_previous_user(&install.data_dir);
     match load_and_check_settings(install) {
-        Ok((settings, found)) => {
+        Ok((settings, mut found)) => {
+            let without_test_files: Vec<String> =
+                found.closed.extract_if(.., |line| lacks_test_certificate(&settings, line)).collect();
             let mut lines = vec![texts::conf_ok_message(&settings)];
             if let count @ 1.. = settings.layers.cluster.len() {
                 let file = settings.node.data_dir.join(config::cluster_values::FILE);
@@ -209,6 +211,9 @@ fn check_conf(install: &Installation) -> ExitCode {
             let exposures = settings.exposures().into_iter().map(|exposure| exposure.text).collect();
             let warnings = [exposures, found.warnings, settings.session_risks()].concat();
             lines.extend(warnings.iter().map(|line| format!("WARNING: {line}")));
+            lines.extend(
+                texts::closed_listeners_message(&without_test_files).lines().map(|line| format!("WARNING: {line}")),
+            );
             lines.extend(texts::settings_without_effect(&settings, |key| settings.is_relevant(key)));
             print(&lines.join("\n"));
             // The check also fails if the node would start, but without some of its listeners or pre-shared keys.
@@ -217,6 +222,14 @@ fn check_conf(install: &Installation) -> ExitCode {
         }
         Err(problems) => fail(&problems),
     }
+}
+
+/// Returns whether the line about a closed listener names a missing file that the image of EMQX 5 brings. Its default listeners
+/// use these files even if the operator has never heard of them.
+fn lacks_test_certificate(settings: &Settings, line: &str) -> bool {
+    let dirs = settings.certificate_dirs();
+    let mut files = dirs.iter().flat_map(|dir| ["cert.pem", "key.pem", "cacert.pem"].map(|name| dir.join(name)));
+    ::emqx5::is_on(settings) && files.any(|file| !file.exists() && line.contains(&*file.to_string_lossy()))
 }
 
 /// Loads the settings and checks the files that they name.

@@ -69,6 +69,26 @@ fn the_main_file_and_variables_win_over_a_backup() {
 }
 
 #[test]
+fn own_rules_and_connectors_win_over_a_backup_that_is_named_from_the_installation() {
+    let mut node = node_at_recording();
+    let own = r#"connectors.http.backend.url = "http://127.0.0.1:18083/rotated"
+        rule_engine.rules.hot { sql = "SELECT * FROM \"own\"", enable = false }"#;
+    installation::write(&node, "etc/emqx.conf", own);
+    node.start();
+    backup(&node, drop);
+    let mut import = node.command("emqx_ctl");
+    let output =
+        import.current_dir(node.root.join("etc")).args(["data", "import", "./backup.tar.gz"]).output().unwrap();
+    let said = String::from_utf8_lossy(&output.stdout);
+    assert!(said.contains("or a variable sets: connectors.http.backend, rule_engine.rules.hot"), "{output:?}");
+    let api = Api::admin(&node);
+    assert!(api.get("connectors/http:backend").text().contains("/rotated"));
+    assert_eq!(api.get("rules/hot").expect(200)["sql"], "SELECT * FROM \"own\"");
+    api.get("rules/store").expect(200);
+    api.get("actions/http:store").expect(200);
+}
+
+#[test]
 fn a_backup_with_a_fault_changes_nothing() {
     let mut node = node_at_recording();
     node.start();

@@ -193,3 +193,92 @@ fn flapping_is_off_in_the_form_of_release_5_1() {
     let mut node = with_conf("flapping_detect { window_time = disable, max_count = 15, ban_time = 5m }");
     assert_eq!(value(node.start(), "zone.default.enable_flapping_detect"), "off");
 }
+
+#[test]
+fn a_text_in_the_place_of_a_section_stops_the_start() {
+    for name in ["EMQX_LISTENERS__SSL__DEFAULT__SSL_OPTIONS", "EMQX_LISTENERS__SSL__DEFAULT", "EMQX_AUTHENTICATION"] {
+        let mut node = installation::new();
+        node.env(name, "{verify=verify_peer");
+        node.emqx(&["check_conf"]).has(name).has("this is not valid HOCON").fails();
+    }
+    let mut node = installation::new();
+    node.env("EMQX_MQTT__NOTHING", "{a=1");
+    node.emqx(&["check_conf"]).has("it has no effect").ok();
+    node.env("EMQX_LISTENERS__SSL__DEFAULT__SSL_OPTIONS", "verify_peer");
+    node.emqx(&["foreground"]).has("ssl_options: must be an object").fails();
+}
+
+#[test]
+fn an_empty_default_password_admits_nobody() {
+    let mut node = installation::new();
+    node.env("EMQX_DASHBOARD__DEFAULT_PASSWORD", "");
+    node.emqx(&["check_conf"]).has("the default user cannot log in").ok();
+    node.start();
+    for password in ["public", ""] {
+        assert_ne!(Api::open(&node).post("login", json!({"username": "admin", "password": password})).status, 200);
+    }
+    node.ctl(&["admins", "passwd", "admin", "longer-secret1"]).ok();
+    Api::user(&node, "admin", "longer-secret1").get("nodes").expect(200);
+}
+
+#[test]
+fn harmless_later_keys_and_rare_forms_are_taken() {
+    let mut node = with_conf(
+        r#"connectors.http.a { url = "http://127.0.0.1:18083", max_inactive = 10s }
+        authentication_settings.node_cache.enable = true, authorization.node_cache.enable = true
+        authentication { mechanism = password_based, backend = http, url = "http://127.0.0.1:18083"
+          request_timeout = 0s, max_inactive = 10s }
+        listeners.ws.default.websocket.supported_subprotocols = [mqtt, mqtt-v5]
+        sysmon.os.sysmem_high_watermark = 0.75"#,
+    );
+    let said = node.emqx(&["check_conf"]);
+    said.has("authentication_settings.node_cache.enable").has("authorization.node_cache.enable");
+    said.has("connectors.http.a.max_inactive").has("the default of 5s counts").ok();
+    node.start();
+    assert_eq!(value(&node, "os_mon.sysmem_high_watermark"), "75%");
+    assert_eq!(value(&node, "listener.ws.default.supported_subprotocols"), "mqtt, mqtt-v5");
+}
+
+#[test]
+fn the_check_passes_with_an_empty_main_file_and_without_test_certificates() {
+    let mut node = with_conf("");
+    node.env("EMQX_NODE__COOKIE", "");
+    node.emqx(&["check_conf"]).has("is empty").fails();
+    write(&node, "etc/base.hocon", "node.cookie = of-the-base-file");
+    let _ = fs::remove_dir_all(node.root.join("etc/certs"));
+    for text in ["", "# nothing\n"] {
+        write(&node, "etc/emqx.conf", text);
+        node.emqx(&["check_conf"]).ok();
+    }
+    write(&node, "etc/certs/own.pem", "");
+    node.emqx(&["check_conf"]).has("WARNING: The node starts without this listener").ok();
+    write(&node, "etc/emqx.conf", "listeners.ssl.default.ssl_options.certfile = \"etc/certs/lost.pem\"");
+    node.emqx(&["check_conf"]).has("lost.pem").fails();
+}
+
+#[test]
+fn a_gateway_keeps_its_settings_when_it_is_loaded_later_and_when_its_display_is_loaded() {
+    let mut node = installation::new();
+    let (stomp, coap) = (node.port(6), node.port(7));
+    let conf = format!(
+        r#"gateway.stomp {{ enable = false, mountpoint = "in/", listeners.ssl.own.bind = "127.0.0.1:{stomp}" }}
+        gateway.coap {{ listeners.udp.own.bind = "127.0.0.1:{coap}"
+          authentication {{ mechanism = password_based, backend = built_in_database }} }}
+        gateway.mqttsn {{ enable = false, listeners.udp.own {{ bind = 1, access_rules = ["deny all"] }} }}"#
+    );
+    fs::write(node.root.join("etc/emqx.conf"), conf).unwrap();
+    node.start();
+    assert!(!is_open(&node, 6));
+    Api::admin(&node).put("/api/v4/plugins/emqx_stomp/load", json!({})).expect(200);
+    until("STOMP listens", || is_open(&node, 6));
+    assert_eq!(value(&node, "stomp.listener.ssl"), "on");
+    assert_eq!(value(&node, "zone.gateway_mqttsn.allow_anonymous"), "false");
+
+    let show = || node.ctl(&["conf", "show", "gateway"]).ok().to_owned();
+    let shown = show();
+    assert!(["in/", "built_in_database", &coap.to_string()].iter().all(|part| shown.contains(part)), "{shown}");
+    fs::write(node.root.join("shown.hocon"), &shown).unwrap();
+    node.ctl(&["conf", "load", "--replace", "shown.hocon"]).ok();
+    assert_eq!(show(), shown);
+    assert!(is_open(&node, 6));
+}

@@ -161,6 +161,9 @@ impl Transfer {
             ImportSource::Text(text) => read_export(&ImportedData::json_of_export(&text).map_err(Failure::import)?),
             ImportSource::Archive(bytes) => self.read_archive_content(&bytes),
             ImportSource::File { filename, path, env } => {
+                // The path is from the caller's working directory. EMQX starts a relative one in the installation.
+                let in_root = || Some(self.node.settings().root.join(&filename)).filter(|file| file.is_file());
+                let path = path.map(|path| if path.exists() { path } else { in_root().unwrap_or(path) });
                 let Some(file) = self.exports.find(&filename).or(path) else {
                     return Err(Failure::new("not_found", format!("there is no file {filename}")));
                 };

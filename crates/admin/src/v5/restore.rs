@@ -100,6 +100,8 @@ impl Plan {
             data.acl_file = Some(text.to_owned());
         }
         data.settings = changes.values;
+        data.others
+            .insert("keys that etc/emqx.conf or a variable sets".to_owned(), changes.overridden.into_iter().collect());
         changes.notes.iter().for_each(|note| tracing::info!(note, "a key of a backup has no effect"));
         Ok(Plan { data, backup: Some(backup), files, document: Some(document) })
     }

@@ -114,7 +114,13 @@ impl<'a> Element<'a> {
                 Form::Secret => entry.secret(),
                 Form::Flag => entry.flag().map(|flag| flag.to_string()),
                 Form::Integer => entry.integer::<u32>().map(|number| number.to_string()),
-                Form::Duration => entry.duration().map(units::duration_text),
+                Form::Duration => entry.duration().map(|time| {
+                    if !time.is_zero() {
+                        return units::duration_text(time);
+                    }
+                    entry.warn(&format!("nothing can answer in no time, so the default of {default} counts"));
+                    default.to_owned()
+                }),
                 Form::Seconds => entry.seconds().map(units::duration_text),
                 Form::Object => read_object(&entry).map(object_text),
                 Form::Servers => entry.texts().map(|servers| servers.join(",")),

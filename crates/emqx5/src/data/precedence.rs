@@ -4,7 +4,7 @@
 
 use config::{Origin, Problems, Settings};
 
-use crate::changes::{Changes, Overlay, RULE_SECTIONS, Trust, changes};
+use crate::changes::{Changes, Overlay, RULE_SECTIONS, Trust, changes, without_rules};
 use crate::configuration::Configuration;
 use crate::tree::{Tree, Value, position};
 
@@ -15,9 +15,9 @@ use crate::tree::{Tree, Value, position};
 pub fn backup_changes(settings: &Settings, backup: &mut Tree, trust: Trust) -> Result<Changes, Problems> {
     let mut overridden = Vec::new();
     if let Some(Configuration { layers, unknown, .. }) = Configuration::of(settings) {
-        let mut own = layers.without_cluster().merge(unknown);
-        RULE_SECTIONS.iter().for_each(|section| own.remove(section));
-        remove_overridden(backup, &own, "", &mut overridden);
+        let own = layers.without_cluster().merge(unknown);
+        remove_own_definitions(backup, &own, &mut overridden);
+        remove_overridden(backup, &without_rules(own), "", &mut overridden);
     }
     let mut changes = changes(settings, backup, Overlay::Merge, trust)?;
     // A variable may set one field of a list's element, whose other fields come from the backup.
@@ -26,10 +26,47 @@ pub fn backup_changes(settings: &Settings, backup: &mut Tree, trust: Trust) -> R
         own.is_some_and(|value| matches!(value.origin, Origin::Variable(_)))
     };
     overridden.extend(changes.values.extract_if(.., |key, _| is_variable(key)).map(|(key, _)| key));
-    if !overridden.is_empty() {
-        changes.notes.push(format!("etc/emqx.conf or a variable wins: {}", overridden.join(", ")));
+    Ok(Changes { overridden, ..changes })
+}
+
+/// Removes each rule, connector, action and source of which an upper layer sets a key. The node has the whole definition then.
+fn remove_own_definitions(backup: &mut Tree, own: &Tree, removed: &mut Vec<String>) {
+    let mut upper = Vec::new();
+    for section in RULE_SECTIONS {
+        for (kind, definitions) in own.member(section).map_or(&[][..], Tree::members) {
+            for (name, definition) in definitions.members() {
+                let mut is_upper = false;
+                definition.visit(&mut |value| is_upper |= !is_of_base_file(value));
+                upper.extend(is_upper.then_some((section, kind, name)));
+            }
+        }
     }
-    Ok(changes)
+    // A bridge is the older form of a connector with its action or source, and `webhook` the older name of `http`.
+    let is_own = |section: &str, kind: &str, name: &str| {
+        upper.iter().any(|&(own_section, own_kind, own_name)| {
+            (own_section == section || [own_section, section].contains(&"bridges"))
+                && own_kind.replace("webhook", "http") == kind.replace("webhook", "http")
+                && own_name == name
+        })
+    };
+    for (section, kinds) in members_mut(backup).filter(|(section, _)| RULE_SECTIONS.contains(&section.as_str())) {
+        for (kind, definitions) in members_mut(kinds) {
+            let Value::Object(members) = &mut definitions.value else { continue };
+            let own = members.extract_if(.., |(name, _)| is_own(section, kind, name));
+            removed.extend(own.map(|(name, _)| format!("{section}.{kind}.{name}")));
+        }
+    }
+}
+
+fn members_mut(tree: &mut Tree) -> std::slice::IterMut<'_, (String, Tree)> {
+    match &mut tree.value {
+        Value::Object(members) => members.iter_mut(),
+        _ => Default::default(),
+    }
+}
+
+fn is_of_base_file(value: &Tree) -> bool {
+    matches!(&value.origin, Origin::Line { file, .. } if file.ends_with("base.hocon"))
 }
 
 fn remove_overridden(backup: &mut Tree, own: &Tree, prefix: &str, removed: &mut Vec<String>) {
@@ -44,7 +81,7 @@ fn remove_overridden(backup: &mut Tree, own: &Tree, prefix: &str, removed: &mut 
             (Value::Object(_), Value::Object(_)) if name != "authentication" => {
                 remove_overridden(member, own, &format!("{key}."), removed);
             }
-            _ if matches!(&own.origin, Origin::Line { file, .. } if file.ends_with("base.hocon")) => {}
+            _ if is_of_base_file(own) => {}
             _ => {
                 removed.push(key);
                 return false;

@@ -1,5 +1,8 @@
 //! `dashboard`, `api_key` and `prometheus`: the one HTTP port, and its callers.
 
+use std::hash::{BuildHasher, RandomState};
+use std::sync::LazyLock;
+
 use config::Settings;
 use serde_json::{Value, json};
 
@@ -18,12 +21,18 @@ const KEYS: &[Key] = &[
 const LISTENER: &[Key] =
     &[key("max_connections", "max_clients", Form::Integer).default("512"), key("inet6", "inet6", Form::Boolean)];
 
+/// A password that nobody knows. It lasts as long as the process, so that a reload finds no change.
+static UNKNOWN_PASSWORD: LazyLock<String> =
+    LazyLock::new(|| [0, 1].map(|part| format!("{:016x}", RandomState::new().hash_one(part))).concat());
+
 pub(super) fn translate(root: &Entry, out: &mut Translation) {
     let dashboard = root.get("dashboard");
     keys::apply(KEYS, root, "", out);
-    // An empty value would bring back the password that everybody knows.
-    if dashboard.get("default_password").is("") {
-        dashboard.get("default_password").refuse("must not be empty");
+    // EMQX 5 creates no user then. Here an empty value would bring back the account that everybody knows.
+    for entry in ["default_username", "default_password"].map(|word| dashboard.get(word)).iter().filter(|it| it.is(""))
+    {
+        entry.warn("it is empty, so the default user cannot log in until `emqx ctl admins passwd` sets a password");
+        out.set("dashboard.default_user.password", &*UNKNOWN_PASSWORD, entry);
     }
     out.set_default("dashboard.api_v5", "on");
     out.set_default("dashboard.public_password_from", "private_networks");
@@ -32,7 +41,7 @@ pub(super) fn translate(root: &Entry, out: &mut Translation) {
         translate_listener(&dashboard.get("listeners").get(scheme), scheme, out);
     }
     dashboard.ignore_keys(
-        "sample_interval swagger_support i18n_lang bootstrap_users_file sso",
+        "sample_interval swagger_support i18n_lang bootstrap_users_file sso hwmark_expire_time",
         "this dashboard is another one",
     );
     dashboard.get("cors").is("false");

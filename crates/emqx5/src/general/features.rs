@@ -29,10 +29,10 @@ const KEYS: &[Key] = &[
     key("alarm.size_limit", "alarm.size_limit", Form::Integer),
     key("alarm.validity_period", "alarm.validity_period", Form::Duration),
     key("sysmon.os.cpu_check_interval", "os_mon.cpu_check_interval", Form::Duration),
-    key("sysmon.os.cpu_high_watermark", "os_mon.cpu_high_watermark", Form::Text),
-    key("sysmon.os.cpu_low_watermark", "os_mon.cpu_low_watermark", Form::Text),
+    key("sysmon.os.cpu_high_watermark", "os_mon.cpu_high_watermark", Form::Percent),
+    key("sysmon.os.cpu_low_watermark", "os_mon.cpu_low_watermark", Form::Percent),
     key("sysmon.os.mem_check_interval", "os_mon.mem_check_interval", Form::Duration).or("disabled", NEVER),
-    key("sysmon.os.sysmem_high_watermark", "os_mon.sysmem_high_watermark", Form::Text),
+    key("sysmon.os.sysmem_high_watermark", "os_mon.sysmem_high_watermark", Form::Percent),
 ];
 /// Each section with a key `enable`, its plugin or module, and its default.
 const SWITCHES: [(&str, &str, bool); 4] = [
@@ -41,7 +41,12 @@ const SWITCHES: [(&str, &str, bool); 4] = [
     ("slow_subs", "emqx_mod_slow_subs", false),
     ("psk_authentication", "emqx_psk_file", false),
 ];
-const WITHOUT_EFFECT: [(&str, &str); 9] = [
+const WITHOUT_EFFECT: [(&str, &str); 10] = [
+    (
+        "authentication_settings.node_cache authentication_settings.total_latency_metric_buckets authorization.node_cache \
+         authorization.total_latency_metric_buckets prometheus.latency_buckets cluster.description",
+        "these keys of EMQX 5.9 and later only tune caches and metrics, or describe the cluster",
+    ),
     ("retainer.backend retainer.external_backends", "retained messages are in memory and on disk, on every node"),
     (
         "retainer.flow_control retainer.delivery_rate retainer.deliver_rate retainer.max_publish_rate \

@@ -1,13 +1,15 @@
 //! `gateway`. Our gateways have fewer listeners and options. A listener that does not fit stays closed, so it admits nobody.
 
-use config::Settings;
+use config::{Protocol, Settings};
 use serde_json::{Value, json};
 
 use super::listeners::is_on;
 use super::tls;
+use crate::configuration::Configuration;
 use crate::entry::Entry;
 use crate::keys::{self, Form, Key, UNLIMITED_CONNECTIONS, key};
 use crate::translation::{Listener, Translation};
+use crate::{access, attributes};
 
 struct Gateway {
     /// The word below `gateway`.
@@ -78,32 +80,63 @@ pub(super) fn translate<'a>(section: &Entry<'a>, out: &mut Translation) -> Vec<L
     for (name, section) in section.members() {
         let gateway = GATEWAYS.iter().find(|gateway| gateway.name == name);
         if !is_on(&section) {
-            gateway.into_iter().for_each(|gateway| keep_closed(gateway, &section, out));
+            gateway.into_iter().for_each(|gateway| prepare_for_loading(gateway, &section, out));
             continue;
         }
         let Some(gateway) = gateway.filter(|gateway| translate_listeners(gateway, &section, out)) else {
             section.warn("this gateway stays off: it does not exist here, or none of its listeners can be opened");
             section.accept();
-            gateway.into_iter().for_each(|gateway| keep_closed(gateway, &section, out));
+            gateway.into_iter().filter(|_| has_login(&section)).for_each(|gateway| keep_closed(gateway, &section, out));
             continue;
         };
         out.switch(gateway.plugin, true, &section);
-        keys::apply(gateway.keys, &section, &format!("{}.", gateway.key), out);
-        translate_protocol(name, &section, out);
-        section.ignore_keys(gateway.without_effect, NO_SETTING);
-        section.ignore_keys("enable_stats idle_timeout clientinfo_override", NO_SETTING);
-        let listener = Listener { id: name.to_owned(), key: gateway.key.to_owned(), section, is_gateway: true };
-        out.own_zone(&listener);
-        all.push(listener);
+        all.push(translate_gateway(gateway, &section, out));
     }
     all
 }
 
-/// The authenticator of a gateway that stays off is not translated. An operator who loads that gateway must not open it to all.
-fn keep_closed(gateway: &Gateway, section: &Entry, out: &mut Translation) {
-    if !section.get("authentication").is_set() {
+fn translate_gateway<'a>(gateway: &Gateway, section: &Entry<'a>, out: &mut Translation) -> Listener<'a> {
+    keys::apply(gateway.keys, section, &format!("{}.", gateway.key), out);
+    translate_protocol(gateway.name, section, out);
+    section.ignore_keys(gateway.without_effect, NO_SETTING);
+    section.ignore_keys("enable_stats idle_timeout clientinfo_override", NO_SETTING);
+    let (id, key) = (gateway.name.to_owned(), gateway.key.to_owned());
+    let listener = Listener { id, key, section: section.clone(), is_gateway: true };
+    out.own_zone(&listener);
+    listener
+}
+
+/// Translates a gateway that is off, as an operator may load it later. Its problems do not stop the start, but keep all clients out.
+fn prepare_for_loading(gateway: &Gateway, section: &Entry, out: &mut Translation) {
+    if !section.is_object() {
         return;
     }
+    let mut trial = out.clone();
+    let fits = section.try_quietly(|| {
+        translate_listeners(gateway, section, &mut trial);
+        let listener = translate_gateway(gateway, section, &mut trial);
+        attributes::translate_mountpoints(&[listener], &mut trial);
+    });
+    if fits {
+        *out = trial;
+    }
+    if !fits || has_login(section) {
+        keep_closed(gateway, section, out);
+    }
+}
+
+/// Returns whether the gateway or one of its listeners has an authenticator.
+fn has_login(section: &Entry) -> bool {
+    let mut has_own = false;
+    section.try_quietly(|| {
+        let mut listeners = section.get("listeners").members().into_iter().flat_map(|(_, kind)| kind.members());
+        has_own = listeners.any(|(_, listener)| listener.get("authentication").is_set());
+    });
+    has_own || section.get("authentication").is_set()
+}
+
+/// The authenticator of a gateway that stays off is not translated. An operator who loads that gateway must not open it to all.
+fn keep_closed(gateway: &Gateway, section: &Entry, out: &mut Translation) {
     let (id, key) = (gateway.name.to_owned(), gateway.key.to_owned());
     let zone = out.own_zone(&Listener { id, key, section: section.clone(), is_gateway: true });
     out.set_default(format!("{zone}.allow_anonymous"), "false");
@@ -235,8 +268,75 @@ fn translate_options(listener: &Entry, word: &str, is_first: bool, out: &mut Tra
 
 pub(super) fn show(settings: &Settings) -> Value {
     let mut all = json!({});
-    for gateway in GATEWAYS.iter().filter(|gateway| settings.modules.plugins.is_on(gateway.plugin)) {
-        all[gateway.name] = keys::show(gateway.keys, settings, &format!("{}.", gateway.key));
+    for gateway in &GATEWAYS {
+        let Some(loaded) = settings.gateways.iter().find(|it| it.kind.plugin() == gateway.plugin) else { continue };
+        let mut one = keys::show(gateway.keys, settings, &format!("{}.", gateway.key));
+        one["enable"] = true.into();
+        for of_kind in loaded.listeners.chunk_by(|a, b| a.protocol == b.protocol) {
+            let kind = of_kind[0].protocol.as_str();
+            let mut names = configured_names(settings, gateway, kind).into_iter();
+            for listener in of_kind {
+                let name = names.next().unwrap_or_else(|| listener.name.clone());
+                one["listeners"][kind][name] = show_listener(settings, gateway, listener);
+            }
+        }
+        let value = |key: &str| settings.effective_value(key).unwrap_or_default();
+        if gateway.name == "lwm2m" {
+            one["mountpoint"] = value("lwm2m.mountpoint").replace("%e", "${endpoint_name}").into();
+            one["qmode_time_window"] = format!("{}s", value("lwm2m.qmode_time_window")).into();
+        } else if let Some(mountpoint) = loaded.listeners.first().and_then(|it| it.zone.mountpoint.as_deref()) {
+            one["mountpoint"] = mountpoint.into();
+        }
+        if let config::gateways::Options::Sn(sn) = &loaded.options {
+            one["predefined"] = sn.predefined.iter().map(|(id, topic)| json!({"id": id, "topic": topic})).collect();
+        }
+        match &access::chain_document(settings, gateway.name)[..] {
+            [] => {}
+            [single] => one["authentication"] = single.clone(),
+            several => one["authentication"] = several.into(),
+        }
+        all[gateway.name] = one;
     }
     all
+}
+
+/// Returns the names that the layers give to the listeners of a kind that are on. Ours have only numbers.
+fn configured_names(settings: &Settings, gateway: &Gateway, kind: &str) -> Vec<String> {
+    let path = ["gateway", gateway.name, "listeners", kind];
+    let section =
+        Configuration::of(settings).and_then(|it| path.iter().try_fold(&it.tree, |tree, word| tree.member(word)));
+    let listeners = section.into_iter().flat_map(|it| it.members()).map(|(name, it)| (name, it.to_json()));
+    let is_on = |it: &Value| it.is_object() && it["enable"] != false && it["enabled"] != false;
+    listeners.filter(|(_, it)| is_on(it)).map(|(name, _)| name.clone()).collect()
+}
+
+fn show_listener(settings: &Settings, gateway: &Gateway, listener: &config::Listener) -> Value {
+    let (word, is_web) = (gateway.key, matches!(listener.protocol, Protocol::Ws | Protocol::Wss));
+    let key = match gateway.name {
+        "stomp" if is_web => "stomp.websocket".to_owned(),
+        "stomp" => "stomp.listener".to_owned(),
+        "mqttsn" => "mqtt.sn.port".to_owned(),
+        _ => format!("{word}.bind.{}.{}", listener.protocol.as_str(), listener.name),
+    };
+    let value = |key: &str| settings.effective_value(key).unwrap_or_default();
+    let mut one = json!({"bind": value(&key), "max_connections": listener.max_connections});
+    if listener.tls.is_some() {
+        let (options, prefix) = if word == "stomp" {
+            ("ssl_options", "stomp.listener.".to_owned())
+        } else {
+            ("dtls_options", format!("{word}.dtls."))
+        };
+        one[options] = keys::show(&[tls::BASIC, tls::VERSIONS].concat(), settings, &prefix);
+        let lists = ["psk_ciphers", "ciphers"].map(|word| value(&format!("{prefix}{word}")));
+        one[options]["ciphers"] =
+            lists.iter().flat_map(|it| it.split(',')).map(str::trim).filter(|it| !it.is_empty()).collect();
+    }
+    if is_web {
+        let origins = value("stomp.websocket.check_origins");
+        one["websocket"] = json!({"path": value("stomp.websocket.path"), "check_origin_enable": !origins.is_empty()});
+        if !origins.is_empty() {
+            one["websocket"]["check_origins"] = origins.into();
+        }
+    }
+    one
 }

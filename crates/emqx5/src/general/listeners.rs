@@ -42,7 +42,7 @@ const WEBSOCKET: &[Key] = &[
     key("mqtt_path", "mqtt_path", Form::Text),
     key("max_frame_size", "max_frame_size", Form::Integer).or("infinity", ""),
     key("fail_if_no_subprotocol", "fail_if_no_subprotocol", Form::Boolean),
-    key("supported_subprotocols", "supported_subprotocols", Form::Text),
+    key("supported_subprotocols", "supported_subprotocols", Form::Words),
     key("check_origin_enable", "check_origin_enable", Form::Boolean),
     key("allow_origin_absence", "allow_origin_absence", Form::Boolean),
     key("check_origins", "check_origins", Form::List).default("http://localhost:18083,http://127.0.0.1:18083"),
@@ -82,7 +82,8 @@ pub(super) fn translate<'a>(root: &Entry<'a>, out: &mut Translation) -> Vec<List
 /// Returns whether a listener or a gateway is on, and takes all its keys if it is not.
 pub(super) fn is_on(section: &Entry) -> bool {
     if section.is_set() && !section.is_object() {
-        // Any other value stays over, and is reported as unknown.
+        // Any other value stays over. The look for a key shows that it stands in the place of a section.
+        section.get("enable");
         section.is("marked_for_deletion");
         return false;
     }
@@ -109,6 +110,7 @@ fn translate_listener(root: &Entry, listener: &Listener, protocol: Protocol, out
         out.set(format!("{prefix}access.{number}"), rule, &rules);
     }
     section.get("acceptors").ignore("each shard accepts clients");
+    section.get("parse_unit").ignore("packets are parsed as they arrive");
     section.get("limiter").ignore("max_conn_rate, messages_rate and bytes_rate set the limits");
     if protocol != Protocol::Quic {
         keys::apply(STREAM, section, &prefix, out);

@@ -130,7 +130,7 @@ impl<'a> Reader<'a> {
         values.read(tables::CONNECTOR, entry);
         let (type_name, has_tls) = if protocol == Protocol::Http {
             values.read(tables::HTTP_CONNECTOR, entry);
-            entry.ignore_keys("request retry_interval", UNUSED);
+            entry.ignore_keys("request retry_interval max_inactive", UNUSED);
             let url = values.params.text("url").trim().to_owned();
             let (origin, template) = split_url(&url);
             values.set("url", origin);
