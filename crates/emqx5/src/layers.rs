@@ -92,7 +92,7 @@ impl Layers {
     }
 
     /// Returns the names of variables such as `EMQX_AUTHENTICATION__ENABLE`, which name no place in the chain. EMQX 5.8 ignores
-    /// them. Those that describe a single authenticator count, as in EMQX 5.0, but they cannot switch it off.
+    /// them. Variables that describe a single authenticator count, as in 5.0, but they cannot switch it off.
     pub fn misplaced_login_variables(&self) -> BTreeSet<String> {
         let names = |start: &str| -> BTreeSet<String> {
             let is_misplaced = |variable: &&Variable| match &variable.path[..] {
