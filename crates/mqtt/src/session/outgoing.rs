@@ -219,15 +219,16 @@ impl OutgoingState {
             return None;
         }
         let id = self.next_id();
-        let entry = InflightEntry {
+        // The window comes first, so that the entry need not be kept on the stack during its allocation.
+        let window = self.window.get_or_insert_with(|| Box::new(InflightWindow::resume(VecDeque::new())));
+        window.push(InflightEntry {
             id,
             qos: options.qos,
             retain: options.retain,
             message: Some(cache.shared_message(message).clone()),
             subscription_ids: SubscriptionIds::new(options.subscription_ids),
             tag: options.tag,
-        };
-        self.window.get_or_insert_with(|| Box::new(InflightWindow::resume(VecDeque::new()))).push(entry);
+        });
         Some(id)
     }
 
@@ -407,6 +408,7 @@ impl InflightWindow {
         InflightWindow { is_sorted: is_sorted(&entries), entries, unsent }
     }
 
+    #[inline(always)]
     fn push(&mut self, entry: InflightEntry) {
         if let (Some(first), Some(last)) = (self.entries.front(), self.entries.back()) {
             self.is_sorted &= packet_id_distance(first.id, last.id) < packet_id_distance(first.id, entry.id);
