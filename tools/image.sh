@@ -65,6 +65,8 @@ install -d -m 1777 "$dir"/volumes/{data,log}
 if [[ -n $suffix ]]; then
 	rm -r "$dir/root/opt/emqx/etc"
 	mkdir "$dir"/volumes/{etc,plugins}
+	# An engine would create these for root, if a single file in them is mounted.
+	install -d -m 1777 "$dir"/volumes/data/{configs,authz}
 	install -m 644 deploy/image/emqx5/* "$dir/volumes/etc/"
 fi
 
