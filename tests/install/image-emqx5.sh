@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: the image for EMQX 5 has that image's names, tools and health checks, and takes over its volume.
-# Takes: 40 s
+# Takes: 80 s
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
 lab 3
