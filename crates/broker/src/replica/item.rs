@@ -29,7 +29,7 @@ pub(crate) const WILL: u32 = 2;
 
 /// Identifies a record of a sink buffer by position and checksum. The position alone is not enough, because a merge of Raft
 /// histories may give it to another record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct BufferRecordId {
     pub position: u64,
     checksum: [u8; 4],

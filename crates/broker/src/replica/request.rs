@@ -11,7 +11,10 @@ use consensus::{Blob, JournaledBytes, NodeKey};
 use mqtt::Message;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
+use super::division::{DivideStep, DivisionAck};
 use super::item::{BufferRecordId, JournalMessage};
+use super::relay::RelayRequest;
+use super::session_group::{SessionGroup, SessionGroups};
 use super::unreleased::Fingerprint;
 use crate::clients::ownership::TakeoverRestriction;
 use crate::delayed::Key;
@@ -23,6 +26,7 @@ const EXTENSION: u8 = 0xe0;
 #[derive(Debug, Default)]
 pub struct RequestBatch {
     pub(crate) shard: u16,
+    pub(crate) group: SessionGroup,
     /// The sequence number of this batch among the shard's batches that have requests.
     pub(crate) number: u64,
     pub(crate) requests: Vec<u8>,
@@ -34,10 +38,28 @@ pub struct RequestBatch {
     pub(crate) refused: Vec<u64>,
     /// Messages to read from disk: the number of the read, the slot of their session, and their blobs.
     pub(crate) fetches: Vec<(u64, Option<u32>, Vec<Blob>)>,
+    pub(crate) division: DivisionAck,
+    /// True if the requests have messages for other groups, and so need [`RequestBatch::prepend_seen`].
+    pub(crate) has_relays: bool,
+}
+
+impl RequestBatch {
+    pub fn group(&self) -> SessionGroup {
+        self.group
+    }
+
+    /// Records the last entry that this node has applied in each group, for the messages that will be relayed.
+    pub(super) fn prepend_seen(&mut self, seen_in: impl Fn(SessionGroup) -> u64) {
+        let (mut seen, mut requests) = ([0; SessionGroup::PARTS + 1], Vec::with_capacity(128 + self.requests.len()));
+        SessionGroups::PARTS.iter().for_each(|group| seen[group.index()] = seen_in(group));
+        Extension::Relay(RelayRequest::Seen(seen)).encode_into(&mut requests);
+        requests.extend_from_slice(&self.requests);
+        (self.requests, self.has_relays) = (requests, false);
+    }
 }
 
 /// The kind of a local look-up of a client id in the replica.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum SessionProbe {
     Session,
     /// Asks for a session that has queued messages. While memory is short, only clients with such a session are admitted.
@@ -135,6 +157,9 @@ pub(crate) enum Extension<'a> {
     Barrier,
     /// The checksum that identifies the preceding QoS 2 message of [`Publisher::Once`]. Needs state machine version 3.
     Fingerprint(AttachmentToken, Fingerprint),
+    /// Only the parts of a divided cluster have these requests.
+    Relay(#[serde(borrow)] RelayRequest<'a>),
+    Divide(DivideStep),
 }
 
 /// The state of an imported session, in addition to the state in [`AdoptedSession`].
@@ -251,10 +276,15 @@ pub(crate) enum Recipient<'a> {
 
 impl<'a> Extension<'a> {
     pub fn encode_into(&self, out: &mut Vec<u8>) {
+        self.encode_for(Publisher::Any, out);
+    }
+
+    /// Encodes the request so that it is withdrawn with the messages of a publisher.
+    pub fn encode_for(&self, by: Publisher, out: &mut Vec<u8>) {
         let mut frame = Vec::with_capacity(256);
         frame.push(EXTENSION);
         codec::put(&mut frame, self);
-        codec::put(out, &Request::Publish { by: Publisher::Any, frame: Raw(&frame) });
+        codec::put(out, &Request::Publish { by, frame: Raw(&frame) });
     }
 
     pub fn parse(frame: &'a [u8]) -> Option<Extension<'a>> {

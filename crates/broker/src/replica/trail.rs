@@ -1,11 +1,13 @@
 //! Recent messages and wills in the Raft log, which some node may not have applied yet. `sessions/quorum/order.rs` keeps later messages behind them.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 
 use foldhash::fast::FixedState;
 use mqtt::{Epoch, MessageRef, Now};
 
+use super::log_position::LogPosition;
+use super::session_group::SessionGroups;
 use crate::clients::will::client_hash;
 
 /// Milliseconds within which every healthy node has applied a request.
@@ -20,6 +22,11 @@ pub(crate) struct RecentPublishes {
     pub batch: u64,
     acknowledged_at: u64,
     ordered_at: u64,
+    /// The session groups that got the recent messages. Those in `relayed` got some through a relay queue.
+    pub groups: SessionGroups,
+    pub relayed: SessionGroups,
+    /// The request batch of the last message that was not relayed, in a divided cluster.
+    pub direct_batch: u64,
     /// True if the publisher's last message was the final QoS 0 message to go through the Raft log. Its next message must
     /// wait until all nodes have applied that message.
     pub has_ended: bool,
@@ -37,15 +44,16 @@ pub(crate) struct RaftLogProgress {
 
 impl RecentPublishes {
     /// Creates the state for a client whose previous connection has just left a will. No new message may overtake that will.
-    pub fn after_will(batch: u64, epoch: Epoch) -> RecentPublishes {
-        RecentPublishes { topics: u64::MAX, batch, acknowledged_at: epoch.0, ..RecentPublishes::default() }
+    pub fn after_will(LogPosition { groups, batch }: LogPosition, epoch: Epoch) -> RecentPublishes {
+        RecentPublishes { topics: u64::MAX, groups, batch, acknowledged_at: epoch.0, ..RecentPublishes::default() }
     }
 
     #[inline]
-    pub fn record_message(&mut self, message: &MessageRef<'_>, batch: u64) {
+    pub fn record_message(&mut self, message: &MessageRef<'_>, groups: SessionGroups, batch: u64) {
         if message.created.0.abs_diff(self.acknowledged_at.max(self.ordered_at)) >= 10 * LAG_MS {
-            self.topics = 0;
+            (self.topics, self.groups, self.relayed) = Default::default();
         }
+        self.groups = self.groups.union(groups);
         (self.topics, self.batch, self.acknowledged_at) =
             (self.topics | topic_bloom_bits(message.topic), batch, message.created.0);
     }
@@ -66,7 +74,8 @@ impl RecentPublishes {
         let is_recent = |at: u64| epoch.0.abs_diff(at) < LAG_MS;
         let follows = !log.has_trail || is_recent(self.acknowledged_at) || is_recent(self.ordered_at);
         if !follows || (!is_recent(self.acknowledged_at) && log.is_ready) {
-            *self = RecentPublishes { has_ended: follows, ..RecentPublishes::default() };
+            let groups = if follows { self.groups } else { SessionGroups::NONE };
+            *self = RecentPublishes { has_ended: follows, groups, ..RecentPublishes::default() };
         } else {
             (self.batch, self.ordered_at) = (log.next_batch, epoch.0);
         }
@@ -82,21 +91,29 @@ fn topic_bloom_bits(topic: &str) -> u64 {
 /// The clients whose wills the Raft log has published within [`LAG_MS`], and some earlier ones.
 #[derive(Default)]
 pub(crate) struct PublishedWills {
-    /// Hashes of the client ids, in two sets: for the current interval of [`LAG_MS`] milliseconds, and for the previous one.
-    periods: [BTreeSet<u64>; 2],
+    /// Hashes of the client ids with the session groups that want their wills, in two maps: for the current interval of
+    /// [`LAG_MS`] milliseconds, and for the previous one.
+    periods: [BTreeMap<u64, SessionGroups>; 2],
     period: u64,
 }
 
 impl PublishedWills {
-    pub fn insert(&mut self, client: &[u8], now: Now) {
+    pub fn insert(&mut self, client: &[u8], groups: SessionGroups, now: Now) {
         self.rotate_intervals(now);
-        self.periods[0].insert(client_hash(client));
+        let known = self.periods[0].entry(client_hash(client)).or_default();
+        *known = known.union(groups);
+    }
+
+    /// The session groups with plain subscribers of the recent wills of a client.
+    pub fn groups_of(&self, client: &str) -> SessionGroups {
+        let known = self.periods.iter().filter_map(|all| all.get(&client_hash(client.as_bytes())));
+        known.copied().fold(SessionGroups::NONE, SessionGroups::union)
     }
 
     #[inline]
     pub fn contains(&mut self, client: &str, now: Now) -> bool {
         self.rotate_intervals(now);
-        self.periods.iter().any(|all| !all.is_empty() && all.contains(&client_hash(client.as_bytes())))
+        self.periods.iter().any(|all| !all.is_empty() && all.contains_key(&client_hash(client.as_bytes())))
     }
 
     fn rotate_intervals(&mut self, now: Now) {

@@ -8,6 +8,7 @@ use std::hash::BuildHasher;
 use config::SharedStrategy;
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
+use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use crate::collections::shrink::remove_and_shrink;
@@ -125,7 +126,7 @@ impl Groups {
 }
 
 /// Tells a destination which of its members of a shared group gets a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum MemberSelector {
     /// The member with this index, modulo the number of members.
     Index(u32),
@@ -190,6 +191,11 @@ impl Group {
     /// The sessions of all members, those of connected clients first.
     pub(crate) fn sessions(&self) -> impl Iterator<Item = u32> {
         self.replicated.iter().copied().chain(self.members.iter().map(|member| member.session()))
+    }
+
+    /// The sessions of the members with replicated sessions.
+    pub(crate) fn replicated(&self) -> &[u32] {
+        &self.replicated
     }
 
     /// The connected members without replicated sessions.

@@ -3,6 +3,7 @@
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use smallvec::SmallVec;
 
 use crate::routing::groups::{CandidateDestination, GroupTargets, group_key};
 use crate::routing::routes::{Destination, DestinationInterest, Interest, split_shared_filter};
@@ -56,6 +57,10 @@ impl Subscriptions {
         if found.candidates.iter().any(|c| !c.is_absent) {
             found.candidates.retain(|c| !c.is_absent);
         }
+        // During the division a member may have a route in the whole and in its part.
+        if found.candidates.iter().any(|c| c.destination.session_group().is_some_and(|group| group.is_part())) {
+            found.candidates.retain(|c| c.destination != Destination::LOG);
+        }
         found.candidates.sort_by_key(|c| (c.node_key, c.destination));
         found
     }
@@ -88,7 +93,7 @@ impl Subscriptions {
     pub(crate) fn look_up(&self, targets: &mut Targets, topic: &str, interest: &Interest) {
         targets.reset(topic, routing_versions(self, interest));
         targets.is_observed = self.selection().may_watch(topic);
-        let Targets { own, destinations, absent, groups, has_log, .. } = targets;
+        let Targets { own, destinations, absent, groups, logs, qos0_only, .. } = targets;
         self.index.matches(topic, |_, targets| {
             for target in targets {
                 match target.group() {
@@ -101,17 +106,18 @@ impl Subscriptions {
                 }
             }
         });
-        let mut last = None;
+        let (mut last, mut for_qos0) = (None, SmallVec::<[Destination; 8]>::new());
         interest.matches(topic, |filter, share| match share.group {
             _ if share.destination == self.destination => {}
             None if share.destination.is_log() => {
-                *has_log = true;
-                absent.retain(|destination| *destination != Destination::LOG);
-                if !destinations.contains(&Destination::LOG) {
-                    if share.destination == Destination::LOG { &mut *destinations } else { &mut *absent }
-                        .push(Destination::LOG);
+                if let Some(group) = share.destination.session_group() {
+                    logs.plain.insert(group);
+                    if share.destination == Destination::log(group) {
+                        logs.with_qos0.insert(group);
+                    }
                 }
             }
+            None if share.is_qos0_only => for_qos0.push(share.destination),
             None => {
                 let destinations = if share.is_absent { &mut *absent } else { &mut *destinations };
                 if !destinations.contains(&share.destination) {
@@ -119,7 +125,7 @@ impl Subscriptions {
                 }
             }
             Some(number) => {
-                *has_log |= share.destination.is_log();
+                share.destination.session_group().into_iter().for_each(|group| logs.any.insert(group));
                 let name = interest.group_name(number);
                 // `Interest` reports a group once for each destination with members, consecutively. A group with members on
                 // this shard was already added above.
@@ -129,7 +135,18 @@ impl Subscriptions {
                 }
             }
         });
+        if !logs.plain.is_empty() {
+            logs.any = logs.any.union(logs.plain);
+            if logs.with_qos0.is_empty() { absent } else { &mut *destinations }.push(Destination::LOG);
+        }
         destinations.sort_unstable();
+        for_qos0.sort_unstable();
+        for destination in for_qos0 {
+            if !destinations.contains(&destination) {
+                destinations.push(destination);
+                *qos0_only += 1;
+            }
+        }
     }
 }
 

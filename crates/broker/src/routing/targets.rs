@@ -1,6 +1,7 @@
 //! The targets of a topic, seen from one shard: its sessions, other destinations, and shared groups. Each publisher keeps the targets
 //! of its last topic. `lookup.rs` finds them.
 
+use crate::replica::SessionGroups;
 use crate::replica::trail::RecentPublishes;
 use crate::routing::groups::{GroupTargets, LastSelections};
 use crate::routing::routes::Destination;
@@ -18,18 +19,29 @@ pub(crate) struct Targets {
     versions: (u64, u64),
     /// Sessions of this shard.
     pub(crate) own: Vec<Target>,
-    /// Destinations with plain subscribers.
+    /// Destinations with plain subscribers. Here and in `absent`, [`Destination::LOG`] stands for all Raft logs in `logs`.
     pub(crate) destinations: Vec<Destination>,
+    /// The number of last entries of `destinations` that want only QoS 0: their sessions get QoS 1 and 2 from the Raft log.
+    pub(crate) qos0_only: u16,
     /// Destinations that get only QoS 1 and 2 messages: unreachable nodes with persistent sessions, and the Raft log if it
     /// wants no QoS 0.
     pub(crate) absent: Vec<Destination>,
     pub(crate) groups: Vec<GroupTargets>,
-    /// True if the Raft log is one of the targets.
-    pub(crate) has_log: bool,
+    pub(crate) logs: LogTargets,
     /// Observers may want events of this topic.
     pub(crate) is_observed: bool,
     /// The cached result of [`Targets::has_duplicate_session`].
     is_any_twice: Option<bool>,
+}
+
+/// The session groups that want a topic.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct LogTargets {
+    /// The groups with plain subscribers. Those in `with_qos0` also want messages of QoS 0.
+    pub(crate) plain: SessionGroups,
+    pub(crate) with_qos0: SessionGroups,
+    /// The groups with plain subscribers or with members of shared groups.
+    pub(crate) any: SessionGroups,
 }
 
 /// The routes of the last topic of one publisher.
@@ -60,7 +72,20 @@ impl Targets {
         self.absent.clear();
         self.groups.clear();
         self.is_any_twice = None;
-        self.has_log = false;
+        (self.logs, self.qos0_only) = (LogTargets::default(), 0);
+    }
+
+    /// True if a Raft log is one of the targets.
+    #[inline]
+    pub(crate) fn has_log(&self) -> bool {
+        !self.logs.any.is_empty()
+    }
+
+    /// The destinations with plain subscribers, if need be without those that want only QoS 0.
+    #[inline]
+    pub(crate) fn destinations_for(&self, skips_qos0_only: impl FnOnce() -> bool) -> &[Destination] {
+        let skipped = if self.qos0_only > 0 && skips_qos0_only() { self.qos0_only } else { 0 };
+        &self.destinations[..self.destinations.len() - usize::from(skipped)]
     }
 
     /// True if a session gets each message more than once, as several of its filters match.

@@ -5,7 +5,6 @@
 use std::sync::Arc;
 
 use cluster::Stamp;
-use config::SessionDurability;
 use mqtt::{MessageRef, Now};
 
 use crate::clients::client::Client;
@@ -15,7 +14,7 @@ use crate::effects::Effects;
 use crate::observers::event::Profile;
 use crate::observers::profile::OwnedProfile;
 use crate::replica::notice::LoggedWill;
-use crate::replica::request::{self, CheckedMessage, Extension, SessionUpdate, WillRequest};
+use crate::replica::request::{self, CheckedMessage, Extension, WillRequest};
 use crate::routing::frame::{HOPS_MAX, PublicationId};
 use crate::routing::groups::shared_key;
 use crate::routing::routes::Destination;
@@ -23,58 +22,13 @@ use crate::routing::targets::Targets;
 use crate::sessions::handoff::held_wills::HeldWill;
 use crate::sessions::handoff::migration::HandoffMessage;
 use crate::sessions::local::session_log::{SessionHeader, encode_header};
-use crate::sessions::quorum::outbox::RaftOutbox;
+use crate::sessions::quorum::will_copies::has_will_copy_in_log;
 use crate::shard::Shard;
 use crate::shard::deliver::MessageOrigin;
 use crate::shard::retained_wills::{is_retained_by_same_client, will_stamp};
 
-/// Maximum number of wills that one sweep sends to the Raft log.
-const SWEEP_MAX: usize = 4_096;
-
 /// Wills of clients that are still connected.
 impl Shard {
-    pub(super) fn schedule_all_will_copies(&mut self) {
-        self.sessions.outbox.wills.are_wanted = true;
-        self.clients
-            .slots()
-            .into_iter()
-            .for_each(|slot| self.sessions.outbox.schedule_will_copy(slot, &self.clients[slot]));
-    }
-
-    pub(super) fn send_will_copies(&mut self, now: Now, fx: &impl Effects) {
-        let mut unjudged = Vec::new();
-        for _ in 0..SWEEP_MAX {
-            if !self.sessions.outbox.has_wills_to_send() || self.sessions.outbox.needs_backpressure() {
-                break;
-            }
-            let Some(slot) = self.sessions.outbox.wills.unsent.pop_first() else { break };
-            let Some(will) = self.clients.get(slot).and_then(|client| client.will.as_ref()) else { continue };
-            if will.verdict.as_ref().is_some_and(|verdict| verdict.get().is_none()) {
-                unjudged.push(slot);
-                continue;
-            }
-            match (self.will_for_log(slot, now, fx), &self.clients[slot]) {
-                (will, client) if client.is_replicated() => {
-                    self.sessions.outbox.push_session_change(slot, SessionUpdate::Will(will))
-                }
-                (Some(request::Will { message, .. }), client) => {
-                    let (stamps, shard) =
-                        (&mut self.sessions.outbox.wills.stamps, self.subscriptions.destination.number());
-                    let renewed_by = stamps.contains_key(&slot).then_some(shard);
-                    let (id, stamp) = (&*client.id, *stamps.entry(slot).or_insert(client.stamp.time));
-                    self.sessions.outbox.push_extension(&Extension::Will(WillRequest::Keep {
-                        id,
-                        stamp,
-                        message,
-                        renewed_by,
-                    }));
-                }
-                (None, _) => self.sessions.outbox.remove_will_copy(slot, &self.clients[slot]),
-            }
-        }
-        self.sessions.outbox.wills.unsent.extend(unjudged);
-    }
-
     /// The will of a client for the Raft log, if the ACL allows it. The Raft log checks no permission when the will is due.
     pub(super) fn will_for_log(&mut self, slot: u32, now: Now, fx: &impl Effects) -> Option<request::Will> {
         let will = self.clients[slot].will.clone().filter(|_| self.is_will_allowed(slot, now))?;
@@ -100,7 +54,11 @@ impl Shard {
 /// The end of the connection, and the wait of an evicted client's will.
 impl Shard {
     /// Stamps a retained will with the time at which its connection has ended, unless the will already has that time.
+    /// A will of any kind also takes its place behind the client's messages.
     pub(super) fn stamp_will_end(&mut self, slot: u32, fx: &mut impl Effects) {
+        if self.sessions.outbox.is_divided() {
+            self.fence_will(slot);
+        }
         let client = &self.clients[slot];
         let Some(will) = client.will.as_ref().map(|will| will.message.view()).filter(|will| will.retain) else {
             return;
@@ -142,16 +100,15 @@ impl Shard {
         self.stamp_will_end(slot, fx);
         let client = &self.clients[slot];
         let (id, stamp) = (Arc::clone(&client.id), client.stamp);
-        let is_known = self.sessions.outbox.is_ready() || self.sessions.outbox.wills.stamps.contains_key(&slot);
+        let group = self.sessions.outbox.group_of(&id);
+        let is_known = self.sessions.outbox[group].is_ready() || self.sessions.outbox.wills.stamps.contains_key(&slot);
         if is_known && self.sessions.outbox.has_rules_3 && (has_will_copy_in_log(client) || client.is_replicated()) {
             let Some(will) = self.will_for_log(slot, now, fx) else { return };
             self.sessions.outbox.wills.stamps.remove(&slot);
-            self.sessions.outbox.push_extension(&Extension::Will(WillRequest::Start {
-                id: &id,
-                stamp: stamp.time,
-                will,
-            }));
-            self.claim_until_applied(id, now).asks_log = true;
+            self.sessions
+                .outbox
+                .push_extension(group, &Extension::Will(WillRequest::Start { id: &id, stamp: stamp.time, will }));
+            self.claim_until_applied(id, group.into(), now).asks_log = true;
         } else if let Some(will) = &client.will {
             let (due_at, mut header) = (now.plus(u64::from(will.delay) * 1_000), Vec::new());
             encode_header(client, &mut header);
@@ -232,8 +189,9 @@ impl Shard {
         self.source.will_of = owner;
         self.publish_from_node(&message, Some(ConnectionEnd::from_will(&will.message)), fx);
         self.source.will_of = None;
-        if self.sessions.outbox.staged_count != staged {
-            self.claim_until_applied(Arc::clone(client), now);
+        let groups = self.sessions.outbox.groups_since(staged);
+        if !groups.is_empty() {
+            self.claim_until_applied(Arc::clone(client), groups, now);
         }
     }
 
@@ -279,18 +237,19 @@ impl Shard {
         {
             self.reconcile_wills(peer, client, claim, fx);
         }
-        self.sessions.outbox.wills.published.insert(message.publisher, now);
+        let mut targets = Targets::default();
+        self.subscriptions.look_up(&mut targets, message.topic, fx.interest());
+        self.sessions.outbox.wills.published.insert(message.publisher, targets.logs.plain, now);
         if self.settings.is_delayed(message.topic) {
             if is_in_charge {
                 self.publish_rewritten(&message, None, fx);
             }
             return;
         }
-        let (mut cache, mut targets) = (self.take_encode_cache(), Targets::default());
+        let mut cache = self.take_encode_cache();
         let is_retained =
             message.retain && self.subscriptions.destination.number() == 0 && self.retain_logged_will(&will, fx);
         self.stats.messages_publish += u64::from(is_in_charge);
-        self.subscriptions.look_up(&mut targets, message.topic, fx.interest());
         if is_in_charge && targets.is_observed {
             self.skip_review(&message, fx);
             self.observe_published(None, &message, is_retained, fx);
@@ -305,35 +264,9 @@ impl Shard {
         }
         self.buffers.encode_cache = Some(cache);
         for group in targets.groups.iter().filter(|_| is_in_charge) {
-            if group.candidates.iter().all(|candidate| candidate.destination != Destination::LOG) {
+            if group.candidates.iter().all(|candidate| !candidate.destination.is_log()) {
                 self.redispatch_to_group(&shared_key(&group.name, &group.filter), whole, HOPS_MAX, fx);
             }
-        }
-    }
-}
-
-/// True if the Raft log keeps the will of a client outside any session.
-pub(super) fn has_will_copy_in_log(client: &Client) -> bool {
-    client.expiry == 0 && !client.is_replicated() && client.zone.session_durability == SessionDurability::Quorum
-}
-
-impl RaftOutbox {
-    /// Schedules a backup copy of a will for the next periodic write to the Raft log, so a short connection costs nothing. A
-    /// replicated session has already sent its will with the CONNECT, unless back ends have to authorize the will.
-    #[inline]
-    pub(super) fn schedule_will_copy(&mut self, slot: u32, client: &Client) {
-        let Some(will) = &client.will else { return };
-        let is_copied = self.wills.are_wanted && has_will_copy_in_log(client);
-        if client.is_connected() && (is_copied || (client.is_replicated() && will.verdict.is_some())) {
-            self.wills.unsent.insert(slot);
-        }
-    }
-
-    #[inline]
-    pub(super) fn remove_will_copy(&mut self, slot: u32, client: &Client) {
-        self.wills.unsent.remove(&slot);
-        if let Some(stamp) = self.wills.stamps.remove(&slot) {
-            self.push_lazy_extension(&Extension::Will(WillRequest::Remove { id: &client.id, stamp }));
         }
     }
 }

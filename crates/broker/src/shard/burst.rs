@@ -55,7 +55,7 @@ impl Shard {
             return None;
         }
         let mut count_max = DELIVERIES_MAX / (targets.own.len() + targets.groups.len()).max(1);
-        if targets.has_log {
+        if targets.has_log() {
             count_max = count_max.min(self.burst_capacity(slot, message, targets, trail)?);
         } else if is_behind_others {
             // Acknowledgements are sent in order, and only those that wait for the Raft log can queue up behind others.
@@ -70,7 +70,7 @@ impl Shard {
             return None;
         }
         let client = &self.clients[slot];
-        let is_forwarded = targets.has_log || !targets.destinations.is_empty();
+        let is_forwarded = targets.has_log() || !targets.destinations.is_empty();
         let limits = BurstLimits { packet_bytes_max: packet_bytes_max(&client.zone), count_max, is_forwarded };
         let burst = Burst::scan(text, published.qos, client.info.version, input.bytes, limits);
         (burst.count() > 1).then_some(burst)
@@ -113,7 +113,8 @@ impl Shard {
         recipients.count = targets.own.len() + targets.destinations.len();
         let publication = self.publications.reserve_ids(count);
         self.deliver_burst(burst, (publication, first), Some(from), cache, targets, fx);
-        self.forward_burst(burst, (publication, first), &targets.destinations, fx);
+        let destinations = targets.destinations_for(|| self.skips_qos0_routes(first, false));
+        self.forward_burst(burst, (publication, first), destinations, fx);
         recipients
     }
 
@@ -143,8 +144,9 @@ impl Shard {
         }
         self.deliver_burst(&burst, (first, message), None, &mut cache, &mut routes.targets, fx);
         if from.is_peer() {
+            let all = routes.targets.destinations_for(|| self.skips_qos0_routes(message, false));
             let siblings: SmallVec<[Destination; 8]> =
-                routes.targets.destinations.iter().copied().filter(|destination| !destination.is_peer()).collect();
+                all.iter().copied().filter(|destination| !destination.is_peer()).collect();
             self.forward_burst(&burst, (first, message), &siblings, fx);
         }
         self.targets.relayed = Some(routes);

@@ -13,6 +13,7 @@ use super::events::report_forwarded;
 use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::event::NextHop;
+use crate::replica::SessionGroups;
 use crate::routing::frame::{self, FrameHeader, FrameRecipients};
 use crate::routing::groups::{GroupTargets, MemberSelector, SelectionInput, choose_member};
 use crate::routing::routes::Destination;
@@ -123,13 +124,12 @@ impl Shard {
         routes: &mut RouteCache,
         fx: &mut impl Effects,
     ) -> Recipients {
-        let is_ordered = match from {
-            Some(_) => routes.targets.has_log && self.sessions.must_keep_order(message, Some(&mut routes.trail)),
-            None => {
-                is_will
-                    && (message.qos > QoS::AtMostOnce
-                        || (routes.targets.has_log && self.sessions.must_keep_order(message, None)))
+        let (is_ordered, behind) = match from {
+            Some(slot) if routes.targets.has_log() => {
+                self.track_logged_message(slot, message, routes.targets.logs.any, &mut routes.trail)
             }
+            Some(_) => (false, SessionGroups::NONE),
+            None => (is_will && self.sessions.is_will_ordered(message, routes.targets.logs.any), SessionGroups::NONE),
         };
         let targets = &routes.targets;
         let publication = self.publications.next_id();
@@ -151,7 +151,11 @@ impl Shard {
         if !targets.destinations.is_empty() || !targets.groups.is_empty() || absent > 0 || is_ordered {
             let head =
                 FrameHeader { publication, reach: FrameRecipients::Everyone, retained, is_burst: false, is_ordered };
+            let mark = self.sessions.publish_mark();
             recipients.count += self.dispatch_groups_and_remote(message, head, cache, routes, fx);
+            if !behind.is_empty() && self.sessions.publish_mark() != mark {
+                self.hold_behind_relays(behind, &mut routes.trail);
+            }
         }
         recipients
     }
@@ -165,12 +169,9 @@ impl Shard {
         routes: &mut RouteCache,
         fx: &mut impl Effects,
     ) -> usize {
-        let RouteCache {
-            targets: Targets { destinations, absent, groups, is_observed, .. },
-            picks: last_picks,
-            token,
-            ..
-        } = routes;
+        let RouteCache { targets, picks: last_picks, token, .. } = routes;
+        let Targets { absent, groups, is_observed, logs, .. } = &*targets;
+        let destinations = targets.destinations_for(|| self.skips_qos0_routes(message, head.retained.is_some()));
         let (mut picks, mut members) = (RemotePicks::new(), 0);
         for (n, group) in groups.iter().enumerate() {
             let publisher =
@@ -203,15 +204,16 @@ impl Shard {
             }
             picks.iter().for_each(|(to, ..)| report_forwarded(message, &[*to], NextHop::Peer, fx));
         }
+        let logs = if message.qos == QoS::AtMostOnce && !head.is_ordered { logs.with_qos0 } else { logs.plain };
         if absent.is_empty() || (message.qos == QoS::AtMostOnce && !head.is_ordered) {
-            self.send_frames((message, cache), head, destinations, groups, &picks, fx);
+            self.send_and_stage((message, cache), head, (destinations, logs), groups, &picks, fx);
         } else if message.qos == QoS::AtMostOnce {
             let log = absent.iter().filter(|destination| destination.is_log());
             let all: SmallVec<[Destination; 8]> = destinations.iter().chain(log).copied().collect();
-            self.send_frames((message, cache), head, &all, groups, &picks, fx);
+            self.send_and_stage((message, cache), head, (&all, logs), groups, &picks, fx);
         } else {
-            let all: SmallVec<[Destination; 8]> = destinations.iter().chain(&*absent).copied().collect();
-            self.send_frames((message, cache), head, &all, groups, &picks, fx);
+            let all: SmallVec<[Destination; 8]> = destinations.iter().chain(absent).copied().collect();
+            self.send_and_stage((message, cache), head, (&all, logs), groups, &picks, fx);
             for destination in absent.iter().filter(|destination| !destination.is_log()) {
                 self.sessions.count_buffered_for_peer(*destination, message, fx);
             }
@@ -232,11 +234,25 @@ impl Shard {
 
     /// Sends one frame to each shard or node with non-shared subscribers or selected group members. Without such members,
     /// all get the same frame.
+    #[inline(always)]
     pub(super) fn send_frames(
+        &mut self,
+        message: (&MessageRef<'_>, &mut EncodeCache),
+        head: FrameHeader,
+        destinations: &[Destination],
+        groups: &[GroupTargets],
+        picks: &RemotePicks,
+        fx: &mut impl Effects,
+    ) {
+        self.send_and_stage(message, head, (destinations, SessionGroups::NONE), groups, picks, fx);
+    }
+
+    /// Like [`Shard::send_frames`]. [`Destination::LOG`] among the destinations stands for the session groups in `logs`.
+    fn send_and_stage(
         &mut self,
         (message, cache): (&MessageRef<'_>, &mut EncodeCache),
         head: FrameHeader,
-        destinations: &[Destination],
+        (destinations, logs): (&[Destination], SessionGroups),
         groups: &[GroupTargets],
         picks: &RemotePicks,
         fx: &mut impl Effects,
@@ -249,7 +265,11 @@ impl Shard {
             frame::write_header(&mut bytes, head);
             message.encode_head(&mut bytes);
             for destination in destinations {
-                self.send_frame(*destination, [&bytes, message.payload], fx);
+                if *destination == Destination::LOG {
+                    self.sessions.stage(logs, [&bytes, message.payload]);
+                } else {
+                    self.send_frame(*destination, [&bytes, message.payload], fx);
+                }
             }
             self.buffers.frame = bytes;
             return;
@@ -262,7 +282,12 @@ impl Shard {
                 all.push(*destination);
             }
         }
+        let mut has_log = false;
         for destination in all {
+            if destination.is_log() {
+                has_log = true;
+                continue;
+            }
             frame::write_header(&mut bytes, head);
             for (_, group, pick) in picks.iter().filter(|(p, ..)| *p == destination) {
                 frame::append_selected_member(&mut bytes, &groups[*group].name, &groups[*group].filter, *pick);
@@ -271,28 +296,28 @@ impl Shard {
             if message.payload.len() < shared_bytes_min {
                 message.encode_head(&mut bytes);
                 self.send_frame(destination, [&bytes, message.payload], fx);
-            } else if destination == Destination::LOG {
-                self.sessions.stage_shared(&bytes, cache.shared_message(message));
             } else {
                 fx.forward_shared(destination, &bytes, cache.shared_message(message));
                 self.stats.messages_forward += u64::from(destination.is_peer());
             }
+        }
+        if has_log {
+            let picks =
+                picks.iter().filter_map(|(to, group, pick)| Some((to.session_group()?, &groups[*group], *pick)));
+            self.sessions.stage_with_picks((message, cache), head, logs, picks, &mut bytes);
         }
         self.buffers.frame = bytes;
     }
 
     #[inline(always)]
     pub(super) fn send_frame(&mut self, destination: Destination, frame: [&[u8]; 2], fx: &mut impl Effects) {
-        if destination == Destination::LOG {
-            return self.sessions.stage(frame);
-        }
         fx.forward(destination, frame);
         self.stats.messages_forward += u64::from(destination.is_peer());
     }
 
     /// Updates `targets` to the targets of `topic`, unless they are already up to date.
     #[inline(always)]
-    pub(super) fn look_up_targets(&mut self, targets: &mut Targets, topic: &str, fx: &impl Effects) {
+    pub(crate) fn look_up_targets(&mut self, targets: &mut Targets, topic: &str, fx: &impl Effects) {
         self.targets.refresh(targets, topic, &self.subscriptions, fx.interest());
     }
 

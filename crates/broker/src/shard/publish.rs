@@ -361,7 +361,8 @@ impl Shard {
             return (Reason::TopicNameInvalid, None);
         };
         let ticket = self.tickets.add_hold(None);
-        let (later, stamp) = (MessageRef { topic, ..*message }, fx.next_stamp());
+        let later = MessageRef { topic, ..*message };
+        let stamp = delayed::stamp_in(self.delayed_group(publisher), fx.next_stamp());
         if !fx.store_delayed(&later, due, stamp, ticket) {
             self.tickets.cancel(ticket);
             self.record_drop(publisher, message, DropReason::Delayed, fx);

@@ -14,7 +14,9 @@ use crate::replica::backlog::Backlog;
 use crate::replica::item::{ArrivingMessage, Delivery, QueueItem};
 use crate::replica::notice::{FetchPurpose, Notice};
 use crate::replica::queue::AHEAD;
+use crate::replica::relay::{RelayLimit, RelayNotice, RelayRecipients};
 use crate::replica::session::Session;
+use crate::replica::session_group::SessionGroup;
 use crate::routing::frame::{FrameRecipients, HOPS_MAX};
 use crate::routing::groups::{MemberSelector, group_tag};
 use crate::routing::subscription::Target;
@@ -37,6 +39,15 @@ impl Sessions {
         arrival: &ArrivingMessage<'_>,
     ) {
         let Some(members) = self.filters.groups.get(key) else {
+            // Another session group may have members, and the way through the memory of a shard could lose the message.
+            if self.group.is_part() && arrival.stored.qos > 0 {
+                let is_inherited = matches!(reach, FrameRecipients::Picks(1..));
+                return self.relay(
+                    self.group,
+                    arrival,
+                    RelayRecipients::Member { tag: group_tag(key), pick, is_inherited },
+                );
+            }
             let hops = if let FrameRecipients::Picks(hops) = reach { hops } else { HOPS_MAX };
             if let Some(hops) = hops.checked_sub(1).filter(|_| self.at.is_author) {
                 let item = QueueItem { stored: Some(arrival.stored), ..QueueItem::default() };
@@ -68,10 +79,8 @@ impl Sessions {
         if like.qos() == 0 && !session.is_attached() && !session.rules.keeps_qos0 {
             return;
         }
-        if let (Some(_), FrameRecipients::Picks(1..), Some(address)) =
-            (member, reach, session.local_conn_address(self.at.own))
-        {
-            self.notify_shard(address.shard, Notice::Inherits(address));
+        if let (Some(member), FrameRecipients::Picks(1..)) = (member, reach) {
+            self.notify_connection(member.session(), |_, address| Notice::Inherits(address));
         }
         let add = |editor: &mut QueueEditor<'_>| match reach {
             FrameRecipients::Picks(1..) => editor.push(arrival, like),
@@ -139,10 +148,49 @@ impl Sessions {
         }
     }
 
-    /// Handles a member that leaves a shared group. The last member keeps the group's queued messages.
+    /// Handles a member that leaves a shared group. The last member keeps the group's queued messages. A part does not know
+    /// whether it has had the last member, so a shard decides.
     pub(super) fn leave_group(&mut self, key: &str, member: Target) {
-        if !self.filters.groups.contains_key(key) {
+        if self.filters.groups.contains_key(key) {
+            return;
+        }
+        if !self.group.is_part() {
             self.take_work_queue(key).iter(0).for_each(|item| self.assign_to_member(member, item));
+        } else if self.at.is_author && self.work_queues.contains_key(key) {
+            let (id, options) = (Arc::from(&*self.table[member.session()].id), member.options().pack());
+            self.notify_shard(0, Notice::Relay(Box::new(RelayNotice::LastMemberLeft { key: key.into(), id, options })));
+        }
+    }
+
+    pub(super) fn leave_work_to_last_member(&mut self, key: &str, id: &str, options: u32) {
+        let has_none = !self.filters.groups.contains_key(key);
+        if let Some(slot) = self.table.find(id).filter(|slot| has_none && !self.table[*slot].is_buffer()) {
+            self.take_work_queue(key).iter(0).for_each(|item| self.assign_to_member(Target::new(slot, options), item));
+        }
+    }
+
+    /// Moves the oldest messages of a work queue into the relay queue for another session group. While a member is connected
+    /// here, half of the messages stay, and so do those with an affinity.
+    pub(super) fn move_work_to_group(&mut self, key: &str, to: SessionGroup) {
+        let is_long =
+            self.relay_queue(to).is_some_and(|(_, queue)| RelayLimit::Long.is_reached(queue.len(), queue.bytes()));
+        if is_long || to == self.group || !to.is_part() {
+            return;
+        }
+        let is_served = self.filters.groups.get(key).is_some_and(|members| members.count().online > 0);
+        let mut bytes = 0;
+        let moved: Vec<QueueItem> = self.change_work_queue(key, |editor| {
+            let backlog = &mut editor.queue.backlog;
+            let count = if is_served { backlog.len.div_ceil(2) } else { backlog.len };
+            let next = || {
+                backlog.front().filter(|first| bytes < YIELD_BYTES && (!is_served || first.affinity == 0))?;
+                backlog.pop().inspect(|item| bytes += item.bytes())
+            };
+            std::iter::from_fn(next).take(SERVED_MAX.min(count as usize)).collect()
+        });
+        for (item, index) in moved.into_iter().zip(0..) {
+            let recipients = RelayRecipients::inherited(group_tag(key), item.affinity, index);
+            item.stored.into_iter().for_each(|stored| self.relay(to, &stored.into(), recipients));
         }
     }
 
@@ -158,11 +206,7 @@ impl Sessions {
                 || (bytes < YIELD_BYTES).then(|| editor.queue.backlog.pop())?.inspect(|item| bytes += item.bytes());
             std::iter::from_fn(next).take(YIELD_MAX).collect()
         });
-        if self.at.own == Some(node) {
-            taken
-                .into_iter()
-                .for_each(|item| self.request_shard_fetch(shard, FetchPurpose::Yielded(key.clone()), item.into()));
-        }
+        self.yield_to_shard(node, shard, key, taken);
     }
 
     /// Returns the shared-group messages of an offline session to their groups. The session keeps the messages of a group
@@ -210,6 +254,10 @@ impl Sessions {
                     self.drops.add(&session.id, DropReason::InDoubt, self.at.is_author.into())
                 }
                 Some(own) => self.redispatch_to_group(&own.filter, item.position, &item),
+                None if self.group.is_part() => {
+                    let recipients = RelayRecipients::inherited(item.group, item.affinity, item.position as u32);
+                    item.stored.into_iter().for_each(|stored| self.relay(self.group, &stored.into(), recipients));
+                }
                 None if self.at.is_author => self.request_shard_fetch(0, FetchPurpose::Stray, item.into()),
                 None => {}
             }

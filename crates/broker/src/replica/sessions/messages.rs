@@ -13,9 +13,11 @@ use crate::clients::will::{ConnectionEnd, client_hash};
 use crate::replica::item::{ArrivingMessage, JournalMessage, PRESUMED_WILL, QueueItem, WILL};
 use crate::replica::notice::{LoggedWill, Notice};
 use crate::replica::queue::Queue;
+use crate::replica::relay::RelayRecipients;
 use crate::replica::request::{CheckedMessageBytes, Publisher};
 use crate::replica::run::RequestReader;
 use crate::replica::session::{DetachReason, Session, SessionPresence};
+use crate::replica::session_group::SessionGroup;
 use crate::routing::frame::{self, FrameRecipients};
 use crate::routing::groups::{MemberSelector, shared_key};
 use crate::routing::linked;
@@ -35,12 +37,20 @@ const WILL_TARGETS_MAX: usize = 1_024;
 struct MessageSeries<'a> {
     messages: &'a [ArrivingMessage<'a>],
     view: &'a MessageRef<'a>,
-    /// The index of the last Raft log entry that the publisher's node had seen.
-    seen: u64,
+    age: MessageAge,
     /// See [`frame::FrameHeader::is_ordered`].
     is_ordered: bool,
     /// The `affinity` value for the queue items of these messages.
     affinity: u32,
+}
+
+/// Tells whether a session was already offline when a message was published, so that no shard has delivered the message to it.
+#[derive(Clone, Copy)]
+pub(super) enum MessageAge {
+    /// The index of the last Raft log entry that the publisher's node had seen.
+    Seen(u64),
+    /// A will that another group has published. Only its time relates it to the entries of this group.
+    RelayedWill,
 }
 
 impl Sessions {
@@ -80,7 +90,7 @@ impl Sessions {
             self.work.has_new_rules |= is_ordered && view.qos == QoS::AtMostOnce;
             let affinity = if is_ordered && view.qos > QoS::AtMostOnce { self.will_marker(WILL) } else { 0 };
             self.fan_out = self.fan_out_to_subscribers(
-                MessageSeries { messages: &messages, view, seen, is_ordered, affinity },
+                MessageSeries { messages: &messages, view, age: MessageAge::Seen(seen), is_ordered, affinity },
                 earlier,
             );
             if self.fan_out.is_some() {
@@ -121,10 +131,8 @@ impl Sessions {
 
     fn notify_renumbered(&mut self, slot: Option<u32>) {
         self.work.has_new_rules |= slot.is_some();
-        if let Some(session) = slot.map(|slot| &self.table[slot])
-            && let Some(address) = session.local_conn_address(self.at.own)
-        {
-            self.notify_shard(address.shard, Notice::Moved(address, session.queue().handed));
+        if let Some(slot) = slot {
+            self.notify_connection(slot, |session, address| Notice::Moved(address, session.queue().handed));
         }
     }
 
@@ -180,33 +188,82 @@ impl Sessions {
         let is_presumed = self.has_rules_3() && self.delayed.lost.contains_key(node);
         let affinity = self.will_marker(if is_presumed { PRESUMED_WILL } else { WILL });
         let is_ordered = view.qos > QoS::AtMostOnce;
-        let publication = MessageSeries { messages: &arrival, view, seen: u64::MAX, is_ordered, affinity };
+        let publication =
+            MessageSeries { messages: &arrival, view, age: MessageAge::Seen(u64::MAX), is_ordered, affinity };
         *fan_out = self.fan_out_to_subscribers(publication, fan_out.take());
         if fan_out.is_some() {
             return;
         }
-        let matches = |key: &&Arc<str>| {
-            split_shared_filter(key).is_some_and(|(_, filter)| mqtt::topic::matches(filter, encoded.message().topic))
-        };
+        if self.group.is_part() {
+            self.relay_will(&arrival[0]);
+        } else {
+            self.queue_shared_will(&arrival[0], view.topic);
+        }
+        let (message, is_in_charge) = (message.clone(), self.at.is_author);
+        self.announce_will(LoggedWill {
+            message,
+            end: *end,
+            node: *node,
+            is_presumed,
+            is_in_charge,
+            owner: owner.take(),
+        });
+    }
+
+    /// Gives a will to one member of each matching shared group.
+    pub(super) fn queue_shared_will(&mut self, arrival: &ArrivingMessage<'_>, topic: &str) {
+        if self.group.is_part() {
+            return self.relay(self.group, arrival, RelayRecipients::SharedWill);
+        }
         let pick = if self.supports_extensions() {
             MemberSelector::Index(self.at.index as u32)
         } else {
             MemberSelector::Sticky(self.at.index)
         };
-        for key in self.filters.groups.keys().filter(matches).cloned().collect::<Vec<_>>() {
-            self.queue_shared(&key, pick, FrameRecipients::Picks(0), &arrival[0]);
+        for key in self.shared_groups_matching(topic) {
+            self.queue_shared(&key, pick, FrameRecipients::Picks(0), arrival);
         }
-        for (shard, notices) in self.notices.iter_mut().enumerate().filter(|_| self.at.own.is_some()) {
-            let is_in_charge = self.at.is_author && shard == 0;
-            let will = LoggedWill {
-                message: message.clone(),
-                end: *end,
-                node: *node,
-                is_presumed,
-                is_in_charge,
-                owner: owner.take(),
-            };
-            notices.push(Notice::Will(Box::new(will)));
+    }
+
+    pub(super) fn shared_groups_matching(&self, topic: &str) -> Vec<Arc<str>> {
+        let matches =
+            |key: &&Arc<str>| split_shared_filter(key).is_some_and(|(_, filter)| mqtt::topic::matches(filter, topic));
+        self.filters.groups.keys().filter(matches).cloned().collect()
+    }
+
+    /// Begins or continues to queue one message for its plain subscribers. Returns false if the work budget ran out.
+    pub(super) fn queue_for_subscribers(
+        &mut self,
+        arrival: &ArrivingMessage<'_>,
+        view: &MessageRef<'_>,
+        age: MessageAge,
+    ) -> bool {
+        let is_ordered = matches!(age, MessageAge::RelayedWill) && view.qos > QoS::AtMostOnce;
+        let (messages, earlier) = (std::slice::from_ref(arrival), self.fan_out.take());
+        self.fan_out =
+            self.fan_out_to_subscribers(MessageSeries { messages, view, age, is_ordered, affinity: 0 }, earlier);
+        self.fan_out.is_none()
+    }
+
+    /// Queues an imported message for the plain subscribers whose client ids belong to one part. A subscriber that has
+    /// the message is skipped: the part may have applied it before the source has removed it, and an import may be repeated.
+    pub(super) fn queue_for_subscribers_in(
+        &mut self,
+        part: SessionGroup,
+        arrival: &ArrivingMessage<'_>,
+        view: &MessageRef<'_>,
+    ) {
+        let (messages, age, mut targets) = (std::slice::from_ref(arrival), MessageAge::Seen(u64::MAX), Vec::new());
+        self.filters.matches(view.topic, &mut targets);
+        let is_it = |item: QueueItem| item.stored.is_some_and(|it| it.blob.sum == arrival.stored.blob.sum);
+        targets.retain(|target| {
+            let session = &self.table[target.session()];
+            SessionGroup::part_for(session.id.as_bytes()) == part && !session.queue().iter(0).any(is_it)
+        });
+        self.spend_budget(targets.len() as u64);
+        for target in &targets {
+            let series = MessageSeries { messages, view, age, is_ordered: false, affinity: 0 };
+            self.queue_for_target(*target, series, targets.len());
         }
     }
 
@@ -255,19 +312,15 @@ impl Sessions {
 
     #[cold]
     fn notify_queued_will(&mut self, slot: u32, will: &MessageRef<'_>) {
-        let session = &self.table[slot];
-        if let Some(address) = session.local_conn_address(self.at.own) {
-            self.notify_shard(
-                address.shard,
-                Notice::QueuedWill(address, client_hash(will.publisher), session.queue().next),
-            );
-        }
+        self.notify_connection(slot, |session, address| {
+            Notice::QueuedWill(address, client_hash(will.publisher), session.queue().next)
+        });
     }
 
     fn queue_for_target(
         &mut self,
         target: Target,
-        MessageSeries { messages, view, seen, is_ordered, affinity }: MessageSeries<'_>,
+        MessageSeries { messages, view, age, is_ordered, affinity }: MessageSeries<'_>,
         targets: usize,
     ) {
         let session = &self.table[target.session()];
@@ -280,8 +333,12 @@ impl Sessions {
             _ if options.no_local && self.supports_extensions() && linked::is_own_message(view, &session.id) => false,
             SessionPresence::Attached { .. } => is_logged,
             SessionPresence::Detached { .. } if options.qos == 0 && !session.rules.keeps_qos0 => false,
-            SessionPresence::Detached { how, index, .. } => {
-                index <= seen || (is_logged && how != DetachReason::Prepared)
+            SessionPresence::Detached { how, index, unix, .. } => {
+                let was_offline = match age {
+                    MessageAge::Seen(seen) => index <= seen,
+                    MessageAge::RelayedWill => unix <= view.created.0,
+                };
+                was_offline || (is_logged && how != DetachReason::Prepared)
             }
         };
         if is_wanted {

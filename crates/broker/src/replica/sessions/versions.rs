@@ -8,9 +8,11 @@ use consensus::{FORMAT_2_RULES, NodeKey};
 
 use super::merge::SessionImport;
 use super::{RULES_3, Sessions};
+use crate::replica::item::QueueItem;
 use crate::replica::notice::Notice;
 use crate::replica::pace::DeliveryRate;
-use crate::replica::request::{Extension, Request};
+use crate::replica::relay;
+use crate::replica::request::{Extension, Recipient, Request};
 use crate::replica::run::RequestReader;
 
 impl Sessions {
@@ -33,6 +35,7 @@ impl Sessions {
             .table
             .iter()
             .filter(|(_, session)| session.queue().len() > 0 || session.is_attached())
+            .filter(|(_, session)| relay::target_of(&session.id).is_none())
             .map(|(slot, _)| slot)
             .collect();
         if self.supports_extensions() {
@@ -83,7 +86,16 @@ impl Sessions {
             }
             Extension::Imported(message, recipients, _) => {
                 if let Some(stored) = message.to_journal_message(others.whole) {
-                    recipients.iter().for_each(|recipient| self.queue_imported(stored, recipient));
+                    for recipient in &recipients {
+                        if let Recipient::Session { id, options, group } = *recipient
+                            && let Some(target) = relay::target_of(id)
+                        {
+                            let item = QueueItem { options, group, ..QueueItem::default() };
+                            self.queue_imported_relay_item(target, &item, message.0, others.whole);
+                        } else {
+                            self.queue_imported(stored, recipient);
+                        }
+                    }
                 }
             }
             Extension::Yield(key, shard) => self.hand_group_messages_to_shard(from, shard, key),
@@ -103,7 +115,9 @@ impl Sessions {
                 });
             }
             Extension::Import { subscribes, past } => {
-                if let Some(Request::Adopt(adopted)) = others.next_request() {
+                if let Some(Request::Adopt(adopted)) = others.next_request()
+                    && relay::target_of(adopted.terms.id).is_none()
+                {
                     let past = past.filter(|_| self.has_rules_3());
                     self.merge(SessionImport { from, adopted: *adopted, subscribes, past }, others.whole);
                 }
@@ -116,6 +130,8 @@ impl Sessions {
             Extension::Will(request) => self.apply_will_request(from, request),
             Extension::Delayed(request) => self.apply_delayed_request(from, request, others.whole),
             Extension::Buffer(id, request) => self.apply_buffer_request(from, id, request),
+            Extension::Relay(request) => self.apply_relay_request(from, request, others.whole),
+            Extension::Divide(step) => self.apply_divide_step(from, step),
             Extension::Reunited => self.counters.forked_until = self.counters.forked_until.min(self.at.index),
             Extension::Shorten(slot, most) if self.has_rules_3() => self.shorten_session_queue(slot, most),
             Extension::ShortenGroup(key, most) if self.has_rules_3() => self.shorten_work_queue(key, most),

@@ -7,9 +7,11 @@ mod set;
 mod table;
 mod trie;
 
-pub use interest::{Change, DestinationInterest, GroupCount, Interest};
+pub use interest::{Change, DestinationInterest, GroupCount, Interest, RouteDemand};
 pub use set::{Member, Set};
 pub use table::{FilterId, Table};
+
+use crate::replica::SessionGroup;
 
 /// A shard of this node, or a peer node. The numbers are only valid on the node that assigns them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -19,16 +21,39 @@ impl Destination {
     /// The number of the first peer. Shards have lower numbers.
     const PEERS: u16 = 256;
 
-    /// The Raft log of the replicated sessions. It counts as a peer, so forwarded messages are not sent to it.
-    pub const LOG: Destination = Destination(u16::MAX);
-    /// The Raft log as a destination for QoS 1 and 2 messages only.
-    pub const LOG_ACKNOWLEDGED: Destination = Destination(u16::MAX - 1);
-    /// The Raft log as the destination of the catch-all filter, which is used while its real filters are unknown.
-    pub const LOG_UNKNOWN: Destination = Destination(u16::MAX - 2);
+    /// The number of the first destination that is a Raft log. Each session group has three.
+    const LOGS: u16 = u16::MAX - 3 * SessionGroup::PARTS as u16 - 2;
 
-    /// True for the three destinations of the Raft log.
+    /// The destinations of the Raft log of a cluster that is not divided.
+    pub const LOG: Destination = Destination::log(SessionGroup::WHOLE);
+    pub const LOG_ACKNOWLEDGED: Destination = Destination::log_acknowledged(SessionGroup::WHOLE);
+    pub const LOG_UNKNOWN: Destination = Destination::log_unknown(SessionGroup::WHOLE);
+
+    /// The Raft log of a session group. It counts as a peer, so forwarded messages are not sent to it.
+    pub const fn log(group: SessionGroup) -> Destination {
+        Destination(u16::MAX - 3 * group.index() as u16)
+    }
+
+    /// The Raft log as a destination for QoS 1 and 2 messages only.
+    pub const fn log_acknowledged(group: SessionGroup) -> Destination {
+        Destination(Destination::log(group).0 - 1)
+    }
+
+    /// The Raft log as the destination of the catch-all filter, which is used while its real filters are unknown.
+    pub const fn log_unknown(group: SessionGroup) -> Destination {
+        Destination(Destination::log(group).0 - 2)
+    }
+
+    /// True for the destinations of the Raft logs.
+    #[inline]
     pub fn is_log(self) -> bool {
-        self >= Destination::LOG_UNKNOWN
+        self.0 >= Self::LOGS
+    }
+
+    /// The session group whose Raft log this is.
+    #[inline]
+    pub fn session_group(self) -> Option<SessionGroup> {
+        SessionGroup::from_index(usize::from(u16::MAX - self.0) / 3)
     }
 
     /// Shard `n` of this node. `n` is below 256.
@@ -77,6 +102,15 @@ mod tests {
             (split_shared_filter("a/b"), split_shared_filter("$share/g"), split_shared_filter("$share//a")),
             (None, None, None)
         );
+    }
+
+    #[test]
+    fn each_destination_of_a_raft_log_names_its_session_group() {
+        for group in (0..=SessionGroup::PARTS).filter_map(SessionGroup::from_index) {
+            let all = [Destination::log(group), Destination::log_acknowledged(group), Destination::log_unknown(group)];
+            assert!(all.iter().all(|it| it.is_log() && it.session_group() == Some(group)));
+        }
+        assert!((0..=u16::MAX).map(Destination).all(|it| it.is_log() == it.session_group().is_some()));
     }
 
     #[test]

@@ -1,12 +1,16 @@
 //! Calls for a message on its way in: its part in the Raft log, and the time of its acknowledgement.
 
-use mqtt::session::{AcceptedPublish, AckTicket, Burst};
-use mqtt::{Message, MessageRef, Now, QoS, Reason};
+use mqtt::message::IN_PLACE_BYTES_MIN;
+use mqtt::session::{AcceptedPublish, AckTicket, Burst, EncodeCache};
+use mqtt::{MessageRef, Now, QoS, Reason};
 
 use crate::clients::client::{ConnId, State};
 use crate::effects::{Effects, Ticket};
 use crate::replica::trail::RecentPublishes;
 use crate::replica::unreleased::Fingerprint;
+use crate::replica::{SessionGroup, SessionGroups};
+use crate::routing::frame::{self, FrameHeader};
+use crate::routing::groups::{GroupTargets, MemberSelector};
 use crate::routing::routes::Destination;
 use crate::routing::targets::{RouteCache, Targets};
 use crate::sessions::handoff::holders::HolderChange;
@@ -20,7 +24,7 @@ const LOGGED_NAMES_BYTES_MAX: usize = 64 << 10;
 const REPORTED_BYTES: usize = 64 << 10;
 
 /// A point in the sequence of messages that go to the Raft log.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PublishMark(u64);
 
 /// The answer to a PUBLISH of QoS 1 or 2.
@@ -46,29 +50,60 @@ impl ShardSessions {
     /// The trail of a client that begins to publish. Its messages stay behind the will of its previous connection.
     pub(crate) fn new_trail(&self, id: &str, fx: &impl Effects) -> RecentPublishes {
         match self.outbox.releasing.get(id) {
-            Some(release) if !release.asks_log => RecentPublishes::after_will(self.outbox.latest_batch(), fx.epoch()),
+            Some(release) if !release.asks_log => {
+                RecentPublishes::after_will(self.outbox.latest_position(self.outbox.groups()), fx.epoch())
+            }
             _ => RecentPublishes::default(),
         }
     }
 
-    /// True if a QoS 0 message goes through the Raft log to stay behind earlier messages (ADR 0062). A will has no `trail`.
+    /// True if later messages of its client must not overtake a will. With QoS 0 it then goes through the Raft logs of
+    /// `groups` (ADR 0062).
     #[inline(always)]
-    pub(crate) fn must_keep_order(&mut self, message: &MessageRef<'_>, trail: Option<&mut RecentPublishes>) -> bool {
-        match trail {
-            Some(trail) => self.outbox.needs_log_ordering(message, trail),
-            None => self.outbox.can_order_through_log(message),
+    pub(crate) fn is_will_ordered(&self, will: &MessageRef<'_>, groups: SessionGroups) -> bool {
+        will.qos > QoS::AtMostOnce || (!groups.is_empty() && self.outbox.can_order_through_log(will, groups))
+    }
+
+    /// Takes the frame of a message for the Raft logs of these groups.
+    #[inline(always)]
+    pub(crate) fn stage(&mut self, groups: SessionGroups, frame: [&[u8]; 2]) {
+        self.outbox.stage_frame(groups, frame);
+    }
+
+    /// Like `stage`, for a message that is large or has members of shared groups. Each session group with such members gets
+    /// a frame of its own, which is built in `bytes`.
+    pub(crate) fn stage_with_picks<'a>(
+        &mut self,
+        (message, cache): (&MessageRef<'_>, &mut EncodeCache),
+        head: FrameHeader,
+        plain: SessionGroups,
+        picks: impl Iterator<Item = (SessionGroup, &'a GroupTargets, MemberSelector)> + Clone,
+        bytes: &mut Vec<u8>,
+    ) {
+        // During the division a route may be of the wrong kind. A part without members passes the message on.
+        let is_divided = self.outbox.is_divided();
+        let picks = picks.map(move |(to, group, pick)| match to.is_part() == is_divided {
+            true => (to, group, pick),
+            false => (SessionGroup::for_key(group.name.as_bytes(), is_divided), group, pick),
+        });
+        let with_picks: SessionGroups = picks.clone().map(|(to, ..)| to).collect();
+        let others = Some(self.outbox.resolve(plain).without(with_picks)).filter(|others| !others.is_empty());
+        for (n, groups) in with_picks.iter().map(SessionGroups::from).chain(others).enumerate() {
+            frame::write_header(bytes, head);
+            for (_, group, pick) in picks.clone().filter(|(to, ..)| groups.contains(*to)) {
+                frame::append_selected_member(bytes, &group.name, &group.filter, pick);
+            }
+            let is_large = message.payload.len() >= IN_PLACE_BYTES_MIN;
+            if !is_large {
+                message.encode_head(bytes);
+            }
+            match (is_large, n) {
+                (false, 0) => self.outbox.stage_frame(groups, [bytes, message.payload]),
+                (false, _) => self.outbox.stage_variant(groups, [bytes, message.payload]),
+                (true, 0) => self.outbox.stage_shared(groups, bytes, cache.shared_message(message)),
+                (true, _) => self.outbox.stage_shared_variant(groups, bytes, cache.shared_message(message)),
+            }
         }
-    }
-
-    /// Takes the frame of a message whose destination is the Raft log.
-    #[inline(always)]
-    pub(crate) fn stage(&mut self, frame: [&[u8]; 2]) {
-        self.outbox.stage_frame(frame);
-    }
-
-    /// Like `stage`, for a frame of `head` and a large message.
-    pub(crate) fn stage_shared(&mut self, head: &[u8], message: &Message) {
-        self.outbox.stage_shared(head, message);
     }
 
     /// True if the connection with this serial number must not be read, as the Raft log holds it back.
@@ -87,7 +122,7 @@ impl ShardSessions {
     ) {
         let bytes = self.unreported_bytes.entry(destination).or_default();
         *bytes += message.topic.len() + message.properties.raw().len() + message.payload.len();
-        *bytes += message.publisher.len() + crate::routing::frame::HEAD_BYTES;
+        *bytes += message.publisher.len() + frame::HEAD_BYTES;
         if *bytes >= REPORTED_BYTES {
             fx.holders_changed(HolderChange::Queued(destination, std::mem::take(bytes)));
         }
@@ -95,6 +130,22 @@ impl ShardSessions {
 }
 
 impl Shard {
+    /// Tracks a client's message for the Raft logs of `groups`. Returns true if it has QoS 0 and goes through them to stay
+    /// behind earlier messages (ADR 0062). The set is for [`Shard::hold_behind_relays`], unless it is empty.
+    #[inline(always)]
+    pub(crate) fn track_logged_message(
+        &mut self,
+        slot: u32,
+        message: &MessageRef<'_>,
+        groups: SessionGroups,
+        trail: &mut RecentPublishes,
+    ) -> (bool, SessionGroups) {
+        if self.sessions.outbox.is_divided() {
+            return self.track_divided_message(slot, message, groups, trail);
+        }
+        (self.sessions.outbox.needs_log_ordering(message, SessionGroups::WHOLE, trail), SessionGroups::NONE)
+    }
+
     /// Answers a message or a burst that has been dispatched, at once or when a quorum has it.
     #[inline(always)]
     pub(crate) fn answer_dispatched(
@@ -109,10 +160,13 @@ impl Shard {
         let PublishAnswer { slot, conn, ack, reason, ticket, mark } = answer;
         if let Some(burst) = burst
             && message.qos > QoS::AtMostOnce
-            && routes.targets.has_log
+            && routes.targets.has_log()
         {
-            routes.trail.record_message(message, self.sessions.outbox.next_batch());
-            return self.log_burst(slot, ack, burst, message, now, fx);
+            let (groups, batch) =
+                (self.sessions.outbox.resolve(routes.targets.logs.plain), self.sessions.outbox.next_batch());
+            routes.trail.record_message(message, groups, batch);
+            routes.trail.direct_batch = batch;
+            return self.log_burst(slot, ack, (burst, message), groups, now, fx);
         }
         let may_wait =
             self.has_raft_log() && (self.sessions.outbox.staged_count != mark.0 || message.qos == QoS::ExactlyOnce);
@@ -144,7 +198,9 @@ impl Shard {
         trail: &RecentPublishes,
     ) -> Option<usize> {
         if first.qos > QoS::AtMostOnce {
-            return Some(self.raft_burst_capacity(slot, first.topic, targets)).filter(|count| *count > 0);
+            let may_overtake = !trail.relayed.is_empty() && trail.may_have_topic(first.topic);
+            return Some(self.raft_burst_capacity(slot, first.topic, targets))
+                .filter(|count| *count > 0 && !may_overtake);
         }
         (!targets.destinations.contains(&Destination::LOG) && !trail.may_have_topic(first.topic)).then_some(usize::MAX)
     }
@@ -156,11 +212,11 @@ impl Shard {
         match &client.state {
             State::Connected { session, .. }
                 if self.has_raft_log()
-                    && self.sessions.outbox.refusal_reason(topic).is_none()
+                    && self.sessions.outbox.refusal_reason(targets.logs.plain, topic).is_none()
                     && targets.groups.is_empty() =>
             {
                 let names = LOGGED_NAMES_BYTES_MAX / (topic.len() + client.id.len());
-                let by_weight = self.sessions.outbox.capacity_for(self.sessions.outbox.fan_out_weight(topic));
+                let by_weight = self.sessions.outbox.capacity_for_topic(targets.logs.plain, topic);
                 session.capacity_for_pending_acks().min(AckTicket::MESSAGES_MAX).min(names).min(by_weight)
             }
             _ => 0,
@@ -199,10 +255,10 @@ impl Shard {
         is_repeated && self.log_publish(slot, ack, Reason::Success, None, staged, now, fx)
     }
 
-    /// Lets a publisher wait until its QoS 0 messages may bypass the Raft log again.
+    /// Lets a publisher wait until its QoS 0 messages may bypass the Raft log again, or until its held message has gone.
     #[cold]
     pub(crate) fn end_log_ordering(&mut self, slot: u32, trail: &mut RecentPublishes, now: Now, fx: &mut impl Effects) {
         trail.has_ended = false;
-        self.pause_until_applied(slot, now, fx);
+        self.pause_after_publish(slot, trail.groups, now, fx);
     }
 }

@@ -5,7 +5,7 @@ use mqtt::Now;
 use crate::effects::Effects;
 use crate::replica::request::SessionUpdate;
 use crate::sessions::calls::changes::Changed;
-use crate::sessions::wills::has_will_copy_in_log;
+use crate::sessions::quorum::will_copies::has_will_copy_in_log;
 use crate::shard::Shard;
 
 impl Shard {

@@ -4,18 +4,20 @@ use mqtt::{Message, QoS};
 
 use crate::drops::DropReason;
 use crate::effects::{Effects, Ticket};
+use crate::replica::SessionGroups;
+use crate::replica::log_position::LogPosition;
 use crate::routing::targets::Targets;
 use crate::shard::Shard;
 
 impl Shard {
-    /// Publishes messages that [`Shard::rewrite_all`] has prepared. Returns the number of the batch that takes some of them
-    /// to the Raft log, if any. Appends the tickets of retained and delayed messages to `writes`.
+    /// Publishes messages that [`Shard::rewrite_all`] has prepared. Returns the position of the batches that take some of them
+    /// to the Raft logs, if any. Appends the tickets of retained and delayed messages to `writes`.
     pub fn publish_all(
         &mut self,
         messages: &[Message],
         writes: &mut Vec<Ticket>,
         fx: &mut impl Effects,
-    ) -> Option<u64> {
+    ) -> Option<LogPosition> {
         let staged = self.sessions.outbox.staged_count;
         for message in messages {
             let write = self.publish_rewritten(&message.view(), None, fx);
@@ -26,7 +28,7 @@ impl Shard {
             writes.extend(write);
             self.publish_follow_ups(None, fx);
         }
-        (self.sessions.outbox.staged_count != staged).then(|| self.sessions.outbox.next_batch())
+        self.sessions.outbox.position_since(staged)
     }
 
     /// True if a session on any node subscribes to this topic.
@@ -42,48 +44,68 @@ impl Shard {
         self.settings.is_delayed(message.topic) && !crate::delayed::is_malformed(message.topic, message.created)
     }
 
-    /// True if a batch is committed, which means that it is on a quorum of disks.
-    pub fn is_batch_committed(&self, batch: u64) -> bool {
-        self.sessions.outbox.is_confirmed(batch)
+    /// True if the batches up to a position are committed, which means that they are on a quorum of disks.
+    pub fn is_batch_committed(&self, position: LogPosition) -> bool {
+        self.sessions.outbox.is_committed(position)
     }
 
-    /// False while too many requests wait for the Raft log.
+    /// False while too many requests wait for the Raft log. A part without a leader holds up only its own messages: see
+    /// [`Shard::lacks_capacity_for`].
     pub fn log_has_capacity(&self) -> bool {
-        !self.sessions.outbox.needs_backpressure()
+        let outbox = &self.sessions.outbox;
+        !outbox
+            .groups()
+            .iter()
+            .any(|group| outbox[group].needs_backpressure() && (!group.is_part() || outbox[group].is_ready()))
     }
 
     /// True if disk or memory is short, so that the replicated sessions refuse some messages.
     pub fn is_log_short_of_space(&self) -> bool {
-        self.sessions.outbox.scarcity.is_active()
+        self.sessions.outbox.is_short_of_space()
     }
 
     /// True if the replicated sessions have to keep a message, but disk or memory do not allow that now.
     pub fn lacks_capacity_for(&self, message: &Message, fx: &impl Effects) -> bool {
-        self.sessions.outbox.lacks_capacity_for(message.view().topic) && self.is_for_replicated_sessions(message, fx)
-    }
-
-    /// True if these messages together would go to more replicated queues than the Raft log accepts now.
-    pub fn exceed_fan_out_limit(&self, messages: &[Message], fx: &impl Effects) -> bool {
-        let weight = |message: &Message| {
-            Some(self.sessions.outbox.fan_out_weight(message.view().topic))
-                .filter(|weight| *weight > 0 && self.is_for_replicated_sessions(message, fx))
+        let (outbox, topic) = (&self.sessions.outbox, message.view().topic);
+        let lacks = |groups| {
+            outbox.lacks_capacity_for(groups, topic) || (outbox.is_divided() && outbox.needs_backpressure(groups))
         };
-        !self.sessions.outbox.admits_weight(messages.iter().filter_map(weight).sum())
+        lacks(outbox.groups()) && lacks(self.groups_keeping(message, fx))
     }
 
-    /// True if a message is for replicated sessions, but the Raft log refuses it because a disk, memory or a queue is full.
+    /// True if these messages together would go to more replicated queues than one of the Raft logs accepts now.
+    pub fn exceed_fan_out_limit(&self, messages: &[Message], fx: &impl Effects) -> bool {
+        self.sessions.outbox.groups().iter().any(|group| {
+            let outbox = &self.sessions.outbox[group];
+            let weight = |message: &Message| {
+                Some(outbox.fan_out_weight(message.view().topic))
+                    .filter(|weight| *weight > 0 && self.groups_keeping(message, fx).contains(group))
+            };
+            !outbox.admits_weight(messages.iter().filter_map(weight).sum())
+        })
+    }
+
+    /// True if a message is for replicated sessions, but a Raft log refuses it because a disk, memory or a queue is full.
     pub fn is_refused_by_log(&self, message: &Message, fx: &impl Effects) -> bool {
-        if self.settings.is_delayed(message.view().topic) {
+        let (outbox, topic) = (&self.sessions.outbox, message.view().topic);
+        if self.settings.is_delayed(topic) {
             return self.refuses_delayed(None, &message.view());
         }
-        self.sessions.outbox.refusal_reason(message.view().topic).is_some()
-            && self.is_for_replicated_sessions(message, fx)
+        let refuses = |groups| outbox.refusal_reason(groups, topic).is_some();
+        refuses(outbox.groups()) && refuses(self.groups_keeping(message, fx))
     }
 
     /// True if the replicated sessions have to keep a message.
     pub fn is_for_replicated_sessions(&self, message: &Message, fx: &impl Effects) -> bool {
+        !self.groups_keeping(message, fx).is_empty()
+    }
+
+    /// The session groups that may have to keep a message.
+    pub fn groups_keeping(&self, message: &Message, fx: &impl Effects) -> SessionGroups {
         let (mut targets, view) = (Targets::default(), message.view());
-        self.subscriptions.look_up(&mut targets, view.topic, fx.interest());
-        view.qos > QoS::AtMostOnce && targets.has_log
+        if view.qos > QoS::AtMostOnce {
+            self.subscriptions.look_up(&mut targets, view.topic, fx.interest());
+        }
+        self.sessions.outbox.resolve(targets.logs.any)
     }
 }

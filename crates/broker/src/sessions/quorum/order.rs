@@ -6,50 +6,80 @@ use mqtt::{MessageRef, Now, QoS};
 
 use crate::clients::client::State;
 use crate::effects::Effects;
+use crate::replica::log_position::LogPosition;
 use crate::replica::request::{ConnAddress, Extension};
 use crate::replica::trail::{LAG_MS, RaftLogProgress, RecentPublishes};
+use crate::replica::{SessionGroup, SessionGroups};
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait, PendingClaimRelease};
 use crate::shard::Shard;
 
 impl Shard {
-    /// Stops reading from a client until all nodes have applied the Raft requests that were made so far.
+    /// Stops reading from a new connection until all nodes have applied the will of the previous one, in each group that wants
+    /// it.
     #[cold]
     pub(in crate::sessions) fn pause_until_applied(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        let client = &self.clients[slot];
-        if let State::Connected { conn, .. } = client.state
-            && self.sessions.outbox.is_ready()
-        {
-            fx.pause(conn);
-            let serial = client.serial;
-            self.sessions.outbox.pause(serial);
-            self.run_when_applied_by_all(slot, AfterCommit::Read(serial), now);
+        let (id, outbox) = (&self.clients[slot].id, &self.sessions.outbox);
+        let own = SessionGroups::from(outbox.group_of(id));
+        let others = outbox.resolve(outbox.wills.published.groups_of(id)).without(own);
+        let others: SessionGroups = others.iter().filter(|group| outbox[*group].is_ready()).collect();
+        if others.is_empty() || !outbox.is_ready(own) {
+            self.pause_until_applied_in(slot, own, now, fx);
+        } else {
+            self.pause_until_relayed(slot, others, None, others.union(own), now, fx);
         }
     }
 
-    /// Keeps a client id claimed until all nodes have applied its will from the Raft log. A CONNECT on another node waits
-    /// that long.
-    pub(in crate::sessions) fn claim_until_applied(&mut self, id: Arc<str>, now: Now) -> &mut PendingClaimRelease {
-        let serial = self.run_when_applied_by_all(0, AfterCommit::ReleaseApplied(Arc::clone(&id)), now);
-        let release = self.sessions.outbox.releasing.entry(id).or_default();
-        release.serial = serial;
-        release
+    /// Stops reading from a publisher whose next messages could overtake its last one, which is held or has gone to `groups`.
+    pub(in crate::sessions) fn pause_after_publish(
+        &mut self,
+        slot: u32,
+        groups: SessionGroups,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let Some(held) = self.sessions.relays.held.take() else {
+            return self.pause_until_applied_in(slot, groups, now, fx);
+        };
+        let barriers = if held.ends_ordering { groups } else { SessionGroups::NONE };
+        self.pause_until_relayed(slot, held.behind, Some(held), barriers, now, fx);
     }
 
-    /// Runs `then` when all nodes have applied this shard's Raft requests so far. The wait gets its own serial number, which
-    /// is returned, so that its timeout refuses no connection.
-    fn run_when_applied_by_all(&mut self, slot: u32, then: AfterCommit, now: Now) -> u64 {
-        let (serial, until) = (self.clients.next_serial(), now.plus(LAG_MS));
-        self.sessions.outbox.push_extension(&Extension::Barrier);
-        self.sessions.outbox.push_wait(CommitWait {
-            batch: self.sessions.outbox.next_batch(),
-            slot,
-            serial,
-            since: now,
-            until,
-            is_patient: false,
-            then,
-        });
+    /// Stops reading from a client until all nodes have applied the requests to these groups that were made so far.
+    pub(super) fn pause_until_applied_in(&mut self, slot: u32, groups: SessionGroups, now: Now, fx: &mut impl Effects) {
+        let client = &self.clients[slot];
+        let (&State::Connected { conn, .. }, serial) = (&client.state, client.serial) else { return };
+        for group in self.sessions.outbox.resolve(groups).iter() {
+            if self.sessions.outbox[group].is_ready() {
+                fx.pause(conn);
+                self.sessions.outbox.pause(serial, group);
+                self.run_when_applied_by_all(group, slot, AfterCommit::Read(serial), now);
+            }
+        }
+    }
+
+    /// Keeps a client id claimed until all nodes have applied its will from the Raft logs of these groups. A CONNECT on another
+    /// node waits that long.
+    pub(in crate::sessions) fn claim_until_applied(
+        &mut self,
+        id: Arc<str>,
+        groups: SessionGroups,
+        now: Now,
+    ) -> &mut PendingClaimRelease {
+        for group in groups.iter() {
+            let serial = self.run_when_applied_by_all(group, 0, AfterCommit::ReleaseApplied(Arc::clone(&id)), now);
+            self.sessions.outbox.releasing.entry(Arc::clone(&id)).or_default().await_in(group, serial);
+        }
+        self.sessions.outbox.releasing.entry(id).or_default()
+    }
+
+    /// Runs `then` when all nodes have applied this shard's requests to a group so far. The wait gets its own serial number,
+    /// which is returned, so that its timeout refuses no connection.
+    fn run_when_applied_by_all(&mut self, group: SessionGroup, slot: u32, then: AfterCommit, now: Now) -> u64 {
+        let (serial, until, outbox) = (self.clients.next_serial(), now.plus(LAG_MS), &mut self.sessions.outbox);
+        outbox.push_extension(group, &Extension::Barrier);
+        let batch = outbox.next_batch();
+        outbox.push_wait(group, CommitWait { batch, slot, serial, since: now, until, is_patient: false, then });
         serial
     }
 
@@ -67,25 +97,32 @@ impl RaftOutbox {
     /// Tracks a message for replicated sessions. Returns true if it has QoS 0 and must go through the Raft log to stay in
     /// order.
     #[inline(never)]
-    pub(crate) fn needs_log_ordering(&mut self, message: &MessageRef<'_>, trail: &mut RecentPublishes) -> bool {
+    pub(crate) fn needs_log_ordering(
+        &mut self,
+        message: &MessageRef<'_>,
+        groups: SessionGroups,
+        trail: &mut RecentPublishes,
+    ) -> bool {
+        let next_batch = self.next_batch();
         if message.qos > QoS::AtMostOnce {
-            trail.record_message(message, self.next_batch());
+            trail.record_message(message, groups, next_batch);
             return false;
         }
         if !trail.may_have_topic(message.topic) {
             return false;
         }
-        let next_batch = self.next_batch();
-        let has_trail = self.is_confirmed(trail.batch.min(self.latest_batch()));
-        trail.must_order_qos0(message.created, RaftLogProgress { has_trail, is_ready: self.is_ready(), next_batch })
-            && self.can_order_through_log(message)
+        let position = LogPosition { groups: trail.groups, batch: trail.batch };
+        let has_trail = self.is_committed(position) || self.is_lost(position);
+        trail.groups = trail.groups.union(groups);
+        let log = RaftLogProgress { has_trail, is_ready: self.is_ready(groups), next_batch };
+        trail.must_order_qos0(message.created, log) && self.can_order_through_log(message, groups)
     }
 
-    /// False if the Raft log would drop a QoS 0 message. The message then bypasses the log, and may arrive out of order.
-    pub(crate) fn can_order_through_log(&self, message: &MessageRef<'_>) -> bool {
+    /// False if a Raft log would drop a QoS 0 message. The message then bypasses the logs, and may arrive out of order.
+    pub(crate) fn can_order_through_log(&self, message: &MessageRef<'_>, groups: SessionGroups) -> bool {
         self.has_rules_3
-            && !self.switch_back.is_wanted
-            && !self.needs_backpressure()
-            && self.refusal_reason(message.topic).is_none()
+            && !self.is_switching_back()
+            && !self.needs_backpressure(groups)
+            && self.refusal_reason(groups, message.topic).is_none()
     }
 }

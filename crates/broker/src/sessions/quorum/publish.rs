@@ -6,11 +6,12 @@ use mqtt::{MessageRef, Now, Reason};
 use crate::clients::client::{Client, State};
 use crate::drops::DropReason;
 use crate::effects::{Effects, Ticket};
+use crate::replica::SessionGroups;
 use crate::replica::request::{Extension, Publisher};
 use crate::routing::frame::{self, FrameHeader, FrameRecipients};
 use crate::sessions::allowance::SPARED_MAX;
 use crate::sessions::quorum::attachment::Attachment;
-use crate::sessions::quorum::wait::AfterCommit;
+use crate::sessions::quorum::relay_order::encode_publish_once;
 use crate::shard::Shard;
 
 impl Shard {
@@ -23,45 +24,62 @@ impl Shard {
         slot: u32,
         ack: AckTicket,
         reason: Reason,
-        ticket: Option<Ticket>,
+        mut ticket: Option<Ticket>,
         staged: u64,
         now: Now,
         fx: &mut impl Effects,
     ) -> bool {
-        let (client, is_staged) = (&mut self.clients[slot], self.sessions.outbox.staged_count != staged);
-        let by = match (ack.qos2_packet_id(), self.sessions.outbox.attachment_mut(slot)) {
-            (Some(id), Some(attachment)) => Publisher::Once(client.serial, attachment.handle, id),
-            _ if is_staged => publisher_for_log(client),
+        let (client, outbox) = (&mut self.clients[slot], &mut self.sessions.outbox);
+        let is_staged = outbox.staged_count != staged;
+        let (by, source) = match (ack.qos2_packet_id(), outbox.attachment_mut(slot)) {
+            (Some(id), Some(own)) => (Publisher::Once(client.serial, own.handle, id), Some(own.group)),
+            _ if is_staged => (publisher_for_log(client), None),
             _ => return false,
         };
-        let State::Connected { conn, session } = &mut client.state else { return false };
-        let conn = *conn;
+        let State::Connected { conn, .. } = client.state else { return false };
         if !is_staged {
-            self.sessions.outbox.flush_staged();
+            outbox.flush_staged();
         }
-        let weight = self.sessions.outbox.weight_of_staged();
-        let refusal = self.sessions.outbox.refusal_of_staged();
-        let refusal = refusal.filter(|_| {
-            !self.sessions.outbox.admits_weight(weight)
-                || !use_shortage_allowance(session, self.sessions.outbox.attachment_mut(slot))
+        let relayed = source.map(|source| (source, outbox.staged().groups().without(source.into())));
+        let relayed = relayed.filter(|(_, targets)| !targets.is_empty());
+        let refusal = outbox.refusal_of_staged();
+        let refusal =
+            refusal.or_else(|| relayed.and_then(|(source, targets)| self.relay_refusal(source, targets, now)));
+        let (client, outbox) = (&mut self.clients[slot], &mut self.sessions.outbox);
+        let State::Connected { session, .. } = &mut client.state else { return false };
+        let refusal = refusal.filter(|reason| {
+            *reason == DropReason::NoQuorum
+                || !outbox.admits_weight_of_staged()
+                || !use_shortage_allowance(session, outbox.attachment_mut(slot))
         });
-        if refusal.is_some() || !self.sessions.outbox.publish(by) {
-            self.sessions.outbox.discard_staged();
+        let is_taken = refusal.is_none()
+            && match source {
+                Some(source) => outbox.publish_in(source, staged, |out, all| encode_publish_once(out, by, source, all)),
+                None => outbox.publish(by, staged),
+            };
+        if !is_taken {
+            outbox.discard_staged();
+            self.sessions.relays.held = None;
             self.record_drops(Some(slot), 1, refusal.unwrap_or(DropReason::NoCapacity), fx);
             self.refuse_publish(slot, conn, ack, fx);
             return true;
         }
         session.defer_ack(ack);
-        if let Publisher::Once(_, handle, id) = by
-            && let Some(last) = self.sessions.outbox.attachment_mut(slot).map(|own| own.last_published)
+        if let (Publisher::Once(_, handle, id), Some(source)) = (by, source)
+            && let Some(last) = outbox.attachment_mut(slot).map(|own| own.last_published)
             && last.id == id
         {
-            self.sessions.outbox.push_lazy_extension(&Extension::Fingerprint(handle, last));
+            outbox.push_lazy_extension(source, &Extension::Fingerprint(handle, last));
         }
-        self.sessions.outbox.slow_down(client.serial, weight);
-        let ticket = self.tickets.add_hold(ticket);
-        self.defer_ack_to_ticket(slot, conn, ack, reason, ticket, fx);
-        self.answer_after_log(slot, AfterCommit::Publish { ack, ticket }, now, fx);
+        outbox.slow_down(client.serial);
+        let groups = outbox.groups_since(staged);
+        if let Some(held) = &mut self.sessions.relays.held {
+            held.answer = Some((publisher_for_log(client), ack, *ticket.insert(self.tickets.add_hold(ticket))));
+        }
+        self.answer_publish_after_log(slot, groups, ack, reason, ticket, now, fx);
+        if let Some((source, targets)) = relayed {
+            self.slow_down_for_relays(slot, source, targets, now, fx);
+        }
         true
     }
 
@@ -72,8 +90,8 @@ impl Shard {
         &mut self,
         slot: u32,
         ack: AckTicket,
-        burst: &Burst<'_>,
-        first: &MessageRef<'_>,
+        (burst, first): (&Burst<'_>, &MessageRef<'_>),
+        groups: SessionGroups,
         now: Now,
         fx: &mut impl Effects,
     ) {
@@ -93,16 +111,12 @@ impl Shard {
             },
         );
         first.encode_head(head);
-        if !self.sessions.outbox.publish_all(by, head, burst.payloads()) {
+        if !self.sessions.outbox.publish_all(groups, by, first.topic, ack.message_count(), head, burst.payloads()) {
             self.record_drops(Some(slot), ack.message_count(), DropReason::NoCapacity, fx);
             return self.refuse_publish(slot, conn, ack, fx);
         }
-        let weight = self.sessions.outbox.fan_out_weight(first.topic);
-        self.sessions.outbox.add_weight(weight * ack.message_count() as u64);
-        self.sessions.outbox.slow_down(client.serial, weight);
-        let ticket = self.tickets.add_hold(None);
-        self.defer_ack_to_ticket(slot, conn, ack, Reason::Success, ticket, fx);
-        self.answer_after_log(slot, AfterCommit::Publish { ack, ticket }, now, fx);
+        self.sessions.outbox.slow_down(client.serial);
+        self.answer_publish_after_log(slot, groups, ack, Reason::Success, None, now, fx);
     }
 }
 

@@ -1,32 +1,113 @@
-//! Delivers shared group messages from the Raft log to members that have no replicated session (ADR 0035).
+//! Delivers shared group messages from the Raft log to members that have no replicated session (ADR 0035), and moves them to
+//! members in other session groups (ADR 0090).
 
-use consensus::BlobContents;
+use std::sync::Arc;
 
+use config::SharedStrategy;
+use mqtt::Now;
+
+use crate::clients::client::State;
 use crate::clients::mailbox::QueuedMessage;
 use crate::drops::DropReason;
 use crate::effects::{Effects, Pressure};
 use crate::observers::event::Event;
+use crate::replica::SessionGroup;
 use crate::replica::item::Delivery;
-use crate::replica::notice::{FetchPurpose, UNREAD_DROPS_MAX};
+use crate::replica::log_position::LogPosition;
+use crate::replica::notice::FetchPurpose;
+use crate::replica::relay::RelayRequest;
 use crate::replica::request::{Extension, Request, SessionUpdate};
 use crate::routing::frame::HOPS_MAX;
-use crate::routing::routes::split_shared_filter;
+use crate::routing::groups::GroupTargets;
+use crate::routing::routes::{Destination, split_shared_filter};
 use crate::routing::subscription::Target;
-use crate::sessions::quorum::feed::{FetchRequester, fill_in_message};
-use crate::sessions::quorum::outbox::RaftOutbox;
+use crate::sessions::quorum::relay_pump::groups_with_unknown_routes;
 use crate::shard::Shard;
 use crate::shard::deliver::delivery_qos;
 
+/// Milliseconds for which a work queue must have had messages before idle members of other session groups take some.
+const WORK_WAIT_MS: u64 = 1_000;
+/// Milliseconds without an offer after which a work queue counts as empty.
+const OFFER_GAP_MS: u64 = 500;
+
 impl Shard {
-    pub(super) fn run_or_queue_errand(&mut self, errand: FetchPurpose, next: Delivery, fx: &mut impl Effects) {
-        if self.sessions.outbox.fetches.errands.is_empty() && next.missing_blob().is_none() {
-            return self.run_errand(errand, next, fx);
+    /// Handles the notice that a session group has messages in the work queue of a shared group.
+    pub(super) fn on_work_offered(
+        &mut self,
+        source: SessionGroup,
+        key: &Arc<str>,
+        is_in_charge: bool,
+        now: Now,
+        fx: &impl Effects,
+    ) {
+        self.request_group_messages(source, key, fx);
+        let has_waited = source.is_part() && self.record_work_offer(source, key, now);
+        let members = (is_in_charge || has_waited).then(|| self.subscriptions.group_targets_by_key(key, fx.interest()));
+        let Some(members) = members.flatten() else { return };
+        let own = members.candidates.iter().find(|it| it.destination == Destination::log(source)).map(|it| it.count);
+        let to = if members.candidates.is_empty() {
+            if is_in_charge && (!source.is_part() || groups_with_unknown_routes(fx.interest()).is_empty()) {
+                self.sessions.outbox.push_extension(source, &Extension::Abandon(key));
+            }
+            None
+        } else if own.is_some_and(|count| count.online > 0) {
+            let keeps_order = matches!(
+                members.strategy,
+                SharedStrategy::HashClientId | SharedStrategy::HashTopic | SharedStrategy::Sticky
+            );
+            (has_waited && !keeps_order).then(|| self.group_of_idle_member(&members, key, now)).flatten()
+        } else {
+            // Members that are all offline take the messages only from a group that has no members.
+            let (token, is_memberless) = (self.rng.next(), own.is_none());
+            let is_better = |to: &SessionGroup| {
+                let is_online =
+                    members.candidates.iter().any(|it| it.destination == Destination::log(*to) && it.count.online > 0);
+                is_in_charge && source.is_part() && self.sessions.outbox[*to].is_ready() && (is_online || is_memberless)
+            };
+            self.choose_session_group(&members, token).filter(is_better)
+        };
+        if let Some(to) = to {
+            self.push_relay_request(source, RelayRequest::Move { key, to });
         }
-        self.sessions.outbox.queue_fetch_task(errand, next);
-        self.start_fetches();
     }
 
-    fn run_errand(&mut self, errand: FetchPurpose, next: Delivery, fx: &mut impl Effects) {
+    /// Returns true if the queue has had messages for a while.
+    fn record_work_offer(&mut self, source: SessionGroup, key: &Arc<str>, now: Now) -> bool {
+        let relays = &mut self.sessions.relays;
+        if now.since(relays.offers_pruned_at) >= WORK_WAIT_MS {
+            relays.offered_work.retain(|_, (_, last)| now.since(*last) < OFFER_GAP_MS);
+            relays.offers_pruned_at = now;
+        }
+        let (first, last) = relays.offered_work.entry((source, Arc::clone(key))).or_insert((now, now));
+        if now.since(std::mem::replace(last, now)) >= OFFER_GAP_MS {
+            *first = now;
+        }
+        now.since(*first) >= WORK_WAIT_MS
+    }
+
+    /// The session group of a replicated member on this shard that could take a message at once, and for which none waits.
+    fn group_of_idle_member(&mut self, members: &GroupTargets, key: &Arc<str>, now: Now) -> Option<SessionGroup> {
+        let groups = &self.subscriptions.groups;
+        let slots = groups.group(groups.find(&members.name, &members.filter)?)?.replicated();
+        let (earlier, later) = slots.split_at(self.rng.below(slots.len().max(1) as u64) as usize);
+        later.iter().chain(earlier).find_map(|slot| {
+            let (group, client) = (self.sessions.outbox.attachment_mut(*slot)?.group, &self.clients[*slot]);
+            let offered = self.sessions.relays.offered_work.get(&(group, Arc::clone(key)));
+            let has_work =
+                offered.is_some_and(|(_, last)| now.since(*last) < OFFER_GAP_MS) || !client.mailbox.is_empty();
+            let has_capacity =
+                matches!(&client.state, State::Connected { session, .. } if session.has_inflight_capacity());
+            (has_capacity && !has_work && self.sessions.outbox[group].is_ready()).then_some(group)
+        })
+    }
+
+    pub(super) fn run_errand(
+        &mut self,
+        group: SessionGroup,
+        errand: FetchPurpose,
+        next: Delivery,
+        fx: &mut impl Effects,
+    ) {
         let Some(queued) = next.into_queued() else {
             let count = usize::from(!matches!(errand, FetchPurpose::Dropped(..)));
             return self.record_group_drops("", count, DropReason::Damaged, fx);
@@ -53,7 +134,7 @@ impl Shard {
             FetchPurpose::Stray => _ = self.return_message_to_group(&queued, fx),
             FetchPurpose::Left(id) => {
                 if let Some(key) = self.group_key(&queued, fx) {
-                    self.sessions.outbox.push_request(&Request::Absent(&id, SessionUpdate::Unsubscribe(&key)));
+                    self.sessions.outbox.push_request(group, &Request::Absent(&id, SessionUpdate::Unsubscribe(&key)));
                 }
             }
         }
@@ -61,14 +142,17 @@ impl Shard {
 
     /// Requests messages from a shared group's queue in the Raft log, if a member without a replicated session has an empty
     /// mailbox.
-    pub(super) fn request_group_messages(&mut self, key: &str, fx: &impl Effects) {
-        let (last, next) = (self.sessions.outbox.last_yield, self.sessions.outbox.next_batch());
+    fn request_group_messages(&mut self, group: SessionGroup, key: &str, fx: &impl Effects) {
+        let outbox = &self.sessions.outbox;
+        let last = outbox[group].last_yield;
         let has_work =
-            self.sessions.outbox.fetches.errands.iter().any(|(errand, _)| !matches!(errand, FetchPurpose::Dropped(..)));
-        let is_idle = !has_work && (last == next || self.sessions.outbox.is_confirmed(last));
+            outbox[group].reads.errands.iter().any(|(errand, _)| !matches!(errand, FetchPurpose::Dropped(..)));
+        let is_idle = !has_work
+            && (outbox.is_being_filled(group, last)
+                || outbox.is_committed(LogPosition { groups: group.into(), batch: last }));
         if is_idle && fx.pressure() == Pressure::None && matches!(self.least_loaded_member(key), Some((.., 0))) {
-            self.sessions.outbox.push_extension(&Extension::Yield(key, self.subscriptions.destination.number()));
-            self.sessions.outbox.last_yield = next;
+            self.sessions.outbox.push_extension(group, &Extension::Yield(key, self.subscriptions.destination.number()));
+            self.sessions.outbox[group].last_yield = self.sessions.outbox.next_batch();
         }
     }
 
@@ -79,60 +163,5 @@ impl Shard {
         members
             .map(|member| (*member, self.clients[member.session()].mailbox.len()))
             .min_by_key(|(_, waiting)| *waiting)
-    }
-
-    pub(super) fn abandon_memberless_queue(&mut self, key: &str, fx: &impl Effects) {
-        if self.subscriptions.group_targets_by_key(key, fx.interest()).is_some_and(|group| group.candidates.is_empty())
-        {
-            self.sessions.outbox.push_extension(&Extension::Abandon(key));
-        }
-    }
-
-    pub(super) fn handle_fetch_result(&mut self, number: u64, contents: BlobContents, fx: &mut impl Effects) {
-        match self.sessions.outbox.fetches.finish_read(number, contents) {
-            Some((FetchRequester::Connection { slot, serial }, read)) => {
-                let (attachment, mut lost) =
-                    (self.sessions.outbox.attachment_mut(slot).filter(|a| a.serial == serial), Vec::new());
-                if let Some(feed) = attachment.and_then(|attachment| attachment.feed.as_mut()) {
-                    feed.is_fetching = false;
-                    feed.unread.retain_mut(|next| {
-                        let stays = fill_in_message(next, &read);
-                        lost.extend((!stays).then_some(next.item));
-                        stays
-                    });
-                    lost.iter().for_each(|item| self.sessions.outbox.mark_item_skipped(slot, item));
-                    self.record_drops(Some(slot), lost.len(), DropReason::Damaged, fx);
-                    self.feed_mailbox(slot, fx);
-                }
-            }
-            Some((FetchRequester::Errands, read)) => {
-                while let Some((errand, next)) = self
-                    .sessions
-                    .outbox
-                    .fetches
-                    .errands
-                    .pop_front_if(|(_, next)| !fill_in_message(next, &read) || next.missing_blob().is_none())
-                {
-                    self.run_errand(errand, next, fx);
-                }
-                let fetches = &mut self.sessions.outbox.fetches;
-                fetches.waiting.extend(fetches.errands.front().map(|_| FetchRequester::Errands));
-            }
-            None => {}
-        }
-        self.start_fetches();
-    }
-}
-
-impl RaftOutbox {
-    /// Queues a task on a message of the Raft log until that message has been read from disk.
-    pub(crate) fn queue_fetch_task(&mut self, errand: FetchPurpose, next: Delivery) {
-        let fetches = &mut self.fetches;
-        if fetches.errands.is_empty() {
-            fetches.waiting.push_back(FetchRequester::Errands);
-        }
-        if fetches.errands.len() < UNREAD_DROPS_MAX || !matches!(errand, FetchPurpose::Dropped(..)) {
-            fetches.errands.push_back((errand, next));
-        }
     }
 }

@@ -1,0 +1,224 @@
+//! A QoS 2 message of a replicated session reaches other session groups through relay queues, and its other messages go there
+//! directly (ADR 0090). This file admits the relayed messages, and keeps both kinds in the order of their publisher.
+
+use consensus::codec::{self, Raw};
+use mqtt::{MessageRef, Now, QoS, Reason};
+
+use super::relay_state::{HeldMessage, RelayWait};
+use super::staged::StagedMessage;
+use crate::clients::client::State;
+use crate::drops::DropReason;
+use crate::effects::Effects;
+use crate::replica::log_position::LogPosition;
+use crate::replica::relay::{RelayLimit, RelayRequest, queue_id};
+use crate::replica::request::{Extension, Publisher, Request};
+use crate::replica::trail::{LAG_MS, RecentPublishes};
+use crate::replica::{SessionGroup, SessionGroups};
+use crate::routing::frame;
+use crate::routing::groups::shared_key;
+use crate::shard::Shard;
+
+impl Shard {
+    /// Tracks a client's message for the groups of a divided cluster. Returns true if it has QoS 0 and goes through the Raft
+    /// logs to stay in order, and the targets of earlier relayed messages for which it has to wait.
+    #[inline(never)]
+    pub(in crate::sessions) fn track_divided_message(
+        &mut self,
+        slot: u32,
+        message: &MessageRef<'_>,
+        groups: SessionGroups,
+        trail: &mut RecentPublishes,
+    ) -> (bool, SessionGroups) {
+        let outbox = &mut self.sessions.outbox;
+        let (groups, own) = (outbox.resolve(groups), outbox.attachment_mut(slot).map(|own| own.group));
+        let relayed = if trail.may_have_topic(message.topic) { trail.relayed } else { SessionGroups::NONE };
+        let is_ordered = outbox.needs_log_ordering(message, groups, trail);
+        if let Some(source) = own.filter(|_| message.qos == QoS::ExactlyOnce) {
+            trail.relayed = trail.relayed.union(groups.without(source.into()));
+            self.fence_relays(source, groups, trail.direct_batch);
+            return (false, SessionGroups::NONE);
+        }
+        trail.direct_batch = outbox.next_batch();
+        let waits = (is_ordered || message.qos > QoS::AtMostOnce) && relayed.without(groups) != relayed;
+        (is_ordered, if waits && own.is_some() { relayed } else { SessionGroups::NONE })
+    }
+
+    /// Keeps the will of a replicated session behind its client's messages that other groups have not committed yet.
+    pub(in crate::sessions) fn fence_will(&mut self, slot: u32) {
+        let trail = self.clients[slot].publisher.as_ref().map(|publisher| &publisher.routes.trail);
+        let direct = trail.filter(|trail| trail.direct_batch > 0).map(|trail| (trail.groups, trail.direct_batch));
+        if let Some((groups, batch)) = direct
+            && let Some(source) = self.sessions.outbox.attachment_mut(slot).map(|own| own.group)
+        {
+            self.fence_relays(source, groups, batch);
+        }
+    }
+
+    /// Makes the next items from `source` wait until each target has committed a batch of this shard.
+    fn fence_relays(&mut self, source: SessionGroup, targets: SessionGroups, batch: u64) {
+        let shard = self.subscriptions.destination.number();
+        for target in targets.without(source.into()).iter().filter(|target| target.is_part() && batch > 0) {
+            let outbox = &self.sessions.outbox;
+            let is_open = !outbox.is_committed(LogPosition { groups: target.into(), batch });
+            if is_open && outbox[target].is_ready() && self.sessions.relays.fences.insert((target, batch, source)) {
+                self.push_relay_request(source, RelayRequest::Fence { target, shard, batch });
+            }
+        }
+    }
+
+    pub(super) fn lift_fences(&mut self) {
+        let (outbox, shard) = (&self.sessions.outbox, self.subscriptions.destination.number());
+        let is_over = |&(target, batch, _): &(SessionGroup, u64, _)| {
+            let position = LogPosition { groups: target.into(), batch };
+            outbox.is_committed(position) || outbox.is_lost(position)
+        };
+        for (target, batch, source) in self.sessions.relays.fences.extract_if(.., is_over).collect::<Vec<_>>() {
+            self.push_relay_request(source, RelayRequest::Lift { target, shard, batch });
+        }
+    }
+
+    /// The reason why `source` does not take a message for the relay queues to these targets.
+    pub(super) fn relay_refusal(&self, source: SessionGroup, targets: SessionGroups, now: Now) -> Option<DropReason> {
+        let outbox = &self.sessions.outbox;
+        targets.iter().find_map(|target| match outbox[source].refusal_reason(RelayLimit::Full.filter(target)) {
+            _ if !outbox[target].patience.may_wait_longer(now, now) => Some(DropReason::NoQuorum),
+            Some(_) => Some(DropReason::NoCapacity),
+            None => outbox[source].scarcity.refuses_buffer(queue_id(target)).then_some(DropReason::NoCapacity),
+        })
+    }
+
+    /// Stops reading from a publisher for a while if one of its relay queues is long.
+    pub(super) fn slow_down_for_relays(
+        &mut self,
+        slot: u32,
+        source: SessionGroup,
+        targets: SessionGroups,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let is_long = |target: &SessionGroup| {
+            self.sessions.outbox[source].refusal_reason(RelayLimit::Long.filter(*target)).is_some()
+        };
+        let long: SessionGroups = targets.iter().filter(is_long).collect();
+        if !long.is_empty() {
+            self.pause_until_relayed(slot, long, None, SessionGroups::NONE, now, fx);
+        }
+    }
+
+    /// Takes the staged message back until the relayed messages of its publisher have arrived in the groups `behind`. The
+    /// wait begins at the end of the PUBLISH, as the pause after ordered messages does.
+    #[cold]
+    pub(crate) fn hold_behind_relays(&mut self, behind: SessionGroups, trail: &mut RecentPublishes) {
+        let outbox = &mut self.sessions.outbox;
+        let staged = outbox.staged();
+        if staged.groups().is_empty() || outbox.refusal_of_staged().is_some() {
+            return;
+        }
+        let payload = staged.large_payload().unwrap_or_default();
+        let frames = staged.frames().map(|(groups, frame)| (groups, [frame, payload].concat())).collect();
+        outbox.discard_staged();
+        let ends_ordering = std::mem::replace(&mut trail.has_ended, true);
+        trail.relayed = SessionGroups::NONE;
+        self.sessions.relays.held = Some(Box::new(HeldMessage { frames, behind, ends_ordering, answer: None }));
+    }
+
+    /// Stops reading from a client until `targets` have applied the items that its session group has for them, and all nodes
+    /// have then applied the requests to the groups in `barriers`.
+    pub(super) fn pause_until_relayed(
+        &mut self,
+        slot: u32,
+        targets: SessionGroups,
+        held: Option<Box<HeldMessage>>,
+        barriers: SessionGroups,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let client = &self.clients[slot];
+        let (serial, source) = (client.serial, self.sessions.outbox.group_of(&client.id));
+        if let State::Connected { conn, .. } = client.state {
+            fx.pause(conn);
+        }
+        self.sessions.outbox.pause(serial, source);
+        let (shard, number) = (self.subscriptions.destination.number(), self.clients.next_serial());
+        self.push_relay_request(source, RelayRequest::Await { targets, shard, number });
+        self.sessions
+            .relays
+            .waits
+            .insert(number, RelayWait { slot, serial, source, until: now.plus(LAG_MS), held, barriers });
+    }
+
+    pub(super) fn on_relays_drained(&mut self, number: u64, now: Now, fx: &mut impl Effects) {
+        if let Some(wait) = self.sessions.relays.waits.remove(&number) {
+            self.end_relay_wait(wait, now, fx);
+        }
+    }
+
+    /// Ends the waits whose deadline is at or before `until`. Their messages may then arrive out of order.
+    pub(super) fn end_relay_waits(&mut self, until: Now, now: Now, fx: &mut impl Effects) {
+        while let Some(first) = self.sessions.relays.waits.first_entry().filter(|first| first.get().until <= until) {
+            let wait = first.remove();
+            self.end_relay_wait(wait, now, fx);
+        }
+    }
+
+    fn end_relay_wait(&mut self, wait: RelayWait, now: Now, fx: &mut impl Effects) {
+        let RelayWait { slot, serial, source, held, barriers, .. } = wait;
+        if let Some(held) = held {
+            self.release_held_message(slot, serial, *held, now, fx);
+        }
+        self.sessions.outbox.resume(serial, source);
+        if let Some(conn) = self.clients.conn_with_serial(slot, serial) {
+            self.pause_until_applied_in(slot, barriers, now, fx);
+            self.resume_after_ack(slot, conn, now, fx);
+        }
+    }
+
+    fn release_held_message(&mut self, slot: u32, serial: u64, held: HeldMessage, now: Now, fx: &mut impl Effects) {
+        // The message has been refused if its ticket has ended.
+        if held.answer.is_some_and(|(.., ticket)| !self.tickets.has_pending_waits(ticket)) {
+            return;
+        }
+        let outbox = &mut self.sessions.outbox;
+        let mark = outbox.staged_count;
+        for (n, (groups, frame)) in held.frames.iter().enumerate() {
+            if n == 0 { outbox.stage_frame(*groups, [frame, &[]]) } else { outbox.stage_variant(*groups, [frame, &[]]) }
+        }
+        let is_connected = self.clients.conn_with_serial(slot, serial).is_some();
+        if is_connected && let Some(publisher) = &mut self.clients[slot].publisher {
+            let trail = &mut publisher.routes.trail;
+            (trail.batch, trail.direct_batch) = (outbox.next_batch(), outbox.next_batch());
+        }
+        let Some((by, ack, ticket)) = held.answer else { return outbox.flush_staged() };
+        let is_taken = outbox.publish(by, mark);
+        if !is_taken {
+            outbox.discard_staged();
+            self.record_drops(is_connected.then_some(slot), 1, DropReason::NoCapacity, fx);
+        } else if is_connected {
+            outbox.slow_down(serial);
+            let groups = outbox.groups_since(mark);
+            self.answer_publish_after_log(slot, groups, ack, Reason::Success, Some(ticket), now, fx);
+        }
+        self.end_ack_wait(ticket, if is_taken { Reason::Success } else { Reason::QuotaExceeded }, fx);
+    }
+}
+
+/// Encodes the one request that takes a QoS 2 message and its packet identifier into the group of its publisher.
+pub(super) fn encode_publish_once(out: &mut Vec<u8>, by: Publisher, source: SessionGroup, staged: &StagedMessage) {
+    let Some((_, first)) = staged.frames().next() else {
+        return codec::put(out, &Request::Publish { by, frame: Raw(&[]) });
+    };
+    let (Publisher::Once(_, handle, packet_id), false) = (by, staged.groups() == source.into()) else {
+        return staged.encode_publish(first, by, out);
+    };
+    let mut picks = Vec::new();
+    for (groups, frame) in staged.frames().filter_map(|(groups, bytes)| Some((groups, frame::parse(bytes)?))) {
+        for (name, filter, pick) in frame.selected_members() {
+            picks.extend(groups.iter().next().map(|target| (target, shared_key(name, filter), pick)));
+        }
+    }
+    let head = frame::parse(first).map_or(&[][..], |frame| frame.message);
+    let message = [head, staged.large_payload().unwrap_or_default()].concat();
+    let (token, groups) = ((handle.slot, handle.attachment), staged.groups());
+    Extension::Relay(RelayRequest::Publish { token, packet_id, groups, picks, message: Raw(&message) })
+        .encode_for(by, out);
+}

@@ -1,0 +1,82 @@
+//! The state of a shard about the relay queues of session groups (ADR 0090). `relay_pump.rs` and `relay_order.rs` change it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use mqtt::Now;
+use mqtt::session::AckTicket;
+
+use crate::effects::Ticket;
+use crate::replica::log_position::LogPosition;
+use crate::replica::relay::RelayOffer;
+use crate::replica::request::Publisher;
+use crate::replica::{SessionGroup, SessionGroups};
+
+#[derive(Default)]
+pub(crate) struct ShardRelays {
+    /// The relay queues on which this shard is working, by source and target.
+    pub(super) transfers: BTreeMap<(SessionGroup, SessionGroup), RelayTransfer>,
+    /// The fences that this shard has to lift: the target, the batch that has to be committed there, and the source.
+    pub(super) fences: BTreeSet<(SessionGroup, u64, SessionGroup)>,
+    /// The connections that wait until targets have applied relayed messages, in the order of their deadlines.
+    pub(super) waits: BTreeMap<u64, RelayWait>,
+    /// The message of the current PUBLISH, if it has to wait for relayed ones.
+    pub(super) held: Option<Box<HeldMessage>>,
+    /// The work queues that session groups have offered recently, with the times of the first and the last offer.
+    pub(super) offered_work: BTreeMap<(SessionGroup, Arc<str>), (Now, Now)>,
+    pub(super) offers_pruned_at: Now,
+}
+
+impl ShardRelays {
+    #[inline]
+    pub fn wake_at(&self) -> Option<Now> {
+        self.waits.first_key_value().map(|(_, wait)| wait.until)
+    }
+
+    #[inline]
+    pub(super) fn is_idle(&self) -> bool {
+        self.transfers.is_empty() && self.fences.is_empty() && self.waits.is_empty()
+    }
+}
+
+/// The way of one offer to its target. A queue has one at a time, so that items arrive in order.
+pub(super) struct RelayTransfer {
+    pub step: TransferStep,
+    /// The history and the position of the first item.
+    pub head: (u32, u64),
+    /// The latest offer that has arrived meanwhile.
+    pub next: Option<RelayOffer>,
+}
+
+pub(super) enum TransferStep {
+    /// The read with this number brings the messages.
+    Reading(u64, RelayOffer),
+    Loaded(RelayOffer),
+    /// The items before `end` may leave their queue once this position is committed.
+    Proposed {
+        position: LogPosition,
+        end: u64,
+    },
+}
+
+/// A connection that is not read until the targets of its session group have applied the items so far.
+pub(super) struct RelayWait {
+    pub slot: u32,
+    pub serial: u64,
+    pub source: SessionGroup,
+    pub until: Now,
+    pub held: Option<Box<HeldMessage>>,
+    /// The groups whose requests all nodes have to apply afterwards, before the connection is read.
+    pub barriers: SessionGroups,
+}
+
+/// A message for the Raft logs that must not overtake the relayed messages of its publisher.
+pub(super) struct HeldMessage {
+    pub frames: Vec<(SessionGroups, Vec<u8>)>,
+    /// The targets of the relayed messages.
+    pub behind: SessionGroups,
+    /// True if this is the last QoS 0 message that goes through the Raft logs to stay in order.
+    pub ends_ordering: bool,
+    /// The acknowledgement, on whose ticket the message has a hold.
+    pub answer: Option<(Publisher, AckTicket, Ticket)>,
+}

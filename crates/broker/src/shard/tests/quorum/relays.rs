@@ -1,0 +1,302 @@
+//! Messages pass from one session group to another exactly once: QoS 2, wills, and the work of shared groups.
+
+use config::SharedStrategy;
+use consensus::Role;
+
+use super::*;
+use crate::DropReason;
+
+const GROUP: &str = "$share/g/t";
+
+fn divided(count: usize) -> Cluster {
+    quorum_with(count, Config::divided)
+}
+
+fn part(index: usize) -> SessionGroup {
+    SessionGroup::from_index(index).unwrap()
+}
+
+/// Six nodes, and two groups without a common voter.
+fn apart() -> (Cluster, SessionGroup, SessionGroup) {
+    let nodes = Cluster::in_racks(&["a", "b", "c", "a", "b", "c"], Config::divided);
+    let voters = nodes.voters_of(part(1));
+    let is_apart = |other: &SessionGroup| nodes.voters_of(*other).iter().all(|node| !voters.contains(node));
+    let target = SessionGroups::PARTS.iter().find(is_apart).expect("six nodes have two sets of voters");
+    (nodes, part(1), target)
+}
+
+fn publish_once(publisher: &mut Client, numbers: RangeInclusive<u32>) {
+    numbers.for_each(|number| publisher.publish("t", &number.to_string(), 2));
+}
+
+fn numbers(all: RangeInclusive<u32>) -> Vec<String> {
+    all.map(|number| number.to_string()).collect()
+}
+
+fn relayed(node: &Node, source: SessionGroup) -> u64 {
+    node.inspect(|replicas| replicas.seat(source).map_or(0, |seat| seat.sessions().relayed_len()))
+}
+
+fn member(node: &Node, group: SessionGroup, qos: u8) -> Client {
+    let mut client = device(node, &id_in(group, "member"));
+    client.subscribe(GROUP, qos);
+    client
+}
+
+/// The payloads that these clients get within a second.
+fn drain(clients: &mut [Client]) -> Vec<String> {
+    let of =
+        |client: &mut Client| Vec::from_iter(std::iter::from_fn(|| client.message_within(1_000)).map(|it| it.text));
+    clients.iter_mut().flat_map(of).collect()
+}
+
+#[test]
+fn a_qos_2_message_reaches_each_group_and_one_member_once_although_it_is_repeated() {
+    let nodes = divided(3);
+    let ids = Vec::from_iter(SessionGroups::PARTS.iter().map(|part| id_in(part, "to")));
+    ids.iter().for_each(|id| absent(&nodes[1], id, "t", 2));
+    let mut members = [2, 3].map(|index| member(&nodes[2], part(index), 2));
+    let from = id_in(part(1), "from");
+    let mut publisher = device(&nodes[0], &from);
+    publisher.begin_exchange(7, false, "t", "1");
+    publisher.begin_exchange(8, false, "t", &large(2));
+    nodes[0].kill();
+    let mut publisher = resumed(&nodes[1], &from);
+    publisher.begin_exchange(7, true, "t", "1");
+    publisher.begin_exchange(8, true, "t", &large(2));
+    publisher.publish("t", "3", 2);
+    let all = ["1".into(), large(2), "3".into()];
+    for id in &ids {
+        assert!(resumed(&nodes[2], id).texts(3) == all, "{id}");
+    }
+    let mut shared = drain(&mut members);
+    shared.sort_by_key(|text| all.iter().position(|it| it == text));
+    assert!(shared == all);
+    assert_eq!((relayed(&nodes[1], part(1)), nodes[1].replica().sessions), (0, 15));
+}
+
+#[test]
+fn a_subscriber_with_qos_0_that_leaves_before_the_relay_does_not_get_the_message_again() {
+    let (nodes, source, target) = apart();
+    let (from, to, near) = (id_in(source, "from"), id_in(target, "to"), nodes.leader_of(target));
+    let mut subscriber = device(&nodes[near], &to);
+    subscriber.subscribe("t", 0);
+    absent(&nodes[near], &id_in(target, "other"), "t", 1);
+    let (mut publisher, slow) = (device(&nodes[near], &from), nodes.voters_of(source));
+    slow.iter().for_each(|node| nodes[*node].hold_syncs());
+    let id = publisher.send_publish("t", "live", 2);
+    assert_eq!(subscriber.message().text, "live");
+    subscriber.close();
+    nodes.wait(300);
+    slow.iter().for_each(|node| nodes[*node].release_syncs());
+    publisher.answer(id);
+    publisher.publish("t", "queued", 2);
+    nodes.wait(300);
+    assert_eq!(drain(&mut [resumed(&nodes[near], &to)]), ["queued"]);
+}
+
+#[test]
+fn two_leaders_that_relay_the_same_items_repeat_no_message() {
+    let (nodes, source, target) = apart();
+    let (old, far, to) = (nodes.leader_of(source), nodes.voters_of(target), id_in(target, "to"));
+    absent(&nodes[far[0]], &to, "t", 2);
+    let mut publisher = device(&nodes[far[0]], &id_in(source, "from"));
+    far.iter().for_each(|node| nodes[*node].hold_syncs());
+    publish_once(&mut publisher, 1..=5);
+    let others = Vec::from_iter(nodes.voters_of(source).into_iter().filter(|node| *node != old));
+    nodes[old].freeze();
+    nodes
+        .until("another node leads", || others.iter().any(|node| nodes[*node].seat(source).group.role == Role::Leader));
+    nodes.wait(300);
+    nodes[old].thaw();
+    far.iter().for_each(|node| nodes[*node].release_syncs());
+    publish_once(&mut publisher, 6..=8);
+    assert_eq!(drain(&mut [resumed(&nodes[far[1]], &to)]), numbers(1..=8));
+    assert!(others.iter().all(|node| relayed(&nodes[*node], source) == 0));
+}
+
+#[test]
+fn a_new_generation_of_the_source_repeats_no_old_item_and_hides_no_new_one() {
+    let (nodes, source, target) = apart();
+    let (near, far, to) = (nodes.voters_of(source), nodes.voters_of(target), id_in(target, "to"));
+    let from = id_in(source, "from");
+    absent(&nodes[far[0]], &to, "t", 2);
+    let mut publisher = device(&nodes[far[0]], &from);
+    // The survivor has the first items, but neither their removal nor the later ones.
+    far.iter().for_each(|node| nodes[*node].hold_syncs());
+    publish_once(&mut publisher, 1..=3);
+    nodes.until("the survivor has the items", || relayed(&nodes[near[0]], source) == 3);
+    nodes[near[0]].kill();
+    far.iter().for_each(|node| nodes[*node].release_syncs());
+    publish_once(&mut publisher, 4..=6);
+    publisher.close();
+    nodes.until("all are relayed", || relayed(&nodes[near[1]], source) == 0);
+    near[1..].iter().for_each(|node| nodes[*node].kill());
+    near[1..].iter().for_each(|node| nodes[*node].force_out());
+    nodes[near[0]].start();
+    nodes.until("the source goes on", || {
+        let seat = nodes[far[0]].seat(source);
+        seat.group.generation > nodes[far[0]].seat(target).group.generation && !seat.is_waiting
+    });
+    publish_once(&mut device(&nodes[far[0]], &from), 7..=9);
+    assert_eq!(drain(&mut [resumed(&nodes[far[1]], &to)]), numbers(1..=9));
+}
+
+#[test]
+fn a_target_without_a_quorum_refuses_only_its_topics_and_gets_what_was_acknowledged() {
+    let (nodes, source, target) = apart();
+    let (near, far) = (nodes.voters_of(source), nodes.voters_of(target));
+    let is_neighbour = |other: &SessionGroup| *other != source && nodes.voters_of(*other) == near;
+    let (to, node) = (id_in(target, "to"), &nodes[near[0]]);
+    absent(node, &to, "t", 2);
+    let mut neighbour = device(node, &id_in(SessionGroups::PARTS.iter().find(is_neighbour).unwrap(), "neighbour"));
+    neighbour.subscribe("other", 2);
+    let mut publisher = device(node, &id_in(source, "from"));
+    far[1..].iter().for_each(|node| nodes[*node].kill());
+    publish_once(&mut publisher, 1..=3);
+    nodes.wait(8_000);
+    assert_eq!(publisher.try_publish("t", "refused", 2), Reason::QuotaExceeded);
+    assert_eq!((relayed(node, source), node.dropped(DropReason::NoQuorum)), (3, 1));
+    let began = nodes.now();
+    publisher.publish("other", "flows", 2);
+    drop(node.connect(&id_in(source, "dying")).expiry(600).will("other", "will").open());
+    assert_eq!(neighbour.texts(2), ["flows", "will"]);
+    assert!(nodes.now() - began < 500);
+    nodes[far[1]].start();
+    assert_eq!(drain(&mut [resumed(node, &to)]), numbers(1..=3));
+}
+
+#[test]
+fn a_long_relay_queue_slows_its_publishers_until_the_target_has_caught_up() {
+    let (nodes, source, target) = apart();
+    let (node, far, to) = (&nodes[nodes.leader_of(source)], nodes.voters_of(target), id_in(target, "to"));
+    absent(node, &to, "t", 2);
+    let (mut publisher, payload) = (device(node, &id_in(source, "from")), "x".repeat(1 << 20));
+    far.iter().for_each(|node| nodes[*node].hold_syncs());
+    (0..16).for_each(|_| publisher.publish("t", &payload, 2));
+    let ids = ["last", "waits"].map(|text| publisher.send_publish("t", text, 2));
+    nodes.wait(1_000);
+    assert_eq!(relayed(node, source), 17);
+    far.iter().for_each(|node| nodes[*node].release_syncs());
+    assert_eq!(ids.map(|id| publisher.answer(id)), [Reason::Success; 2]);
+    assert_eq!(resumed(node, &to).texts(18)[16..], ["last", "waits"]);
+}
+
+#[test]
+fn relayed_and_direct_messages_of_a_publisher_keep_their_order() {
+    let (nodes, source, target) = apart();
+    for (slow, round) in [source, target].into_iter().zip(0..) {
+        let (node, slow, topic) = (&nodes[nodes.leader_of(target)], nodes.voters_of(slow), format!("t{round}"));
+        let (mut subscriber, mut publisher) =
+            (device(node, &id_in(target, &topic)), device(node, &id_in(source, &topic)));
+        subscriber.subscribe(&topic, 2);
+        slow.iter().for_each(|node| nodes[*node].slow_syncs(30));
+        for number in 1..=60 {
+            publisher.send_publish(&topic, &number.to_string(), [2, 1, 2, 2, 0, 1, 1, 0, 2][number % 9]);
+        }
+        assert_eq!(subscriber.texts(60), numbers(1..=60), "round {round}");
+        slow.iter().for_each(|node| nodes[*node].slow_syncs(1));
+    }
+}
+
+#[test]
+fn a_relayed_message_and_a_will_wait_for_direct_messages_that_are_delayed() {
+    let (nodes, source, target) = apart();
+    let home = nodes.voters_of(source).into_iter().find(|node| *node != nodes.leader_of(source)).unwrap();
+    let mut subscriber = device(&nodes[nodes.leader_of(target)], &id_in(target, "to"));
+    subscriber.subscribe("t", 2);
+    for is_will in [false, true] {
+        let mut publisher = nodes[home].connect(&id_in(source, "from")).expiry(600).will("t", "2").open();
+        nodes.delay_frames(home, nodes.leader_of(target));
+        publisher.send_publish("t", "1", 1);
+        let mut publisher = (!is_will).then_some(publisher);
+        let id = publisher.as_mut().map(|publisher| publisher.send_publish("t", "2", 2));
+        assert_eq!(subscriber.message_within(300), None);
+        nodes.release_frames();
+        assert_eq!(subscriber.texts(2), ["1", "2"], "will: {is_will}");
+        if let Some((mut publisher, id)) = publisher.zip(id) {
+            publisher.answer(id);
+            publisher.close();
+        }
+    }
+}
+
+#[test]
+fn a_will_reaches_each_kind_of_subscriber_and_each_shared_group_once() {
+    for dies in [false, true] {
+        let nodes = divided(3);
+        let mut plain = Vec::from([1, 2, 12].map(|index| device(&nodes[1], &id_in(part(index), "plain"))));
+        plain.push(nodes[2].client("clean"));
+        plain.iter_mut().for_each(|client| _ = client.subscribe("t", 1));
+        let mut members = [1, 2, 3].map(|index| member(&nodes[2], part(index), 1));
+        let mut others =
+            [(device(&nodes[1], &id_in(part(4), "far")), "$share/far/t"), (nodes[1].client("memory"), "$queue/t")];
+        others.iter_mut().for_each(|(client, filter)| _ = client.subscribe(filter, 1));
+        let client = nodes[0].connect(&id_in(part(1), "dying")).expiry(600).will("t", "gone").open();
+        if dies {
+            nodes[0].kill();
+        }
+        drop(client);
+        nodes.wait(6_000);
+        for client in plain.into_iter().chain(others.map(|(client, _)| client)) {
+            assert_eq!(drain(&mut [client]), ["gone"]);
+        }
+        assert_eq!(drain(&mut members), ["gone"]);
+        assert_eq!(relayed(&nodes[1], part(1)), 0);
+    }
+}
+
+#[test]
+fn waiting_work_moves_to_an_idle_member_of_another_group_unless_the_strategy_binds_it() {
+    for (strategy, moves) in [(SharedStrategy::RoundRobin, true), (SharedStrategy::HashClientId, false)] {
+        let nodes = quorum_with(1, |config| {
+            config.divided();
+            config.settings.shared_strategy = strategy;
+        });
+        let id = id_in(part(1), "stuck");
+        let mut stuck = nodes[0].connect(&id).expiry(600).property(Property::ReceiveMax(1)).open();
+        stuck.subscribe(GROUP, 1).acknowledge_by_hand();
+        publish(&nodes[0], 1..=40);
+        let mut idle = [member(&nodes[0], part(2), 1)];
+        nodes.wait(4_000);
+        let mut got = drain(&mut idle);
+        assert_eq!(got.len(), if moves { 38 } else { 0 });
+        stuck.close();
+        got.extend(drain(&mut idle));
+        got.sort_by_key(|text| text.parse::<u32>().unwrap());
+        assert_eq!(got, numbers(1..=40));
+    }
+}
+
+#[test]
+fn the_work_of_a_last_member_that_leaves_its_group_survives_a_power_cut_at_any_moment() {
+    for (ends_session, ms) in [false, true].into_iter().flat_map(|ends| [0, 2, 5, 250].map(|ms| (ends, ms))) {
+        let nodes = divided(1);
+        let (node, id, heir) = (&nodes[0], id_in(part(1), "gone"), id_in(part(2), "heir"));
+        let mut gone = node.connect(&id).expiry(600).property(Property::ReceiveMax(1)).open();
+        gone.subscribe(GROUP, 1).acknowledge_by_hand();
+        publish(node, 1..=20);
+        absent(node, &heir, GROUP, 1);
+        node.slow_syncs(2);
+        if ends_session {
+            node.client(&id).close();
+        } else {
+            gone.unsubscribe(GROUP);
+        }
+        nodes.wait(ms);
+        node.cut_power();
+        gets_each_once(&mut resumed(node.start(), &heir), 1..=20);
+    }
+}
+
+#[test]
+fn the_last_member_of_all_groups_keeps_the_waiting_work() {
+    let nodes = divided(1);
+    let mut last = nodes[0].connect("last").expiry(600).property(Property::ReceiveMax(1)).open();
+    last.subscribe(GROUP, 1).acknowledge_by_hand();
+    publish(&nodes[0], 1..=20);
+    last.unsubscribe(GROUP);
+    nodes.wait(1_000);
+    last.close();
+    assert_eq!(resumed(&nodes[0], "last").texts(20), numbers(1..=20));
+}
