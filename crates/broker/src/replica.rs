@@ -1,9 +1,14 @@
-//! Sessions on a quorum of disks (ADR 0021). Shards send [`Batch`]es of requests to the [`Replica`] of their node, which proposes them
-//! to the Raft log. Every node applies the Raft log to its [`Sessions`], and tells its shards by [`Notices`] what concerns their clients.
+//! Sessions on a quorum of disks (ADR 0021), in one [`SessionGroup`] or in twelve (ADR 0087). Shards send [`RequestBatch`]es to
+//! the [`Replicas`] of their node, whose [`Replica`] of that group proposes them to its Raft log. Each replica applies the
+//! Raft log to its [`Sessions`], and tells the shards by [`Notices`] what concerns their clients.
 //!
 //! | file | task |
 //! |---|---|
-//! | `request`, `run`, `notice` | what shards and replica say to each other |
+//! | `replicas`, `replicas/` | all groups on one node: the interface of the drivers |
+//! | `session_group`, `division` | the group of a client id; the steps from one group to twelve |
+//! | `remote`, `remote/` | guests, which have no replica of a group, and their servers |
+//! | `relay`, `relay_feed` | messages that wait for another session group, and their way to a shard of the leader |
+//! | `request`, `run`, `notice`, `log_position` | what shards and replica say to each other |
 //! | `session`, `queue`, `packed`, `pace`, `backlog`, `item` | one session, and the addresses of its messages |
 //! | `trail` | recent messages and wills, which later messages must not overtake |
 //! | `table`, `id_filter`, `filters` | all sessions, and the index of their subscriptions |
@@ -23,6 +28,7 @@ mod backlog;
 mod buffer_query;
 mod buffers;
 mod copies;
+pub(crate) mod division;
 mod filters;
 pub(crate) mod id_filter;
 mod image;
@@ -31,6 +37,7 @@ mod instance;
 pub(crate) mod item;
 mod lazy;
 mod listing;
+pub(crate) mod log_position;
 pub(crate) mod notice;
 mod pace;
 mod packed;
@@ -38,12 +45,17 @@ mod paged;
 pub(crate) mod patience;
 pub(crate) mod queue;
 pub(crate) mod records;
+pub(crate) mod relay;
+mod relay_feed;
 mod relief;
+mod remote;
+mod replicas;
 pub(crate) mod request;
 mod rezoning;
 mod route_feed;
 pub(crate) mod run;
 mod session;
+mod session_group;
 mod sessions;
 mod shortage;
 mod standing;
@@ -54,16 +66,23 @@ pub(crate) mod unreleased;
 mod walk;
 
 pub use buffer_query::{
-    BufferAnswer, BufferCursor, BufferPoll, BufferQuery, BufferReadResult, BufferStatus, DeadLetterQuery,
+    BufferAnswer, BufferCursor, BufferOperation, BufferPoll, BufferQuery, BufferReadResult, BufferSelector,
+    BufferStatus, DeadLetterQuery,
 };
 pub use copies::{DelayedCopyAnswer, DelayedCopyQuery, DelayedSyncTasks, INHERIT_MS};
-pub use import::{DivergedState, Import, SurvivingQueues};
+pub use import::known::{ImportScope, SurvivingQueues};
+pub use import::{DivergedState, Import};
 pub use instance::{Replica, ReplicaMetrics, ReplicaOutput};
 pub use item::BufferRecordId;
+pub use log_position::LogPosition;
 pub use notice::Notices;
 pub use patience::{long_wait_ms, short_wait_ms};
 pub use records::{Buffer, PublishOrigin, RecordTrigger, Records};
+pub use replicas::{
+    DivisionJob, DivisionRefusal, DivisionStage, LayoutChange, Recoveries, Replicas, ReplicasOutput, SeatTurn,
+};
 pub use request::RequestBatch;
+pub use session_group::{SessionGroup, SessionGroups};
 pub use sessions::Sessions;
 pub use standing::member_states;
 pub use sweep::{QueueMetrics, TopQueues};

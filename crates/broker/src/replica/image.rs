@@ -2,6 +2,7 @@
 //! messages.
 
 mod format_1;
+pub(super) mod part;
 
 use std::borrow::Cow;
 
@@ -10,10 +11,11 @@ use consensus::{AddressMap, Blob, LiveBlobSet};
 use serde::{Deserialize, Serialize};
 
 use super::backlog::ItemDeltaCodec;
+use super::division::DivisionProgress;
 use super::item::{JournalMessage, QueueItem};
 use super::pace::DeliveryRate;
 use super::queue::Queue;
-use super::session::Session;
+use super::session::{Session, SessionPresence};
 use super::sessions::delayed::DelayedRecord;
 use super::sessions::wills::WillRecord;
 use super::sessions::{Counters, Sessions};
@@ -44,6 +46,8 @@ enum ImageRecord<'a> {
     Pace(DeliveryRate),
     Will(WillRecord),
     Delayed(DelayedRecord),
+    /// It follows the counters. The image of an undivided whole lacks it, because release 0.3 refuses unknown records.
+    Division(DivisionProgress),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -60,10 +64,12 @@ impl<'a> SessionRecord<'a> {
     }
 }
 
+type CopyRecords = Box<dyn Iterator<Item = ImageRecord<'static>> + Send>;
+
 pub struct SessionsImage {
     walk: QueueWalk,
     /// The records of wills and delayed messages, which are written after the queues.
-    copies: Box<dyn Iterator<Item = ImageRecord<'static>> + Send>,
+    copies: CopyRecords,
     /// The QoS 2 fingerprints of the sessions written so far, as texts. They are also written after the queues.
     fingerprints: Vec<String>,
     piece: Vec<u8>,
@@ -72,11 +78,29 @@ pub struct SessionsImage {
 
 impl SessionsImage {
     pub(super) fn new(sessions: &Sessions) -> SessionsImage {
-        let mut piece = Vec::new();
-        codec::put(&mut piece, &ImageRecord::Counters(sessions.counters));
         let (wills, delayed) = (sessions.wills.image_records(), sessions.delayed.image_records());
         let copies = Box::new(wills.map(ImageRecord::Will).chain(delayed.map(ImageRecord::Delayed)));
-        SessionsImage { walk: QueueWalk::new(sessions), copies, fingerprints: Vec::new(), piece, has_addresses: true }
+        let progress = match sessions.group {
+            group if group.is_part() => {
+                DivisionProgress::Part { group, last_attachment: sessions.division.last_inherited_attachment() }
+            }
+            _ => sessions.division.progress.clone(),
+        };
+        SessionsImage::from_contents(sessions.counters, progress, QueueWalk::new(sessions), copies)
+    }
+
+    fn from_contents(
+        counters: Counters,
+        progress: DivisionProgress,
+        walk: QueueWalk,
+        copies: CopyRecords,
+    ) -> SessionsImage {
+        let mut piece = Vec::new();
+        codec::put(&mut piece, &ImageRecord::Counters(counters));
+        if progress != DivisionProgress::Undivided {
+            codec::put(&mut piece, &ImageRecord::Division(progress));
+        }
+        SessionsImage { walk, copies, fingerprints: Vec::new(), piece, has_addresses: true }
     }
 
     /// Returns the pieces of the image without journal addresses, so that they are equal on all replicas.
@@ -158,6 +182,13 @@ impl ImageLoader {
         while !piece.is_empty() {
             match codec::take(&mut piece)? {
                 ImageRecord::Counters(counters) => self.sessions.counters = counters,
+                ImageRecord::Division(progress) => {
+                    if let DivisionProgress::Part { group, .. } = progress {
+                        group.is_part().then_some(())?;
+                        self.sessions.group = group;
+                    }
+                    self.sessions.division.progress = progress;
+                }
                 ImageRecord::Session(record) => self.add_session(record)?,
                 ImageRecord::Pace(pace) => {
                     let session = &mut self.sessions.table[self.owner.as_ref()?.slot()?];
@@ -196,6 +227,9 @@ impl ImageLoader {
     fn add_session(&mut self, SessionRecord { slot, session, next, handed }: SessionRecord<'_>) -> Option<()> {
         let is_sorted = session.subscriptions.is_sorted_by(|a, b| a.filter < b.filter);
         (self.owner.replace(QueueOwner::Session(slot)) < self.owner && slot < SLOTS_MAX && is_sorted).then_some(())?;
+        if let SessionPresence::Attached { attachment, .. } = session.presence {
+            self.sessions.division.restore_attachment(attachment, slot);
+        }
         let mut session = session.into_owned();
         let queue = session.queue_mut();
         (queue.next, queue.handed) = (next, handed);

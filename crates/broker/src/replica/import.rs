@@ -1,5 +1,9 @@
 //! Imports the sessions of one Raft history into another history: after a join, a split of two nodes, or a fork (ADR 0034).
 //! The sessions go first. The messages follow in the order of the journal, each once for all its queues.
+//! Each of the two histories may be a whole or a part.
+
+pub(super) mod known;
+pub(super) mod proposal;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
@@ -11,24 +15,18 @@ use consensus::{Blob, BlobContents, EntryInfo, Fork, NodeKey, PendingPiece};
 use super::backlog::{Backlog, BlockPool};
 use super::item::{PRESUMED_WILL, QueueItem, WILL};
 use super::queue::{Queue, packet_id};
-use super::request::{
-    AdoptedSession, CheckedMessageBytes, Extension, ImportedSessionState, Recipient, Request, SessionParameters,
-};
+use super::relay;
+use super::request::{AdoptedSession, Extension, ImportedSessionState, Recipient, Request, SessionParameters};
 use super::session::{DetachReason, Session, SessionPresence};
+use super::session_group::SessionGroup;
 use super::sessions::Sessions;
-use super::walk::QueueWalk;
 use crate::clients::will::ConnectionEnd;
 use crate::routing::groups::group_tag;
+use known::{ImportScope, KnownQueue, KnownQueues, QueueName, SurvivingQueues};
+use proposal::ImportRecord;
 
 /// Size at which an import proposal is full. Its last message may exceed this size.
 const PROPOSAL_BYTES: usize = 256 << 10;
-
-/// The queues of the Raft history that survives a merge. Messages that they already have are not imported again.
-pub struct SurvivingQueues {
-    walk: QueueWalk,
-    /// The node that imports.
-    own: Option<NodeKey>,
-}
 
 /// The sessions and messages that a Raft history has got since it forked from the other history.
 pub struct DivergedState {
@@ -54,7 +52,7 @@ struct UseSinceFork {
     only_on: Option<NodeKey>,
 }
 
-/// The Raft proposals that import sessions and messages from a diverged history. All nodes must support request extensions.
+/// The proposals that import sessions and messages from a diverged history, for [`super::Replicas::import`].
 #[derive(Default)]
 pub struct Import {
     sessions: VecDeque<Vec<u8>>,
@@ -68,6 +66,8 @@ pub struct Import {
 
 /// The messages of one queue that the other history lacks.
 struct QueueToImport {
+    /// The part that takes the messages in a divided cluster.
+    part: SessionGroup,
     /// The client id of the session; empty for the work queue of a shared group.
     client: Arc<str>,
     /// The keys of the session's shared groups, by their tags.
@@ -78,15 +78,12 @@ struct QueueToImport {
 /// A queue item with its recipient: the key of its shared group, or else the client id.
 struct ItemWithRecipient {
     item: QueueItem,
+    part: SessionGroup,
     name: Arc<str>,
     is_for_group: bool,
 }
 
 impl Sessions {
-    pub fn surviving_queues(&self) -> SurvivingQueues {
-        SurvivingQueues { walk: QueueWalk::new(self), own: self.at.own }
-    }
-
     /// Copies the sessions and messages that another Raft history may lack since `fork`. Because the result is a copy, this
     /// state can be freed to make space for the state of the other history.
     pub fn diverged_since(&self, fork: Fork) -> DivergedState {
@@ -105,23 +102,42 @@ impl Sessions {
                 let filters = session.subscriptions.iter().filter(|_| items.grouped > 0);
                 let groups = filters.map(|s| (group_tag(&s.filter), s.filter.clone())).collect();
                 let mut requests = Vec::new();
-                encode_session_import(&mut requests, session, fork, self.at);
-                let source = QueueToImport { client: Arc::from(&*session.id), groups, items };
+                if relay::target_of(&session.id).is_none() {
+                    encode_session_import(&mut requests, session, fork, self.at);
+                }
+                let source = QueueToImport {
+                    part: self.part_for_import(session),
+                    client: Arc::from(&*session.id),
+                    groups,
+                    items,
+                };
                 remainder.sessions.push(DivergedSession { source, requests: requests.into(), is_needed, usage });
             }
         }
         for (key, queue) in &self.work_queues {
             let (groups, items) = ([(group_tag(key), key.clone())].into(), import_candidates(queue, fork));
-            remainder.groups.push((key.clone(), QueueToImport { client: Arc::default(), groups, items }));
+            let part = self.part_of_work_queue(key);
+            remainder.groups.push((key.clone(), QueueToImport { part, client: Arc::default(), groups, items }));
         }
         remainder
+    }
+
+    /// The messages of a relay queue go to its target, and a buffer stays in its part.
+    fn part_for_import(&self, session: &Session) -> SessionGroup {
+        match relay::target_of(&session.id) {
+            Some(target) => target,
+            None if session.is_buffer() => self.group.max(SessionGroup::FIRST),
+            None => SessionGroup::part_for(session.id.as_bytes()),
+        }
     }
 
     /// Proposals with the sessions that clients have used since the fork, without their messages. They take effect with
     /// the rules of format 1 too.
     pub(super) fn import_subscriptions(&self, fork: Fork) -> Vec<Vec<u8>> {
         let mut proposals = VecDeque::new();
-        for (_, session) in self.table.iter().filter(|(_, session)| was_used_since_fork(session, fork)) {
+        let is_wanted =
+            |session: &Session| was_used_since_fork(session, fork) && relay::target_of(&session.id).is_none();
+        for (_, session) in self.table.iter().filter(|(_, session)| is_wanted(session)) {
             encode_session_import(next_proposal(&mut proposals), session, fork, self.at);
         }
         proposals.into()
@@ -129,36 +145,45 @@ impl Sessions {
 }
 
 impl DivergedState {
-    pub fn into_import(self, SurvivingQueues { walk: known, own }: SurvivingQueues) -> Import {
+    /// The queues about which [`super::Replicas::surviving_queues`] has to know.
+    pub fn scope(&self) -> ImportScope {
+        let sessions =
+            self.sessions.iter().map(|it| (it.source.part, QueueName::Session(Box::from(&*it.source.client))));
+        let groups = self.groups.iter().map(|(key, source)| (source.part, QueueName::Work(Box::from(&**key))));
+        let mut names: Vec<_> = sessions.chain(groups).collect();
+        names.sort_unstable();
+        ImportScope(Arc::new(names))
+    }
+
+    pub fn into_import(self, surviving: SurvivingQueues) -> Import {
         let ids: BTreeSet<&str> = self.sessions.iter().map(|left| &*left.source.client).collect();
-        let sessions = (0..known.pages.slot_end()).filter_map(|slot| known.pages.get(slot));
-        let sessions: BTreeMap<&str, &Session> =
-            sessions.filter(|s| ids.contains(&*s.id)).map(|s| (&*s.id, s)).collect();
+        let known = KnownQueues::new(&surviving, &ids);
         let (mut import, mut pool) = (Import::default(), BlockPool::default());
         for DivergedSession { mut source, requests, is_needed, usage } in self.sessions {
-            let other = sessions.get(&*source.client);
+            let is_relayed = relay::target_of(&source.client).is_some();
+            let other = known.session(source.part, &source.client).filter(|_| !is_relayed);
             // True if the session has expired in the other Raft history while this history served its client. The other
             // history has then also lost the messages from before the fork.
             let has_ended_there = usage.is_some_and(|UseSinceFork { created_at, only_on }| {
-                only_on.is_none_or(|node| Some(node) == own)
-                    && other.is_none_or(|other| other.created_at != created_at && !other.has_clean_start())
+                only_on.is_none_or(|node| node == surviving.own)
+                    && other.as_ref().is_none_or(|other| other.created_at != created_at && !other.has_clean_start)
             });
             let fork = if has_ended_there { Fork::default() } else { self.fork };
             // Drop the wills that were published only because the other node seemed lost. That node knows which of its
             // clients really died, and these wills would arrive after newer messages of live clients.
-            if self.fork.index > 0 {
+            if self.fork.index > 0 && !is_relayed {
                 source.items.retain(|item| (item.group, item.affinity) != (0, PRESUMED_WILL));
             }
-            source.items = missing_in_other_queue(source.items, other.map(|session| session.queue()).as_deref(), fork);
+            source.items = missing_in_other_queue(source.items, other, fork);
             source.items.dedup_all_blocks(&mut pool);
             if source.items.len > 0 || is_needed {
-                next_proposal(&mut import.sessions).extend_from_slice(&requests);
+                codec::put(next_proposal(&mut import.sessions), &ImportRecord::Session(source.part, Raw(&requests)));
             }
             import.add(source);
         }
         for (key, source) in self.groups {
             import.add(QueueToImport {
-                items: missing_in_other_queue(source.items, known.groups.get(&key), self.fork),
+                items: missing_in_other_queue(source.items, known.work_queue(source.part, &key), self.fork),
                 ..source
             });
         }
@@ -190,9 +215,8 @@ fn was_used_since_fork(session: &Session, fork: Fork) -> bool {
 }
 
 /// Returns the messages that were queued after the Raft histories forked, and that the other history's queue lacks.
-fn missing_in_other_queue(mut own: Backlog, other: Option<&Queue>, fork: Fork) -> Backlog {
-    let mut there: Vec<u64> =
-        other.into_iter().flat_map(|queue| queue.iter(0)).filter_map(|item| Some(item.stored?.blob.sum)).collect();
+fn missing_in_other_queue(mut own: Backlog, other: Option<KnownQueue>, fork: Fork) -> Backlog {
+    let mut there = other.unwrap_or_default().sums;
     there.sort_unstable();
     // For messages with equal checksums, the number of matches is counted at the index of the first one.
     let mut matched = vec![0u32; there.len() + 1];
@@ -209,7 +233,9 @@ fn missing_in_other_queue(mut own: Backlog, other: Option<&Queue>, fork: Fork) -
 /// Encodes the request that imports a session into another Raft history. `at` is the last applied entry. If this history
 /// continued after that entry, the imported session expires later than necessary.
 fn encode_session_import(out: &mut Vec<u8>, session: &Session, fork: Fork, at: EntryInfo) {
-    let terms = SessionParameters { id: &session.id, rules: session.rules, facts: Raw(&session.facts) };
+    // The facts of a buffer are its lease, which holds only in its own Raft history.
+    let facts = Raw(if session.is_buffer() { &[] } else { &session.facts });
+    let terms = SessionParameters { id: &session.id, rules: session.rules, facts };
     // Import the will only if its connection began after the fork. The other Raft history already has any older will.
     let mut will = session.will.as_deref().filter(|_| session.attached_in > fork.index).cloned();
     // If the session is still attached, its connection ended with an earlier process of its node, at an unknown time.
@@ -253,14 +279,19 @@ impl Import {
     /// Takes the item with the lowest address.
     fn pop(&mut self) -> Option<(Blob, ItemWithRecipient)> {
         let Reverse((_, n)) = self.next.pop()?;
-        let QueueToImport { client, groups, items } = &mut self.sources[n];
+        let QueueToImport { part, client, groups, items } = &mut self.sources[n];
         let item = items.pop()?;
         self.next.extend(items.front().and_then(|next| next.stored).map(|next| Reverse((next.blob.address, n))));
         self.done += 1;
         let group = groups.get(&item.group);
         Some((
             item.stored?.blob,
-            ItemWithRecipient { item, name: group.unwrap_or(client).clone(), is_for_group: group.is_some() },
+            ItemWithRecipient {
+                item,
+                part: *part,
+                name: group.unwrap_or(client).clone(),
+                is_for_group: group.is_some(),
+            },
         ))
     }
 }
@@ -298,13 +329,16 @@ impl Iterator for Import {
 fn encode_imported_messages(messages: &BlobContents, queues: &[Vec<ItemWithRecipient>]) -> Vec<u8> {
     let mut out = Vec::new();
     for (bytes, queues) in messages.iter().zip(queues) {
-        let recipients = queues.iter().map(|ItemWithRecipient { item, name, is_for_group }| match is_for_group {
-            true => Recipient::Group { key: name, affinity: item.affinity },
-            false => Recipient::Session { id: name, options: item.options, group: item.group },
+        let recipients = queues.iter().map(|ItemWithRecipient { item, part, name, is_for_group }| match is_for_group {
+            true => (*part, Recipient::Group { key: name, affinity: item.affinity }),
+            false => (*part, Recipient::Session { id: name, options: item.options, group: item.group }),
         });
         if let Some(bytes) = bytes {
             let is_will = queues.iter().any(|ItemWithRecipient { item, .. }| (item.group, item.affinity) == (0, WILL));
-            Extension::Imported(CheckedMessageBytes(bytes), recipients.collect(), is_will).encode_into(&mut out);
+            codec::put(
+                &mut out,
+                &ImportRecord::Message { bytes: Raw(bytes), recipients: recipients.collect(), is_will },
+            );
         }
     }
     out

@@ -27,6 +27,10 @@ impl SessionPages {
         self.0.get(slot as usize / PAGE_SLOTS)?[slot as usize % PAGE_SLOTS].as_ref()
     }
 
+    pub fn iter(&self) -> impl Iterator<Item = (u32, &Session)> {
+        (0..self.slot_end()).filter_map(|slot| Some((slot, self.get(slot)?)))
+    }
+
     /// The exclusive upper bound of the slots in use.
     pub fn slot_end(&self) -> u32 {
         (self.0.len() * PAGE_SLOTS) as u32
@@ -46,6 +50,14 @@ impl SessionPages {
             self.0.push(Arc::default());
         }
         &mut Arc::make_mut(&mut self.0[slot as usize / PAGE_SLOTS])[slot as usize % PAGE_SLOTS]
+    }
+}
+
+impl FromIterator<Session> for SessionPages {
+    fn from_iter<I: IntoIterator<Item = Session>>(sessions: I) -> SessionPages {
+        let mut pages = SessionPages::default();
+        (0..).zip(sessions).for_each(|(slot, session)| *pages.entry(slot) = Some(session));
+        pages
     }
 }
 
@@ -84,7 +96,7 @@ impl SessionTable {
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (u32, &Session)> {
-        (0..self.pages.slot_end()).filter_map(|slot| Some((slot, self.pages.get(slot)?)))
+        self.pages.iter()
     }
 
     pub fn find(&self, id: &str) -> Option<u32> {

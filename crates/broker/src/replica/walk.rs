@@ -70,7 +70,11 @@ pub(super) struct QueueWalkStep<'a> {
 
 impl QueueWalk {
     pub fn new(sessions: &Sessions) -> QueueWalk {
-        QueueWalk { pages: sessions.table.pages.clone(), groups: sessions.work_queues.clone(), owner: None, done: None }
+        QueueWalk::over(sessions.table.pages.clone(), sessions.work_queues.clone())
+    }
+
+    pub fn over(pages: SessionPages, groups: WorkQueues) -> QueueWalk {
+        QueueWalk { pages, groups, owner: None, done: None }
     }
 
     pub fn step(&mut self) -> Option<QueueWalkStep<'_>> {

@@ -1,11 +1,15 @@
 //! Stories about sessions on a quorum of disks: `mqtt.session_durability = quorum`. `tests/it/quorum/` has those that need files,
 //! the commands of operators, or other parts of a real node.
 
+mod copies;
 mod crowds;
 mod delayed;
 mod disks;
+mod dividing;
 mod failures;
 mod groups;
+mod guests;
+mod isolation;
 mod limits;
 mod members;
 mod merged_fields;
@@ -13,7 +17,9 @@ mod merging;
 mod order;
 mod packet_ids;
 mod pairs;
+mod placement;
 mod presence;
+mod relays;
 mod rezoning;
 mod sessions;
 mod shortages;
@@ -29,7 +35,8 @@ use std::ops::RangeInclusive;
 use mqtt::packet::AckKind;
 use mqtt::{Property, Reason, Version};
 
-use super::harness::nodes::{Client, Cluster, Config, Node, Packet, SILENT_MS};
+use super::harness::nodes::{Client, Cluster, Config, Node, Packet, SILENT_MS, id_in, main_group};
+use crate::replica::{SessionGroup, SessionGroups};
 
 /// Starts a cluster in which no node goes on alone. Its first node is the leader.
 fn quorum(count: usize) -> Cluster {
@@ -41,6 +48,11 @@ fn quorum_with(count: usize, set: impl FnOnce(&mut Config)) -> Cluster {
         config.alone_after_ms = None;
         set(config);
     })
+}
+
+/// Starts two nodes that go on alone after 2 s. Only the whole does that, so they have one session group in any case.
+fn undivided_pair() -> Cluster {
+    Cluster::with(2, |config| (config.alone_after_ms, config.session_groups) = (Some(2_000), 1))
 }
 
 /// Connects with a persistent session.

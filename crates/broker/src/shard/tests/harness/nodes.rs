@@ -1,5 +1,5 @@
 //! Whole nodes for stories: shards, the real replica, a disk in memory and simulated time. A story reads like a test of `tests/it`.
-//! Each call that waits lets simulated time pass, and fails after [`LIMIT_MS`] of it.
+//! Each call that waits lets simulated time pass, and fails after [`LIMIT_MS`] of it. With `SESSION_GROUPS=12` in the environment, all clusters are divided.
 //!
 //! | file | task |
 //! |---|---|
@@ -25,7 +25,9 @@ mod world;
 
 use std::ops::Deref;
 
-use consensus::Role;
+use consensus::{GroupReport, Role};
+
+use crate::replica::{DivisionStage, ReplicaMetrics, SessionGroup};
 
 pub use self::config::Config;
 pub use client::{Client, Connect, Packet};
@@ -35,6 +37,20 @@ use world::{SharedWorld, World};
 
 /// The longest wait of a story, in simulated milliseconds.
 const LIMIT_MS: u64 = 30_000;
+/// Milliseconds without a change after which the groups count as placed.
+const REST_MS: u64 = 1_500;
+
+/// The part that has the session `device`, which most stories use. With twelve groups, the order of the nodes of a new
+/// cluster, [`Cluster::leader`] and [`Node::role`] refer to this part.
+pub fn main_group() -> SessionGroup {
+    SessionGroup::part_for(b"device")
+}
+
+/// A client id that begins with `name`, and belongs to this part.
+pub fn id_in(part: SessionGroup, name: &str) -> String {
+    let mut ids = (0..).map(|n| format!("{name}-{n}"));
+    ids.find(|id| SessionGroup::part_for(id.as_bytes()) == part).expect("each part has ids")
+}
 
 /// The nodes of a story, by index.
 pub struct Cluster {
@@ -43,31 +59,52 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts a cluster with the shipped settings. Its first node is the leader, and its learners come last.
+    /// Starts a cluster with the shipped settings. Its first node is the leader, and its learners or guests come last.
     pub fn new(count: usize) -> Cluster {
         Cluster::with(count, |_| {})
     }
 
     /// The same; `set` changes the settings of all nodes.
     pub fn with(count: usize, set: impl FnOnce(&mut Config)) -> Cluster {
+        let mut cluster = Cluster::form(&vec![None; count], set);
+        let roles = [Role::Leader, Role::Voter, Role::Learner, Role::Guest];
+        cluster.nodes.sort_by_cached_key(|node| roles.iter().position(|role| node.role() == *role));
+        cluster
+    }
+
+    /// Starts a cluster with one node for each entry, in this order and in that rack.
+    pub fn in_racks(racks: &[&'static str], set: impl FnOnce(&mut Config)) -> Cluster {
+        Cluster::form(&Vec::from_iter(racks.iter().copied().map(Some)), set)
+    }
+
+    fn form(racks: &[Option<&'static str>], set: impl FnOnce(&mut Config)) -> Cluster {
         let mut config = Config::shipped();
         set(&mut config);
-        let mut cluster = Cluster::start(&vec![0; count], &config);
+        let cluster = Cluster::start(&vec![0; racks.len()], &config, racks);
         if config.is_quorum() {
             cluster.is_healthy();
-            let roles = [Role::Leader, Role::Voter, Role::Learner];
-            cluster.nodes.sort_by_cached_key(|node| roles.iter().position(|role| node.role() == *role));
+            if config.is_divided() {
+                cluster.is_at_rest();
+            }
         }
         cluster
     }
 
     /// Starts single nodes, which can join each other.
     pub fn apart(count: usize) -> Cluster {
-        Cluster::start(&Vec::from_iter(0..count), &Config::shipped())
+        Cluster::apart_with(count, |_| {})
     }
 
-    fn start(clusters: &[usize], config: &Config) -> Cluster {
-        let world = SharedWorld::new(World::new(clusters, config));
+    pub fn apart_with(count: usize, set: impl FnOnce(&mut Config)) -> Cluster {
+        let mut config = Config::shipped();
+        set(&mut config);
+        Cluster::start(&Vec::from_iter(0..count), &config, &[])
+    }
+
+    fn start(clusters: &[usize], config: &Config, racks: &[Option<&'static str>]) -> Cluster {
+        let mut world = World::new(clusters, config);
+        world.hosts.iter_mut().zip(racks).for_each(|(host, rack)| host.next_config.rack = rack.or(config.rack));
+        let world = SharedWorld::new(world);
         let nodes: Vec<Node> = (0..clusters.len()).map(|number| Node::new(world.clone(), number)).collect();
         world.change(|world| (0..clusters.len()).for_each(|node| world.start(node)));
         nodes.iter().for_each(Node::is_ready);
@@ -98,20 +135,69 @@ impl Cluster {
         leaders()[0]
     }
 
-    /// Waits until all running nodes have the whole log, and the voters are as many of them as the settings ask for.
+    /// Waits until exactly one node leads this group, and returns its index.
+    #[track_caller]
+    pub fn leader_of(&self, group: SessionGroup) -> usize {
+        let leaders = || Vec::from_iter((0..self.len()).filter(|n| self[*n].seat(group).group.role == Role::Leader));
+        self.until("one node leads the group", || leaders().len() == 1);
+        leaders()[0]
+    }
+
+    /// The indexes of the voters of a group, as its leader knows them.
+    #[track_caller]
+    pub fn voters_of(&self, group: SessionGroup) -> Vec<usize> {
+        let voters = self[self.leader_of(group)].seat(group).group.voters;
+        (0..self.len()).filter(|n| voters.contains(&self[*n].key())).collect()
+    }
+
+    /// Waits until all running nodes follow all groups, and the voters are as many of them as the settings ask for.
     #[track_caller]
     pub fn is_healthy(&self) {
         let running: Vec<&Node> = self.iter().filter(|node| node.runs()).collect();
         for node in &running {
             let wanted = running.len().min(node.config().voters);
-            self.until("all replicas are healthy", || {
-                let replica = node.replica();
-                let group = &replica.group;
+            let is_healthy = |group| {
+                let ReplicaMetrics { group, is_waiting, .. } = node.seat(group);
                 let are_running = group.voters.iter().all(|key| running.iter().any(|node| node.key() == *key));
-                let is_current = !replica.is_waiting && group.role != Role::Waiting && group.lag == 0;
+                let is_current = !is_waiting && group.role != Role::Waiting && group.lag == 0;
                 group.leader.is_some() && is_current && are_running && group.voters.len() == wanted
+            };
+            self.until("all replicas are healthy", || {
+                let is_settled = matches!(node.division_stage(), DivisionStage::Undivided | DivisionStage::Divided);
+                is_settled && node.groups().iter().all(is_healthy)
             });
         }
+    }
+
+    /// Waits until no replica has to move, and no leader has changed for a second.
+    #[track_caller]
+    pub fn is_at_rest(&self) {
+        let (mut leaders, mut since) = (Vec::new(), self.now());
+        self.until("the replicas and the leaders rest", || {
+            let seats = self.iter().flat_map(|node| node.groups().iter().map(|group| node.seat(group).group));
+            let rests = |it: &GroupReport| it.wanted.iter().all(|key| it.voters.contains(key)) && it.moves.is_empty();
+            let now: Vec<_> = seats
+                .map(|it| it.leader.filter(|_| rests(&it) && (it.wanted.is_empty() || it.learners.is_empty())))
+                .collect();
+            if now != leaders || now.contains(&None) {
+                (leaders, since) = (now, self.now());
+            }
+            self.now() >= since + REST_MS
+        });
+    }
+
+    /// Divides the sessions, and waits until all running nodes serve them again.
+    #[track_caller]
+    pub fn divide(&self) {
+        self.iter().find(|node| node.runs()).expect("a node runs").divide().expect("the cluster can be divided");
+        self.is_divided();
+    }
+
+    /// Waits until all running nodes have opened the twelve groups.
+    #[track_caller]
+    pub fn is_divided(&self) {
+        let is_done = |node: &Node| node.division_stage() == DivisionStage::Divided && !node.replica().is_waiting;
+        self.until("all nodes are divided", || self.iter().all(|node| !node.runs() || is_done(node)));
     }
 
     /// Cuts these nodes off from the others. Both sides notice that after [`SILENT_MS`].
@@ -120,6 +206,15 @@ impl Cluster {
             let side = 1 + world.hosts.iter().map(|host| host.side).max().unwrap_or(0);
             indexes.iter().for_each(|n| world.hosts[self[*n].number].side = side);
         });
+    }
+
+    /// Holds back the frames of the replicas of one node to another. Both nodes still count each other as running.
+    pub fn delay_frames(&self, from: usize, to: usize) {
+        self.world.change(|world| world.delayed_links.push((self[from].number, self[to].number)));
+    }
+
+    pub fn release_frames(&self) {
+        self.world.change(|world| world.delayed_links.clear());
     }
 
     /// Ends all cuts.

@@ -8,7 +8,7 @@ use crate::ClientInfo;
 /// Plays a story with its own side and the other one.
 fn on_both_sides(story: impl Fn(&Cluster, &Node, &Node)) {
     for side in [0, 1] {
-        let nodes = quorum_with(2, |config| config.alone_after_ms = Some(2_000));
+        let nodes = undivided_pair();
         story(&nodes, &nodes[side], &nodes[1 - side]);
     }
 }

@@ -3,7 +3,7 @@
 use super::*;
 
 pub(super) fn pair() -> Cluster {
-    let nodes = quorum_with(2, |config| config.alone_after_ms = Some(2_000));
+    let nodes = undivided_pair();
     absent(&nodes[0], "device", "t", 1);
     publish(&nodes[0], 1..=3);
     nodes
@@ -81,13 +81,14 @@ fn two_nodes_that_have_both_served_during_a_split_lose_nothing() {
 }
 
 #[test]
-fn a_message_for_many_sessions_is_imported_once() {
+fn a_message_for_many_sessions_is_imported_once_for_each_group() {
     let nodes = Cluster::apart(2);
     (0..20).for_each(|n| absent(&nodes[1], &format!("device-{n}"), "t", 1));
     nodes[1].client("publisher").publish("t", &"x".repeat(900_000), 1);
     nodes[1].join(&nodes[0]);
     are_merged(&nodes, 20);
-    assert!((900_000..2_000_000).contains(&nodes[0].replica().group.journal_bytes));
+    let sizes = Vec::from_iter(nodes[0].groups().iter().map(|group| nodes[0].seat(group).group.journal_bytes));
+    assert!(sizes.iter().max().is_some_and(|most| (900_000..2_000_000).contains(most)), "{sizes:?}");
 }
 
 #[test]
@@ -106,7 +107,7 @@ fn an_import_does_not_go_on_with_the_packet_identifiers_of_the_other_history() {
 
 #[test]
 fn a_node_without_memory_for_two_states_sets_its_own_aside_before_it_takes_the_other() {
-    let nodes = quorum_with(2, |config| config.alone_after_ms = Some(2_000));
+    let nodes = undivided_pair();
     (0..3_000).for_each(|n| absent(&nodes[0], &format!("crowd-{n}"), "all", 1));
     nodes[0].client("publisher").publish("all", "early", 1);
     absent(&nodes[0], "device", "t", 1);

@@ -1,4 +1,5 @@
-//! A cluster of two nodes loses one, and the clients of the other one notice only a pause.
+//! A cluster of two nodes loses one, and the clients of the other one notice only a pause. A divided cluster never
+//! goes on alone, so most of these stories have one session group in any case.
 
 use consensus::{Event, Role};
 
@@ -56,6 +57,13 @@ impl Fleet<'_> {
     }
 }
 
+fn pair_with(set: impl FnOnce(&mut Config)) -> Cluster {
+    Cluster::with(2, |config| {
+        config.undivided();
+        set(config);
+    })
+}
+
 fn has_gone_alone(node: &Node) -> bool {
     node.events().iter().any(|event| matches!(event, Event::Alone { .. }))
 }
@@ -68,7 +76,7 @@ fn goes_on_alone(node: &Node) {
 #[test]
 fn the_death_of_the_other_node_is_a_pause_below_three_seconds() {
     for (dead, alone_ms) in [(0, None), (1, None), (0, Some(OLD_ALONE_MS)), (1, Some(OLD_ALONE_MS))] {
-        let nodes = Cluster::with(2, |config| config.alone_after_ms = alone_ms.or(config.alone_after_ms));
+        let nodes = pair_with(|config| config.alone_after_ms = alone_ms.or(config.alone_after_ms));
         let mut fleet = Fleet::on(&nodes, 1 - dead);
         nodes[dead].kill();
         assert!(fleet.pause_within(5_000) < 3_000);
@@ -95,7 +103,7 @@ fn a_node_that_restarts_at_once_keeps_its_vote_and_its_copy() {
 
 #[test]
 fn a_client_whose_connect_has_died_with_the_leader_is_not_refused_by_the_survivor() {
-    let nodes = Cluster::new(2);
+    let nodes = pair_with(|_| {});
     absent(&nodes[0], "device", "t", 1);
     nodes[0].hold_syncs();
     let _first = nodes[0].connect("device").expiry(600).send();
@@ -107,7 +115,7 @@ fn a_client_whose_connect_has_died_with_the_leader_is_not_refused_by_the_survivo
 #[test]
 fn the_silence_of_the_other_node_is_a_pause_below_six_seconds() {
     for silent in [0, 1] {
-        let nodes = Cluster::new(2);
+        let nodes = pair_with(|_| {});
         let mut fleet = Fleet::on(&nodes, 1 - silent);
         nodes[silent].freeze();
         assert!(fleet.pause_within(10_000) < 6_000);
@@ -121,7 +129,7 @@ fn the_silence_of_the_other_node_is_a_pause_below_six_seconds() {
 #[test]
 fn nobody_is_refused_while_a_longer_setting_lets_the_node_wait() {
     for (silent, alone_ms) in [(0, OLD_ALONE_MS), (1, OLD_ALONE_MS), (1, 25_000)] {
-        let nodes = Cluster::with(2, |config| config.alone_after_ms = Some(alone_ms));
+        let nodes = pair_with(|config| config.alone_after_ms = Some(alone_ms));
         let mut fleet = Fleet::on(&nodes, 1 - silent);
         nodes[silent].freeze();
         let mut late = nodes[1 - silent].connect("late").expiry(600).send();
@@ -133,7 +141,7 @@ fn nobody_is_refused_while_a_longer_setting_lets_the_node_wait() {
 
 #[test]
 fn a_setting_above_ten_seconds_holds_for_a_dead_node_too_and_clients_wait_for_it() {
-    let nodes = Cluster::with(2, |config| config.alone_after_ms = Some(60_000));
+    let nodes = pair_with(|config| config.alone_after_ms = Some(60_000));
     absent(&nodes[0], "device", "t", 1);
     let mut publisher = nodes[0].client("publisher");
     nodes[1].kill();
@@ -145,7 +153,7 @@ fn a_setting_above_ten_seconds_holds_for_a_dead_node_too_and_clients_wait_for_it
 #[test]
 fn a_split_and_its_end_disconnect_nobody_on_the_only_side_with_traffic() {
     for (busy, has_quiet_client) in [(0, false), (1, false), (0, true), (1, true)] {
-        let nodes = Cluster::new(2);
+        let nodes = pair_with(|_| {});
         // A client whose will the other side has published would have to reconnect.
         let mut fleet = Fleet::with(&nodes, busy, |id| nodes[busy].connect(id));
         let quiet = has_quiet_client.then(|| device(&nodes[1 - busy], "quiet"));
@@ -168,7 +176,7 @@ fn a_split_and_its_end_disconnect_nobody_on_the_only_side_with_traffic() {
 
 #[test]
 fn after_a_split_with_traffic_on_both_sides_the_persistent_clients_of_one_side_reconnect_once() {
-    let nodes = Cluster::new(2);
+    let nodes = pair_with(|_| {});
     absent(&nodes[0], "archive", "t", 1);
     let mut clean = [0, 1].map(|n| nodes[n].client(&format!("clean-{n}")));
     let mut persistent = [0, 1].map(|n| device(&nodes[n], &format!("persistent-{n}")));
@@ -190,7 +198,7 @@ fn after_a_split_with_traffic_on_both_sides_the_persistent_clients_of_one_side_r
 
 /// Leaves messages of QoS 2 in the queue of an absent consumer, which also has a subscription to `ended`.
 fn pair_with_a_queue() -> Cluster {
-    let nodes = Cluster::new(2);
+    let nodes = pair_with(|_| {});
     absent(&nodes[0], "consumer", "t", 2);
     absent(&nodes[0], "consumer", "ended", 2);
     let mut publisher = nodes[0].client("publisher");
@@ -285,7 +293,7 @@ fn an_old_copy_of_an_only_voter_does_not_replace_an_unused_history_that_is_ahead
 
 #[test]
 fn the_first_message_of_a_history_makes_it_worth_an_import_even_after_a_power_cut() {
-    let nodes = Cluster::new(2);
+    let nodes = pair_with(|_| {});
     absent(&nodes[0], "device", "t", 1);
     nodes[1].set_clock_ahead(5_000);
     nodes.cut(&[1]);

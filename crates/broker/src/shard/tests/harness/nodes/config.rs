@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ::config::{SessionDurability, Zone};
 
+use crate::replica::SessionGroup;
 use crate::settings::Settings;
 
 #[derive(Clone)]
@@ -15,6 +16,8 @@ pub struct Config {
     pub shards: u16,
     /// `mqtt.session_replicas`.
     pub voters: usize,
+    /// `mqtt.session_groups`. The variable `SESSION_GROUPS` sets it.
+    pub session_groups: usize,
     /// `node.rack`.
     pub rack: Option<&'static str>,
     /// `mqtt.session_alone_after`.
@@ -50,6 +53,7 @@ impl Config {
             settings: Settings { delayed: true, ..Settings::default() },
             shards: 2,
             voters: 3,
+            session_groups: std::env::var("SESSION_GROUPS").map_or(1, |count| count.parse().expect("1 or 12")),
             rack: None,
             alone_after_ms: Some(3_000),
             move_rate: Some(100 << 20),
@@ -64,6 +68,20 @@ impl Config {
     pub fn in_memory(&mut self) {
         self.zone.session_durability = SessionDurability::Memory;
         (self.zone.max_mqueue_len, self.zone.max_mqueue_bytes, self.alone_after_ms) = (Some(1_000), None, None);
+    }
+
+    /// Keeps one session group in any case, for a story about the whole.
+    pub fn undivided(&mut self) {
+        self.session_groups = 1;
+    }
+
+    /// Has twelve session groups in any case.
+    pub fn divided(&mut self) {
+        self.session_groups = SessionGroup::PARTS;
+    }
+
+    pub fn is_divided(&self) -> bool {
+        self.session_groups > 1
     }
 
     pub(super) fn is_quorum(&self) -> bool {

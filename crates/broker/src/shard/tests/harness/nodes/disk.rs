@@ -2,14 +2,16 @@
 
 use consensus::{Bytes, Capacity, CheckpointStep, Effect, Fork};
 
-use super::journal::Journal;
+use super::journal::{Journal, Journals};
+use crate::replica::{LayoutChange, SessionGroup};
 use crate::{ConnId, Ticket};
 
 /// The part of a limited disk that stays free.
 const RESERVE_SHARE: u64 = 10;
 
 pub(super) enum Job {
-    Journal(Effect),
+    Journal(SessionGroup, Effect),
+    Layout(LayoutChange),
     /// A write of the machine at this position, outside the journal.
     Store(usize, Waiter),
 }
@@ -23,17 +25,20 @@ pub(super) enum Waiter {
 }
 
 pub(super) enum Answer {
-    Synced(u64),
-    Read(u64, Vec<Bytes>),
-    CheckpointWritten(u64),
+    Synced(SessionGroup, u64),
+    Read(SessionGroup, u64, Vec<Bytes>),
+    CheckpointWritten(SessionGroup, u64),
+    Divided,
     Stored(usize, Waiter),
 }
 
 #[derive(Default)]
 pub(super) struct Disk {
-    pub journal: Journal,
+    pub journals: Journals,
     /// Journals that wait for their import.
     pub set_aside: Vec<(Journal, Fork)>,
+    /// The journals whose import has ended.
+    pub imported: Vec<(Journal, Fork)>,
     pub sync_ms: u64,
     /// No sync ends while this is set.
     pub is_held: bool,
@@ -60,7 +65,7 @@ impl Disk {
     }
 
     pub fn capacity(&self) -> Capacity {
-        let journal_bytes = self.journal.size();
+        let journal_bytes = self.journals.iter().map(|(_, journal)| journal.size()).sum();
         let Some(size) = self.size else { return Capacity { journal_bytes, ..Capacity::default() } };
         let used = journal_bytes + self.set_aside.iter().map(|(journal, _)| journal.size()).sum::<u64>();
         let (disk_free, disk_reserve) = (size.saturating_sub(used + self.foreign_bytes), size / RESERVE_SHARE);
@@ -81,30 +86,49 @@ impl Disk {
         jobs.into_iter().filter_map(|job| self.carry_out(job)).collect()
     }
 
+    /// Does the jobs of replicas that are wiped, as a node waits for those before it begins new ones.
+    pub fn finish_wipe(&mut self) {
+        if self.waiting.iter().any(|job| matches!(job, Job::Layout(_))) {
+            let jobs = self.batch.take().into_iter().flat_map(|(batch, _)| batch).chain(self.waiting.drain(..));
+            let (stores, jobs): (Vec<Job>, Vec<Job>) = jobs.partition(|job| matches!(job, Job::Store(..)));
+            jobs.into_iter().for_each(|job| _ = self.carry_out(job));
+            self.waiting = stores;
+        }
+    }
+
     /// The process has ended. The page cache keeps the records that it has written, and the other jobs are lost.
     pub fn drop_jobs(&mut self) {
         (self.waiting, self.batch) = (Vec::new(), None);
     }
 
     fn carry_out(&mut self, job: Job) -> Option<Answer> {
-        let effect = match job {
+        let (group, effect) = match job {
             Job::Store(machine, waiter) => return Some(Answer::Stored(machine, waiter)),
-            Job::Journal(effect) => effect,
+            Job::Layout(LayoutChange::Divide(job)) => {
+                self.journals.divide(&job);
+                return Some(Answer::Divided);
+            }
+            Job::Layout(LayoutChange::Unite) => {
+                self.journals = Journals::default();
+                return None;
+            }
+            Job::Journal(group, effect) => (group, effect),
         };
+        let journal = self.journals.of(group);
         match effect {
-            Effect::Append(address, record) => self.journal.append(address, &record),
+            Effect::Append(address, record) => journal.append(address, &record),
             Effect::Sync(address) => {
-                self.journal.sync(address);
-                return Some(Answer::Synced(address));
+                journal.sync(address);
+                return Some(Answer::Synced(group, address));
             }
-            Effect::Read(ticket, read) => return Some(Answer::Read(ticket, self.journal.read(&read))),
-            Effect::Repair(address, bytes) => self.journal.repair(address, &bytes),
+            Effect::Read(ticket, read) => return Some(Answer::Read(group, ticket, journal.read(&read))),
+            Effect::Repair(address, bytes) => journal.repair(address, &bytes),
             Effect::Checkpoint(ticket, step) => {
-                self.journal.write_checkpoint(step);
-                return Some(Answer::CheckpointWritten(ticket));
+                journal.write_checkpoint(step);
+                return Some(Answer::CheckpointWritten(group, ticket));
             }
-            Effect::SetAside(fork) => self.set_aside.push((self.journal.clone(), fork)),
-            Effect::Clear => self.journal = Journal::default(),
+            Effect::SetAside(fork) => self.set_aside.push((journal.clone(), fork)),
+            Effect::Clear => *journal = Journal::default(),
             Effect::Send(..) | Effect::Event(_) => unreachable!("the host carries these out"),
         }
         None
@@ -115,7 +139,9 @@ impl Job {
     fn needs_sync(&self) -> bool {
         matches!(
             self,
-            Job::Store(..) | Job::Journal(Effect::Sync(_) | Effect::Checkpoint(_, CheckpointStep::End { .. }))
+            Job::Store(..)
+                | Job::Layout(LayoutChange::Divide(_))
+                | Job::Journal(_, Effect::Sync(_) | Effect::Checkpoint(_, CheckpointStep::End { .. }))
         )
     }
 }

@@ -1,6 +1,6 @@
 //! One node beside its shards: its replica, its disk and its clock. The turns are those of `node/shard/worker/replicating.rs`.
 
-use consensus::{Blob, Capacity, Effect, Event, JournalRead, Machine, NodeKey};
+use consensus::{Blob, Capacity, Effect, Event, JournalRead, NodeKey};
 use mqtt::{Now, Reason};
 
 use super::config::Config;
@@ -9,7 +9,7 @@ use super::disk::{Answer, Disk, Job, Waiter};
 use super::links::Links;
 use super::world::World;
 use crate::Drops;
-use crate::replica::{Replica, ReplicaOutput};
+use crate::replica::{Recoveries, Replicas, ReplicasOutput, SeatTurn, SessionGroup};
 
 /// The wall clock at the time 0.
 const EPOCH: u64 = 1_700_000_000_000;
@@ -49,13 +49,13 @@ pub(super) struct Host {
     pub links: Links,
     pub delayed: Delayed,
     /// `None` while it is down.
-    pub replica: Option<Replica>,
+    pub replica: Option<Replicas>,
     /// The time of the replica's next turn.
     pub wake_at: Option<u64>,
     /// Proposals of an import that are not applied yet.
     pub importing: usize,
     /// All events of its replicas, and the drops that a story has asked for.
-    pub events: Vec<Event>,
+    pub events: Vec<(SessionGroup, Event)>,
     pub drops: Drops,
 }
 
@@ -94,7 +94,7 @@ impl Host {
     }
 
     /// For an input. A turn follows.
-    pub fn replica_mut(&mut self) -> &mut Replica {
+    pub fn replica_mut(&mut self) -> &mut Replicas {
         self.wake_at = Some(0);
         self.replica.as_mut().expect("the node runs")
     }
@@ -104,21 +104,23 @@ impl Host {
     }
 
     /// Proposes all of the oldest journal that was set aside, and removes it when that is applied.
-    fn continue_import(&mut self, imported: usize) {
+    fn continue_import(&mut self, imported: usize, clock: consensus::Now) {
         if self.importing > 0 {
             self.importing -= imported;
             if self.importing == 0 {
-                self.disk.set_aside.remove(0);
+                self.disk.imported.push(self.disk.set_aside.remove(0));
             }
             return;
         }
-        let may_import = self.replica.as_ref().is_some_and(Replica::may_import);
+        let may_import = self.replica.as_ref().is_some_and(Replicas::may_import);
         let Some((mut journal, fork)) = self.disk.set_aside.first().filter(|_| may_import).cloned() else {
             return;
         };
         let mut recovery = journal.recover(1, 0);
-        let drafts =
-            recovery.final_state().diverged_since(fork).into_import(self.replica_mut().sessions().surviving_queues());
+        let diverged = recovery.final_state().diverged_since(fork);
+        let replicas = self.replica.as_mut().expect("the node runs");
+        let Some(surviving) = replicas.surviving_queues(&diverged.scope(), clock) else { return };
+        let drafts = diverged.into_import(surviving);
         for effect in recovery.take_effects() {
             if let Effect::Append(address, record) = effect {
                 journal.append(address, &record);
@@ -147,7 +149,7 @@ impl World {
             while m.shard.open_next_session(now, &mut m.driver) {
                 moved = true;
             }
-            if let Some(batch) = m.shard.take_batch(now) {
+            while let Some(batch) = m.shard.take_batch(now) {
                 let clock = host.clock(now.0);
                 host.replica_mut().submit(batch, clock);
             }
@@ -171,9 +173,18 @@ impl World {
         let moved = !answers.is_empty();
         for answer in answers {
             match answer {
-                Answer::Synced(address) => host.replica_mut().on_synced(address),
-                Answer::Read(ticket, all) => host.replica_mut().on_read_done(ticket, all),
-                Answer::CheckpointWritten(ticket) => host.replica_mut().checkpoint_written(ticket, true, clock),
+                Answer::Synced(group, address) => host.replica_mut().on_synced(group, address),
+                Answer::Read(group, ticket, all) => host.replica_mut().on_read_done(group, ticket, all),
+                Answer::CheckpointWritten(group, ticket) => {
+                    host.replica_mut().checkpoint_written(group, ticket, true, clock)
+                }
+                Answer::Divided => {
+                    let seed = host.run << 32 | node as u64;
+                    let Recoveries::Parts(parts) = host.disk.journals.recover(host.config.shards.into(), seed) else {
+                        unreachable!("the disk has the journals of the parts")
+                    };
+                    host.replica_mut().on_divided(parts, clock);
+                }
                 Answer::Stored(at, waiter) => {
                     let m = &mut self.harness.machines[at];
                     match waiter {
@@ -192,31 +203,41 @@ impl World {
         if host.wake_at.is_none_or(|at| at > now) {
             return false;
         }
-        let used = host.replica.as_ref().map_or(0, |replica| replica.sessions().size().backlog);
+        let used = host.replica.as_ref().map_or(0, |replica| replica.size().backlog);
         let memory_free = host.backlog_max.map_or(u64::MAX, |max| (2 * max).saturating_sub(used));
         let capacity = Capacity { backlog_max: host.backlog_max, memory_free, ..host.disk.capacity() };
         let clock = host.clock(now);
-        let replica = host.replica_mut();
+        let replica = host.replica.as_mut().expect("the node runs");
         replica.set_capacity(capacity);
-        let output = replica.turn(clock);
+        host.disk.journals.iter().for_each(|(group, journal)| replica.set_journal_state(group, journal.size(), true));
+        // Every second node runs its groups as a driver with threads does, which may end them in any order.
+        let backwards = |turns: Vec<SeatTurn>| {
+            let mut turns: Vec<SeatTurn> = turns.into_iter().rev().collect();
+            turns.iter_mut().for_each(SeatTurn::run);
+            turns
+        };
+        let output = if node % 2 == 0 { replica.turn(clock) } else { replica.turn_with(clock, backwards) };
         // Work that takes several turns takes time too.
         host.wake_at = replica.wake_at(clock).map(|at| at.max(now + 1));
         if !output.routes.is_empty() {
             host.replica_mut().on_routes_visible();
         }
-        host.continue_import(output.imported);
+        host.continue_import(output.imported, clock);
         self.carry_out(node, output);
         true
     }
 
-    pub fn carry_out(&mut self, node: usize, ReplicaOutput { effects, notices, routes, .. }: ReplicaOutput) {
-        for effect in effects {
+    pub fn carry_out(&mut self, node: usize, output: ReplicasOutput) {
+        let ReplicasOutput { effects, notices, routes, layout, .. } = output;
+        for (group, effect) in effects.into_iter().flat_map(|(group, all)| all.into_iter().map(move |one| (group, one)))
+        {
             match effect {
                 Effect::Send(key, frame) => self.send_frame(node, key, frame),
-                Effect::Event(event) => self.hosts[node].events.push(event),
-                other => self.hosts[node].disk.queue(Job::Journal(other)),
+                Effect::Event(event) => self.hosts[node].events.push((group, event)),
+                other => self.hosts[node].disk.queue(Job::Journal(group, other)),
             }
         }
+        layout.into_iter().for_each(|change| self.hosts[node].disk.queue(Job::Layout(change)));
         let (now, own) = (Now(self.harness.now), self.harness.machines_of(node));
         let machines = &mut self.harness.machines[own];
         for (shard, notices) in notices {

@@ -1,11 +1,53 @@
-//! The contents of a replica's journal. Bytes that the replica has given up become zeros at once, so that any later use of them shows.
+//! The contents of a node's journals. Bytes that a replica has given up become zeros at once, so that any later use of them shows.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use consensus::{Bytes, CheckpointStep, JournalRead, RECORD_HEADER_BYTES, Recovery};
 
-use crate::replica::Sessions;
+use crate::replica::{DivisionJob, Recoveries, SessionGroup, SessionGroups, Sessions};
+
+/// The journal of the whole, or those of the twelve parts.
+#[derive(Clone)]
+pub(super) struct Journals(BTreeMap<SessionGroup, Journal>);
+
+impl Default for Journals {
+    fn default() -> Journals {
+        Journals([(SessionGroup::WHOLE, Journal::default())].into())
+    }
+}
+
+impl Journals {
+    pub fn of(&mut self, group: SessionGroup) -> &mut Journal {
+        self.0.get_mut(&group).expect("the disk has a journal of this group")
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (SessionGroup, &Journal)> {
+        self.0.iter().map(|(group, journal)| (*group, journal))
+    }
+
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Journal> {
+        self.0.values_mut()
+    }
+
+    pub fn recover(&mut self, shards: usize, seed: u64) -> Recoveries {
+        match self.0.get_mut(&SessionGroup::WHOLE) {
+            Some(whole) => Recoveries::whole(whole.recover(shards, seed)),
+            None => Recoveries::Parts(self.iter_mut().map(|part| part.recover(shards, seed)).collect()),
+        }
+    }
+
+    /// Replaces the journal of the whole by those of the parts. Each keeps only the bytes that its checkpoint names.
+    pub fn divide(&mut self, job: &DivisionJob) {
+        let whole = self.0.remove(&SessionGroup::WHOLE).expect("only the whole is divided");
+        assert!(!job.keeps_journal() || whole.synced >= whole.end, "the whole is synced before it is divided");
+        for part in SessionGroups::PARTS.iter() {
+            let mut journal = if job.keeps_journal() { whole.clone() } else { Journal::default() };
+            job.checkpoint(part).for_each(|step| journal.write_checkpoint(step));
+            self.0.insert(part, journal);
+        }
+    }
+}
 
 #[derive(Clone, Default)]
 pub(super) struct Journal {

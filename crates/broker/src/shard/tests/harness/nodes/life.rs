@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use consensus::{Fork, NodeKey, Recovery, Setup, Uptime};
+use consensus::{Fork, NodeKey, Setup, Uptime};
 use mqtt::Now;
 
 use super::super::{Machine, peer};
@@ -11,7 +11,7 @@ use super::host::Phase;
 use super::world::World;
 use crate::StoredSessions;
 use crate::effects::Completion;
-use crate::replica::{Replica, Sessions};
+use crate::replica::{Recoveries, Replicas, Sessions};
 use crate::sessions::handoff::registry::AbsenceReason;
 use crate::{EvictionOptions, RemainingClientCounts};
 
@@ -31,7 +31,7 @@ impl World {
         self.renew_machines(node);
         let (shards, seed) = (self.harness.machines_of(node).len(), self.next_seed());
         let disk = &mut self.hosts[node].disk;
-        let mut recovery = disk.journal.recover(shards, seed);
+        let mut recovery = disk.journals.recover(shards, seed);
         for (journal, fork) in &mut disk.set_aside {
             recovery.salvage(journal.recover(shards, seed), *fork);
         }
@@ -61,7 +61,7 @@ impl World {
             .for_each(|other| self.harness.mask(node, other, AbsenceReason::Ended));
     }
 
-    fn begin_replica(&mut self, node: usize, recovery: Recovery<Sessions>) {
+    fn begin_replica(&mut self, node: usize, recovery: Recoveries) {
         let (seed, host) = (self.next_seed(), &mut self.hosts[node]);
         (host.run, host.links, host.importing) = (host.run + 1, Default::default(), 0);
         host.delayed.begin_anew();
@@ -76,10 +76,14 @@ impl World {
             slice: host.config.slice,
             move_rate: host.config.move_rate,
             alone_after: host.config.alone_after_ms,
+            is_placed: false,
+            pace_ms: consensus::PACE_MS,
             rules: Sessions::RULES,
             uptime: Uptime { boot: node as u64 + 1, ms: 0 },
         };
-        host.replica = Some(Replica::new(setup, recovery, host.clock(self.harness.now)));
+        let mut replicas = Replicas::new(setup, recovery, host.clock(self.harness.now));
+        replicas.set_wants_division(host.config.is_divided());
+        host.replica = Some(replicas);
     }
 
     /// Ends the process at once.
@@ -109,6 +113,12 @@ impl World {
     pub fn is_dispensable(&mut self, node: usize) -> bool {
         let clock = self.hosts[node].clock(self.harness.now);
         self.hosts[node].replica_mut().set_stopping(true, clock)
+    }
+
+    /// Tells the replicas that their node is about to leave. Returns true if they have moved to the other nodes.
+    pub fn has_moved_out(&mut self, node: usize) -> bool {
+        let clock = self.hosts[node].clock(self.harness.now);
+        self.hosts[node].replica_mut().set_leaving(true, clock)
     }
 
     /// Does the next step of a node that stops.
@@ -162,6 +172,7 @@ impl World {
         let replica = self.hosts[node].replica.take().expect("the node runs");
         let (recovery, output) = replica.wipe(joined.map(|_| Fork::default()));
         self.carry_out(node, output);
+        self.hosts[node].disk.finish_wipe();
         self.expel(node, joined);
         self.begin_replica(node, recovery);
     }

@@ -119,7 +119,9 @@ impl World {
     /// Returns whether any frame has arrived.
     pub fn deliver_frames(&mut self) -> bool {
         let (sides, mut moved) = (&self.harness.sides, false);
-        for Frame { from, to, bytes } in self.frames.extract_if(.., |frame| sides[frame.from] == sides[frame.to]) {
+        let arrives =
+            |it: &mut Frame| sides[it.from] == sides[it.to] && !self.delayed_links.contains(&(it.from, it.to));
+        for Frame { from, to, bytes } in self.frames.extract_if(.., arrives) {
             let (key, clock) = (self.hosts[from].key, self.hosts[to].clock(self.harness.now));
             self.hosts[to].replica_mut().receive(key, &bytes.into(), clock);
             moved = true;

@@ -6,9 +6,10 @@ use mqtt::Now;
 use super::client::{Client, Connect};
 use super::config::Config;
 use super::host::{Host, Phase};
-use super::journal::Journal;
-use super::world::SharedWorld;
-use crate::replica::ReplicaMetrics;
+use super::journal::{Journal, Journals};
+use super::main_group;
+use super::world::{SharedWorld, World};
+use crate::replica::{DivisionRefusal, DivisionStage, ReplicaMetrics, Replicas, SessionGroup, SessionGroups};
 use crate::stats::Stats;
 use crate::{ClientInfo, DropReason};
 
@@ -18,7 +19,7 @@ pub struct Node {
 }
 
 /// The contents of a disk at some moment, as a snapshot of its volume has them.
-pub struct Backup(Journal);
+pub struct Backup(Journals);
 
 /// Clients.
 impl Node {
@@ -74,7 +75,7 @@ impl Node {
     /// Ends it, and loses the records that are not synced.
     pub fn cut_power(&self) {
         self.kill();
-        self.change(|host| host.disk.journal.lose_unsynced());
+        self.change(|host| host.disk.journals.iter_mut().for_each(Journal::lose_unsynced));
     }
 
     /// Gives it no turns until [`Node::thaw`], as SIGSTOP does.
@@ -160,27 +161,36 @@ impl Node {
     }
 
     pub fn journal_has(&self, text: &str) -> bool {
-        self.host(|host| host.disk.journal.find(text).is_some())
+        self.host(|host| host.disk.journals.iter().any(|(_, journal)| journal.find(text).is_some()))
     }
 
-    /// Changes a bit of the first copy of a text in the journal.
+    /// Changes a bit of the first copy of a text in each journal that has it.
     pub fn damage(&self, text: &str) {
-        let address = self.host(|host| host.disk.journal.find(text)).expect("the journal has the text");
-        self.change(|host| host.disk.journal.damage(address));
+        assert!(self.journal_has(text), "a journal has the text");
+        self.change(|host| {
+            for journal in host.disk.journals.iter_mut() {
+                journal.find(text).into_iter().for_each(|address| journal.damage(address));
+            }
+        });
     }
 
     pub fn back_up(&self) -> Backup {
-        Backup(self.host(|host| host.disk.journal.clone()))
+        Backup(self.host(|host| host.disk.journals.clone()))
     }
 
     /// Replaces the journal of a node that is down.
-    pub fn restore(&self, Backup(journal): Backup) {
+    pub fn restore(&self, Backup(journals): Backup) {
         assert!(!self.runs());
-        self.change(|host| host.disk.journal = journal);
+        self.change(|host| host.disk.journals = journals);
     }
 
     pub fn remove_journal(&self) {
-        self.restore(Backup(Journal::default()));
+        self.restore(Backup(Journals::default()));
+    }
+
+    /// Imports its former journals again, as after a crash just before their removal.
+    pub fn repeat_imports(&self) {
+        self.change(|host| host.disk.set_aside.append(&mut host.disk.imported));
     }
 
     /// True while a former journal waits for its import.
@@ -202,7 +212,7 @@ impl Node {
     /// Leaves its cluster, and goes on as an empty single node.
     #[track_caller]
     pub fn leave(&self) {
-        self.until("the others can do without it", || self.world.change(|world| world.is_dispensable(self.number)));
+        self.until("the others can do without it", || self.world.change(|world| world.has_moved_out(self.number)));
         self.world.change(|world| world.change_cluster(self.number, None));
         self.is_ready();
     }
@@ -225,26 +235,79 @@ impl Node {
         self.host(|host| host.key)
     }
 
-    /// All is zero if the node is down, or has no replica.
+    /// The groups in which it has a seat; none while it is down.
+    pub fn groups(&self) -> SessionGroups {
+        self.host(|host| host.replica.as_ref().map(Replicas::groups)).unwrap_or_default()
+    }
+
+    pub fn is_divided(&self) -> bool {
+        self.groups() == SessionGroups::PARTS
+    }
+
+    /// All is zero if the node is down, or has no seat in this group.
+    pub fn seat(&self, group: SessionGroup) -> ReplicaMetrics {
+        let world = self.world.borrow();
+        metrics_of(&world, self.number, group).unwrap_or_default()
+    }
+
+    /// The metrics of the whole. With twelve groups it has their sums, and the report of [`main_group`].
     pub fn replica(&self) -> ReplicaMetrics {
-        let now = self.world.borrow().now();
-        self.host(|host| host.replica.as_ref()?.metrics(host.clock(now))).unwrap_or_default()
+        if !self.is_divided() {
+            return self.seat(SessionGroup::WHOLE);
+        }
+        let world = self.world.borrow();
+        let mut all = ReplicaMetrics { sessions: 0, queued: 0, queued_bytes: 0, dropped: 0, ..self.seat(main_group()) };
+        for part in SessionGroups::PARTS.iter() {
+            let own = self.seat(part);
+            // The sizes that a guest knows are up to a second old.
+            let server = world.hosts.iter().position(|host| Some(host.key) == own.server);
+            let server = server.and_then(|server| metrics_of(&world, server, part));
+            let sizes = server.as_ref().unwrap_or(&own);
+            (all.sessions, all.queued) = (all.sessions + sizes.sessions, all.queued + sizes.queued);
+            (all.queued_bytes, all.dropped) = (all.queued_bytes + sizes.queued_bytes, all.dropped + own.dropped);
+            all.is_waiting |= own.is_waiting;
+            all.group.shortage = all.group.shortage.or(own.group.shortage);
+        }
+        all.group.journal_bytes = world.hosts[self.number].disk.capacity().journal_bytes;
+        all
+    }
+
+    /// Reads from its replicas while it runs.
+    pub fn inspect<T>(&self, read: impl FnOnce(&Replicas) -> T) -> T {
+        self.host(|host| read(host.replica.as_ref().expect("the node runs")))
+    }
+
+    /// Begins `emqx_ctl durable divide`.
+    pub fn divide(&self) -> Result<(), DivisionRefusal> {
+        self.world.change(|world| {
+            let (now, host) = (world.now(), &mut world.hosts[self.number]);
+            let clock = host.clock(now);
+            host.replica_mut().divide(clock)
+        })
+    }
+
+    pub fn division_stage(&self) -> DivisionStage {
+        self.host(|host| host.replica.as_ref().map(Replicas::division_stage)).unwrap_or_default()
     }
 
     pub fn role(&self) -> Role {
         self.replica().group.role
     }
 
-    /// The events of its replica, also those of earlier processes.
+    /// The events of its replicas, also those of earlier processes.
     pub fn events(&self) -> Vec<Event> {
-        self.host(|host| host.events.clone())
+        self.host(|host| host.events.iter().map(|(_, event)| event.clone()).collect())
+    }
+
+    pub fn events_in(&self, group: SessionGroup) -> Vec<Event> {
+        self.host(|host| host.events.iter().filter(|(of, _)| *of == group).map(|(_, event)| event.clone()).collect())
     }
 
     /// A client with or without a connection, as `emqx_ctl clients show` has it.
     pub fn show(&self, id: &str) -> Option<ClientInfo> {
         let world = self.world.borrow();
         let own = world.harness.machines[world.harness.home(self.number, id)].shard.client(id);
-        own.or_else(|| world.hosts[self.number].replica.as_ref()?.client(id))
+        own.or_else(|| world.hosts[lister_of(&world, self.number, id)].replica.as_ref()?.client(id))
     }
 
     /// The sum of a counter of all its shards.
@@ -269,8 +332,8 @@ impl Node {
     pub fn kick(&self, id: &str) {
         let is_known = self.world.change(|world| {
             let (now, home) = (Now(world.now()), world.harness.home(self.number, id));
-            let m = &mut world.harness.machines[home];
-            m.shard.kick(id, now, &mut m.driver) || world.hosts[self.number].replica_mut().kick(id)
+            let (lister, m) = (lister_of(world, self.number, id), &mut world.harness.machines[home]);
+            m.shard.kick(id, now, &mut m.driver) || world.hosts[lister].replica_mut().kick(id)
         });
         assert!(is_known, "the node has the client {id}");
     }
@@ -284,4 +347,19 @@ impl Node {
             left
         })
     }
+}
+
+fn metrics_of(world: &World, node: usize, group: SessionGroup) -> Option<ReplicaMetrics> {
+    let host = &world.hosts[node];
+    host.replica.as_ref()?.seat(group)?.metrics(host.clock(world.now()))
+}
+
+/// The node that answers for an offline session when an operator asks `node`. With twelve groups that may be any other one.
+fn lister_of(world: &World, node: usize, id: &str) -> usize {
+    let own = &world.hosts[node];
+    let lists = |host: &Host| {
+        let is_near = host.is_active() && (host.cluster, host.side) == (own.cluster, own.side);
+        is_near && host.replica.as_ref().is_some_and(|all| all.is_divided() && all.client(id).is_some())
+    };
+    world.hosts.iter().position(lists).unwrap_or(node)
 }

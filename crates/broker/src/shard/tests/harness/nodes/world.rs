@@ -24,6 +24,8 @@ pub(super) struct World {
     pub sockets: Sockets,
     /// Frames that have not arrived.
     pub frames: Vec<Frame>,
+    /// The pairs of sender and receiver between which the frames of replicas wait.
+    pub delayed_links: Vec<(usize, usize)>,
     /// The former members of each cluster.
     pub gone: Vec<(usize, NodeKey)>,
     /// Retained messages that have not reached the machine at this position.
@@ -35,9 +37,9 @@ impl World {
     /// Makes one node for each entry, as a member of the cluster with that number. All are down.
     pub fn new(clusters: &[usize], config: &Config) -> World {
         let hosts = clusters.iter().enumerate().map(|(node, cluster)| Host::new(key(node), *cluster, config));
-        let (sockets, frames, gone, unretained) = Default::default();
+        let (sockets, frames, delayed_links, gone, unretained) = Default::default();
         let harness = Harness::with(clusters.len(), config.shards, config.of_shards());
-        World { harness, hosts: hosts.collect(), sockets, frames, gone, unretained, seeds: config.seed }
+        World { harness, hosts: hosts.collect(), sockets, frames, delayed_links, gone, unretained, seeds: config.seed }
     }
 
     pub fn now(&self) -> u64 {

@@ -1,0 +1,93 @@
+//! The images of the twelve parts, made from the last state of the whole (ADR 0087).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use consensus::{Blob, NodeKey};
+
+use super::{ImageRecord, SessionsImage};
+use crate::delayed::group_of;
+use crate::replica::division::DivisionProgress;
+use crate::replica::packed::SessionQueue;
+use crate::replica::paged::PagedMap;
+use crate::replica::session::Session;
+use crate::replica::session_group::SessionGroup;
+use crate::replica::sessions::buffers::facts_in_part;
+use crate::replica::sessions::delayed::{DelayedRecord, MapByOwner};
+use crate::replica::sessions::wills::{WillCopy, WillRecord};
+use crate::replica::sessions::{Counters, Sessions};
+use crate::replica::table::SessionPages;
+use crate::replica::walk::{QueueWalk, WorkQueues};
+
+/// The last state of the whole. It shares its pages with that state, so it is taken at once.
+pub(in crate::replica) struct FinalState {
+    counters: Counters,
+    pages: SessionPages,
+    work_queues: BTreeMap<SessionGroup, WorkQueues>,
+    will_copies: PagedMap<u8, Arc<str>, WillCopy>,
+    published_wills: Vec<(NodeKey, u64)>,
+    delayed_copies: MapByOwner<Blob>,
+    tombstones: MapByOwner<()>,
+    lost_nodes: BTreeMap<NodeKey, u64>,
+}
+
+impl FinalState {
+    pub fn new(whole: &Sessions) -> FinalState {
+        let mut work_queues: BTreeMap<SessionGroup, WorkQueues> = BTreeMap::new();
+        for (key, queue) in &whole.work_queues {
+            work_queues.entry(whole.part_of_work_queue(key)).or_default().insert(key.clone(), queue.clone());
+        }
+        let published =
+            |record| if let WillRecord::Published(node, stamp) = record { Some((node, stamp)) } else { None };
+        FinalState {
+            // No node of a divided cluster goes on alone, so nothing would end an open fork there.
+            counters: Counters { forked_until: whole.counters.forked_until.min(whole.at.index), ..whole.counters },
+            pages: whole.table.pages.clone(),
+            work_queues,
+            will_copies: whole.wills.copies.clone(),
+            published_wills: whole.wills.image_records().map_while(published).collect(),
+            delayed_copies: whole.delayed.copies.clone(),
+            tombstones: whole.delayed.tombstones.clone(),
+            lost_nodes: whole.delayed.lost.clone(),
+        }
+    }
+
+    /// The image of one part. Its sessions keep their order, and get new slots without gaps.
+    pub fn image_of(&self, part: SessionGroup) -> SessionsImage {
+        let pages = self.pages.iter().filter_map(|(_, session)| session_in_part(session, part)).collect();
+        let walk = QueueWalk::over(pages, self.work_queues.get(&part).cloned().unwrap_or_default());
+        let copies = self.will_records(part).map(ImageRecord::Will);
+        let copies = copies.chain(self.delayed_records(part).map(ImageRecord::Delayed));
+        let progress = DivisionProgress::Part { group: part, last_attachment: self.counters.attachments };
+        SessionsImage::from_contents(self.counters, progress, walk, Box::new(copies))
+    }
+
+    fn will_records(&self, part: SessionGroup) -> impl Iterator<Item = WillRecord> + use<> {
+        let published =
+            self.published_wills.clone().into_iter().map(|(node, stamp)| WillRecord::Published(node, stamp));
+        let copies =
+            self.will_copies.snapshot_iter().filter(move |(id, _)| SessionGroup::part_for(id.as_bytes()) == part);
+        published.chain(copies.map(|(id, copy)| WillRecord::Copy(Box::from(&*id), copy)))
+    }
+
+    fn delayed_records(&self, part: SessionGroup) -> impl Iterator<Item = DelayedRecord> + use<> {
+        let copies = self.delayed_copies.snapshot_iter().filter(move |((_, key), _)| group_of(*key, true) == part);
+        let tombstones = self.tombstones.snapshot_iter().filter(move |((_, key), ())| group_of(*key, true) == part);
+        copies
+            .map(|(id, Blob { address, len, sum })| DelayedRecord::Copy { id, address, len, sum })
+            .chain(tombstones.map(|(id, ())| DelayedRecord::Tombstone(id)))
+            .chain(self.lost_nodes.clone().into_iter().map(|(node, unix)| DelayedRecord::Lost(node, unix)))
+    }
+}
+
+/// A client's session belongs to one part. A buffer may exist in all parts, but only the first one has its records.
+fn session_in_part(session: &Session, part: SessionGroup) -> Option<Session> {
+    if !session.is_buffer() {
+        return (SessionGroup::part_for(session.id.as_bytes()) == part).then(|| session.clone());
+    }
+    let mut buffer = Session { facts: facts_in_part(session, part)?, ..session.clone() };
+    if part != SessionGroup::FIRST {
+        buffer.queue = SessionQueue::default();
+    }
+    Some(buffer)
+}

@@ -1,0 +1,99 @@
+//! The knowledge that an import needs of the Raft history that takes it, so that no message is queued twice there.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use consensus::NodeKey;
+use serde::{Deserialize, Serialize};
+
+use crate::replica::queue::Queue;
+use crate::replica::session::Session;
+use crate::replica::session_group::SessionGroup;
+use crate::replica::sessions::Sessions;
+use crate::replica::walk::QueueWalk;
+
+/// A session or the work queue of a shared group.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(in crate::replica) enum QueueName {
+    Session(Box<str>),
+    Work(Box<str>),
+}
+
+/// The queues that an import may add to, each with the part that has it in a divided cluster. They are sorted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ImportScope(pub(in crate::replica) Arc<Vec<(SessionGroup, QueueName)>>);
+
+/// A queue of the surviving history.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(in crate::replica) struct KnownQueue {
+    pub created_at: u64,
+    pub has_clean_start: bool,
+    /// The checksums of its messages.
+    pub sums: Vec<u64>,
+}
+
+impl KnownQueue {
+    /// Describes at most `limit` messages of a queue, after the first `skip`.
+    fn new(session: Option<&Session>, queue: &Queue, skip: usize, limit: usize) -> KnownQueue {
+        KnownQueue {
+            created_at: session.map_or(0, |session| session.created_at),
+            has_clean_start: session.is_some_and(Session::has_clean_start),
+            sums: queue.iter(0).filter_map(|item| Some(item.stored?.blob.sum)).skip(skip).take(limit).collect(),
+        }
+    }
+}
+
+impl Sessions {
+    /// Describes at most `limit` messages of a queue, after the first `skip`.
+    pub(in crate::replica) fn known_queue(&self, name: &QueueName, skip: usize, limit: usize) -> Option<KnownQueue> {
+        match name {
+            QueueName::Session(id) => {
+                let session = &self.table[self.table.find(id)?];
+                Some(KnownQueue::new(Some(session), &session.queue(), skip, limit))
+            }
+            QueueName::Work(key) => Some(KnownQueue::new(None, self.work_queues.get(&**key)?, skip, limit)),
+        }
+    }
+}
+
+/// The queues of the Raft history that survives a merge. Messages that they already have are not imported again.
+pub struct SurvivingQueues {
+    /// The node that imports.
+    pub(in crate::replica) own: NodeKey,
+    pub(in crate::replica) is_divided: bool,
+    /// Snapshots of the replicas on this node.
+    pub(in crate::replica) local: BTreeMap<SessionGroup, QueueWalk>,
+    /// The queues of the other groups, as their replicas have described them.
+    pub(in crate::replica) remote: BTreeMap<(SessionGroup, QueueName), KnownQueue>,
+}
+
+/// [`SurvivingQueues`] with an index of the sessions that one import concerns.
+pub(super) struct KnownQueues<'a> {
+    all: &'a SurvivingQueues,
+    sessions: BTreeMap<(SessionGroup, &'a str), &'a Session>,
+}
+
+impl<'a> KnownQueues<'a> {
+    pub fn new(all: &'a SurvivingQueues, ids: &BTreeSet<&str>) -> KnownQueues<'a> {
+        let sessions =
+            all.local.iter().flat_map(|(group, walk)| walk.pages.iter().map(|(_, session)| (*group, session)));
+        let wanted = sessions.filter(|(_, session)| ids.contains(&*session.id));
+        KnownQueues { all, sessions: wanted.map(|(group, session)| ((group, &*session.id), session)).collect() }
+    }
+
+    pub fn session(&self, part: SessionGroup, id: &str) -> Option<KnownQueue> {
+        let local = self.sessions.get(&(self.group_of(part), id));
+        let local = local.map(|session| KnownQueue::new(Some(session), &session.queue(), 0, usize::MAX));
+        local.or_else(|| self.all.remote.get(&(part, QueueName::Session(id.into()))).cloned())
+    }
+
+    pub fn work_queue(&self, part: SessionGroup, key: &str) -> Option<KnownQueue> {
+        let local = self.all.local.get(&self.group_of(part)).and_then(|walk| walk.groups.get(key));
+        let local = local.map(|queue| KnownQueue::new(None, queue, 0, usize::MAX));
+        local.or_else(|| self.all.remote.get(&(part, QueueName::Work(key.into()))).cloned())
+    }
+
+    fn group_of(&self, part: SessionGroup) -> SessionGroup {
+        if self.all.is_divided { part } else { SessionGroup::WHOLE }
+    }
+}

@@ -1,0 +1,307 @@
+//! The steps of one node in the division (ADR 0087).
+//!
+//! 1. The whole applies `Begin`. The shards sort their next requests into the parts, and those batches wait here.
+//! 2. Each node proposes `Closed` behind the last requests of its shards. The leader then proposes `End`.
+//! 3. The whole applies `End`. Later proposals are void. The driver writes twelve journals, and the parts open from them.
+//! 4. A node that misses `End` hears of it from the others. It drops its state, and opens the parts as their guest.
+//!
+//! Each step follows from the state of the whole, so a restart or another Raft history repeats what is missing.
+
+use std::collections::VecDeque;
+
+use consensus::{Bytes, Effect, Ending, NodeKey, Now, Recovery};
+
+use super::job::DivisionJob;
+use super::operator::DivisionStage;
+use super::recoveries::Recoveries;
+use super::{LayoutChange, Replicas};
+use crate::replica::division::{DivideStep, DivisionAck, DivisionProgress};
+use crate::replica::import::proposal::sort_into_parts;
+use crate::replica::instance::ProposalOrigin;
+use crate::replica::notice::{Notice, Notices, ReplicaMode};
+use crate::replica::request::{Extension, Request, RequestBatch};
+use crate::replica::route_feed::catch_all_route;
+use crate::replica::session_group::{SessionGroup, SessionGroups};
+use crate::replica::sessions::Sessions;
+use crate::routing::routes::{Change, Destination};
+
+/// Milliseconds for which the leader waits for the `Closed` of a running node. The clients of that node have to reconnect
+/// afterwards.
+const CLOSE_MS: u64 = 3_000;
+/// Milliseconds after which the routes of the whole are removed although a part has not got its own. That part then gets all
+/// QoS 1 and 2 messages.
+const OLD_ROUTES_MS: u64 = 10_000;
+/// Minimum milliseconds between two frames that tell an undivided node of the division.
+const TELL_MS: u64 = 100;
+/// Maximum bytes of the envelopes that wait until the parts open. They spare the parts a second election.
+const EARLY_BYTES_MAX: usize = 1 << 20;
+
+#[derive(Default)]
+pub(super) struct LocalDivision {
+    pub stage: DivisionStage,
+    /// True if this node divides a Raft log that no client has used.
+    pub is_wanted: bool,
+    /// True if the Raft log was unused when this process first saw it; `None` until then.
+    was_unused: Option<bool>,
+    /// True if the node was ready before the division began, and so has to stay ready.
+    was_ready: bool,
+    pub needs_turn: bool,
+    /// The time at which `Closing` or `Opening` began.
+    since: u64,
+    /// The latest answer of each shard, and its batches for the parts that have to wait. The shards limit their batches.
+    shards: Vec<(DivisionAck, Vec<RequestBatch>)>,
+    early_envelopes: VecDeque<(NodeKey, Bytes)>,
+    early_bytes: usize,
+    /// True if the shards have seen all entries of the whole and have no void requests, so that their connections go on.
+    keeps_connections: bool,
+    /// Requests of this node itself that the whole has not applied.
+    void: Vec<Bytes>,
+    /// The proposals that this node has saved from other Raft histories.
+    pub salvaged: Vec<Vec<u8>>,
+}
+
+impl LocalDivision {
+    pub fn new(shards: usize) -> LocalDivision {
+        LocalDivision { shards: (0..shards).map(|_| Default::default()).collect(), ..LocalDivision::default() }
+    }
+
+    pub fn request(&mut self) {
+        self.stage = self.stage.max(DivisionStage::Requested);
+    }
+
+    /// True once the shards have been told to sort their requests into the parts.
+    #[inline]
+    pub fn has_begun(&self) -> bool {
+        self.stage >= DivisionStage::Closing
+    }
+
+    pub fn is_writing(&self) -> bool {
+        self.stage == DivisionStage::Writing
+    }
+}
+
+impl Replicas {
+    /// True while the whole takes no new requests, and the parts are not open yet.
+    pub(super) fn is_dividing(&self) -> bool {
+        self.division.has_begun() && !self.is_divided()
+    }
+
+    /// True while a division has the quorum to open the parts soon.
+    pub(super) fn is_division_advancing(&self) -> bool {
+        match self.division.stage {
+            DivisionStage::Requested | DivisionStage::Closing => {
+                self.seats[0].mode == ReplicaMode::Ready || self.seats[0].group.ending() != Ending::Open
+            }
+            stage => stage == DivisionStage::Writing,
+        }
+    }
+
+    /// The readiness of the node, if a division decides it. A starting node waits for the parts, and a ready one stays ready.
+    pub(super) fn readiness_by_division(&self) -> Option<bool> {
+        match self.division.stage {
+            DivisionStage::Undivided => {
+                (self.seats[0].group.ending() != Ending::Open).then_some(self.division.was_ready)
+            }
+            _ if self.division.was_ready => Some(true),
+            _ => self.is_division_advancing().then_some(false),
+        }
+    }
+
+    pub(super) fn start_divided(&mut self) {
+        self.notify_shards(|| Notice::Dividing);
+        self.notify_shards(|| Notice::Divided);
+        self.division.stage = DivisionStage::Divided;
+        // A part takes all QoS 1 and 2 messages from its first turn on, until it has its routes.
+        self.routes.push(SessionGroups::NONE, routes_of_whole_removed());
+    }
+
+    pub(super) fn submit_after_begin(&mut self, mut batch: RequestBatch, now: Now) {
+        let (shard, is_open) = (usize::from(batch.shard), self.is_divided());
+        let Some((ack, waiting)) = self.division.shards.get_mut(shard) else { return };
+        *ack = std::mem::take(&mut batch.division).max(*ack);
+        if batch.group.is_part() && (!is_open || *ack < DivisionAck::Divided) {
+            return waiting.push(batch);
+        }
+        self.submit_waiting_batches(shard, now);
+        let is_void = self.division.is_writing();
+        if let Some(seat) = self.seat_mut(batch.group).filter(|_| !is_void) {
+            seat.submit(batch, now);
+        }
+    }
+
+    fn submit_waiting_batches(&mut self, shard: usize, now: Now) {
+        if self.is_divided() && self.division.shards[shard].0 == DivisionAck::Divided {
+            for batch in std::mem::take(&mut self.division.shards[shard].1) {
+                self.seat_at_mut(super::position(batch.group)).submit(batch, now);
+            }
+        }
+    }
+
+    /// Makes the next step after a turn of the whole.
+    pub(super) fn advance_division(&mut self, now: Now) {
+        self.division.needs_turn = false;
+        let whole = &self.seats[0];
+        let (ending, progress) = (whole.group.ending(), &whole.sessions().division.progress);
+        if !self.division.has_begun() && (*progress != DivisionProgress::Undivided || ending != Ending::Open) {
+            (self.division.stage, self.division.since) = (DivisionStage::Closing, now.at);
+            self.notify_shards(|| Notice::Dividing);
+        }
+        match (self.division.stage, ending) {
+            (DivisionStage::Undivided, _) => self.divide_if_unused(now),
+            (DivisionStage::Requested | DivisionStage::Closing, Ending::Open) => self.propose_next_step(now),
+            (DivisionStage::Closing, Ending::Reached | Ending::Missed) => self.end_whole(now),
+            _ => {}
+        }
+    }
+
+    fn divide_if_unused(&mut self, now: Now) {
+        let (whole, division) = (&self.seats[0], &mut self.division);
+        if division.is_wanted && whole.group.applied_index() > 0 {
+            let was_unused = *division.was_unused.get_or_insert_with(|| whole.sessions().is_unused());
+            if was_unused && whole.mode == ReplicaMode::Ready && whole.sessions().has_rules_3() {
+                division.request();
+                return self.propose_next_step(now);
+            }
+            // A cluster with an earlier release serves its clients undivided, and stays so.
+            if whole.mode == ReplicaMode::Ready && !whole.sessions().is_unused() {
+                division.was_unused = Some(false);
+            }
+        }
+        division.was_ready = division.was_ready || whole.is_ready(now);
+    }
+
+    fn propose_next_step(&mut self, now: Now) {
+        let (whole, node) = (&mut self.seats[0], self.setup.node);
+        let has_closed = self.division.shards.iter().all(|(ack, _)| *ack >= DivisionAck::Dividing);
+        let step = match &whole.sessions().division.progress {
+            // A node of an earlier release has joined before the division could begin.
+            DivisionProgress::Undivided if !whole.sessions().has_rules_3() => {
+                if self.division.stage == DivisionStage::Requested {
+                    self.division.stage = DivisionStage::Undivided;
+                }
+                return;
+            }
+            DivisionProgress::Undivided => DivideStep::Begin,
+            DivisionProgress::Closing(closed) if !closed.contains(&node) && has_closed => DivideStep::Closed,
+            DivisionProgress::Closing(closed) if closed.contains(&node) && whole.is_leader(now) == Some(true) => {
+                if now.at < self.division.since + CLOSE_MS && !whole.running.iter().all(|node| closed.contains(node)) {
+                    return;
+                }
+                DivideStep::End
+            }
+            _ => return,
+        };
+        let mut request = Vec::new();
+        Extension::Divide(step).encode_into(&mut request);
+        if whole.group.unconfirmed_proposals().all(|(_, requests)| *requests != request) {
+            whole.group.propose(ProposalOrigin::Replica, request);
+            self.division.needs_turn = true;
+        }
+    }
+
+    /// Hands the driver its job, and tells the shards that the whole confirms nothing more.
+    fn end_whole(&mut self, now: Now) {
+        let (whole, division) = (&mut self.seats[0], &mut self.division);
+        let job = whole.group.division(now).map(|end| DivisionJob::new(end, whole.sessions()));
+        // A shard that has not answered yet may have requests on their way here.
+        let has_closed = division.shards.iter().all(|(ack, _)| *ack >= DivisionAck::Dividing);
+        division.keeps_connections = job.is_some() && has_closed && whole.group.has_caught_up_since_start();
+        for (origin, requests) in whole.group.unconfirmed_proposals() {
+            match origin {
+                ProposalOrigin::Shard { .. } if !requests.is_empty() => division.keeps_connections = false,
+                ProposalOrigin::Replica | ProposalOrigin::Upkeep => division.void.push(requests.clone()),
+                _ => {}
+            }
+        }
+        (division.stage, division.salvaged) = (DivisionStage::Writing, whole.group.take_salvaged());
+        whole.abandon_queries();
+        self.copy_answers.append(&mut whole.take_copy_answers());
+        self.buffer_answers.append(&mut whole.abandon_buffer_queries());
+        if job.is_none() {
+            self.routes.push(SessionGroups::NONE, vec![catch_all_route(SessionGroup::WHOLE)]);
+        }
+        if !self.division.keeps_connections {
+            self.notify_shards(|| Notice::Reset);
+        }
+        self.notify_shards(|| Notice::Divided);
+        self.out.layout = Some(LayoutChange::Divide(job.unwrap_or(DivisionJob::EMPTY)));
+    }
+
+    /// Takes the twelve journals of [`LayoutChange::Divide`], in their order. A turn has to follow.
+    pub fn on_divided(&mut self, parts: Vec<Recovery<Sessions>>, now: Now) {
+        if !self.division.is_writing() {
+            return;
+        }
+        let mut recoveries = Recoveries::Parts(parts);
+        recoveries.add_salvaged(std::mem::take(&mut self.division.salvaged));
+        let (drops, end) = (self.take_drops(), self.seats[0].group.log_end());
+        self.seats = recoveries.into_seats(self.setup, now);
+        self.seats[0].group.machine_mut().drops = drops;
+        (self.division.stage, self.division.since) = (DivisionStage::Opening, now.at);
+        for (seat, input) in self.seats.iter_mut().zip(&mut self.inputs) {
+            input.is_due = true;
+            seat.set_nodes(&self.nodes, now);
+            self.zones.iter().for_each(|zones| seat.set_zones(zones));
+            end.iter().for_each(|end| seat.group.learn_end(end, now));
+            seat.set_may_found(self.may_found);
+            seat.set_leaving(self.is_leaving);
+            seat.set_stopping(self.is_stopping, now);
+            if !self.division.keeps_connections {
+                seat.propose(&Request::Reset);
+            }
+        }
+        for (part, requests) in std::mem::take(&mut self.division.void).iter().flat_map(|void| sort_into_parts(void)) {
+            self.seat_at_mut(super::position(part)).group.propose(ProposalOrigin::Replica, requests);
+        }
+        self.repeat_void_imports();
+        (0..self.shards).for_each(|shard| self.submit_waiting_batches(shard, now));
+        for (from, envelope) in std::mem::take(&mut self.division.early_envelopes) {
+            self.open_envelope(from, &envelope, now);
+        }
+    }
+
+    /// Removes the routes of the whole once the parts have their own.
+    pub(super) fn finish_division(&mut self, now: Now) {
+        self.division.needs_turn = false;
+        if self.division.stage != DivisionStage::Opening {
+            return;
+        }
+        let are_open = self.seats.iter().all(|seat| seat.has_routes() && seat.mode == ReplicaMode::Ready);
+        if are_open || now.at >= self.division.since + OLD_ROUTES_MS {
+            self.division.stage = DivisionStage::Divided;
+            self.routes.push(SessionGroups::NONE, routes_of_whole_removed());
+        }
+    }
+
+    /// Handles an envelope of a member that is divided while this node is not yet.
+    pub(super) fn receive_early_envelope(&mut self, from: NodeKey, envelope: &Bytes) {
+        // The member tells of the division in answer to a status, and only an active whole sends those.
+        self.seats[0].request_replication();
+        let LocalDivision { early_envelopes, early_bytes, .. } = &mut self.division;
+        early_envelopes.push_back((from, envelope.clone()));
+        *early_bytes += envelope.len() + size_of::<(NodeKey, Bytes)>();
+        while let Some((_, oldest)) = early_envelopes.pop_front_if(|_| *early_bytes > EARLY_BYTES_MAX) {
+            *early_bytes -= oldest.len() + size_of::<(NodeKey, Bytes)>();
+        }
+    }
+
+    /// Answers a frame of a member that still has the whole.
+    pub(super) fn tell_of_division(&mut self, node: NodeKey, now: Now) {
+        if self.told_of_end.get(&node).is_none_or(|at| now.at >= at + TELL_MS)
+            && let Some(frame) = self.seats.iter().find_map(|seat| seat.group.end_frame())
+        {
+            self.told_of_end.insert(node, now.at);
+            self.out.effects.push((SessionGroup::WHOLE, vec![Effect::Send(node, frame)]));
+        }
+    }
+
+    pub(super) fn notify_shards(&mut self, notice: impl Fn() -> Notice) {
+        let notices = (0..self.shards).map(|shard| (shard, Notices::new(SessionGroup::WHOLE, vec![notice()])));
+        self.out.notices.extend(notices);
+    }
+}
+
+fn routes_of_whole_removed() -> Vec<Change> {
+    let destinations = [Destination::LOG, Destination::LOG_ACKNOWLEDGED, Destination::LOG_UNKNOWN];
+    destinations.map(|destination| Change::Forget { destination }).into()
+}

@@ -1,0 +1,64 @@
+//! Proposes an import to all groups that it concerns.
+
+use std::collections::VecDeque;
+
+use super::Replicas;
+use crate::replica::import::proposal::requests_by_group;
+use crate::replica::session_group::{SessionGroup, SessionGroups};
+
+/// The proposals of [`Replicas::import`] that are not applied yet, in their order. The importer limits their number.
+#[derive(Default)]
+pub(super) struct PendingImports(VecDeque<PendingImport>);
+
+struct PendingImport {
+    /// The groups that have not applied their requests yet.
+    awaited: SessionGroups,
+    /// The proposal, while the whole has it. A division may make it void there.
+    unsorted: Vec<u8>,
+}
+
+impl PendingImports {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Records that a group has applied its next `count` proposals.
+    pub fn confirm(&mut self, group: SessionGroup, count: usize) {
+        let own = self.0.iter_mut().filter(|import| import.awaited.contains(group));
+        own.take(count).for_each(|import| {
+            *import = PendingImport { awaited: import.awaited.without(group.into()), unsorted: Vec::new() }
+        });
+    }
+
+    pub fn take_applied(&mut self) -> usize {
+        std::iter::from_fn(|| self.0.pop_front_if(|import| import.awaited.is_empty())).count()
+    }
+}
+
+impl Replicas {
+    /// True if all groups take the proposals of an [`crate::replica::Import`] now.
+    pub fn may_import(&self) -> bool {
+        !self.is_dividing() && self.seats.iter().all(|seat| seat.may_import())
+    }
+
+    /// Takes a proposal of an [`crate::replica::Import`]. [`super::ReplicasOutput::imported`] counts it when all its groups
+    /// have applied it, and all earlier proposals.
+    pub fn import(&mut self, proposal: Vec<u8>) {
+        let (is_divided, mut awaited) = (self.is_divided(), SessionGroups::NONE);
+        let mut requests = requests_by_group(&proposal, is_divided);
+        // An empty proposal takes the way through the Raft log too, so that a turn follows which counts it.
+        if requests.is_empty() {
+            requests.insert(self.seats[0].session_group(), Vec::new());
+        }
+        for (group, requests) in requests {
+            awaited.insert(group);
+            self.seat_mut(group).into_iter().zip([requests]).for_each(|(seat, requests)| seat.import(requests));
+        }
+        self.imports.0.push_back(PendingImport { awaited, unsorted: if is_divided { Vec::new() } else { proposal } });
+    }
+
+    /// Proposes the imports to the parts that the whole has not applied.
+    pub(super) fn repeat_void_imports(&mut self) {
+        std::mem::take(&mut self.imports.0).into_iter().for_each(|void| self.import(void.unsorted));
+    }
+}

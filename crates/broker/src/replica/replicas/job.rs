@@ -1,0 +1,38 @@
+//! The contents of the twelve journals that replace the journal of the whole.
+
+use std::sync::Arc;
+
+use consensus::{CheckpointStep, Division};
+
+use crate::replica::image::part::FinalState;
+use crate::replica::session_group::SessionGroup;
+use crate::replica::sessions::Sessions;
+
+/// The work of a driver at the division. It may run on any thread, and may be repeated after an error.
+#[derive(Clone)]
+pub struct DivisionJob(Option<Arc<LastCheckpoint>>);
+
+struct LastCheckpoint {
+    division: Division,
+    state: FinalState,
+}
+
+impl DivisionJob {
+    /// The job of a node that has missed the end of the whole, and so is a guest of all parts.
+    pub(super) const EMPTY: DivisionJob = DivisionJob(None);
+
+    pub(super) fn new(division: Division, whole: &Sessions) -> DivisionJob {
+        DivisionJob(Some(Arc::new(LastCheckpoint { division, state: FinalState::new(whole) })))
+    }
+
+    /// True if the journal of each part begins with the records of the whole. Otherwise all twelve journals are empty.
+    pub fn keeps_journal(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// The first checkpoint of a part. Its last step says which records of the whole the part needs.
+    pub fn checkpoint(&self, part: SessionGroup) -> impl Iterator<Item = CheckpointStep> + use<> {
+        let steps = self.0.as_ref().map(|last| last.division.checkpoint(part.index(), last.state.image_of(part)));
+        steps.into_iter().flatten()
+    }
+}

@@ -1,0 +1,131 @@
+//! An import skips the messages that its queues already have. A guest of a group has no queues, so it asks its server for
+//! their checksums, one page at a time. The server keeps no state for that.
+
+use std::collections::BTreeMap;
+
+use consensus::{NodeKey, Now, codec};
+use serde::{Deserialize, Serialize};
+
+use super::Replicas;
+use super::envelope::Envelopes;
+use crate::replica::import::known::{ImportScope, KnownQueue, QueueName, SurvivingQueues};
+use crate::replica::session_group::{SessionGroup, SessionGroups};
+use crate::replica::walk::QueueWalk;
+
+/// Maximum number of queues in one request, and of checksums in one answer.
+const NAMES_MAX: usize = 128;
+const SUMS_MAX: usize = 32_768;
+const REPEAT_MS: u64 = 500;
+/// Milliseconds after which a survey ends if the importer does not ask for it.
+const ABANDONED_MS: u64 = 5_000;
+
+#[derive(Serialize, Deserialize)]
+enum SurveyFrame {
+    /// Asks for queues of a part, without the first `skip` checksums of the first one.
+    Request { number: u64, part: SessionGroup, names: Vec<QueueName>, skip: usize },
+    /// The first queues of a request. With `has_more`, the last of them may have further checksums.
+    Answer { number: u64, queues: Vec<Option<KnownQueue>>, has_more: bool },
+}
+
+pub(super) struct Survey {
+    scope: ImportScope,
+    /// The parts of which this node was a guest when the survey began.
+    parts: SessionGroups,
+    /// The position in `scope` of the next queue, and the number of its checksums that have arrived.
+    next: usize,
+    skip: usize,
+    /// The number of the current request.
+    number: u64,
+    repeat_at: u64,
+    wanted_until: u64,
+    queues: BTreeMap<(SessionGroup, QueueName), KnownQueue>,
+}
+
+impl Survey {
+    /// Goes on to the next queue that only another node has, and returns its part.
+    fn next_part(&mut self) -> Option<SessionGroup> {
+        self.next += self.scope.0[self.next..].iter().take_while(|(part, _)| !self.parts.contains(*part)).count();
+        self.scope.0.get(self.next).map(|(part, _)| *part)
+    }
+
+    fn add_answer(&mut self, queues: Vec<Option<KnownQueue>>, has_more: bool) {
+        let count = queues.len();
+        for (n, queue) in queues.into_iter().enumerate() {
+            let Some(name) = self.scope.0.get(self.next) else { return };
+            self.skip += queue.as_ref().map_or(0, |queue| queue.sums.len());
+            if let Some(mut queue) = queue {
+                let earlier = self.queues.remove(name).unwrap_or_default();
+                queue.sums.extend(earlier.sums);
+                self.queues.insert(name.clone(), queue);
+            }
+            if !has_more || n + 1 < count {
+                (self.next, self.skip) = (self.next + 1, 0);
+            }
+        }
+    }
+}
+
+impl Replicas {
+    /// Returns the queues that an import may add to. `None` means that other nodes have to be asked first: the importer
+    /// repeats the call later. A turn has to follow.
+    pub fn surviving_queues(&mut self, scope: &ImportScope, now: Now) -> Option<SurvivingQueues> {
+        let guests = self.seats().filter(|(group, seat)| group.is_part() && seat.is_guest());
+        let parts: SessionGroups = guests.map(|(group, _)| group).collect();
+        self.survey.take_if(|survey| survey.scope != *scope || survey.parts != parts);
+        let survey = self.survey.get_or_insert_with(|| {
+            let (next, skip, repeat_at, wanted_until, queues) = Default::default();
+            // The numbers of an earlier survey are lower, so its late answers do not count.
+            Survey { scope: scope.clone(), parts, next, skip, number: now.unix << 20, repeat_at, wanted_until, queues }
+        });
+        survey.wanted_until = now.at + ABANDONED_MS;
+        let remote = self.survey.take_if(|survey| survey.next_part().is_none())?.queues;
+        let local = self.seats().filter(|(group, _)| !parts.contains(*group));
+        let local = local.map(|(group, seat)| (group, QueueWalk::new(seat.sessions()))).collect();
+        Some(SurvivingQueues { own: self.setup.node, is_divided: self.is_divided(), local, remote })
+    }
+
+    /// Sends the next request if it is due.
+    pub(super) fn advance_survey(&mut self, now: Now) {
+        self.survey.take_if(|survey| now.at >= survey.wanted_until);
+        let Some(survey) = self.survey.as_mut().filter(|survey| now.at >= survey.repeat_at) else { return };
+        let Some(part) = survey.next_part() else { return };
+        let Some(server) = self.seats[super::position(part)].server() else { return };
+        survey.repeat_at = now.at + REPEAT_MS;
+        let names = survey.scope.0[survey.next..].iter().take(NAMES_MAX).take_while(|(of, _)| *of == part);
+        let names = names.map(|(_, name)| name.clone()).collect();
+        let request = SurveyFrame::Request { number: survey.number, part, names, skip: survey.skip };
+        self.send_survey_frame(server, &request);
+    }
+
+    pub(super) fn receive_survey_frame(&mut self, from: NodeKey, mut frame: &[u8], now: Now) {
+        match codec::take(&mut frame) {
+            Some(SurveyFrame::Request { number, part, names, mut skip }) => {
+                let Some(seat) = self.seat(part).filter(|seat| !seat.is_guest()) else { return };
+                let (mut queues, mut left) = (Vec::new(), SUMS_MAX);
+                for name in names.iter().take(NAMES_MAX) {
+                    let queue = seat.sessions().known_queue(name, std::mem::take(&mut skip), left);
+                    left -= queue.as_ref().map_or(0, |queue| queue.sums.len());
+                    queues.push(queue);
+                    if left == 0 {
+                        break;
+                    }
+                }
+                self.send_survey_frame(from, &SurveyFrame::Answer { number, queues, has_more: left == 0 });
+            }
+            Some(SurveyFrame::Answer { number, queues, has_more }) => {
+                if let Some(survey) = self.survey.as_mut().filter(|survey| survey.number == number) {
+                    survey.add_answer(queues, has_more);
+                    (survey.number, survey.repeat_at) = (number.wrapping_add(1), now.at);
+                }
+            }
+            None => {}
+        }
+    }
+
+    fn send_survey_frame(&mut self, to: NodeKey, frame: &SurveyFrame) {
+        let (mut bytes, mut envelopes) = (Vec::new(), Envelopes::default());
+        codec::put(&mut bytes, frame);
+        envelopes.add(to, SessionGroup::WHOLE, &bytes);
+        self.send(envelopes);
+    }
+}
