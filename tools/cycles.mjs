@@ -18,7 +18,6 @@ const CALLING_FILES = {
   "broker::Shard": 7,
   "broker::Sessions": 13,
   "cluster::Node": 15,
-  "consensus::Group": 12,
   "node::Worker": 18,
   "sim::World": 9,
   "*": 6,

@@ -55,7 +55,7 @@ pub enum Event {
     /// This node has created the Raft log of its cluster.
     Founded,
     /// These voters are permanently gone, and the remaining voters are no quorum. This node has the longest Raft log, and
-    /// continues the cluster with that log.
+    /// continues the cluster with that log. A placed group without any replica begins empty.
     Recovered { gone: Vec<NodeKey> },
     /// The journal lacks records. The replica has no vote until it has caught up.
     Damaged,
@@ -69,6 +69,8 @@ pub enum Event {
     Merged,
     /// The node has dropped its outdated state, as the disk has no space for a snapshot beside it.
     Discarded,
+    /// The cluster no longer needs this replica, and the node has cleared its journal. Pending blob loads get no answer.
+    Removed,
     /// This number of blobs is damaged on this node. The other nodes are asked for intact copies.
     BlobsDamaged(usize),
     /// This number of blobs is damaged on all nodes.

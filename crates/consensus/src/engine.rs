@@ -18,6 +18,9 @@ use crate::{Effect, NodeKey, codec};
 pub(crate) const TICK_MS: u64 = 50;
 /// Number of ticks without a message after which a leader, or its quorum, counts as gone.
 const SILENT_TICKS: u64 = 20;
+/// Ticks between two heartbeats. Those of a placed group travel with its statuses, see [`RaftEngine::align_heartbeat`].
+pub(crate) const HEARTBEAT_TICKS: usize = 3;
+pub(crate) const PLACED_HEARTBEAT_TICKS: usize = 4;
 const COMMITTED_BYTES_MAX: usize = 16 << 20;
 
 pub(crate) struct RaftEngine {
@@ -39,11 +42,11 @@ pub(crate) struct RaftEngine {
 }
 
 impl RaftEngine {
-    pub fn new(group: GroupId, id: ReplicaId, log: Log, applied: u64) -> RaftEngine {
+    pub fn new(group: GroupId, id: ReplicaId, log: Log, applied: u64, heartbeat_tick: usize) -> RaftEngine {
         let config = Config {
             id: id.0,
             applied,
-            heartbeat_tick: 3,
+            heartbeat_tick,
             election_tick: SILENT_TICKS as usize,
             min_election_tick: usize::MAX - 1,
             max_election_tick: usize::MAX,
@@ -81,7 +84,7 @@ impl RaftEngine {
     pub fn with_replica_id(&self, id: ReplicaId) -> RaftEngine {
         let mut log = self.log().clone();
         log.state.commit = log.state.commit.max(self.applied);
-        RaftEngine::new(self.group, id, log, self.applied)
+        RaftEngine::new(self.group, id, log, self.applied, self.raw.raft.heartbeat_timeout())
     }
 
     pub fn id(&self) -> ReplicaId {
@@ -171,6 +174,28 @@ impl RaftEngine {
             (self.raw.raft.election_elapsed, self.patience) = (0, dice.next_in_range(2 * TICK_MS..6 * TICK_MS));
             let _ = self.raw.campaign();
         }
+    }
+
+    /// Lets a leader send its next heartbeat now, unless the last tick has done so.
+    pub fn align_heartbeat(&mut self) {
+        while self.is_leader() && self.raw.raft.heartbeat_elapsed() > 0 {
+            self.raw.tick();
+        }
+    }
+
+    /// Sets the milliseconds before the next election.
+    pub fn set_patience(&mut self, ms: u64) {
+        self.patience = ms;
+    }
+
+    /// Commits an unapplied entry that another node knows to be committed. Returns false if the log lacks that entry.
+    pub fn commit_entry(&mut self, (term, index): (u64, u64)) -> bool {
+        let log = &mut self.raw.raft.raft_log;
+        let has_it = term > 0 && index > self.applied && log.match_term(index, term);
+        if has_it {
+            log.maybe_commit(index, term);
+        }
+        has_it
     }
 
     /// Treats the leader as gone: this replica grants votes to others, and soon starts an election.

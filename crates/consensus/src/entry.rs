@@ -7,6 +7,7 @@ use std::ops::Range;
 use raft::eraftpb::Entry;
 
 use crate::codec::Raw;
+use crate::id::GroupId;
 use crate::journal::Journal;
 use crate::ledger::{EntryHead, LogTime, Proposal, ProposalLedger};
 use crate::log::Log;
@@ -19,6 +20,7 @@ pub(crate) struct EntryApplier<'a, M> {
     pub journal: &'a mut Journal,
     pub out: &'a mut Vec<Effect>,
     pub own: Option<LocalProcess>,
+    pub history: GroupId,
 }
 
 /// Identifies the current process of this node, in order to recognize its own proposals in Raft log entries.
@@ -28,6 +30,8 @@ pub(crate) struct LocalProcess {
     pub run: u64,
     /// True once a proposal of this process is applied.
     pub has_begun: bool,
+    /// True if another replica tells this node about the entries, and confirms its proposals.
+    pub is_served: bool,
     /// The last term in which this process was the leader.
     pub term: u64,
 }
@@ -62,7 +66,7 @@ impl<M: Machine> EntryApplier<'_, M> {
 
     /// Begins to apply an entry. Returns `None` for the first entry of a leader, which is empty.
     pub fn begin(&mut self, entry: &Entry) -> Option<ApplyProgress> {
-        let EntryApplier { machine, ledger, log, journal, own, .. } = self;
+        let EntryApplier { machine, ledger, log, journal, own, history, .. } = self;
         let (EntryHead { time, lost, forgotten }, proposals) = parse(entry)?;
         let (mut proposals, mut steps) = (proposals.peekable(), VecDeque::new());
         ledger.time = LogTime { time: time.time.max(ledger.time.time), ..time };
@@ -70,10 +74,11 @@ impl<M: Machine> EntryApplier<'_, M> {
             index: entry.index,
             time: ledger.time.time,
             unix: ledger.time.unix,
-            own: own.filter(|own| own.has_begun).map(|own| own.node),
+            own: own.filter(|own| own.has_begun && !own.is_served).map(|own| own.node),
             is_author: own.is_some_and(|own| own.term == entry.term),
             rules: proposals.peek().and_then(Proposal::rules_version).unwrap_or(0),
             new_blobs: journal.next_blob_address(),
+            history: history.digest(),
         };
         let mut settled = proposals.peek().filter(|first| first.number == 0).map_or(&[][..], |first| first.bytes.0);
         if position.rules < machine.applied_version() {
@@ -83,7 +88,7 @@ impl<M: Machine> EntryApplier<'_, M> {
         for Proposal { node, run, number, seen, bytes: Raw(bytes) } in proposals.filter(|p| ledger.admit(p)) {
             steps.extend((number == 1).then_some(ApplyStep::Lose(node, None)));
             let start = JournaledBytes { bytes: &entry.data, address: 0 }.address_of(bytes) as usize;
-            let own = own.filter(|own| (own.node, own.run) == (node, run)).map(|_| number);
+            let own = own.filter(|own| (own.node, own.run) == (node, run) && !own.is_served).map(|_| number);
             steps.push_back(ApplyStep::Apply { node, seen, bytes: start..start + bytes.len(), own });
         }
         for node in lost.iter().chain(&forgotten) {

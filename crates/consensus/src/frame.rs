@@ -10,7 +10,8 @@ use crate::codec::{self, Raw};
 use crate::id::{GroupId, Rack, ReplicaId};
 use crate::journal::SnapshotHead;
 use crate::ledger::Proposal;
-use crate::lineage::{LogPrefix, Usage};
+use crate::lineage::{LogEnd, LogPrefix, Usage};
+use crate::log::Replicas;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Frame<'a> {
@@ -35,6 +36,48 @@ pub(crate) enum Frame<'a> {
         ticket: u64,
         blobs: Vec<Raw<'a>>,
     },
+    /// The status in a placed group, with the replicas as of the sender's last applied entry.
+    Seated(Status, SeatStatus, Replicas),
+    Dismiss(Dismissal),
+    /// The undivided log has ended with this committed entry.
+    Ended(LogEnd),
+}
+
+/// True for the frame with which a snapshot begins. Two groups of a node must not get such frames at the same time, or both
+/// would accept them. See [`crate::Group::set_node_transfers`].
+pub fn begins_snapshot(frame: &[u8]) -> bool {
+    // The second byte is the number of the variant. It spares most frames the decoding.
+    frame.get(1) == Some(&3) && matches!(codec::decode(frame), Some(Frame::Snapshot { number: 0, .. }))
+}
+
+/// The leader of a placed group tells a node to clear its journal, because the committed membership lacks its replica.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Dismissal {
+    pub replica: ReplicaId,
+    /// The leader's history and last applied entry. That entry has the leader's term.
+    pub applied: LogPrefix,
+    pub ancestors: Vec<LogPrefix>,
+}
+
+/// The part of a status that only placed groups have.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SeatStatus {
+    /// True if another replica feeds the node. `follows` is then the history that the node has got last.
+    pub is_served: bool,
+    pub follows: Option<GroupId>,
+    /// The term in which the node is the leader, or 0.
+    pub leads: u64,
+    pub is_leaving: bool,
+    /// [`crate::Setup::voters`] of the node.
+    pub copies: u8,
+    /// True while the node receives a snapshot of another group.
+    pub is_occupied: bool,
+    /// Bytes received of an incoming snapshot, and its total size.
+    pub received: Option<(u64, u64)>,
+    /// True if the node asks for [`Frame::Ended`].
+    pub lacks_origin: bool,
+    /// True between two guests, which send statuses less often.
+    pub is_sparse: bool,
 }
 
 /// A request for blobs that are damaged at its sender.
@@ -115,6 +158,23 @@ pub(crate) struct Status {
     /// the node's first proposal is applied.
     #[serde(deserialize_with = "codec::or_default")]
     pub settled: Option<u64>,
+    /// [`Frame::Seated`] has this field beside the status, so that the status of an undivided log does not.
+    #[serde(skip)]
+    pub seat: SeatStatus,
+}
+
+impl Status {
+    /// The history to which the node's marks and proposals belong.
+    pub fn followed_history(&self) -> Option<GroupId> {
+        if self.seat.is_served { self.seat.follows } else { self.group }
+    }
+
+    /// True if the statuses differ only in figures that need not be told at once.
+    pub fn is_like(&self, other: &Status) -> bool {
+        let Status { last, applied, sync_ms, memory_free, settled, regard, .. } = *other;
+        let seat = SeatStatus { received: other.seat.received, is_sparse: other.seat.is_sparse, ..self.seat };
+        Status { last, applied, sync_ms, memory_free, settled, regard, seat, ..*self } == *other
+    }
 }
 
 /// The part of a status that says what the sender knows about the receiver.
@@ -245,6 +305,12 @@ impl<'a> RaftMessage<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_first_part_begins_a_snapshot() {
+        let part = |number| codec::encode(&Frame::Snapshot { index: 300, number, part: SnapshotPart::Reserved });
+        assert!(begins_snapshot(&part(0)) && !begins_snapshot(&part(1)) && !begins_snapshot(&[]));
+    }
 
     #[test]
     fn the_status_of_release_0_3_has_defaults_for_the_later_fields() {

@@ -5,18 +5,24 @@ mod apply;
 mod catch_up;
 mod checkpoints;
 mod divergence;
+mod ending;
 mod founding;
+mod guest;
 mod install;
 mod lead;
 mod loads;
+mod moves;
 mod outlook;
+mod placing;
 mod reads;
 mod report;
 mod shortage;
 mod slow_disk;
 mod snapshots;
+mod status;
 mod stopping;
 mod verify;
+mod view;
 
 use bytes::Bytes;
 
@@ -25,26 +31,27 @@ use crate::clock::LogClock;
 use crate::codec::{self, Raw};
 use crate::engine::{RaftEngine, TICK_MS};
 use crate::entry::ApplyProgress;
-use crate::frame::{Frame, MarkedEntryProgress, RaftMessage, ReceiverInfo, Status};
-use crate::id::{GroupId, Rack, ReplicaId, SeededRng};
+use crate::frame::{Frame, MarkedEntryProgress, RaftMessage, Status};
+use crate::id::{Rack, ReplicaId, SeededRng};
 use crate::journal::Journal;
 use crate::ledger::{Proposal, ProposalLedger};
-use crate::lineage::{Lineage, Usage};
-use crate::notes::{ClockReadings, JournalNotes, ReportedProgress};
+use crate::lineage::{Lineage, LogEnd, Usage};
+use crate::notes::ReportedProgress;
 use crate::peers::Peers;
 use crate::proposals::{ProposalTag, Proposals};
+use crate::seat::{STATUS_MS, Seat};
 use crate::{Effect, Event, Fork, Machine, MemberState, NodeKey, Now, Recovery, Uptime};
 use checkpoints::Checkpoints;
+pub use guest::ReplicaView;
 use install::IncomingSnapshot;
 use lead::Leadership;
 use loads::BlobLoads;
 pub use outlook::CommitOutlook;
+pub use placing::Placement;
 use reads::JournalReads;
-pub use report::{GroupReport, Role};
+pub use report::{GroupReport, MoveReport, MoveStage, Role};
 pub use slow_disk::SlowDiskSyncTimes;
 
-/// Milliseconds between two status frames while nothing changes.
-const STATUS_MS: u64 = 200;
 /// Maximum number of Raft `Ready` rounds in one turn. A long log is applied in many turns.
 const ROUNDS_MAX: usize = 4;
 
@@ -75,6 +82,11 @@ pub struct Setup {
     pub rules: u8,
     /// The uptime of the host at the time 0 of [`Now::at`].
     pub uptime: Uptime,
+    /// True for a part of a divided log. Only the nodes that [`Placement`] chooses have a replica, and the others are guests.
+    pub is_placed: bool,
+    /// The leader of a placed group begins at most one entry in each interval of this many milliseconds, unless an entry is
+    /// full. 0 sets no limit.
+    pub pace_ms: u64,
 }
 
 /// The wait of a node for its silent peer in a two-node cluster, before it continues alone.
@@ -130,6 +142,12 @@ pub struct Group<M: Machine, T> {
     lacked_disk: bool,
     marks: MarkedEntryProgress,
     is_stopping: bool,
+    seat: Seat,
+    /// The end of the undivided log: as another node has told it, or the origin of this placed group.
+    log_end: Option<LogEnd>,
+    /// The time until which this replica waits for the entry that has ended its log.
+    awaits_end_until: u64,
+    has_missed_end: bool,
     /// The last status that was sent, and when.
     told: Option<(Status, u64)>,
     tick_at: u64,
@@ -141,6 +159,8 @@ impl<M: Machine, T> Group<M, T> {
     pub fn new(setup: Setup, recovery: Recovery<M>, now: Now) -> Group<M, T> {
         let Recovery { machine, journal, stored, is_damaged, is_torn, is_copy, notes, salvaged, out } = recovery;
         let mut dice = SeededRng(setup.seed);
+        // The parts of a log never continue alone, because they could choose different winners.
+        let setup = if setup.is_placed { Setup { alone_after: None, ..setup } } else { Setup { pace_ms: 0, ..setup } };
         let mut group = Group {
             setup,
             replica: ReplicaId::new(setup.node, &mut dice),
@@ -173,6 +193,10 @@ impl<M: Machine, T> Group<M, T> {
             lacked_disk: false,
             marks: MarkedEntryProgress::default(),
             is_stopping: false,
+            seat: Seat { is_served: setup.is_placed && stored.is_none(), ..Seat::default() },
+            log_end: None,
+            awaits_end_until: 0,
+            has_missed_end: false,
             told: None,
             tick_at: 0,
             out,
@@ -191,7 +215,7 @@ impl<M: Machine, T> Group<M, T> {
                 }
             }
             None if is_damaged => {
-                group.setup.is_wanted = true;
+                group.setup.is_wanted |= !setup.is_placed;
                 group.out.push(Effect::Event(Event::Damaged));
             }
             None => {}
@@ -239,7 +263,7 @@ impl<M: Machine, T> Group<M, T> {
         T: ProposalTag,
     {
         let is_for_client = tag.is_for_client() && !bytes.is_empty();
-        self.proposals.push(Some(tag), self.applied_index(), bytes, is_for_client);
+        self.proposals.push(Some(tag), self.seen_index(), bytes, is_for_client);
     }
 
     /// Returns the proposals that are not applied yet. If the caller edits one, all replicas apply the same version.
@@ -285,35 +309,15 @@ impl<M: Machine, T> Group<M, T> {
     /// Handles a frame from another node. Malformed frames are dropped.
     pub fn receive(&mut self, from: NodeKey, bytes: &Bytes, now: Now) {
         let Some(frame) = codec::decode(bytes).filter(|_| self.peers.is_member(from)) else { return };
+        let is_placed = self.setup.is_placed;
         match frame {
-            Frame::Status(status) if status.replica.node() == from => {
-                // A leader that was silent has probably missed proposals.
-                if self.peers.silence_ms(from, now.at) > 2 * STATUS_MS && self.leader(now) == Some(from) {
-                    self.proposals.resend();
-                }
-                // The status of release 0.3 has no `settled` time.
-                let settled = status.settled.unwrap_or(now.unix);
-                if settled > 0 && status.group == self.id() {
-                    self.peers.set_proposals_applied_until(from, settled);
-                }
-                if self.peers.record_status(from, status, now.at)
-                    && self.peers.member_state(from) == MemberState::Running
-                {
-                    self.told = None;
-                }
-                let is_downgraded = self.heard.progress_of(from).is_some_and(|heard| heard.rules > status.rules);
-                if let Some(engine) = self.engine.as_mut().filter(|_| is_downgraded) {
-                    // Drop the archived entries, so that the node gets a snapshot instead of entries whose state machine
-                    // version it does not know.
-                    engine.trim_archive(u64::MAX, 0);
-                }
-                self.heard.record_status(&status);
-                self.check_for_lost_entries(&status, now);
-                if let Some(engine) = self.engine.as_mut().filter(|engine| Some(engine.group) == status.group) {
-                    engine.learn_commit(status.applied);
-                    self.mark_history_used();
-                }
+            Frame::Status(status) if status.replica.node() == from && !is_placed => self.receive_status(status, now),
+            Frame::Seated(status, seat, replicas) if status.replica.node() == from && is_placed => {
+                self.receive_seated_status(Status { seat, ..status }, replicas, now)
             }
+            Frame::Dismiss(dismissal) if is_placed => self.receive_dismissal(&dismissal, now),
+            Frame::Ended(end) => self.learn_end(&end, now),
+            Frame::Raft(..) | Frame::Propose(..) | Frame::Snapshot { .. } if self.is_over() => {}
             Frame::Raft(group, message) if self.is_part_of(group, now) => {
                 self.receive_raft_message(from, &message, bytes, now)
             }
@@ -327,7 +331,7 @@ impl<M: Machine, T> Group<M, T> {
             Frame::Received { index, parts } => self.snapshot_parts_confirmed(from, index, parts, now),
             Frame::Wanted(wanted) => self.serve_blob_request(from, wanted),
             Frame::Found { ticket, blobs } => self.receive_found_blobs(from, ticket, &blobs),
-            Frame::Status(_) | Frame::Raft(..) | Frame::Propose(..) => {}
+            Frame::Status(_) | Frame::Seated(..) | Frame::Dismiss(_) | Frame::Raft(..) | Frame::Propose(..) => {}
         }
     }
 
@@ -355,23 +359,15 @@ impl<M: Machine, T> Group<M, T> {
         self.journal.record_sync_duration(now.at);
         let is_tick = now.at >= self.tick_at;
         if is_tick {
-            self.tick_at = now.at + TICK_MS;
-            self.lacked_disk = self.lacks_disk();
-            self.create_generation_if_due(now);
-            self.tick(now);
+            self.tick_at = self.next_tick_at(now);
         }
-        self.send_archived_entries(now);
-        self.machine.set_budget(self.setup.slice);
-        for _ in 0..ROUNDS_MAX {
-            let has_worked = self.run_raft_round(now);
-            self.update_leadership();
-            self.send_proposals(now);
-            self.append_entry(now);
-            if !has_worked && !self.engine.as_ref().is_some_and(RaftEngine::has_work) {
-                break;
-            }
+        self.follow_heard_end(now);
+        if !self.is_over() {
+            self.advance_log(is_tick, now);
         }
-        self.plan_membership_change(is_tick, now);
+        if self.has_ended() {
+            self.close_log(now);
+        }
         self.advance_loads(now);
         self.send_snapshots(now);
         self.confirm_snapshot_parts(now);
@@ -381,20 +377,58 @@ impl<M: Machine, T> Group<M, T> {
         self.broadcast_status(now);
     }
 
+    fn advance_log(&mut self, is_tick: bool, now: Now) {
+        if is_tick {
+            self.lacked_disk = self.lacks_disk();
+            self.create_generation_if_due(now);
+            self.clear_remains(now);
+            self.tick(now);
+        }
+        self.send_archived_entries(now);
+        self.machine.set_budget(self.setup.slice);
+        for _ in 0..ROUNDS_MAX {
+            let has_worked = self.run_raft_round(now);
+            self.update_leadership(now);
+            self.send_proposals(now);
+            self.append_entry(now);
+            if !has_worked && !self.engine.as_ref().is_some_and(RaftEngine::has_work) {
+                break;
+            }
+        }
+        self.plan_membership_change(is_tick, now);
+    }
+
+    /// The ticks of all placed groups fall on one grid, so that they wake their node together. A guest has no Raft timers.
+    fn next_tick_at(&self, now: Now) -> u64 {
+        if !self.setup.is_placed {
+            return now.at + TICK_MS;
+        }
+        let interval = if self.engine.is_some() || self.is_stopping { TICK_MS } else { STATUS_MS };
+        (now.at + 1).next_multiple_of(interval)
+    }
+
     /// The time of the next turn if no input comes.
     pub fn wake_at(&self, now: Now) -> Option<u64> {
         let has_round = self.engine.as_ref().is_some_and(|engine| engine.has_ready_work(&self.journal));
         let is_sending = |own: &Leadership<_>| own.snapshots.values().any(|one| one.has_work(&own.budget));
-        let has_work =
-            (has_round && !self.checkpoints.is_required()) || self.leadership.as_ref().is_some_and(is_sending);
-        self.is_active(now).then_some(if has_work { now.at } else { self.tick_at })
+        let has_work = (has_round && !self.checkpoints.is_required() && !self.has_ended())
+            || self.leadership.as_ref().is_some_and(is_sending);
+        let paced = self.leadership.as_ref().and_then(|leadership| leadership.paced_until).unwrap_or(u64::MAX);
+        self.is_active(now).then_some(if has_work { now.at } else { self.tick_at.min(paced) })
     }
 
     fn tick(&mut self, now: Now) {
+        if self.engine.is_none() {
+            return;
+        }
         let (is_superseded, notes) = (self.is_superseded(now), self.journal_notes(now));
         let Some(engine) = self.engine.as_mut().filter(|_| !self.checkpoints.is_required()) else { return };
         if !is_superseded {
             engine.tick(&mut self.dice);
+            let interval = now.at / STATUS_MS;
+            if self.setup.is_placed && std::mem::replace(&mut self.seat.heartbeat_interval, interval) != interval {
+                engine.align_heartbeat();
+            }
         }
         // Do not write the peers' progress to the journal while the disk is stuck, or the writes pile up in memory.
         if engine.has_unwritten_commit() || (notes.heard != self.noted && !self.journal.is_stuck(now.at)) {
@@ -403,102 +437,20 @@ impl<M: Machine, T> Group<M, T> {
         }
     }
 
-    fn journal_notes(&self, now: Now) -> JournalNotes {
-        let written = ClockReadings { time: self.clock.read(now), unix: now.unix, uptime: self.uptime(now) };
-        JournalNotes { written, heard: self.heard.clone() }
-    }
-
-    fn uptime(&self, now: Now) -> Uptime {
-        Uptime { ms: self.setup.uptime.ms + now.at, ..self.setup.uptime }
-    }
-
     fn send_proposals(&mut self, now: Now) {
-        let Some(leader) = self.leader(now) else { return };
+        let Some((group, term, leader)) = self.leader_in_term(now) else { return };
         // Mark this Raft history as used by clients only when a proposal is sent. Unsent proposals can move to a history
         // that replaces it.
         if self.lineage.usage < Usage::Served && self.proposals.has_client_proposals() {
             self.mark_history_used();
         }
-        let (Some(engine), Setup { node, run, .. }) = (&self.engine, self.setup) else { return };
-        while let Some((number, waiting)) = self.proposals.next_to_send(engine.term(), now.at) {
+        let (Setup { node, run, .. }, count_max) = (self.setup, self.sendable_proposals(group));
+        while let Some((number, waiting)) = self.proposals.next_to_send(term, count_max, now.at) {
             let proposal = Proposal { node, run, number, seen: waiting.seen, bytes: Raw(&waiting.bytes) };
             match &mut self.leadership {
                 Some(leadership) => leadership.queue(proposal.with_bytes(waiting.bytes.clone())),
-                None => self.out.push(Effect::Send(leader, codec::encode(&Frame::Propose(engine.group, proposal)))),
+                None => self.out.push(Effect::Send(leader, codec::encode(&Frame::Propose(group, proposal)))),
             }
         }
-    }
-
-    fn broadcast_status(&mut self, now: Now) {
-        let status = Status {
-            group: self.id(),
-            replica: self.replica,
-            is_wanted: self.setup.is_wanted,
-            has_leader: self.leader(now).is_some(),
-            is_stopping: self.is_stopping,
-            is_stuck: self.is_disk_stuck(now),
-            marks: self.marks,
-            last: self.engine.as_ref().map_or((0, 0), RaftEngine::last_entry_id),
-            applied: self.engine.as_ref().map_or((0, 0), RaftEngine::last_applied),
-            rules: self.setup.rules,
-            lacks_disk: self.lacks_disk(),
-            lacks_memory: self.lacks_memory(),
-            regard: None,
-            sync_ms: self.journal.sync_times(now.at).map(|(_, longest)| longest),
-            rack: self.setup.rack,
-            memory_free: Some(self.capacity.memory_above_reserve()),
-            has_reserve: self.has_reserve_capacity(),
-            has_too_many_blobs: self.has_too_many_blobs(),
-            usage: self.lineage.usage,
-            parent: self.lineage.parent_if_unused(),
-            is_failing: self.is_disk_stuck(now) && !self.capacity.is_writable,
-            settled: Some(self.proposals.settled_time(now.unix)),
-        };
-        let is_known = |(told, at): (Status, u64)| {
-            // Send statuses more often while a node stops, because each step of a stop waits for them.
-            let is_awaited = || self.is_stopping || self.peers.recent_statuses(now.at).any(|status| status.is_stopping);
-            let is_recent = now.at < at + TICK_MS || (now.at < at + STATUS_MS && !is_awaited());
-            let Status { last, applied, sync_ms, memory_free, settled, .. } = status;
-            Status { last, applied, sync_ms, memory_free, settled, ..told } == status && is_recent
-        };
-        if !self.told.is_some_and(is_known) {
-            self.told = Some((status, now.at));
-            for node in self.peers.members() {
-                let status = Status { regard: Some(self.receiver_info(node, now)), ..status };
-                self.out.push(Effect::Send(node, codec::encode(&Frame::Status(status))));
-            }
-        }
-    }
-
-    fn receiver_info(&self, node: NodeKey, now: Now) -> ReceiverInfo {
-        let heard = self.heard.progress_of(node).filter(|heard| heard.group == self.id());
-        let (replica, applied) = heard.map_or((ReplicaId(0), 0), |heard| (heard.replica, heard.applied));
-        ReceiverInfo { replica, applied, consent: self.stop_consent(node, now) }
-    }
-
-    fn rack_of(&self, node: NodeKey) -> Option<Rack> {
-        if node == self.setup.node { self.setup.rack } else { self.peers.last_status(node)?.rack }
-    }
-
-    fn is_disk_stuck(&self, now: Now) -> bool {
-        self.journal.is_stuck(now.at) || self.checkpoints.is_overdue(now)
-    }
-
-    fn clear_journal(&mut self) {
-        (self.checkpoints, self.incoming) = (Checkpoints::new(self.journal.end, 0), None);
-        self.out.push(Effect::Clear);
-    }
-
-    fn id(&self) -> Option<GroupId> {
-        self.engine.as_ref().map(|engine| engine.group)
-    }
-
-    fn is_part_of(&self, group: GroupId, now: Now) -> bool {
-        self.id() == Some(group) && !self.is_superseded(now)
-    }
-
-    /// True if another node has a Raft history that replaces the history of this node.
-    fn is_superseded(&self, now: Now) -> bool {
-        self.peers.recent_statuses(now.at).any(|status| status.group > self.id())
     }
 }

@@ -24,6 +24,10 @@ impl Rack {
 impl NodeKey {
     pub(crate) const NONE: NodeKey = NodeKey(0);
 
+    pub(crate) fn number(self) -> u64 {
+        self.0
+    }
+
     /// The key of the node with this random UUID.
     pub fn from_uuid(uuid: [u8; 16]) -> NodeKey {
         NodeKey((u128::from_be_bytes(uuid) >> (64 + SERIAL_BITS)) as u64)
@@ -54,6 +58,16 @@ pub(crate) struct GroupId {
     /// Milliseconds since 1970.
     pub founded_at: Reverse<u64>,
     pub founder: NodeKey,
+}
+
+impl GroupId {
+    /// The value of [`crate::EntryInfo::history`]. State machines store it, so this function is part of the format.
+    pub fn digest(self) -> u32 {
+        let mut bytes = [0; 16];
+        bytes[..8].copy_from_slice(&self.founded_at.0.to_le_bytes());
+        bytes[8..].copy_from_slice(&self.founder.0.to_le_bytes());
+        xxhash_rust::xxh3::xxh3_64_with_seed(&bytes, self.generation.into()) as u32
+    }
 }
 
 /// Random numbers from a seed: a linear congruential generator, of which the upper bits are used.

@@ -98,6 +98,17 @@ impl ProposalLedger {
         earlier.origins.iter().all(includes)
     }
 
+    /// The ledger with which the parts of a divided log begin: each known process has made its empty first proposal.
+    pub fn with_first_proposals(&self) -> ProposalLedger {
+        let first = |(node, last): (&NodeKey, &LastProposal)| (*node, LastProposal { number: 1, ..*last });
+        ProposalLedger { time: self.time, origins: self.origins.iter().map(first).collect() }
+    }
+
+    /// The latest process of a node, and the number of its accepted proposals.
+    pub fn last_of(&self, node: NodeKey) -> (u64, u64) {
+        self.origins.get(&node).map_or((0, 0), |origin| (origin.run, origin.number))
+    }
+
     /// The number of proposals that were accepted from one process (`run`) of a node.
     pub fn admitted_count(&self, node: NodeKey, run: u64) -> u64 {
         self.origins.get(&node).filter(|origin| origin.run == run).map_or(0, |origin| origin.number)

@@ -4,6 +4,9 @@
 //!
 //! [`Group`] is the main type. Its driver passes in frames, time and the members of the cluster, and carries out its
 //! [`Effect`]s.
+//!
+//! A log can end and be divided into *placed* groups (ADR 0087, 0088). Only some nodes have a replica of such a group, as
+//! [`Placement`] decides, and the others are its guests.
 #![forbid(unsafe_code)]
 
 mod archive;
@@ -12,6 +15,7 @@ mod budget;
 mod capacity;
 mod clock;
 pub mod codec;
+mod division;
 mod effect;
 mod engine;
 mod entry;
@@ -26,29 +30,39 @@ mod log;
 mod machine;
 mod notes;
 mod peers;
+mod placement;
 mod plan;
 mod proposals;
 mod recovery;
+mod seat;
+#[cfg(test)]
+mod tests;
 
 pub use blob::{AddressMap, Blob, BlobContents, JournaledBytes, LiveBlobSet, PendingPiece};
 pub use bytes::Bytes;
 pub use capacity::{Capacity, Shortage};
+pub use division::{Division, Ending};
 pub use effect::{CheckpointStep, Effect, Event, JournalRead};
 pub use format_1::Format1Converter;
-pub use frame::MarkedEntryProgress;
-pub use group::{CommitOutlook, Group, GroupReport, Role, Setup, SlowDiskSyncTimes};
+pub use frame::{MarkedEntryProgress, begins_snapshot};
+pub use group::{
+    CommitOutlook, Group, GroupReport, MoveReport, MoveStage, Placement, ReplicaView, Role, Setup, SlowDiskSyncTimes,
+};
 pub use id::{NodeKey, Rack};
 pub use journal::RECORD_HEADER_BYTES;
-pub use lineage::Fork;
+pub use lineage::{Fork, LogEnd};
 pub use machine::{EntryInfo, Image, Machine, StateSize, WorkSinceCheckpoint};
 pub use peers::MemberState;
 pub use proposals::ProposalTag;
 pub use recovery::Recovery;
+pub use seat::{Continuity, Position, Transfers};
 
 /// The format of frames and entries.
 const FORMAT: u8 = 1;
 /// The version of [`Setup::rules`] in release 0.3. The entries of release 0.2, and those before the first rise, have version 0.
 pub const FORMAT_2_RULES: u8 = 2;
+/// The shipped value of [`Setup::pace_ms`].
+pub const PACE_MS: u64 = 2;
 
 /// The current time by both clocks of a node, in milliseconds.
 #[derive(Clone, Copy, Debug, Default)]

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::NodeKey;
 use crate::id::GroupId;
 
-const ANCESTORS_MAX: usize = 64;
+pub(crate) const ANCESTORS_MAX: usize = 64;
 
 /// The point from which a Raft history has entries that another history lacks. The default value means the whole history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,8 +20,15 @@ pub struct Fork {
 }
 
 /// A prefix of a Raft log: the id of its history, and the term and index of its last entry.
-#[derive(Clone, Copy, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LogPrefix(pub GroupId, pub (u64, u64));
+
+/// The last entry of a log that was divided, with the earlier generations of that log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogEnd {
+    pub(crate) last: LogPrefix,
+    pub(crate) ancestors: Vec<LogPrefix>,
+}
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Lineage {

@@ -6,13 +6,14 @@ use raft::eraftpb::{ConfState, Entry, EntryType, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use serde::{Deserialize, Serialize};
 
+use crate::NodeKey;
 use crate::archive::Archive;
 use crate::id::ReplicaId;
 use crate::journal::{EntryLocation, RaftRecord, StoredHardState};
 use crate::plan::Change;
 
 /// The replicas of a group.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Replicas {
     pub voters: Vec<ReplicaId>,
     pub learners: Vec<ReplicaId>,
@@ -21,6 +22,10 @@ pub(crate) struct Replicas {
 impl Replicas {
     pub fn all(&self) -> impl Iterator<Item = ReplicaId> {
         self.voters.iter().chain(&self.learners).copied()
+    }
+
+    pub fn has_node(&self, node: NodeKey) -> bool {
+        self.all().any(|id| id.node() == node)
     }
 
     /// Applies a membership change as Raft does: a change that would remove the last voter is ignored.

@@ -22,6 +22,8 @@ pub struct EntryInfo {
     pub rules: u8,
     /// The journal address at which the bytes of [`Machine::take_blobs`] will be written.
     pub new_blobs: u64,
+    /// Identifies the Raft history. An index may mean other entries in another history.
+    pub history: u32,
 }
 
 /// The approximate size of a replicated state in bytes.
@@ -90,6 +92,10 @@ pub trait Machine {
     fn take_blobs(&mut self) -> Vec<u8>;
     /// The log time of the next timer. The state machine needs a new entry at that time.
     fn due_at(&self) -> Option<u64>;
+    /// True once the log has ended: no entry after the current one is applied. An image has to include this fact.
+    fn has_ended(&self) -> bool {
+        false
+    }
     /// The state machine version of the last applied entry.
     fn applied_version(&self) -> u8;
     /// Reports that this node continues without its only peer. A peer that does the same gets the opposite `is_first`.

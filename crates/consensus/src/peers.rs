@@ -8,6 +8,8 @@ use crate::id::{GroupId, ReplicaId};
 
 /// Maximum age in milliseconds at which the status of a peer counts as recent.
 const FRESH_MS: u64 = 1_000;
+/// The same for a status between two guests.
+pub(crate) const SPARSE_FRESH_MS: u64 = 2_000;
 
 /// The membership state of another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,10 +122,10 @@ impl Peers {
         running.filter_map(|peer| peer.status.as_ref())
     }
 
-    /// The last entry of a group that all members are known to have applied.
-    pub fn applied_by_all(&self, group: GroupId) -> u64 {
+    /// The last entry of a group that all members are known to have applied, if they count.
+    pub fn applied_by_all(&self, group: GroupId, counts: impl Fn(NodeKey) -> bool) -> u64 {
         let applied = |peer: &Peer| peer.status.filter(|s| s.group == Some(group)).map_or(0, |s| s.applied.1);
-        self.0.iter().filter(|peer| peer.is_member()).map(applied).min().unwrap_or(u64::MAX)
+        self.0.iter().filter(|peer| peer.is_member() && counts(peer.node)).map(applied).min().unwrap_or(u64::MAX)
     }
 
     /// The last entry of a group that all running nodes which follow that group are known to have applied.
@@ -150,6 +152,7 @@ impl Peer {
     }
 
     fn recent_status(&self, now: u64) -> Option<&Status> {
-        self.status.as_ref().filter(|_| self.standing == MemberState::Running && now < self.heard_at + FRESH_MS)
+        let status = self.status.as_ref().filter(|_| self.standing == MemberState::Running)?;
+        (now < self.heard_at + if status.seat.is_sparse { SPARSE_FRESH_MS } else { FRESH_MS }).then_some(status)
     }
 }

@@ -1,8 +1,11 @@
 //! The leader's choice of the next membership change. The leader makes one change at a time.
 
+mod placed;
+
 use serde::{Deserialize, Serialize};
 
 use crate::id::{Rack, ReplicaId};
+pub(crate) use placed::Goal;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Change {

@@ -79,16 +79,24 @@ impl<T> Proposals<T> {
         }
     }
 
+    /// Queues the saved proposals last, because the waiting ones already have their numbers in the current Raft history.
+    pub fn append_salvaged(&mut self) {
+        for bytes in std::mem::take(&mut self.salvaged) {
+            self.push(None, 0, bytes, true);
+            self.last_salvaged = self.applied + self.waiting.len() as u64;
+        }
+    }
+
     pub fn has_unapplied_salvage(&self) -> bool {
         !self.salvaged.is_empty() || self.applied < self.last_salvaged
     }
 
-    /// The next proposal for the leader of this term, with its number.
-    pub fn next_to_send(&mut self, term: u64, now: u64) -> Option<(u64, &PendingProposal<T>)> {
+    /// The next proposal for the leader of this term, with its number. At most `count_max` are in flight.
+    pub fn next_to_send(&mut self, term: u64, count_max: usize, now: u64) -> Option<(u64, &PendingProposal<T>)> {
         if self.sent == 0 || self.term != term || now >= self.resend_at {
             (self.term, self.sent, self.sent_bytes, self.resend_at) = (term, 0, 0, now + RESEND_MS);
         }
-        let next = self.waiting.get(self.sent).filter(|_| self.sent_bytes < WINDOW_BYTES)?;
+        let next = self.waiting.get(self.sent).filter(|_| self.sent_bytes < WINDOW_BYTES && self.sent < count_max)?;
         self.sent += 1;
         self.sent_bytes += next.bytes.len();
         Some((self.applied + self.sent as u64, next))

@@ -7,7 +7,7 @@ use crate::entry::{self, EntryApplier};
 use crate::id::{GroupId, ReplicaId};
 use crate::journal::{CheckpointHeader, EntryLocation, FORMAT, Journal, RECORD_HEADER_BYTES, RaftRecord, USED};
 use crate::ledger::{LogTime, ProposalLedger};
-use crate::lineage::{Lineage, Usage};
+use crate::lineage::{Lineage, LogEnd, Usage};
 use crate::log::Log;
 use crate::notes::JournalNotes;
 use crate::{AddressMap, Effect, EntryInfo, FORMAT_2_RULES, Fork, JournaledBytes, Machine, codec};
@@ -21,6 +21,7 @@ pub(crate) struct RecoveredReplica {
     pub log: Log,
     pub ledger: ProposalLedger,
     pub lineage: Lineage,
+    pub origin: Option<LogEnd>,
     /// The addresses of the checkpoint, and of the next record.
     pub checkpoint: u64,
     pub next: u64,
@@ -58,14 +59,21 @@ impl<M: Machine> Recovery<M> {
     /// `None` if a later version has written the checkpoint: the node must not start then.
     pub fn load_checkpoint(&mut self, mut pieces: impl Iterator<Item = Vec<u8>>) -> Option<u64> {
         let first = pieces.next()?;
-        let CheckpointHeader { address, head, lineage, notes, archive, turn, locations, usage } =
+        let CheckpointHeader { address, head, lineage, notes, archive, turn, locations, usage, origin } =
             codec::take(&mut first.strip_prefix(&[FORMAT])?)?;
         let mut loader = self.machine.loader();
         pieces.all(|piece| M::load_image_piece(&mut loader, &piece, &AddressMap::default())).then_some(())?;
         self.machine.install(loader);
         // Restore the time of the last entry: the image does not contain it, and there may be no further entry.
         let (LogTime { time, unix }, rules) = (head.ledger.time, self.machine.applied_version());
-        self.machine.begin(EntryInfo { index: head.index, time, unix, rules, ..EntryInfo::default() });
+        self.machine.begin(EntryInfo {
+            index: head.index,
+            time,
+            unix,
+            rules,
+            history: head.group.digest(),
+            ..EntryInfo::default()
+        });
         self.is_damaged = self.journal.end < address;
         (self.journal.end, self.journal.is_used, self.notes) = (self.journal.end.max(address), true, notes);
         let (has_others, mut log) = (head.replicas.all().count() > 1, Log::new(archive, head.replicas));
@@ -79,6 +87,7 @@ impl<M: Machine> Recovery<M> {
             log,
             ledger,
             lineage: Lineage { usage, ..lineage },
+            origin,
             checkpoint,
             next,
             has_others,
@@ -132,7 +141,7 @@ impl<M: Machine> Recovery<M> {
             // Apply the last entry before the damaged part first, because it may raise the state machine version.
             self.apply(last);
         }
-        if self.machine.applied_version() < FORMAT_2_RULES {
+        if self.machine.applied_version() < FORMAT_2_RULES || self.machine.has_ended() {
             return false;
         }
         if is_behind_gap {
@@ -146,10 +155,13 @@ impl<M: Machine> Recovery<M> {
     }
 
     fn apply(&mut self, up_to: u64) {
-        let Some(RecoveredReplica { log, ledger, .. }) = &mut self.stored else { return };
+        let Some(RecoveredReplica { log, ledger, group, .. }) = &mut self.stored else { return };
         let entries: Vec<Entry> =
             log.entries_after(log.archive.last).take_while(|e| e.index <= up_to).cloned().collect();
         for entry in entries {
+            if self.machine.has_ended() {
+                break;
+            }
             if entry.entry_type != EntryType::EntryNormal {
                 codec::decode(&entry.context).into_iter().for_each(|change| log.replicas.apply(change));
             } else {
@@ -157,11 +169,11 @@ impl<M: Machine> Recovery<M> {
                     entry::skip_proposal_gaps(&entry, ledger);
                 }
                 let (machine, journal, out) = (&mut self.machine, &mut self.journal, &mut self.out);
-                EntryApplier { machine, ledger, log, journal, out, own: None }.apply(&entry);
+                EntryApplier { machine, ledger, log, journal, out, own: None, history: *group }.apply(&entry);
             }
             log.archive_up_to(entry.index, SPAN_BYTES);
         }
-        log.unload(up_to, 0);
+        log.unload(up_to.min(log.archive.last), 0);
     }
 
     pub fn is_damaged(&self) -> bool {
@@ -194,6 +206,19 @@ impl<M: Machine> Recovery<M> {
     /// them.
     pub fn salvage(&mut self, mut set_aside: Recovery<M>, fork: Fork) {
         self.salvaged.extend(set_aside.final_state().salvage(fork));
+    }
+
+    /// Adds proposals that were saved from another group. They are applied before all other proposals of this node.
+    pub fn add_salvaged(&mut self, proposals: Vec<Vec<u8>>) {
+        self.salvaged.extend(proposals);
+    }
+
+    pub fn take_salvaged(&mut self) -> Vec<Vec<u8>> {
+        std::mem::take(&mut self.salvaged)
+    }
+
+    pub fn machine(&self) -> &M {
+        &self.machine
     }
 
     /// Ends the recovery after the last record. `end` is the same address as in [`Recovery::new`].

@@ -14,7 +14,8 @@ const SPANS: u64 = 32;
 impl<M: Machine, T> Group<M, T> {
     /// Processes one Raft `Ready`, and applies committed entries. Returns false if Raft had nothing to do.
     pub(super) fn run_raft_round(&mut self, now: Now) -> bool {
-        let Some(engine) = self.engine.as_mut().filter(|_| !self.checkpoints.is_required()) else {
+        let may_run = !self.checkpoints.is_required() && !self.has_ended();
+        let Some(engine) = self.engine.as_mut().filter(|_| may_run) else {
             return false;
         };
         let has_worked = engine.process_ready(&mut self.journal, now.at, &mut self.out);
@@ -40,12 +41,17 @@ impl<M: Machine, T> Group<M, T> {
         self.finish_entry(now);
         let rest = self.engine.iter().flat_map(|engine| engine.log().entries_after(engine.applied));
         let rest: Vec<Entry> = rest.filter(|entry| entry.entry_type == EntryType::EntryNormal).cloned().collect();
-        rest.iter().for_each(|entry| _ = self.apply(entry, now));
+        for entry in &rest {
+            if !self.has_ended() {
+                self.apply(entry, now);
+            }
+        }
     }
 
     /// Works on the next committed entry. Returns true if that entry is now fully applied.
     fn apply_next(&mut self, now: Now) -> bool {
-        let Some(entry) = self.engine.as_ref().and_then(|engine| engine.committed.front()).cloned() else {
+        let next = self.engine.as_ref().and_then(|engine| engine.committed.front());
+        let Some(entry) = next.filter(|_| !self.has_ended()).cloned() else {
             return false;
         };
         self.unfit_snapshot = None;
@@ -58,6 +64,10 @@ impl<M: Machine, T> Group<M, T> {
         if let Some(change) = codec::decode(&entry.context).filter(|_| !is_normal) {
             engine.apply_change(change);
             self.checkpoints.is_wanted = true;
+            self.told.take_if(|_| self.setup.is_placed);
+        }
+        if self.machine.has_ended() {
+            self.leadership = None;
         }
         true
     }
@@ -70,10 +80,12 @@ impl<M: Machine, T> Group<M, T> {
             node,
             run,
             has_begun: self.proposals.is_first_proposal_applied(),
+            is_served: self.seat.is_served,
             term: self.own_term,
         });
         let (machine, ledger, journal, out) = (&mut self.machine, &mut self.ledger, &mut self.journal, &mut self.out);
-        let mut applier = EntryApplier { machine, ledger, log: engine.log_mut(), journal, out, own };
+        let mut applier =
+            EntryApplier { history: engine.group, machine, ledger, log: engine.log_mut(), journal, out, own };
         let earlier = self.progress.take();
         let is_new = earlier.is_none();
         let Some(mut progress) = earlier.or_else(|| applier.begin(entry)) else { return true };

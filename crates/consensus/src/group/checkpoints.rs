@@ -90,6 +90,16 @@ impl<I> Checkpoints<I> {
         }
     }
 
+    /// Drops a checkpoint that the replica can do without.
+    pub fn abandon_optional(&mut self) {
+        self.writing.take_if(|_| self.required_since.is_none());
+        self.awaited = None;
+    }
+
+    pub fn is_idle(&self) -> bool {
+        self.writing.is_none() && self.step.is_none() && !self.is_required()
+    }
+
     pub fn is_required(&self) -> bool {
         self.required_since.is_some()
     }
@@ -162,7 +172,8 @@ impl<M: Machine, T> Group<M, T> {
         let (address, kept) = (self.journal.sync(now.at, &mut self.out), self.first_needed_address());
         let opening = CheckpointHeader::new(address, engine.snapshot_head(&self.ledger), self.replica, engine.log());
         let (lineage, notes, usage) = (self.lineage.clone(), self.journal_notes(now), self.lineage.usage);
-        let opening = CheckpointHeader { lineage, notes, usage, ..opening }.encode();
+        let origin = self.log_end.clone().filter(|_| self.setup.is_placed);
+        let opening = CheckpointHeader { lineage, notes, usage, origin, ..opening }.encode();
         let (image, work) = (Some(self.machine.image()), std::mem::take(&mut self.checkpoints.work));
         self.checkpoints.writing =
             Some(CheckpointInProgress { image, live: LiveBlobSet::default(), address, kept, live_bytes: None, work });
@@ -205,5 +216,6 @@ impl<M: Machine, T> Group<M, T> {
         (is_due || all.is_wanted || all.awaited.is_some() || grown + all.work.effort > interval)
             && self.checkpoint_fits()
             && self.incoming.is_none()
+            && !self.has_ended()
     }
 }

@@ -57,12 +57,19 @@ impl<M: Machine, T> Group<M, T> {
         self.out.push(Effect::SetAside(fork));
     }
 
-    /// Begins anew as a replica without state.
+    /// Begins anew as a replica without state. In a placed group the node is a guest from here on.
     pub(super) fn discard_state(&mut self, why: Event) {
+        if self.setup.is_placed {
+            let own = self.own_position(self.setup.node);
+            let followed =
+                if self.seat.is_served { self.seat.followed } else { own.filter(|_| why != Event::Diverged) };
+            (self.seat.is_served, self.seat.followed) = (true, followed);
+        }
+        self.setup.is_wanted |= !self.setup.is_placed;
         self.machine.install(self.machine.loader());
         self.replica = ReplicaId::new(self.setup.node, &mut self.dice);
         (self.engine, self.leadership, self.contradicted, self.lineage) = Default::default();
-        (self.ledger, self.own_term, self.setup.is_wanted) = (ProposalLedger::default(), 0, true);
+        (self.ledger, self.own_term) = (ProposalLedger::default(), 0);
         self.clear_journal();
         self.out.push(Effect::Event(why));
     }

@@ -12,23 +12,28 @@ use crate::engine::RaftEngine;
 use crate::frame::Status;
 use crate::id::{GroupId, ReplicaId};
 use crate::ledger::EntryHead;
-use crate::lineage::{GenerationStart, LogPrefix, Usage};
+use crate::lineage::{GenerationStart, LogEnd, LogPrefix, Usage};
 use crate::log::{Log, Replicas};
 use crate::notes::ClockReadings;
+use crate::peers::SPARSE_FRESH_MS;
 use crate::plan::Change;
 use crate::recovery::RecoveredReplica;
 use crate::{Effect, Event, Machine, MemberState, NodeKey, Now, codec};
 
 /// Milliseconds for which a surviving node must have the longest log before it restarts the Raft group without a quorum.
 const HEIR_MS: u64 = 1_200;
+/// Milliseconds for which no node must have a replica before a placed group begins anew. All statuses are newer than that.
+const VACANT_MS: u64 = SPARSE_FRESH_MS + 400;
+/// Milliseconds for which the voters of a new part leave the election to its founder, so that the votes do not split.
+const FOUNDER_MS: u64 = 300;
 
 impl<M: Machine, T> Group<M, T> {
     pub(super) fn resume_from_journal(&mut self, stored: RecoveredReplica, noted: ClockReadings, now: Now) {
-        let RecoveredReplica { group, replica, log, ledger, lineage, checkpoint, .. } = stored;
+        let RecoveredReplica { group, replica, log, ledger, lineage, origin, checkpoint, .. } = stored;
         let latest = log.entries_after(0).rev().find_map(|entry| codec::take::<EntryHead>(&mut &entry.data[..]));
         let latest = latest.map_or(ledger.time, |latest| latest.time).time;
         self.clock = LogClock::new(log.last(), latest.max(noted.earliest_log_time(now.unix, self.uptime(now))), now);
-        (self.ledger, self.lineage) = (ledger, lineage);
+        (self.ledger, self.lineage, self.log_end) = (ledger, lineage, origin);
         self.checkpoints = Checkpoints::new(checkpoint, self.machine.size().blobs.min(checkpoint));
         self.was_only_copy = log.replicas.all().eq([replica]);
         // A node may have got a new identity, because its stored member list was lost.
@@ -37,7 +42,17 @@ impl<M: Machine, T> Group<M, T> {
         }
         // The last process may have ended between a write and its sync.
         let (sync, applied) = (self.journal.sync(now.at, &mut self.out), log.archive.last);
-        self.engine.insert(RaftEngine::new(group, self.replica, log, applied)).wait_for_sync(sync);
+        let mut engine = RaftEngine::new(group, self.replica, log, applied, self.heartbeat_ticks());
+        engine.wait_for_sync(sync);
+        // A process is in the ledger of its own journal only if it has just divided the log.
+        let admitted = self.ledger.admitted_count(self.setup.node, self.setup.run);
+        if self.setup.is_placed && admitted > 0 {
+            self.proposals.confirm(admitted, now.at);
+            if group.founder != self.setup.node {
+                engine.set_patience(self.dice.next_in_range(FOUNDER_MS..2 * FOUNDER_MS));
+            }
+        }
+        self.engine = Some(engine);
     }
 
     /// Takes a new replica id after journal records were lost. The rest of the log is valid, but the votes and
@@ -60,7 +75,8 @@ impl<M: Machine, T> Group<M, T> {
     pub fn is_bootstrap_blocked(&self, now: Now) -> bool {
         let had_others = |engine: &RaftEngine| engine.log().replicas.all().any(|id| id.node() != self.setup.node);
         let has_lost_members = self.peers.is_empty() && self.engine.as_ref().is_some_and(had_others);
-        !self.may_found && (!self.exists(now) || has_lost_members)
+        let is_unknown = if self.setup.is_placed { self.latest_history().is_none() } else { !self.exists(now) };
+        !self.may_found && (is_unknown || has_lost_members)
     }
 
     /// True until a new Raft log generation that this node has created is on disk. Only that write commits the last entries
@@ -70,6 +86,12 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     pub(super) fn create_generation_if_due(&mut self, now: Now) {
+        if self.is_guest() {
+            return self.found_anew_if_vacant(now);
+        }
+        if !self.setup.is_placed && self.log_end.is_some() {
+            return;
+        }
         let missed = self.advance_alone_countdown(now);
         let Some(engine) = &self.engine else {
             let is_first = self.peers.members().all(|node| node > self.setup.node);
@@ -105,6 +127,31 @@ impl<M: Machine, T> Group<M, T> {
         }
     }
 
+    /// Founds a placed group anew, without state, if all its replicas are gone for good.
+    fn found_anew_if_vacant(&mut self, now: Now) {
+        let is_vacant = self.may_found
+            && self.peers.recent_statuses(now.at).all(|status| status.group.is_none())
+            && self.peers.members().all(|node| node > self.setup.node)
+            && self.incoming.is_none()
+            && self.silent_nodes(now).is_empty();
+        self.heir_since = self.heir_since.or(Some(now.at)).filter(|_| is_vacant);
+        if self.heir_since.is_none_or(|since| now.at < since + VACANT_MS) {
+            return;
+        }
+        let followed = self.peers.recent_statuses(now.at).filter_map(Status::followed_history);
+        let generation = followed.chain(self.latest_history()).map(|group| group.generation).max().unwrap_or(0);
+        let gone = self.voter_nodes().collect();
+        if self.journal.is_used {
+            self.clear_journal();
+        }
+        self.clock = LogClock::new(0, 0, now);
+        self.create_history(generation.saturating_add(1), 0, now);
+        // Without a known origin, any undivided log that a node still has counts as another history.
+        let origin = self.id().map(|group| LogEnd { last: LogPrefix(group, (0, 0)), ancestors: Vec::new() });
+        self.log_end = self.log_end.take().or(origin);
+        self.out.push(Effect::Event(Event::Recovered { gone }));
+    }
+
     /// Creates the next generation of the Raft log, with all entries of the current generation.
     pub(super) fn create_next_generation(&mut self, without: Option<NodeKey>, now: Now) {
         self.create_generation_above(0, without, now);
@@ -124,8 +171,9 @@ impl<M: Machine, T> Group<M, T> {
 
     /// Returns the voters that are gone for good, if the others are no quorum and this node has the longest log of all survivors.
     fn gone_voters_if_successor(&self, engine: &RaftEngine, now: Now) -> Option<Vec<NodeKey>> {
-        let must_wait = self.is_superseded(now) || self.is_bootstrap_blocked(now) || !self.silent_nodes(now).is_empty();
-        if engine.leader().is_some() || must_wait {
+        let must_wait =
+            || self.is_superseded(now) || self.is_bootstrap_blocked(now) || !self.silent_nodes(now).is_empty();
+        if engine.leader().is_some() || must_wait() {
             return None;
         }
         let others = || self.peers.recent_statuses(now.at).filter(|status| status.group == Some(engine.group));
@@ -177,8 +225,9 @@ impl<M: Machine, T> Group<M, T> {
     pub fn silent_nodes(&self, now: Now) -> Vec<NodeKey> {
         let replicas = self.engine.iter().flat_map(|engine| engine.log().replicas.all());
         let mut nodes: Vec<NodeKey> = replicas.map(ReplicaId::node).chain(self.peers.members()).collect();
-        if nodes.is_empty() {
+        if nodes.is_empty() || self.may_have_moved(now) {
             // Also count the nodes removed by autoclean: this node has no state and no members, so it may itself be cut off.
+            // Or a placed group has moved to these nodes.
             nodes.extend(self.peers.absent());
         }
         nodes.retain(|node| {
@@ -187,6 +236,12 @@ impl<M: Machine, T> Group<M, T> {
         nodes.sort_unstable();
         nodes.dedup();
         nodes
+    }
+
+    /// True if a placed group may be on other nodes than this one knows: it has no replica, or one of its voters has none.
+    fn may_have_moved(&self, now: Now) -> bool {
+        let is_guest = |node| self.peers.status(node, now.at).is_some_and(|status| status.group.is_none());
+        self.is_guest() || (self.setup.is_placed && self.voter_nodes().any(is_guest))
     }
 
     /// True if a node is permanently gone. If this node knows no peer at all, its journal is from an earlier cluster, and
@@ -199,7 +254,7 @@ impl<M: Machine, T> Group<M, T> {
     fn create_history(&mut self, generation: u32, last: u64, now: Now) {
         let group = GroupId { generation, founded_at: Reverse(now.unix), founder: self.setup.node };
         let log = Log::empty_after(last + 1, 1, Replicas { voters: vec![self.replica], learners: Vec::new() });
-        self.engine = Some(RaftEngine::new(group, self.replica, log, last + 1));
+        self.engine = Some(RaftEngine::new(group, self.replica, log, last + 1, self.heartbeat_ticks()));
         (self.leadership, self.own_term, self.heir_since, self.countdown) = Default::default();
         // Resend the proposals explicitly: the terms begin anew, so the new leader may have the same term as the old leader.
         self.proposals.resend();

@@ -9,7 +9,7 @@ use super::snapshots::PATIENCE_MS;
 use crate::clock::LogClock;
 use crate::engine::RaftEngine;
 use crate::frame::{Frame, SnapshotPart};
-use crate::id::ReplicaId;
+use crate::id::{GroupId, ReplicaId};
 use crate::journal::SnapshotHead;
 use crate::lineage::{Lineage, LogPrefix, Usage};
 use crate::log::Log;
@@ -86,8 +86,8 @@ impl<M: Machine, T> Group<M, T> {
         total: u64,
         now: Now,
     ) -> Option<IncomingSnapshot<M::Loader>> {
-        let stays = Some(head.group) < self.id() || self.less_used_peer_generation(now).is_some();
-        if stays || self.checkpoints.is_required() || self.capacity.holds_old_state {
+        let stays = Some(head.group) < self.latest_history() || self.less_used_peer_generation(now).is_some();
+        if stays || self.checkpoints.is_required() || self.capacity.holds_old_state || self.seat.others.is_receiving {
             return None;
         }
         if self.engine.is_none() && self.journal.is_used {
@@ -95,7 +95,7 @@ impl<M: Machine, T> Group<M, T> {
             self.clear_journal();
         }
         let is_other = self.id().is_some_and(|own| own != head.group);
-        let fork = self.fork_from_snapshot(&head, &ancestors).filter(|_| is_other);
+        let fork = self.fork_from(head.group, &ancestors).filter(|_| is_other);
         let is_obsolete = self.engine.as_ref().is_some_and(|own| match head.group == own.group {
             true => head.index > own.applied && !self.conflicts_with_snapshot(&head),
             false => fork.is_none(),
@@ -140,7 +140,7 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     /// Keeps the part of the local history that the replacing history has to import.
-    fn preserve_for_merge(&mut self, fork: Fork) {
+    pub(super) fn preserve_for_merge(&mut self, fork: Fork) {
         if self.is_unused_since(fork) {
             self.proposals.salvaged.extend(self.machine.salvage_emitted_output(fork));
         } else {
@@ -166,8 +166,8 @@ impl<M: Machine, T> Group<M, T> {
         2 * others.count() > voters.len()
     }
 
-    /// The part of the local history that the history of a snapshot lacks.
-    fn fork_from_snapshot(&self, head: &SnapshotHead, ancestors: &[LogPrefix]) -> Option<Fork> {
+    /// The part of the local history that the history `other` lacks.
+    pub(super) fn fork_from(&self, other: GroupId, ancestors: &[LogPrefix]) -> Option<Fork> {
         let own = self.engine.as_ref()?;
         // A single voter has committed every entry on its disk, but after a start it applies the last entries only once it
         // is leader. These may include the entry that removed the other node's vote, if that node has received it.
@@ -177,7 +177,7 @@ impl<M: Machine, T> Group<M, T> {
         let was_only_voter =
             voters.iter().any(|id| id.node() == self.setup.node) && voters.len() <= 1 + usize::from(has_changed);
         let confirmed = if was_only_voter { own.last_entry_id() } else { own.last_applied() };
-        self.lineage.find_fork(LogPrefix(own.group, confirmed), head.group, ancestors)
+        self.lineage.find_fork(LogPrefix(own.group, confirmed), other, ancestors)
     }
 
     /// Confirms the snapshot parts that are on disk, and abandons a snapshot that makes no progress.
@@ -203,11 +203,11 @@ impl<M: Machine, T> Group<M, T> {
         }
         let is_sequel = Some(head.group) == self.id();
         if Some(head.group) > self.id() {
-            let mut engine = RaftEngine::new(head.group, self.replica, Log::default(), 0);
+            let mut engine = RaftEngine::new(head.group, self.replica, Log::default(), 0, self.heartbeat_ticks());
             if !engine.restore_snapshot(&head, leader, term) {
                 return;
             }
-            if let Some(fork) = self.fork_from_snapshot(&head, &ancestors) {
+            if let Some(fork) = self.fork_from(head.group, &ancestors) {
                 self.preserve_for_merge(fork);
             }
             (self.engine, self.own_term) = (Some(engine), 0);
@@ -222,8 +222,10 @@ impl<M: Machine, T> Group<M, T> {
         self.machine.install(loader);
         self.clock = LogClock::new(head.index, head.ledger.time.time, now);
         self.ledger = head.ledger;
-        self.proposals.confirm(self.ledger.admitted_count(self.setup.node, self.setup.run), now.at);
-        self.proposals.push_salvaged();
+        if !self.seat.is_served {
+            self.proposals.confirm(self.ledger.admitted_count(self.setup.node, self.setup.run), now.at);
+            self.proposals.push_salvaged();
+        }
         self.checkpoints.require_new(now);
         self.out.push(Effect::Event(Event::Installed { bytes, is_sequel }));
     }

@@ -49,11 +49,18 @@ pub(super) struct Leadership<I> {
     /// True if the last membership plan found something to change, so that the next plan does not wait for a tick.
     is_changing: bool,
     /// The time since which the announced stops of nodes would break the quorum.
-    stops_since: Option<u64>,
+    pub stops_since: Option<u64>,
     pub snapshots: BTreeMap<NodeKey, OutgoingSnapshot<I>>,
     /// Spans of the archive that are being read, with their tickets.
     pub spans: Vec<(u64, EntrySpan)>,
     pub budget: SendBudget,
+    /// The number of snapshots that have failed in a row, and the earliest time for the next one.
+    pub snapshot_failures: u32,
+    pub snapshots_from: u64,
+    /// The interval of [`crate::Setup::pace_ms`] in which the last entry began.
+    last_interval: Option<u64>,
+    /// The end of that interval, if proposals wait for it.
+    pub paced_until: Option<u64>,
 }
 
 impl<I> Leadership<I> {
@@ -66,12 +73,12 @@ impl<I> Leadership<I> {
 }
 
 impl<M: Machine, T> Group<M, T> {
-    pub(super) fn update_leadership(&mut self) {
+    pub(super) fn update_leadership(&mut self, now: Now) {
         match self.engine.as_ref().filter(|engine| engine.is_leader()).map(RaftEngine::term) {
             None => self.leadership = None,
             Some(term) if term == self.own_term => {}
             Some(term) => {
-                let (queue, queue_bytes, ahead, rules, stops_since, snapshots, spans, budget) = Default::default();
+                let (queue, queue_bytes, ahead, rules, stops_since, snapshots, spans) = Default::default();
                 self.leadership = Some(Leadership {
                     queue,
                     queue_bytes,
@@ -81,8 +88,13 @@ impl<M: Machine, T> Group<M, T> {
                     stops_since,
                     snapshots,
                     spans,
-                    budget,
+                    budget: SendBudget::new(self.setup.is_placed),
+                    snapshot_failures: 0,
+                    snapshots_from: 0,
+                    last_interval: None,
+                    paced_until: None,
                 });
+                self.seat.unsettle(now);
                 self.own_term = term;
                 self.out.push(Effect::Event(Event::Elected { term }));
             }
@@ -98,7 +110,13 @@ impl<M: Machine, T> Group<M, T> {
                 && engine.unapplied_bytes() < UNDER_WAY_BYTES
                 && !self.checkpoints.is_start_postponed(now)
         };
-        if !engine.may_propose() || (under_way >= UNDER_WAY_MAX && !may_follow()) {
+        let must_wait = !engine.may_propose() || (under_way >= UNDER_WAY_MAX && !may_follow());
+        let interval = now.at.checked_div(self.setup.pace_ms);
+        let is_early =
+            interval.is_some() && interval == leadership.last_interval && leadership.queue_bytes < ENTRY_BYTES;
+        let is_paced = is_early && !must_wait && !leadership.queue.is_empty();
+        leadership.paced_until = is_paced.then(|| (now.at + 1).next_multiple_of(self.setup.pace_ms));
+        if must_wait || is_early {
             return;
         }
         let ahead = leadership.ahead.get_or_insert_with(|| self.ledger.clone());
@@ -151,6 +169,7 @@ impl<M: Machine, T> Group<M, T> {
         ahead.origins.retain(|node, _| !head.forgotten.contains(node));
         if is_needed {
             engine.propose(entry);
+            leadership.last_interval = interval;
         }
     }
 
@@ -160,9 +179,14 @@ impl<M: Machine, T> Group<M, T> {
             return;
         }
         let survey = self.survey_replicas(engine, now);
-        let step = survey.next_step(self.setup.voters);
+        let step =
+            if self.setup.is_placed { self.plan_move(&survey, now) } else { survey.next_step(self.setup.voters) };
         let (Some(engine), Some(leadership)) = (&mut self.engine, &mut self.leadership) else { return };
-        leadership.is_changing = step.is_some() || survey.learners.iter().any(|(h, _)| *h == Health::Behind);
+        // In a placed group, a learner may wait long for its snapshot.
+        let is_near = |(health, id): &(Health, ReplicaId)| {
+            *health == Health::Behind && (!self.setup.is_placed || engine.match_index(*id) > 0)
+        };
+        leadership.is_changing = step.is_some() || survey.learners.iter().any(is_near);
         leadership.stops_since = leadership.stops_since.or(Some(now.at)).filter(|_| survey.would_stop_break_quorum());
         match step {
             Some(PlanStep::Change(change)) => engine.propose_change(change),
@@ -179,7 +203,7 @@ impl<M: Machine, T> Group<M, T> {
                 .map(|id| (self.replica_health(engine, *id, now), *id))
                 .collect()
         });
-        let leader = match (self.journal.is_stuck(now.at), self.is_stopping) {
+        let leader = match (self.journal.is_stuck(now.at), self.announces_stop()) {
             (true, _) => Health::Failing,
             (_, true) => Health::Stopping,
             _ => Health::Fit,

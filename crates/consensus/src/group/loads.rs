@@ -43,6 +43,13 @@ enum LoadStage {
     },
 }
 
+impl BlobLoads {
+    /// Drops the loads from a journal that is cleared. Their blobs would otherwise count as lost.
+    pub fn abandon(&mut self) {
+        self.own.clear();
+    }
+}
+
 impl BlobLoad {
     /// Fills the missing contents of this load from `found`, which maps checksums to bytes.
     fn fill(&mut self, found: &BTreeMap<u64, Bytes>) {
@@ -132,6 +139,7 @@ impl<M: Machine, T> Group<M, T> {
         let can_answer = |node: &NodeKey| {
             (load.receiver.is_none_or(|receiver| receiver == *node) || self.peers.status(*node, now.at).is_some())
                 && self.heard.progress_of(*node).is_some_and(|heard| heard.rules >= FORMAT_2_RULES)
+                && (!self.setup.is_placed || self.known_replicas().is_some_and(|replicas| replicas.has_node(*node)))
         };
         let others: Vec<_> = self.peers.members().filter(can_answer).filter(|n| !answered.contains(n)).collect();
         if others.is_empty() {

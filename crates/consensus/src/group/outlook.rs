@@ -2,6 +2,7 @@
 //! wait.
 
 use super::Group;
+use crate::log::Replicas;
 use crate::{Machine, Now};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -19,7 +20,7 @@ pub enum CommitOutlook {
 
 impl<M: Machine, T> Group<M, T> {
     pub fn commit_outlook(&self, now: Now) -> CommitOutlook {
-        if !self.capacity.is_writable || self.unfit_snapshot.is_some() {
+        if !self.seat.is_served && (!self.capacity.is_writable || self.unfit_snapshot.is_some()) {
             CommitOutlook::NoQuorum
         } else if self.countdown.is_some() && !self.is_disk_stuck(now) {
             CommitOutlook::GoingAlone
@@ -36,19 +37,18 @@ impl<M: Machine, T> Group<M, T> {
     /// follows.
     pub fn is_catching_up(&self, now: Now) -> bool {
         let is_busy = self.is_disk_stuck(now) || self.incoming.is_some() || self.checkpoints.is_required();
-        is_busy && self.capacity.is_writable && !self.is_superseded(now)
+        is_busy && self.capacity.is_writable && !self.seat.is_served && !self.is_superseded(now)
     }
 
     fn reaches_quorum(&self, now: Now) -> bool {
-        let Some(engine) = &self.engine else { return false };
+        let Some(Replicas { voters, .. }) = self.known_replicas() else { return false };
         if self.cannot_follow_leader(now) {
             return self.is_catching_up(now);
         }
-        let voters = &engine.log().replicas.voters;
         let heard = || self.peers.recent_statuses(now.at).filter(|status| voters.contains(&status.replica));
         let failing = heard().filter(|status| status.is_failing).count();
         // With a known leader, count all voters: a follower need not hear the voters that its leader hears.
-        let answering = match engine.leader() {
+        let answering = match self.leader(now) {
             Some(_) => voters.len(),
             None => heard().count() + usize::from(voters.contains(&self.replica)),
         };

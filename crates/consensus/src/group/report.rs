@@ -2,6 +2,7 @@
 
 use super::Group;
 use crate::id::ReplicaId;
+use crate::log::Replicas;
 use crate::{Machine, MarkedEntryProgress, NodeKey, Now, Shortage, SlowDiskSyncTimes};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -12,6 +13,29 @@ pub enum Role {
     /// The node has no replica in the group yet.
     #[default]
     Waiting,
+    /// The group is placed, and this node has no replica.
+    Guest,
+}
+
+/// A replica that a placed group is about to get.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MoveReport {
+    /// The voter that the new replica replaces, if there is one.
+    pub from: Option<NodeKey>,
+    pub to: NodeKey,
+    pub stage: MoveStage,
+    /// Bytes received of the snapshot and its total size, while it is copied.
+    pub bytes: u64,
+    pub total: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MoveStage {
+    /// The snapshot has not begun.
+    Waiting,
+    Copying,
+    /// The node has the state, and gets the entries that it lacks.
+    CatchingUp,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -19,6 +43,10 @@ pub struct GroupReport {
     pub role: Role,
     pub leader: Option<NodeKey>,
     pub voters: Vec<NodeKey>,
+    pub learners: Vec<NodeKey>,
+    /// The nodes that should be the voters of a placed group, in the order of `voters`.
+    pub wanted: Vec<NodeKey>,
+    pub moves: Vec<MoveReport>,
     /// The voters that answer and whose disks work, with the index of the last entry of each.
     pub copies: Vec<(NodeKey, u64)>,
     /// Nodes that may have a log and do not answer, see [`Group::silent_nodes`].
@@ -56,7 +84,7 @@ impl<M: Machine, T> Group<M, T> {
 
     /// True if this node or another one has a replica.
     pub fn exists(&self, now: Now) -> bool {
-        self.engine.is_some() || self.is_superseded(now)
+        self.engine.is_some() || self.setup.is_placed || self.log_end.is_some() || self.is_superseded(now)
     }
 
     /// True if this node has or had a replica.
@@ -110,11 +138,7 @@ impl<M: Machine, T> Group<M, T> {
 
     /// True while a snapshot is being received, or committed entries wait to be applied.
     pub fn is_applying(&self) -> bool {
-        self.incoming.is_some() || self.engine.as_ref().is_some_and(|engine| engine.has_work())
-    }
-
-    pub fn applied_index(&self) -> u64 {
-        self.engine.as_ref().map_or(0, |engine| engine.applied)
+        self.incoming.is_some() || self.engine.as_ref().is_some_and(|engine| engine.has_work() && !self.has_ended())
     }
 
     /// The index of the entry that is only partly applied, if there is one.
@@ -122,30 +146,30 @@ impl<M: Machine, T> Group<M, T> {
         self.progress.is_some().then(|| self.applied_index() + 1)
     }
 
-    pub fn leader(&self, now: Now) -> Option<NodeKey> {
-        let leader = self.engine.as_ref()?.leader()?;
-        (!self.is_superseded(now)).then(|| leader.node())
-    }
-
     /// True if other nodes have a leader that this node cannot follow.
     pub fn cannot_follow_leader(&self, now: Now) -> bool {
-        let is_following = self.leader(now).is_some() && !self.journal.is_stuck(now.at);
+        let is_following = self.leader(now).is_some() && (self.seat.is_served || !self.journal.is_stuck(now.at));
         !is_following
-            && self.peers.recent_statuses(now.at).any(|status| status.has_leader)
+            && self.peers.recent_statuses(now.at).any(|status| status.has_leader && status.group.is_some())
             && self.less_used_peer_generation(now).is_none()
     }
 
     /// The progress with marked entries that each other running node has reported.
     pub fn marked_progress_of_peers(&self) -> impl Iterator<Item = MarkedEntryProgress> {
-        let own = self.id();
-        self.peers
-            .statuses_of_running()
-            .map(move |status| if status.group < own { MarkedEntryProgress::default() } else { status.marks })
+        let own = self.followed_history();
+        self.peers.statuses_of_running().map(move |status| {
+            if status.followed_history() < own { MarkedEntryProgress::default() } else { status.marks }
+        })
     }
 
     pub fn report(&self, now: Now) -> GroupReport {
+        let (leader, mut unheard) = (self.leader_in_term(now), self.silent_nodes(now));
+        if let Some(replicas) = self.known_replicas().filter(|_| self.setup.is_placed && leader.is_some()) {
+            unheard.retain(|node| replicas.has_node(*node));
+        }
         let bare = GroupReport {
-            unheard: self.silent_nodes(now),
+            role: if self.is_guest() { Role::Guest } else { Role::Waiting },
+            unheard,
             snapshot_bytes: self.incoming.as_ref().map(|incoming| incoming.bytes),
             snapshot_total: self.incoming.as_ref().map(|incoming| incoming.total),
             unfit_snapshot: self.unfit_snapshot,
@@ -157,20 +181,23 @@ impl<M: Machine, T> Group<M, T> {
             slow_disk: self.detect_slow_disk(now),
             ..GroupReport::default()
         };
-        let Some(engine) = self.engine.as_ref().filter(|_| !self.is_superseded(now)) else { return bare };
-        let (replicas, leader) = (&engine.log().replicas, self.leader(now));
+        let known = self.known_replicas().zip(self.latest_history());
+        let Some((replicas, group)) = known.filter(|_| !self.is_superseded(now)) else { return bare };
+        let engine = self.engine.as_ref();
         let roles = [
-            (engine.is_leader(), Role::Leader),
+            (engine.is_none(), Role::Guest),
+            (engine.is_some_and(|engine| engine.is_leader()), Role::Leader),
             (replicas.voters.contains(&self.replica), Role::Voter),
             (replicas.learners.contains(&self.replica), Role::Learner),
         ];
-        let led = self.peers.recent_statuses(now.at).filter(|s| s.has_leader && s.group == Some(engine.group));
+        let led = self.peers.recent_statuses(now.at).filter(|s| s.has_leader && s.group == Some(group));
+        let applied = engine.map_or(self.seen_index(), |engine| engine.applied);
         let copy = |id: &ReplicaId| {
             if *id == self.replica {
-                return (!bare.is_stuck).then(|| (id.node(), engine.last_entry_id().1));
+                return engine.filter(|_| !bare.is_stuck).map(|engine| (id.node(), engine.last_entry_id().1));
             }
             let status = self.peers.status(id.node(), now.at)?;
-            let works = status.replica == *id && status.group == Some(engine.group) && !status.is_stuck;
+            let works = status.replica == *id && status.group == Some(group) && !status.is_stuck;
             works.then(|| (id.node(), status.last.1))
         };
         let rack = |id: &ReplicaId| -> Vec<NodeKey> {
@@ -188,13 +215,36 @@ impl<M: Machine, T> Group<M, T> {
                 .unwrap_or_default(),
             copies: replicas.voters.iter().filter_map(copy).collect(),
             role: roles.into_iter().find(|(is, _)| *is).map_or(Role::Waiting, |(_, role)| role),
-            leader,
+            leader: leader.map(|(.., node)| node),
+            learners: replicas.learners.iter().map(|id| id.node()).collect(),
+            wanted: self.seat.target.nodes.clone(),
+            moves: self.report_moves(replicas, now),
             voters: replicas.voters.iter().map(|id| id.node()).collect(),
-            generation: engine.group.generation,
-            term: engine.term(),
-            applied: engine.applied,
-            lag: led.map(|status| status.last.1).max().unwrap_or(0).saturating_sub(engine.applied),
+            generation: group.generation,
+            term: engine.map(|engine| engine.term()).or(leader.map(|(_, term, _)| term)).unwrap_or(0),
+            applied,
+            lag: led.map(|status| status.last.1).max().unwrap_or(0).saturating_sub(applied),
             ..bare
         }
+    }
+
+    fn report_moves(&self, replicas: &Replicas, now: Now) -> Vec<MoveReport> {
+        let (wanted, voters) = (&self.seat.target.nodes, || replicas.voters.iter().map(|id| id.node()));
+        let mut replaced = voters().filter(|node| !wanted.contains(node));
+        let report = |&to: &NodeKey| {
+            let (received, history) = match self.peers.status(to, now.at) {
+                Some(status) => (status.seat.received, status.group),
+                None if to == self.setup.node => (self.incoming.as_ref().map(|it| (it.bytes, it.total)), self.id()),
+                None => (None, None),
+            };
+            let stage = match received {
+                Some(_) => MoveStage::Copying,
+                None if history == self.latest_history() => MoveStage::CatchingUp,
+                None => MoveStage::Waiting,
+            };
+            let (bytes, total) = received.unwrap_or_default();
+            MoveReport { from: replaced.next(), to, stage, bytes, total }
+        };
+        wanted.iter().filter(|node| voters().all(|voter| voter != **node)).map(report).collect()
     }
 }

@@ -3,7 +3,7 @@
 
 use super::Group;
 use crate::frame::Status;
-use crate::{Capacity, Machine, Now, Shortage};
+use crate::{Capacity, Machine, NodeKey, Now, Shortage};
 
 /// Disk space in bytes that stays free while a checkpoint is written.
 const SLACK_BYTES: u64 = 2 << 20;
@@ -17,8 +17,8 @@ impl<M: Machine, T> Group<M, T> {
         self.capacity = capacity;
     }
 
-    /// The current shortage, if any. Every node holds the whole state, so any node's memory counts; a peer's disk counts
-    /// only if the quorum needs it.
+    /// The current shortage, if any. Every replica holds the whole state, so the memory of each counts; a peer's disk
+    /// counts only if the quorum needs it. Guests do not count.
     pub fn shortage(&self, now: Now) -> Option<Shortage> {
         let own = self.setup.node;
         if self.lacks_disk() {
@@ -28,12 +28,18 @@ impl<M: Machine, T> Group<M, T> {
         if let Some(node) = self.lacks_memory().then_some(own).or(other.map(|status| status.replica.node())) {
             return Some(Shortage::Memory(node));
         }
-        let voters = &self.engine.as_ref()?.log().replicas.voters;
+        let voters = &self.known_replicas()?.voters;
         let statuses = || voters.iter().filter_map(|id| self.peers.status(id.node(), now.at));
         let short = statuses().find(|status| status.lacks_disk)?;
         let with_capacity = statuses().filter(|status| !status.lacks_disk && !status.is_stuck).count();
         let has_quorum = 2 * (with_capacity + usize::from(voters.contains(&self.replica))) > voters.len();
         (!has_quorum).then_some(Shortage::Disk(short.replica.node()))
+    }
+
+    /// A node with a replica that is short of disk space, whether or not the quorum needs it.
+    pub fn node_that_lacks_disk(&self, now: Now) -> Option<NodeKey> {
+        let other = self.peers.recent_statuses(now.at).find(|status| status.lacks_disk);
+        self.lacks_disk().then_some(self.setup.node).or(other.map(|status| status.replica.node()))
     }
 
     /// True during a shortage in which the state must not grow at all.
@@ -54,13 +60,20 @@ impl<M: Machine, T> Group<M, T> {
         find(self.lacks_memory(), |status| status.lacks_memory).map(Shortage::Memory).or_else(disk)
     }
 
-    /// The least [`Capacity::memory_free`] of all running nodes, without their reserves.
+    /// The least [`Capacity::memory_free`] of all running replicas, without their reserves.
     pub fn memory_free(&self, now: Now) -> u64 {
         let others = self.peers.recent_statuses(now.at).filter_map(|status| status.memory_free);
-        others.fold(self.capacity.memory_above_reserve(), u64::min)
+        others.chain(self.own_memory_free()).min().unwrap_or(u64::MAX)
+    }
+
+    pub(super) fn own_memory_free(&self) -> Option<u64> {
+        (!self.is_guest()).then(|| self.capacity.memory_above_reserve())
     }
 
     pub(super) fn has_reserve_capacity(&self) -> bool {
+        if self.is_guest() {
+            return true;
+        }
         let Capacity { disk_free, disk_reserve, memory_free, .. } = self.capacity;
         disk_free >= disk_reserve - disk_reserve / 4 + self.checkpoint_bytes()
             && (memory_free > 0 || !self.lacks_memory())
@@ -85,11 +98,11 @@ impl<M: Machine, T> Group<M, T> {
     pub(super) fn lacks_disk(&self) -> bool {
         // Require a margin to end a disk shortage. Otherwise small changes of the estimate would make the alarm flap.
         let margin = if self.lacked_disk { self.capacity.disk_reserve / 4 } else { 0 };
-        self.capacity.disk_free < self.capacity.disk_reserve + margin + self.checkpoint_bytes()
+        self.capacity.disk_free < self.capacity.disk_reserve + margin + self.checkpoint_bytes() && !self.is_guest()
     }
 
     pub(super) fn lacks_memory(&self) -> bool {
-        self.capacity.backlog_max.is_some_and(|max| self.machine.size().backlog > max)
+        self.capacity.backlog_max.is_some_and(|max| self.machine.size().backlog > max) && !self.is_guest()
     }
 
     pub(super) fn checkpoint_fits(&self) -> bool {

@@ -7,7 +7,7 @@ use crate::{Machine, Now};
 
 /// A disk is slow if each recent sync took at least `SLOW_MS`, and `SLOW_FACTOR` times as long as those of a quorum of other
 /// nodes.
-const SLOW_MS: u64 = 250;
+pub(super) const SLOW_MS: u64 = 250;
 const SLOW_FACTOR: u64 = 4;
 
 /// The duration of a disk sync in milliseconds on this node, and on a quorum of the other nodes.

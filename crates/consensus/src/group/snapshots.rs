@@ -19,6 +19,10 @@ const WINDOW: u64 = 8;
 const PART_BYTES: u64 = 512 << 10;
 /// Milliseconds without progress after which a snapshot begins anew.
 pub(super) const PATIENCE_MS: u64 = 3_000;
+/// Milliseconds that a placed group leaves to the other groups of its node after a failed snapshot. Each further failure
+/// doubles the time, up to `DOUBLINGS_MAX` times.
+const PAUSE_MS: u64 = 250;
+const DOUBLINGS_MAX: u32 = 7;
 
 pub(super) struct OutgoingSnapshot<I> {
     replica: ReplicaId,
@@ -64,6 +68,10 @@ impl<I> OutgoingSnapshot<I> {
         }
     }
 
+    pub fn is_sent(&self) -> bool {
+        matches!(self.stage, SendStage::Sent)
+    }
+
     fn send(&mut self, part: SnapshotPart<'_>, now: Now, out: &mut Vec<Effect>) -> u64 {
         let frame = codec::encode(&Frame::Snapshot { index: self.index, number: self.sent, part });
         let bytes = frame.len() as u64;
@@ -99,7 +107,16 @@ impl<M: Machine, T> Group<M, T> {
             if matched > outgoing.index || is_writing || outgoing.sent == 0 {
                 (outgoing.index, outgoing.progress_at) = (matched.max(outgoing.index), now.at);
             }
-            matched < engine.applied && now.at < outgoing.progress_at + PATIENCE_MS
+            let (is_done, has_failed) = (matched >= engine.applied, now.at >= outgoing.progress_at + PATIENCE_MS);
+            if is_done {
+                leadership.snapshot_failures = 0;
+            } else if has_failed && self.setup.is_placed {
+                leadership.snapshots_from = now.at + (PAUSE_MS << leadership.snapshot_failures);
+                leadership.snapshot_failures = DOUBLINGS_MAX.min(leadership.snapshot_failures + 1);
+            }
+            let is_occupied = || self.peers.status(*node, now.at).is_some_and(|status| status.seat.is_occupied);
+            let is_declined = outgoing.received == 0 && is_occupied();
+            !is_done && !has_failed && !is_declined
         });
         for status in self.peers.recent_statuses(now.at).filter(|status| !status.is_stuck) {
             let (replica, node) = (status.replica, status.replica.node());
@@ -107,6 +124,11 @@ impl<M: Machine, T> Group<M, T> {
             let is_needed =
                 (is_unverified || engine.needs_snapshot(replica)) && status.rules >= self.machine.applied_version();
             if !is_needed || self.progress.is_some() || engine.log().replicas.all().all(|id| id != replica) {
+                continue;
+            }
+            // A node sends one snapshot at a time, and receives one.
+            let is_sending = self.seat.others.is_sending || !leadership.snapshots.values().all(|one| one.is_sent());
+            if self.setup.is_placed && (is_sending || status.seat.is_occupied || now.at < leadership.snapshots_from) {
                 continue;
             }
             leadership.snapshots.entry(node).or_insert_with(|| {

@@ -18,9 +18,16 @@ impl<M: Machine, T> Group<M, T> {
         self.is_stopping = is_stopping;
     }
 
+    /// Sets whether this node is about to leave its cluster. Its replica of a placed group then moves to another node.
+    pub fn set_leaving(&mut self, is_leaving: bool) {
+        self.seat.is_leaving = is_leaving && self.setup.is_placed;
+    }
+
     /// True if this node may stop now: the other nodes are as well prepared to continue without it as they can be.
     pub fn is_ready_to_stop(&self, now: Now) -> bool {
-        let Some(engine) = &self.engine else { return true };
+        let Some(engine) = self.engine.as_ref().filter(|_| !self.has_ended()) else {
+            return !self.is_guest() || self.proposals.waiting.is_empty() || self.leader(now).is_none();
+        };
         if self.checkpoints.awaited.is_some()
             && self.checkpoint_fits()
             && self.incoming.is_none()
@@ -45,7 +52,8 @@ impl<M: Machine, T> Group<M, T> {
         if !follows && 2 * (running.clone().count() + usize::from(voters.contains(&self.replica))) <= voters.len() {
             return true;
         }
-        let stays = |node| self.peers.last_status(node).is_none_or(|s| !s.is_stopping && !s.is_stuck);
+        let stays =
+            |node| self.peers.last_status(node).is_none_or(|s| !s.is_stopping && !s.is_stuck && !s.seat.is_leaving);
         let has_successor = self.peers.running().any(stays);
         let gives = |node, needed| {
             let status = self.peers.status(node, now.at);
@@ -57,13 +65,17 @@ impl<M: Machine, T> Group<M, T> {
             self.leader(now).is_some_and(|leader| gives(leader, StopConsent::Granted) && !is_leader_mistaken)
                 && running.clone().all(|node| gives(node, StopConsent::Heard))
         };
-        self.proposals.waiting.is_empty() && (!has_successor || is_released())
+        self.proposals.waiting.is_empty() && (!has_successor || (!self.seat.is_leaving && is_released()))
     }
 
     /// The answer of this node to the announced stop of another node.
     pub(super) fn stop_consent(&self, node: NodeKey, now: Now) -> StopConsent {
         let is_prepared = |engine: &RaftEngine| {
             let survey = self.survey_replicas(engine, now);
+            if self.setup.is_placed {
+                let goal = self.goal(now);
+                return !engine.has_pending_conf_change() && goal.is_some_and(|goal| survey.allows_stops(&goal));
+            }
             let is_settled = !engine.has_pending_conf_change() && survey.next_step(self.setup.voters).is_none();
             is_settled && survey.keeps_quorum()
         };

@@ -1,0 +1,169 @@
+//! The replicas of the twelve groups follow the members of the cluster.
+
+use consensus::{Event, MoveStage, Role};
+
+use super::*;
+
+const RACKS: [&str; 6] = ["a", "b", "c", "a", "b", "c"];
+
+/// The first `members` of six nodes in three racks form a cluster.
+fn cluster_of(members: usize, set: impl Fn(&mut Config)) -> Cluster {
+    let nodes = Cluster::in_racks(&RACKS, |config| {
+        config.divided();
+        set(config);
+    });
+    nodes[members..].iter().for_each(Node::leave);
+    nodes.is_at_rest();
+    nodes
+}
+
+/// Leaves a session in each part behind.
+fn absent_in_all_parts(node: &Node) {
+    SessionGroups::PARTS.iter().for_each(|part| absent(node, &id_in(part, "device"), "t", 1));
+}
+
+fn resumed_in_all_parts(node: &Node) -> Vec<Client> {
+    SessionGroups::PARTS.iter().map(|part| resumed(node, &id_in(part, "device"))).collect()
+}
+
+#[track_caller]
+fn all_get(node: &Node, mut clients: Vec<Client>, numbers: RangeInclusive<u32>) {
+    node.client("last").publish("t", "end", 1);
+    let lines: Vec<String> = numbers.map(|number| format!("t {number}")).collect();
+    clients.iter_mut().for_each(|client| assert_eq!(client.lines_until("end"), lines));
+}
+
+fn roles(node: &Node) -> Vec<Role> {
+    SessionGroups::PARTS.iter().map(|part| node.seat(part).group.role).collect()
+}
+
+fn replica_count(node: &Node) -> usize {
+    roles(node).into_iter().filter(|role| *role != Role::Guest).count()
+}
+
+fn count_events(nodes: &Cluster, is_it: impl Fn(&Event) -> bool) -> usize {
+    let of_node = |node: &Node| Vec::from_iter(SessionGroups::PARTS.iter().flat_map(|part| node.events_in(part)));
+    nodes.iter().flat_map(of_node).filter(is_it).count()
+}
+
+fn copies(nodes: &Cluster) -> usize {
+    count_events(nodes, |event| matches!(event, Event::Installed { is_sequel: false, .. }))
+}
+
+#[track_caller]
+fn no_history_was_replaced(nodes: &Cluster) {
+    assert_eq!(count_events(nodes, |event| matches!(event, Event::Recovered { .. } | Event::Diverged)), 0);
+}
+
+#[test]
+fn a_cluster_grows_from_three_nodes_to_six_and_shrinks_to_one_while_its_clients_stay_connected() {
+    let nodes = cluster_of(3, |_| {});
+    absent_in_all_parts(&nodes[0]);
+    let (clients, before, mut last) = (resumed_in_all_parts(&nodes[0]), copies(&nodes), 0);
+    let mut publish_next = || {
+        last += 1;
+        publish(&nodes[0], last..=last);
+        nodes.wait(100);
+    };
+    nodes[3..].iter().for_each(|node| node.join(&nodes[0]));
+    (0..40).for_each(|_| publish_next());
+    nodes.is_at_rest();
+    for node in nodes.iter() {
+        assert_eq!((replica_count(node), roles(node).iter().filter(|role| **role == Role::Leader).count()), (6, 2));
+    }
+    assert!(copies(&nodes) - before <= 21, "{} copies where 18 are needed", copies(&nodes) - before);
+    for node in &nodes[1..] {
+        node.leave();
+        publish_next();
+    }
+    assert_eq!(roles(&nodes[0]), [Role::Leader; SessionGroup::PARTS]);
+    all_get(&nodes[0], clients, 1..=45);
+    no_history_was_replaced(&nodes);
+}
+
+#[test]
+fn all_groups_survive_the_loss_of_a_rack_and_get_their_third_replica_back() {
+    let nodes = cluster_of(6, |_| {});
+    absent_in_all_parts(&nodes[0]);
+    publish(&nodes[0], 1..=2);
+    let lost = [&nodes[0], &nodes[3]];
+    lost.iter().for_each(|node| node.cut_power());
+    publish(&nodes[1], 3..=4);
+    nodes.wait(3_000);
+    lost.iter().for_each(|node| node.clean_away());
+    nodes.is_healthy();
+    nodes[1].cut_power();
+    publish(&nodes[2], 5..=6);
+    [0, 1, 3].into_iter().for_each(|n| _ = nodes[n].start());
+    nodes.wait(1_000);
+    nodes.is_at_rest();
+    for part in SessionGroups::PARTS.iter() {
+        let mut racks: Vec<&str> = nodes.voters_of(part).into_iter().map(|n| RACKS[n]).collect();
+        racks.sort_unstable();
+        assert_eq!(racks, ["a", "b", "c"]);
+    }
+    all_get(&nodes[0], resumed_in_all_parts(&nodes[0]), 1..=6);
+    no_history_was_replaced(&nodes);
+}
+
+#[test]
+fn a_restart_moves_only_leaders() {
+    let nodes = cluster_of(6, |_| {});
+    absent_in_all_parts(&nodes[0]);
+    let layout = || (copies(&nodes), Vec::from_iter(SessionGroups::PARTS.iter().map(|part| nodes.voters_of(part))));
+    let before = layout();
+    for (n, end) in [(0, Node::stop as fn(&Node)), (1, Node::kill), (2, Node::stop)] {
+        end(&nodes[n]);
+        nodes.wait(if n == 1 { 11_000 } else { 2_000 });
+        publish(&nodes[5], n as u32..=n as u32);
+        nodes[n].start();
+        nodes.is_at_rest();
+        assert!(roles(&nodes[n]).contains(&Role::Leader));
+    }
+    assert_eq!(layout(), before);
+    all_get(&nodes[0], resumed_in_all_parts(&nodes[0]), 0..=2);
+}
+
+#[test]
+fn the_last_node_has_all_groups_after_the_others_have_stopped() {
+    let nodes = cluster_of(6, |_| {});
+    absent_in_all_parts(&nodes[0]);
+    for (number, stopping) in (1..).zip([&[0, 1][..], &[2], &[3, 4]]) {
+        nodes.stop_together(stopping);
+        publish(&nodes[5], number..=number);
+    }
+    all_get(&nodes[5], resumed_in_all_parts(&nodes[5]), 1..=3);
+    no_history_was_replaced(&nodes);
+}
+
+#[test]
+fn moves_keep_to_their_rate_show_their_progress_and_survive_power_cuts() {
+    const RATE: u64 = 2_000_000;
+    let nodes = cluster_of(3, |config| config.move_rate = Some(RATE));
+    // These parts are among the first that move.
+    let parts: Vec<SessionGroup> = SessionGroups::PARTS.iter().skip(10).collect();
+    parts.iter().for_each(|part| absent(&nodes[0], &id_in(*part, "device"), "t", 1));
+    publish_large(&nodes[0], 1..=10);
+    nodes[3].join(&nodes[0]);
+    let copying = |part: &SessionGroup| {
+        let moves = nodes[1].seat(*part).group.moves;
+        moves.into_iter().find(|it| it.stage == MoveStage::Copying && it.bytes > 0)
+    };
+    for victims in [&[3][..], &[0], &[0, 1, 2, 3]] {
+        nodes.until("a copy is under way", || parts.iter().any(|part| copying(part).is_some()));
+        let under_way: Vec<_> = parts.iter().filter_map(copying).collect();
+        let [copy] = under_way[..] else { panic!("one copy at a time: {under_way:?}") };
+        assert_eq!((copy.from, copy.to), (Some(nodes[0].key()), nodes[3].key()));
+        assert!(copy.total >= RATE && copy.bytes < copy.total, "{copy:?}");
+        victims.iter().for_each(|n| nodes[*n].cut_power());
+        nodes.wait(1_500);
+        victims.iter().for_each(|n| _ = nodes[*n].start());
+    }
+    let began = nodes.now();
+    nodes.until("the replicas have moved", || parts.iter().all(|part| nodes[0].seat(*part).group.role == Role::Guest));
+    assert!(nodes.now() - began >= 1_000, "a copy of 2 MB takes a second");
+    assert!(!nodes[0].journal_has("<00000001>") && nodes[3].journal_has("<00000001>"));
+    nodes[1].kill();
+    parts.iter().for_each(|part| gets_large(&mut resumed(&nodes[0], &id_in(*part, "device")), 1..=10));
+    no_history_was_replaced(&nodes);
+}

@@ -1,0 +1,76 @@
+//! The checkpoints with which the parts of an ended log begin (ADR 0088). Each part continues the journal of that log.
+
+use std::cmp::Reverse;
+
+use crate::blob::merge_extents;
+use crate::id::{GroupId, ReplicaId};
+use crate::journal::{CheckpointHeader, SnapshotHead};
+use crate::ledger::ProposalLedger;
+use crate::lineage::{Lineage, LogEnd, LogPrefix};
+use crate::log::{Log, Replicas};
+use crate::notes::JournalNotes;
+use crate::{CheckpointStep, Image, LiveBlobSet};
+
+/// The progress of a node toward the end of its log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ending {
+    Open,
+    /// The log has ended. This node has yet to apply the last entry, or to sync its journal.
+    Pending,
+    /// The replica has applied the last entry, and its journal is complete.
+    Reached,
+    /// The node lacked the last entry, and has dropped its state.
+    Missed,
+}
+
+/// The state of an ended log, without that of its machine.
+#[derive(Clone)]
+pub struct Division {
+    pub(crate) end: LogEnd,
+    pub(crate) replica: ReplicaId,
+    pub(crate) replicas: Replicas,
+    pub(crate) ledger: ProposalLedger,
+    pub(crate) notes: JournalNotes,
+    pub(crate) address: u64,
+    /// The journal records from this address on may still be read.
+    pub(crate) kept: u64,
+}
+
+impl Division {
+    pub fn end(&self) -> &LogEnd {
+        &self.end
+    }
+
+    /// The end of the journal. The journal of each part has to end at the same address.
+    pub fn address(&self) -> u64 {
+        self.address
+    }
+
+    /// The steps that write the first checkpoint of a part, whose state is `image`.
+    pub fn checkpoint<I: Image>(&self, part: usize, image: I) -> impl Iterator<Item = CheckpointStep> + use<I> {
+        let (mut image, mut live, before) = (Some(image), LiveBlobSet::default(), self.kept);
+        let rest = std::iter::from_fn(move || {
+            let piece = image.as_mut()?.next_piece(&mut live);
+            image.take_if(|_| piece.is_none());
+            let end = || CheckpointStep::End { before, live: merge_extents(live.extents()) };
+            Some(piece.map_or_else(end, CheckpointStep::Piece))
+        });
+        std::iter::once(CheckpointStep::Begin(self.header(part))).chain(rest)
+    }
+
+    fn header(&self, part: usize) -> Vec<u8> {
+        let (LogPrefix(whole, (term, index)), voters) = (self.end.last, &self.replicas.voters);
+        // The founder is the first to ask for votes, so the parts get different leaders.
+        let founder = voters.get(part % voters.len().max(1)).map_or(whole.founder, |id| id.node());
+        let group = GroupId { founded_at: Reverse(self.ledger.time.unix), founder, ..whole };
+        let head = SnapshotHead { group, index, term, replicas: self.replicas.clone(), ledger: self.ledger.clone() };
+        let log = Log::empty_after(index, term, self.replicas.clone());
+        let header = CheckpointHeader {
+            lineage: Lineage { ancestors: vec![self.end.last], ..Lineage::default() },
+            notes: self.notes.clone(),
+            origin: Some(self.end.clone()),
+            ..CheckpointHeader::new(self.address, head, self.replica, &log)
+        };
+        header.encode()
+    }
+}

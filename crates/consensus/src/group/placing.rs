@@ -1,0 +1,74 @@
+//! Connects the groups of a node with the function of `placement.rs`.
+
+use super::Group;
+use crate::placement::{Candidate, GroupView, Layout, NodeState, Target};
+use crate::seat::STATUS_MS;
+use crate::{Machine, NodeKey, Now};
+
+/// Decides where the replicas and the leaders of all placed groups belong. Each node has one, and all come to the same result.
+#[derive(Default)]
+pub struct Placement {
+    /// The interval of [`STATUS_MS`] of the last update.
+    interval: Option<u64>,
+    layout: Layout,
+    targets: Vec<Target>,
+}
+
+impl Placement {
+    /// Gives each group its target. `groups` are all placed groups of this node, in the same order on all nodes. Most calls
+    /// return at once.
+    pub fn update<'a, M: Machine + 'a, T: 'a>(&mut self, groups: impl Iterator<Item = &'a mut Group<M, T>>, now: Now) {
+        if self.interval.replace(now.at / STATUS_MS) == self.interval {
+            return;
+        }
+        let groups: Vec<&mut Group<M, T>> = groups.collect();
+        let Some(first) = groups.first() else { return };
+        let heard = first.peers.members().filter_map(|node| first.peers.last_status(node));
+        let layout = Layout {
+            copies: heard.map(|status| status.seat.copies.into()).fold(first.setup.voters, usize::max),
+            nodes: first.candidates(now),
+            groups: groups.iter().map(|group| group.view(now)).collect(),
+        };
+        if layout != self.layout {
+            (self.targets, self.layout) = (layout.targets(), layout);
+        }
+        for (group, target) in groups.into_iter().zip(&self.targets).filter(|(group, it)| group.seat.target != **it) {
+            if group.seat.target.nodes != target.nodes || group.seat.target.leader != target.leader {
+                group.seat.unsettle(now);
+            }
+            group.seat.target.clone_from(target);
+        }
+    }
+}
+
+impl<M: Machine, T> Group<M, T> {
+    /// The members that may have replicas, sorted by key.
+    fn candidates(&self, now: Now) -> Vec<Candidate> {
+        let other = |node| match self.peers.last_status(node) {
+            None => Some(Candidate { node, rack: None, state: NodeState::Unheard }),
+            Some(status) if status.seat.is_leaving => None,
+            Some(status) => {
+                let is_available = self.is_running(node, now) && !status.is_stopping;
+                let state = if is_available { NodeState::Available } else { NodeState::Away };
+                Some(Candidate { node, rack: status.rack, state })
+            }
+        };
+        let state = if self.is_stopping { NodeState::Away } else { NodeState::Available };
+        let own = (!self.seat.is_leaving).then_some(Candidate { node: self.setup.node, rack: self.setup.rack, state });
+        let mut all: Vec<Candidate> = self.peers.members().filter_map(other).chain(own).collect();
+        all.sort_unstable_by_key(|candidate| candidate.node);
+        all
+    }
+
+    fn view(&self, now: Now) -> GroupView {
+        let voters: Vec<NodeKey> = self.voter_nodes().collect();
+        let listed = self.known_replicas().into_iter().flat_map(|replicas| &replicas.learners).copied();
+        // A replica that has taken a new id is not listed, but has the state.
+        let with_state = self.peers.recent_statuses(now.at).filter(|it| it.group.is_some()).map(|it| it.replica);
+        let all = listed.chain(with_state).chain(self.has_replica().then_some(self.replica));
+        let mut learners: Vec<NodeKey> = all.map(|id| id.node()).filter(|node| !voters.contains(node)).collect();
+        learners.sort_unstable();
+        learners.dedup();
+        GroupView { voters, learners, leader: self.leader(now) }
+    }
+}

@@ -1,0 +1,168 @@
+//! The statuses that the nodes of a group send each other regularly and after each change.
+
+use super::Group;
+use crate::engine::{RaftEngine, TICK_MS};
+use crate::frame::{Frame, ReceiverInfo, SeatStatus, Status};
+use crate::id::ReplicaId;
+use crate::log::Replicas;
+use crate::seat::{Roster, STATUS_MS};
+use crate::{Effect, Machine, MemberState, NodeKey, Now, codec};
+
+/// Milliseconds between two statuses from a guest to a guest while nothing changes.
+const SPARSE_MS: u64 = 4 * STATUS_MS;
+/// Maximum number of replicas that a status may name.
+const REPLICAS_MAX: usize = 1_024;
+
+impl<M: Machine, T> Group<M, T> {
+    /// Handles a frame, and returns true, if it is a status that needs no turn before the next tick. Any other frame is left
+    /// to [`Group::receive`]. No earlier frame of that node may be waiting.
+    pub fn receive_if_routine(&mut self, from: NodeKey, bytes: &[u8], now: Now) -> bool {
+        let Some(Frame::Seated(status, seat, replicas)) = codec::decode(bytes) else { return false };
+        let status = Status { seat, ..status };
+        let is_routine = self.peers.status(from, now.at).is_some_and(|earlier| earlier.is_like(&status))
+            && self.setup.is_placed
+            && !(self.is_stopping || status.is_stopping || seat.lacks_origin);
+        if is_routine {
+            self.receive_seated_status(status, replicas, now);
+        }
+        is_routine
+    }
+
+    pub(super) fn receive_status(&mut self, status: Status, now: Now) {
+        let from = status.replica.node();
+        // A leader that was silent has probably missed proposals.
+        if self.peers.silence_ms(from, now.at) > 2 * STATUS_MS && self.leader(now) == Some(from) {
+            self.proposals.resend();
+        }
+        // The status of release 0.3 has no `settled` time.
+        let settled = status.settled.unwrap_or(now.unix);
+        if settled > 0 && status.followed_history() == self.id() {
+            self.peers.set_proposals_applied_until(from, settled);
+        }
+        if self.peers.record_status(from, status, now.at) && self.peers.member_state(from) == MemberState::Running {
+            self.told = None;
+        }
+        let is_downgraded = self.heard.progress_of(from).is_some_and(|heard| heard.rules > status.rules);
+        if let Some(engine) = self.engine.as_mut().filter(|_| is_downgraded) {
+            // Drop the archived entries, so that the node gets a snapshot instead of entries whose state machine version it
+            // does not know.
+            engine.trim_archive(u64::MAX, 0);
+        }
+        self.heard.record_status(&status);
+        if self.is_over() {
+            return;
+        }
+        self.check_for_lost_entries(&status, now);
+        if let Some(engine) = self.engine.as_mut().filter(|engine| Some(engine.group) == status.group) {
+            engine.learn_commit(status.applied);
+            self.mark_history_used();
+        }
+    }
+
+    pub(super) fn receive_seated_status(&mut self, status: Status, replicas: Replicas, now: Now) {
+        let from = status.replica.node();
+        if !self.is_running(from, now) {
+            self.seat.unsettle(now);
+            // The voters open a new part at different times, and its founder has asked this one in vain.
+            let is_founder = |engine: &&mut RaftEngine| engine.group.founder == self.setup.node;
+            if let Some(engine) = self.engine.as_mut().filter(is_founder).filter(|engine| engine.leader().is_none()) {
+                engine.set_patience(0);
+            }
+        }
+        if let Some(group) = status.group.filter(|_| replicas.all().count() <= REPLICAS_MAX) {
+            // A node never returns to a replaced history while a replica of the later one may exist: its proposals have
+            // other numbers there, and could be confirmed in error.
+            let is_gone = |roster: &Roster| roster.replicas.all().all(|id| self.peers.is_gone(id, now.at));
+            let is_later = |roster: &Roster| {
+                (group, status.applied) > roster.applied || (status.seat.leads > 0 && is_gone(roster))
+            };
+            if self.seat.roster.as_ref().is_none_or(is_later) {
+                self.seat.roster = Some(Roster { applied: (group, status.applied), replicas });
+            }
+        }
+        if status.seat.lacks_origin {
+            self.out.extend(self.end_frame().map(|frame| Effect::Send(from, frame)));
+        }
+        self.receive_status(status, now);
+    }
+
+    pub(super) fn broadcast_status(&mut self, now: Now) {
+        let status = self.own_status(now);
+        let unchanged_since = self.told.filter(|(told, _)| told.is_like(&status)).map(|(_, at)| at);
+        // The statuses of all placed groups leave in the same turn.
+        let is_within = |at: u64, ms: u64| if self.setup.is_placed { now.at / ms == at / ms } else { now.at < at + ms };
+        // Send statuses more often while a node stops, because each step of a stop waits for them.
+        let is_awaited = || status.is_stopping || self.peers.recent_statuses(now.at).any(|status| status.is_stopping);
+        let is_recent = |at| is_within(at, TICK_MS) || (is_within(at, STATUS_MS) && (self.is_guest() || !is_awaited()));
+        if unchanged_since.is_some_and(is_recent) {
+            return;
+        }
+        let skips_guests = unchanged_since.is_some_and(|at| is_within(at, SPARSE_MS));
+        let end = if self.has_ended() { self.end_frame() } else { None };
+        let replicas = self.engine.as_ref().filter(|_| self.setup.is_placed).map(|engine| &engine.log().replicas);
+        self.told = Some((status, now.at));
+        for node in self.peers.members() {
+            let is_sparse = self.is_guest() && self.peers.last_status(node).is_some_and(|it| it.group.is_none());
+            if is_sparse && skips_guests {
+                continue;
+            }
+            let status = Status { regard: (!self.is_guest()).then(|| self.receiver_info(node, now)), ..status };
+            let frame = if self.setup.is_placed {
+                Frame::Seated(status, SeatStatus { is_sparse, ..status.seat }, replicas.cloned().unwrap_or_default())
+            } else {
+                Frame::Status(status)
+            };
+            self.out.push(Effect::Send(node, codec::encode(&frame)));
+            self.out.extend(end.clone().map(|frame| Effect::Send(node, frame)));
+        }
+    }
+
+    fn own_status(&mut self, now: Now) -> Status {
+        Status {
+            group: self.id(),
+            replica: self.replica,
+            is_wanted: self.setup.is_wanted,
+            has_leader: self.leader(now).is_some(),
+            is_stopping: self.announces_stop(),
+            is_stuck: self.is_disk_stuck(now),
+            marks: self.marks,
+            last: self.engine.as_ref().map_or((0, 0), RaftEngine::last_entry_id),
+            applied: self.engine.as_ref().map_or((0, 0), RaftEngine::last_applied),
+            rules: self.setup.rules,
+            lacks_disk: self.lacks_disk(),
+            lacks_memory: self.lacks_memory(),
+            regard: None,
+            sync_ms: self.journal.sync_times(now.at).map(|(_, longest)| longest),
+            rack: self.setup.rack,
+            memory_free: self.own_memory_free(),
+            has_reserve: self.has_reserve_capacity(),
+            has_too_many_blobs: self.has_too_many_blobs(),
+            usage: self.lineage.usage,
+            parent: self.lineage.parent_if_unused(),
+            is_failing: self.is_disk_stuck(now) && !self.capacity.is_writable,
+            settled: Some(self.proposals.settled_time(now.unix)),
+            seat: if self.setup.is_placed { self.seat_status() } else { SeatStatus::default() },
+        }
+    }
+
+    fn seat_status(&self) -> SeatStatus {
+        let is_listed = || self.known_replicas().is_some_and(|replicas| replicas.has_node(self.setup.node));
+        SeatStatus {
+            is_served: self.seat.is_served,
+            follows: self.followed_history().filter(|_| self.seat.is_served),
+            leads: self.engine.as_ref().filter(|engine| engine.is_leader()).map_or(0, RaftEngine::term),
+            is_leaving: self.seat.is_leaving,
+            copies: self.setup.voters.try_into().unwrap_or(u8::MAX),
+            is_occupied: self.seat.others.is_receiving && is_listed(),
+            received: self.incoming.as_ref().map(|incoming| (incoming.bytes, incoming.total)),
+            lacks_origin: self.log_end.is_none(),
+            is_sparse: false,
+        }
+    }
+
+    fn receiver_info(&self, node: NodeKey, now: Now) -> ReceiverInfo {
+        let heard = self.heard.progress_of(node).filter(|heard| heard.group == self.id());
+        let (replica, applied) = heard.map_or((ReplicaId(0), 0), |heard| (heard.replica, heard.applied));
+        ReceiverInfo { replica, applied, consent: self.stop_consent(node, now) }
+    }
+}

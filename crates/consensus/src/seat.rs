@@ -1,0 +1,94 @@
+//! The state that a node has only in a placed group: the source of its output, and what it knows of the replicas.
+
+use serde::{Deserialize, Serialize};
+
+use crate::Now;
+use crate::id::GroupId;
+use crate::log::Replicas;
+use crate::placement::Target;
+
+/// Milliseconds between two status frames while nothing changes.
+pub(crate) const STATUS_MS: u64 = 200;
+/// Milliseconds without a change of the nodes, the leader or the target, after which a leader begins optional moves. All nodes
+/// have computed the same target by then.
+const SETTLE_MS: u64 = 1_000;
+
+#[derive(Default)]
+pub(crate) struct Seat {
+    /// True while another replica feeds this node. `followed` is then the last position that the node has got.
+    pub is_served: bool,
+    pub followed: Option<Position>,
+    pub roster: Option<Roster>,
+    pub target: Target,
+    /// The time from which a leader makes optional moves.
+    pub calm_at: u64,
+    pub is_leaving: bool,
+    /// The snapshots of the other groups of this node.
+    pub others: Transfers,
+    /// The interval of [`STATUS_MS`] in which the last heartbeat was due.
+    pub heartbeat_interval: u64,
+}
+
+impl Seat {
+    /// Postpones optional moves.
+    pub fn unsettle(&mut self, now: Now) {
+        self.calm_at = now.at + SETTLE_MS;
+    }
+}
+
+/// The latest membership that another node has reported.
+pub(crate) struct Roster {
+    /// The history of that node, with the term and index of its last applied entry.
+    pub applied: (GroupId, (u64, u64)),
+    pub replicas: Replicas,
+}
+
+/// A point between two entries of a Raft history, with the progress of one node's proposals there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Position {
+    pub(crate) history: GroupId,
+    /// The last applied entry.
+    pub index: u64,
+    /// The latest process of the node that has made a proposal, and the number of its applied proposals.
+    pub run: u64,
+    pub admitted: u64,
+}
+
+impl Position {
+    pub fn has_same_history(&self, other: &Position) -> bool {
+        self.history == other.history
+    }
+
+    pub(crate) fn is_before(&self, other: &Position) -> bool {
+        self.has_same_history(other) && self.index < other.index
+    }
+}
+
+/// The relation of a new [`Position`] to the one that a node has followed so far.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Continuity {
+    /// The position is earlier, or not of the current history. Nothing has changed.
+    Refused,
+    /// The position continues the last one, or is the first.
+    Continued,
+    /// The position is of another history, which may lack entries that the node has seen.
+    Replaced,
+}
+
+/// The snapshots that a group or a node is busy with.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Transfers {
+    pub is_sending: bool,
+    pub is_receiving: bool,
+}
+
+impl std::ops::BitOr for Transfers {
+    type Output = Transfers;
+
+    fn bitor(self, other: Transfers) -> Transfers {
+        Transfers {
+            is_sending: self.is_sending || other.is_sending,
+            is_receiving: self.is_receiving || other.is_receiving,
+        }
+    }
+}
