@@ -4,6 +4,8 @@
 use cluster::Stamp;
 use mqtt::Epoch;
 
+use crate::replica::SessionGroup;
+
 /// The topic prefix of delayed messages.
 const PREFIX: &str = "$delayed/";
 
@@ -16,6 +18,20 @@ pub type Key = u128;
 /// The key of a new message.
 pub fn key(due: Epoch, stamp: Stamp) -> Key {
     Key::from(due.0) << 64 | Key::from(stamp.time)
+}
+
+/// The position of a message's session group in its timestamp. No clock reaches these bits.
+const GROUP_SHIFT: u32 = 60;
+
+/// Marks the timestamp of a new message, so that its key names the session group that has its copy.
+pub fn stamp_in(group: SessionGroup, stamp: Stamp) -> Stamp {
+    Stamp { time: stamp.time | (group.index() as u64) << GROUP_SHIFT, ..stamp }
+}
+
+/// The session group that has the copy of a message. This function is part of the stored format.
+pub fn group_of(key: Key, is_divided: bool) -> SessionGroup {
+    let named = SessionGroup::from_index((key as u64 >> GROUP_SHIFT) as usize).filter(|it| is_divided && it.is_part());
+    named.unwrap_or_else(|| SessionGroup::for_key(&key.to_be_bytes(), is_divided))
 }
 
 /// Returns the time at which the message with that key is due.
@@ -53,6 +69,19 @@ pub(crate) fn parse(topic: &str, now: Epoch) -> Option<(&str, Epoch)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_key_names_the_group_of_its_copy_and_keeps_its_order() {
+        let stamp = |n: u64| Stamp { time: (1_700_000_000_000 << 16) + n, node: 1 };
+        assert_eq!(stamp_in(SessionGroup::WHOLE, stamp(0)), stamp(0));
+        let old = key(Epoch(5), stamp(0));
+        assert!(group_of(old, true).is_part());
+        for group in crate::replica::SessionGroups::PARTS.iter() {
+            let [first, second] = [1, 2].map(|n| key(Epoch(5), stamp_in(group, stamp(n))));
+            assert_eq!([true, false].map(|is_divided| group_of(first, is_divided)), [group, SessionGroup::WHOLE]);
+            assert!(old < first && first < second && second < key(Epoch(6), stamp(0)) && due_time(second) == Epoch(5));
+        }
+    }
 
     #[test]
     fn a_delayed_topic_gives_the_time_and_the_topic_of_its_message() {

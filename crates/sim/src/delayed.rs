@@ -3,8 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker::delayed::{Key, due_time, key};
-use broker::replica::{DelayedCopyAnswer, DelayedCopyQuery, DelayedSyncTasks, INHERIT_MS, Replica};
+use broker::delayed::{Key, due_time, group_of, key, stamp_in};
+use broker::replica::{
+    DelayedCopyAnswer, DelayedCopyQuery, DelayedSyncTasks, INHERIT_MS, LogPosition, Replicas, SessionGroup,
+};
 use broker::{Effects, Shard};
 use consensus::Now;
 use mqtt::{Epoch, Message};
@@ -42,33 +44,43 @@ impl DelayedStore {
     }
 }
 
-/// The step that follows the answer to a query.
+/// The step that follows the answer to a query. A guest gets every answer later, from its server.
 enum Then {
     Nothing,
-    PassFence,
+    DoChores,
+    /// Restores the copies that the store lacks.
+    Restore,
+    /// Copies the messages that the Raft log lacks.
+    Copy,
     /// Loads the copies with these keys.
     Load(Vec<Key>),
     Store,
+    PassFence,
+    /// Publishes the messages with these keys, but for those that another node has inherited.
+    Publish(Vec<Key>),
 }
 
 pub struct DelayedTasks {
     pub wake_at: u64,
     publishes_from: u64,
     number: u64,
-    waiting: BTreeMap<u64, Then>,
-    /// Answers that have come together with that of another query.
-    answers: Vec<(u64, DelayedCopyAnswer)>,
+    waiting: BTreeMap<u64, (SessionGroup, Then)>,
+    groups: BTreeMap<SessionGroup, GroupTasks>,
+    /// Messages that are published, with the requests to the Raft log that have to be confirmed before their removal.
+    published: Vec<(Option<LogPosition>, BTreeSet<Key>)>,
+}
+
+#[derive(Default)]
+struct GroupTasks {
     is_restored: bool,
     has_uncopied: bool,
     barrier_since: Option<u64>,
     fence_passed_at: Option<u64>,
-    /// Messages that are published, with the batch of the Raft log that has to be confirmed before their removal.
-    published: Vec<(Option<u64>, BTreeSet<Key>)>,
 }
 
 /// The surroundings of the tasks during one step.
 pub struct Node<'a, E> {
-    pub replica: &'a mut Replica,
+    pub replica: &'a mut Replicas,
     pub store: &'a mut DelayedStore,
     pub shard: &'a mut Shard,
     pub fx: &'a mut E,
@@ -82,136 +94,174 @@ impl DelayedTasks {
             publishes_from: now + SETTLE_MS,
             number: 0,
             waiting: BTreeMap::new(),
-            answers: Vec::new(),
-            is_restored: false,
-            has_uncopied: false,
-            barrier_since: None,
-            fence_passed_at: None,
+            groups: BTreeMap::new(),
             published: Vec::new(),
         }
     }
 
     /// Takes the answers of the replica, and does what is due. Returns true if it has done anything.
     pub fn step(&mut self, node: &mut Node<'_, impl Effects>) -> bool {
-        self.answers.extend(node.replica.take_copy_answers());
-        let (answers, is_due) = (std::mem::take(&mut self.answers), node.now.at >= self.wake_at);
-        let is_confirmed = |(batch, _): &mut (Option<u64>, _)| batch.is_none_or(|n| node.shard.is_batch_committed(n));
-        let confirmed: Vec<_> = self.published.extract_if(.., is_confirmed).collect();
-        let has_work = is_due || !answers.is_empty() || !confirmed.is_empty();
-        answers.into_iter().for_each(|(number, answer)| self.answered(number, answer, node));
-        for (_, keys) in confirmed {
+        let mut has_work = self.take_answers(node);
+        self.published.retain(|(position, _)| !position.is_some_and(|position| node.shard.is_batch_lost(position)));
+        let is_confirmed =
+            |(position, _): &mut (Option<_>, _)| position.is_none_or(|it| node.shard.is_batch_committed(it));
+        for (_, keys) in self.published.extract_if(.., is_confirmed).collect::<Vec<_>>() {
+            has_work = true;
             node.store.0.retain(|key, _| !keys.contains(key));
-            self.send(DelayedCopyQuery::Remove(keys.into_iter().collect()), Then::Nothing, node);
+            for (group, keys) in by_group(keys, node.replica.is_divided()) {
+                self.send(group, DelayedCopyQuery::Remove(keys), Then::Nothing, node);
+            }
         }
-        if is_due {
-            self.wake_at = node.now.at + STEP_MS;
-            self.keep(node);
+        if node.now.at >= self.wake_at {
+            (self.wake_at, has_work) = (node.now.at + STEP_MS, true);
+            for group in node.replica.groups().iter() {
+                if !self.awaits(group, |then| !matches!(then, Then::Nothing | Then::PassFence | Then::Publish(_))) {
+                    self.send(group, DelayedCopyQuery::Chores, Then::DoChores, node);
+                }
+            }
+            self.take_answers(node);
             self.publish_due(node);
+            self.take_answers(node);
         }
         has_work
     }
 
-    fn answered(&mut self, number: u64, answer: DelayedCopyAnswer, node: &mut Node<'_, impl Effects>) {
-        match (self.waiting.remove(&number), answer) {
-            (Some(Then::PassFence), _) => (self.barrier_since, self.fence_passed_at) = (None, Some(node.now.at)),
-            (Some(Then::Load(keys)), DelayedCopyAnswer::Applied) => {
-                self.send(DelayedCopyQuery::Load(keys), Then::Store, node)
-            }
-            (Some(Then::Store), DelayedCopyAnswer::Loaded(messages, rest)) => {
-                messages.into_iter().for_each(|(key, message)| node.store.insert(key, message, node.now.at));
-                if !rest.is_empty() {
-                    self.send(DelayedCopyQuery::Load(rest), Then::Store, node);
+    /// Returns true if there were any answers.
+    fn take_answers(&mut self, node: &mut Node<'_, impl Effects>) -> bool {
+        let mut had_any = false;
+        while let answers = node.replica.take_copy_answers()
+            && !answers.is_empty()
+        {
+            had_any = true;
+            for (number, answer) in answers {
+                if let Some((group, then)) = self.waiting.remove(&number) {
+                    self.answered(group, then, answer, node);
                 }
             }
-            (Some(Then::Load(_) | Then::Store), _) => self.is_restored = false,
-            (Some(Then::Nothing) | None, _) => {}
+        }
+        had_any
+    }
+
+    fn awaits(&self, group: SessionGroup, is_it: impl Fn(&Then) -> bool) -> bool {
+        self.waiting.values().any(|(of, then)| *of == group && is_it(then))
+    }
+
+    fn answered(
+        &mut self,
+        group: SessionGroup,
+        then: Then,
+        answer: DelayedCopyAnswer,
+        node: &mut Node<'_, impl Effects>,
+    ) {
+        let tasks = self.groups.entry(group).or_default();
+        match (then, answer) {
+            (Then::DoChores, DelayedCopyAnswer::Chores(chores)) => self.do_chores(group, chores, node),
+            (Then::Restore, DelayedCopyAnswer::Keys(keys)) => {
+                let absent = node.store.absent(keys);
+                if !absent.is_empty() {
+                    self.send(group, DelayedCopyQuery::Barrier, Then::Load(absent), node);
+                }
+            }
+            (Then::Copy, DelayedCopyAnswer::Keys(keys)) => {
+                tasks.has_uncopied = false;
+                let lacking: Vec<_> =
+                    keys.into_iter().filter_map(|key| Some((key, node.store.0.get(&key)?.0.clone()))).collect();
+                if !lacking.is_empty() {
+                    self.send(group, DelayedCopyQuery::Keep(lacking), Then::Nothing, node);
+                }
+            }
+            (Then::Load(keys), DelayedCopyAnswer::Applied) => {
+                self.send(group, DelayedCopyQuery::Load(keys), Then::Store, node)
+            }
+            (Then::Store, DelayedCopyAnswer::Loaded(messages, rest)) => {
+                messages.into_iter().for_each(|(key, message)| node.store.insert(key, message, node.now.at));
+                if !rest.is_empty() {
+                    self.send(group, DelayedCopyQuery::Load(rest), Then::Store, node);
+                }
+            }
+            (Then::Restore | Then::Load(_) | Then::Store, _) => tasks.is_restored = false,
+            (Then::PassFence, _) => (tasks.barrier_since, tasks.fence_passed_at) = (None, Some(node.now.at)),
+            (Then::Publish(keys), DelayedCopyAnswer::Keys(inherited)) => self.publish(keys, &inherited, node),
+            (Then::Publish(keys), _) => self.publish(keys, &[], node),
+            (Then::Nothing | Then::DoChores | Then::Copy, _) => {}
         }
     }
 
-    fn keep(&mut self, node: &mut Node<'_, impl Effects>) {
-        if self.waiting.values().any(|then| matches!(then, Then::Load(_) | Then::Store)) {
-            return;
-        }
-        let DelayedCopyAnswer::Chores(DelayedSyncTasks { wants_all, overdue, orphans }) =
-            self.ask(DelayedCopyQuery::Chores, node)
-        else {
-            return;
-        };
-        self.has_uncopied |= wants_all;
+    fn do_chores(&mut self, group: SessionGroup, chores: DelayedSyncTasks, node: &mut Node<'_, impl Effects>) {
+        let DelayedSyncTasks { wants_all, overdue, orphans } = chores;
+        let tasks = self.groups.entry(group).or_default();
+        tasks.has_uncopied |= wants_all;
+        let has_uncopied = tasks.has_uncopied;
         // A power cut may have taken inherited messages from the store.
-        if !std::mem::replace(&mut self.is_restored, true)
-            && let DelayedCopyAnswer::Keys(keys) = self.ask(DelayedCopyQuery::From(0), node)
-            && let absent = node.store.absent(keys)
-            && !absent.is_empty()
-        {
-            return self.send(DelayedCopyQuery::Barrier, Then::Load(absent), node);
+        if !std::mem::replace(&mut tasks.is_restored, true) {
+            return self.send(group, DelayedCopyQuery::From(0), Then::Restore, node);
         }
         let stale = node.store.absent(overdue);
         if !stale.is_empty() {
-            self.send(DelayedCopyQuery::Remove(stale), Then::Nothing, node);
+            self.send(group, DelayedCopyQuery::Remove(stale), Then::Nothing, node);
         }
         if let Some((owner, old)) = orphans {
-            let new: Vec<_> =
-                old.iter().map(|old| key(Epoch(due_time(*old).0.max(node.now.unix)), node.fx.next_stamp())).collect();
-            self.send(
-                DelayedCopyQuery::Inherit(owner, old.into_iter().zip(new.clone()).collect()),
-                Then::Load(new),
-                node,
-            );
+            let renew =
+                |old: &Key| key(Epoch(due_time(*old).0.max(node.now.unix)), stamp_in(group, node.fx.next_stamp()));
+            let new: Vec<_> = old.iter().map(renew).collect();
+            let inherit = DelayedCopyQuery::Inherit(owner, old.into_iter().zip(new.clone()).collect());
+            self.send(group, inherit, Then::Load(new), node);
         }
-        if self.has_uncopied
-            && let DelayedCopyAnswer::Keys(keys) =
-                self.ask(DelayedCopyQuery::Unknown(node.store.0.keys().copied().collect()), node)
-        {
-            self.has_uncopied = false;
-            let lacking: Vec<_> = keys.into_iter().map(|key| (key, node.store.0[&key].0.clone())).collect();
-            if !lacking.is_empty() {
-                self.send(DelayedCopyQuery::Keep(lacking), Then::Nothing, node);
-            }
+        if has_uncopied {
+            let own = node.store.0.keys().copied().filter(|key| group_of(*key, group.is_part()) == group).collect();
+            self.send(group, DelayedCopyQuery::Unknown(own), Then::Copy, node);
         }
     }
 
     fn publish_due(&mut self, node: &mut Node<'_, impl Effects>) {
         let now = node.now;
         let is_published = |key: &Key| self.published.iter().any(|(_, keys)| keys.contains(key));
-        let all = node.store.0.keys().copied().take_while(|key| due_time(*key).0 <= now.unix);
-        let keys: Vec<_> = all.filter(|key| !is_published(key)).collect();
-        let Some(first) = keys.first().filter(|_| now.at >= self.publishes_from) else { return };
-        if now.unix - due_time(*first).0 >= MARGIN_MS && self.fence_passed_at.is_none_or(|at| now.at - at >= MARGIN_MS)
-        {
-            if self.barrier_since.is_none() {
-                self.send(DelayedCopyQuery::Barrier, Then::PassFence, node);
+        let all = node
+            .store
+            .0
+            .keys()
+            .copied()
+            .take_while(|key| due_time(*key).0 <= now.unix && now.at >= self.publishes_from);
+        for (group, keys) in by_group(all.filter(|key| !is_published(key)), node.replica.is_divided()) {
+            if self.awaits(group, |then| matches!(then, Then::Publish(_))) {
+                continue;
             }
-            if now.at - *self.barrier_since.get_or_insert(now.at) < BARRIER_MS {
-                return;
+            let tasks = self.groups.entry(group).or_default();
+            if now.unix - due_time(keys[0]).0 >= MARGIN_MS
+                && tasks.fence_passed_at.is_none_or(|at| now.at - at >= MARGIN_MS)
+            {
+                let (is_new, since) = (tasks.barrier_since.is_none(), *tasks.barrier_since.get_or_insert(now.at));
+                if is_new {
+                    self.send(group, DelayedCopyQuery::Barrier, Then::PassFence, node);
+                }
+                if now.at - since < BARRIER_MS {
+                    continue;
+                }
             }
+            self.send(group, DelayedCopyQuery::Inherited(keys.clone()), Then::Publish(keys), node);
         }
-        let inherited = match self.ask(DelayedCopyQuery::Inherited(keys.clone()), node) {
-            DelayedCopyAnswer::Keys(inherited) => inherited,
-            _ => Vec::new(),
-        };
+    }
+
+    fn publish(&mut self, keys: Vec<Key>, inherited: &[Key], node: &mut Node<'_, impl Effects>) {
         let own = keys.iter().filter(|key| !inherited.contains(key));
-        let messages: Vec<_> = own.map(|key| node.store.0[key].0.clone()).collect();
+        let messages: Vec<_> = own.filter_map(|key| Some(node.store.0.get(key)?.0.clone())).collect();
         if node.shard.log_has_capacity()
             && !messages.iter().any(|message| node.shard.is_refused_by_log(message, node.fx))
         {
-            let batch = node.shard.publish_all(&messages, &mut Vec::new(), node.fx);
-            self.published.push((batch, keys.into_iter().collect()));
+            let position = node.shard.publish_all(&messages, &mut Vec::new(), node.fx);
+            self.published.push((position, keys.into_iter().collect()));
         }
     }
 
-    fn send(&mut self, query: DelayedCopyQuery, then: Then, node: &mut Node<'_, impl Effects>) {
+    fn send(&mut self, group: SessionGroup, query: DelayedCopyQuery, then: Then, node: &mut Node<'_, impl Effects>) {
         self.number += 1;
-        self.waiting.insert(self.number, then);
-        node.replica.query_copies(self.number, query, node.now);
+        self.waiting.insert(self.number, (group, then));
+        node.replica.query_copies(group, self.number, query, node.now);
     }
+}
 
-    /// For the queries that the replica answers at once.
-    fn ask(&mut self, query: DelayedCopyQuery, node: &mut Node<'_, impl Effects>) -> DelayedCopyAnswer {
-        self.number += 1;
-        node.replica.query_copies(self.number, query, node.now);
-        self.answers.extend(node.replica.take_copy_answers());
-        let answer = self.answers.pop_if(|(number, _)| *number == self.number);
-        answer.expect("the query needs neither the disk nor a quorum").1
-    }
+fn by_group(keys: impl IntoIterator<Item = Key>, is_divided: bool) -> BTreeMap<SessionGroup, Vec<Key>> {
+    let mut all: BTreeMap<_, Vec<Key>> = BTreeMap::new();
+    keys.into_iter().for_each(|key| all.entry(group_of(key, is_divided)).or_default().push(key));
+    all
 }

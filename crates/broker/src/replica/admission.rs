@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use crate::routing::routes::{Member, Table};
 
 /// A filter with fewer subscriptions than this counts as free in admission control, unless it has more than
@@ -47,6 +49,10 @@ impl FilterSums {
         FilterSums(table)
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&str, u32)> {
+        self.0.iter().filter_map(|(_, filter, values)| Some((filter, values.first()?.0)))
+    }
+
     /// The sum of the numbers of all filters that match the topic.
     pub fn sum_for_topic(&self, topic: &str) -> u64 {
         let mut sum = 0;
@@ -62,7 +68,7 @@ impl fmt::Debug for FilterSums {
 }
 
 /// The limits for the weight (the number of queue insertions) of a shard's uncommitted messages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct WeightLimits {
     /// Maximum number of queue insertions for a single message. `together` is the maximum for several uncommitted messages.
     alone: u64,

@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use consensus::{BlobContents, NodeKey, Now};
+use consensus::{Blob, BlobContents, NodeKey, Now};
 use mqtt::Message;
 
 use super::notice::{Notice, ReplicaMode};
+use super::remote::state::{Caller, PendingCall};
+use super::remote::wire::{Call, CopyFlags, CopyLookup, Reply};
 use super::request::{CheckedMessageBytes, DelayedRequest, Extension, WillRequest};
 use crate::delayed::{Key, due_time};
 use crate::replica::instance::{ProposalOrigin, Replica};
@@ -26,7 +28,7 @@ const LOAD_BYTES: u64 = 1 << 20;
 /// Maximum number of uncommitted removals. Further removals are left to [`DelayedSyncTasks::overdue`].
 const REMOVALS_MAX: usize = 100_000;
 
-/// A request about the delayed messages of this node.
+/// A request about the delayed messages of this node in one session group, see [`crate::delayed::group_of`].
 pub enum DelayedCopyQuery {
     /// Asks for the work that keeps this node's store and the copies in the Raft log in sync. Needs a quorum.
     Chores,
@@ -49,6 +51,8 @@ pub enum DelayedCopyQuery {
 pub enum DelayedCopyAnswer {
     /// There is no Raft log, or it cannot serve the query now.
     Unavailable,
+    /// The query is for the whole of a divided cluster, or for a part of a cluster that is not divided.
+    NoSuchGroup,
     Applied,
     Chores(DelayedSyncTasks),
     Keys(Vec<Key>),
@@ -76,6 +80,8 @@ pub(super) struct BackupCopyState {
     /// A proposal with [`ProposalOrigin::Upkeep`] is unconfirmed.
     is_proposing: bool,
     removals: usize,
+    /// True if the next list of chores has to ask for all messages.
+    wants_all: bool,
     loads: Vec<PendingCopyLoad>,
     answers: Vec<(u64, DelayedCopyAnswer)>,
 }
@@ -102,6 +108,23 @@ impl BackupCopyState {
     pub fn on_blobs_loaded(&mut self, ticket: u64, contents: &BlobContents) {
         let Some(at) = self.loads.iter().position(|load| load.ticket == ticket) else { return };
         let PendingCopyLoad { query, keys, rest, .. } = self.loads.swap_remove(at);
+        self.answer_load(query, contents, keys, rest);
+    }
+
+    pub fn abandon_loads(&mut self) {
+        self.answers.extend(self.loads.drain(..).map(|load| (load.query, DelayedCopyAnswer::Unavailable)));
+    }
+
+    pub fn answer(&mut self, query: u64, answer: DelayedCopyAnswer) {
+        self.answers.push((query, answer));
+    }
+
+    pub fn answer_chores(&mut self, query: u64, overdue: Vec<Key>, orphans: Option<(NodeKey, Vec<Key>)>) {
+        let wants_all = std::mem::take(&mut self.wants_all);
+        self.answer(query, DelayedCopyAnswer::Chores(DelayedSyncTasks { wants_all, overdue, orphans }));
+    }
+
+    pub fn answer_load(&mut self, query: u64, contents: &BlobContents, keys: Vec<Key>, rest: Vec<Key>) {
         let intact = keys
             .into_iter()
             .zip(contents)
@@ -114,25 +137,28 @@ impl Replica {
     /// Starts a query about copies of delayed messages. [`Replica::take_copy_answers`] later returns the answer under
     /// `number`.
     pub fn query_copies(&mut self, number: u64, query: DelayedCopyQuery, now: Now) {
-        let (node, all) = (self.node, &self.group.machine().delayed);
+        self.become_guest_if_due(now);
         let (mut requests, mut removals) = (Vec::new(), 0);
         let mut put = |request: DelayedRequest<'_>| Extension::Delayed(request).encode_into(&mut requests);
         let answer = match query {
             _ if self.mode == ReplicaMode::Off => Some(DelayedCopyAnswer::Unavailable),
+            DelayedCopyQuery::Chores if !self.can_store_backup_copies() => Some(DelayedCopyAnswer::Unavailable),
             DelayedCopyQuery::Chores => {
-                Some(self.delayed_sync_tasks(now).map_or(DelayedCopyAnswer::Unavailable, DelayedCopyAnswer::Chores))
+                let is_renewed = match &mut self.remote.guest {
+                    Some(guest) => &mut guest.are_delayed_renewed,
+                    None => &mut self.group.machine_mut().delayed.is_renewed,
+                };
+                self.copying.wants_all |= !std::mem::replace(is_renewed, true);
+                return self.start_copy_lookup(number, CopyLookup::Chores, now);
             }
-            DelayedCopyQuery::From(first) => {
-                Some(DelayedCopyAnswer::Keys(all.copies.keys(node, first).take(KEYS_MAX).collect()))
-            }
+            DelayedCopyQuery::From(first) => return self.start_copy_lookup(number, CopyLookup::From(first), now),
             DelayedCopyQuery::Unknown(_) if !self.may_import() => Some(DelayedCopyAnswer::Unavailable),
-            DelayedCopyQuery::Unknown(mut keys) => {
-                keys.retain(|key| !all.knows((node, *key)));
-                Some(DelayedCopyAnswer::Keys(keys))
+            DelayedCopyQuery::Unknown(keys) => return self.start_copy_lookup(number, CopyLookup::Unknown(keys), now),
+            DelayedCopyQuery::Inherited(keys) => {
+                return self.start_copy_lookup(number, CopyLookup::Inherited(keys), now);
             }
-            DelayedCopyQuery::Inherited(mut keys) => {
-                keys.retain(|key| all.tombstones.get(&(node, *key)).is_some());
-                Some(DelayedCopyAnswer::Keys(keys))
+            DelayedCopyQuery::Load(keys) if self.is_guest() => {
+                return self.call_server(Call::LoadCopies(keys), Caller::Copies(number), now);
             }
             DelayedCopyQuery::Load(keys) => return self.load_copies(number, keys),
             DelayedCopyQuery::Barrier => None,
@@ -164,58 +190,109 @@ impl Replica {
         std::mem::take(&mut self.copying.answers)
     }
 
+    /// Answers all open queries about copies, because this seat ends.
+    pub(super) fn abandon_queries(&mut self) {
+        self.copying.abandon_loads();
+        for (tag, _) in self.group.unconfirmed_proposals() {
+            if let ProposalOrigin::Copies { query, .. } = tag {
+                self.copying.answer(*query, DelayedCopyAnswer::Unavailable);
+            }
+        }
+        let is_query = |pending: &PendingCall| matches!(pending.caller, Caller::Copies(_));
+        let callers = self.remote.guest.as_mut().map(|guest| guest.calls.remove_if(is_query));
+        callers.into_iter().flatten().for_each(|caller| self.give_up_call(caller));
+    }
+
     /// Returns whether this node is the Raft leader; `None` if there is no leader.
     pub fn is_leader(&self, now: Now) -> Option<bool> {
         self.group.leader(now).map(|leader| leader == self.node)
     }
 
     fn can_store_backup_copies(&self) -> bool {
-        self.mode == ReplicaMode::Ready && self.sessions().supports_extensions()
+        self.mode == ReplicaMode::Ready && self.supports_extensions()
     }
 
-    fn load_copies(&mut self, query: u64, wanted: Vec<Key>) {
+    fn start_copy_lookup(&mut self, query: u64, lookup: CopyLookup, now: Now) {
+        let reply = match (self.remote.guest.as_ref().map(|guest| guest.copies), &lookup) {
+            (None, _) => self.look_up_copies(self.node, lookup, now),
+            (Some(flags), CopyLookup::Chores) if !flags.has_chores => {
+                Reply::Chores { overdue: Vec::new(), orphans: None }
+            }
+            (Some(flags), CopyLookup::Inherited(_)) if !flags.has_tombstones => Reply::Keys(Vec::new()),
+            (Some(_), _) => return self.call_server(Call::Copies(lookup), Caller::Copies(query), now),
+        };
+        self.finish_lookup(Caller::Copies(query), reply);
+    }
+
+    /// Answers a query about the copies of `node`, which is this node or a guest.
+    pub(super) fn look_up_copies(&self, node: NodeKey, lookup: CopyLookup, now: Now) -> Reply<'static> {
+        let all = &self.sessions().delayed;
+        Reply::Keys(match lookup {
+            CopyLookup::Chores => {
+                let DelayedSyncTasks { overdue, orphans, .. } = self.chores_of(node, KEYS_MAX, now);
+                return Reply::Chores { overdue, orphans };
+            }
+            CopyLookup::From(first) => all.copies.keys(node, first).take(KEYS_MAX).collect(),
+            CopyLookup::Unknown(keys) => keys.into_iter().filter(|key| !all.knows((node, *key))).collect(),
+            CopyLookup::Inherited(keys) => {
+                keys.into_iter().filter(|key| all.tombstones.get(&(node, *key)).is_some()).collect()
+            }
+        })
+    }
+
+    pub(super) fn copy_flags(&self, node: NodeKey, now: Now) -> CopyFlags {
+        let (all, chores) = (&self.sessions().delayed, self.chores_of(node, 1, now));
+        CopyFlags {
+            is_lost: all.lost.contains_key(&node),
+            has_tombstones: all.tombstones.keys(node, 0).next().is_some(),
+            has_chores: !chores.overdue.is_empty() || chores.orphans.is_some(),
+        }
+    }
+
+    /// Returns the blobs and the keys of the first few copies, and the keys that are left for another load.
+    pub(super) fn locate_copies(&self, node: NodeKey, wanted: Vec<Key>) -> (Vec<Blob>, Vec<Key>, Vec<Key>) {
         let (mut rest, mut keys, mut blobs, mut bytes) = (wanted.into_iter(), Vec::new(), Vec::new(), 0);
         while bytes < LOAD_BYTES
             && let Some(key) = rest.next()
         {
-            if let Some(blob) = self.sessions().delayed.copies.get(&(self.node, key)) {
+            if let Some(blob) = self.sessions().delayed.copies.get(&(node, key)) {
                 bytes += u64::from(blob.len);
                 keys.push(key);
                 blobs.push(*blob);
             }
         }
-        if blobs.is_empty() {
-            return self.copying.answers.push((query, DelayedCopyAnswer::Loaded(Vec::new(), Vec::new())));
-        }
-        self.copying.loads.push(PendingCopyLoad {
-            ticket: self.group.load_blobs(None, blobs),
-            query,
-            keys,
-            rest: rest.collect(),
-        });
+        (blobs, keys, rest.collect())
     }
 
-    fn delayed_sync_tasks(&mut self, now: Now) -> Option<DelayedSyncTasks> {
-        self.can_store_backup_copies().then_some(())?;
-        let wants_all = !std::mem::replace(&mut self.group.machine_mut().delayed.is_renewed, true);
-        let wait = if self.is_leader(now) == Some(true) { INHERIT_MS } else { INHERIT_ANYWHERE_MS };
+    pub(super) fn load_copies(&mut self, query: u64, wanted: Vec<Key>) {
+        let (blobs, keys, rest) = self.locate_copies(self.node, wanted);
+        if blobs.is_empty() {
+            return self.copying.answer(query, DelayedCopyAnswer::Loaded(Vec::new(), Vec::new()));
+        }
+        self.copying.loads.push(PendingCopyLoad { ticket: self.group.load_blobs(None, blobs), query, keys, rest });
+    }
+
+    /// The chores of a node, with at most `most` keys of each kind.
+    fn chores_of(&self, own: NodeKey, most: usize, now: Now) -> DelayedSyncTasks {
+        let wait = if self.group.leader(now) == Some(own) { INHERIT_MS } else { INHERIT_ANYWHERE_MS };
         let (all, is_late) = (&self.sessions().delayed, |key: &Key| now.unix.saturating_sub(due_time(*key).0) >= wait);
-        let copies = all.copies.keys(self.node, 0).take_while(is_late).take(KEYS_MAX);
-        let overdue = copies.chain(all.tombstones.keys(self.node, 0).take_while(is_late).take(KEYS_MAX)).collect();
-        let orphans = all.lost.iter().filter(|(node, _)| **node != self.node).find_map(|(node, since)| {
-            let is_gone = !self.copying.members.contains(node) && now.unix.saturating_sub(*since) >= GONE_MS + wait;
+        let copies = all.copies.keys(own, 0).take_while(is_late).take(most);
+        let overdue = copies.chain(all.tombstones.keys(own, 0).take_while(is_late).take(most)).collect();
+        let orphans = all.lost.iter().filter(|(node, _)| **node != own).find_map(|(node, since)| {
+            let is_member = *node == self.node || self.copying.members.contains(node);
+            let is_gone = !is_member && now.unix.saturating_sub(*since) >= GONE_MS + wait;
             let keys: Vec<Key> =
-                all.copies.keys(*node, 0).take_while(|key| is_gone || is_late(key)).take(KEYS_MAX).collect();
+                all.copies.keys(*node, 0).take_while(|key| is_gone || is_late(key)).take(most).collect();
             (!keys.is_empty()).then_some((*node, keys))
         });
-        Some(DelayedSyncTasks { wants_all, overdue, orphans })
+        DelayedSyncTasks { wants_all: false, overdue, orphans }
     }
 
-    /// Cancels the will that the Raft log stores for a client which has reconnected here without a replicated session. The
+    /// Cancels the will that the Raft log stores for a client which has reconnected to `node` without a replicated session. The
     /// node of its previous connection may be dead, and unable to cancel the will.
-    pub(super) fn cancel_will(&mut self, id: &Arc<str>) {
+    pub(super) fn cancel_will(&mut self, node: NodeKey, id: &Arc<str>) {
         if let Some(copy) = self.group.machine().wills.copies.get(id)
-            && (copy.node != self.node || copy.due_at.is_some() || !self.group.has_caught_up_since_start())
+            && (copy.node != node || copy.due_at.is_some() || !self.group.has_caught_up_since_start())
         {
             self.copying.cancelled.insert((id.clone(), copy.stamp));
         }
@@ -227,6 +304,12 @@ impl Replica {
             return;
         }
         self.copying.cancel_at = now.at + CANCEL_MS;
+        if let Some(guest) = &self.remote.guest {
+            if guest.copies.is_lost && !std::mem::replace(&mut self.copying.is_proposing, true) {
+                self.group.propose(ProposalOrigin::Upkeep, Vec::new());
+            }
+            return;
+        }
         let (is_leader, sessions) = (self.is_leader(now) == Some(true), self.group.machine_mut());
         if !std::mem::replace(&mut sessions.wills.is_renewed, true) {
             sessions.notify_all_shards(|| Notice::RenewWills);

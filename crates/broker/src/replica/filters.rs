@@ -6,18 +6,28 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::admission::filter_weight;
 use super::request::Subscription;
 use super::session::Session;
 use crate::Options;
 use crate::collections::slots::Slots;
-use crate::routing::routes::{Destination, GroupCount, Table, split_shared_filter};
+use crate::routing::routes::{GroupCount, Table, split_shared_filter};
 use crate::routing::subscription::Target;
 
+/// The messages that the subscribers of a filter need in the Raft log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Demand {
+    /// Only those of QoS 1 and 2.
+    Acknowledged,
+    All,
+}
+
 /// A change of the routes to the Raft log.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) enum RouteChange {
-    Plain { filter: Arc<str>, was: Option<Destination>, is: Option<Destination> },
+    Plain { filter: Arc<str>, was: Option<Demand>, is: Option<Demand> },
     Shared { key: Arc<str>, count: GroupCount },
 }
 
@@ -62,12 +72,8 @@ struct SubscriptionCounts {
 }
 
 impl SubscriptionCounts {
-    fn raft_log_destination(self) -> Option<Destination> {
-        if self.all > 0 {
-            Some(Destination::LOG)
-        } else {
-            (self.acknowledged > 0).then_some(Destination::LOG_ACKNOWLEDGED)
-        }
+    fn demand(self) -> Option<Demand> {
+        if self.all > 0 { Some(Demand::All) } else { (self.acknowledged > 0).then_some(Demand::Acknowledged) }
     }
 }
 
@@ -113,6 +119,8 @@ pub(super) struct SubscriptionIndex {
     pub has_told_weights: bool,
     /// Route changes that the shards have not got yet. `None` means that the shards need all routes again.
     pub changes: Option<VecDeque<RouteChange>>,
+    /// The route changes of this turn, while the replica has guests.
+    pub guest_changes: Option<Vec<RouteChange>>,
 }
 
 impl SubscriptionIndex {
@@ -125,6 +133,7 @@ impl SubscriptionIndex {
             weights: BTreeMap::new(),
             has_told_weights: false,
             changes: None,
+            guest_changes: None,
         }
     }
 
@@ -169,6 +178,9 @@ impl SubscriptionIndex {
             Some(_) => Some(self.change_member(slot, filter, is)),
             None => self.change_plain(slot, filter, was, is),
         };
+        if let Some(changes) = &mut self.guest_changes {
+            changes.extend(route.clone());
+        }
         if let Some(changes) = &mut self.changes {
             changes.extend(route);
         }
@@ -196,13 +208,13 @@ impl SubscriptionIndex {
         let [less, more] =
             [was, is].map(|side| side.map(|(by, s)| by.subscription_counts(s.options)).unwrap_or_default());
         let demand = &mut self.demands[id.0 as usize];
-        let was = demand.raft_log_destination();
+        let was = demand.demand();
         demand.acknowledged = demand.acknowledged + more.acknowledged - less.acknowledged;
         self.attached -= usize::from(demand.attached > 0);
         demand.attached = demand.attached + more.attached - less.attached;
         self.attached += usize::from(demand.attached > 0);
         demand.all = demand.all + more.all - less.all;
-        let is = demand.raft_log_destination();
+        let is = demand.demand();
         let count = self.plain.members(id).len() as u64;
         if count == 0 {
             self.demands.remove(id.0 as usize);
@@ -231,17 +243,16 @@ impl SubscriptionIndex {
         RouteChange::Shared { key: Arc::clone(key), count }
     }
 
-    /// Queues all routes for announcement. Routes that the temporary catch-all route `#` cannot replace come first.
-    pub fn announce_all(&mut self) {
+    /// Lists all routes. Routes that the temporary catch-all route `#` cannot replace come first.
+    pub fn all_routes(&self) -> VecDeque<RouteChange> {
         let groups =
             self.groups.iter().map(|(key, of)| RouteChange::Shared { key: Arc::clone(key), count: of.count() });
         let mut all: VecDeque<RouteChange> = groups.collect();
         for (id, text, _) in self.plain.iter() {
             let Some(filter) = self.plain.filter_arc(id).cloned() else { continue };
-            let route =
-                RouteChange::Plain { filter, was: None, is: self.demands[id.0 as usize].raft_log_destination() };
+            let route = RouteChange::Plain { filter, was: None, is: self.demands[id.0 as usize].demand() };
             if text.starts_with('$') { all.push_front(route) } else { all.push_back(route) }
         }
-        self.changes = Some(all);
+        all
     }
 }

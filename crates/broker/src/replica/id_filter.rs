@@ -5,22 +5,34 @@ use std::hash::BuildHasher;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use consensus::Blob;
 use foldhash::fast::FixedState;
 
 /// Bits per client id. A full filter has one false positive in this many look-ups.
 const BITS_PER_ID: usize = 32;
 const BITS_MIN: usize = 1 << 14;
 
+/// A hash of a client id that is the same on all nodes. It is part of the format between them.
+pub(super) fn portable_hash(id: &str) -> u32 {
+    Blob::new(0, id.as_bytes()).sum as u32
+}
+
+/// The number of ids that a new filter for `ids` ids can take in all.
+pub(super) fn capacity_for(ids: usize) -> usize {
+    (2 * ids).next_power_of_two().max(BITS_MIN / BITS_PER_ID)
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct IdFilter {
-    hasher: FixedState,
+    /// `None` on a guest, which gets its hashes from another node.
+    hasher: Option<FixedState>,
     words: Arc<[AtomicU64]>,
 }
 
 impl IdFilter {
     #[inline]
     pub fn hash(&self, id: &str) -> u32 {
-        self.hasher.hash_one(id) as u32
+        self.hasher.as_ref().map_or_else(|| portable_hash(id), |hasher| hasher.hash_one(id) as u32)
     }
 
     #[inline]
@@ -48,9 +60,23 @@ pub(super) struct IdFilterWriter {
 
 impl IdFilterWriter {
     pub fn new(hasher: FixedState, ids: usize) -> IdFilterWriter {
-        let bits = (2 * ids * BITS_PER_ID).next_power_of_two().max(BITS_MIN);
-        let words = (0..bits / 64).map(|_| AtomicU64::new(0)).collect();
-        IdFilterWriter { filter: IdFilter { hasher, words }, capacity: bits / BITS_PER_ID }
+        IdFilterWriter::with_hasher(Some(hasher), ids)
+    }
+
+    /// Creates a filter for hashes by [`portable_hash`].
+    pub fn portable(ids: usize) -> IdFilterWriter {
+        IdFilterWriter::with_hasher(None, ids)
+    }
+
+    fn with_hasher(hasher: Option<FixedState>, ids: usize) -> IdFilterWriter {
+        let capacity = capacity_for(ids);
+        let words = (0..capacity * BITS_PER_ID / 64).map(|_| AtomicU64::new(0)).collect();
+        IdFilterWriter { filter: IdFilter { hasher, words }, capacity }
+    }
+
+    /// Adds hashes of four bytes each. Their sender replaces the filter when it is full.
+    pub fn add_hashes(&mut self, hashes: &[u8]) {
+        hashes.as_chunks().0.iter().for_each(|hash| self.set(u32::from_le_bytes(*hash)));
     }
 
     /// Adds the hash of an id. `all` yields the hashes of all ids including the new id, in case the filter has to be
@@ -59,14 +85,14 @@ impl IdFilterWriter {
         if self.capacity > 0 {
             return self.set(hash);
         }
-        *self = IdFilterWriter::new(self.filter.hasher.clone(), all.len());
+        *self = IdFilterWriter::with_hasher(self.filter.hasher.clone(), all.len());
         all.for_each(|hash| self.set(hash));
     }
 
     fn set(&mut self, hash: u32) {
         let (word, bit) = self.filter.position(hash);
         word.fetch_or(bit, Ordering::Relaxed);
-        self.capacity -= 1;
+        self.capacity = self.capacity.saturating_sub(1);
     }
 }
 

@@ -1,23 +1,28 @@
-//! The replica of the sessions on one node. It connects the node's shards with the Raft group of all nodes.
+//! One node's seat in one session group, as a replica or as a guest. It connects the node's shards with the Raft group.
 
+mod lookups;
 mod mode;
 mod notify;
+mod routes;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use consensus::{
-    Bytes, Capacity, CommitOutlook, Effect, Event, Fork, Group, GroupReport, Machine, MarkedEntryProgress, MemberState,
-    NodeKey, Now, ProposalTag, Recovery, Setup, codec,
+    Bytes, Capacity, CommitOutlook, Effect, Fork, Group, GroupReport, Machine, MemberState, NodeKey, Now, ProposalTag,
+    Recovery, Setup, codec,
 };
 
 use super::buffers::BufferConsumers;
 use super::copies::BackupCopyState;
 use super::id_filter::IdFilter;
-use super::notice::{AttachAnswer, Notice, Notices, ReplicaMode};
-use super::request::{Extension, Request, RequestBatch, SessionProbe, withdraw_refused};
+use super::notice::{Notice, Notices, ReplicaMode};
+use super::remote::state::Remote;
+use super::remote::wire::{self, Call, GroupTotals};
+use super::request::{Extension, Request, RequestBatch, withdraw_refused};
 use super::rezoning::ZoneLimitUpdater;
 use super::route_feed::{self, RouteFeed};
+use super::session_group::SessionGroup;
 use super::sessions::Sessions;
 use super::shortage::ShortageState;
 use super::sweep::{self, QueueMetrics, Sweep, TopQueues};
@@ -91,6 +96,12 @@ pub struct ReplicaMetrics {
     pub has_old_rules: bool,
     /// Messages that full queues have dropped while this node was the leader.
     pub dropped: u64,
+    /// The replica that serves this node, if this node is a guest.
+    pub server: Option<NodeKey>,
+    /// False while a guest has no routes of the group, and so sends it every acknowledged message.
+    pub has_routes: bool,
+    /// The nodes that this replica serves.
+    pub guests: Vec<NodeKey>,
 }
 
 /// A committed batch whose routes are not yet known to every node.
@@ -103,13 +114,15 @@ struct UnroutedBatch {
 
 pub struct Replica {
     pub(super) group: Group<Sessions, ProposalOrigin>,
+    pub(super) session_group: SessionGroup,
+    pub(super) remote: Remote,
     pub(super) node: NodeKey,
     /// The other nodes that are running.
     pub(super) running: Vec<NodeKey>,
     pub(super) mode: ReplicaMode,
     pub(super) copying: BackupCopyState,
     pub(super) consumers: BufferConsumers,
-    feed: RouteFeed,
+    pub(super) feed: RouteFeed,
     unrouted: VecDeque<UnroutedBatch>,
     /// The time until which a starting node waits for a Raft leader.
     starts_until: u64,
@@ -128,8 +141,11 @@ pub struct Replica {
     left_out: Option<(u64, u64)>,
     /// The quorum outlook that was last sent to the shards.
     outlook: Option<CommitOutlook>,
-    /// Disk reads for the shards, by ticket: the shard, and the shard's own number for the read.
-    fetches: BTreeMap<u64, (u16, u64)>,
+    /// Disk reads for the shards, by ticket: the shard, and the shard's own number for the read. A session group also
+    /// keeps the call that repeats the read at a server.
+    fetches: BTreeMap<u64, (u16, u64, Option<Call>)>,
+    /// True if a read has begun after the Raft group's last turn.
+    has_new_fetches: bool,
     sweep: Sweep,
     sweep_at: u64,
     /// The ticket of the running disk read of the background scrub.
@@ -141,16 +157,18 @@ pub struct Replica {
 
 impl Replica {
     /// [`Replica::set_nodes`] has to be called before the first turn.
-    pub fn new(setup: Setup, recovery: Recovery<Sessions>, now: Now) -> Replica {
-        let mode = if setup.is_wanted { ReplicaMode::Waiting } else { ReplicaMode::Off };
+    pub fn new(session_group: SessionGroup, setup: Setup, recovery: Recovery<Sessions>, now: Now) -> Replica {
+        let mode = if setup.is_wanted || session_group.is_part() { ReplicaMode::Waiting } else { ReplicaMode::Off };
         let mut replica = Replica {
             group: Group::new(setup, recovery, now),
+            session_group,
+            remote: Remote::new(setup.run, setup.seed),
             node: setup.node,
             running: Vec::new(),
             mode,
             copying: BackupCopyState::default(),
             consumers: BufferConsumers::new(setup.seed),
-            feed: RouteFeed::default(),
+            feed: RouteFeed::new(session_group),
             unrouted: VecDeque::new(),
             starts_until: now.at + START_MS,
             shortages: ShortageState::default(),
@@ -162,26 +180,33 @@ impl Replica {
             left_out: None,
             outlook: None,
             fetches: BTreeMap::new(),
+            has_new_fetches: false,
             sweep: Sweep::new(now),
             sweep_at: 0,
             scrubbing: None,
             withheld: Vec::new(),
         };
+        replica.group.machine_mut().group = session_group;
         replica.notify_all_shards(|| Notice::Mode(mode));
         replica.notify_all_shards(|| Notice::Unwanted(false));
+        replica.become_guest_if_due(now);
         replica
     }
 
     /// Ends the replica of a node that moves to another cluster, and returns the empty journal for the next replica. Until
     /// that replica has its routes, all QoS 1 and 2 messages go to the Raft log; nobody waits for this route change.
-    /// `import` selects the sessions that the node takes into the new cluster.
+    /// `import` selects the sessions that the node takes into the new cluster. A session group only withdraws its routes.
     pub fn wipe(self, import: Option<Fork>) -> (Recovery<Sessions>, ReplicaOutput) {
-        let routes = if self.mode == ReplicaMode::Off { Vec::new() } else { vec![route_feed::catch_all_route()] };
+        let routes = match self.mode {
+            _ if self.session_group.is_part() => route_feed::forget_routes(self.session_group),
+            ReplicaMode::Off => Vec::new(),
+            _ => vec![route_feed::catch_all_route(self.session_group)],
+        };
         let (old, mut empty) = (self.group.machine(), self.group.machine().new_empty_like());
-        old.refusing.keys().for_each(|filter| empty.notify_all_shards(|| Notice::Refusing(filter.clone(), false)));
-        self.fetches
-            .values()
-            .for_each(|(shard, number)| empty.notify_shard(*shard, Notice::Fetched(*number, Vec::new())));
+        let refusing = old.refusing.keys().chain(self.remote.guest.iter().flat_map(|guest| &guest.refusing));
+        refusing.for_each(|filter| empty.notify_all_shards(|| Notice::Refusing(filter.clone(), false)));
+        self.waiting_fetches()
+            .for_each(|(shard, number)| empty.notify_shard(shard, Notice::Fetched(number, Vec::new())));
         let import = import.filter(|_| !old.is_empty());
         let (recovery, effects) = self.group.wipe(empty, import);
         (recovery, ReplicaOutput { effects, routes, ..ReplicaOutput::default() })
@@ -222,9 +247,10 @@ impl Replica {
 
     /// Takes a batch of requests from a shard of this node.
     pub fn submit(&mut self, batch: RequestBatch, now: Now) {
-        let RequestBatch { shard, number, requests, has_routes, probes, refused, fetches } = batch;
+        let RequestBatch { shard, number, requests, has_routes, probes, refused, fetches, .. } = batch;
+        self.become_guest_if_due(now);
         for (number, slot, blobs) in fetches {
-            self.fetches.insert(self.group.load_blobs(slot, blobs), (shard, number));
+            self.start_fetch((shard, number), slot, blobs, now);
         }
         if !refused.is_empty() {
             let own = self
@@ -234,24 +260,7 @@ impl Replica {
             own.for_each(|(_, requests)| *requests = withdraw_refused(requests, &refused).into());
         }
         for (address, id, probe) in probes {
-            if probe == SessionProbe::Owner {
-                let table = &self.sessions().table;
-                let facts = table.find(&id).map(|slot| table[slot].facts.clone()).unwrap_or_default();
-                self.group.machine_mut().notify_shard(shard, Notice::Owner(address.serial, facts));
-                continue;
-            }
-            if probe == SessionProbe::Session {
-                self.cancel_will(&id);
-            }
-            let table = &self.sessions().table;
-            let is_it = |slot: u32| {
-                let has_work =
-                    || table[slot].subscriptions.iter().any(|s| self.sessions().work_queues.contains_key(&s.filter));
-                probe == SessionProbe::Session || table[slot].queue().len() > 0 || has_work()
-            };
-            let may_exist = self.is_incomplete(now) || table.find(&id).is_some_and(is_it);
-            let answer = if may_exist { AttachAnswer::AskAgain { rival_at: None } } else { AttachAnswer::NoSession };
-            self.group.machine_mut().notify_shard(shard, Notice::Answer(address, answer));
+            self.start_probe(address, &id, probe, now);
         }
         if number > 0 {
             self.group.propose(ProposalOrigin::Shard { shard, batch: number, has_routes }, requests);
@@ -260,7 +269,12 @@ impl Replica {
 
     /// Takes the frame of an [`Effect::Send`] of another node.
     pub fn receive(&mut self, from: NodeKey, frame: &Bytes, now: Now) {
-        self.group.receive(from, frame, now);
+        if self.session_group.is_part() && frame.first() == Some(&wire::FIRST_BYTE) {
+            self.receive_remote_frame(from, frame, now);
+        } else {
+            self.group.receive(from, frame, now);
+            self.become_guest_if_due(now);
+        }
     }
 
     /// The answer to [`Effect::Sync`].
@@ -280,7 +294,7 @@ impl Replica {
 
     /// True if the Raft log takes the proposals of an [`super::Import`] now.
     pub fn may_import(&self) -> bool {
-        self.sessions().supports_extensions()
+        self.supports_extensions()
             && self.mode == ReplicaMode::Ready
             && !self.shortages.is_short()
             && !self.group.has_unapplied_salvage()
@@ -290,9 +304,9 @@ impl Replica {
         self.group.propose(ProposalOrigin::Import, proposal);
     }
 
-    /// Reports that all shards see the last [`ReplicaOutput::routes`].
-    pub fn on_routes_visible(&mut self) {
-        self.feed.mark_visible();
+    /// Sets whether the node leaves its cluster, so that its replica has to move away.
+    pub fn set_leaving(&mut self, is_leaving: bool) {
+        self.group.set_leaving(is_leaving);
     }
 
     /// Sets whether the node is about to stop or to leave. Returns true if the other nodes can continue without it.
@@ -303,50 +317,40 @@ impl Replica {
 
     /// Does all work that inputs have caused or that timers make due.
     pub fn turn(&mut self, now: Now) -> ReplicaOutput {
-        // The shards must not get the Raft log entries after a snapshot without the entries before it.
         let mut effects = self.group.take_effects();
-        let events = || effects.iter().filter_map(|e| if let Effect::Event(event) = e { Some(event) } else { None });
-        let is_replaced = |event: &Event| {
-            matches!(event, Event::Installed { is_sequel: false, .. } | Event::Diverged | Event::Discarded)
-        };
-        if events().any(is_replaced) || !self.sessions().supports_extensions() {
-            self.consumers.invalidate_cursors();
-        }
-        if events().any(is_replaced) || self.has_lagged_too_long(now) {
-            self.reset_connections();
-        } else if events().any(|event| matches!(event, Event::Installed { .. }))
-            && self.group.has_caught_up_since_start()
-        {
-            self.resync_connections();
-        }
-        if events().any(|event| matches!(event, Event::Installed { .. })) {
-            self.rezoning.restart();
-        }
+        let is_step = self.session_group.is_part() && self.begin_remote_step(now);
+        self.become_guest_if_due(now);
+        self.handle_replaced_state(&effects, now);
+        self.choose_source(is_step, now);
         if now.at >= self.sweep_at {
             self.run_background_sweeps(now);
         }
         self.maintain_backup_copies(now);
         self.relieve_shortage(now);
         self.update_zone_limits(now);
+        self.begin_calls_of_guests(now);
         self.run_raft_group(now);
+        self.become_guest_if_due(now);
+        self.choose_source(false, now);
+        self.feed_relays(now);
         self.notify_reads_and_backlogs();
         self.notify_shortages(now);
         self.update_mode(now);
         self.notify_switch_back(now);
         self.serve_consumers(now);
         self.publish_id_filters(now);
-        let (subscribed_in, source) = (self.last_subscription_index(), self.route_source_state(now));
-        let routes = self.feed.next_changes(self.group.machine_mut(), subscribed_in, source);
-        self.group.set_marked_entry_progress(
-            MarkedEntryProgress { applied: self.group.machine().counters.subscribed_in, in_force: self.feed.in_force },
-            now,
-        );
+        let routes = self.next_route_changes(now);
         let imported = self.handle_applied_proposals(now);
         effects.append(&mut self.group.take_effects());
+        if self.session_group.is_part() {
+            self.serve_guests(is_step, now);
+            self.send_calls(is_step, now);
+            effects.append(&mut self.remote.out);
+        }
         let notices = self.group.machine_mut().notices.iter_mut().enumerate().filter(|(_, all)| !all.is_empty());
         // The next list of notices is likely to be as long, so reserve its memory now to avoid copies while it grows.
         let take = |all: &mut Vec<Notice>| std::mem::replace(all, Vec::with_capacity((2 * all.len()).min(4_096)));
-        let notices = notices.map(|(shard, all)| (shard, Notices(take(all))));
+        let notices = notices.map(|(shard, all)| (shard, Notices::new(self.session_group, take(all))));
         ReplicaOutput { effects, notices: notices.collect(), routes, imported }
     }
 
@@ -358,6 +362,7 @@ impl Replica {
             }
         }
         self.group.turn(now);
+        self.has_new_fetches = false;
         if !was_founding && self.group.is_bootstrapping() {
             self.withheld = self.group.machine_mut().notices.iter_mut().map(std::mem::take).collect();
         }
@@ -365,7 +370,11 @@ impl Replica {
 
     /// The time at which [`Replica::turn`] has to be called if no input arrives.
     pub fn wake_at(&self, now: Now) -> Option<u64> {
-        if self.consumers.needs_turn || self.shortages.relief.is_in_progress() || self.rezoning.needs_turn {
+        if self.consumers.needs_turn
+            || self.shortages.relief.is_in_progress()
+            || self.rezoning.needs_turn
+            || self.has_new_fetches
+        {
             Some(now.at)
         } else {
             self.group.wake_at(now)
@@ -382,20 +391,33 @@ impl Replica {
 
     /// Returns the metrics; `None` while no node asks for replicated sessions or has any.
     pub fn metrics(&self, now: Now) -> Option<ReplicaMetrics> {
-        let sessions @ &Sessions { queued, queued_bytes, dropped, .. } = self.sessions();
+        let (sessions, totals) = (self.sessions(), self.totals());
         let crowded = sessions.crowded.keys().filter_map(|owner| sessions.queue_of(owner)).take(CROWDED_MAX);
         let metrics = || ReplicaMetrics {
             group: self.group.report(now),
             is_waiting: self.mode == ReplicaMode::Waiting,
-            sessions: (sessions.len() - sessions.buffers.len()) as u64,
-            queued,
-            queued_bytes,
+            sessions: totals.sessions,
+            queued: totals.queued,
+            queued_bytes: totals.queued_bytes,
             survey: self.sweep.survey.clone(),
             crowded: (sessions.crowded.len(), crowded.map(|(name, queue)| QueueMetrics::new(name, &queue)).collect()),
-            has_old_rules: !sessions.supports_extensions(),
-            dropped,
+            has_old_rules: !self.supports_extensions(),
+            dropped: sessions.dropped,
+            server: self.server(),
+            has_routes: self.remote.guest.as_ref().is_none_or(|guest| guest.routes.is_some()),
+            guests: sessions.audience.guests.iter().filter(|it| it.has_state()).map(|it| it.node).collect(),
         };
         self.group.is_active(now).then(metrics)
+    }
+
+    pub(super) fn largest_queue_bytes(&self) -> u64 {
+        self.sweep.survey.largest.first().map_or(0, |queue| queue.bytes)
+    }
+
+    pub(super) fn totals(&self) -> GroupTotals {
+        let all @ &Sessions { queued, queued_bytes, .. } = self.sessions();
+        let own = GroupTotals { sessions: (all.len() - all.buffers.len()) as u64, queued, queued_bytes };
+        self.remote.guest.as_ref().map_or(own, |guest| guest.totals)
     }
 
     /// Takes the messages that full queues have dropped since the last call.
@@ -405,6 +427,19 @@ impl Replica {
 
     pub fn sessions(&self) -> &Sessions {
         self.group.machine()
+    }
+
+    pub fn session_group(&self) -> SessionGroup {
+        self.session_group
+    }
+
+    /// A session group has the current rules from its start, which the empty state of a guest does not show.
+    pub(super) fn has_rules_3(&self) -> bool {
+        self.session_group.is_part() || self.sessions().has_rules_3()
+    }
+
+    pub(super) fn supports_extensions(&self) -> bool {
+        self.session_group.is_part() || self.sessions().supports_extensions()
     }
 
     pub(super) fn propose(&mut self, request: &Request<'_>) {
@@ -449,15 +484,11 @@ impl Replica {
             let ProposalOrigin::Shard { shard, batch, has_routes } = tag else { continue };
             self.group.machine_mut().notify_shard(shard, Notice::Confirmed(batch));
             if has_routes {
-                let entry = self.sessions().counters.subscribed_in;
+                let entry = self.subscribed_in();
                 self.unrouted.push_back(UnroutedBatch { shard, batch, entry, until: now.at + ROUTES_MS });
             }
         }
-        let everywhere =
-            self.group.marked_progress_of_peers().map(|marks| marks.in_force).fold(self.feed.in_force, u64::min);
-        while let Some(done) = self.unrouted.pop_front_if(|first| first.entry <= everywhere || first.until <= now.at) {
-            self.group.machine_mut().notify_shard(done.shard, Notice::Routed(done.batch));
-        }
+        self.notify_routed_batches(now);
         imported
     }
 

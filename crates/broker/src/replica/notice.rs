@@ -5,20 +5,36 @@ use std::sync::Arc;
 
 use consensus::{BlobContents, CommitOutlook, NodeKey};
 use mqtt::{Epoch, Message};
+use serde::{Deserialize, Serialize};
 
 use super::admission::{FilterSums, ShortageRefusal, WeightLimits};
 use super::id_filter::IdFilter;
 use super::item::{Delivery, QueueItem};
+use super::relay::{RelayEnds, RelayNotice};
 use super::request::{AttachmentToken, ConnAddress, Subscription};
+use super::session_group::SessionGroup;
 use crate::clients::will::ConnectionEnd;
 use crate::{ConnectionEndCause, DropReason, EventKind, OwnedProfile, Selection, SessionChange};
 
 /// Maximum number of dropped messages that wait to be read from disk for observers. Further drops are only counted.
 pub(crate) const UNREAD_DROPS_MAX: usize = 10_000;
 
-/// The notices of one turn for one shard, in the order of the Raft log.
+/// The notices of one session group in one turn for one shard, in the order of the Raft log.
 #[derive(Debug)]
-pub struct Notices(pub(crate) Vec<Notice>);
+pub struct Notices {
+    pub(crate) group: SessionGroup,
+    pub(crate) list: Vec<Notice>,
+}
+
+impl Notices {
+    pub(crate) fn new(group: SessionGroup, list: Vec<Notice>) -> Notices {
+        Notices { group, list }
+    }
+
+    pub fn group(&self) -> SessionGroup {
+        self.group
+    }
+}
 
 #[derive(Debug)]
 pub(crate) enum Notice {
@@ -38,7 +54,8 @@ pub(crate) enum Notice {
     Allowance(WeightLimits),
     /// The shard has missed updates of the replica, or can get none. It must close its replicated sessions' connections.
     Reset,
-    /// A Raft snapshot has replaced updates that the shard has missed. The list has all connections that now have a session.
+    /// The shard has missed updates, by a Raft snapshot or a change of server. The list has all connections that now have a
+    /// session.
     Resync(Vec<ResyncedSession>),
     /// The request batches up to this number are committed on a quorum of disks.
     Confirmed(u64),
@@ -91,6 +108,16 @@ pub(crate) enum Notice {
     RenewWills,
     /// The Raft log has published the will of the connection with this client id and stamp.
     WillPublished(Arc<str>, u64),
+    /// Work for the shard that passes on the relay queues of a group that this node leads.
+    Relay(Box<RelayNotice>),
+    /// The relay queues have passed on all that they had when the request with this number was applied.
+    RelaysDrained(u64),
+    /// The division has begun. The shard sends all further requests to the session groups.
+    Dividing,
+    /// The whole has ended. Its unconfirmed requests are void.
+    Divided,
+    /// The node has left its cluster, and has only the whole again.
+    Undivided,
 }
 
 /// A will that the Raft log has published, passed to a shard for its subscribers without replicated sessions. One shard of
@@ -109,7 +136,7 @@ pub(crate) struct LoggedWill {
 }
 
 /// A session event that is counted in the metrics.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum CountedSessionEvent {
     /// The session has moved from this node to another node, or the other way.
     TakenOver,
@@ -160,7 +187,7 @@ pub(crate) enum FetchPurpose {
 }
 
 /// A summary of the queued messages that a connection has not got yet.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct BacklogSummary {
     pub len: u64,
     /// The queue position after the last of these messages.
@@ -169,7 +196,7 @@ pub(crate) struct BacklogSummary {
 }
 
 /// A connection's session after a Raft snapshot, with all messages that the connection should have received.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ResyncedSession {
     pub address: ConnAddress,
     pub handle: AttachmentToken,
@@ -203,7 +230,7 @@ pub(crate) enum AttachAnswer {
     Attached(Box<AttachedSession>),
 }
 
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct AttachedSession {
     pub handle: AttachmentToken,
     pub is_present: bool,
@@ -220,11 +247,13 @@ pub(crate) struct AttachedSession {
     pub late_until: u64,
 }
 
-/// A barrier for which a shard waits until every shard of the cluster has confirmed a Raft log entry. Only the replica of
-/// the waiting shard's node tracks the barrier.
+/// A barrier for which a shard waits until every shard of the cluster has confirmed a Raft log entry. Only the replica that
+/// serves the waiting shard tracks the barrier.
 pub(crate) struct FlushBarrier {
     pub round: u64,
     pub index: u64,
     /// The shards of each node that have not confirmed the flush yet.
     pub awaited: BTreeMap<NodeKey, BTreeSet<u16>>,
+    /// The ends of the relay queues at the last confirmation. Their items are part of the flushed requests.
+    pub relay_ends: RelayEnds,
 }

@@ -40,6 +40,8 @@ pub(super) struct ReliefConditions {
     pub is_shortening: bool,
     /// True if this node is the Raft leader, and its last cut of the queues has been applied.
     pub may_cut: bool,
+    /// The bytes of the largest queue of all session groups on this node. The disk is shared with that queue.
+    pub largest_bytes: u64,
 }
 
 #[derive(Default)]
@@ -112,7 +114,11 @@ impl ShortageRelief {
                 }
                 // Queues may share their messages on disk, so cutting many small queues frees less than the sum of their
                 // sizes.
-                let least = if let Shortage::Disk(_) = round.need.shortage { round.sizes.largest } else { 0 };
+                let least = if let Shortage::Disk(_) = round.need.shortage {
+                    round.sizes.largest.max(round.need.largest_bytes)
+                } else {
+                    0
+                };
                 let level = round.sizes.target_backlog_size().max(least - least / FREED_SHARE);
                 let (filters, buffers) = Default::default();
                 round.findings = Some(SecondPassResults { level, cuts, filters, buffers });

@@ -1,5 +1,6 @@
 //! Updates offline sessions to the current limits and expiry of their zones (ADR 0061). Nodes may have different settings,
-//! so the node of the last connection decides. The leader decides for a node that is no longer a member.
+//! so the node of the last connection decides. The server of a guest applies the guest's zones. The leader decides for a
+//! node that is no longer a member.
 
 use std::collections::BTreeMap;
 
@@ -33,6 +34,10 @@ impl ZoneLimitUpdater {
     pub fn restart(&mut self) {
         self.began_as = None;
     }
+
+    pub fn list_zones(&self) -> Vec<(String, QueueRules, u32)> {
+        self.zones.iter().map(|(name, (queue, expiry))| (name.clone(), *queue, *expiry)).collect()
+    }
 }
 
 impl Replica {
@@ -49,7 +54,11 @@ impl Replica {
     pub(super) fn update_zone_limits(&mut self, now: Now) {
         let parted = std::mem::take(&mut self.group.machine_mut().parted);
         self.rezoning.needs_turn = false;
-        if self.mode != ReplicaMode::Ready || !self.sessions().has_rules_3() || self.rezoning.zones.is_empty() {
+        if self.mode != ReplicaMode::Ready
+            || self.is_guest()
+            || !self.sessions().has_rules_3()
+            || self.rezoning.zones.is_empty()
+        {
             return self.rezoning.restart();
         }
         let (is_leader, mut requests) = (self.group.leader(now) == Some(self.node), Vec::new());
@@ -83,11 +92,19 @@ impl Replica {
     /// Appends a request for new limits if the session in this slot is out of date, and this node is responsible for it.
     fn encode_limit_update(&self, slot: u32, is_leader: bool, out: &mut Vec<u8>) -> Option<()> {
         let session = self.sessions().table.pages.get(slot).filter(|session| session.is_offline_client())?;
-        if session.node != self.node && (!is_leader || self.copying.members.contains(&session.node)) {
+        let guest =
+            self.sessions().audience.guests.iter().find(|guest| guest.node == session.node && guest.has_state());
+        if guest.is_none() && session.node != self.node && (!is_leader || self.copying.members.contains(&session.node))
+        {
             return None;
         }
         let facts: ConnectionFacts<'_> = codec::take(&mut &*session.facts)?;
-        let (queue, of_zone) = *self.rezoning.zones.get(facts.zone)?;
+        let (queue, of_zone) = match guest {
+            Some(guest) => {
+                guest.settings().zones.iter().find(|zone| zone.0 == facts.zone).map(|zone| (zone.1, zone.2))?
+            }
+            None => *self.rezoning.zones.get(facts.zone)?,
+        };
         let own = session.rules.expiry;
         let is_from_client = Gateway::from_listener_id(facts.listener)
             .map_or(facts.level == Version::V5.level(), |gateway| gateway.may_need_expiry(own, of_zone));

@@ -2,10 +2,11 @@
 //! messages go to the Raft log: the node must not acknowledge and lose a message only because it does not know the
 //! subscriber yet.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::filters::RouteChange;
-use super::sessions::Sessions;
+use super::filters::{Demand, RouteChange};
+use super::session_group::SessionGroup;
 use crate::routing::routes::{Change, Destination};
 
 /// Maximum number of routes in one batch. The control thread takes some milliseconds to apply them.
@@ -13,14 +14,18 @@ const STEP: usize = 8_192;
 
 #[derive(Default)]
 pub(super) struct RouteFeed {
-    /// Set while route changes are in flight: the Raft log index that is in force once the shards see them.
-    under_way: Option<u64>,
+    group: SessionGroup,
+    /// Set while route changes are in flight: the Raft log index that is in force once the shards see them, and whether
+    /// the routes are complete then.
+    under_way: Option<(u64, bool)>,
     /// All shards have the routes of the subscriptions up to this Raft log index.
     pub in_force: u64,
     /// True while the catch-all route sends all QoS 1 and 2 messages to the Raft log; `None` before the first changes.
     takes_all: Option<bool>,
     /// True once the first route changes have reached the shards.
     pub has_begun: bool,
+    /// True once the shards have had all routes.
+    pub was_complete: bool,
 }
 
 /// The state of the replica that the routes are taken from.
@@ -34,65 +39,90 @@ pub(super) enum RouteSourceState {
 }
 
 /// The route change that sends all QoS 1 and 2 messages to the Raft log.
-pub(super) fn catch_all_route() -> Change {
-    Change::Add { destination: Destination::LOG_UNKNOWN, filter: "#".into() }
+pub(super) fn catch_all_route(group: SessionGroup) -> Change {
+    Change::Add { destination: Destination::log_unknown(group), filter: "#".into() }
+}
+
+/// The route changes that remove all routes of a group.
+pub(super) fn forget_routes(group: SessionGroup) -> Vec<Change> {
+    let all = [Destination::log(group), Destination::log_acknowledged(group), Destination::log_unknown(group)];
+    all.map(|destination| Change::Forget { destination }).into()
 }
 
 impl RouteFeed {
-    /// Returns the next route changes, which must become visible together; none until [`RouteFeed::mark_visible`] confirms
-    /// the last ones. The sessions have all subscriptions up to the Raft log entry `subscribed_in`.
+    pub fn new(group: SessionGroup) -> RouteFeed {
+        RouteFeed { group, ..RouteFeed::default() }
+    }
+
+    /// True once [`RouteFeed::mark_visible`] has confirmed the last changes.
+    pub fn is_idle(&self) -> bool {
+        self.under_way.is_none()
+    }
+
+    /// True if the routes are complete without the catch-all route.
+    pub fn is_exact(&self) -> bool {
+        self.takes_all == Some(false)
+    }
+
+    /// Returns the next route changes, which must become visible together. `routes` is `None` if the source has none yet,
+    /// and replaces all earlier routes if `is_anew`. It has all subscriptions up to the Raft log entry `subscribed_in`.
     pub fn next_changes(
         &mut self,
-        sessions: &mut Sessions,
+        routes: Option<&mut VecDeque<RouteChange>>,
+        is_anew: bool,
         subscribed_in: u64,
         source: RouteSourceState,
     ) -> Vec<Change> {
-        let mut changes = Vec::new();
-        if self.under_way.is_some() {
-            return changes;
+        let (mut changes, group, is_missing) = (Vec::new(), self.group, routes.is_none());
+        if is_anew {
+            let old = [Destination::log(group), Destination::log_acknowledged(group)];
+            changes.extend(old.map(|destination| Change::Forget { destination }));
         }
-        let is_anew = sessions.filters.changes.is_none();
-        if is_anew && source != RouteSourceState::Busy {
-            changes.extend(
-                [Destination::LOG, Destination::LOG_ACKNOWLEDGED].map(|destination| Change::Forget { destination }),
-            );
-            sessions.filters.announce_all();
-        }
-        let is_complete = sessions.filters.changes.as_mut().is_some_and(|routes| {
-            routes.drain(..routes.len().min(STEP)).for_each(|route| push_interest_changes(route, &mut changes));
+        // A change of source replaces the routes at once. The catch-all route would miss QoS 0 and shared groups meanwhile.
+        let step = if is_anew && group.is_part() && self.was_complete { usize::MAX } else { STEP };
+        let is_complete = routes.is_some_and(|routes| {
+            routes.drain(..routes.len().min(step)).for_each(|route| push_interest_changes(group, route, &mut changes));
             if routes.is_empty() {
                 routes.shrink_to(STEP);
             }
             routes.is_empty()
         });
-        let takes_all =
-            source != RouteSourceState::Current || (!is_complete && (is_anew || self.takes_all == Some(true)));
+        let takes_all = source != RouteSourceState::Current
+            || (!is_complete && (is_anew || is_missing || self.takes_all == Some(true)));
         if self.takes_all.replace(takes_all) != Some(takes_all) {
-            let only_known = Change::Remove { destination: Destination::LOG_UNKNOWN, filter: "#".into() };
-            changes.push(if takes_all { catch_all_route() } else { only_known });
+            let only_known = Change::Remove { destination: Destination::log_unknown(group), filter: "#".into() };
+            changes.push(if takes_all { catch_all_route(group) } else { only_known });
         }
         let entry = if is_complete { subscribed_in } else { self.in_force };
         if changes.is_empty() {
-            self.in_force = entry;
+            (self.in_force, self.was_complete) = (entry, self.was_complete || is_complete);
         } else {
-            self.under_way = Some(entry);
+            self.under_way = Some((entry, is_complete));
         }
         changes
     }
 
     pub fn mark_visible(&mut self) {
-        if let Some(entry) = self.under_way.take() {
-            (self.in_force, self.has_begun) = (entry, true);
+        if let Some((entry, is_complete)) = self.under_way.take() {
+            (self.in_force, self.has_begun, self.was_complete) = (entry, true, self.was_complete || is_complete);
         }
     }
 }
 
-fn push_interest_changes(route: RouteChange, into: &mut Vec<Change>) {
+fn push_interest_changes(group: SessionGroup, route: RouteChange, into: &mut Vec<Change>) {
+    let destination = |demand| match demand {
+        Demand::Acknowledged => Destination::log_acknowledged(group),
+        Demand::All => Destination::log(group),
+    };
     match route {
         RouteChange::Plain { filter, was, is } => {
-            into.extend(was.map(|destination| Change::Remove { destination, filter: Arc::clone(&filter) }));
-            into.extend(is.map(|destination| Change::Add { destination, filter }));
+            into.extend(
+                was.map(destination).map(|destination| Change::Remove { destination, filter: Arc::clone(&filter) }),
+            );
+            into.extend(is.map(destination).map(|destination| Change::Add { destination, filter }));
         }
-        RouteChange::Shared { key, count } => into.push(Change::Members { destination: Destination::LOG, key, count }),
+        RouteChange::Shared { key, count } => {
+            into.push(Change::Members { destination: Destination::log(group), key, count })
+        }
     }
 }

@@ -168,11 +168,12 @@ impl Session {
         matches!(self.presence, SessionPresence::Detached { how: DetachReason::Prepared, .. })
     }
 
-    /// The address of the session's connection, if that connection is on the node `own`.
-    pub fn local_conn_address(&self, own: Option<NodeKey>) -> Option<ConnAddress> {
+    /// The address of the session's connection on its node.
+    #[inline]
+    pub fn conn_address(&self) -> Option<ConnAddress> {
         match self.presence {
-            SessionPresence::Attached { address, .. } if Some(self.node) == own => Some(address),
-            _ => None,
+            SessionPresence::Attached { address, .. } => Some(address),
+            SessionPresence::Detached { .. } => None,
         }
     }
 

@@ -2,8 +2,10 @@
 //! table. A change in the effect of a request needs a new version of the rules: [`Sessions::RULES`].
 
 mod adoption;
+mod audience;
 pub(super) mod buffers;
 pub(super) mod delayed;
+mod division;
 mod events;
 mod groups;
 mod limits;
@@ -11,6 +13,8 @@ mod merge;
 mod messages;
 mod presence;
 mod queues;
+mod relayed;
+mod relays;
 mod release;
 #[cfg(test)]
 mod tests;
@@ -26,13 +30,17 @@ use mqtt::{Epoch, Message};
 use serde::{Deserialize, Serialize};
 
 use super::backlog::BlockPool;
+use super::division::DivisionState;
 use super::filters::{Subscriber, SubscriptionIndex};
 use super::image::{ImageLoader, SessionsImage};
 use super::notice::{FlushBarrier, Notice, WantedEvents};
 use super::queue::PACKET_IDS;
+use super::relay::RelayProgress;
+use super::remote::audience::Audience;
 use super::request::{AttachmentToken, Extension, Request, SessionUpdate, Subscription};
 use super::run::RequestReader;
 use super::session::{DetachReason, Session, SessionPresence};
+use super::session_group::SessionGroup;
 use super::table::SessionTable;
 use super::walk::{QueueOwner, WorkQueues};
 use crate::clients::will::ConnectionEnd;
@@ -98,9 +106,13 @@ struct DueWill {
     fan_out: Option<FanOut>,
 }
 
-/// All replicated sessions of a cluster.
+/// All replicated sessions of one session group.
 pub struct Sessions {
     seed: u64,
+    pub(super) group: SessionGroup,
+    pub(super) division: DivisionState,
+    pub(super) relays: RelayProgress,
+    pub(super) audience: Audience,
     pub(super) table: SessionTable,
     pub(super) filters: SubscriptionIndex,
     timers: BTreeSet<Timer>,
@@ -133,13 +145,13 @@ pub struct Sessions {
     pub(super) at: EntryInfo,
     /// The pending notices for each shard of this node.
     pub(super) notices: Vec<Vec<Notice>>,
-    /// Sessions of this node's connections whose backlog has changed.
+    /// Sessions of the connections of this node and its guests whose backlog has changed.
     pub(super) backlogs: BTreeSet<u32>,
-    /// Slots of sessions whose connection to this node has ended. The node's zone settings may have changed while they were
-    /// connected.
+    /// Slots of sessions whose connection to this node or a guest has ended. The node's zone settings may have changed while
+    /// they were connected.
     pub(super) parted: Vec<u32>,
-    /// The flushes in progress, by the shard of this node that waits for each.
-    pub(super) flushes: BTreeMap<u16, FlushBarrier>,
+    /// The flushes in progress, by the node and the shard that wait for each.
+    pub(super) flushes: BTreeMap<(NodeKey, u16), FlushBarrier>,
     pub(super) loans: PinnedAddresses,
     pool: BlockPool,
     pub(super) wanted: WantedEvents,
@@ -173,6 +185,10 @@ impl Sessions {
     pub fn new(shards: usize, seed: u64) -> Sessions {
         Sessions {
             seed,
+            group: SessionGroup::WHOLE,
+            division: DivisionState::default(),
+            relays: RelayProgress::default(),
+            audience: Audience::default(),
             table: SessionTable::new(seed),
             filters: SubscriptionIndex::new(seed),
             timers: BTreeSet::new(),
@@ -211,6 +227,15 @@ impl Sessions {
         }
     }
 
+    /// Like [`Sessions::new`], for any group.
+    pub fn for_group(group: SessionGroup, shards: usize, seed: u64) -> Sessions {
+        Sessions { group, ..Sessions::new(shards, seed) }
+    }
+
+    pub fn group(&self) -> SessionGroup {
+        self.group
+    }
+
     pub fn len(&self) -> usize {
         self.table.len()
     }
@@ -231,17 +256,7 @@ impl Sessions {
     }
 
     pub(super) fn new_empty_like(&self) -> Sessions {
-        Sessions::new(self.notices.len(), self.seed)
-    }
-
-    pub(super) fn notify_shard(&mut self, shard: u16, notice: Notice) {
-        if let Some(notices) = self.notices.get_mut(usize::from(shard)) {
-            notices.push(notice);
-        }
-    }
-
-    pub(super) fn notify_all_shards(&mut self, notice: impl Fn() -> Notice) {
-        self.notices.iter_mut().for_each(|notices| notices.push(notice()));
+        Sessions::for_group(self.group, self.notices.len(), self.seed)
     }
 
     fn spend_budget(&mut self, steps: u64) {
@@ -279,8 +294,8 @@ impl Sessions {
                         self.append_records(slot, message, options, others)
                     }
                     (Some(slot), change) => {
-                        if self.at.own == Some(from) {
-                            self.report_operator_change(slot, &change);
+                        if self.hears(from) {
+                            self.report_operator_change(from, slot, &change);
                         }
                         self.apply_session_update(slot, change, others.whole);
                     }
@@ -331,7 +346,7 @@ impl Sessions {
     /// The slot of a connection's session, if the connection is still attached to that session.
     fn attached_slot(&self, from: NodeKey, handle: AttachmentToken) -> Option<u32> {
         let moved = self.slots_after_gap.as_ref().and_then(|slots| slots.get(&handle.attachment));
-        let slot = moved.copied().unwrap_or(handle.slot);
+        let slot = moved.copied().or_else(|| self.division.slot_of(handle.attachment)).unwrap_or(handle.slot);
         let session = self.table.pages.get(slot).filter(|session| session.node == from)?;
         matches!(session.presence, SessionPresence::Attached { attachment, .. } if attachment == handle.attachment)
             .then_some(slot)
@@ -390,6 +405,7 @@ impl Sessions {
             self.session_bytes += subscription_bytes(subscription);
             self.filters.update_subscription(None, Some((by, subscription)));
         }
+        self.audience.add_id(&session.id);
         self.table.insert(slot, session);
         self.add_to_indexes(slot);
     }
@@ -422,6 +438,7 @@ impl Sessions {
         for subscription in &session.subscriptions {
             self.filters.update_subscription(Some((was, subscription)), Some((is, subscription)));
         }
+        self.audience.has_presence_changed |= !session.is_buffer();
         self.work.effort += 64 * (1 + session.subscriptions.len() as u64);
         self.spend_budget(UPDATE_STEPS);
         self.add_to_indexes(slot);
@@ -473,6 +490,7 @@ impl Machine for Sessions {
 
     fn begin(&mut self, position: EntryInfo) {
         self.at = position;
+        self.audience.forget_old(position.time);
         self.slots_after_gap.take_if(|_| position.own.is_some());
         if position.rules != self.counters.rules {
             self.change_machine_version(position.rules);
@@ -542,6 +560,10 @@ impl Machine for Sessions {
 
     fn due_at(&self) -> Option<u64> {
         self.timers.first().map(|timer| timer.at).into_iter().chain(self.wills.due_at()).min()
+    }
+
+    fn has_ended(&self) -> bool {
+        self.division.has_ended()
     }
 
     fn applied_version(&self) -> u8 {
@@ -615,12 +637,16 @@ impl Machine for Sessions {
     }
 
     fn install(&mut self, ImageLoader { mut sessions, .. }: ImageLoader) {
-        for filter in std::mem::take(&mut self.refusing).into_keys() {
-            self.notify_all_shards(|| Notice::Refusing(filter.clone(), false));
+        self.audience.on_state_replaced();
+        if !self.audience.is_served {
+            for filter in std::mem::take(&mut self.refusing).into_keys() {
+                self.notify_all_shards(|| Notice::Refusing(filter.clone(), false));
+            }
+            self.notices.iter_mut().zip(&mut sessions.notices).for_each(|(earlier, later)| earlier.append(later));
         }
-        self.notices.iter_mut().zip(&mut sessions.notices).for_each(|(earlier, later)| earlier.append(later));
         *self = Sessions {
             notices: std::mem::take(&mut self.notices),
+            audience: std::mem::take(&mut self.audience),
             dropped: self.dropped,
             loans: self.loans,
             wanted: self.wanted,

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use consensus::Now;
+use consensus::{Capacity, Machine, Now};
 
 use super::admission::{FilterSums, ShortageRefusal, StalledBacklogs, WeightLimits};
 use super::notice::Notice;
 use super::relief::{ReliefConditions, ShortageRelief};
+use super::session_group::SessionGroup;
 use crate::replica::instance::{ProposalOrigin, Replica};
 
 /// Number of filters that add one millisecond to the pause before the shards get the next list of admission weights.
@@ -16,32 +17,107 @@ const WEIGHTS_PER_MS: u64 = 100;
 #[derive(Default)]
 pub(super) struct ShortageState {
     /// Says which messages the shards refuse; `None` before the first update.
-    scarcity: Option<ShortageRefusal>,
+    pub scarcity: Option<ShortageRefusal>,
+    weights: Option<Arc<FilterSums>>,
     allowance: Option<WeightLimits>,
     weights_at: u64,
     pub relief: ShortageRelief,
     /// The large backlogs that the last round through the queues has found during this shortage.
     backlogs: Option<Arc<StalledBacklogs>>,
+    /// The load of all seats of this node; empty with one group.
+    node_load: SeatLoad,
+}
+
+/// The queued messages of one seat, or of several seats of a node.
+#[derive(Clone, Copy, Default)]
+pub(super) struct SeatLoad {
+    memory: SumAndMax,
+    disk: SumAndMax,
+    largest_queue_bytes: u64,
+}
+
+#[derive(Clone, Copy, Default)]
+struct SumAndMax {
+    sum: u64,
+    max: u64,
+}
+
+impl SumAndMax {
+    fn add(self, other: SumAndMax) -> SumAndMax {
+        SumAndMax { sum: self.sum + other.sum, max: self.max.max(other.max) }
+    }
+
+    /// True if `own` is one of the large terms of this sum.
+    fn is_large(self, own: u64) -> bool {
+        own > 0 && 2 * own >= self.max
+    }
+}
+
+impl std::ops::Add for SeatLoad {
+    type Output = SeatLoad;
+
+    fn add(self, other: SeatLoad) -> SeatLoad {
+        SeatLoad {
+            memory: self.memory.add(other.memory),
+            disk: self.disk.add(other.disk),
+            largest_queue_bytes: self.largest_queue_bytes.max(other.largest_queue_bytes),
+        }
+    }
 }
 
 impl ShortageState {
     pub fn is_short(&self) -> bool {
         self.scarcity.as_ref().is_some_and(ShortageRefusal::is_active)
     }
+
+    /// The notices that give a new guest the current state.
+    pub fn told_notices(&self) -> impl Iterator<Item = Notice> {
+        let scarcity = Notice::Scarcity(self.scarcity.clone().unwrap_or_default());
+        [scarcity, Notice::Weights(self.weights.clone()), Notice::Allowance(self.allowance.unwrap_or_default())]
+            .into_iter()
+    }
+
+    /// Makes the next turn tell the shards everything again.
+    pub fn forget_told(&mut self) {
+        *self = ShortageState { node_load: self.node_load, ..ShortageState::default() };
+    }
 }
 
 impl Replica {
+    pub(super) fn load(&self) -> SeatLoad {
+        let size = self.sessions().size();
+        let [memory, disk] = [size.backlog, size.blobs].map(|own| SumAndMax { sum: own, max: own });
+        SeatLoad { memory, disk, largest_queue_bytes: self.largest_queue_bytes().min(size.blobs) }
+    }
+
+    /// Sets the capacity of a node that has several seats with the load `all`. The limits for queued messages apply to their
+    /// sum, and only the groups with a large part of it have to shrink.
+    pub(super) fn share_capacity(&mut self, mut capacity: Capacity, all: SeatLoad) {
+        let size = self.sessions().size();
+        let others = all.memory.sum.saturating_sub(size.backlog);
+        capacity.backlog_max =
+            capacity.backlog_max.filter(|_| all.memory.is_large(size.backlog)).map(|max| max.saturating_sub(others));
+        if all.disk.is_large(size.blobs) {
+            let share =
+                u128::from(capacity.disk_size) * u128::from(size.blobs) / u128::from(all.disk.sum.max(size.blobs));
+            capacity.disk_size = share as u64;
+        }
+        self.shortages.node_load = all;
+        self.set_capacity(capacity);
+    }
+
     pub(super) fn relieve_shortage(&mut self, now: Now) {
         let excess = self.group.backlog_shortage(now).filter(|_| self.sessions().has_rules_3());
-        let Some(shortage) = excess.or_else(|| self.group.shortage(now)) else {
+        let Some(shortage) = excess.or_else(|| self.group.shortage(now)).filter(|_| !self.is_guest()) else {
             self.shortages.backlogs = None;
             return self.shortages.relief.cancel_round();
         };
         let is_leader = self.group.leader(now) == Some(self.node);
         let may_cut =
             is_leader && !self.group.unconfirmed_proposals().any(|(tag, _)| matches!(tag, ProposalOrigin::Shorten));
+        let largest_bytes = self.shortages.node_load.largest_queue_bytes;
         let (need, mut requests) =
-            (ReliefConditions { shortage, is_shortening: excess.is_some(), may_cut }, Vec::new());
+            (ReliefConditions { shortage, is_shortening: excess.is_some(), may_cut, largest_bytes }, Vec::new());
         if let Some(backlogs) = self.shortages.relief.step(self.group.machine(), need, now, &mut requests) {
             self.shortages.backlogs = Some(Arc::new(backlogs));
         }
@@ -51,6 +127,9 @@ impl Replica {
     }
 
     pub(super) fn notify_shortages(&mut self, now: Now) {
+        if self.is_guest() {
+            return;
+        }
         let scarcity = match &self.shortages.backlogs {
             _ if self.group.shortage(now).is_none() => ShortageRefusal::None,
             _ if self.group.is_capacity_exhausted(now) => ShortageRefusal::All,
@@ -63,7 +142,7 @@ impl Replica {
             _ => false,
         };
         if !is_known {
-            self.group.machine_mut().notify_all_shards(|| Notice::Scarcity(scarcity.clone()));
+            self.group.machine_mut().notify_everyone(|| Notice::Scarcity(scarcity.clone()));
             self.shortages.scarcity = Some(scarcity);
         }
         self.notify_weights(now);
@@ -75,16 +154,23 @@ impl Replica {
         if now.at >= self.shortages.weights_at && !std::mem::replace(&mut filters.has_told_weights, true) {
             let weights = has_weights.then(|| Arc::new(FilterSums::new(&filters.weights, now.at)));
             self.shortages.weights_at = now.at + filters.weights.len() as u64 / WEIGHTS_PER_MS;
-            self.group.machine_mut().notify_all_shards(|| Notice::Weights(weights.clone()));
+            self.group.machine_mut().notify_everyone(|| Notice::Weights(weights.clone()));
+            self.shortages.weights = weights;
         }
         if !has_weights {
             return;
         }
         let shards = (1 + self.running.len()) * self.sessions().notices.len();
-        let items = self.sessions().items_fitting_in(self.group.memory_free(now));
+        let items = self.sessions().items_fitting_in(self.group.memory_free(now) / self.replicas_per_node());
         let allowance = WeightLimits::new(items, shards as u64, self.group.work_per_turn());
         if self.shortages.allowance.replace(allowance) != Some(allowance) {
-            self.group.machine_mut().notify_all_shards(|| Notice::Allowance(allowance));
+            self.group.machine_mut().notify_everyone(|| Notice::Allowance(allowance));
         }
+    }
+
+    /// The number of replicas that share the memory of a node. A broadcast fills all of them at once.
+    fn replicas_per_node(&self) -> u64 {
+        let (nodes, voters) = (1 + self.copying.members.len(), self.group.voter_nodes().count().max(1));
+        if self.session_group.is_part() { (SessionGroup::PARTS * voters).div_ceil(nodes.max(voters)) as u64 } else { 1 }
     }
 }

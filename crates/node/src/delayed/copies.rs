@@ -1,17 +1,20 @@
 //! Keeps this node's delayed messages in sync with their copies in the Raft log, and takes over those of lost nodes (ADR
-//! 0036).
+//! 0036). Each session group has the copies whose keys name it, and is synced on its own.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use broker::replica::{DelayedCopyAnswer, DelayedCopyQuery, DelayedSyncTasks, INHERIT_MS};
+use broker::delayed::{group_of, stamp_in};
+use broker::replica::{DelayedCopyAnswer, DelayedCopyQuery, DelayedSyncTasks, INHERIT_MS, SessionGroup, SessionGroups};
 use mqtt::{Epoch, Message};
 use platform::Clock;
 use platform::disk::Change;
 use store::StoreError;
 use tokio::sync::oneshot::{self, error::TryRecvError};
-use tokio::time::{Instant, timeout};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{DelayedStore, DueBatch, Key, due_time, key};
 use crate::replica::ReplicaMessage;
@@ -27,47 +30,90 @@ const MARGIN: Duration = Duration::from_millis(INHERIT_MS / 2);
 const BARRIER_LIMIT: Duration = Duration::from_secs(4);
 
 /// Sends a query to the replica through shard 0. The query takes effect even if nobody waits for the answer.
-pub fn query_replica(shard: &ShardHandle, query: DelayedCopyQuery) -> oneshot::Receiver<DelayedCopyAnswer> {
+fn query_replica(
+    shard: &ShardHandle,
+    group: SessionGroup,
+    query: DelayedCopyQuery,
+) -> oneshot::Receiver<DelayedCopyAnswer> {
     let (reply, answer) = oneshot::channel();
-    shard.sender.send(ShardMessage::Replica(ReplicaMessage::Copies(query, reply)));
+    shard.sender.send(ShardMessage::Replica(ReplicaMessage::Copies(group, query, reply)));
     answer
 }
 
-async fn query_keys(shard: &ShardHandle, which: DelayedCopyQuery) -> Option<Vec<Key>> {
-    if let DelayedCopyAnswer::Keys(keys) = query_replica(shard, which).await.ok()? { Some(keys) } else { None }
+/// Sends each session group a query about its part of the keys.
+fn query_groups(
+    shard: &ShardHandle,
+    keys: &[Key],
+    is_divided: bool,
+    query: fn(Vec<Key>) -> DelayedCopyQuery,
+) -> Vec<oneshot::Receiver<DelayedCopyAnswer>> {
+    let mut by_group: BTreeMap<SessionGroup, Vec<Key>> = BTreeMap::new();
+    keys.iter().for_each(|key| by_group.entry(group_of(*key, is_divided)).or_default().push(*key));
+    by_group.into_iter().map(|(group, keys)| query_replica(shard, group, query(keys))).collect()
+}
+
+async fn is_divided(shard: &ShardHandle) -> bool {
+    let answer = query_replica(shard, SessionGroup::WHOLE, DelayedCopyQuery::Inherited(Vec::new())).await;
+    matches!(answer, Ok(DelayedCopyAnswer::NoSuchGroup))
+}
+
+/// Removes the copies of messages, and waits until the Raft log has applied that.
+pub async fn remove_copies(shard: &ShardHandle, keys: Vec<Key>) {
+    for answer in query_groups(shard, &keys, is_divided(shard).await, DelayedCopyQuery::Remove) {
+        let _ = answer.await;
+    }
 }
 
 /// Prevents a node that was absent from publishing delayed messages that other nodes have taken over.
 #[derive(Default)]
 pub(super) struct DelayedTakeoverGuard {
-    /// A Raft barrier that has timed out without a quorum. Later messages do not wait for it again.
-    overdue: Option<oneshot::Receiver<DelayedCopyAnswer>>,
-    passed_at: Option<Instant>,
+    /// Whether the cluster was divided at the last batch.
+    pub is_divided: bool,
+    /// Raft barriers that have timed out without a quorum. Later messages do not wait for them again.
+    overdue: BTreeMap<SessionGroup, oneshot::Receiver<DelayedCopyAnswer>>,
+    passed_at: BTreeMap<SessionGroup, Instant>,
 }
 
 impl DelayedTakeoverGuard {
     /// Removes from a batch the messages that other nodes have taken over. Their keys stay, so the records are deleted.
     pub async fn remove_taken_over(&mut self, batch: &mut DueBatch, shard: &ShardHandle) {
-        self.overdue.take_if(|barrier| !matches!(barrier.try_recv(), Err(TryRecvError::Empty)));
-        let late = batch.keys.first().map_or(0, |first| Clock::epoch().0.saturating_sub(due_time(*first).0));
-        if Duration::from_millis(late) >= MARGIN
-            && self.overdue.is_none()
-            && self.passed_at.is_none_or(|at| at.elapsed() >= MARGIN)
-        {
-            let mut barrier = query_replica(shard, DelayedCopyQuery::Barrier);
-            match timeout(BARRIER_LIMIT, &mut barrier).await {
-                Ok(_) => self.passed_at = Some(Instant::now()),
-                Err(_) => self.overdue = Some(barrier),
+        self.is_divided = is_divided(shard).await;
+        self.pass_barriers(&batch.keys, shard).await;
+        let mut inherited = Vec::new();
+        for answer in query_groups(shard, &batch.keys, self.is_divided, DelayedCopyQuery::Inherited) {
+            if let Ok(DelayedCopyAnswer::Keys(keys)) = answer.await {
+                inherited.extend(keys);
             }
         }
-        let inherited = query_keys(shard, DelayedCopyQuery::Inherited(batch.keys.clone())).await.unwrap_or_default();
         let mut keys = batch.keys.iter();
         batch.messages.retain(|_| keys.next().is_none_or(|key| !inherited.contains(key)));
     }
+
+    /// Waits until this node is up to date in each group whose messages are late.
+    async fn pass_barriers(&mut self, keys: &[Key], shard: &ShardHandle) {
+        self.overdue.retain(|_, barrier| matches!(barrier.try_recv(), Err(TryRecvError::Empty)));
+        let (now, deadline) = (Clock::epoch().0, Instant::now() + BARRIER_LIMIT);
+        let late = keys.iter().filter(|key| Duration::from_millis(now.saturating_sub(due_time(**key).0)) >= MARGIN);
+        let groups: SessionGroups = late.map(|key| group_of(*key, self.is_divided)).collect();
+        let is_doubtful = |group: &SessionGroup| {
+            !self.overdue.contains_key(group) && self.passed_at.get(group).is_none_or(|at| at.elapsed() >= MARGIN)
+        };
+        let start = |group| (group, query_replica(shard, group, DelayedCopyQuery::Barrier));
+        for (group, mut barrier) in groups.iter().filter(is_doubtful).map(start).collect::<Vec<_>>() {
+            match timeout_at(deadline, &mut barrier).await {
+                Ok(_) => _ = self.passed_at.insert(group, Instant::now()),
+                Err(_) => _ = self.overdue.insert(group, barrier),
+            }
+        }
+    }
 }
 
-/// Task that syncs delayed messages with the Raft log. Its methods return `None` if the log or the store is unavailable, and
-/// are retried.
+/// Starts to remove the copies of published messages. A removal that fails is repeated as a chore.
+pub(super) fn start_removal(shard: &ShardHandle, keys: &[Key], is_divided: bool) {
+    drop(query_groups(shard, keys, is_divided, DelayedCopyQuery::Remove));
+}
+
+/// Task that syncs delayed messages with the Raft log.
 pub struct DelayedCopySynchronizer {
     pub delayed: Arc<DelayedStore>,
     pub shard: ShardHandle,
@@ -77,26 +123,65 @@ pub struct DelayedCopySynchronizer {
 impl DelayedCopySynchronizer {
     /// Runs until the future is dropped. Does nothing while the delayed publish module is off.
     pub async fn run(self, mut settings: LiveSettings) {
+        while settings.wait_for(|settings| settings.modules.delayed).await.is_ok() {
+            let (mut tasks, began) = (JoinSet::new(), Instant::now());
+            for group in SessionGroups::all(is_divided(&self.shard).await).iter() {
+                let (delayed, shard, clock) = (self.delayed.clone(), self.shard.clone(), self.clock.clone());
+                tasks.spawn_local(GroupSynchronizer { group, delayed, shard, clock }.run(settings.clone(), began));
+            }
+            tasks.join_next().await;
+            tasks.shutdown().await;
+            sleep_until(began + STEP).await;
+        }
+    }
+}
+
+/// Syncs the messages of one session group. Its methods return `None` if the log or the store is unavailable, and are
+/// retried.
+struct GroupSynchronizer {
+    group: SessionGroup,
+    delayed: Arc<DelayedStore>,
+    shard: ShardHandle,
+    clock: Arc<Clock>,
+}
+
+impl GroupSynchronizer {
+    /// Runs until the cluster has other groups. All groups take their steps together, counted from `began`, so that they
+    /// wake the node only once.
+    async fn run(self, mut settings: LiveSettings, began: Instant) {
         // Start with a full restore: after a power cut the store may lack messages that were taken over from other nodes.
         let (mut is_restored, mut uncopied) = (false, None);
         while settings.wait_for(|settings| settings.modules.delayed).await.is_ok() {
             let mut has_more = false;
-            if let Ok(DelayedCopyAnswer::Chores(chores)) = query_replica(&self.shard, DelayedCopyQuery::Chores).await {
-                uncopied = (chores.wants_all && self.delayed.has_copies).then_some(0).or(uncopied);
-                let has_orphans = chores.orphans.is_some();
-                is_restored = (is_restored || self.restore_all_from_raft_log().await.is_some())
-                    && self.remove_stale_and_adopt_orphans(chores).await.is_some();
-                has_more = is_restored && has_orphans;
-                if let Some(first) = uncopied
-                    && let Some(next) = self.copy_batch_to_raft_log(first).await
-                {
-                    (uncopied, has_more) = ((next != Key::MAX).then_some(next), true);
+            match self.query(DelayedCopyQuery::Chores).await {
+                Some(DelayedCopyAnswer::NoSuchGroup) => return,
+                Some(DelayedCopyAnswer::Chores(chores)) => {
+                    uncopied = (chores.wants_all && self.delayed.has_copies).then_some(0).or(uncopied);
+                    let has_orphans = chores.orphans.is_some();
+                    is_restored = (is_restored || self.restore_all_from_raft_log().await.is_some())
+                        && self.remove_stale_and_adopt_orphans(chores).await.is_some();
+                    has_more = is_restored && has_orphans;
+                    if let Some(first) = uncopied
+                        && let Some(next) = self.copy_batch_to_raft_log(first).await
+                    {
+                        (uncopied, has_more) = ((next != Key::MAX).then_some(next), true);
+                    }
                 }
+                _ => {}
             }
             if !has_more {
-                tokio::time::sleep(STEP).await;
+                let steps = began.elapsed().as_millis() / STEP.as_millis() + 1;
+                sleep_until(began + Duration::from_millis((steps * STEP.as_millis()) as u64)).await;
             }
         }
+    }
+
+    async fn query(&self, query: DelayedCopyQuery) -> Option<DelayedCopyAnswer> {
+        query_replica(&self.shard, self.group, query).await.ok()
+    }
+
+    async fn query_keys(&self, which: DelayedCopyQuery) -> Option<Vec<Key>> {
+        if let DelayedCopyAnswer::Keys(keys) = self.query(which).await? { Some(keys) } else { None }
     }
 
     async fn remove_stale_and_adopt_orphans(
@@ -111,7 +196,8 @@ impl DelayedCopySynchronizer {
         let Some((owner, old)) = orphans else { return Some(()) };
         // New keys must not be earlier than now, or the scheduler would read again records that it has not removed yet.
         let now = Clock::epoch().0;
-        let new: Vec<Key> = old.iter().map(|old| key(Epoch(due_time(*old).0.max(now)), self.clock.stamp())).collect();
+        let renew = |old: &Key| key(Epoch(due_time(*old).0.max(now)), stamp_in(self.group, self.clock.stamp()));
+        let new: Vec<Key> = old.iter().map(renew).collect();
         self.propose(DelayedCopyQuery::Inherit(owner, old.into_iter().zip(new.clone()).collect())).await?;
         self.restore_from_raft_log(new).await
     }
@@ -123,7 +209,8 @@ impl DelayedCopySynchronizer {
             Ok((delayed.read_due(first, Epoch(u64::MAX), &mut batch)?, batch))
         };
         let (next, DueBatch { keys, messages }) = self.read_after_writes(read).await?;
-        let unknown = query_keys(&self.shard, DelayedCopyQuery::Unknown(keys.clone())).await?;
+        let own = keys.iter().copied().filter(|key| group_of(*key, self.group.is_part()) == self.group);
+        let unknown = self.query_keys(DelayedCopyQuery::Unknown(own.collect())).await?;
         let lacking: Vec<(Key, Message)> =
             keys.into_iter().zip(messages).filter(|(key, _)| unknown.contains(key)).collect();
         if !lacking.is_empty() {
@@ -135,7 +222,7 @@ impl DelayedCopySynchronizer {
     async fn restore_all_from_raft_log(&self) -> Option<()> {
         let mut first = Some(0);
         while let Some(from) = first {
-            let keys = query_keys(&self.shard, DelayedCopyQuery::From(from)).await?;
+            let keys = self.query_keys(DelayedCopyQuery::From(from)).await?;
             first = keys.last().and_then(|last| last.checked_add(1));
             let absent = self.keys_missing_from_store(keys).await?;
             if !absent.is_empty() {
@@ -150,9 +237,7 @@ impl DelayedCopySynchronizer {
     /// Writes the Raft log's copies with these keys to the store. They were acknowledged, so the size limit does not apply.
     async fn restore_from_raft_log(&self, mut keys: Vec<Key>) -> Option<()> {
         while !keys.is_empty() {
-            let DelayedCopyAnswer::Loaded(messages, rest) =
-                query_replica(&self.shard, DelayedCopyQuery::Load(keys)).await.ok()?
-            else {
+            let DelayedCopyAnswer::Loaded(messages, rest) = self.query(DelayedCopyQuery::Load(keys)).await? else {
                 return None;
             };
             keys = rest;
@@ -200,6 +285,6 @@ impl DelayedCopySynchronizer {
     }
 
     async fn propose(&self, change: DelayedCopyQuery) -> Option<()> {
-        matches!(query_replica(&self.shard, change).await, Ok(DelayedCopyAnswer::Applied)).then_some(())
+        matches!(self.query(change).await, Some(DelayedCopyAnswer::Applied)).then_some(())
     }
 }

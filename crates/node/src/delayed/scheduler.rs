@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::AccessControl;
-use broker::replica::DelayedCopyQuery;
 use mqtt::Message;
 use platform::Clock;
 
@@ -33,7 +32,7 @@ pub async fn run(node: Arc<Node>) {
         while let Some(DueBatch { keys, messages }) = held.front_mut()
             && let Some(receipt) = publish_batch(&publisher, messages.clone()).await
         {
-            remove_when_confirmed(receipt, &node, std::mem::take(keys)).await;
+            remove_when_confirmed(receipt, &node, std::mem::take(keys), fence.is_divided).await;
             held.pop_front();
         }
         if held.is_empty() {
@@ -80,7 +79,7 @@ pub async fn run(node: Arc<Node>) {
             }
         };
         if refused.is_empty() {
-            remove_when_confirmed(receipt, &node, keys).await;
+            remove_when_confirmed(receipt, &node, keys, fence.is_divided).await;
         } else {
             held.push_back(DueBatch { keys, messages: refused });
         }
@@ -89,11 +88,11 @@ pub async fn run(node: Arc<Node>) {
 
 /// Removes published delayed messages from disk once `receipt` is confirmed. Without a Raft quorum they stay on disk while
 /// later messages are still published; the shard limits the number of such batches.
-async fn remove_when_confirmed(receipt: PublishReceipt, node: &Node, keys: Vec<Key>) {
+async fn remove_when_confirmed(receipt: PublishReceipt, node: &Node, keys: Vec<Key>, is_divided: bool) {
     let (delayed, shard) = (node.shared.delayed.clone(), node.shards[0].clone());
     let removal = tokio::task::spawn_local(async move {
         if receipt.confirmed().await {
-            drop(copies::query_replica(&shard, DelayedCopyQuery::Remove(keys.clone())));
+            copies::start_removal(&shard, &keys, is_divided);
             delayed.remove(&keys).await;
         }
     });

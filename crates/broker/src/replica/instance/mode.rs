@@ -13,6 +13,9 @@ const BEHIND_MS: u64 = 500;
 /// Milliseconds after which a node that cannot follow the leader disconnects its clients, so that they use other nodes. Time
 /// spent waiting for its disk or for a snapshot does not count, up to [`LONG_MS`].
 const LEFT_OUT_MS: u64 = 3_000;
+/// Milliseconds without a server after which a guest is no longer ready, and after which it cannot follow the leader.
+const UNSERVED_MS: u64 = 1_500;
+const ABANDONED_MS: u64 = 10_000;
 
 impl Replica {
     /// True once clients may connect after a start or a join, and the cluster can rely on this node.
@@ -23,17 +26,34 @@ impl Replica {
     }
 
     pub(super) fn is_starting(&self, now: Now) -> bool {
-        self.mode != ReplicaMode::Off && !self.group.has_caught_up_since_start() && now.at < self.starts_until
+        let lacks_state = || self.remote.guest.as_ref().is_some_and(|guest| guest.routes.is_none());
+        self.mode != ReplicaMode::Off
+            && (!self.group.has_caught_up_since_start() || lacks_state())
+            && now.at < self.starts_until
+    }
+
+    /// Milliseconds for which the shards have had no source of notices.
+    fn unserved_ms(&self, now: Now) -> u64 {
+        let guest = self.remote.guest.as_ref().filter(|guest| !guest.link.as_ref().is_some_and(|link| link.is_open));
+        guest.map_or(0, |guest| now.at.saturating_sub(guest.served_at))
+    }
+
+    /// True while the state is being read, from the Raft log, a snapshot or a server.
+    fn is_loading(&self) -> bool {
+        match &self.remote.guest {
+            Some(guest) => guest.link.as_ref().is_some_and(|link| link.is_receiving_state()),
+            None => self.group.is_applying(),
+        }
     }
 
     /// True while this replica may still lack sessions that the cluster has.
-    pub(super) fn is_incomplete(&self, now: Now) -> bool {
+    pub(in crate::replica) fn is_incomplete(&self, now: Now) -> bool {
         (self.is_starting(now) && !self.group.is_bootstrap_blocked(now)) || self.group.has_unapplied_salvage()
     }
 
     pub(super) fn update_mode(&mut self, now: Now) {
         let (group, is_active) = (&self.group, self.group.is_active(now));
-        if !is_active || (group.is_applying() && now.at < self.starts_until) {
+        if !is_active || (self.is_loading() && now.at < self.starts_until) {
             self.starts_until = now.at + START_MS;
         }
         // Sessions are in memory only if there certainly is no Raft log. A node that merely cannot reach the Raft log must
@@ -42,7 +62,10 @@ impl Replica {
             let is_over = now.at >= self.starts_until && group.is_known_not_to_exist(now);
             !group.exists(now) && (self.mode == ReplicaMode::Off || is_over)
         };
-        let mode = if group.has_caught_up_since_start() && group.leader(now).is_some() {
+        let mode = if group.has_caught_up_since_start()
+            && group.leader(now).is_some()
+            && self.unserved_ms(now) < UNSERVED_MS
+        {
             ReplicaMode::Ready
         } else if has_no_log() && !group.has_journal() {
             ReplicaMode::Off
@@ -52,7 +75,7 @@ impl Replica {
         if std::mem::replace(&mut self.mode, mode) != mode {
             self.group.machine_mut().notify_all_shards(|| Notice::Mode(mode));
         }
-        let has_rules_3 = self.group.machine().has_rules_3();
+        let has_rules_3 = self.has_rules_3();
         let is_alone = self.group.machine().counters.forked_until == u64::MAX;
         if self.history.replace((has_rules_3, is_alone)) != Some((has_rules_3, is_alone)) {
             self.group.machine_mut().notify_all_shards(|| Notice::History { has_rules_3, is_alone });
@@ -68,7 +91,8 @@ impl Replica {
 
     /// Returns true once for each period in which the node has been unable to follow the leader for too long.
     pub(super) fn has_lagged_too_long(&mut self, now: Now) -> bool {
-        if !self.group.cannot_follow_leader(now) {
+        let is_abandoned = self.unserved_ms(now) >= ABANDONED_MS && self.group.leader(now).is_some();
+        if !is_abandoned && !self.group.cannot_follow_leader(now) {
             self.left_out = None;
             return false;
         }
@@ -86,8 +110,8 @@ impl Replica {
     /// The index of the last fully applied entry with a subscription. An entry that is partly applied may have further
     /// subscriptions.
     pub(super) fn last_subscription_index(&self) -> u64 {
-        let last = self.group.machine().counters.subscribed_in;
-        last - u64::from(self.group.partly_applied_index() == Some(last))
+        let last = self.subscribed_in();
+        last - u64::from(self.remote.guest.is_none() && self.group.partly_applied_index() == Some(last))
     }
 
     pub(super) fn route_source_state(&mut self, now: Now) -> RouteSourceState {
@@ -99,10 +123,10 @@ impl Replica {
         }
         let is_behind =
             self.behind.is_some_and(|(_, since)| self.mode != ReplicaMode::Ready || now.at >= since + BEHIND_MS);
-        let is_empty =
-            self.mode != ReplicaMode::Off && (self.group.applied_index() == 0 || self.group.has_unapplied_salvage());
+        let has_no_state = self.remote.guest.as_ref().map_or(self.group.applied_index() == 0, |it| it.routes.is_none());
+        let is_empty = self.mode != ReplicaMode::Off && (has_no_state || self.group.has_unapplied_salvage());
         match self.is_starting(now) {
-            true if self.group.is_applying() => RouteSourceState::Busy,
+            true if self.is_loading() => RouteSourceState::Busy,
             is_starting if is_starting || is_behind || is_empty => RouteSourceState::Behind,
             _ => RouteSourceState::Current,
         }

@@ -1,41 +1,58 @@
 //! The notices that a replica sends to its shards in each turn, and after a snapshot.
 
-use consensus::{Machine, Now};
+use consensus::{Effect, Event, Machine, Now};
 
 use crate::replica::id_filter::IdFilter;
 use crate::replica::instance::Replica;
-use crate::replica::notice::{Notice, ReplicaMode, ResyncedSession};
-use crate::replica::request::{AttachmentToken, Request};
-use crate::replica::session::SessionPresence;
+use crate::replica::notice::{Notice, ReplicaMode};
+use crate::replica::request::Request;
 use crate::replica::sessions::Sessions;
 
 impl Replica {
+    /// Tells the shards if a snapshot or another Raft history has replaced the state. They must not get the entries after a
+    /// snapshot without the entries before it.
+    pub(super) fn handle_replaced_state(&mut self, effects: &[Effect], now: Now) {
+        let events = || effects.iter().filter_map(|e| if let Effect::Event(event) = e { Some(event) } else { None });
+        // The shards of a guest do not depend on its replica, unless they have seen entries that the group lacks.
+        let is_guest = self.remote.guest.is_some();
+        let is_replaced = events().any(|event| match event {
+            Event::Installed { is_sequel: false, .. } | Event::Discarded => !is_guest,
+            event => *event == Event::Diverged,
+        });
+        let is_installed = !is_guest && events().any(|event| matches!(event, Event::Installed { .. }));
+        if is_replaced || !self.supports_extensions() {
+            self.consumers.invalidate_cursors();
+        }
+        if is_replaced || self.has_lagged_too_long(now) {
+            self.reset_connections();
+        } else if is_installed && self.group.has_caught_up_since_start() {
+            self.resync_connections();
+        }
+        if is_installed {
+            self.rezoning.restart();
+        }
+    }
+
     /// Sends the shards the messages that were read from disk, and the backlog summaries of their connections.
     pub(super) fn notify_reads_and_backlogs(&mut self) {
-        let (loaded, sessions) = (self.group.take_loaded(), self.group.machine_mut());
-        for (ticket, contents) in loaded {
+        for (ticket, contents) in self.group.take_loaded() {
             self.copying.on_blobs_loaded(ticket, &contents);
             self.consumers.on_blobs_loaded(ticket, &contents);
+            self.finish_load_for_guest(ticket, &contents);
             self.scrubbing.take_if(|own| *own == ticket);
-            if let Some((shard, number)) = self.fetches.remove(&ticket) {
-                sessions.notify_shard(shard, Notice::Fetched(number, contents));
+            if let Some((shard, number, _)) = self.fetches.remove(&ticket) {
+                self.group.machine_mut().notify_shard(shard, Notice::Fetched(number, contents));
             }
         }
-        while let Some(slot) = sessions.backlogs.pop_first() {
-            if let Some(session) = sessions.table.pages.get(slot)
-                && let Some(address) = session.local_conn_address(Some(self.node))
-            {
-                sessions.notify_shard(address.shard, Notice::Backlog(address, session.backlog_summary()));
-            }
-        }
+        let own = self.remote.guest.is_none().then_some(self.node);
+        self.group.machine_mut().notify_backlogs(own);
     }
 
     /// Tells the shards whether sessions move back into memory. Call it after [`Replica::notify_reads_and_backlogs`], as
     /// shards need the backlogs first.
     pub(super) fn notify_switch_back(&mut self, now: Now) {
-        let is_unwanted = self.group.is_disabled_on_all_nodes(now)
-            && self.mode == ReplicaMode::Ready
-            && self.sessions().has_rules_3();
+        let is_unwanted =
+            self.group.is_disabled_on_all_nodes(now) && self.mode == ReplicaMode::Ready && self.has_rules_3();
         if std::mem::replace(&mut self.is_unwanted, is_unwanted) != is_unwanted {
             self.notify_all_shards(|| Notice::Unwanted(is_unwanted));
         }
@@ -45,46 +62,43 @@ impl Replica {
 
     /// Offers the work queues of shared groups to the shards, which take messages for members without replicated sessions.
     pub(super) fn offer_work_queues(&mut self, now: Now) {
-        let is_leader = self.group.leader(now) == Some(self.node);
-        let Sessions { work_queues, notices, .. } = self.group.machine_mut();
-        for (shard, notices) in notices.iter_mut().enumerate().filter(|_| self.mode == ReplicaMode::Ready) {
-            let is_in_charge = is_leader && shard == 0;
-            notices.extend(work_queues.keys().map(|key| Notice::Offer { key: key.clone(), is_in_charge }));
+        if self.mode != ReplicaMode::Ready || self.is_guest() {
+            return;
+        }
+        let (is_leader, sessions) = (self.group.leader(now) == Some(self.node), self.group.machine_mut());
+        for key in sessions.work_queues.keys().cloned().collect::<Vec<_>>() {
+            for (shard, notices) in sessions.notices.iter_mut().enumerate() {
+                notices.push(Notice::Offer { key: key.clone(), is_in_charge: is_leader && shard == 0 });
+            }
+            sessions.notify_guests(|| Notice::Offer { key: key.clone(), is_in_charge: false });
         }
     }
 
     pub(super) fn publish_id_filters(&mut self, now: Now) {
         let Sessions { table, wills, .. } = self.sessions();
-        let ids = Some([&table.known.filter, &wills.known.filter]).filter(|_| !self.is_incomplete(now));
+        let ids = match &self.remote.guest {
+            Some(guest) => guest.ids.as_ref().map(|ids| [&ids.filter; 2]),
+            None => Some([&table.known.filter, &wills.known.filter]),
+        };
+        let ids = ids.filter(|_| !self.is_incomplete(now));
         if ids != self.ids.as_ref().map(|both| both.each_ref()) {
             self.ids = ids.map(|both| both.map(IdFilter::clone));
             self.group.machine_mut().notify_all_shards(|| Notice::Ids(self.ids.clone()));
         }
     }
 
-    pub(super) fn reset_connections(&mut self) {
+    pub(in crate::replica) fn reset_connections(&mut self) {
         self.notify_all_shards(|| Notice::Reset);
         // The snapshot may list sessions as attached to connections of this node that never got the attach answer.
-        if self.sessions().has_clients(self.node) {
+        if self.is_guest() || self.sessions().has_clients(self.node) {
             self.propose(&Request::Reset);
         }
     }
 
-    /// Lets the connections continue with the state from a snapshot.
-    pub(super) fn resync_connections(&mut self) {
+    /// Lets the connections continue with the state of a replica whose last notices they have missed.
+    pub(in crate::replica) fn resync_connections(&mut self) {
         let sessions = self.group.machine_mut();
-        let mut all: Vec<Vec<ResyncedSession>> = sessions.notices.iter().map(|_| Vec::new()).collect();
-        for &(_, slot) in sessions.attached.range((self.node, 0)..=(self.node, u32::MAX)) {
-            let (session, queue) = (&sessions.table[slot], sessions.table[slot].queue());
-            if let SessionPresence::Attached { address, attachment } = session.presence
-                && let Some(of_shard) = all.get_mut(usize::from(address.shard))
-            {
-                let items = queue.window.iter().copied().collect();
-                sessions.backlogs.insert(slot);
-                let (handle, expiry) = (AttachmentToken { slot, attachment }, session.rules.expiry);
-                of_shard.push(ResyncedSession { address, handle, expiry, items });
-            }
-        }
-        sessions.notices.iter_mut().zip(all).for_each(|(notices, held)| notices.push(Notice::Resync(held)));
+        let all = sessions.sessions_for_resync(self.node);
+        sessions.resync_shards(all);
     }
 }

@@ -1,7 +1,7 @@
 //! Events of sessions that no shard has. Every node applies a Raft log entry, but only one reports its events. They change
 //! no replicated state.
 
-use consensus::codec;
+use consensus::{NodeKey, codec};
 use mqtt::Version;
 
 use super::Sessions;
@@ -15,8 +15,22 @@ impl Sessions {
     /// Reports a session change to a shard of this node. A session with expiry 0 is skipped, as the shard of its connection
     /// reports it.
     pub(super) fn report_change(&mut self, shard: Option<u16>, slot: u32, change: SessionChange) {
-        if let Some(shard) = shard.filter(|_| self.wanted.sessions && self.table[slot].rules.expiry > 0) {
-            self.report_session_event(shard, slot, SessionEvent::Changed(change));
+        if let Some(shard) = shard.filter(|_| self.wanted.sessions && self.table[slot].rules.expiry > 0)
+            && let Some(notice) = self.event_notice(slot, SessionEvent::Changed(change))
+        {
+            self.notify_shard(shard, notice);
+        }
+    }
+
+    /// Like [`Sessions::report_change`], for the node and the shard of the connection that causes the change.
+    pub(super) fn report_change_to(&mut self, (node, shard): (NodeKey, u16), slot: u32, change: SessionChange) {
+        if self.at.own == Some(node) {
+            self.report_change(Some(shard), slot, change);
+        } else if self.audience.open_guest(node).is_some_and(|guest| guest.settings().wants_session_events)
+            && self.table[slot].rules.expiry > 0
+            && let Some(notice) = self.event_notice(slot, SessionEvent::Changed(change))
+        {
+            self.notify_node(node, shard, notice);
         }
     }
 
@@ -26,7 +40,7 @@ impl Sessions {
     }
 
     /// Reports the change that an operator is about to make to a session without a connection.
-    pub(super) fn report_operator_change(&mut self, slot: u32, change: &SessionUpdate<'_>) {
+    pub(super) fn report_operator_change(&mut self, node: NodeKey, slot: u32, change: &SessionUpdate<'_>) {
         let find = |filter: &str| self.table[slot].subscriptions.iter().find(|own| *own.filter == *filter);
         let event = match change {
             SessionUpdate::Subscribe(new) => {
@@ -38,15 +52,13 @@ impl Sessions {
             }
             _ => None,
         };
-        if let Some(event) = event {
-            self.report_session_event(0, slot, event);
+        if let Some(notice) = event.and_then(|event| self.event_notice(slot, event)) {
+            self.notify_node(node, 0, notice);
         }
     }
 
-    fn report_session_event(&mut self, shard: u16, slot: u32, event: SessionEvent) {
-        if let Some(client) = session_profile(&self.table[slot]) {
-            self.notify_shard(shard, Notice::Event(client, Box::new(event)));
-        }
+    fn event_notice(&self, slot: u32, event: SessionEvent) -> Option<Notice> {
+        Some(Notice::Event(session_profile(&self.table[slot])?, Box::new(event)))
     }
 
     /// Returns the client's profile for the observer events about its will, if this node reports those events.

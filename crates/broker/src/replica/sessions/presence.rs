@@ -17,10 +17,7 @@ impl Sessions {
         let (address, admission) = (attach.address, self.decide_takeover(attach.terms));
         self.work.has_new_rules |= admission != TakeoverDecision::Admit;
         if admission == TakeoverDecision::Refuse {
-            if self.at.own == Some(node) {
-                self.notify_shard(address.shard, Notice::Answer(address, AttachAnswer::Foreign));
-            }
-            return;
+            return self.notify_node(node, address.shard, Notice::Answer(address, AttachAnswer::Foreign));
         }
         attach.clean_start |= admission == TakeoverDecision::BeginAnew;
         self.wills.cancel_on_attach(attach.terms.id, seen);
@@ -30,9 +27,7 @@ impl Sessions {
         }
         let answer = self.attach_and_answer(node, seen, attach);
         let slot = if let AttachAnswer::Attached(attached) = &answer { Some(attached.handle.slot) } else { None };
-        if self.at.own == Some(node) {
-            self.notify_shard(address.shard, Notice::Answer(address, answer));
-        }
+        self.notify_node(node, address.shard, Notice::Answer(address, answer));
         if let Some(slot) = slot {
             let limits = self.table[slot].queue_limits();
             self.change_queue(slot, |editor| editor.queue.limits = limits);
@@ -66,8 +61,7 @@ impl Sessions {
             self.table[old].set_will_end_time(ConnectionEnd::silent_before(sent_at.min(self.at.unix)));
         }
         let cause = if clean_start { ConnectionEndCause::Discarded } else { ConnectionEndCause::TakenOver };
-        let shard = (self.at.own == Some(node)).then_some(address.shard);
-        let kept = known.filter(|slot| self.free_for_new_connection(*slot, cause, shard));
+        let kept = known.filter(|slot| self.free_for_new_connection(*slot, cause, (node, address.shard)));
         if kept.is_none() && !creates {
             return AttachAnswer::NoSession;
         }
@@ -118,9 +112,8 @@ impl Sessions {
         }))
     }
 
-    /// Frees a session for a new connection, whose `shard` is set if it is on this node. Returns false if the session has
-    /// ended.
-    fn free_for_new_connection(&mut self, slot: u32, cause: ConnectionEndCause, shard: Option<u16>) -> bool {
+    /// Frees a session for a new connection, which is on this node and shard. Returns false if the session has ended.
+    fn free_for_new_connection(&mut self, slot: u32, cause: ConnectionEndCause, shard: (NodeKey, u16)) -> bool {
         if self.table[slot].is_attached() {
             self.evict_connection(slot, cause, DetachReason::Disconnected);
         } else {
@@ -129,7 +122,7 @@ impl Sessions {
         if self.table.pages.get(slot).is_none() {
             return false;
         }
-        self.report_change(shard, slot, SessionChange::ended_by(cause, None));
+        self.report_change_to(shard, slot, SessionChange::ended_by(cause, None));
         let session = &self.table[slot];
         if cause == ConnectionEndCause::Discarded || session.rules.expiry == 0 {
             self.count_session_event(session.node, CountedSessionEvent::Discarded);
@@ -151,16 +144,14 @@ impl Sessions {
 
     /// Detaches a session from its connection, and tells the connection's shard to close it.
     pub(super) fn evict_connection(&mut self, slot: u32, cause: ConnectionEndCause, how: DetachReason) {
-        if let Some(address) = self.table[slot].local_conn_address(self.at.own) {
-            self.notify_shard(address.shard, Notice::Displaced(address, cause));
-        }
+        self.notify_connection(slot, |_, address| Notice::Displaced(address, cause));
         self.detach(slot, how, u64::MAX, |_| {});
     }
 
     /// Marks a session as offline. No message at or after position `sent` has been sent.
     pub(super) fn detach(&mut self, slot: u32, how: DetachReason, sent: u64, change: impl FnOnce(&mut Session)) {
         let presence = SessionPresence::detached(how, self.at);
-        self.parted.extend((self.at.own == Some(self.table[slot].node)).then_some(slot));
+        self.parted.extend(self.hears(self.table[slot].node).then_some(slot));
         self.update_session(slot, |session| {
             change(session);
             session.presence = presence;
@@ -186,9 +177,7 @@ impl Sessions {
     }
 
     fn count_session_event(&mut self, node: NodeKey, counted: CountedSessionEvent) {
-        if self.at.own == Some(node) {
-            self.notify_shard(0, Notice::Count(counted));
-        }
+        self.notify_node(node, 0, Notice::Count(counted));
     }
 
     fn publish_session_will(&mut self, slot: u32) {

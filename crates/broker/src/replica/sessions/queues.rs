@@ -28,7 +28,7 @@ const DROPS_PER_STEP: u64 = 8;
 pub(super) struct QueueEditor<'a> {
     pub queue: &'a mut Queue,
     flow: FlowControl,
-    /// The queue's connection and the notices for its shard, if the connection is on this node.
+    /// The queue's connection and the notices for its shard or guest, if this replica serves the connection's node.
     to: Option<(ConnAddress, &'a mut Vec<Notice>)>,
     /// The number and the bytes of the new messages that were published to the queue in this change.
     published: (u64, u64),
@@ -102,11 +102,15 @@ impl Sessions {
         if !session.queue_mut().has_limits() {
             session.queue_mut().limits = session.queue_limits();
         }
-        let (address, queue_max, queue) =
-            (session.local_conn_address(self.at.own), session.rules.queue_max, session.queue_mut());
+        let (address, node, queue_max, queue) =
+            (session.conn_address(), session.node, session.rules.queue_max, session.queue_mut());
         let (before, had_backlog, earlier_qos0) =
             (QueueFill::from_queue(queue), queue.backlog.len > 0, queue.backlog.qos0);
-        let to = address.and_then(|address| Some((address, self.notices.get_mut(usize::from(address.shard))?)));
+        let to = match address {
+            Some(to) if self.at.own == Some(node) => self.notices.get_mut(usize::from(to.shard)).map(|list| (to, list)),
+            Some(to) => self.audience.feed_of(node).map(|feed| (to, &mut feed.deliveries)),
+            None => None,
+        };
         let mut editor = QueueEditor { flow: flow_of(queue), queue, to, published: (0, 0), pool: &mut self.pool };
         let result = change(&mut editor);
         let QueueEditor { queue, mut to, published: (count, bytes), .. } = editor;
@@ -129,7 +133,7 @@ impl Sessions {
             0 => 0,
             max => (max..queue.backlog.len).filter_map(|_| queue.backlog.pop()).count() as u64,
         };
-        if address.is_some() && (had_backlog || queue.backlog.len > 0) {
+        if to.is_some() && (had_backlog || queue.backlog.len > 0) {
             self.backlogs.insert(slot);
         }
         let (after, is_dense) = (QueueFill::from_queue(queue), 4 * queue.window.len() > queue.window.capacity());
@@ -274,7 +278,7 @@ impl Sessions {
         let before = self.refusing.remove(&filter).unwrap_or(0);
         let after = before.saturating_add_signed(change);
         if (before > 0) != (after > 0) {
-            self.notify_all_shards(|| Notice::Refusing(filter.clone(), after > 0));
+            self.notify_everyone(|| Notice::Refusing(filter.clone(), after > 0));
         }
         self.refusing.extend((after > 0).then_some((filter, after)));
     }
@@ -301,7 +305,11 @@ impl Sessions {
             }
         }
         let delayed = self.delayed.copies.iter().map(|(_, blob)| *blob).take_while(|_| slot.is_none());
-        found.extend(delayed.filter(|blob| sums.remove(&blob.sum)));
+        found.extend(delayed.chain(self.audience.yielded_blobs()).filter(|blob| sums.remove(&blob.sum)));
+        // A guest may name a slot from before the division.
+        if slot.is_some() && self.group.is_part() && !sums.is_empty() {
+            found.extend(self.find_blobs(None, sums));
+        }
         found
     }
 }

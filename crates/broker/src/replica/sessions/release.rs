@@ -15,24 +15,32 @@ impl Sessions {
         if self.at.own.is_some() {
             self.notify_all_shards(|| Notice::Flush { index, shards });
         }
-        if self.at.own == Some(from) {
-            self.flushes.insert(shard, FlushBarrier { round, index, awaited: BTreeMap::new() });
+        self.notify_guests(|| Notice::Flush { index, shards });
+        if self.hears(from) {
+            let flush = FlushBarrier { round, index, awaited: BTreeMap::new(), relay_ends: Default::default() };
+            self.flushes.insert((from, shard), flush);
         }
     }
 
     pub(super) fn record_shard_flushed(&mut self, from: NodeKey, index: u64, shard: u16, shards: u16) {
+        let relay_ends = self.relay_ends();
         for flush in self.flushes.values_mut().filter(|flush| flush.index <= index) {
+            flush.relay_ends = relay_ends;
             flush.awaited.entry(from).or_insert_with(|| (0..shards).collect()).remove(&shard);
         }
     }
 
     /// Ends each flush barrier that all `members` have confirmed, and notifies the shard that waits for it.
     pub(in crate::replica) fn end_flushes(&mut self, members: impl Iterator<Item = NodeKey> + Clone) {
-        let is_over = |_: &u16, flush: &mut FlushBarrier| {
+        let is_over = |flush: &FlushBarrier| {
             members.clone().all(|node| flush.awaited.get(&node).is_some_and(BTreeSet::is_empty))
+                && self.has_relayed(&flush.relay_ends)
         };
-        for (shard, flush) in self.flushes.extract_if(.., is_over).collect::<Vec<_>>() {
-            self.notify_shard(shard, Notice::Flushed(flush.round, self.work_queues.keys().cloned().collect()));
+        let over: Vec<_> =
+            self.flushes.iter().filter(|(_, flush)| is_over(flush)).map(|(by, it)| (*by, it.round)).collect();
+        for ((node, shard), round) in over {
+            self.flushes.remove(&(node, shard));
+            self.notify_node(node, shard, Notice::Flushed(round, self.work_queues.keys().cloned().collect()));
         }
     }
 

@@ -172,7 +172,8 @@ fn an_image_has_the_copies_of_wills_and_delayed_messages() {
                 let proposal = JournaledBytes { bytes: &bytes, address: journal.len() as u64 };
                 journal.extend_from_slice(&bytes);
                 let (time, new_blobs) = (index * 1_000, journal.len() as u64);
-                let position = EntryInfo { index, time, unix: time, own, is_author: false, rules, new_blobs };
+                let position =
+                    EntryInfo { index, time, unix: time, own, is_author: false, rules, new_blobs, history: 0 };
                 sessions.begin(position);
                 sessions.apply(from, index - 1, proposal, position);
                 lost.into_iter().for_each(|node| _ = sessions.apply_node_loss(*node, Some(position.unix), position));
@@ -235,6 +236,7 @@ fn a_replica_that_began_with_an_image_has_the_same_state_as_one_that_applied_all
             let (before, frozen) = (all.image().into_comparable_pieces(), all.image());
             for (sessions, own) in [(&mut all, Some(node)), (&mut late, None)] {
                 let position = EntryInfo {
+                    history: 0,
                     index,
                     time: index * 200,
                     unix: index * 200,
@@ -315,6 +317,7 @@ fn a_run_has_the_same_effect_as_its_requests_one_by_one() {
             let is_run = rng.below(4) == 0;
             let requests = if is_run { run(&mut rng, &whole) } else { vec![request(&mut rng, &whole)] };
             let position = EntryInfo {
+                history: 0,
                 index,
                 time: index * 200,
                 unix: 0,

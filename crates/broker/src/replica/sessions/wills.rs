@@ -147,12 +147,15 @@ impl Sessions {
             WillRequest::Keep { id, stamp, message, renewed_by } => match (wills.copies.get(id), renewed_by) {
                 (Some(other), _) if other.node != from && other.stamp > stamp && other.due_at.is_none() => {}
                 (None, Some(shard)) if wills.has_published(from, stamp) => {
-                    if self.at.own == Some(from) {
-                        self.notify_shard(shard, Notice::WillPublished(id.into(), stamp));
-                    }
+                    self.notify_node(from, shard, Notice::WillPublished(id.into(), stamp))
                 }
-                _ => wills
-                    .insert(id.into(), WillCopy { node: from, stamp, kept_in: self.at.index, due_at: None, message }),
+                _ => {
+                    wills.insert(
+                        id.into(),
+                        WillCopy { node: from, stamp, kept_in: self.at.index, due_at: None, message },
+                    );
+                    self.audience.add_id(id);
+                }
             },
             WillRequest::Remove { id, stamp } => {
                 if wills.copies.get(id).is_some_and(|copy| copy.stamp == stamp) {
@@ -167,7 +170,7 @@ impl Sessions {
                 let has_rules_3 = self.counters.rules >= RULES_3;
                 self.work.has_new_rules |= has_rules_3;
                 wills.remove_all(|copy| copy.node == node && copy.stamp <= stamp && !(has_rules_3 && is_kept(copy)));
-                wills.is_renewed &= self.at.own != Some(node);
+                self.ask_for_wills(node);
             }
             WillRequest::Published(..) => {}
             WillRequest::Hold(id) => {
@@ -230,6 +233,7 @@ impl Sessions {
 
     fn schedule_will(&mut self, node: NodeKey, id: &str, will: Will) {
         let due_at = Some(self.at.time + u64::from(will.delay) * 1_000);
+        self.audience.add_id(id);
         // The timestamp is 0, so that publishing this will does not mark the wills of the node's other connections as
         // published.
         self.wills
@@ -249,7 +253,13 @@ impl Sessions {
             end.inspect(|end| end.store_in_will(&mut copy.message.0));
             self.wills.insert(id, WillCopy { due_at: Some(self.at.time + grace), ..copy });
         }
+        self.ask_for_wills(node);
+    }
+
+    /// Makes a node send the wills of its clean sessions again.
+    fn ask_for_wills(&mut self, node: NodeKey) {
         self.wills.is_renewed &= self.at.own != Some(node);
+        self.audience.feed_of(node).into_iter().for_each(|feed| feed.notify_all_shards(&Notice::RenewWills));
     }
 
     /// Publishes one due will of a lost node or an evicted client. Returns false if no such will is due.

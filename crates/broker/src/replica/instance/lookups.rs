@@ -1,0 +1,158 @@
+//! Reads and look-ups that need no Raft log entry. The node's own replica answers them, or else its server.
+
+use std::sync::Arc;
+
+use consensus::{Blob, BlobContents, NodeKey, Now};
+
+use crate::delayed::Key;
+use crate::replica::copies::DelayedCopyAnswer;
+use crate::replica::instance::Replica;
+use crate::replica::notice::{AttachAnswer, Notice};
+use crate::replica::remote::state::{Caller, PendingCall};
+use crate::replica::remote::wire::{Call, Reply};
+use crate::replica::request::{ConnAddress, SessionProbe};
+
+impl Replica {
+    /// False if a client id surely has no session in this group.
+    pub fn may_have_session(&self, id: &str) -> bool {
+        match &self.remote.guest {
+            Some(guest) => guest.ids.as_ref().is_none_or(|ids| ids.filter.may_contain(ids.filter.hash(id))),
+            None => self.is_guest() || self.sessions().table.find(id).is_some(),
+        }
+    }
+
+    /// The shard and the number of each unanswered read.
+    pub(super) fn waiting_fetches(&self) -> impl Iterator<Item = (u16, u64)> {
+        let remote = self.remote.guest.iter().flat_map(|guest| guest.calls.iter()).map(|pending| pending.caller);
+        let remote =
+            remote.filter_map(|caller| if let Caller::Fetch(shard, n) = caller { Some((shard, n)) } else { None });
+        self.fetches.values().map(|(shard, number, _)| (*shard, *number)).chain(remote)
+    }
+
+    pub(super) fn start_fetch(&mut self, (shard, number): (u16, u64), hint: Option<u32>, blobs: Vec<Blob>, now: Now) {
+        let call = || Call::Read(hint, blobs.iter().map(|blob| (*blob).into()).collect());
+        if self.remote.guest.is_some() {
+            return self.call_server(call(), Caller::Fetch(shard, number), now);
+        }
+        let call = self.session_group.is_part().then(call);
+        self.has_new_fetches |= call.is_some();
+        self.fetches.insert(self.group.load_blobs(hint, blobs), (shard, number, call));
+    }
+
+    pub(super) fn start_probe(&mut self, address: ConnAddress, id: &Arc<str>, probe: SessionProbe, now: Now) {
+        let caller = if probe == SessionProbe::Owner { Caller::Owner(address) } else { Caller::Probe(address) };
+        let reply = match &self.remote.guest {
+            None => self.probe(self.node, id, probe, now),
+            Some(guest)
+                if self.is_incomplete(now)
+                    || ((guest.ids.is_some() || guest.had_replica) && self.may_have_session(id)) =>
+            {
+                return self.call_server(Call::Probe(id.to_string(), probe), caller, now);
+            }
+            // Like a replica that has never had a state, a guest without any ids serves clean sessions.
+            Some(_) if probe == SessionProbe::Owner => Reply::Owner(Box::default()),
+            Some(_) => Reply::MayExist(false),
+        };
+        self.finish_lookup(caller, reply);
+    }
+
+    /// Looks up a client id for a connection on `node`.
+    pub(in crate::replica) fn probe(
+        &mut self,
+        node: NodeKey,
+        id: &Arc<str>,
+        probe: SessionProbe,
+        now: Now,
+    ) -> Reply<'static> {
+        if probe == SessionProbe::Session {
+            self.cancel_will(node, id);
+        }
+        let sessions = self.sessions();
+        let session = sessions.table.find(id).map(|slot| &sessions.table[slot]);
+        if probe == SessionProbe::Owner {
+            return Reply::Owner(session.map(|session| session.facts.clone()).unwrap_or_default());
+        }
+        let is_it = session.is_some_and(|session| {
+            let has_work = || session.subscriptions.iter().any(|s| sessions.work_queues.contains_key(&s.filter));
+            probe == SessionProbe::Session || session.queue().len() > 0 || has_work()
+        });
+        Reply::MayExist(is_it || self.is_incomplete(now))
+    }
+
+    pub(in crate::replica) fn call_server(&mut self, call: Call, caller: Caller, now: Now) {
+        if let Some(guest) = &mut self.remote.guest {
+            guest.calls.unsent.push_back(PendingCall { call, caller, since: now.at });
+        }
+    }
+
+    /// Repeats the running reads at the server, because the journal of this node may be gone.
+    pub(in crate::replica) fn move_reads_to_server(&mut self, now: Now) {
+        for (shard, number, call) in std::mem::take(&mut self.fetches).into_values() {
+            call.into_iter().for_each(|call| self.call_server(call, Caller::Fetch(shard, number), now));
+        }
+        self.copying.abandon_loads();
+    }
+
+    /// Answers a call that no server has answered, now that the node has its own replica.
+    pub(in crate::replica) fn answer_call_locally(&mut self, PendingCall { call, caller, .. }: PendingCall, now: Now) {
+        match (call, caller) {
+            (Call::Read(hint, blobs), Caller::Fetch(shard, number)) => {
+                self.start_fetch((shard, number), hint, blobs.into_iter().map(Blob::from).collect(), now)
+            }
+            (Call::Probe(id, probe), _) => {
+                let reply = self.probe(self.node, &id.into(), probe, now);
+                self.finish_lookup(caller, reply);
+            }
+            (Call::Copies(lookup), _) => self.finish_lookup(caller, self.look_up_copies(self.node, lookup, now)),
+            (Call::LoadCopies(keys), Caller::Copies(query)) => self.load_copies(query, keys),
+            (Call::Read(..) | Call::LoadCopies(_), _) => self.give_up_call(caller),
+        }
+    }
+
+    pub(in crate::replica) fn finish_lookup(&mut self, caller: Caller, reply: Reply<'_>) {
+        let sessions = self.group.machine_mut();
+        match (caller, reply) {
+            (Caller::Probe(to), Reply::MayExist(false)) => {
+                sessions.notify_shard(to.shard, Notice::Answer(to, AttachAnswer::NoSession))
+            }
+            (Caller::Owner(to), Reply::Owner(facts)) => {
+                sessions.notify_shard(to.shard, Notice::Owner(to.serial, facts))
+            }
+            (Caller::Copies(query), Reply::Keys(keys)) => self.copying.answer(query, DelayedCopyAnswer::Keys(keys)),
+            (Caller::Copies(query), Reply::Chores { overdue, orphans }) => {
+                self.copying.answer_chores(query, overdue, orphans)
+            }
+            _ => self.give_up_call(caller),
+        }
+    }
+
+    pub(in crate::replica) fn finish_load(
+        &mut self,
+        caller: Caller,
+        contents: BlobContents,
+        keys: Vec<Key>,
+        rest: Vec<Key>,
+    ) {
+        match caller {
+            Caller::Fetch(shard, number) => {
+                self.group.machine_mut().notify_shard(shard, Notice::Fetched(number, contents))
+            }
+            Caller::Copies(query) => self.copying.answer_load(query, &contents, keys, rest),
+            Caller::Probe(_) | Caller::Owner(_) => self.give_up_call(caller),
+        }
+    }
+
+    /// Gives the answer that assumes the least.
+    pub(in crate::replica) fn give_up_call(&mut self, caller: Caller) {
+        let sessions = self.group.machine_mut();
+        match caller {
+            Caller::Fetch(shard, number) => sessions.notify_shard(shard, Notice::Fetched(number, Vec::new())),
+            Caller::Probe(to) => {
+                sessions.notify_shard(to.shard, Notice::Answer(to, AttachAnswer::AskAgain { rival_at: None }))
+            }
+            // Any answer could admit another user. The shard refuses the connection after its own time limit.
+            Caller::Owner(_) => {}
+            Caller::Copies(query) => self.copying.answer(query, DelayedCopyAnswer::Unavailable),
+        }
+    }
+}

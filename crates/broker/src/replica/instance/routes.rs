@@ -1,0 +1,58 @@
+//! Gives the routes of a seat to `Interest`, and tells the shards when all nodes have the routes of their requests.
+
+use consensus::{MarkedEntryProgress, Now};
+
+use crate::replica::instance::Replica;
+use crate::replica::notice::Notice;
+use crate::replica::route_feed::RouteSourceState;
+use crate::routing::routes::Change;
+
+impl Replica {
+    /// Reports that all shards see the last [`super::ReplicaOutput::routes`].
+    pub fn on_routes_visible(&mut self) {
+        self.feed.mark_visible();
+    }
+
+    /// True once the shards have seen all routes of this group.
+    pub(in crate::replica) fn has_routes(&self) -> bool {
+        self.feed.was_complete
+    }
+
+    pub(super) fn next_route_changes(&mut self, now: Now) -> Vec<Change> {
+        let (subscribed_in, source) = (self.last_subscription_index(), self.route_source_state(now));
+        let mut changes = Vec::new();
+        if self.feed.is_idle() {
+            let (routes, is_anew) = match &mut self.remote.guest {
+                Some(guest) => (guest.routes.as_mut(), std::mem::take(&mut guest.are_routes_new)),
+                None => {
+                    let filters = &mut self.group.machine_mut().filters;
+                    let is_anew = filters.changes.is_none() && source != RouteSourceState::Busy;
+                    if is_anew {
+                        filters.changes = Some(filters.all_routes());
+                    }
+                    (filters.changes.as_mut(), is_anew)
+                }
+            };
+            changes = self.feed.next_changes(routes, is_anew, subscribed_in, source);
+        }
+        let progress = MarkedEntryProgress { applied: self.subscribed_in(), in_force: self.feed.in_force };
+        self.group.set_marked_entry_progress(progress, now);
+        changes
+    }
+
+    /// The index of the last entry with a subscription or a barrier that the shards know of.
+    pub(super) fn subscribed_in(&self) -> u64 {
+        self.remote.guest.as_ref().map_or(self.sessions().counters.subscribed_in, |guest| guest.subscribed_in)
+    }
+
+    pub(super) fn notify_routed_batches(&mut self, now: Now) {
+        if self.unrouted.is_empty() {
+            return;
+        }
+        let everywhere =
+            self.group.marked_progress_of_peers().map(|marks| marks.in_force).fold(self.feed.in_force, u64::min);
+        while let Some(done) = self.unrouted.pop_front_if(|first| first.entry <= everywhere || first.until <= now.at) {
+            self.group.machine_mut().notify_shard(done.shard, Notice::Routed(done.batch));
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! The guests of a replica, and the notices that a node needs again if it changes its source. None of it is replicated.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use consensus::{Blob, EntryInfo, NodeKey, Position};
+
+use super::feed::Feed;
+use super::notices::WireWill;
+use super::wire::{Call, CopyFlags, FeedItem, GroupTotals, GuestSettings, RecentKey, Subscribe};
+use crate::replica::buffer_query::BufferSizes;
+use crate::replica::id_filter::portable_hash;
+use crate::replica::item::QueueItem;
+use crate::replica::notice::LoggedWill;
+
+/// Milliseconds for which a replica keeps wills and errands, and their maximum size in memory.
+const RECENT_MS: u64 = 10_000;
+const RECENT_BYTES_MAX: usize = 16 << 20;
+
+#[derive(Default)]
+pub(in crate::replica) struct Audience {
+    /// True while a server feeds the shards of this node. The own replica, if any, then tells them nothing.
+    pub is_served: bool,
+    pub guests: Vec<Guest>,
+    /// True if a connection has come or gone. The guests then need the index at once, as their requests name it as seen.
+    pub has_presence_changed: bool,
+    /// The hashes of the client ids that have got a session or a will copy in this turn.
+    pub(super) new_ids: Vec<u8>,
+    recent: VecDeque<Recent>,
+    recent_bytes: usize,
+    last_key: RecentKey,
+}
+
+/// A node that has subscribed at this replica.
+pub(in crate::replica) struct Guest {
+    pub node: NodeKey,
+    pub feed: Feed,
+    pub(super) stage: GuestStage,
+    pub(super) subscription: Subscribe,
+    pub(super) heard_at: u64,
+    pub(super) sent_at: u64,
+    /// The number of the guest's frames that had calls or settings.
+    pub(super) call_frames: u64,
+    /// Calls that are not begun. `loading_bytes` is the size of the reads that are.
+    pub(super) calls: VecDeque<(u64, Call)>,
+    pub(super) loading_bytes: u64,
+    /// The number of further ids that the guest's Bloom filter can take.
+    pub(super) ids_left: usize,
+    pub(super) told: ToldState,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum GuestStage {
+    /// The replica is not as far as the guest yet, or is in the middle of an entry.
+    Waiting,
+    /// The guest has the routes and the state. Its sessions may still belong to its previous process.
+    HasState,
+    Open,
+    /// The subscription ends with this turn.
+    Closing,
+}
+
+/// The values that a guest has last got.
+#[derive(Default)]
+pub(super) struct ToldState {
+    pub progress: Option<(Position, u64)>,
+    pub copies: CopyFlags,
+    pub totals: GroupTotals,
+    pub sizes: Option<BufferSizes>,
+}
+
+/// A notice that a `Resync` cannot replace, because its message is in no queue of a connection.
+pub(super) struct Recent {
+    key: RecentKey,
+    time: u64,
+    pub what: RecentNotice,
+}
+
+pub(super) enum RecentNotice {
+    /// A will, and whether this node is the one to report it.
+    Will(WireWill, bool),
+    Yielded {
+        node: NodeKey,
+        shard: u16,
+        key: Arc<str>,
+        items: Vec<QueueItem>,
+    },
+}
+
+impl Guest {
+    pub(super) fn new(node: NodeKey, subscription: Subscribe, now: u64) -> Guest {
+        Guest {
+            node,
+            feed: Feed::default(),
+            stage: GuestStage::Waiting,
+            subscription,
+            heard_at: now,
+            sent_at: now,
+            call_frames: 0,
+            calls: VecDeque::new(),
+            loading_bytes: 0,
+            ids_left: 0,
+            told: ToldState::default(),
+        }
+    }
+
+    pub fn has_state(&self) -> bool {
+        matches!(self.stage, GuestStage::HasState | GuestStage::Open)
+    }
+
+    pub fn settings(&self) -> &GuestSettings {
+        &self.subscription.settings
+    }
+}
+
+impl Recent {
+    /// Adds this notice to the feed of a guest, if it concerns that guest.
+    pub fn send_to(&self, guest: NodeKey, feed: &mut Feed) {
+        match &self.what {
+            RecentNotice::Will(will, _) => feed.push(&FeedItem::Will(self.key, will.clone())),
+            RecentNotice::Yielded { node, shard, key, items } if *node == guest => {
+                feed.push(&FeedItem::Yielded(self.key, *shard, key, items.clone()))
+            }
+            RecentNotice::Yielded { .. } => {}
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        size_of::<Recent>()
+            + match &self.what {
+                RecentNotice::Will(will, _) => will.message.0.as_bytes().len(),
+                RecentNotice::Yielded { items, .. } => size_of_val(&**items),
+            }
+    }
+}
+
+impl Audience {
+    /// The guest on this node, if it gets the notices about its connections.
+    #[inline]
+    pub fn open_guest(&self, node: NodeKey) -> Option<&Guest> {
+        self.guests.iter().find(|guest| guest.node == node && guest.stage == GuestStage::Open)
+    }
+
+    #[inline]
+    pub fn feed_of(&mut self, node: NodeKey) -> Option<&mut Feed> {
+        let guest = self.guests.iter_mut().find(|guest| guest.node == node && guest.stage == GuestStage::Open);
+        guest.map(|guest| &mut guest.feed)
+    }
+
+    /// Adds a client id to the Bloom filters of the guests.
+    #[inline]
+    pub fn add_id(&mut self, id: &str) {
+        if !self.guests.is_empty() {
+            self.new_ids.extend(portable_hash(id).to_le_bytes());
+            self.has_presence_changed = true;
+        }
+    }
+
+    pub fn add_will(&mut self, will: &LoggedWill, at: EntryInfo) {
+        self.add_recent(RecentNotice::Will(will.into(), will.is_in_charge), at);
+    }
+
+    pub fn add_yielded(&mut self, (node, shard): (NodeKey, u16), key: Arc<str>, items: Vec<QueueItem>, at: EntryInfo) {
+        self.add_recent(RecentNotice::Yielded { node, shard, key, items }, at);
+    }
+
+    fn add_recent(&mut self, what: RecentNotice, at: EntryInfo) {
+        self.last_key = (at.index, if self.last_key.0 == at.index { self.last_key.1 + 1 } else { 0 });
+        let recent = Recent { key: self.last_key, time: at.time, what };
+        for guest in self.guests.iter_mut().filter(|guest| guest.stage == GuestStage::Open) {
+            recent.send_to(guest.node, &mut guest.feed);
+        }
+        self.forget_old(at.time);
+        self.recent_bytes += recent.bytes();
+        self.recent.push_back(recent);
+    }
+
+    #[inline]
+    pub fn forget_old(&mut self, time: u64) {
+        while let Some(old) =
+            self.recent.pop_front_if(|first| first.time + RECENT_MS < time || self.recent_bytes > RECENT_BYTES_MAX)
+        {
+            self.recent_bytes -= old.bytes();
+        }
+    }
+
+    pub(super) fn recent_after(&self, key: RecentKey) -> impl Iterator<Item = &Recent> {
+        self.recent.range(self.recent.partition_point(|recent| recent.key <= key)..)
+    }
+
+    /// The messages that have lately left their queues for a shard, which may ask any replica for them.
+    pub fn yielded_blobs(&self) -> impl Iterator<Item = Blob> {
+        let lists = self.recent.iter().filter_map(|recent| match &recent.what {
+            RecentNotice::Yielded { items, .. } => Some(items),
+            RecentNotice::Will(..) => None,
+        });
+        lists.flatten().filter_map(|item| Some(item.stored?.blob))
+    }
+
+    /// Ends all subscriptions.
+    pub fn close_feeds(&mut self) {
+        self.guests.iter_mut().for_each(|guest| guest.stage = GuestStage::Closing);
+    }
+
+    /// Follows a replacement of the state, after which no feed can go on and no address is valid.
+    pub fn on_state_replaced(&mut self) {
+        self.close_feeds();
+        (self.recent, self.recent_bytes, self.last_key) = Default::default();
+    }
+}

@@ -1,0 +1,228 @@
+//! Chooses the source of a seat's notices: its own replica or a server. Each new source is at least as far as the last one,
+//! and begins with a `Resync`. So the clients stay connected, and no message is lost or repeated.
+
+use std::cmp::Reverse;
+
+use consensus::{Continuity, NodeKey, Now, Position, ReplicaView};
+
+use super::audience::RecentNotice;
+use super::state::{GuestState, ServerLink};
+use super::wire::{Frame, GuestSettings, RecentKey, Subscribe};
+use crate::replica::instance::Replica;
+use crate::replica::notice::{LoggedWill, Notice};
+
+/// Milliseconds between two rounds of periodic work.
+const STEP_MS: u64 = 200;
+/// Milliseconds that a guest waits for the first frame. The time doubles with each attempt, up to eight times.
+const ANSWER_MS: u64 = 400;
+/// Minimum milliseconds between two subscriptions.
+const RETRY_MS: u64 = 50;
+/// Milliseconds after which a guest leaves a server that is silent, that is unhealthy, or that lags behind another replica.
+const SILENCE_MS: u64 = 1_500;
+const UNFIT_MS: u64 = 400;
+const LAG_MS: u64 = 2_000;
+/// Milliseconds that a guest waits without a server for its own replica to draw level.
+const SWITCH_MS: u64 = 1_000;
+
+impl Replica {
+    /// True unless the node's own replica feeds its shards. [`Replica::sessions`] is then empty or out of date.
+    pub fn is_guest(&self) -> bool {
+        self.remote.guest.is_some() || self.group.is_served()
+    }
+
+    /// The node that serves this guest.
+    pub fn server(&self) -> Option<NodeKey> {
+        self.remote.guest.as_ref()?.link.as_ref().filter(|link| link.has_state()).map(|link| link.server)
+    }
+
+    /// Returns true once in each period.
+    pub(in crate::replica) fn begin_remote_step(&mut self, now: Now) -> bool {
+        std::mem::replace(&mut self.remote.stepped_at, now.at) / STEP_MS != now.at / STEP_MS
+    }
+
+    /// Makes this seat a guest if its replica is gone, or needs a snapshot. The shards keep the last routes.
+    pub(in crate::replica) fn become_guest_if_due(&mut self, now: Now) {
+        if !self.session_group.is_part() || self.remote.guest.is_some() {
+            return;
+        }
+        if self.group.is_receiving_snapshot() && self.group.has_replica() {
+            self.group.leave_own_replica();
+        }
+        if !self.group.is_served() {
+            return;
+        }
+        let sessions = self.group.machine_mut();
+        sessions.audience.is_served = true;
+        sessions.audience.close_feeds();
+        sessions.filters.changes = None;
+        self.remote.guest = Some(Box::new(GuestState {
+            refusing: sessions.refusing.keys().cloned().collect(),
+            routes: self.feed.is_exact().then(Default::default),
+            subscribed_in: self.feed.in_force,
+            served_at: now.at,
+            had_replica: self.feed.was_complete,
+            ..GuestState::default()
+        }));
+        self.consumers.invalidate_cursors();
+        self.remote.loads.clear();
+        self.move_reads_to_server(now);
+    }
+
+    /// Keeps a guest subscribed at a fit server, until its own replica can take over.
+    pub(in crate::replica) fn choose_source(&mut self, is_step: bool, now: Now) {
+        let Some(mut guest) = self.remote.guest.take() else { return };
+        if guest.link.as_ref().is_some_and(|link| link.is_open) {
+            guest.served_at = now.at;
+        }
+        if self.group.has_replica() && !self.group.is_receiving_snapshot() {
+            let Some(waiting) = self.try_own_replica(guest, now) else { return };
+            guest = waiting;
+        }
+        if is_step {
+            guest.earlier_reach = guest.reach;
+        }
+        if !self.is_server_fit(&mut guest, now) {
+            self.unsubscribe(&mut guest);
+        }
+        if guest.link.is_none() && now.at >= guest.subscribe_at {
+            self.subscribe(&mut guest, now);
+        }
+        self.remote.guest = Some(guest);
+    }
+
+    /// The position that the next source must have reached.
+    fn needed_position(&self, guest: &GuestState) -> Option<Position> {
+        let mut position = self.group.followed()?;
+        position.index = position.index.max(guest.reach);
+        Some(position)
+    }
+
+    /// The last will or errand that the shards have got; `None` if they are not owed earlier ones.
+    fn last_recent_key(&self, guest: &GuestState) -> Option<RecentKey> {
+        let followed = self.group.followed().filter(|_| self.group.has_caught_up_since_start())?;
+        Some(guest.recent.max((followed.index, u32::MAX)))
+    }
+
+    /// Switches to the node's own replica if that is level with the feed. Otherwise returns the guest's state.
+    fn try_own_replica(&mut self, mut guest: Box<GuestState>, now: Now) -> Option<Box<GuestState>> {
+        let recent = self.last_recent_key(&guest);
+        let is_level = self.group.can_serve(self.needed_position(&guest), now);
+        let continuity = if is_level { self.group.follow_own_replica(now) } else { Continuity::Refused };
+        if matches!(continuity, Continuity::Refused) {
+            // Under load the server is always a little ahead. So a replica that is nearly level needs a pause of the feed.
+            let is_near =
+                (1..=self.group.applied_index()).contains(&guest.earlier_reach) && self.group.leader(now).is_some();
+            if guest.link.as_ref().is_some_and(|link| link.is_open) && (is_near || self.is_leader(now) == Some(true)) {
+                self.unsubscribe(&mut guest);
+                guest.subscribe_at = now.at + SWITCH_MS;
+            }
+            return Some(guest);
+        }
+        self.unsubscribe(&mut guest);
+        self.group.machine_mut().audience.is_served = false;
+        self.retell_state(&guest);
+        if matches!(continuity, Continuity::Replaced) {
+            self.reset_connections();
+        } else if self.group.has_caught_up_since_start() {
+            recent.into_iter().for_each(|key| self.repeat_recent_notices(key));
+            self.resync_connections();
+        }
+        guest.calls.unsent.into_iter().for_each(|pending| self.answer_call_locally(pending, now));
+        None
+    }
+
+    /// Replaces the state that the shards have from a server by that of the own replica.
+    fn retell_state(&mut self, guest: &GuestState) {
+        let sessions = self.group.machine_mut();
+        let refusing: Vec<_> = sessions.refusing.keys().cloned().collect();
+        guest.refusing.iter().for_each(|filter| sessions.notify_all_shards(|| Notice::Refusing(filter.clone(), false)));
+        refusing.iter().for_each(|filter| sessions.notify_all_shards(|| Notice::Refusing(filter.clone(), true)));
+        (sessions.filters.changes, sessions.filters.has_told_weights, sessions.wills.is_renewed) = (None, false, false);
+        self.shortages.forget_told();
+        self.consumers.invalidate_cursors();
+        self.rezoning.restart();
+    }
+
+    fn repeat_recent_notices(&mut self, after: RecentKey) {
+        let sessions = self.group.machine_mut();
+        let audience = std::mem::take(&mut sessions.audience);
+        for recent in audience.recent_after(after) {
+            match &recent.what {
+                RecentNotice::Will(will, is_in_charge) => {
+                    sessions.give_will_to_shards(LoggedWill { is_in_charge: *is_in_charge, ..will.into() })
+                }
+                RecentNotice::Yielded { node, shard, key, items } if *node == self.node => {
+                    sessions.give_yielded_to_shard(*shard, key, items)
+                }
+                RecentNotice::Yielded { .. } => {}
+            }
+        }
+        sessions.audience = audience;
+    }
+
+    fn is_server_fit(&self, guest: &mut GuestState, now: Now) -> bool {
+        let Some(link) = &mut guest.link else { return true };
+        let (mut own, mut best) = (None, None);
+        for view in self.group.replica_views(now) {
+            if view.node == link.server {
+                own = Some(view);
+            } else if view.is_healthy {
+                best = best.max(Some(view.applied));
+            }
+        }
+        let Some(own) = own else { return false };
+        link.unfit_since = (!own.is_healthy && best.is_some()).then(|| link.unfit_since.unwrap_or(now.at));
+        let reach = guest.reach.max(self.group.seen_index());
+        link.behind = link.behind.filter(|(index, _)| *index > reach).or(Some((best.unwrap_or(0), now.at)));
+        link.behind.take_if(|(index, _)| *index <= reach || best.is_none() || !link.is_open);
+        let patience =
+            if link.received == 0 { ANSWER_MS << guest.attempts.clamp(1, 4).saturating_sub(1) } else { SILENCE_MS };
+        now.at < link.heard_at + patience
+            && link.unfit_since.is_none_or(|since| now.at < since + UNFIT_MS)
+            && link.behind.is_none_or(|(_, since)| now.at < since + LAG_MS)
+    }
+
+    pub(super) fn unsubscribe(&mut self, guest: &mut GuestState) {
+        if let Some(link) = guest.take_link() {
+            self.remote.send(link.server, &Frame::Unsubscribe { id: link.id });
+        }
+    }
+
+    /// Subscribes at the best replica that has not been tried yet.
+    fn subscribe(&mut self, guest: &mut GuestState, now: Now) {
+        let rank = |view: &ReplicaView| {
+            let is_new = !guest.tried.contains(&view.node);
+            (
+                is_new,
+                view.is_healthy,
+                view.is_voter,
+                view.is_in_own_rack,
+                view.is_leader,
+                view.applied,
+                Reverse(view.node),
+            )
+        };
+        let Some(best) = self.group.replica_views(now).max_by_key(rank) else { return };
+        if guest.tried.contains(&best.node) {
+            guest.tried.clear();
+        }
+        guest.tried.push(best.node);
+        (guest.attempts, guest.subscribe_at) = (guest.attempts.saturating_add(1), now.at + RETRY_MS);
+        self.remote.last_id = self.remote.last_id.wrapping_add(1);
+        let (id, settings) = (self.remote.last_id, self.guest_settings());
+        let subscription = Subscribe {
+            id,
+            run: self.remote.run,
+            is_starting: !self.group.has_caught_up_since_start(),
+            needed: self.needed_position(guest),
+            recent: self.last_recent_key(guest),
+            settings: settings.clone(),
+        };
+        self.remote.send(best.node, &Frame::Subscribe(subscription));
+        guest.link = Some(ServerLink::new(best.node, id, settings, now.at));
+    }
+
+    pub(super) fn guest_settings(&self) -> GuestSettings {
+        GuestSettings { zones: self.rezoning.list_zones(), wants_session_events: self.sessions().wanted.sessions }
+    }
+}
