@@ -61,8 +61,10 @@ pub enum RouteSyncScope {
 /// A change of this shard's subscriptions, for the `Interest` of all other destinations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InterestChange<'a> {
-    /// The first session of this shard has subscribed the filter.
+    /// Sessions of this shard want all messages of the filter. Follows `AddQos0` when the first such session subscribes.
     Add(&'a Arc<str>),
+    /// Like `Add`, but the sessions get QoS 1 and 2 messages from the Raft log. May also follow `Add`.
+    AddQos0(&'a Arc<str>),
     /// The last session of this shard has unsubscribed from the filter.
     Remove(&'a Arc<str>),
     /// The shared filter `$share/<group>/<filter>` or `$queue/<filter>` has this many members here; 0: none.

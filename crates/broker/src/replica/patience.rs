@@ -14,7 +14,7 @@ pub(super) const LONG_MS: u64 = 30_000;
 const DOUBT_MS: u64 = 3_000;
 
 /// A shard's view of whether its replica reaches a quorum. It decides how long requests may wait.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct QuorumWaitPolicy {
     outlook: CommitOutlook,
     changed_at: Now,

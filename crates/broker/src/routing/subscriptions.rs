@@ -33,6 +33,8 @@ pub(crate) struct Subscriptions {
     /// Counts the QoS 1 and 2 subscriptions of persistent sessions, by [`Subscription::key`]. Other nodes keep messages for
     /// these subscriptions while this node is unreachable.
     persistent: HashMap<u64, u32, FixedState>,
+    /// The plain filters with subscriptions that [the Raft log serves](Client::is_served_by_log), by filter id.
+    served: HashMap<u32, ServedFilter, FixedState>,
     /// Exclusive subscriptions by filter and session slot, each with the ticket of its request. Two sessions may have the
     /// same filter until the later request is answered.
     exclusive: BTreeMap<(FilterId, u32), Ticket>,
@@ -43,6 +45,14 @@ pub(crate) struct Subscriptions {
     /// True if a filter was announced after the last SUBACK began to wait for route synchronization. Other shards and nodes
     /// may not know that filter yet, so the next SUBACK must wait even if it announces nothing.
     pub(crate) has_unawaited_routes: bool,
+}
+
+/// The subscriptions of one filter that get QoS 1 and 2 messages from the Raft log.
+#[derive(Default)]
+struct ServedFilter {
+    count: u32,
+    /// True if the filter has no other subscriptions, and was announced with [`InterestChange::AddQos0`].
+    is_qos0_only: bool,
 }
 
 /// The result of [`Subscriptions::add`].
@@ -72,6 +82,7 @@ impl Subscriptions {
             selection: Selection::default(),
             groups_version: 0,
             persistent: HashMap::with_hasher(FixedState::with_seed(0)),
+            served: HashMap::with_hasher(FixedState::with_seed(0)),
             exclusive: BTreeMap::new(),
             count: 0,
             shared_count: 0,
@@ -148,18 +159,53 @@ impl Subscriptions {
         let subscription = Subscription::new(inserted.id, None, options);
         self.update_persistent_counts(client, before, Some(subscription), filter, fx);
         let is_new = inserted.replaced.is_none();
-        (subscription, AddOutcome { is_new, is_announced: is_new && self.announce_if_first(inserted.id, fx) })
+        let is_served = |own: &Subscription| i32::from(client.is_served_by_log(own));
+        let served = is_served(&subscription) - before.as_ref().map_or(0, is_served);
+        (subscription, AddOutcome { is_new, is_announced: self.announce_plain(inserted.id, is_new, served, fx) })
     }
 
-    /// Tells the other destinations of a filter that has just got its first plain subscriber.
+    /// Tells the other destinations of a filter that has got its first plain subscriber, or has another demand now. `served`
+    /// is the change in the number of its subscriptions that the Raft log serves. Returns true if it wants more messages.
     #[inline]
-    fn announce_if_first(&mut self, id: FilterId, fx: &mut impl Effects) -> bool {
-        let is_first = self.index.members(id).iter().filter(|t| t.group().is_none()).take(2).count() == 1;
-        self.has_unawaited_routes |= is_first;
-        if is_first && let Some(filter) = self.index.filter_arc(id) {
-            fx.interest_changed(InterestChange::Add(filter));
+    fn announce_plain(&mut self, id: FilterId, is_new: bool, served: i32, fx: &mut impl Effects) -> bool {
+        let is_first = is_new && self.index.members(id).iter().filter(|t| t.group().is_none()).take(2).count() == 1;
+        let (was_qos0_only, is_qos0_only) =
+            if served == 0 && self.served.is_empty() { (false, false) } else { self.count_served(id, served) };
+        if (is_first || was_qos0_only != is_qos0_only)
+            && let Some(filter) = self.index.filter_arc(id)
+        {
+            fx.interest_changed(if is_qos0_only {
+                InterestChange::AddQos0(filter)
+            } else {
+                InterestChange::Add(filter)
+            });
         }
-        is_first
+        let wants_more = is_first || (was_qos0_only && !is_qos0_only);
+        self.has_unawaited_routes |= wants_more;
+        wants_more
+    }
+
+    /// Returns whether the Raft log served all subscriptions of a filter before this change, and whether it does now. A
+    /// shared group counts as another subscription, because telling them apart would take a pass through all.
+    fn count_served(&mut self, id: FilterId, change: i32) -> (bool, bool) {
+        if change > 0 {
+            self.served.entry(id.0).or_default();
+        }
+        let Some(filter) = self.served.get_mut(&id.0) else { return (false, false) };
+        filter.count = filter.count.saturating_add_signed(change);
+        let is = filter.count > 0 && filter.count as usize == self.index.members(id).len();
+        let was = std::mem::replace(&mut filter.is_qos0_only, is);
+        if filter.count == 0 {
+            self.served.remove(&id.0);
+        }
+        (was, is)
+    }
+
+    /// Updates the routes of a replicated session after it has begun or ceased to rely on the Raft log alone.
+    pub(crate) fn set_served_by_log(&mut self, client: &Client, is_served: bool, fx: &mut impl Effects) {
+        for own in client.subscriptions().iter().filter(|own| own.group().is_none() && own.options().qos > 0) {
+            self.announce_plain(own.filter, false, if is_served { 1 } else { -1 }, fx);
+        }
     }
 
     fn add_member(
@@ -212,7 +258,7 @@ impl Subscriptions {
         let Some(number) = ended.group() else {
             let Some(filter) = self.index.filter_arc(ended.filter).cloned() else { return };
             self.release_exclusive(slot, ended.filter, fx);
-            self.remove_plain(slot, ended.filter, &filter, fx);
+            self.remove_plain(slot, ended.filter, &filter, -i32::from(client.is_served_by_log(&ended)), fx);
             self.update_persistent_counts(client, Some(ended), None, &filter, fx);
             return;
         };
@@ -227,7 +273,7 @@ impl Subscriptions {
         let target = Target::new(slot, Options { qos: 2, ..Options::default() }.pack());
         let Some(name) = group else {
             let id = self.index.insert(filter, target).id;
-            self.announce_if_first(id, fx);
+            self.announce_plain(id, true, 0, fx);
             return;
         };
         let number = self.groups.find(name, filter).unwrap_or_else(|| self.groups.create(name, filter));
@@ -241,16 +287,21 @@ impl Subscriptions {
         let Some(id) = self.index.find(filter) else { return };
         match group.and_then(|name| self.groups.find(name, filter)) {
             Some(number) => self.remove_member(slot, id, number, fx),
-            None => self.remove_plain(slot, id, &filter.into(), fx),
+            None => self.remove_plain(slot, id, &filter.into(), 0, fx),
         }
     }
 
     #[inline]
-    fn remove_plain(&mut self, slot: u32, id: FilterId, filter: &Arc<str>, fx: &mut impl Effects) {
+    fn remove_plain(&mut self, slot: u32, id: FilterId, filter: &Arc<str>, served: i32, fx: &mut impl Effects) {
         self.index.remove(id, Target::key_of_session(slot));
-        if !self.index.members(id).iter().any(|t| t.group().is_none()) {
-            fx.interest_changed(InterestChange::Remove(filter));
+        if self.index.members(id).iter().any(|t| t.group().is_none()) {
+            self.announce_plain(id, false, served, fx);
+            return;
         }
+        if served != 0 {
+            self.served.remove(&id.0);
+        }
+        fx.interest_changed(InterestChange::Remove(filter));
     }
 
     fn remove_member(&mut self, slot: u32, id: FilterId, number: u32, fx: &mut impl Effects) {
@@ -324,9 +375,16 @@ impl Subscriptions {
         (plain.collect(), groups.collect())
     }
 
+    /// The plain filters that were announced with [`InterestChange::AddQos0`].
+    pub(crate) fn qos0_only_filters(&self) -> Vec<&str> {
+        let all = self.index.iter().filter(|(id, ..)| self.served.get(&id.0).is_some_and(|it| it.is_qos0_only));
+        all.map(|(_, filter, _)| filter).collect()
+    }
+
     /// Frees unused capacity after a load peak.
     pub(crate) fn shrink(&mut self) {
         self.persistent.shrink();
+        self.served.shrink();
     }
 }
 

@@ -16,7 +16,10 @@ pub(super) enum Durability {
         has_changed: bool,
     },
     /// True if the session is stored in the Raft log and attached to this connection: see [`crate::replica`].
-    Quorum,
+    Quorum {
+        /// True if the session also needs the QoS 1 and 2 messages directly, as it is moving back into memory.
+        wants_copies: bool,
+    },
 }
 
 /// A [`Durability`] that only `sessions` can read or change.
@@ -26,7 +29,7 @@ pub(crate) struct OpaqueDurability(pub(super) Durability);
 impl Client {
     #[inline(always)]
     pub(super) fn is_replicated(&self) -> bool {
-        matches!(self.durability.0, Durability::Quorum)
+        matches!(self.durability.0, Durability::Quorum { .. })
     }
 
     #[inline(always)]

@@ -96,7 +96,9 @@ impl Shard {
         // The output is already closed, so the client gets no second DISCONNECT.
         self.disconnect_with_reason(slot, reason, cause, now, fx);
         if holds_will && is_for_log {
-            self.sessions.outbox.push_extension(&Extension::Will(WillRequest::Hold(&id)));
+            self.sessions
+                .outbox
+                .push_extension(self.sessions.outbox.group_of(&id), &Extension::Will(WillRequest::Hold(&id)));
         }
     }
 }

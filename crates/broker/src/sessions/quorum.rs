@@ -2,11 +2,14 @@
 //!
 //! | file | task |
 //! |---|---|
-//! | `outbox`, `replicate`, `wait`, `commits` | batches of requests, and the answers that wait for their commit |
-//! | `notices` | the input from the replica |
+//! | `outbox`, `group_outbox` | the state of the shard, and its outbox for each session group |
+//! | `staged`, `staging`, `batches` | messages and other requests enter the batches of their groups |
+//! | `replicate`, `wait`, `commits` | the answers that wait for a commit |
+//! | `notices`, `division` | the input from the replicas; the change from the whole to the twelve groups |
 //! | `attach`, `open`, `attachment` | a connection gets its session, and hands it back |
-//! | `publish`, `order`, `records`, `admission` | messages and records on their way into the Raft log |
-//! | `fetch`, `feed`, `work_queues`, `acks`, `pings` | messages on their way out, and the answers of their clients |
+//! | `publish`, `order`, `records`, `admission`, `will_copies` | messages, records and wills on their way into the Raft log |
+//! | `relay_state`, `relay_pump`, `relay_order` | messages on their way from one session group to another |
+//! | `fetch`, `feed`, `errands`, `work_queues`, `acks`, `pings` | messages on their way out, and the answers of their clients |
 //! | `adopt`, `switch_back`, `switch_back_state` | sessions move from memory into the Raft log, and back |
 
 mod acks;
@@ -14,9 +17,13 @@ mod admission;
 mod adopt;
 mod attach;
 mod attachment;
+mod batches;
 mod commits;
+mod division;
+mod errands;
 mod feed;
 pub(super) mod fetch;
+mod group_outbox;
 mod notices;
 mod open;
 mod order;
@@ -24,8 +31,14 @@ pub(super) mod outbox;
 mod pings;
 mod publish;
 mod records;
+mod relay_order;
+mod relay_pump;
+pub(super) mod relay_state;
 mod replicate;
+mod staged;
+mod staging;
 mod switch_back;
 pub(super) mod switch_back_state;
 pub(super) mod wait;
+pub(super) mod will_copies;
 mod work_queues;

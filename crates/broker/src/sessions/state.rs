@@ -15,11 +15,13 @@ use crate::sessions::handoff::registry::ClaimRegistry;
 use crate::sessions::local::session_log::SessionLog;
 use crate::sessions::owner_checks::OwnerChecks;
 use crate::sessions::quorum::outbox::RaftOutbox;
+use crate::sessions::quorum::relay_state::ShardRelays;
 use crate::stats::Gauges;
 
 /// The state of `quorum`, `local` and the handoff in one shard, apart from the state of each client.
 pub(crate) struct ShardSessions {
     pub(super) outbox: RaftOutbox,
+    pub(super) relays: ShardRelays,
     pub(super) session_log: SessionLog,
     pub(super) registry: ClaimRegistry,
     pub(super) dedup: MigrationDedup,
@@ -39,6 +41,7 @@ impl ShardSessions {
     pub(crate) fn new(seed: u64) -> ShardSessions {
         ShardSessions {
             outbox: RaftOutbox::default(),
+            relays: ShardRelays::default(),
             session_log: SessionLog::default(),
             registry: ClaimRegistry::new(seed),
             dedup: MigrationDedup::default(),
@@ -54,7 +57,8 @@ impl ShardSessions {
     /// The time of the next timer that belongs to no client of the directory.
     #[inline]
     pub(crate) fn wake_at(&self) -> Option<Now> {
-        earlier(self.outbox.wake_at(), earlier(self.held_wills.wake_at(), self.owner_checks.wake_at()))
+        let of_log = earlier(self.outbox.wake_at(), self.relays.wake_at());
+        earlier(of_log, earlier(self.held_wills.wake_at(), self.owner_checks.wake_at()))
     }
 
     /// The gauges of the session log. All others are 0.

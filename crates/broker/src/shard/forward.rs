@@ -81,12 +81,13 @@ impl Shard {
                 cache.shared_message_from(&canonical);
             }
             if from.is_peer() {
-                siblings.extend(routes.targets.destinations.iter().copied().filter(|p| !p.is_peer()));
+                let wanted = routes.targets.destinations_for(|| self.skips_qos0_routes(&message, false));
+                siblings.extend(wanted.iter().copied().filter(|p| !p.is_peer()));
                 // Record the retained message, so that a new subscription does not get an older one afterwards
                 // [MQTT-4.6.0-6]. Skip this if there are no local subscribers: the message may come from a cluster that this
                 // node has just left.
                 if let Some(stamp) = frame.head.retained
-                    && !(own.is_empty() && siblings.is_empty())
+                    && !(own.is_empty() && routes.targets.destinations.iter().all(|p| p.is_peer()))
                 {
                     fx.retained_by_peer(cache.shared_message_from(&canonical), stamp);
                 }
@@ -102,6 +103,22 @@ impl Shard {
             self.relay_within_node(from, &frame, &message, &mut cache, &siblings, fx);
         }
         self.buffers.encode_cache = Some(cache);
+    }
+
+    /// True if destinations with only replicated subscribers do not need this message, as the Raft log delivers it. They
+    /// still get a retained message for their store, and any message while a trace follows messages across nodes.
+    #[inline]
+    pub(super) fn skips_qos0_routes(&self, message: &MessageRef<'_>, is_retained: bool) -> bool {
+        message.qos > QoS::AtMostOnce
+            && !is_retained
+            && !self.sessions.may_need_live_copies()
+            && !self.wants_event(EventKind::Arrived)
+            && !self.wants_event(EventKind::Matched)
+    }
+
+    /// The plain filters of [`Shard::announced_routes`] for which this shard wants only QoS 0 messages directly.
+    pub fn qos0_only_routes(&self) -> Vec<&str> {
+        self.subscriptions.qos0_only_filters()
     }
 
     /// Passes the message of a frame to the shared group members that were picked on this node, and to sibling shards.

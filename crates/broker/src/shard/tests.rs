@@ -10,6 +10,7 @@ mod gateways;
 mod harness;
 mod in_place;
 mod merging;
+mod outboxes;
 mod ownership;
 mod quorum;
 mod sessions;

@@ -9,12 +9,12 @@ use crate::shard::message::ShardNotification;
 impl Control {
     pub(super) fn handle_shard_notification(&mut self, shard: usize, note: ShardNotification) {
         match note {
-            ShardNotification::Route { filter, on } => {
-                if let Some((was, is)) = self.fx.own.set_route(shard, &filter, on) {
-                    self.fx.sys_filters.adjust_count(&filter, if on { 1 } else { -1 });
+            ShardNotification::Route { filter, demand } => {
+                if let Some((was, is)) = self.fx.own.set_route(shard, &filter, demand) {
+                    self.fx.sys_filters.adjust_count(&filter, i64::from(is.is_some()) - i64::from(was.is_some()));
                     self.node.record_table_change(ROUTES, filter.as_bytes(), was, is);
                 }
-                self.fx.announce_shard_route(shard, filter, on);
+                self.fx.announce_shard_route(shard, filter, demand);
             }
             ShardNotification::Members { key, count } => {
                 let (was, is) = self.fx.own.set_group_members(shard, &key, count);

@@ -1,14 +1,17 @@
 //! The entries that this node owns in the cluster tables: the subscriptions and client ids of all its shards.
 
 use std::collections::BTreeMap;
-use std::ops::Bound::{Excluded, Unbounded};
+use std::ops::Bound::{self, Excluded, Unbounded};
 use std::sync::Arc;
 
 use broker::collections::sorted::SortedSet;
-use broker::routing::routes::GroupCount;
+use broker::routing::routes::{GroupCount, RouteDemand};
 use cluster::{Stamp, TableId, VisitEntries};
 
 use super::wire_ids::{CLIENTS, GROUPS, PERSISTENT, PERSISTENT_GROUPS, ROUTES};
+
+/// Value of a route with [`RouteDemand::Qos0`]. Earlier releases take it for an ordinary route, and send all messages.
+pub const QOS0_ONLY: &[u8] = &[2];
 
 /// Sorted routes, shared subscription groups and client ids of this node. The key strings are shared with the shards.
 #[derive(Default)]
@@ -16,6 +19,8 @@ pub struct OwnEntries {
     /// Filters that each shard subscribes to. Most filters belong to one shard only, and sets of filters take a third less
     /// memory than a map from filters to shards.
     routes: Vec<SortedSet<Arc<str>>>,
+    /// Like `routes`, for the filters of which a shard wants only QoS 0. No shard has a filter in both sets.
+    qos0_routes: Vec<SortedSet<Arc<str>>>,
     /// Plain and shared filters of the persistent sessions of each shard.
     persistent: Vec<SortedSet<Arc<str>>>,
     /// Shared filter → members by shard.
@@ -27,18 +32,38 @@ pub struct OwnEntries {
 type EntryChange<'a> = (Option<&'a [u8]>, Option<&'a [u8]>);
 
 impl OwnEntries {
-    /// Adds or removes the route of a shard. Returns the change of the node's entry, if it changes.
-    pub fn set_route(&mut self, shard: usize, filter: &Arc<str>, on: bool) -> Option<EntryChange<'static>> {
+    /// Sets or removes the route of a shard. Returns the change of the node's entry, if it changes.
+    pub fn set_route(
+        &mut self,
+        shard: usize,
+        filter: &Arc<str>,
+        demand: Option<RouteDemand>,
+    ) -> Option<EntryChange<'static>> {
         if self.routes.len() <= shard {
             self.routes.resize_with(shard + 1, SortedSet::default);
+            self.qos0_routes.resize_with(shard + 1, SortedSet::default);
         }
-        let has_changed = set_filter_present(&mut self.routes[shard], filter, on);
-        let mut others = (0..).zip(&self.routes).filter(|(other, _)| *other != shard);
-        if !has_changed || others.any(|(_, filters)| filters.get(filter.as_bytes()).is_some()) {
-            return None;
-        }
-        let (there, gone) = (Some(self.route_value(filter)), None);
-        Some(if on { (gone, there) } else { (there, gone) })
+        let own = |was_in: bool, demand: RouteDemand| was_in.then_some(demand);
+        let had_all = replace_filter(&mut self.routes[shard], filter, demand == Some(RouteDemand::All));
+        let had_qos0 = replace_filter(&mut self.qos0_routes[shard], filter, demand == Some(RouteDemand::Qos0));
+        let others = self.demand(filter, Some(shard));
+        let (was, is) =
+            (others.max(own(had_all, RouteDemand::All)).max(own(had_qos0, RouteDemand::Qos0)), others.max(demand));
+        let value = |demand: Option<RouteDemand>| demand.map(|demand| self.route_value(filter, demand));
+        (was != is).then(|| (value(was), value(is)))
+    }
+
+    /// The greatest demand for a filter among the shards other than `except`.
+    fn demand(&self, filter: &str, except: Option<usize>) -> Option<RouteDemand> {
+        let has = |all: &[SortedSet<Arc<str>>]| {
+            (0..).zip(all).any(|(shard, filters)| Some(shard) != except && filters.get(filter.as_bytes()).is_some())
+        };
+        if has(&self.routes) { Some(RouteDemand::All) } else { has(&self.qos0_routes).then_some(RouteDemand::Qos0) }
+    }
+
+    /// The plain filters of all shards in order, from a bound on.
+    fn plain_filters<'a>(&'a self, from: Bound<&'a [u8]>) -> impl Iterator<Item = &'a Arc<str>> {
+        merge_sorted(self.routes.iter().chain(&self.qos0_routes).map(move |part| part.iter_from(from)))
     }
 
     /// Records whether a shard has persistent sessions with a plain or shared filter. Returns the change of the filter's
@@ -47,20 +72,24 @@ impl OwnEntries {
         if self.persistent.len() <= shard {
             self.persistent.resize_with(shard + 1, SortedSet::default);
         }
-        let is_route = self.routes.iter().any(|filters| filters.get(key.as_bytes()).is_some());
+        let demand = self.demand(key, None);
         let is_group = broker::routing::routes::split_shared_filter(key).is_some();
-        let value = |own: &OwnEntries| match (own.route_value(key), is_group) {
+        let value = |own: &OwnEntries| match (own.route_value(key, demand.unwrap_or(RouteDemand::All)), is_group) {
             (PERSISTENT, true) => Some(&[][..]),
             (_, true) => None,
-            (value, false) => is_route.then_some(value),
+            (value, false) => demand.map(|_| value),
         };
         let was = value(self);
-        set_filter_present(&mut self.persistent[shard], key, on);
+        replace_filter(&mut self.persistent[shard], key, on);
         (was, value(self))
     }
 
-    fn route_value(&self, filter: &str) -> &'static [u8] {
-        if self.persistent.iter().any(|of_shard| of_shard.get(filter.as_bytes()).is_some()) { PERSISTENT } else { &[] }
+    fn route_value(&self, filter: &str, demand: RouteDemand) -> &'static [u8] {
+        match demand {
+            _ if self.persistent.iter().any(|of_shard| of_shard.get(filter.as_bytes()).is_some()) => PERSISTENT,
+            RouteDemand::Qos0 => QOS0_ONLY,
+            RouteDemand::All => &[],
+        }
     }
 
     /// Sets the number of members that a group has in a shard. Returns the node's count before and after.
@@ -98,8 +127,8 @@ impl OwnEntries {
         let from = after.as_deref().map_or(Unbounded, Excluded);
         match table {
             ROUTES => {
-                let parts = self.routes.iter().map(|part| part.iter_from(from.map(str::as_bytes)));
-                let _ = merge_sorted(parts).all(|key| visit(key.as_bytes(), self.route_value(key)));
+                let value = |key: &str| self.route_value(key, self.demand(key, None).unwrap_or(RouteDemand::All));
+                let _ = self.plain_filters(from.map(str::as_bytes)).all(|key| visit(key.as_bytes(), value(key)));
             }
             PERSISTENT_GROUPS => {
                 let parts = self.persistent.iter().map(|part| part.iter_from(from.map(str::as_bytes)));
@@ -129,13 +158,13 @@ impl OwnEntries {
 
     /// All filters in order, then all shared filters in order.
     pub fn filters(&self) -> impl Iterator<Item = &Arc<str>> {
-        merge_sorted(self.routes.iter().map(|part| part.iter_from(Unbounded))).chain(self.groups.keys())
+        self.plain_filters(Unbounded).chain(self.groups.keys())
     }
 }
 
-/// Adds or removes a filter. Returns whether the set has changed.
-fn set_filter_present(filters: &mut SortedSet<Arc<str>>, filter: &Arc<str>, on: bool) -> bool {
-    if on { filters.replace(Arc::clone(filter)).is_none() } else { filters.take(filter.as_bytes()).is_some() }
+/// Adds or removes a filter. Returns whether the set had it.
+fn replace_filter(filters: &mut SortedSet<Arc<str>>, filter: &Arc<str>, on: bool) -> bool {
+    if on { filters.replace(Arc::clone(filter)).is_some() } else { filters.take(filter.as_bytes()).is_some() }
 }
 
 /// Merges ordered lists into one, without duplicates.
@@ -167,22 +196,40 @@ fn total_group_count(parts: &[(usize, GroupCount)]) -> Option<GroupCount> {
 mod tests {
     use super::*;
 
+    const ALL: Option<RouteDemand> = Some(RouteDemand::All);
+
+    #[test]
+    fn a_node_wants_only_qos0_while_all_its_shards_do() {
+        let (mut own, filter, qos0) = (OwnEntries::default(), &"a".into(), Some(RouteDemand::Qos0));
+        assert_eq!(own.set_route(0, filter, qos0), Some((None, Some(QOS0_ONLY))));
+        assert_eq!(own.set_route(1, filter, qos0), None);
+        assert_eq!(own.set_route(1, filter, ALL), Some((Some(QOS0_ONLY), Some(&[][..]))));
+        assert_eq!(own.set_route(1, filter, None), Some((Some(&[][..]), Some(QOS0_ONLY))));
+        let mut entries = Vec::new();
+        own.visit_table(ROUTES, None, &mut |key, value| {
+            entries.push([key, value].concat());
+            true
+        });
+        assert_eq!((entries, own.filters().count()), (vec![b"a\x02".to_vec()], 1));
+        assert_eq!(own.set_route(0, filter, None), Some((Some(QOS0_ONLY), None)));
+    }
+
     #[test]
     fn the_route_of_a_node_exists_while_any_shard_has_it() {
         let mut own = OwnEntries::default();
-        assert_eq!(own.set_route(0, &"a".into(), true), Some((None, Some(&[][..]))));
-        assert_eq!(own.set_route(1, &"a".into(), true), None);
-        assert_eq!(own.set_route(0, &"a".into(), true), None);
-        assert_eq!(own.set_route(0, &"a".into(), false), None);
-        assert_eq!(own.set_route(1, &"a".into(), false), Some((Some(&[][..]), None)));
-        assert_eq!(own.set_route(1, &"a".into(), false), None);
+        assert_eq!(own.set_route(0, &"a".into(), ALL), Some((None, Some(&[][..]))));
+        assert_eq!(own.set_route(1, &"a".into(), ALL), None);
+        assert_eq!(own.set_route(0, &"a".into(), ALL), None);
+        assert_eq!(own.set_route(0, &"a".into(), None), None);
+        assert_eq!(own.set_route(1, &"a".into(), None), Some((Some(&[][..]), None)));
+        assert_eq!(own.set_route(1, &"a".into(), None), None);
     }
 
     #[test]
     fn routes_of_several_shards_are_visited_in_order_and_once() {
         let mut own = OwnEntries::default();
         for (shard, filter) in [(2, "c"), (0, "a"), (1, "b"), (2, "a"), (0, "d"), (1, "d"), (2, "d")] {
-            own.set_route(shard, &filter.into(), true);
+            own.set_route(shard, &filter.into(), ALL);
         }
         let visited = |after: Option<&[u8]>| {
             let mut keys = Vec::new();
@@ -200,11 +247,11 @@ mod tests {
     fn the_value_of_a_route_tells_whether_it_has_persistent_sessions() {
         let mut own = OwnEntries::default();
         assert_eq!(own.set_persistent(0, &"a".into(), true), (None, None), "the route does not exist yet");
-        assert_eq!(own.set_route(0, &"a".into(), true), Some((None, Some(PERSISTENT))));
+        assert_eq!(own.set_route(0, &"a".into(), ALL), Some((None, Some(PERSISTENT))));
         assert_eq!(own.set_persistent(1, &"a".into(), true), (Some(PERSISTENT), Some(PERSISTENT)));
         assert_eq!(own.set_persistent(0, &"a".into(), false), (Some(PERSISTENT), Some(PERSISTENT)));
         assert_eq!(own.set_persistent(1, &"a".into(), false), (Some(PERSISTENT), Some(&[][..])));
-        assert_eq!(own.set_route(0, &"a".into(), false), Some((Some(&[][..]), None)));
+        assert_eq!(own.set_route(0, &"a".into(), None), Some((Some(&[][..]), None)));
         assert_eq!(own.set_persistent(0, &"$share/g/a".into(), true), (None, Some(&[][..])));
         let mut groups = Vec::new();
         own.visit_table(PERSISTENT_GROUPS, None, &mut |key, _| {

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use broker::Stamp;
-use broker::routing::routes::{Change, Destination, GroupCount};
+use broker::routing::routes::{Change, Destination, GroupCount, RouteDemand};
 use cluster::{NodeId, TableId};
 
 use super::effects::ClusterEffects;
 use super::exclusive::ExclusiveFilters;
 use super::message::RouteOwner;
+use super::own_entries::QOS0_ONLY;
 use super::wire_ids::{CLIENTS, EXCLUSIVE, GROUPS, PERSISTENT, PERSISTENT_GROUPS, ROUTES};
 use crate::shard::message::{PeerChange, ShardMessage, home_shard_index, send_to_all_shards};
 
@@ -26,7 +27,8 @@ impl ClusterEffects {
                 let Some(value) = value else {
                     return self.interest.queue_change(Change::Remove { destination, filter: key });
                 };
-                self.interest.queue_change(Change::Add { destination, filter: Arc::clone(&key) });
+                let demand = if value == QOS0_ONLY { RouteDemand::Qos0 } else { RouteDemand::All };
+                self.interest.queue_change(Change::for_route(destination, Arc::clone(&key), Some(demand)));
                 if value == PERSISTENT {
                     self.interest.queue_change(Change::Persistent { destination, key, on: true });
                 }

@@ -29,7 +29,9 @@ pub const REGISTRATIONS: MapId = MapId(3);
 
 /// The capabilities that release 0.3 looks for in a handshake. Bit 0: the node takes part in replicated sessions. Bit 1: it
 /// answers [`REQUEST_HANDOFF_STATUS`], and accepts sessions and wills that other nodes offer.
-pub const CAPABILITIES: u64 = 0b11;
+pub const CAPABILITIES: u64 = 0b11 | CAN_DIVIDE;
+/// The capability to take part in twelve session groups. A divided cluster takes no node without it (ADR 0091).
+pub const CAN_DIVIDE: u64 = 0b100;
 
 /// One-way message that carries a whole handoff message.
 pub const CAST_HANDOFF: u16 = 1;

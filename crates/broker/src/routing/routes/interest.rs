@@ -20,6 +20,8 @@ use crate::collections::slots::Slots;
 pub enum Change {
     /// The destination has subscribers of this plain filter.
     Add { destination: Destination, filter: Arc<str> },
+    /// Like `Add`, with [`RouteDemand::Qos0`]. Each of the two changes replaces the other.
+    AddQos0 { destination: Destination, filter: Arc<str> },
     /// The destination has no subscribers of this filter any more.
     Remove { destination: Destination, filter: Arc<str> },
     /// The destination has this many members of a group. `key` is `$share/<group>/<filter>` or `$queue/<filter>`. A count without
@@ -43,6 +45,25 @@ pub enum Change {
     /// Sets the key of the destination's node. The key is the same on all nodes, so that all sort the members of a group
     /// alike. Without a key, the number of the destination is used.
     NodeKey { destination: Destination, key: u64 },
+}
+
+impl Change {
+    /// The change that gives a plain route this demand; `None` removes the route.
+    pub fn for_route(destination: Destination, filter: Arc<str>, demand: Option<RouteDemand>) -> Change {
+        match demand {
+            Some(RouteDemand::All) => Change::Add { destination, filter },
+            Some(RouteDemand::Qos0) => Change::AddQos0 { destination, filter },
+            None => Change::Remove { destination, filter },
+        }
+    }
+}
+
+/// The messages that a shard or a node wants directly for a plain filter. A node has the greatest demand of its shards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RouteDemand {
+    /// Only replicated sessions subscribe, and they get QoS 1 and 2 messages from the Raft log.
+    Qos0,
+    All,
 }
 
 /// Members of a shared group at one destination.
@@ -81,6 +102,8 @@ pub struct DestinationInterest {
     pub count: GroupCount,
     /// True if the destination is unreachable, and has persistent sessions for which QoS 1 and 2 messages are buffered.
     pub is_absent: bool,
+    /// True for a plain route with [`RouteDemand::Qos0`].
+    pub is_qos0_only: bool,
 }
 
 /// An entry of a filter: a destination with plain subscribers, or a group with members at any destinations.
@@ -88,6 +111,7 @@ pub struct DestinationInterest {
 enum InterestEntry {
     Destination {
         destination: Destination,
+        is_qos0_only: bool,
         /// See [`Change::Persistent`].
         is_persistent: bool,
         /// Sequence number of the destination's outage in which no persistent session needed this route any more; 0 if none.
@@ -147,9 +171,14 @@ impl Interest {
     pub fn apply(&mut self, change: &Change) {
         self.version += 1;
         match change {
-            Change::Add { destination, filter } => {
-                let entry =
-                    InterestEntry::Destination { destination: *destination, is_persistent: false, abandoned_in: 0 };
+            Change::Add { destination, filter } | Change::AddQos0 { destination, filter } => {
+                let is_qos0_only = matches!(change, Change::AddQos0 { .. });
+                let entry = InterestEntry::Destination {
+                    destination: *destination,
+                    is_qos0_only,
+                    is_persistent: false,
+                    abandoned_in: 0,
+                };
                 self.table.insert(Arc::clone(filter), entry);
             }
             Change::Remove { destination, filter } => {
@@ -206,10 +235,17 @@ impl Interest {
     }
 
     fn entry_destinations(&self, entry: InterestEntry) -> impl Iterator<Item = DestinationInterest> {
-        let share = |destination, group, count| DestinationInterest { destination, group, count, is_absent: false };
+        let share = |destination, group, count| DestinationInterest {
+            destination,
+            group,
+            count,
+            is_absent: false,
+            is_qos0_only: false,
+        };
         let (plain, number) = match entry {
-            InterestEntry::Destination { destination, is_persistent, abandoned_in } => {
-                (Some((share(destination, None, GroupCount::default()), is_persistent, abandoned_in)), None)
+            InterestEntry::Destination { destination, is_qos0_only, is_persistent, abandoned_in } => {
+                let share = DestinationInterest { is_qos0_only, ..share(destination, None, GroupCount::default()) };
+                (Some((share, is_persistent, abandoned_in)), None)
             }
             InterestEntry::Group(number) => (None, Some(number)),
         };
@@ -311,11 +347,12 @@ impl Interest {
             {
                 change(&mut at.is_persistent, &mut at.abandoned_in);
             }
-        } else if let Some(&InterestEntry::Destination { mut is_persistent, mut abandoned_in, .. }) =
+        } else if let Some(&InterestEntry::Destination { is_qos0_only, mut is_persistent, mut abandoned_in, .. }) =
             self.table.member(id, destination_key(destination))
         {
             change(&mut is_persistent, &mut abandoned_in);
-            self.table.insert(filter, InterestEntry::Destination { destination, is_persistent, abandoned_in });
+            self.table
+                .insert(filter, InterestEntry::Destination { destination, is_qos0_only, is_persistent, abandoned_in });
         }
     }
 

@@ -64,9 +64,11 @@ impl Shard {
             Changed::WillVerdict => outbox.schedule_will_copy(slot, client),
             // The Raft log would otherwise learn the expiry only with the end of the connection, which a crash does not report.
             Changed::Expiry(expiry) => {
-                if let Some(attached_in) = outbox.attachment_mut(slot).map(|own| own.handle.entry_index()) {
+                if let Some((group, attached_in)) =
+                    outbox.attachment_mut(slot).map(|own| (own.group, own.handle.entry_index()))
+                {
                     let queue = QueueRules::from_zone(&client.zone);
-                    outbox.push_extension(&Extension::Limit { id: &client.id, attached_in, queue, expiry });
+                    outbox.push_extension(group, &Extension::Limit { id: &client.id, attached_in, queue, expiry });
                 }
             }
         }
@@ -96,7 +98,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> bool {
         let client = &self.clients[slot];
-        let (Durability::Quorum, &State::Connected { conn, .. }) = (client.durability.0, &client.state) else {
+        let (Durability::Quorum { .. }, &State::Connected { conn, .. }) = (client.durability.0, &client.state) else {
             return false;
         };
         let codes = std::mem::take(codes);

@@ -56,13 +56,19 @@ impl Client {
     pub(crate) fn join_group(&self, group: &mut Group, member: Target) -> bool {
         match self.durability.0 {
             Durability::Memory | Durability::Local { .. } => group.insert(member, self.is_connected()),
-            Durability::Quorum => group.insert_replicated(member.session()),
+            Durability::Quorum { .. } => group.insert_replicated(member.session()),
         }
     }
 
     /// True if peers have to keep the messages for this subscription while this node is unreachable.
     pub(crate) fn needs_persistent_route(&self, subscription: &Subscription) -> bool {
         self.is_kept_here() && subscription.options().qos > 0
+    }
+
+    /// True if this plain subscription gets all QoS 1 and 2 messages from the Raft log, and needs no direct copies.
+    #[inline]
+    pub(crate) fn is_served_by_log(&self, subscription: &Subscription) -> bool {
+        self.durability.0 == (Durability::Quorum { wants_copies: false }) && subscription.options().qos > 0
     }
 
     /// Tells the other nodes how long a persistent session lives, or that it has no subscriptions any more.

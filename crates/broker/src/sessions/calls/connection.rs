@@ -58,7 +58,7 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        forget_uncommitted_qos2(&mut self.clients[slot], &self.sessions.outbox.waits);
+        forget_uncommitted_qos2(&mut self.clients[slot], self.sessions.outbox.all_waits());
         self.sessions.outbox.remove_will_copy(slot, &self.clients[slot]);
         if self.clients[slot].will.is_some() {
             self.stamp_will_end(slot, fx);
@@ -103,9 +103,10 @@ impl Shard {
             client.expiry = 0;
         }
         // The Raft log may have counted this node as lost for longer than the will delay, and published the will.
-        let waited = self.sessions.outbox.wills.outage.1.unwrap_or(now).since(self.sessions.outbox.wills.outage.0);
+        let outbox = &self.sessions.outbox[self.sessions.outbox.group_of(&client.id)];
+        let waited = outbox.outage.1.unwrap_or(now).since(outbox.outage.0);
         let is_due = client.will.as_ref().is_some_and(|will| u64::from(will.delay) * 1_000 <= waited);
-        if is_due && (cause == ConnectionEndCause::NoQuorum || !self.sessions.outbox.is_ready()) {
+        if is_due && (cause == ConnectionEndCause::NoQuorum || !outbox.is_ready()) {
             self.retain_published_will(slot, now, fx);
         }
         let client = &self.clients[slot];

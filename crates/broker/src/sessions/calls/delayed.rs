@@ -4,6 +4,8 @@ use config::SessionDurability;
 use mqtt::{MessageRef, QoS};
 
 use crate::delayed::Key;
+use crate::replica::SessionGroup;
+use crate::replica::admission::ShortageRefusal;
 use crate::replica::request::{CheckedMessageBytes, DelayedRequest, Extension};
 use crate::shard::Shard;
 
@@ -15,29 +17,44 @@ impl Shard {
         self.has_raft_log() && publisher.map_or(self.settings.replicates, of_client)
     }
 
+    /// The session group that keeps the copies of the delayed messages of this client, or of the node itself.
+    pub(crate) fn delayed_group(&self, publisher: Option<u32>) -> SessionGroup {
+        match publisher {
+            Some(slot) => self.sessions.outbox.group_of(&self.clients[slot].id),
+            None if self.sessions.outbox.is_divided() => SessionGroup::FIRST,
+            None => SessionGroup::WHOLE,
+        }
+    }
+
     /// True if a delayed message must be refused, as the Raft log has no space for its copy or its subscribers' queues.
     pub(crate) fn refuses_delayed(&self, publisher: Option<u32>, message: &MessageRef<'_>) -> bool {
-        let (scarcity, topic) =
-            (&self.sessions.outbox.scarcity, crate::delayed::target_topic(message.topic).unwrap_or_default());
+        let (outbox, own) = (&self.sessions.outbox, self.delayed_group(publisher));
+        let topic = crate::delayed::target_topic(message.topic).unwrap_or_default();
+        // A group that refuses all topics does not tell whether it has a subscriber of this one.
+        let has_stalled_queue = |group: SessionGroup| {
+            matches!(outbox[group].scarcity, ShortageRefusal::Backlogs(_))
+                && outbox[group].scarcity.refuses_topic(topic)
+        };
         message.qos > QoS::AtMostOnce
             && self.replicates_delayed(publisher)
-            && (scarcity.refuses_delayed() || scarcity.refuses_topic(topic) || self.sessions.outbox.is_full())
+            && (outbox[own].scarcity.refuses_delayed()
+                || outbox.groups().iter().any(has_stalled_queue)
+                || outbox.is_full(own.into()))
     }
 
     /// Sends the Raft log a copy of a delayed message that the node has stored, if the log keeps such copies.
     pub(crate) fn keep_delayed_copy(&mut self, publisher: Option<u32>, key: Key, message: &MessageRef<'_>) {
-        let is_awaited = message.qos > QoS::AtMostOnce;
-        let is_full =
-            if is_awaited { self.sessions.outbox.is_full() } else { self.sessions.outbox.needs_backpressure() };
-        if self.replicates_delayed(publisher) && !self.sessions.outbox.scarcity.refuses_delayed() && !is_full {
+        let (is_awaited, is_replicated) = (message.qos > QoS::AtMostOnce, self.replicates_delayed(publisher));
+        let outbox = &mut self.sessions.outbox;
+        let group = crate::delayed::group_of(key, outbox.is_divided());
+        let is_full = if is_awaited { outbox.is_full(group.into()) } else { outbox[group].needs_backpressure() };
+        if is_replicated && !outbox[group].scarcity.refuses_delayed() && !is_full {
             let message = message.to_message();
-            self.sessions.outbox.push_lazy_extension(&Extension::Delayed(DelayedRequest::Keep(
-                key,
-                CheckedMessageBytes(message.as_bytes()),
-            )));
+            let keep = DelayedRequest::Keep(key, CheckedMessageBytes(message.as_bytes()));
+            outbox.push_lazy_extension(group, &Extension::Delayed(keep));
             if is_awaited {
-                self.sessions.outbox.staged_count += 1;
-                self.sessions.outbox.mark_urgent();
+                outbox.count_awaited(group);
+                outbox.mark_urgent(group.into());
             }
         }
     }

@@ -49,6 +49,12 @@ impl ShardSessions {
         is_logged
     }
 
+    /// True if replicated sessions may need live copies of QoS 1 and 2 messages, whatever their routes say so far.
+    #[inline]
+    pub(crate) fn may_need_live_copies(&self) -> bool {
+        self.outbox.is_switching_back()
+    }
+
     /// False if the session has received this publication on another node.
     #[inline(always)]
     pub(crate) fn is_new_to(&mut self, slot: u32, publication: PublicationId, qos: u8) -> bool {
@@ -157,7 +163,7 @@ impl Shard {
         let queue = match (client.state.transit_mut(), &mut client.arriving) {
             (Some(Transit::Leaving(leaving)), _) => &mut leaving.late,
             (_, Some(arriving)) => &mut arriving.held,
-            _ if client.durability.0 == Durability::Quorum => {
+            _ if matches!(client.durability.0, Durability::Quorum { .. }) => {
                 return self.enqueue_live_qos0(slot, queued.clear_id_if_shared(), fx);
             }
             _ => return self.enqueue(slot, queued.clear_id_if_shared(), fx),

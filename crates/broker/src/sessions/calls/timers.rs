@@ -17,6 +17,7 @@ impl Shard {
         self.sessions.dedup.expire(now);
         self.expire_waits(now, fx);
         self.advance_switch_back(now, fx);
+        self.advance_relays(now, fx);
         self.expire_owner_checks(now, fx);
         self.publish_held_wills(now, now, fx);
     }

@@ -12,9 +12,9 @@ use crate::clients::client::{Client, State};
 use crate::clients::mailbox::QueuedMessage;
 use crate::effects::Effects;
 use crate::observers::event::ConnectionEndCause;
-use crate::replica::notice::ReplicaMode;
 use crate::replica::request::{AdoptedSession, CheckedMessageBytes, Request, Subscription};
 use crate::routing::subscription::Options;
+use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::sessions::quorum::wait::AfterCommit;
 use crate::sessions::transit::{AdoptingSession, Transit};
 use crate::shard::Shard;
@@ -35,13 +35,13 @@ impl Shard {
             .clients
             .iter()
             .filter(|(_, c)| c.is_kept_here() && !matches!(c.state.transit(), Some(Transit::Attaching(_))));
-        in_memory.count().max(usize::from(!self.sessions.outbox.is_confirmed(self.sessions.outbox.last_adoption)))
+        in_memory.count().max(usize::from(self.sessions.outbox.has_uncommitted_adoption()))
     }
 
     /// Starts the move into the Raft log (step 1) for the sessions in the next range of slots.
     pub(super) fn start_next_adoptions(&mut self, now: Now, fx: &mut impl Effects) {
         let outbox = &mut self.sessions.outbox;
-        if outbox.mode != ReplicaMode::Ready || outbox.needs_backpressure() {
+        if !outbox.can_adopt() {
             return;
         }
         let Some(from) = outbox.adopting_from.or_else(|| std::mem::take(&mut outbox.has_unadopted).then_some(0)) else {
@@ -55,7 +55,9 @@ impl Shard {
                 continue;
             };
             let is_contested = client.arriving.is_some() || self.sessions.registry.owner(&client.id).is_some();
-            if client.is_here() && !is_contested && fits_adoption_requests(client) {
+            let outbox = &self.sessions.outbox[self.sessions.outbox.group_of(&client.id)];
+            let has_space = outbox.is_ready() && !outbox.needs_backpressure();
+            if has_space && client.is_here() && !is_contested && fits_adoption_requests(client) {
                 self.prepare_move_to_log(slot, now, fx);
             } else {
                 self.sessions.outbox.has_unadopted |= !matches!(client.state.transit(), Some(Transit::Attaching(_)));
@@ -74,8 +76,11 @@ impl Shard {
         let kept = std::mem::take(&mut **kept);
         client.state =
             Transit::Adopting(AdoptingSession { serial, kept, done_at: None, waiting: None, asked: None }).into_state();
-        self.sessions.outbox.push_request(&Request::Prepare(client.session_terms(&mut Vec::new()), subscriptions));
-        self.wait_for_log(slot, serial, AfterCommit::Adopt, now);
+        let group = self.sessions.outbox.group_of(&client.id);
+        self.sessions
+            .outbox
+            .push_request(group, &Request::Prepare(client.session_terms(&mut Vec::new()), subscriptions));
+        self.wait_for_log(group, slot, serial, AfterCommit::Adopt, now);
     }
 
     fn subscriptions_for_log(&self, slot: u32) -> Vec<Subscription> {
@@ -95,7 +100,8 @@ impl Shard {
         let (will, subscriptions) = (self.will_for_log(slot, now, fx), self.subscriptions_for_log(slot));
         let (client, mut buffer) = (&self.clients[slot], Vec::new());
         let Some(Transit::Adopting(adopting)) = client.state.transit() else { return };
-        if self.sessions.outbox.is_full() || !fits_adoption_requests(client) {
+        let group = self.sessions.outbox.group_of(&client.id);
+        if self.sessions.outbox.is_full(group.into()) || !fits_adoption_requests(client) {
             return self.give_up_adopting(slot, adopting.serial, now, fx);
         }
         let (inflight, terms) = (&adopting.kept.inflight, client.session_terms(&mut buffer));
@@ -106,16 +112,18 @@ impl Shard {
         // Send the last part of the queue first, because the replica inserts each part before the queued messages.
         for part in split_into_parts(&client.mailbox.iter().collect::<Vec<_>>()).into_iter().rev() {
             let mut adopted = first.take().unwrap_or_else(|| {
-                self.sessions.outbox.close_batch();
+                self.sessions.outbox.close_batch(group);
                 let (subscriptions, (will, awaiting_rel, messages)) = (subscriptions.clone(), Default::default());
                 AdoptedSession { terms, subscriptions, will, awaiting_rel, messages }
             });
             adopted
                 .messages
                 .extend(part.iter().map(|m| (0, Some(CheckedMessageBytes(m.message.as_bytes())), m.options, m.group)));
-            self.sessions.outbox.push_request(&Request::Adopt(Box::new(adopted)));
+            self.sessions.outbox.push_request(group, &Request::Adopt(Box::new(adopted)));
         }
-        self.sessions.outbox.last_adoption = self.sessions.outbox.next_batch();
+        let outbox = &mut self.sessions.outbox;
+        let earlier = if outbox.has_uncommitted_adoption() { outbox.last_adoption } else { Default::default() };
+        outbox.last_adoption = earlier.union(outbox.next_position(group.into()));
         let client = self.remove_replicated_client(slot, now, fx);
         let Some(Transit::Adopting(adopting)) = client.state.into_transit() else { return };
         if let Some(request) = adopting.asked {
@@ -135,7 +143,7 @@ impl Shard {
         self.clients[slot].state = State::Disconnected(Box::new(kept));
         self.clients.arm_timer(slot);
         let id = self.clients[slot].id.clone();
-        self.sessions.outbox.push_request(&Request::Unprepare(&id));
+        self.sessions.outbox.push_request(self.sessions.outbox.group_of(&id), &Request::Unprepare(&id));
         self.sessions.outbox.has_unadopted = true;
         if let Some(waiting) = waiting {
             self.refuse_waiting(waiting, Reason::ServerUnavailable, fx);
@@ -143,6 +151,12 @@ impl Shard {
         if let Some(request) = asked {
             self.session_requested(&id, request, now, fx);
         }
+    }
+}
+
+impl RaftOutbox {
+    fn has_uncommitted_adoption(&self) -> bool {
+        !self.is_committed(self.last_adoption) && !self.is_lost(self.last_adoption)
     }
 }
 

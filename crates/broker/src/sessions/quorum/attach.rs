@@ -12,12 +12,13 @@ use mqtt::{Now, Reason};
 use crate::clients::client::{Client, ConnId};
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::{Effects, Pressure};
+use crate::replica::SessionGroup;
 use crate::replica::request::{
     AttachRequest, ConnAddress, ConnectionFacts, QueueRules, Request, SessionParameters, SessionProbe, SessionRules,
     SessionUpdate,
 };
 use crate::sessions::quorum::attachment::Attachment;
-use crate::sessions::quorum::wait::{AfterCommit, PendingClaimRelease};
+use crate::sessions::quorum::wait::AfterCommit;
 use crate::sessions::transit::{AttachingSession, SessionRequest, Transit};
 use crate::shard::Shard;
 
@@ -90,6 +91,10 @@ impl Shard {
         {
             return self.send_attach_request(slot, now, fx);
         }
+        self.send_probe(slot, probe);
+    }
+
+    pub(super) fn send_probe(&mut self, slot: u32, probe: SessionProbe) {
         let address = self.new_attach_address(slot);
         self.sessions.outbox.push_probe(address, Arc::clone(&self.clients[slot].id), probe);
     }
@@ -103,20 +108,24 @@ impl Shard {
     }
 
     pub(super) fn send_attach_request(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        if self.sessions.outbox.is_full() {
+        let group = self.sessions.outbox.group_of(&self.clients[slot].id);
+        if self.sessions.outbox.is_full(group.into()) {
             return self.give_up_attaching(slot, Reason::QuotaExceeded, fx);
         }
         let (address, will) = (self.new_attach_address(slot), self.will_for_log(slot, now, fx));
         let (client, mut buffer) = (&self.clients[slot], Vec::new());
         let (clean_start, creates) = (client.info.clean_start, self.sessions.outbox.should_replicate(client));
-        self.sessions.outbox.push_request(&Request::Attach(AttachRequest {
-            address,
-            terms: client.session_terms(&mut buffer),
-            clean_start,
-            creates,
-            will,
-        }));
-        self.wait_for_log(slot, address.serial, AfterCommit::Attach, now);
+        self.sessions.outbox.push_request(
+            group,
+            &Request::Attach(AttachRequest {
+                address,
+                terms: client.session_terms(&mut buffer),
+                clean_start,
+                creates,
+                will,
+            }),
+        );
+        self.wait_for_log(group, slot, address.serial, AfterCommit::Attach, now);
     }
 
     /// The state of the client in `slot`, if it waits for the Raft log's answer with this serial number.
@@ -139,8 +148,10 @@ impl Shard {
     /// Hands the session of a client whose connection has ended back to the Raft log.
     pub(in crate::sessions) fn detach_replicated_session(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         let (will, expiry) = (self.will_for_log(slot, now, fx), self.clients[slot].expiry);
-        if let Some(Attachment { handle, sent, .. }) = self.sessions.outbox.set_attachment(slot, None) {
-            self.sessions.outbox.push_request(&Request::Session(handle, SessionUpdate::Detach { sent, expiry, will }));
+        if let Some(Attachment { group, handle, sent, .. }) = self.sessions.outbox.set_attachment(slot, None) {
+            self.sessions
+                .outbox
+                .push_request(group, &Request::Session(handle, SessionUpdate::Detach { sent, expiry, will }));
         }
         self.remove_replicated_client(slot, now, fx);
     }
@@ -149,9 +160,11 @@ impl Shard {
     /// otherwise a CONNECT on another node could overtake its acknowledgements and its DISCONNECT.
     pub(super) fn remove_replicated_client(&mut self, slot: u32, now: Now, fx: &mut impl Effects) -> Client {
         let (id, serial) = (Arc::clone(&self.clients[slot].id), self.clients.next_serial());
+        let group = self.sessions.outbox.group_of(&id);
         let release = self.sessions.outbox.releasing.entry(Arc::clone(&id)).or_default();
-        (release.serial, release.asks_log) = (serial, true);
-        self.wait_for_log(slot, serial, AfterCommit::Release(id), now);
+        release.asks_log = true;
+        release.await_in(group, serial);
+        self.wait_for_log(group, slot, serial, AfterCommit::Release(id), now);
         self.remove_client(slot, fx)
     }
 
@@ -159,20 +172,20 @@ impl Shard {
     /// requests for that session.
     pub(in crate::sessions) fn refuse_session(&mut self, client: &str, request: SessionRequest, fx: &mut impl Effects) {
         // Wait for the commit even during a Raft election, because the new connection has to wait for the election anyway.
-        let expects_commit = self.sessions.outbox.is_ready() || self.sessions.outbox.patience.reaches_quorum();
+        let outbox = &self.sessions.outbox[self.sessions.outbox.group_of(client)];
+        let expects_commit = outbox.is_ready() || outbox.patience.reaches_quorum();
         match self.sessions.outbox.releasing.get_mut(client) {
             Some(release) if expects_commit => release.requests.push(request),
             _ => request.refuse(client, fx),
         }
     }
 
-    pub(super) fn release_claim(&mut self, id: &Arc<str>, serial: u64, fx: &mut impl Effects) {
-        let Some(PendingClaimRelease { serial: last, requests, .. }) = self.sessions.outbox.releasing.get_mut(id)
-        else {
-            return;
-        };
-        requests.drain(..).for_each(|request| request.refuse(id, fx));
-        if *last == serial && self.sessions.outbox.releasing.remove(id).is_some() && self.clients.find(id).is_none() {
+    pub(super) fn release_claim(&mut self, group: SessionGroup, id: &Arc<str>, serial: u64, fx: &mut impl Effects) {
+        let Some(release) = self.sessions.outbox.releasing.get_mut(id) else { return };
+        if release.end_wait(group, serial) {
+            release.requests.drain(..).for_each(|request| request.refuse(id, fx));
+        }
+        if release.is_over() && self.sessions.outbox.releasing.remove(id).is_some() && self.clients.find(id).is_none() {
             self.claim(id, None, fx);
         }
     }

@@ -1,6 +1,7 @@
 //! The part of a replicated session that a shard has while its client is connected.
 
 use super::feed::DeliveryFeed;
+use crate::replica::SessionGroup;
 use crate::replica::item::Delivery;
 use crate::replica::notice::{AttachedSession, BacklogSummary};
 use crate::replica::request::AttachmentToken;
@@ -9,7 +10,11 @@ use crate::sessions::quorum::switch_back_state::DualDeliveryTracker;
 
 /// The replicated session of a connected client.
 pub(crate) struct Attachment {
+    /// The group that takes the requests for the session.
+    pub group: SessionGroup,
     pub handle: AttachmentToken,
+    /// True if the slot in `handle` is that in the whole, and the part has not named the new one.
+    pub is_slot_outdated: bool,
     /// The serial number in the connection's [`crate::replica::request::ConnAddress`].
     pub serial: u64,
     /// The queue position after the last message received from the Raft log. `sent` is the position after the last message
@@ -38,6 +43,8 @@ pub(crate) struct Attachment {
 
 /// A session that the Raft log has attached, and that the shard has not opened yet.
 pub(crate) struct UnopenedSession {
+    /// The group that has answered.
+    pub group: SessionGroup,
     pub slot: u32,
     pub attached: Box<AttachedSession>,
     /// The messages that the replica has delivered for the session so far.

@@ -1,5 +1,7 @@
 //! Ends the waits for the Raft log: after the commit, after all nodes have applied it, or after a timeout.
 
+use std::collections::BTreeSet;
+
 use mqtt::packet::Ack;
 use mqtt::{Now, Reason};
 
@@ -7,13 +9,20 @@ use crate::drops::DropReason;
 use crate::effects::{Effects, RouteSyncScope};
 use crate::observers::event::ConnectionEndCause;
 use crate::replica::notice::AttachAnswer;
+use crate::replica::{SessionGroup, SessionGroups};
 use crate::sessions::calls::connection::forget_uncommitted_qos2;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
 use crate::sessions::step::SessionStep;
 use crate::shard::Shard;
 
 impl Shard {
-    pub(super) fn finish_committed_wait(&mut self, wait: CommitWait, now: Now, fx: &mut impl Effects) {
+    pub(super) fn finish_committed_wait(
+        &mut self,
+        group: SessionGroup,
+        wait: CommitWait,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
         let CommitWait { slot, serial, .. } = wait;
         let conn = self.clients.conn_with_serial(slot, serial);
         match (wait.then, conn) {
@@ -24,19 +33,19 @@ impl Shard {
                 | AfterCommit::Read(_)),
                 _,
             ) => {
-                return self.sessions.outbox.unrouted.push_back(CommitWait { then, ..wait });
+                return self.sessions.outbox[group].unrouted.push_back(CommitWait { then, ..wait });
             }
-            (AfterCommit::Release(id), _) => self.release_claim(&id, serial, fx),
+            (AfterCommit::Release(id), _) => self.release_claim(group, &id, serial, fx),
             (AfterCommit::Attach, _) if self.sessions.outbox.unopened.contains_key(&serial) => {}
             (AfterCommit::Attach, _) if !self.has_raft_log() => {
-                self.on_attach_answer(slot, serial, AttachAnswer::NoSession, now, fx)
+                self.on_attach_answer(group, slot, serial, AttachAnswer::NoSession, now, fx)
             }
             (AfterCommit::Attach, _) => {
                 // The answer to the attach request was lost in a Raft snapshot. Retry only if this CONNECT is still the
                 // newest: after a reset, a second attach would publish the will of the first attach.
                 match self.attaching_state(slot, serial).map(|attaching| attaching.since) {
                     Some(since) if self.is_still_newest(slot, since, None, now) => {
-                        self.on_attach_answer(slot, serial, AttachAnswer::AskAgain { rival_at: None }, now, fx)
+                        self.on_attach_answer(group, slot, serial, AttachAnswer::AskAgain { rival_at: None }, now, fx)
                     }
                     Some(_) => self.give_up_attaching(slot, Reason::ServerUnavailable, fx),
                     None => {}
@@ -54,7 +63,7 @@ impl Shard {
                 }
             }
             (AfterCommit::Retained, _) => self.resume_after_retained_commit(slot, serial, fx),
-            (_, None) => {}
+            (AfterCommit::Refused, _) | (_, None) => {}
         }
         if let Some(conn) = conn {
             self.resume_after_ack(slot, conn, now, fx);
@@ -72,28 +81,27 @@ impl Shard {
 
     pub(super) fn finish_routed_wait(
         &mut self,
+        group: SessionGroup,
         CommitWait { slot, serial, then, .. }: CommitWait,
         now: Now,
         fx: &mut impl Effects,
     ) {
         match then {
             AfterCommit::Suback { id, codes } => self.suback_when_routes_known(slot, serial, id, codes, now, fx),
-            AfterCommit::ReleaseApplied(id) => self.release_claim(&id, serial, fx),
-            AfterCommit::Read(serial) => self.resume_after_applied(slot, serial, now, fx),
+            AfterCommit::ReleaseApplied(id) => self.release_claim(group, &id, serial, fx),
+            AfterCommit::Read(serial) => self.resume_after_applied(slot, serial, group, now, fx),
             _ => self.after_routes_synced(RouteSyncScope::Delivered, SessionStep::Adopt { slot, serial }, now, fx),
         }
     }
 
     pub(in crate::sessions) fn expire_waits(&mut self, now: Now, fx: &mut impl Effects) {
         if self.sessions.outbox.start_sweep_if_due(now) {
-            let overdue = self.sessions.outbox.take_overdue(now);
-            // Forget the QoS 2 packet ids of all timed-out waits first. The waits have left the outbox, and the first
-            // refusal may close the connection.
-            for wait in &overdue {
-                self.clients.get_mut(wait.slot).into_iter().for_each(|client| forget_uncommitted_qos2(client, [wait]));
-            }
-            for wait in overdue {
-                self.refuse_overdue(wait, now, fx);
+            for group in self.session_groups().union(SessionGroups::WHOLE).iter() {
+                let serials = self.sessions.outbox[group].overdue_serials(now);
+                if !serials.is_empty() {
+                    let overdue = self.sessions.outbox.withdraw(group, &serials);
+                    self.refuse_waits(overdue.into_iter().map(|wait| (group, wait)).collect(), now, fx);
+                }
             }
             self.answer_pings(now, fx);
             self.let_pings_pass(now, fx);
@@ -102,10 +110,28 @@ impl Shard {
         }
     }
 
+    /// Fails waits that have left their groups. A PUBLISH is refused once, however many groups it waits for.
+    pub(super) fn refuse_waits(&mut self, mut waits: Vec<(SessionGroup, CommitWait)>, now: Now, fx: &mut impl Effects) {
+        let mut tickets = BTreeSet::new();
+        for (_, wait) in &mut waits {
+            if matches!(wait.then, AfterCommit::Publish { ticket, .. } if !tickets.insert(ticket.0)) {
+                wait.then = AfterCommit::Refused;
+            }
+            // Forget all QoS 2 packet ids first, because the first refusal may close the connection.
+            self.clients.get_mut(wait.slot).into_iter().for_each(|client| forget_uncommitted_qos2(client, [&*wait]));
+        }
+        for other in self.sessions.outbox.parts.iter_mut().flat_map(|part| &mut part.waits) {
+            if matches!(other.then, AfterCommit::Publish { ticket, .. } if tickets.contains(&ticket.0)) {
+                other.then = AfterCommit::Refused;
+            }
+        }
+        waits.into_iter().for_each(|(group, wait)| self.refuse_overdue(group, wait, now, fx));
+    }
+
     /// Lets a PINGRESP overtake delayed acknowledgements after half of the keep-alive. Otherwise the client would
     /// disconnect.
     fn let_pings_pass(&self, now: Now, fx: &mut impl Effects) {
-        for wait in self.sessions.outbox.waits.iter().filter(|wait| now.since(wait.since) >= 500) {
+        for wait in self.sessions.outbox.all_waits().filter(|wait| now.since(wait.since) >= 500) {
             if let Some(conn) = self.clients.conn_with_serial(wait.slot, wait.serial)
                 && (1..=now.since(wait.since) / 500).contains(&self.clients[wait.slot].info.keepalive.into())
             {
@@ -115,12 +141,19 @@ impl Shard {
     }
 
     /// Fails a request that no quorum has confirmed in time. The request may still be committed if the leader has got it.
-    fn refuse_overdue(&mut self, CommitWait { slot, serial, then, .. }: CommitWait, now: Now, fx: &mut impl Effects) {
+    fn refuse_overdue(
+        &mut self,
+        group: SessionGroup,
+        CommitWait { slot, serial, then, .. }: CommitWait,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
         match &then {
             AfterCommit::Release(id) | AfterCommit::ReleaseApplied(id) => {
-                return self.release_claim(id, serial, fx);
+                return self.release_claim(group, id, serial, fx);
             }
-            AfterCommit::Read(serial) => return self.resume_after_applied(slot, *serial, now, fx),
+            AfterCommit::Read(serial) => return self.resume_after_applied(slot, *serial, group, now, fx),
+            AfterCommit::Refused => return self.resume_after_applied(slot, serial, group, now, fx),
             AfterCommit::Adopt => return self.give_up_adopting(slot, serial, now, fx),
             AfterCommit::Attach if self.attaching_state(slot, serial).is_some() => {
                 self.give_up_attaching(slot, Reason::QuotaExceeded, fx)
@@ -151,8 +184,15 @@ impl Shard {
         }
     }
 
-    fn resume_after_applied(&mut self, slot: u32, serial: u64, now: Now, fx: &mut impl Effects) {
-        self.sessions.outbox.resume(serial);
+    pub(super) fn resume_after_applied(
+        &mut self,
+        slot: u32,
+        serial: u64,
+        group: SessionGroup,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        self.sessions.outbox.resume(serial, group);
         if let Some(conn) = self.clients.conn_with_serial(slot, serial) {
             self.resume_after_ack(slot, conn, now, fx);
         }

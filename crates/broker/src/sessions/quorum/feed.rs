@@ -7,11 +7,13 @@ use consensus::{Blob, BlobContents};
 use mqtt::Message;
 
 use crate::clients::mailbox::QueuedMessage;
+use crate::replica::SessionGroup;
 use crate::replica::item::Delivery;
 use crate::replica::notice::FetchPurpose;
 
-/// Maximum number of bytes that a shard has in running reads from the Raft journal.
+/// Maximum number of bytes that a shard has in running reads from the journal of the whole, and from that of one part.
 const READING_BYTES: u64 = 4 << 20;
+const PART_READING_BYTES: u64 = 1 << 20;
 /// Total bytes that the connections of a shard prefetch from disk. `SHARE_BYTES` is the allowed range for one connection.
 const AHEAD_BYTES: usize = 8 << 20;
 const SHARE_BYTES: (usize, usize) = (4 << 10, 512 << 10);
@@ -22,7 +24,7 @@ const SHARED_BYTES_MIN: usize = 1 << 10;
 #[derive(Default)]
 pub(crate) struct DeliveryFeed {
     pub unread: VecDeque<Delivery>,
-    /// True if the connection is in [`MessageFetches::waiting`], or its read is in progress.
+    /// True if the connection is in [`GroupReads::waiting`], or its read is in progress.
     pub is_fetching: bool,
     /// An earlier connection may have sent the messages before this queue position. It has certainly tried to send the
     /// messages before `tried_until`.
@@ -39,16 +41,52 @@ pub(crate) struct DeliveryFeed {
 
 #[derive(Clone, Copy)]
 pub(crate) enum FetchRequester {
-    Connection { slot: u32, serial: u64 },
+    Connection {
+        slot: u32,
+        serial: u64,
+    },
     Errands,
+    /// The relay, with its own number for the read.
+    Relay(u64),
 }
 
+/// The reads from one session group. Each group has its own limit, so that one that does not answer delays no other.
 #[derive(Default)]
-pub(crate) struct MessageFetches {
+pub(crate) struct GroupReads {
     pub waiting: VecDeque<FetchRequester>,
     /// The reads in progress, by their numbers.
     under_way: BTreeMap<u64, (FetchRequester, Vec<Blob>)>,
     bytes: u64,
+    /// Messages that the shard must read from disk but not for a connection. The first is being read.
+    pub errands: VecDeque<(FetchPurpose, Delivery)>,
+}
+
+impl GroupReads {
+    #[inline]
+    pub fn next_waiting_requester(&mut self, group: SessionGroup) -> Option<FetchRequester> {
+        self.waiting.pop_front_if(|_| self.bytes < if group.is_part() { PART_READING_BYTES } else { READING_BYTES })
+    }
+
+    pub fn begin(&mut self, number: u64, reader: FetchRequester, blobs: &[Blob]) {
+        self.bytes += total_bytes(blobs);
+        self.under_way.insert(number, (reader, blobs.to_vec()));
+    }
+
+    pub fn finish(&mut self, number: u64) -> Option<(FetchRequester, Vec<Blob>)> {
+        self.under_way.remove(&number).inspect(|(_, blobs)| self.bytes -= total_bytes(blobs))
+    }
+
+    /// Takes the readers of the reads in progress, and those that wait.
+    pub fn take_readers(&mut self) -> Vec<FetchRequester> {
+        self.bytes = 0;
+        let under_way = std::mem::take(&mut self.under_way).into_values().map(|(reader, _)| reader);
+        under_way.chain(self.waiting.drain(..)).collect()
+    }
+}
+
+/// The state that the reads from all groups share.
+#[derive(Default)]
+pub(crate) struct MessageFetches {
     last: u64,
     /// Messages that connections may still share, by checksum. `new_bytes` counts the bytes read since unused entries were
     /// removed.
@@ -56,8 +94,6 @@ pub(crate) struct MessageFetches {
     new_bytes: u64,
     /// The number of connections with a [`DeliveryFeed`].
     pub feeds: usize,
-    /// Messages that the shard must read from disk but not for a connection. The first is being read.
-    pub errands: VecDeque<(FetchPurpose, Delivery)>,
 }
 
 impl MessageFetches {
@@ -65,26 +101,15 @@ impl MessageFetches {
         (AHEAD_BYTES / self.feeds.max(1)).clamp(SHARE_BYTES.0, SHARE_BYTES.1)
     }
 
-    pub fn next_waiting_requester(&mut self) -> Option<FetchRequester> {
-        self.waiting.pop_front_if(|_| self.bytes < READING_BYTES)
-    }
-
-    /// Registers a read of these blobs, and returns its number.
-    pub fn begin_read(&mut self, reader: FetchRequester, blobs: &[Blob]) -> u64 {
-        (self.last, self.bytes) = (self.last + 1, self.bytes + total_bytes(blobs));
-        self.under_way.insert(self.last, (reader, blobs.to_vec()));
+    /// The number for a new read.
+    pub fn next_number(&mut self) -> u64 {
+        self.last += 1;
         self.last
     }
 
-    /// Finishes a read, and returns its messages by checksum. A message is `None` if no node has it.
-    pub fn finish_read(
-        &mut self,
-        number: u64,
-        contents: BlobContents,
-    ) -> Option<(FetchRequester, BTreeMap<u64, Option<Message>>)> {
-        let (reader, blobs) = self.under_way.remove(&number)?;
-        self.bytes -= total_bytes(&blobs);
-        self.new_bytes += total_bytes(&blobs);
+    /// Returns the messages of a finished read by checksum. A message is `None` if no node has it.
+    pub fn share_messages(&mut self, blobs: &[Blob], contents: BlobContents) -> BTreeMap<u64, Option<Message>> {
+        self.new_bytes += total_bytes(blobs);
         if self.new_bytes >= READING_BYTES {
             self.shared.retain(|_, message| message.reference_count() > 1);
             self.new_bytes = 0;
@@ -97,7 +122,7 @@ impl MessageFetches {
             }
             read.insert(blob.sum, message);
         }
-        Some((reader, read))
+        read
     }
 
     pub fn end_feed(&mut self) {

@@ -9,6 +9,7 @@ use crate::drops::DropReason;
 use crate::effects::{Effects, Pressure};
 use crate::observers::event::EventKind;
 use crate::observers::profile::OwnedProfile;
+use crate::replica::SessionGroup;
 use crate::replica::item::{Delivery, QueueItem};
 use crate::replica::notice::{BacklogSummary, FetchPurpose};
 use crate::replica::queue::{packet_id, position_of};
@@ -63,11 +64,12 @@ impl Shard {
     pub(super) fn update_backlog(&mut self, slot: u32, serial: u64, backlog: BacklogSummary) {
         if let Some(attachment) = self.sessions.outbox.attachment_mut(slot).filter(|a| a.serial == serial) {
             attachment.backlog = backlog;
+            let group = attachment.group;
             if backlog.has_qos0 {
                 self.sessions.outbox.delay_direct_messages_until(slot, backlog.end);
             }
             self.sessions.outbox.schedule_mailbox_refill(slot);
-            self.sessions.outbox.mark_urgent();
+            self.sessions.outbox.mark_urgent(group.into());
         } else if let Some(unopened) = self.sessions.outbox.unopened.get_mut(&serial) {
             unopened.attached.backlog = backlog;
         }
@@ -90,6 +92,7 @@ impl Shard {
     #[inline(never)]
     pub(in crate::sessions) fn feed_mailbox(&mut self, slot: u32, fx: &mut impl Effects) {
         let Some(attachment) = self.sessions.outbox.attachment_mut(slot) else { return };
+        let group = attachment.group;
         let (mut fed, backlog, serial, mut feed) =
             (attachment.received, attachment.backlog, attachment.serial, attachment.feed.take());
         if let Some(feed) = &mut feed {
@@ -117,7 +120,8 @@ impl Shard {
                 && self.may_fetch_more(slot, fx)
             {
                 feed.is_fetching = true;
-                self.sessions.outbox.fetches.waiting.push_back(FetchRequester::Connection { slot, serial });
+                let source = self.sessions.outbox.source_of(group);
+                self.sessions.outbox[source].reads.waiting.push_back(FetchRequester::Connection { slot, serial });
             }
         }
         let is_over =
@@ -132,9 +136,9 @@ impl Shard {
         attachment.feed = feed;
         if !mailbox.has_qos0_in_memory() && std::mem::take(&mut attachment.has_qos0) {
             let passed = Extension::Passed(attachment.handle, fed);
-            self.sessions.outbox.push_extension(&passed);
+            self.sessions.outbox.push_extension(group, &passed);
         }
-        self.start_fetches();
+        self.start_fetches(group);
     }
 
     /// Delivers or drops the connection's next message from the Raft log. Returns false if that message has to wait.
@@ -149,7 +153,8 @@ impl Shard {
             self.record_drops(Some(slot), 1, DropReason::Expired, fx);
             if self.wants_event(EventKind::DroppedOnDisk) {
                 let errand = FetchPurpose::Dropped(OwnedProfile::from_client(&self.clients[slot]), DropReason::Expired);
-                self.sessions.outbox.queue_fetch_task(errand, item.into());
+                let group = self.sessions.outbox.group_of(&self.clients[slot].id);
+                self.sessions.outbox.queue_fetch_task(group, errand, item.into());
             }
             self.sessions.outbox.mark_item_skipped(slot, &item);
             return feed.unread.pop_front().is_some();
@@ -270,29 +275,26 @@ impl Shard {
         }
     }
 
-    pub(super) fn start_fetches(&mut self) {
-        while let Some(reader) = self.sessions.outbox.fetches.next_waiting_requester() {
+    /// Starts the reads from a group that its limit allows.
+    pub(super) fn start_fetches(&mut self, group: SessionGroup) {
+        let group = self.sessions.outbox.source_of(group);
+        while let Some(reader) = self.sessions.outbox[group].reads.next_waiting_requester(group) {
             let (hint, blobs) = match reader {
-                FetchRequester::Errands => (
-                    None,
-                    first_missing_blobs(
-                        self.sessions.outbox.fetches.errands.iter().map(|(_, next)| next),
-                        MAILBOX_BYTES,
-                    ),
-                ),
+                FetchRequester::Errands => {
+                    let errands = self.sessions.outbox[group].reads.errands.iter();
+                    (None, first_missing_blobs(errands.map(|(_, next)| next), MAILBOX_BYTES))
+                }
                 FetchRequester::Connection { slot, serial } => {
                     let share = self.fetch_budget_bytes(slot);
-                    let Some(attachment) = self.sessions.outbox.attachment_mut(slot).filter(|a| a.serial == serial)
-                    else {
+                    let Some(own) = self.sessions.outbox.attachment_mut(slot).filter(|own| own.serial == serial) else {
                         continue;
                     };
-                    (
-                        Some(attachment.handle.slot),
-                        first_missing_blobs(attachment.feed.iter().flat_map(|feed| &feed.unread), share),
-                    )
+                    let hint = (!own.is_slot_outdated).then_some(own.handle.slot);
+                    (hint, first_missing_blobs(own.feed.iter().flat_map(|feed| &feed.unread), share))
                 }
+                FetchRequester::Relay(_) => continue,
             };
-            self.sessions.outbox.request_journal_read(reader, hint, blobs);
+            self.sessions.outbox.request_journal_read(group, reader, hint, blobs);
         }
     }
 

@@ -6,7 +6,8 @@ use mqtt::{Epoch, Now, Reason};
 use crate::clients::mailbox::ANY_CLIENT;
 use crate::clients::pending_conn::{PendingConn, WaitingConn};
 use crate::effects::Effects;
-use crate::replica::notice::{AttachAnswer, AttachedSession, ReplicaMode};
+use crate::replica::SessionGroup;
+use crate::replica::notice::{AttachAnswer, AttachedSession};
 use crate::replica::request::{Request, SessionProbe, SessionUpdate};
 use crate::routing::routes::split_shared_filter;
 use crate::routing::subscription::Options;
@@ -34,12 +35,14 @@ impl Shard {
     }
 
     pub(super) fn open_session_by_serial(&mut self, serial: u64, now: Now, fx: &mut impl Effects) {
-        if let Some(UnopenedSession { slot, mut attached, items }) = self.sessions.outbox.unopened.remove(&serial) {
+        if let Some(UnopenedSession { group, slot, mut attached, items }) =
+            self.sessions.outbox.unopened.remove(&serial)
+        {
             // Count the messages from the Raft log as backlog until they are delivered. Otherwise new QoS 0 messages, which
             // bypass the Raft log, would overtake them.
             let backlog = attached.backlog;
             attached.backlog.len += items.len() as u64;
-            self.on_attach_answer(slot, serial, AttachAnswer::Attached(attached), now, fx);
+            self.on_attach_answer(group, slot, serial, AttachAnswer::Attached(attached), now, fx);
             self.sessions
                 .outbox
                 .attachment_mut(slot)
@@ -53,6 +56,7 @@ impl Shard {
 
     pub(super) fn on_attach_answer(
         &mut self,
+        group: SessionGroup,
         slot: u32,
         serial: u64,
         answer: AttachAnswer,
@@ -82,13 +86,13 @@ impl Shard {
             }
             if let AttachAnswer::Attached(attached) = answer {
                 let detach = SessionUpdate::Detach { sent: attached.sent, expiry: attached.expiry, will: None };
-                self.sessions.outbox.push_request(&Request::Session(attached.handle, detach));
+                self.sessions.outbox.push_to_heirs(group, &Request::Session(attached.handle, detach));
             }
             return;
         };
         fx.resume(pending.conn);
         let is_present = match answer {
-            AttachAnswer::Attached(attached) => self.open_attached(slot, serial, &pending, *attached, now, fx),
+            AttachAnswer::Attached(attached) => self.open_attached(slot, serial, &pending, (group, *attached), now, fx),
             AttachAnswer::NoSession | AttachAnswer::AskAgain { .. } | AttachAnswer::Foreign => {
                 self.open_connection(slot, &pending, None, now, fx);
                 false
@@ -102,11 +106,13 @@ impl Shard {
     /// as a newer claim would have ended it. It also is if this node runs alone, as the other node's connections are lost.
     /// Otherwise its time is compared with `rival_at`, the time of the CONNECT that has got the session meanwhile.
     pub(super) fn is_still_newest(&self, slot: u32, since: Now, rival_at: Option<Epoch>, now: Now) -> bool {
-        let may_wait = self.may_wait_for_log(self.clients[slot].zone.session_quorum_wait, since, now);
-        let is_steady = self.sessions.outbox.mode == ReplicaMode::Ready && self.sessions.outbox.disturbed_at < since;
+        let group = self.sessions.outbox.group_of(&self.clients[slot].id);
+        let outbox = &self.sessions.outbox[group];
+        let may_wait = self.may_wait_for_groups(group.into(), self.clients[slot].zone.session_quorum_wait, since, now);
+        let is_steady = outbox.is_ready() && outbox.disturbed_at < since;
         let is_in_touch = is_steady && self.settings.registry && !self.sessions.registry.has_unreachable_peer();
         let is_later = rival_at.is_some_and(|rival| rival.0 < self.clients[slot].info.connected_at);
-        may_wait && (is_in_touch || self.sessions.outbox.patience.is_alone() || is_later)
+        may_wait && (is_in_touch || outbox.patience.is_alone() || is_later)
     }
 
     /// Opens the session that the Raft log has attached. Returns true if the session existed before.
@@ -115,7 +121,7 @@ impl Shard {
         slot: u32,
         serial: u64,
         pending: &PendingConn,
-        attached: AttachedSession,
+        (source, attached): (SessionGroup, AttachedSession),
         now: Now,
         fx: &mut impl Effects,
     ) -> bool {
@@ -134,8 +140,11 @@ impl Shard {
         } = attached;
         let inflight = InflightState::from_parts(Default::default(), awaiting_rel);
         self.open_connection(slot, pending, Some(inflight), now, fx);
+        let group = self.sessions.outbox.group_of(&self.clients[slot].id);
         let attachment = Attachment {
+            group,
             handle,
+            is_slot_outdated: group != source,
             serial,
             received: sent,
             sent,
@@ -164,7 +173,7 @@ impl Shard {
         let client = &mut self.clients[slot];
         // The session log may still have an earlier session in this slot, whose end it has to write.
         self.sessions.session_log.mark_changed(slot, client, false);
-        (client.durability.0, client.info.created_at) = (Durability::Quorum, created_at);
+        (client.durability.0, client.info.created_at) = (Durability::Quorum { wants_copies: false }, created_at);
         // Treat the backlog as if it contained a will of any client. If it has many QoS 0 messages from the offline time,
         // new QoS 0 messages must wait for the backlog anyway.
         if backlog.len > 0 && client.zone.mqueue_store_qos0 {

@@ -5,7 +5,6 @@ use mqtt::packet::Packet;
 
 use crate::clients::client::State;
 use crate::effects::Effects;
-use crate::replica::notice::ReplicaMode;
 use crate::sessions::quorum::wait::DeferredPings;
 use crate::shard::Shard;
 
@@ -14,14 +13,16 @@ use crate::shard::Shard;
 impl Shard {
     #[cold]
     pub(in crate::sessions) fn defer_pingresp(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        self.sessions.outbox.mark_urgent();
-        let (client, batch) = (&self.clients[slot], self.sessions.outbox.latest_batch());
+        let (client, outbox) = (&self.clients[slot], &mut self.sessions.outbox);
+        let group = outbox.group_of(&client.id);
+        outbox.mark_urgent(group.into());
+        let position = outbox.latest_position(group.into());
         let until = now.plus(crate::replica::short_wait_ms(client.zone.session_quorum_wait));
-        let first = DeferredPings { slot, batch, until, count: 0 };
+        let first = DeferredPings { slot, position, until, count: 0 };
         let earlier = self.sessions.outbox.pings.remove(&client.serial).unwrap_or(first);
         self.answer_or_defer_pings(
             client.serial,
-            DeferredPings { batch, count: earlier.count + 1, ..earlier },
+            DeferredPings { position, count: earlier.count + 1, ..earlier },
             now,
             fx,
         );
@@ -42,9 +43,10 @@ impl Shard {
             return;
         };
         let State::Connected { conn, session } = &mut client.state else { return };
+        let group = self.sessions.outbox.group_of(&client.id);
         let may_get_more = session.has_inflight_capacity()
-            && (client.mailbox.total_queued() > 0 || !self.sessions.outbox.is_confirmed(pings.batch));
-        if may_get_more && self.sessions.outbox.mode == ReplicaMode::Ready && now < pings.until {
+            && (client.mailbox.total_queued() > 0 || !self.sessions.outbox.is_committed(pings.position));
+        if may_get_more && self.sessions.outbox[group].is_ready() && now < pings.until {
             self.sessions.outbox.pings.insert(serial, pings);
             return;
         }

@@ -3,34 +3,51 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use mqtt::Now;
+use mqtt::session::AckTicket;
+use mqtt::{Now, Reason};
 
 use crate::clients::client::State;
-use crate::effects::Effects;
-use crate::replica::notice::ReplicaMode;
+use crate::effects::{Effects, Ticket};
+use crate::replica::log_position::LogPosition;
 use crate::replica::{RequestBatch, request, short_wait_ms};
+use crate::replica::{SessionGroup, SessionGroups};
 use crate::routing::subscription::Subscription;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
 use crate::shard::Shard;
 
 /// Functions that the driver of the shard calls.
 impl Shard {
-    /// The requests of this turn, for [`crate::replica::Replica::submit`].
+    /// The next batch of this turn, for [`crate::replica::Replicas::submit`]. Each session group may have one.
     pub fn take_batch(&mut self, now: Now) -> Option<RequestBatch> {
-        let batch = self.sessions.outbox.take_batch(self.subscriptions.destination.number(), now);
+        let batch = self.sessions.outbox.take_batch(now);
         self.stats.messages_dropped += std::mem::take(&mut self.sessions.outbox.dropped);
-        batch
+        batch.map(|batch| RequestBatch { shard: self.subscriptions.destination.number(), ..batch })
     }
 
-    /// True if a request that has waited for the Raft log from `since` may keep waiting. `setting` is `session_quorum_wait`.
+    /// True if the requests of a position will never be confirmed, though some of them may have taken effect.
+    pub fn is_batch_lost(&self, position: LogPosition) -> bool {
+        self.sessions.outbox.is_lost(position)
+    }
+
+    /// Like [`Shard::may_wait_for_groups`], for a request whose groups are not known.
     pub fn may_wait_for_log(&self, setting: Option<Duration>, since: Now, now: Now) -> bool {
+        let all = self.session_groups();
+        let busy = self.sessions.outbox.latest_position(all).groups();
+        self.may_wait_for_groups(if busy.is_empty() { all } else { busy }, setting, since, now)
+    }
+
+    /// True if a request that has waited for these groups from `since` may keep waiting. `setting` is
+    /// `session_quorum_wait`.
+    pub fn may_wait_for_groups(&self, groups: SessionGroups, setting: Option<Duration>, since: Now, now: Now) -> bool {
+        let outbox = &self.sessions.outbox;
         now.since(since) < short_wait_ms(setting)
-            || (setting.is_none() && self.sessions.outbox.patience.may_wait_longer(since, now))
+            || (setting.is_none()
+                && outbox.resolve(groups).iter().all(|group| outbox[group].patience.may_wait_longer(since, now)))
     }
 
     /// The number of connections that wait for the Raft log, and the longest wait in milliseconds.
     pub fn log_wait_stats(&self, now: Now) -> (u64, u64) {
-        let waits = self.sessions.outbox.waits.iter().filter(|wait| {
+        let waits = self.sessions.outbox.all_waits().filter(|wait| {
             !matches!(
                 wait.then,
                 AfterCommit::Release(_)
@@ -38,6 +55,7 @@ impl Shard {
                     | AfterCommit::Read(_)
                     | AfterCommit::Adopt
                     | AfterCommit::Retained
+                    | AfterCommit::Refused
             )
         });
         let serials: BTreeSet<u64> = waits.clone().map(|wait| wait.serial).collect();
@@ -47,14 +65,14 @@ impl Shard {
     /// True if the cluster has replicated sessions, or is about to.
     #[inline]
     pub fn has_raft_log(&self) -> bool {
-        self.sessions.outbox.mode != ReplicaMode::Off
+        self.sessions.outbox.has_raft_log()
     }
 }
 
 /// Waits for the Raft log.
 impl Shard {
-    /// Runs `then` when all Raft requests so far are on a quorum of disks.
-    pub(super) fn wait_for_log(&mut self, slot: u32, serial: u64, then: AfterCommit, now: Now) {
+    /// Runs `then` when all requests to a group so far are on a quorum of disks.
+    pub(super) fn wait_for_log(&mut self, group: SessionGroup, slot: u32, serial: u64, then: AfterCommit, now: Now) {
         let setting = self.clients[slot].zone.session_quorum_wait;
         // These kinds of waits only hold back a client id or a connection. When they time out, no client is refused.
         let is_hold = matches!(
@@ -63,11 +81,10 @@ impl Shard {
         );
         let is_patient = setting.is_none() && !is_hold;
         let (batch, until) = (self.sessions.outbox.next_batch(), now.plus(short_wait_ms(setting)));
-        self.sessions.outbox.push_wait(CommitWait { batch, slot, serial, since: now, until, is_patient, then });
+        self.sessions.outbox.push_wait(group, CommitWait { batch, slot, serial, since: now, until, is_patient, then });
     }
 
-    /// Delays an answer to a client until the Raft log has committed. Back-pressure: the client is not read while too much
-    /// waits.
+    /// Delays an answer to a client until the group of its session has committed.
     pub(in crate::sessions) fn answer_after_log(
         &mut self,
         slot: u32,
@@ -75,12 +92,48 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        self.wait_for_log(slot, self.clients[slot].serial, then, now);
-        if let State::Connected { conn, session } = &self.clients[slot].state
-            && (self.sessions.outbox.needs_backpressure()
-                || session.has_many_pending_acks()
-                || self.sessions.outbox.is_slowed(self.clients[slot].serial))
-        {
+        let client = &self.clients[slot];
+        let group = self.sessions.outbox.group_of(&client.id);
+        self.wait_for_log(group, slot, client.serial, then, now);
+        self.pause_if_much_waits(slot, group.into(), fx);
+    }
+
+    /// Sends the deferred acknowledgement of a PUBLISH when each of these groups has committed. `ticket` has its other waits.
+    #[inline]
+    #[allow(clippy::too_many_arguments, reason = "a client, its answer, and its ticket")]
+    pub(in crate::sessions) fn answer_publish_after_log(
+        &mut self,
+        slot: u32,
+        groups: SessionGroups,
+        ack: AckTicket,
+        reason: Reason,
+        mut ticket: Option<Ticket>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let client = &self.clients[slot];
+        let (State::Connected { conn, .. }, serial) = (&client.state, client.serial) else { return };
+        let (conn, groups) = (*conn, self.sessions.outbox.resolve(groups));
+        for group in groups.iter() {
+            let ticket = *ticket.insert(self.tickets.add_hold(ticket));
+            self.wait_for_log(group, slot, serial, AfterCommit::Publish { ack, ticket }, now);
+        }
+        match ticket {
+            Some(ticket) => self.defer_ack_to_ticket(slot, conn, ack, reason, ticket, fx),
+            None => self.answer_publish(slot, conn, ack, reason, None, fx),
+        }
+        self.pause_if_much_waits(slot, groups, fx);
+    }
+
+    /// Back-pressure: a client is not read while too much waits for one of the groups that it has just used.
+    #[inline]
+    fn pause_if_much_waits(&mut self, slot: u32, groups: SessionGroups, fx: &mut impl Effects) {
+        let (client, outbox) = (&self.clients[slot], &mut self.sessions.outbox);
+        let State::Connected { conn, session } = &client.state else { return };
+        let crowded: SessionGroups = groups.iter().filter(|group| outbox[*group].needs_backpressure()).collect();
+        // The commits of other parts must not resume the client.
+        crowded.iter().filter(|group| group.is_part()).for_each(|part| outbox.slow_down_in(client.serial, part));
+        if !crowded.is_empty() || session.has_many_pending_acks() || outbox.is_slowed(client.serial) {
             fx.pause(*conn);
         }
     }

@@ -1,11 +1,12 @@
 //! Moves replicated sessions back into memory when no node is configured for `quorum` any more (ADR 0061). Clients stay
 //! connected.
 //!
-//! Each message of a plain subscription comes twice: through the Raft log, and as a *live copy* from its publisher's shard. A replicated
-//! session ignores the live copies of QoS 1 and 2. A round changes some clients from the one way to the other:
+//! Each message of a plain subscription can come twice: through the Raft log, and as a *live copy* from its publisher's shard. A replicated
+//! session needs no live copies of QoS 1 and 2. A round asks for them, and changes some clients from the one way to the other:
 //!
 //! 1. The shard records the messages of the Raft log, until the live copies of all earlier ones have arrived.
-//! 2. It holds the live copies too, until the Raft log has applied all requests that any shard had made before.
+//! 2. It holds the live copies too, until the Raft log has applied all requests that any shard had made before. With twelve
+//!    groups that takes two flushes: one until all groups have relayed these messages, and one until the targets have applied them.
 //! 3. It ignores the Raft log, until the live copies of all recorded messages have arrived.
 //! 4. The sessions are in memory, and get the held copies that were not recorded. When all nodes know that, the Raft log releases them.
 //!
@@ -23,6 +24,7 @@ use crate::effects::{Effects, RouteSyncScope};
 use crate::observers::event::ConnectionEndCause;
 use crate::replica::item::QueueItem;
 use crate::replica::request::Extension;
+use crate::replica::{SessionGroup, SessionGroups};
 use crate::routing::subscription::{Options, Subscription};
 use crate::sessions::durability::Durability;
 use crate::sessions::quorum::attachment::Attachment;
@@ -50,10 +52,12 @@ impl Shard {
         match self.sessions.outbox.switch_back.step {
             SwitchBackStep::Idle => self.begin_switch_back(now, fx),
             SwitchBackStep::Recorded => {
-                let state = &mut self.sessions.outbox.switch_back;
-                (state.step, state.due_at) = (SwitchBackStep::Flushing, now.plus(FLUSH_LIMIT_MS));
-                let flush = Extension::Flush { shard: self.subscriptions.destination.number(), round: state.round };
-                self.sessions.outbox.push_extension(&flush);
+                let outbox = &mut self.sessions.outbox;
+                let slots = outbox.switch_back.slots.clone();
+                let of_sessions = slots.into_iter().filter_map(|slot| Some(outbox.attachment_mut(slot)?.group));
+                outbox.switch_back.flush_again = of_sessions.filter(|group| group.is_part()).collect();
+                outbox.switch_back.queued.clear();
+                self.flush_groups(self.session_groups(), now);
             }
             SwitchBackStep::Flushing => {
                 let slots = std::mem::take(&mut self.sessions.outbox.switch_back.slots);
@@ -76,14 +80,55 @@ impl Shard {
             {
                 attachment.switch = Some(Box::default());
                 slots.push(slot);
+                self.set_wants_copies(slot, true, fx);
             }
             slot += 1;
         }
         let state = &mut self.sessions.outbox.switch_back;
         (state.next_slot, state.due_at) = if slot < end { (slot, now) } else { (0, now.plus(PAUSE_MS)) };
         if !slots.is_empty() {
-            (state.round, state.slots, state.held_bytes) = (state.round + 1, slots, 0);
+            (state.slots, state.held_bytes) = (slots, 0);
             self.await_direct_messages(SwitchBackStep::Recording, now, fx);
+        }
+    }
+
+    /// Announces the routes of a replicated session with or without a demand for live copies of QoS 1 and 2.
+    fn set_wants_copies(&mut self, slot: u32, wants_copies: bool, fx: &mut impl Effects) {
+        let client = &mut self.clients[slot];
+        if client.durability.0 == (Durability::Quorum { wants_copies: !wants_copies }) {
+            client.durability.0 = Durability::Quorum { wants_copies };
+            self.subscriptions.set_served_by_log(client, !wants_copies, fx);
+        }
+    }
+
+    fn flush_groups(&mut self, groups: SessionGroups, now: Now) {
+        let state = &mut self.sessions.outbox.switch_back;
+        (state.step, state.due_at) = (SwitchBackStep::Flushing, now.plus(FLUSH_LIMIT_MS));
+        (state.round, state.flushing) = (state.round + 1, groups);
+        let flush = Extension::Flush { shard: self.subscriptions.destination.number(), round: state.round };
+        groups.iter().for_each(|group| self.sessions.outbox.push_extension(group, &flush));
+    }
+
+    pub(super) fn on_group_flushed(
+        &mut self,
+        group: SessionGroup,
+        round: u64,
+        mut queued: BTreeSet<Arc<str>>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let state = &mut self.sessions.outbox.switch_back;
+        if (state.round, state.step) != (round, SwitchBackStep::Flushing) {
+            return;
+        }
+        state.flushing.remove(group);
+        state.queued.append(&mut queued);
+        if !state.flushing.is_empty() {
+            return;
+        }
+        match std::mem::take(&mut state.flush_again) {
+            SessionGroups::NONE => self.finish_switch_back_flush(now, fx),
+            again => self.flush_groups(again, now),
         }
     }
 
@@ -94,18 +139,8 @@ impl Shard {
 
     /// Ends the flush step of moving sessions back into memory. A shared group member stays replicated until its groups'
     /// queues are empty, because the Raft log keeps no queue for members that are only in memory.
-    pub(super) fn finish_switch_back_flush(
-        &mut self,
-        round: u64,
-        queued_groups: &BTreeSet<Arc<str>>,
-        now: Now,
-        fx: &mut impl Effects,
-    ) {
-        if (self.sessions.outbox.switch_back.round, self.sessions.outbox.switch_back.step)
-            != (round, SwitchBackStep::Flushing)
-        {
-            return;
-        }
+    fn finish_switch_back_flush(&mut self, now: Now, fx: &mut impl Effects) {
+        let queued_groups = std::mem::take(&mut self.sessions.outbox.switch_back.queued);
         for slot in self.sessions.outbox.switch_back.slots.clone() {
             let is_ready =
                 |own: &mut Attachment| is_drained(own) && own.switch.as_ref().is_some_and(|it| !it.is_incomplete);
@@ -124,6 +159,7 @@ impl Shard {
     /// Cancels the move of a client's session back into memory, so that the session stays replicated.
     fn stay_replicated(&mut self, slot: u32, fx: &mut impl Effects) {
         if self.sessions.outbox.attachment_mut(slot).and_then(|own| own.switch.take()).is_some() {
+            self.set_wants_copies(slot, false, fx);
             // Send the retained messages that were held back while the session was moving back into memory.
             self.send_queued(slot, fx);
         }
@@ -215,7 +251,7 @@ impl RaftOutbox {
 
     pub(crate) fn release_switched_sessions(&mut self, all: Vec<SwitchedSession>) {
         for SwitchedSession { id, attachment, received } in all {
-            self.push_extension(&Extension::Release { id: &id, attachment, received });
+            self.push_extension(self.group_of(&id), &Extension::Release { id: &id, attachment, received });
         }
     }
 }

@@ -1,18 +1,25 @@
 //! The state of a shard whose replicated sessions go back into memory. `switch_back.rs` has the steps.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use consensus::Blob;
 use mqtt::Now;
 
 use crate::clients::mailbox::QueuedMessage;
+use crate::replica::SessionGroups;
 
 #[derive(Default)]
 pub(crate) struct SwitchBack {
-    /// True if sessions have to move back into memory, see [`crate::replica::notice::Notice::Unwanted`].
-    pub is_wanted: bool,
+    /// The groups that have sent [`crate::replica::notice::Notice::Unwanted`]. Sessions move only while all have.
+    pub wanted: SessionGroups,
+    /// The number of the current flush.
     pub round: u64,
+    /// The groups that have yet to answer that flush, and those that are flushed again afterwards.
+    pub flushing: SessionGroups,
+    pub flush_again: SessionGroups,
+    /// The shared groups in which the answers so far have named queued messages.
+    pub queued: BTreeSet<Arc<str>>,
     pub step: SwitchBackStep,
     /// The time at which the current step ends or times out.
     pub due_at: Now,

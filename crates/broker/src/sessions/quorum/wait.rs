@@ -5,8 +5,11 @@ use std::sync::Arc;
 use mqtt::Now;
 use mqtt::packet::AckKind;
 use mqtt::session::AckTicket;
+use smallvec::SmallVec;
 
 use crate::effects::Ticket;
+use crate::replica::SessionGroup;
+use crate::replica::log_position::LogPosition;
 use crate::sessions::transit::SessionRequest;
 
 /// An action for a connection that waits until a batch is committed to the Raft log.
@@ -28,6 +31,8 @@ pub(crate) enum AfterCommit {
         ack: AckTicket,
         ticket: Ticket,
     },
+    /// Do nothing, as another session group has made the PUBLISH fail. A timeout still withdraws the message.
+    Refused,
     /// Process a PUBREC or a PUBREL.
     Ack {
         kind: AckKind,
@@ -68,20 +73,38 @@ impl AfterCommit {
 /// A client id that stays claimed until a batch is committed.
 #[derive(Default)]
 pub(crate) struct PendingClaimRelease {
-    /// The serial number of the [`CommitWait`] that releases the claim.
-    pub serial: u64,
+    /// The serial number of the last [`CommitWait`] in each group that holds the claim.
+    awaited: SmallVec<[(SessionGroup, u64); 1]>,
     /// True if the batch leaves a session or a will in the Raft log, so that the client's next CONNECT must consult the log.
     pub asks_log: bool,
     /// The nodes that have asked for the client id.
     pub(in crate::sessions) requests: Vec<SessionRequest>,
 }
 
+impl PendingClaimRelease {
+    /// Keeps the claim until the wait with this serial number has ended. It replaces an earlier wait in the same group.
+    pub fn await_in(&mut self, group: SessionGroup, serial: u64) {
+        self.awaited.retain(|(other, _)| *other != group);
+        self.awaited.push((group, serial));
+    }
+
+    /// Records the end of a wait. Returns false if another group still holds the claim.
+    pub fn end_wait(&mut self, group: SessionGroup, serial: u64) -> bool {
+        self.awaited.retain(|wait| *wait != (group, serial));
+        self.awaited.iter().all(|(other, _)| *other == group)
+    }
+
+    pub fn is_over(&self) -> bool {
+        self.awaited.is_empty()
+    }
+}
+
 /// PINGREQ packets of a gateway's client whose answers are delayed until the client's next queued message has arrived.
 #[derive(Clone, Copy)]
 pub(crate) struct DeferredPings {
     pub slot: u32,
-    /// The number of the last batch before the latest PINGREQ.
-    pub batch: u64,
+    /// The requests before the latest PINGREQ.
+    pub position: LogPosition,
     pub until: Now,
     pub count: usize,
 }

@@ -4,8 +4,8 @@ use config::SessionDurability;
 use mqtt::{Now, Reason, Version};
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5};
-use crate::replica::Notices;
 use crate::replica::notice::{Notice, ReplicaMode};
+use crate::replica::{Notices, SessionGroup};
 use crate::routing::routes::{Change, Destination};
 use crate::{Completion, ConnectionEndCause, Ticket};
 
@@ -38,7 +38,7 @@ fn release(harness: &mut Harness, ticket: Ticket, reason: Reason) {
 fn confirm(harness: &mut Harness) {
     let m = &mut harness.machines[0];
     let batch = m.shard.take_batch(Now(0)).unwrap().number;
-    m.shard.receive_notices(Notices(vec![Notice::Confirmed(batch)]), Now(0), &mut m.driver);
+    m.shard.receive_notices(Notices::new(SessionGroup::WHOLE, vec![Notice::Confirmed(batch)]), Now(0), &mut m.driver);
 }
 
 fn miss_quorum(harness: &mut Harness) {

@@ -136,6 +136,7 @@ impl PeerEffects for Driver {
         let destination = self.destination;
         self.interest_changes.push(match change {
             InterestChange::Add(filter) => Change::Add { destination, filter: filter.clone() },
+            InterestChange::AddQos0(filter) => Change::AddQos0 { destination, filter: filter.clone() },
             InterestChange::Remove(filter) => Change::Remove { destination, filter: filter.clone() },
             InterestChange::Members(key, count) => Change::Members { destination, key: key.into(), count },
             InterestChange::Persistent(key, on) => Change::Persistent { destination, key: key.into(), on },

@@ -15,6 +15,7 @@ impl Harness {
         let mut wanted: Vec<BTreeMap<(Destination, String), GroupCount>> = vec![BTreeMap::new(); self.machines.len()];
         for from in 0..self.machines.len() {
             let (plain, groups) = self.machines[from].shard.announced_routes();
+            let qos0_only = self.machines[from].shard.qos0_only_routes();
             for (to, wanted) in wanted.iter_mut().enumerate() {
                 let destination = self.destination(to, from);
                 if self.are_separated(from, to) {
@@ -23,7 +24,9 @@ impl Harness {
                     continue;
                 }
                 for filter in &plain {
-                    wanted.insert((destination, (*filter).to_owned()), GroupCount::default());
+                    // For a plain filter, `members` is 1 if any shard of the destination wants all messages.
+                    let entry = wanted.entry((destination, (*filter).to_owned())).or_default();
+                    entry.members |= u32::from(!qos0_only.contains(filter));
                 }
                 for (key, count) in &groups {
                     let entry = wanted.entry((destination, key.clone())).or_default();
@@ -38,6 +41,7 @@ impl Harness {
                     return Change::Members { destination, key: key.into(), count: count.unwrap_or_default() };
                 }
                 match count {
+                    Some(GroupCount { members: 0, .. }) => Change::AddQos0 { destination, filter: key.into() },
                     Some(_) => Change::Add { destination, filter: key.into() },
                     None => Change::Remove { destination, filter: key.into() },
                 }

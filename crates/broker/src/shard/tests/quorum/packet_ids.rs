@@ -3,9 +3,12 @@
 use super::merging::{are_merged, goes_on_alone};
 use super::*;
 
-/// Two nodes, and an absent subscriber of `t` with QoS 2.
+/// Two nodes, and an absent subscriber of `t` with QoS 2. A divided cluster does not go on alone.
 fn pair() -> Cluster {
-    let nodes = quorum_with(2, |config| config.alone_after_ms = Some(2_000));
+    let nodes = quorum_with(2, |config| {
+        config.undivided();
+        config.alone_after_ms = Some(2_000);
+    });
     absent(&nodes[0], "to", "t", 2);
     nodes
 }

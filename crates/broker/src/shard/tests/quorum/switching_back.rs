@@ -62,6 +62,28 @@ fn messages_that_flow_during_the_switch_come_once_and_in_order() {
 }
 
 #[test]
+fn messages_that_another_group_relays_during_the_switch_come_once_and_in_order() {
+    let nodes = quorum_with(3, Config::divided);
+    let id = id_in(SessionGroups::PARTS.iter().find(|group| *group != main_group()).unwrap(), "publisher");
+    absent(&nodes[0], "device", "t", 2);
+    absent(&nodes[0], &id, "unused", 1);
+    (0..3).for_each(|number| switch(&nodes, number));
+    // The session of the publisher stays replicated, as its zone is not for memory.
+    let stays = |zone: &mut config::Zone| zone.session_durability = config::SessionDurability::Local;
+    let mut publisher = nodes[1].connect(&id).expiry(600).zone(stays).open();
+    nodes.iter().for_each(|node| node.slow_syncs(70));
+    let (mut client, mut last) = (resumed(&nodes[0], "device"), 0);
+    nodes.until("the session is in memory", || {
+        last += 1;
+        publisher.send_publish("t", &last.to_string(), 2);
+        assert_eq!(publisher.message_within(30), None);
+        nodes[0].replica().sessions == 1
+    });
+    assert_eq!(client.texts(last), Vec::from_iter((1..=last).map(|number| number.to_string())));
+    assert_eq!(client.message_within(1_000), None);
+}
+
+#[test]
 fn a_connection_that_ends_at_any_moment_of_the_switch_loses_no_message() {
     for moment in (0..700).step_by(50) {
         let nodes = switched("t", 1);

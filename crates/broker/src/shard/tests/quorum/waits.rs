@@ -6,7 +6,7 @@ use super::*;
 
 /// A publisher of MQTT 3.1.1 with a will, which a refusal would disconnect.
 fn publisher(node: &Node) -> Client {
-    absent(node, "archive", "t", 1);
+    absent(node, "device", "t", 1);
     node.connect("publisher").version(Version::V311).keep().keep_alive(4).will("t", "will").open()
 }
 
@@ -28,7 +28,7 @@ fn a_stall_of_seven_seconds_disconnects_nobody_in_any_size_of_cluster() {
         assert_eq!(client.answer(id), Reason::Success, "{stalled:?} of {count}");
         assert_eq!(late.packet(), Packet::Connack { is_present: false, reason: Reason::Success });
         client.ping();
-        gets(node, &mut resumed(node, "archive"), 1..=1);
+        gets(node, &mut resumed(node, "device"), 1..=1);
     }
 }
 
@@ -58,7 +58,7 @@ fn a_disk_that_never_answers_ends_the_wait_after_thirty_seconds_or_the_time_that
 #[test]
 fn a_time_that_is_set_holds_although_the_node_is_about_to_go_on_alone() {
     let nodes = Cluster::with(2, |config| config.zone.session_quorum_wait = Some(Duration::from_secs(2)));
-    absent(&nodes[0], "archive", "t", 1);
+    absent(&nodes[0], "device", "t", 1);
     nodes[1].freeze();
     assert_eq!(nodes[0].client("publisher").try_publish("t", "1", 1), Reason::QuotaExceeded);
 }
@@ -67,7 +67,7 @@ fn a_time_that_is_set_holds_although_the_node_is_about_to_go_on_alone() {
 fn a_minority_refuses_after_five_seconds() {
     for cut in [0, 1] {
         let nodes = Cluster::new(3);
-        absent(&nodes[0], "archive", "t", 1);
+        absent(&nodes[0], "device", "t", 1);
         let mut client = nodes[cut].client("publisher");
         nodes.cut(&[cut]);
         let began = nodes.now();

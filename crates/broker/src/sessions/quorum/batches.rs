@@ -1,0 +1,213 @@
+//! Requests other than messages enter the batch of their session group, and the batches leave for the replicas.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use consensus::{Blob, codec};
+use mqtt::{Message, Now};
+
+use super::attachment::Attachment;
+use super::feed::FetchRequester;
+use super::group_outbox::GroupOutbox;
+use super::outbox::RaftOutbox;
+use super::wait::{AfterCommit, CommitWait};
+use crate::replica::log_position::LogPosition;
+use crate::replica::records::{self, Buffer};
+use crate::replica::request::{
+    CheckedMessageBytes, ConnAddress, Extension, Request, RequestBatch, SessionProbe, SessionUpdate,
+};
+use crate::replica::{SessionGroup, SessionGroups};
+
+/// Requests.
+impl RaftOutbox {
+    /// The outbox of a group, for a request that is about to enter its batch. `None` if the group takes no more requests.
+    #[inline]
+    pub(super) fn open_batch(&mut self, group: SessionGroup) -> Option<&mut GroupOutbox> {
+        if !self.groups().contains(group) {
+            return None;
+        }
+        let (next, outbox) = (self.next_batch(), &mut self[group]);
+        outbox.opened_in.get_or_insert(next);
+        Some(outbox)
+    }
+
+    /// Like `open_batch`, for a request that has to follow the staged message.
+    #[inline]
+    fn open_batch_after_staged(&mut self, group: SessionGroup) -> Option<&mut GroupOutbox> {
+        self.flush_staged();
+        self.open_batch(group)
+    }
+
+    pub fn push_request(&mut self, group: SessionGroup, request: &Request<'_>) {
+        let Some(outbox) = self.open_batch_after_staged(group) else { return };
+        // Acknowledgements are not urgent: if one is lost, its message is only delivered again.
+        outbox.is_urgent |= !matches!(request, Request::Session(_, SessionUpdate::Taken(_)));
+        codec::put(&mut outbox.batch.requests, request);
+    }
+
+    /// Answers a notice of `group` with a request that has a token. If that group is the whole and has ended, all parts get
+    /// the request, and only the one with the session knows the token.
+    pub(super) fn push_to_heirs(&mut self, group: SessionGroup, request: &Request<'_>) {
+        self.resolve(group.into()).iter().for_each(|heir| self.push_request(heir, request));
+    }
+
+    pub fn push_extension(&mut self, group: SessionGroup, extension: &Extension<'_>) {
+        let Some(outbox) = self.open_batch_after_staged(group) else { return };
+        outbox.is_urgent = true;
+        extension.encode_into(&mut outbox.batch.requests);
+    }
+
+    /// Adds an extension request that may be delayed, to be batched with later requests.
+    pub fn push_lazy_extension(&mut self, group: SessionGroup, extension: &Extension<'_>) {
+        let Some(outbox) = self.open_batch_after_staged(group) else { return };
+        extension.encode_into(&mut outbox.batch.requests);
+    }
+
+    /// Adds a request that appends a record to a sink buffer; it is never withdrawn. Each batch also creates the buffers
+    /// that it uses, because it may be applied in another Raft history that lacks them.
+    pub fn append_record(&mut self, group: SessionGroup, buffer: &Buffer, message: &[u8]) {
+        // Flush first, so that an earlier staged message is not mistaken for the message that waits for this record.
+        let Some(outbox) = self.open_batch_after_staged(group) else { return };
+        if !outbox.used_buffers.contains(&buffer.id) {
+            outbox.used_buffers.insert(buffer.id.clone());
+            records::encode_create_buffer(&mut outbox.batch.requests, &buffer.id);
+        }
+        records::encode_append_record(&mut outbox.batch.requests, &buffer.id, message);
+        outbox.is_urgent = true;
+    }
+
+    /// Makes the requests so far leave for these groups without a batching delay.
+    pub fn mark_urgent(&mut self, groups: SessionGroups) {
+        for group in self.resolve(groups).iter() {
+            let outbox = &mut self[group];
+            outbox.is_urgent |= !outbox.batch.requests.is_empty();
+        }
+    }
+
+    /// Requests a change of a client's session, if that is replicated.
+    pub fn push_session_change(&mut self, slot: u32, change: SessionUpdate<'_>) {
+        if let Some(&mut Attachment { group, handle, backlog, is_member, .. }) = self.attachment_mut(slot) {
+            // The change is urgent if further messages wait for the acknowledgements.
+            self[group].is_urgent |= backlog.len > 0 || is_member;
+            self.push_request(group, &Request::Session(handle, change));
+        }
+    }
+
+    /// Requests to queue a retained message for the connection with this serial number, as only the Raft log assigns packet
+    /// identifiers.
+    pub fn queue_retained(&mut self, slot: u32, serial: u64, message: &Message, options: u32) {
+        let Some(attachment) = self.attachment_mut(slot) else { return };
+        let (group, since) = (attachment.group, attachment.received.max(attachment.backlog.end));
+        if !std::mem::replace(&mut attachment.awaits_retained, true) {
+            let (batch, never, then) = (self.next_batch(), Now(u64::MAX), AfterCommit::Retained);
+            self.push_wait(
+                group,
+                CommitWait { batch, slot, serial, since: never, until: never, is_patient: false, then },
+            );
+        }
+        let message = CheckedMessageBytes(message.as_bytes());
+        self.push_session_change(slot, SessionUpdate::Retained { message, options, since });
+    }
+
+    pub fn push_probe(&mut self, address: ConnAddress, id: Arc<str>, probe: SessionProbe) {
+        let group = self.group_of(&id);
+        self[group].batch.probes.push((address, id, probe));
+    }
+
+    /// Requests a read of messages from the journal. `slot` is the slot of the session that has the messages.
+    pub fn request_journal_read(
+        &mut self,
+        group: SessionGroup,
+        reader: FetchRequester,
+        slot: Option<u32>,
+        blobs: Vec<Blob>,
+    ) {
+        let (number, outbox) = (self.fetches.next_number(), &mut self[group]);
+        outbox.reads.begin(number, reader, &blobs);
+        outbox.batch.fetches.push((number, slot, blobs));
+    }
+
+    #[inline]
+    pub fn push_wait(&mut self, group: SessionGroup, wait: CommitWait) {
+        if let Some(outbox) = self.open_batch(group) {
+            outbox.batch.has_routes |= wait.then.waits_for_all_nodes();
+            outbox.is_urgent = true;
+        }
+        self[group].waits.push_back(wait);
+    }
+
+    /// Takes all waits of these connections in one group, and withdraws their requests to it. Requests to other groups
+    /// stay: they are for other sessions, so no message can overtake a withdrawn one. `serials` is sorted.
+    pub(super) fn withdraw(&mut self, group: SessionGroup, serials: &[u64]) -> VecDeque<CommitWait> {
+        self.slowed.retain(|(serial, of), _| *of != group || serials.binary_search(serial).is_err());
+        self[group].withdraw(serials)
+    }
+}
+
+/// Batches and their commit.
+impl RaftOutbox {
+    /// The lowest number that a batch which is being filled can get.
+    #[inline]
+    pub fn next_batch(&self) -> u64 {
+        self.last + 1
+    }
+
+    /// True if the batch that a group was filling at the time of this `next_batch` is still open.
+    pub fn is_being_filled(&self, group: SessionGroup, batch: u64) -> bool {
+        batch > self[group].last
+    }
+
+    /// The position with the requests to these groups so far, and with those that follow in this turn.
+    #[inline]
+    pub fn next_position(&self, groups: SessionGroups) -> LogPosition {
+        LogPosition { groups: self.resolve(groups), batch: self.next_batch() }
+    }
+
+    /// The position with the requests to these groups so far. During the division it includes those to the whole.
+    pub fn latest_position(&self, groups: SessionGroups) -> LogPosition {
+        let groups = self.resolve(groups).union(SessionGroups::WHOLE);
+        let of_group = |group: SessionGroup| {
+            let (outbox, is_staged) = (&self[group], self.staged.groups().contains(group));
+            let batch = if is_staged || outbox.opened_in.is_some() { self.next_batch() } else { outbox.last };
+            (is_staged || outbox.uncommitted_since().is_some()).then_some(LogPosition { groups: group.into(), batch })
+        };
+        groups.iter().filter_map(of_group).fold(LogPosition::default(), LogPosition::union)
+    }
+
+    /// True if all requests of the position are on a quorum of disks.
+    #[inline]
+    pub fn is_committed(&self, position: LogPosition) -> bool {
+        let is_pending = |group: SessionGroup| {
+            let staged = self.staged.groups().contains(group).then(|| self.next_batch());
+            self[group].uncommitted_since().or(staged).is_some_and(|since| since <= position.batch)
+        };
+        !position.groups.iter().any(is_pending) && !self.is_lost(position)
+    }
+
+    /// True if requests of the position were dropped, or their Raft log has ended without confirming them.
+    #[inline]
+    pub fn is_lost(&self, LogPosition { groups, batch }: LogPosition) -> bool {
+        batch == LogPosition::DROPPED
+            || self.void.iter().any(|(void, batches)| batches.contains(&batch) && groups.without(*void) != groups)
+    }
+
+    pub(super) fn mark_confirmed(&mut self, group: SessionGroup, batch: u64) {
+        self[group].mark_confirmed(batch);
+        self.slowed.retain(|(_, of), awaited| *of != group || *awaited > batch);
+    }
+
+    /// Closes the current batch of a group, so that later requests go into a new batch.
+    pub(super) fn close_batch(&mut self, group: SessionGroup) {
+        let mut last = self.last;
+        self[group].close_batch(&mut last);
+        self.last = last;
+    }
+
+    /// Takes the next batch that is due. The whole comes last, as its answer to the division vouches for the parts.
+    #[inline]
+    pub(super) fn take_batch(&mut self, now: Now) -> Option<RequestBatch> {
+        self.flush_staged();
+        let of_part = self.parts.iter_mut().find_map(|part| part.take_batch(&mut self.last, now));
+        of_part.or_else(|| self.whole.take_batch(&mut self.last, now))
+    }
+}

@@ -1,0 +1,167 @@
+//! A shard changes from the whole to the twelve session groups, and back after a wipe (ADR 0087).
+//!
+//! 1. The shard closes its last batch for the whole. New requests go to the parts, where they wait for the division.
+//! 2. The whole ends. Connections keep their sessions. Batches that the whole has not confirmed are void, and their waits
+//!    are refused.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use mqtt::Now;
+
+use super::feed::{FetchRequester, GroupReads};
+use super::outbox::RaftOutbox;
+use super::wait::{AfterCommit, CommitWait};
+use crate::effects::Effects;
+use crate::replica::division::DivisionAck;
+use crate::replica::notice::ReplicaMode;
+use crate::replica::request::Extension;
+use crate::replica::{SessionGroup, SessionGroups};
+use crate::sessions::transit::Transit;
+use crate::shard::Shard;
+
+/// Number of ended Raft logs whose void batches are remembered. Callers ask about a position only for seconds.
+const VOID_MAX: usize = 4;
+
+impl Shard {
+    /// The session groups that take the requests of this shard.
+    pub fn session_groups(&self) -> SessionGroups {
+        self.sessions.outbox.groups()
+    }
+
+    pub(super) fn on_dividing(&mut self, now: Now) {
+        self.open_parts(now);
+        self.sessions.outbox.whole.acknowledge(DivisionAck::Dividing);
+    }
+
+    pub(super) fn on_divided(&mut self, now: Now, fx: &mut impl Effects) {
+        self.end_whole(now, fx);
+        self.sessions.outbox.whole.acknowledge(DivisionAck::Divided);
+    }
+
+    fn open_parts(&mut self, now: Now) {
+        let outbox = &mut self.sessions.outbox;
+        if outbox.is_divided() {
+            return;
+        }
+        outbox.flush_staged();
+        outbox.close_batch(SessionGroup::WHOLE);
+        let seed = self.rng.next();
+        outbox.parts = SessionGroups::PARTS.iter().map(|part| outbox.whole.new_part(part, now, seed)).collect();
+        (outbox.has_rules_3, outbox.is_alone, outbox.switch_back.wanted) = (true, false, SessionGroups::NONE);
+        let unsent = std::mem::take(&mut outbox.whole.unsent_wills);
+        for (slot, client) in self.clients.iter() {
+            let part = outbox.group_of(&client.id);
+            if unsent.contains(&slot) {
+                outbox[part].unsent_wills.insert(slot);
+            }
+            if let Some(attachment) = outbox.attachment_mut(slot) {
+                (attachment.group, attachment.is_slot_outdated) = (part, true);
+            }
+        }
+    }
+
+    pub(super) fn end_whole(&mut self, now: Now, fx: &mut impl Effects) {
+        if self.sessions.outbox.has_whole_ended {
+            return;
+        }
+        self.open_parts(now);
+        while self.open_next_session(now, fx) {}
+        let outbox = &mut self.sessions.outbox;
+        let (mut void, unrouted) = outbox.take_waits(SessionGroup::WHOLE);
+        let reads = std::mem::take(&mut outbox.whole.reads);
+        outbox.record_void(SessionGroups::WHOLE, u64::MAX);
+        outbox.whole.end();
+        outbox.has_whole_ended = true;
+        outbox.full_buffers.clear();
+        outbox.repeat_reads(reads);
+        // A later message of a connection must not reach a session that a void one has missed.
+        let serials = Vec::from_iter(void.iter().map(|(_, wait)| wait.serial).collect::<BTreeSet<u64>>());
+        for part in SessionGroups::PARTS.iter().filter(|_| !serials.is_empty()) {
+            void.extend(outbox.withdraw(part, &serials).into_iter().map(|wait| (part, wait)));
+        }
+        self.refuse_waits(void, now, fx);
+        unrouted.into_iter().for_each(|wait| self.await_routes_of_part(wait, now, fx));
+        self.repeat_probes();
+        SessionGroups::PARTS.iter().for_each(|part| self.start_fetches(part));
+    }
+
+    /// Continues a wait that the whole has committed, but whose routes it has not seen on all nodes.
+    fn await_routes_of_part(&mut self, wait: CommitWait, now: Now, fx: &mut impl Effects) {
+        let has_subscribed = matches!(wait.then, AfterCommit::Suback { .. } | AfterCommit::Adopt);
+        let Some(client) = self.clients.get(wait.slot).filter(|_| has_subscribed) else {
+            return self.finish_routed_wait(SessionGroup::WHOLE, wait, now, fx);
+        };
+        let part = self.sessions.outbox.group_of(&client.id);
+        self.sessions.outbox.push_extension(part, &Extension::Barrier);
+        self.wait_for_log(part, wait.slot, wait.serial, wait.then, now);
+    }
+
+    /// Asks again for the CONNECTs that wait for a look-up, which has no timeout. The whole may have ended without answering.
+    fn repeat_probes(&mut self) {
+        let is_attach = |wait: &&CommitWait| matches!(wait.then, AfterCommit::Attach);
+        let attaching: BTreeSet<u64> = self.sessions.outbox.all_waits().filter(is_attach).map(|it| it.serial).collect();
+        for slot in self.clients.slots() {
+            if let Some(Transit::Attaching(state)) = self.clients[slot].state.transit()
+                && !attaching.contains(&state.serial)
+            {
+                self.send_probe(slot, state.probe);
+            }
+        }
+    }
+
+    /// Returns to an empty whole, as the node has left its cluster. All requests to the earlier groups are void.
+    pub(super) fn on_undivided(&mut self, now: Now, fx: &mut impl Effects) {
+        if !self.sessions.outbox.is_divided() {
+            return;
+        }
+        self.abandon_relays(now, fx);
+        self.resync_with_replica(SessionGroup::WHOLE, Vec::new(), now, fx);
+        let all = SessionGroups::PARTS.union(SessionGroups::WHOLE);
+        let (outbox, mut void) = (&mut self.sessions.outbox, Vec::new());
+        outbox.flush_staged();
+        for group in all.iter() {
+            let (waits, unrouted) = outbox.take_waits(group);
+            void.extend(waits.into_iter().chain(unrouted.into_iter().map(|wait| (group, wait))));
+        }
+        // Skip a number, as the positions of the void requests include the batch that was being filled.
+        outbox.last += 1;
+        let end = outbox.next_batch();
+        outbox.void.iter_mut().for_each(|(_, batches)| batches.end = batches.end.min(end));
+        outbox.record_void(all, end);
+        (outbox.whole, outbox.parts, outbox.has_whole_ended) = Default::default();
+        outbox.whole.set_mode(ReplicaMode::Waiting, now);
+        outbox.switch_back.wanted = SessionGroups::NONE;
+        outbox.full_buffers.clear();
+        self.refuse_waits(void, now, fx);
+        self.repeat_probes();
+    }
+}
+
+impl RaftOutbox {
+    /// Takes the waits of a group that has ended: those for a commit, and those for routes.
+    fn take_waits(&mut self, group: SessionGroup) -> (Vec<(SessionGroup, CommitWait)>, VecDeque<CommitWait>) {
+        self.slowed.retain(|(_, of), _| *of != group);
+        let outbox = &mut self[group];
+        (outbox.waits.drain(..).map(|wait| (group, wait)).collect(), std::mem::take(&mut outbox.unrouted))
+    }
+
+    /// Records that the uncommitted batches of these groups, up to the number `end`, will never be confirmed.
+    fn record_void(&mut self, groups: SessionGroups, end: u64) {
+        if let Some(first) = groups.iter().filter_map(|group| self[group].uncommitted_since()).min() {
+            self.void.drain(..self.void.len().saturating_sub(VOID_MAX - 1));
+            self.void.push((groups, first..end));
+        }
+    }
+
+    /// Gives the unfinished reads of the whole to the parts. Each part begins with the complete journal of the whole.
+    fn repeat_reads(&mut self, mut reads: GroupReads) {
+        for reader in reads.take_readers() {
+            if let FetchRequester::Connection { slot, .. } = reader
+                && let Some(part) = self.attachment_mut(slot).map(|own| own.group)
+            {
+                self[part].reads.waiting.push_back(reader);
+            }
+        }
+        reads.errands.into_iter().for_each(|(errand, next)| self.queue_fetch_task(SessionGroup::FIRST, errand, next));
+    }
+}

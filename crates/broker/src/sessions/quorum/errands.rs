@@ -1,0 +1,99 @@
+//! Hands the messages that were read from a journal to their readers: a connection, the relay, or an errand. An *errand* is
+//! a task on a queued message that belongs to no connection.
+
+use std::collections::BTreeMap;
+
+use consensus::BlobContents;
+use mqtt::Message;
+
+use super::feed::{FetchRequester, fill_in_message};
+use super::outbox::RaftOutbox;
+use crate::drops::DropReason;
+use crate::effects::Effects;
+use crate::replica::SessionGroup;
+use crate::replica::item::Delivery;
+use crate::replica::notice::{FetchPurpose, UNREAD_DROPS_MAX};
+use crate::shard::Shard;
+
+impl Shard {
+    pub(super) fn run_or_queue_errand(
+        &mut self,
+        group: SessionGroup,
+        errand: FetchPurpose,
+        next: Delivery,
+        fx: &mut impl Effects,
+    ) {
+        if self.sessions.outbox[group].reads.errands.is_empty() && next.missing_blob().is_none() {
+            return self.run_errand(group, errand, next, fx);
+        }
+        self.sessions.outbox.queue_fetch_task(group, errand, next);
+        self.start_fetches(group);
+    }
+
+    pub(super) fn handle_fetch_result(
+        &mut self,
+        group: SessionGroup,
+        number: u64,
+        contents: BlobContents,
+        fx: &mut impl Effects,
+    ) {
+        if let Some((reader, blobs)) = self.sessions.outbox[group].reads.finish(number) {
+            let read = self.sessions.outbox.fetches.share_messages(&blobs, contents);
+            match reader {
+                FetchRequester::Connection { slot, serial } => self.fill_delivery_feed(slot, serial, &read, fx),
+                FetchRequester::Errands => self.run_loaded_errands(group, &read, fx),
+                FetchRequester::Relay(number) => self.on_relay_read(group, number, &read),
+            }
+        }
+        self.start_fetches(group);
+    }
+
+    fn fill_delivery_feed(
+        &mut self,
+        slot: u32,
+        serial: u64,
+        read: &BTreeMap<u64, Option<Message>>,
+        fx: &mut impl Effects,
+    ) {
+        let attachment = self.sessions.outbox.attachment_mut(slot).filter(|own| own.serial == serial);
+        let Some(feed) = attachment.and_then(|attachment| attachment.feed.as_mut()) else { return };
+        let mut lost = Vec::new();
+        feed.is_fetching = false;
+        feed.unread.retain_mut(|next| {
+            let stays = fill_in_message(next, read);
+            lost.extend((!stays).then_some(next.item));
+            stays
+        });
+        lost.iter().for_each(|item| self.sessions.outbox.mark_item_skipped(slot, item));
+        self.record_drops(Some(slot), lost.len(), DropReason::Damaged, fx);
+        self.feed_mailbox(slot, fx);
+    }
+
+    fn run_loaded_errands(
+        &mut self,
+        group: SessionGroup,
+        read: &BTreeMap<u64, Option<Message>>,
+        fx: &mut impl Effects,
+    ) {
+        let is_due = |(_, next): &mut (_, Delivery)| !fill_in_message(next, read) || next.missing_blob().is_none();
+        while let Some((errand, next)) = self.sessions.outbox[group].reads.errands.pop_front_if(is_due) {
+            self.run_errand(group, errand, next, fx);
+        }
+        let reads = &mut self.sessions.outbox[group].reads;
+        reads.waiting.extend(reads.errands.front().map(|_| FetchRequester::Errands));
+    }
+}
+
+impl RaftOutbox {
+    /// Queues a task on a message of a group until that message has been read from disk.
+    pub(crate) fn queue_fetch_task(&mut self, group: SessionGroup, errand: FetchPurpose, next: Delivery) {
+        let source = self.source_of(group);
+        let reads = &mut self[source].reads;
+        if reads.errands.is_empty() {
+            reads.waiting.push_back(FetchRequester::Errands);
+        }
+        if reads.errands.len() < UNREAD_DROPS_MAX || !matches!(errand, FetchPurpose::Dropped(..)) {
+            reads.errands.push_back((errand, next));
+        }
+    }
+}

@@ -1,0 +1,309 @@
+//! The requests of a shard to one session group until they are committed, the answers that wait for the commit, and the
+//! state of that group as the shard knows it.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use mqtt::Now;
+
+use super::feed::GroupReads;
+use super::wait::CommitWait;
+use crate::collections::shrink::Shrink;
+use crate::drops::DropReason;
+use crate::replica::SessionGroup;
+use crate::replica::admission::{FilterSums, ShortageRefusal, WeightLimits};
+use crate::replica::division::DivisionAck;
+use crate::replica::id_filter::IdFilter;
+use crate::replica::notice::ReplicaMode;
+use crate::replica::patience::QuorumWaitPolicy;
+use crate::replica::request::{RequestBatch, withdraw_refused};
+use crate::routing::routes::Table;
+use crate::routing::subscription::Target;
+
+/// Uncommitted bytes above which waiting clients are not read (back-pressure), and QoS 0 messages are dropped. Each part has
+/// its own limit, so that a part without a quorum slows down only its own publishers.
+const BYTES_MANY: usize = 8 << 20;
+const PART_BYTES_MANY: usize = 4 << 20;
+/// Approximate memory overhead of a batch or of a waiting answer, in bytes.
+const OVERHEAD_BYTES: usize = 96;
+/// Milliseconds that Raft requests may stay unsent, for batching, if no client waits for them.
+const LAZY_MS: u64 = 20;
+
+/// A batch that is closed but not committed.
+struct UncommittedBatch {
+    /// The next batch number of the shard at the time of the batch's first request.
+    opened_in: u64,
+    number: u64,
+    bytes: usize,
+    weight: u64,
+}
+
+#[derive(Default)]
+pub(crate) struct GroupOutbox {
+    group: SessionGroup,
+    pub mode: ReplicaMode,
+    pub patience: QuorumWaitPolicy,
+    /// The time at which the replica's mode last changed, or at which this shard last missed updates from the replica.
+    pub disturbed_at: Now,
+    /// The beginning and the end of the last time without a leader.
+    pub outage: (Now, Option<Now>),
+    /// Bloom filters of the client ids that have a replicated session, and of those that have a will copy.
+    pub ids: Option<[IdFilter; 2]>,
+    /// The number of the last batch that asked for messages from a shared group's work queue.
+    pub last_yield: u64,
+    pub scarcity: ShortageRefusal,
+    pub weights: Option<Arc<FilterSums>>,
+    pub allowance: WeightLimits,
+    /// The filters of the queues that are full and refuse their publishers, if there are any.
+    refusing: Option<Box<Table<Target>>>,
+    /// True while a part has not reported yet, and is admitted to by the last state of the whole.
+    is_inherited: bool,
+    /// True if the group has asked for the wills of the clean sessions.
+    pub(super) wants_wills: bool,
+    /// The slots of the clients whose wills have yet to be copied to the group.
+    pub(super) unsent_wills: BTreeSet<u32>,
+    pub reads: GroupReads,
+    pub(super) batch: RequestBatch,
+    /// See [`UncommittedBatch::opened_in`]; `None` while the current batch has no request.
+    pub(super) opened_in: Option<u64>,
+    /// True if the current batch has a request that must be sent without a batching delay.
+    pub(super) is_urgent: bool,
+    send_at: Option<Now>,
+    /// The sink buffers for which the current batch has records.
+    pub(super) used_buffers: BTreeSet<Arc<str>>,
+    /// Earlier batches that the driver has not taken yet.
+    closed: VecDeque<RequestBatch>,
+    /// The number of the last closed batch.
+    pub(super) last: u64,
+    /// `bytes` is the sum of the sizes of these batches.
+    uncommitted: VecDeque<UncommittedBatch>,
+    bytes: usize,
+    /// The weight (queue insertions) of all uncommitted requests. `batch_weight` is the part in the current batch.
+    weight: u64,
+    batch_weight: u64,
+    /// The `staged_count` of the shard with the last message that went to this group.
+    pub(super) awaited_at: u64,
+    /// Answers that wait for their batch to be committed, in batch order. In `unrouted` they then wait until all nodes have
+    /// the routes.
+    pub(super) waits: VecDeque<CommitWait>,
+    pub(super) unrouted: VecDeque<CommitWait>,
+}
+
+/// The state of the group.
+impl GroupOutbox {
+    /// The outbox of a part of this whole, which waits for the division. `seed` is for its table of filters.
+    pub(super) fn new_part(&self, group: SessionGroup, now: Now, seed: u64) -> GroupOutbox {
+        let mut part = GroupOutbox {
+            group,
+            mode: ReplicaMode::Waiting,
+            patience: self.patience.clone(),
+            disturbed_at: now,
+            outage: if self.mode == ReplicaMode::Waiting { self.outage } else { (now, None) },
+            ids: self.ids.clone(),
+            scarcity: self.scarcity.clone(),
+            weights: self.weights.clone(),
+            allowance: self.allowance,
+            is_inherited: true,
+            wants_wills: self.wants_wills,
+            ..GroupOutbox::default()
+        };
+        for (_, filter, _) in self.refusing.iter().flat_map(|table| table.iter()) {
+            part.set_filter_refused(filter.into(), true, seed);
+        }
+        part
+    }
+
+    /// Forgets the state of the whole before the first notices of a part, which name only differences from an empty state.
+    #[inline]
+    pub(super) fn end_inheritance(&mut self) {
+        if std::mem::take(&mut self.is_inherited) {
+            (self.ids, self.scarcity, self.weights, self.refusing) = Default::default();
+        }
+    }
+
+    pub fn is_ready(&self) -> bool {
+        self.mode == ReplicaMode::Ready
+    }
+
+    pub(super) fn set_mode(&mut self, mode: ReplicaMode, now: Now) {
+        match (self.is_ready(), mode == ReplicaMode::Ready) {
+            (true, false) => self.outage = (now, None),
+            (false, true) => self.outage.1 = Some(now),
+            _ => {}
+        }
+        (self.mode, self.disturbed_at) = (mode, now);
+    }
+
+    /// True if wills can be sent to the group now. Without a quorum wills stay with their clients, to save memory.
+    pub(super) fn has_wills_to_send(&self) -> bool {
+        !self.unsent_wills.is_empty() && self.is_ready()
+    }
+}
+
+/// Admission of messages.
+impl GroupOutbox {
+    pub(super) fn set_filter_refused(&mut self, filter: Arc<str>, refuses: bool, seed: u64) {
+        let table = self.refusing.get_or_insert_with(|| Box::new(Table::new(seed)));
+        if refuses {
+            table.insert(filter, Target::new(0, 0));
+        } else if let Some(id) = table.find(&filter) {
+            table.remove(id, Target::key_of_session(0));
+        }
+        self.refusing.take_if(|table| table.is_empty());
+    }
+
+    #[inline]
+    pub fn fan_out_weight(&self, topic: &str) -> u64 {
+        self.weights.as_ref().map_or(0, |weights| weights.sum_for_topic(topic))
+    }
+
+    pub fn admits_weight(&self, weight: u64) -> bool {
+        self.allowance.admits(weight, self.weight)
+    }
+
+    /// Number of further messages with this fan-out weight that are accepted before publishers get back-pressure.
+    pub fn capacity_for(&self, weight: u64) -> usize {
+        self.allowance.many.saturating_sub(self.weight).checked_div(weight).map_or(usize::MAX, |count| count as usize)
+    }
+
+    pub(super) fn add_weight(&mut self, weight: u64) {
+        (self.weight, self.batch_weight) = (self.weight + weight, self.batch_weight + weight);
+    }
+
+    /// True if disk or memory do not allow a message to this topic now.
+    pub fn lacks_capacity_for(&self, topic: &str) -> bool {
+        self.scarcity.refuses_topic(topic) || !self.admits_weight(self.fan_out_weight(topic))
+    }
+
+    /// False if [`GroupOutbox::refusal_reason`] is `None` for every topic.
+    #[inline]
+    pub(super) fn may_refuse(&self) -> bool {
+        self.scarcity.is_active() || self.refusing.is_some() || self.weights.is_some()
+    }
+
+    /// Returns the reason why the group now refuses messages to this topic, if it does.
+    pub fn refusal_reason(&self, topic: &str) -> Option<DropReason> {
+        let mut reason = self.lacks_capacity_for(topic).then_some(DropReason::NoCapacity);
+        self.refusing.iter().for_each(|table| table.matches(topic, |_, _| reason = Some(DropReason::QueueRefuses)));
+        reason
+    }
+
+    #[inline]
+    pub fn needs_backpressure(&self) -> bool {
+        self.held_bytes() > if self.group.is_part() { PART_BYTES_MANY } else { BYTES_MANY }
+    }
+
+    #[inline]
+    pub(super) fn held_bytes(&self) -> usize {
+        self.bytes + self.batch.requests.len() + self.waits.len() * OVERHEAD_BYTES
+    }
+}
+
+/// Batches and waits.
+impl GroupOutbox {
+    /// Takes a batch that is due. `last` is the shard's counter of batches.
+    #[inline]
+    pub(super) fn take_batch(&mut self, last: &mut u64, now: Now) -> Option<RequestBatch> {
+        if let Some(batch) = self.closed.pop_front() {
+            return Some(batch);
+        }
+        let RequestBatch { requests, probes, refused, fetches, .. } = &mut self.batch;
+        if self.is_urgent || (!requests.is_empty() && *self.send_at.get_or_insert(now.plus(LAZY_MS)) <= now) {
+            return Some(self.seal_batch(last));
+        }
+        let has_any = !probes.is_empty() || !refused.is_empty() || !fetches.is_empty();
+        has_any.then(|| RequestBatch {
+            group: self.group,
+            probes: std::mem::take(probes),
+            refused: std::mem::take(refused),
+            fetches: std::mem::take(fetches),
+            ..RequestBatch::default()
+        })
+    }
+
+    /// Closes the current batch, so that later requests go into a new one.
+    pub(super) fn close_batch(&mut self, last: &mut u64) {
+        if self.opened_in.is_some() {
+            let batch = self.seal_batch(last);
+            self.closed.push_back(batch);
+        }
+    }
+
+    /// Tells the replicas, after all closed batches, that the shard has taken a step of the division.
+    pub(super) fn acknowledge(&mut self, division: DivisionAck) {
+        self.closed.push_back(RequestBatch { division, ..RequestBatch::default() });
+    }
+
+    fn seal_batch(&mut self, last: &mut u64) -> RequestBatch {
+        *last += 1;
+        let (number, bytes) = (*last, self.batch.requests.len());
+        (self.is_urgent, self.send_at, self.last) = (false, None, number);
+        self.used_buffers.clear();
+        let (opened_in, weight) = (self.opened_in.take().unwrap_or(number), std::mem::take(&mut self.batch_weight));
+        self.uncommitted.push_back(UncommittedBatch { opened_in, number, bytes: bytes + OVERHEAD_BYTES, weight });
+        self.bytes += bytes + OVERHEAD_BYTES;
+        // The next batch is likely to be as large, and should not be copied while it grows.
+        let next = RequestBatch { requests: Vec::with_capacity((2 * bytes).min(512 << 10)), ..RequestBatch::default() };
+        RequestBatch { group: self.group, number, ..std::mem::replace(&mut self.batch, next) }
+    }
+
+    /// The next batch number of the shard at the time of the oldest uncommitted request.
+    #[inline]
+    pub(super) fn uncommitted_since(&self) -> Option<u64> {
+        self.uncommitted.front().map(|batch| batch.opened_in).or(self.opened_in)
+    }
+
+    pub(super) fn mark_confirmed(&mut self, number: u64) {
+        while let Some(batch) = self.uncommitted.pop_front_if(|batch| batch.number <= number) {
+            (self.bytes, self.weight) = (self.bytes - batch.bytes, self.weight - batch.weight);
+        }
+    }
+
+    /// Forgets all batches and waits of a Raft log that has ended, and the state of that log.
+    pub(super) fn end(&mut self) {
+        self.closed.retain(|batch| batch.division != DivisionAck::None);
+        *self = GroupOutbox { group: self.group, closed: std::mem::take(&mut self.closed), ..GroupOutbox::default() };
+    }
+
+    /// The serial numbers of the connections with a wait that has timed out, in ascending order.
+    pub(super) fn overdue_serials(&self, now: Now) -> Vec<u64> {
+        let is_overdue =
+            |w: &&CommitWait| w.until <= now && !(w.is_patient && self.patience.may_wait_longer(w.since, now));
+        let mut serials: Vec<u64> = self.waits.iter().filter(is_overdue).map(|w| w.serial).collect();
+        serials.sort_unstable();
+        serials.dedup();
+        serials
+    }
+
+    /// Takes all waits of these connections, and withdraws their requests. `serials` is sorted.
+    pub(super) fn withdraw(&mut self, serials: &[u64]) -> VecDeque<CommitWait> {
+        let (refused, others) = self.waits.drain(..).partition(|wait| serials.binary_search(&wait.serial).is_ok());
+        self.waits = others;
+        self.batch.requests = withdraw_refused(&self.batch.requests, serials);
+        self.batch.refused.extend_from_slice(serials);
+        self.batch.refused.sort_unstable();
+        refused
+    }
+
+    /// The time at which the driver has to take a batch, or `sweep_at` if the shard has deadlines to check before.
+    #[inline]
+    pub(super) fn wake_at(&self, sweep_at: Now) -> Option<Now> {
+        let RequestBatch { requests, probes, refused, fetches, .. } = &self.batch;
+        let is_unseen = !requests.is_empty() && self.send_at.is_none();
+        let has_queries = !probes.is_empty() || !refused.is_empty() || !fetches.is_empty();
+        if self.is_urgent || is_unseen || has_queries || !self.closed.is_empty() {
+            return Some(Now(0));
+        }
+        cluster::earlier((!self.waits.is_empty() || self.has_wills_to_send()).then_some(sweep_at), self.send_at)
+    }
+
+    pub(super) fn shrink(&mut self) {
+        self.closed.shrink();
+        self.uncommitted.shrink();
+        self.waits.shrink();
+        self.unrouted.shrink();
+        if self.group.is_part() {
+            self.batch.requests.shrink_to_fit();
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Sends the wills of connected clients to the session groups of their client ids, in case this node is lost (ADR 0036).
+
+use config::SessionDurability;
+use mqtt::Now;
+
+use super::outbox::RaftOutbox;
+use crate::clients::client::Client;
+use crate::effects::Effects;
+use crate::replica::SessionGroup;
+use crate::replica::request::{self, Extension, SessionUpdate, WillRequest};
+use crate::shard::Shard;
+
+/// Maximum number of wills that one sweep sends to all groups together.
+const SWEEP_MAX: usize = 4_096;
+
+impl Shard {
+    /// Schedules the copies of all wills that belong to a group, or to its parts.
+    pub(super) fn schedule_all_will_copies(&mut self, group: SessionGroup) {
+        let outbox = &mut self.sessions.outbox;
+        let groups = outbox.resolve(group.into());
+        groups.iter().for_each(|group| outbox[group].wants_wills = true);
+        for (slot, client) in self.clients.iter().filter(|(_, client)| client.will.is_some()) {
+            if groups.contains(outbox.group_of(&client.id)) {
+                outbox.schedule_will_copy(slot, client);
+            }
+        }
+    }
+
+    pub(super) fn send_will_copies(&mut self, now: Now, fx: &impl Effects) {
+        let groups = self.sessions.outbox.groups().iter();
+        let share = SWEEP_MAX / groups.clone().count();
+        groups.for_each(|group| self.send_will_copies_to(group, share, now, fx));
+    }
+
+    fn send_will_copies_to(&mut self, group: SessionGroup, count: usize, now: Now, fx: &impl Effects) {
+        let mut unjudged = Vec::new();
+        for _ in 0..count {
+            let outbox = &mut self.sessions.outbox[group];
+            if !outbox.has_wills_to_send() || outbox.needs_backpressure() {
+                break;
+            }
+            let Some(slot) = outbox.unsent_wills.pop_first() else { break };
+            let Some(will) = self.clients.get(slot).and_then(|client| client.will.as_ref()) else { continue };
+            if will.verdict.as_ref().is_some_and(|verdict| verdict.get().is_none()) {
+                unjudged.push(slot);
+            } else {
+                self.send_will_copy(slot, now, fx);
+            }
+        }
+        self.sessions.outbox[group].unsent_wills.extend(unjudged);
+    }
+
+    fn send_will_copy(&mut self, slot: u32, now: Now, fx: &impl Effects) {
+        let will = self.will_for_log(slot, now, fx);
+        let (client, outbox) = (&self.clients[slot], &mut self.sessions.outbox);
+        match will {
+            will if client.is_replicated() => outbox.push_session_change(slot, SessionUpdate::Will(will)),
+            Some(request::Will { message, .. }) => {
+                let stamps = &mut outbox.wills.stamps;
+                let renewed_by = stamps.contains_key(&slot).then_some(self.subscriptions.destination.number());
+                let (id, stamp) = (&*client.id, *stamps.entry(slot).or_insert(client.stamp.time));
+                let keep = Extension::Will(WillRequest::Keep { id, stamp, message, renewed_by });
+                outbox.push_extension(outbox.group_of(id), &keep);
+            }
+            None => outbox.remove_will_copy(slot, client),
+        }
+    }
+}
+
+/// True if the Raft log keeps the will of a client outside any session.
+pub(in crate::sessions) fn has_will_copy_in_log(client: &Client) -> bool {
+    client.expiry == 0 && !client.is_replicated() && client.zone.session_durability == SessionDurability::Quorum
+}
+
+impl RaftOutbox {
+    /// Schedules a backup copy of a will for the next periodic write to the Raft log, so a short connection costs nothing. A
+    /// replicated session has already sent its will with the CONNECT, unless back ends have to authorize the will.
+    #[inline]
+    pub(in crate::sessions) fn schedule_will_copy(&mut self, slot: u32, client: &Client) {
+        let Some(will) = &client.will else { return };
+        let group = self.group_of(&client.id);
+        let is_copied = self[group].wants_wills && has_will_copy_in_log(client);
+        if client.is_connected() && (is_copied || (client.is_replicated() && will.verdict.is_some())) {
+            self[group].unsent_wills.insert(slot);
+        }
+    }
+
+    #[inline]
+    pub(in crate::sessions) fn remove_will_copy(&mut self, slot: u32, client: &Client) {
+        let group = self.group_of(&client.id);
+        self[group].unsent_wills.remove(&slot);
+        if let Some(stamp) = self.wills.stamps.remove(&slot) {
+            self.push_lazy_extension(group, &Extension::Will(WillRequest::Remove { id: &client.id, stamp }));
+        }
+    }
+}
