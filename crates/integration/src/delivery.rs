@@ -31,7 +31,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use broker::replica::BufferQuery;
+use broker::replica::{BufferOperation, BufferSelector};
 use futures_util::future::OptionFuture;
 use node::{Node, SinkBuffersHandle};
 use parking_lot::Mutex;
@@ -186,9 +186,10 @@ impl Delivery {
     /// Deletes the buffers in the Raft log whose names pass a test, and returns the number of their records and dead letters.
     pub(crate) async fn delete_replicated(
         &self,
-        is_wanted: impl Fn(&str) -> bool + Send + 'static,
+        is_wanted: impl Fn(&str) -> bool + Send + Sync + 'static,
     ) -> Result<usize, String> {
-        replicated::apply_buffer_change(self.0.log.as_ref(), BufferQuery::Delete(Box::new(is_wanted))).await
+        let is_wanted: BufferSelector = Arc::new(is_wanted);
+        replicated::apply_buffer_change(self.0.log.as_ref(), || BufferOperation::Delete(is_wanted.clone())).await
     }
 
     /// The names and metrics of the open queues. The queue for the SQL failures of a rule is listed only once it is used.

@@ -6,6 +6,9 @@
 //!     ↑─ report of finished records and dead letters ─┘
 //! ```
 //!
+//! In a divided cluster the buffer has a part with a lease in each session group (ADR 0087). A [`Feed`] reads each part, and all feeds
+//! fill one pipeline. So they share the sink's connections and the read window, and a batch may have records of several groups.
+//!
 //! The caller executes the [`ConsumerEffect`]s in order, and calls [`Consumer::run_due_work`] after each input and at
 //! [`Consumer::wake_at`].
 
@@ -15,14 +18,16 @@ use std::mem::take;
 use std::sync::Arc;
 
 use broker::replica::{
-    Buffer, BufferAnswer, BufferCursor, BufferPoll, BufferQuery, BufferReadResult, BufferRecordId, BufferStatus,
+    Buffer, BufferAnswer, BufferOperation, BufferPoll, BufferQuery, BufferReadResult, BufferRecordId, BufferStatus,
+    SessionGroup, SessionGroups,
 };
-use mqtt::{Epoch, Now};
+use mqtt::Now;
 
+use crate::feed::{Feed, PendingReport, SentReport};
 use crate::format;
 use crate::machine::{BUFFER_FULL, Batch, Effects, Pipeline};
 use crate::options::{Capacity, Options, SinkLimits};
-use crate::overflow::{DeadLetterLimit, DeadLetterOverflow};
+use crate::overflow::{DeadLetterLimit, DeadLetterOverflow, level_for};
 use crate::record::{Outcome, Record, Time};
 use crate::stats::OutcomeTimes;
 
@@ -36,6 +41,8 @@ const REPORT_MS: u64 = 20;
 /// interval of these checks.
 const FAILING_MS: u64 = 10_000;
 const CHECK_MS: u64 = 3_000;
+/// Time after which a session group with an unconfirmed report no longer holds up the other groups.
+const STALL_MS: u64 = 300;
 /// Time that a closing consumer waits for the sink's last answers, and then again for the Raft log.
 const END_MS: u64 = 2_000;
 
@@ -86,23 +93,20 @@ pub struct Consumer {
     phase: Phase,
     /// True if the buffer has been in the Raft log at some time, so records may still arrive.
     expects_records: bool,
-    status: BufferStatus,
-    cursor: Option<BufferCursor>,
+    feeds: Vec<Feed>,
     last_query: u64,
-    /// The query id and the requested bytes of the poll that has no answer yet.
-    poll: Option<(u64, u64)>,
-    poll_at: Now,
-    /// The Raft log ids of the records in the pipeline, keyed by their position in the buffer.
-    marks: BTreeMap<u64, BufferRecordId>,
+    /// The session groups and Raft log ids of the records in the pipeline, keyed by their numbers there.
+    marks: BTreeMap<u64, (SessionGroup, BufferRecordId)>,
+    last_number: u64,
     attempts: usize,
     /// Maximum number of finished records not yet confirmed by the Raft log. After a failover they would all be sent again.
     unconfirmed_max: usize,
-    finished: PendingReport,
-    /// The query id and the record count of the report that the Raft log has not confirmed yet.
-    report: Option<(u64, usize)>,
-    rewind: Option<Rewind>,
+    /// During a rewind the consumer waits for its cancelled attempts, and then drops the records of the rewinding feeds. The
+    /// node with the lease reads them again. This is the last error before, as cancelled attempts are not errors of the sink.
+    rewind: Option<(Option<String>, OutcomeTimes)>,
     check: SinkCheck,
-    overflow: DeadLetterOverflow,
+    /// While keys are refused: the limit of the dead letters for which they were found.
+    refusal_limit: Option<u64>,
     tick_at: Now,
     drops: (u64, &'static str),
 }
@@ -114,26 +118,9 @@ enum Phase {
     Dormant,
     /// The consumer is closing, and waits for its last attempts until this time.
     Finishing(Now),
-    /// Waits until this time for the answer to the query that releases the lease.
-    Releasing(u64, Now),
+    /// Waits until this time for the answers to the queries that release the leases.
+    Releasing(Now),
     Closed,
-}
-
-/// The finished records and dead letters for the next report to the Raft log.
-#[derive(Default)]
-struct PendingReport {
-    marks: Vec<BufferRecordId>,
-    letters: Vec<(Epoch, Vec<u8>)>,
-    due: Option<Now>,
-}
-
-/// The state of a rewind: the consumer waits for its cancelled attempts and drops its records. The node with the lease then
-/// reads them again from the start of the buffer.
-struct Rewind {
-    /// The last error before the rewind. It is restored afterwards, as cancelled attempts are not errors of the sink.
-    last_error: (Option<String>, OutcomeTimes),
-    /// The records with which the consumer continues after the rewind.
-    next: Option<BufferReadResult>,
 }
 
 #[derive(Default)]
@@ -152,19 +139,15 @@ impl Consumer {
             options: ConsumerOptions::default(),
             phase: Phase::Running,
             expects_records: false,
-            status: BufferStatus::default(),
-            cursor: None,
+            feeds: vec![Feed::default()],
             last_query: 0,
-            poll: None,
-            poll_at: Now(0),
             marks: BTreeMap::new(),
+            last_number: 0,
             attempts: 0,
             unconfirmed_max: 1,
-            finished: PendingReport::default(),
-            report: None,
             rewind: None,
             check: SinkCheck::default(),
-            overflow: DeadLetterOverflow::default(),
+            refusal_limit: None,
             tick_at: Now(0),
             drops: (0, BUFFER_FULL),
         }
@@ -181,22 +164,24 @@ impl Consumer {
             self.phase = Phase::Running;
         }
         // Poll again with the new limit. The new poll reads again any records that the pending poll would return.
-        (self.poll, self.poll_at) = (None, time.now);
+        self.feeds.iter_mut().for_each(|feed| (feed.poll, feed.poll_at) = (None, time.now));
     }
 
     /// Does all work that is due. `limits` are the sink's current limits.
     pub fn run_due_work(&mut self, limits: SinkLimits, time: Time, out: &mut Vec<ConsumerEffect>) {
         match self.phase {
             _ if self.rewind.is_some() => {}
-            Phase::Running if self.status.is_absent && !self.expects_records => {
-                self.send_query(BufferQuery::Close(self.buffer.clone()), out);
+            Phase::Running if !self.expects_records && self.status().is_absent => {
+                for at in 0..self.feeds.len() {
+                    self.send_query(at, BufferOperation::Close(self.buffer.clone()), out);
+                }
                 self.phase = Phase::Dormant;
             }
             Phase::Running => self.poll_send_and_report(limits, time, out),
-            Phase::Finishing(_) if self.attempts == 0 => self.release_lease(time, out),
-            Phase::Finishing(until) if time.now >= until => self.begin_rewind(None, time, out),
-            Phase::Releasing(_, until) if time.now >= until => self.phase = Phase::Closed,
-            Phase::Dormant | Phase::Finishing(_) | Phase::Releasing(..) | Phase::Closed => {}
+            Phase::Finishing(_) if self.attempts == 0 => self.release_leases(time, out),
+            Phase::Finishing(until) if time.now >= until => self.rewind_all(time, out),
+            Phase::Releasing(until) if time.now >= until => self.phase = Phase::Closed,
+            Phase::Dormant | Phase::Finishing(_) | Phase::Releasing(_) | Phase::Closed => {}
         }
     }
 
@@ -205,33 +190,39 @@ impl Consumer {
             _ if self.rewind.is_some() => None,
             Phase::Running => {
                 let batch = self.pipeline.wake_at(time).filter(|_| self.may_send());
-                let times = [batch, self.finished.due, self.poll.is_none().then_some(self.poll_at)];
-                Some(times.into_iter().flatten().fold(self.tick_at, Now::min))
+                let stall = self.feeds.iter().filter_map(|feed| self.stalls_at(feed)).min();
+                let of_feeds =
+                    self.feeds.iter().flat_map(|feed| [feed.finished.due, feed.poll.is_none().then_some(feed.poll_at)]);
+                Some(of_feeds.chain([batch, stall]).flatten().fold(self.tick_at, Now::min))
             }
-            Phase::Finishing(until) | Phase::Releasing(_, until) => Some(until),
+            Phase::Finishing(until) | Phase::Releasing(until) => Some(until),
             Phase::Dormant | Phase::Closed => None,
         }
     }
 
     pub fn handle_answer(&mut self, query: u64, answer: BufferAnswer, time: Time, out: &mut Vec<ConsumerEffect>) {
-        if self.poll.take_if(|(poll, _)| *poll == query).is_some() {
-            let reading = if let BufferAnswer::Read(reading) = answer { reading } else { BufferReadResult::default() };
-            self.status = reading.status;
-            if reading.is_sequel {
-                self.push_records_to_pipeline(reading, time, out);
-            } else {
-                self.begin_rewind(Some(reading), time, out);
+        let Some(at) = self.feeds.iter().position(|feed| feed.awaits(query)) else { return };
+        let feed = &mut self.feeds[at];
+        if feed.release.take_if(|release| *release == query).is_some() {
+            if self.feeds.iter().all(|feed| feed.release.is_none()) {
+                self.phase = Phase::Closed;
             }
-        } else if self.report.take_if(|(report, _)| *report == query).is_some() {
+        } else if feed.poll.take_if(|(poll, _)| *poll == query).is_some() {
+            match answer {
+                BufferAnswer::Read(reading) => self.handle_reading(at, reading, time, out),
+                BufferAnswer::Regrouped => self.regroup(time, out),
+                _ => self.handle_reading(at, BufferReadResult::default(), time, out),
+            }
+        } else if feed.report.take_if(|report| report.query == query).is_some() {
             if !matches!(answer, BufferAnswer::Applied(_)) {
-                self.begin_rewind(None, time, out);
+                feed.begin_rewind(None);
+                self.begin_rewind(time, out);
             }
-        } else if self.overflow.query.take_if(|asked| *asked == query).is_some() {
-            let (keys, deleted) = self.overflow.handle_answer(answer);
+        } else {
+            feed.overflow.query = None;
+            let (keys, deleted) = feed.overflow.handle_answer(answer);
             out.extend((!keys.is_empty()).then_some(ConsumerEffect::RefuseKeys(keys)));
             self.count_drops(deleted, "newer dead letters have replaced them");
-        } else if matches!(self.phase, Phase::Releasing(release, _) if release == query) {
-            self.phase = Phase::Closed;
         }
     }
 
@@ -258,7 +249,8 @@ impl Consumer {
     /// and sends nothing twice. Further calls have no effect.
     pub fn close(&mut self, now: Now) {
         if matches!(self.phase, Phase::Running | Phase::Dormant) {
-            (self.phase, self.poll) = (Phase::Finishing(now.plus(END_MS)), None);
+            self.phase = Phase::Finishing(now.plus(END_MS));
+            self.feeds.iter_mut().for_each(|feed| feed.poll = None);
         }
     }
 
@@ -266,9 +258,24 @@ impl Consumer {
         self.phase == Phase::Closed
     }
 
-    /// The status of the buffer at the last poll.
+    /// The session groups that have a part of the buffer, as far as the last polls have shown.
+    pub fn groups(&self) -> SessionGroups {
+        self.feeds.iter().map(|feed| feed.group).collect()
+    }
+
+    /// The status of the buffer at the last polls, summed over its session groups.
     pub fn status(&self) -> BufferStatus {
-        self.status
+        self.statuses().reduce(BufferStatus::merge).unwrap_or_default()
+    }
+
+    /// The sum over the session groups that this node reports. Each group has one reporter in the cluster.
+    pub fn reported(&self) -> BufferStatus {
+        self.statuses().filter(|status| status.is_reporter).reduce(BufferStatus::merge).unwrap_or_default()
+    }
+
+    /// True on the one node that reports the refused keys, which all nodes know.
+    pub fn reports_refused_keys(&self) -> bool {
+        self.statuses().find(|status| status.dead_letters > 0).is_some_and(|status| status.is_reporter)
     }
 
     /// The number of records that were dropped before they reached the pipeline, and the cause of the last drop.
@@ -284,6 +291,7 @@ impl Consumer {
     fn poll_send_and_report(&mut self, limits: SinkLimits, time: Time, out: &mut Vec<ConsumerEffect>) {
         self.unconfirmed_max = limits.lanes.max(1) * limits.batch_max.min(self.options.batch_size).max(1);
         self.report_if_due(time.now, out);
+        self.set_stalled_feeds_aside(time, out);
         if self.may_send() {
             self.pipeline.set_limits(limits);
             self.drive_pipeline(time, out, |pipeline, effects| pipeline.run_due_work(time, effects));
@@ -293,16 +301,28 @@ impl Consumer {
         if time.now >= self.tick_at {
             self.run_periodic_checks(time.now, out);
         }
-        self.begin_poll(time.now, out);
+        self.begin_polls(time.now, out);
         self.enforce_dead_letter_limit(out);
     }
 
     fn enforce_dead_letter_limit(&mut self, out: &mut Vec<ConsumerEffect>) {
-        if self.overflow.should_readmit_keys(self.status, self.options.letter_limit) {
-            out.push(ConsumerEffect::AdmitKeys);
+        let (limit, total) = (self.options.letter_limit, self.status().letter_bytes);
+        let refusal_limit = Some(limit.refusal_threshold()).filter(|threshold| total >= *threshold);
+        let level =
+            (total >= limit.bytes()).then(|| level_for(self.statuses().map(|it| it.letter_bytes), limit.bytes()));
+        if refusal_limit != self.refusal_limit || self.feeds.iter().any(|feed| feed.overflow.is_outdated(feed.status)) {
+            out.extend(std::mem::replace(&mut self.refusal_limit, refusal_limit).map(|_| ConsumerEffect::AdmitKeys));
+            for feed in &mut self.feeds {
+                let refusing = refusal_limit.and(level).map(|level| DeadLetterOverflow::refusing(feed.status, level));
+                feed.overflow = refusing.unwrap_or_default();
+            }
         }
-        if let Some(query) = self.overflow.next_query(self.status, self.options.letter_limit) {
-            self.overflow.query = Some(self.send_query(BufferQuery::DeadLetters(self.buffer.clone(), query), out));
+        for at in 0..self.feeds.len() {
+            let feed = &mut self.feeds[at];
+            if let Some(query) = feed.overflow.next_query(feed.status, level.filter(|_| refusal_limit.is_none())) {
+                let asked = self.send_query(at, BufferOperation::DeadLetters(self.buffer.clone(), query), out);
+                self.feeds[at].overflow.query = Some(asked);
+            }
         }
     }
 
@@ -317,87 +337,152 @@ impl Consumer {
         input(&mut self.pipeline, &mut effects);
         self.attempts += effects.batches.len();
         out.extend(effects.batches.into_iter().map(ConsumerEffect::Send));
-        for (record, cause) in effects.failed {
-            self.finished.letters.push((record.created, format::encode_dead_letter(&record, time.epoch, &cause)));
+        for (number, record, cause) in effects.failed {
+            let group = self.marks.get(&number).map(|(group, _)| *group);
+            if let Some(feed) = self.feeds.iter_mut().find(|feed| Some(feed.group) == group) {
+                feed.finished.letters.push((record.created, format::encode_dead_letter(&record, time.epoch, &cause)));
+            }
             out.push(ConsumerEffect::Failed(record, cause));
         }
-        self.finished.marks.extend(effects.finished.iter().filter_map(|at| self.marks.remove(at)));
+        for (group, mark) in effects.finished.iter().filter_map(|number| self.marks.remove(number)) {
+            if let Some(feed) = self.feeds.iter_mut().find(|feed| feed.group == group) {
+                feed.held -= 1;
+                feed.finished.marks.push(mark);
+            }
+        }
     }
 
-    fn send_query(&mut self, query: BufferQuery, out: &mut Vec<ConsumerEffect>) -> u64 {
+    fn statuses(&self) -> impl Iterator<Item = BufferStatus> {
+        self.feeds.iter().map(|feed| feed.status)
+    }
+
+    fn send_query(&mut self, at: usize, operation: BufferOperation, out: &mut Vec<ConsumerEffect>) -> u64 {
         self.last_query += 1;
-        out.push(ConsumerEffect::Query(self.last_query, query));
+        out.push(ConsumerEffect::Query(self.last_query, BufferQuery { group: self.feeds[at].group, operation }));
         self.last_query
     }
 
-    /// The number of finished records whose removal the Raft log has not confirmed yet.
-    fn unconfirmed_count(&self) -> usize {
-        self.finished.marks.len() + self.report.map_or(0, |(_, count)| count)
-    }
-
     fn may_send(&self) -> bool {
-        self.unconfirmed_count() < self.unconfirmed_max
+        self.feeds.iter().filter(|feed| !feed.is_stalled).map(Feed::unconfirmed_count).sum::<usize>()
+            < self.unconfirmed_max
     }
 
-    fn begin_poll(&mut self, now: Now, out: &mut Vec<ConsumerEffect>) {
-        let room =
-            Some(self.pipeline.free_window_bytes()).filter(|room| *room >= self.options.read_bytes_min).unwrap_or(0);
-        if self.poll.map_or(now >= self.poll_at, |(_, asked)| asked == 0 && room > 0) {
-            // If the consumer holds no records, read from the head of the buffer, so that no record is left behind the
-            // cursor.
-            let cursor = self.cursor.filter(|_| self.marks.len() + self.unconfirmed_count() > 0);
-            let (bytes_max, letter_bytes_max) = (self.options.bytes_max, self.options.letter_limit.refusal_threshold());
-            let poll = BufferPoll { cursor, room, bytes_max, letter_bytes_max, reaches_sink: self.check.result };
-            self.poll = Some((self.send_query(BufferQuery::Poll(self.buffer.clone(), poll), out), room));
+    /// The time at which a feed counts as stalled. No attempt is running then, so that none has to be cancelled.
+    fn stalls_at(&self, feed: &Feed) -> Option<Now> {
+        let report = feed.report.filter(|_| feed.group.is_part() && !feed.is_stalled && self.attempts == 0)?;
+        (!self.may_send()).then(|| report.at.plus(STALL_MS))
+    }
+
+    fn set_stalled_feeds_aside(&mut self, time: Time, out: &mut Vec<ConsumerEffect>) {
+        for at in 0..self.feeds.len() {
+            let stalls = self.stalls_at(&self.feeds[at]).is_some_and(|due| due <= time.now);
+            let feed = &mut self.feeds[at];
+            feed.is_stalled = stalls || (feed.is_stalled && feed.unconfirmed_count() > 0);
+            if stalls {
+                feed.begin_rewind(None);
+                self.begin_rewind(time, out);
+            }
         }
     }
 
-    fn push_records_to_pipeline(&mut self, reading: BufferReadResult, time: Time, out: &mut Vec<ConsumerEffect>) {
+    fn begin_polls(&mut self, now: Now, out: &mut Vec<ConsumerEffect>) {
+        let free = Some(self.pipeline.free_window_bytes()).filter(|free| *free >= self.options.read_bytes_min);
+        let share = free.unwrap_or(0).div_ceil(self.statuses().filter(|status| status.is_owner).count().max(1) as u64);
+        for at in 0..self.feeds.len() {
+            let feed = &self.feeds[at];
+            let room = if feed.is_stalled { 0 } else { share };
+            if feed.poll.map_or(now >= feed.poll_at, |(_, asked)| asked == 0 && room > 0) {
+                // If the feed holds no records, read from the head of the buffer, so that no record is left behind the cursor.
+                let cursor = feed.cursor.filter(|_| feed.known_count() > 0);
+                let (bytes_max, letter_bytes_max) =
+                    (self.options.bytes_max, self.options.letter_limit.refusal_threshold());
+                let poll = BufferPoll { cursor, room, bytes_max, letter_bytes_max, reaches_sink: self.check.result };
+                self.feeds[at].poll =
+                    Some((self.send_query(at, BufferOperation::Poll(self.buffer.clone(), poll), out), room));
+            }
+        }
+    }
+
+    fn handle_reading(&mut self, at: usize, reading: BufferReadResult, time: Time, out: &mut Vec<ConsumerEffect>) {
+        let feed = &mut self.feeds[at];
+        feed.status = reading.status;
+        // A feed without records in the pipeline starts anew without disturbing the records of the other feeds.
+        if reading.is_sequel || (feed.held == 0 && !self.marks.is_empty()) {
+            self.push_records_to_pipeline(at, reading, time, out);
+        } else {
+            feed.begin_rewind(Some(reading));
+            self.begin_rewind(time, out);
+        }
+    }
+
+    fn push_records_to_pipeline(
+        &mut self,
+        at: usize,
+        reading: BufferReadResult,
+        time: Time,
+        out: &mut Vec<ConsumerEffect>,
+    ) {
         let has_read = !reading.records.is_empty();
-        self.cursor = reading.cursor;
+        self.feeds[at].cursor = reading.cursor;
         for (mark, stored) in reading.records {
-            debug_assert!(
-                self.marks.range(mark.position..).next().is_none(),
-                "a cursor reads each record once and in order"
-            );
             if let Some(record) = stored.and_then(|(created, bytes)| format::decode(created, time.epoch, &bytes)) {
-                self.marks.insert(mark.position, mark);
-                self.drive_pipeline(time, out, |pipeline, effects| pipeline.push(mark.position, record, time, effects));
+                let number = self.last_number + 1;
+                self.last_number = number;
+                self.marks.insert(number, (self.feeds[at].group, mark));
+                self.feeds[at].held += 1;
+                self.drive_pipeline(time, out, |pipeline, effects| pipeline.push(number, record, time, effects));
             } else {
                 self.count_drops(1, "no disk has an intact copy");
-                self.finished.marks.push(mark);
+                self.feeds[at].finished.marks.push(mark);
             }
         }
         // Delay the next read so that records accumulate, unless there is a backlog.
-        let known = self.marks.len() + self.unconfirmed_count();
+        let feed = &mut self.feeds[at];
         let pause = match has_read {
-            true if self.status.records <= known as u64 => self.options.fetch_ms,
-            false if self.status.is_absent || self.status == BufferStatus::default() => IDLE_MS,
+            true if feed.status.records <= feed.known_count() as u64 => self.options.fetch_ms,
+            false if feed.status.is_absent || feed.status == BufferStatus::default() => IDLE_MS,
             _ => 0,
         };
-        self.poll_at = time.now.plus(pause);
+        feed.poll_at = time.now.plus(pause);
     }
 
     fn report_if_due(&mut self, now: Now, out: &mut Vec<ConsumerEffect>) {
-        if !self.finished.marks.is_empty() && self.report.is_none() {
-            let is_due = *self.finished.due.get_or_insert(now.plus(REPORT_MS)) <= now;
-            if is_due || 2 * self.finished.marks.len() >= self.unconfirmed_max {
-                self.begin_report(out);
+        let are_many =
+            2 * self.feeds.iter().map(|feed| feed.finished.marks.len()).sum::<usize>() >= self.unconfirmed_max;
+        for at in 0..self.feeds.len() {
+            let feed = &mut self.feeds[at];
+            if !feed.finished.marks.is_empty()
+                && feed.report.is_none()
+                && (*feed.finished.due.get_or_insert(now.plus(REPORT_MS)) <= now || are_many)
+            {
+                self.begin_report(at, now, out);
             }
         }
     }
 
-    fn begin_report(&mut self, out: &mut Vec<ConsumerEffect>) {
-        let PendingReport { marks, letters, .. } = take(&mut self.finished);
+    fn begin_report(&mut self, at: usize, now: Now, out: &mut Vec<ConsumerEffect>) {
+        let PendingReport { marks, letters, .. } = take(&mut self.feeds[at].finished);
         let count = marks.len();
-        self.report = Some((self.send_query(BufferQuery::Finish(self.buffer.clone(), marks, letters), out), count));
+        let query = self.send_query(at, BufferOperation::Finish(self.buffer.clone(), marks, letters), out);
+        self.feeds[at].report = Some(SentReport { query, count, at: now });
     }
 
-    fn begin_rewind(&mut self, next: Option<BufferReadResult>, time: Time, out: &mut Vec<ConsumerEffect>) {
-        let earlier = self.rewind.take().map(|rewind| rewind.last_error);
+    /// Replaces the feed of the whole by those of the twelve parts, or the other way.
+    fn regroup(&mut self, time: Time, out: &mut Vec<ConsumerEffect>) {
+        let (groups, poll_at) = (SessionGroups::all(self.groups() == SessionGroups::WHOLE), time.now.plus(1));
+        self.feeds = groups.iter().map(|group| Feed { group, poll_at, ..Feed::default() }).collect();
+        self.marks.clear();
+        self.begin_rewind(time, out);
+    }
+
+    fn rewind_all(&mut self, time: Time, out: &mut Vec<ConsumerEffect>) {
+        self.feeds.iter_mut().for_each(|feed| feed.begin_rewind(None));
+        self.begin_rewind(time, out);
+    }
+
+    fn begin_rewind(&mut self, time: Time, out: &mut Vec<ConsumerEffect>) {
         let stats = &self.pipeline.stats;
-        let last_error = earlier.unwrap_or_else(|| (stats.last_error.clone(), stats.times));
-        (self.rewind, self.cursor, self.poll) = (Some(Rewind { last_error, next }), None, None);
+        self.rewind.get_or_insert_with(|| (stats.last_error.clone(), stats.times));
         if self.attempts > 0 {
             out.push(ConsumerEffect::CancelAttempts);
         }
@@ -405,22 +490,36 @@ impl Consumer {
     }
 
     fn end_rewind(&mut self, time: Time, out: &mut Vec<ConsumerEffect>) {
-        let Some(Rewind { last_error, next }) = self.rewind.take_if(|_| self.attempts == 0) else { return };
+        let Some(last_error) = self.rewind.take_if(|_| self.attempts == 0) else { return };
         (self.pipeline.stats.last_error, self.pipeline.stats.times) = last_error;
-        self.pipeline.take_waiting();
-        self.marks.clear();
-        if let Some(reading) = next {
-            self.push_records_to_pipeline(reading, time, out);
+        let rewinding: SessionGroups =
+            self.feeds.iter().filter(|feed| feed.is_rewinding).map(|feed| feed.group).collect();
+        self.marks.retain(|_, (group, _)| !rewinding.contains(*group));
+        for (number, record) in self.pipeline.take_waiting_with_numbers() {
+            if self.marks.contains_key(&number) {
+                self.drive_pipeline(time, out, |pipeline, effects| pipeline.push(number, record, time, effects));
+            }
+        }
+        for at in 0..self.feeds.len() {
+            let feed = &mut self.feeds[at];
+            if take(&mut feed.is_rewinding) {
+                feed.held = 0;
+                if let Some(reading) = feed.next.take() {
+                    self.push_records_to_pipeline(at, reading, time, out);
+                }
+            }
         }
     }
 
-    fn release_lease(&mut self, time: Time, out: &mut Vec<ConsumerEffect>) {
-        self.begin_rewind(None, time, out);
-        if !self.finished.marks.is_empty() {
-            self.begin_report(out);
+    fn release_leases(&mut self, time: Time, out: &mut Vec<ConsumerEffect>) {
+        self.rewind_all(time, out);
+        for at in 0..self.feeds.len() {
+            if !self.feeds[at].finished.marks.is_empty() {
+                self.begin_report(at, time.now, out);
+            }
+            self.feeds[at].release = Some(self.send_query(at, BufferOperation::Close(self.buffer.clone()), out));
         }
-        let query = self.send_query(BufferQuery::Close(self.buffer.clone()), out);
-        self.phase = Phase::Releasing(query, time.now.plus(END_MS));
+        self.phase = Phase::Releasing(time.now.plus(END_MS));
     }
 
     fn count_drops(&mut self, count: u64, cause: &'static str) {
@@ -436,10 +535,10 @@ impl Consumer {
         self.tick_at = now.plus(TICK_MS);
         self.count_drops(self.buffer.take_dropped(), "the buffer or the Raft log is full");
         out.push(ConsumerEffect::UpdateAlarms);
-        let is_in_doubt = match self.status.is_owner {
-            true => self.failing_since().is_some_and(|since| now.since(since) >= FAILING_MS),
-            false => self.status.is_owner_failing,
-        };
+        self.feeds.iter_mut().for_each(|feed| feed.overflow.retry());
+        let is_failing = self.failing_since().is_some_and(|since| now.since(since) >= FAILING_MS);
+        let is_in_doubt =
+            self.statuses().any(|status| if status.is_owner { is_failing } else { status.is_owner_failing });
         if !is_in_doubt {
             (self.check.is_running, self.check.result) = (false, None);
         } else if !self.check.is_running && now >= self.check.next_at {

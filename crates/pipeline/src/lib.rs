@@ -9,6 +9,7 @@
 mod blame;
 mod consumer;
 mod dead_letters;
+mod feed;
 pub mod format;
 mod health;
 mod machine;

@@ -85,8 +85,8 @@ impl Batch {
 #[derive(Debug, Default)]
 pub struct Effects {
     pub batches: Vec<Batch>,
-    /// Records for the fallbacks, with the cause.
-    pub failed: Vec<(Record, Cow<'static, str>)>,
+    /// Records for the fallbacks, each with its number and the cause.
+    pub failed: Vec<(u64, Record, Cow<'static, str>)>,
     /// The numbers of the records whose outcome is final. A stored backlog may forget them.
     pub finished: Vec<u64>,
 }
@@ -346,19 +346,19 @@ impl Pipeline {
             let cause =
                 last_error.as_ref().map_or(SKIPPED.into(), |error| format!("{SKIPPED}; the last error was: {error}"));
             self.finish_record(number, &record, out);
-            self.reject(record, cause, time, out);
+            self.reject(number, record, cause, time, out);
             self.stats.last_error = last_error;
             self.health.breaker.restart_back_off();
         }
     }
 
-    fn reject(&mut self, record: Record, cause: String, time: Time, out: &mut Effects) {
+    fn reject(&mut self, number: u64, record: Record, cause: String, time: Time, out: &mut Effects) {
         self.stats.rejected += 1;
         self.stats.record_error(cause.clone(), time.epoch);
         if self.options.keeps_dead_letters {
             self.dead.add(record, cause, time.epoch, self.dead_letter_bytes_max());
         } else {
-            out.failed.push((record, cause.into()));
+            out.failed.push((number, record, cause.into()));
         }
     }
 
@@ -403,7 +403,7 @@ impl Pipeline {
     fn drop_record(&mut self, number: u64, record: Record, cause: &'static str, out: &mut Effects) {
         self.stats.dropped += 1;
         self.finish_record(number, &record, out);
-        out.failed.push((record, cause.into()));
+        out.failed.push((number, record, cause.into()));
     }
 
     fn finish_record(&mut self, number: u64, record: &Record, out: &mut Effects) {
@@ -415,15 +415,19 @@ impl Pipeline {
 
     /// Removes the waiting records without an outcome, the oldest first. The driver keeps them elsewhere.
     pub fn take_waiting(&mut self) -> Vec<Record> {
+        self.take_waiting_with_numbers().into_iter().map(|(_, record)| record).collect()
+    }
+
+    pub(crate) fn take_waiting_with_numbers(&mut self) -> Vec<(u64, Record)> {
         let mut records = Vec::new();
         while let Some((number, record)) = self.pop_oldest() {
             self.turns.finish(number, &record);
-            records.push(record);
+            records.push((number, record));
         }
         self.turns.rewind();
         (self.skipped, self.scan) = (None, None);
         self.count -= records.len() as u64;
-        self.weight -= records.iter().map(Record::memory_bytes).sum::<u64>();
+        self.weight -= records.iter().map(|(_, record)| record.memory_bytes()).sum::<u64>();
         records
     }
 

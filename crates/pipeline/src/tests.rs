@@ -1,6 +1,7 @@
 //! Single rules of the machine. `sim::delivery` checks its properties under faults.
 
 mod bad_records;
+mod groups;
 
 use mqtt::{Epoch, Now};
 

@@ -4,11 +4,23 @@ use std::sync::Arc;
 
 use consensus::Bytes;
 use mqtt::Epoch;
+use serde::{Deserialize, Serialize};
 
 use super::item::BufferRecordId;
 use super::records::Buffer;
+use super::session_group::SessionGroup;
+use crate::routing::groups::stable_hash;
 
-pub enum BufferQuery {
+/// A query about the part of a buffer that one session group has.
+pub struct BufferQuery {
+    pub group: SessionGroup,
+    pub operation: BufferOperation,
+}
+
+/// A test of the name of a buffer.
+pub type BufferSelector = Arc<dyn Fn(&str) -> bool + Send + Sync>;
+
+pub enum BufferOperation {
     /// Renews or acquires the buffer's lease, and reads records. The answer comes when there are records or a new status,
     /// when the next poll replaces this poll, or after one second at the latest.
     Poll(Arc<Buffer>, BufferPoll),
@@ -21,7 +33,7 @@ pub enum BufferQuery {
     /// The consumer ends, and gives up the lease.
     Close(Arc<Buffer>),
     /// Deletes the buffers whose names pass the test.
-    Delete(Box<dyn Fn(&str) -> bool + Send>),
+    Delete(BufferSelector),
     /// A query about dead letters. Only the node with [`BufferStatus::is_reporter`] returns dead letters, except for
     /// [`DeadLetterQuery::Beyond`].
     DeadLetters(Arc<Buffer>, DeadLetterQuery),
@@ -61,7 +73,7 @@ pub struct BufferPoll {
 }
 
 /// The position of the next read in a buffer. It is valid while this node keeps its lease and its Raft history.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BufferCursor {
     pub(super) tenure: (u64, u64),
     pub(super) position: u64,
@@ -70,6 +82,8 @@ pub struct BufferCursor {
 pub enum BufferAnswer {
     /// There is no Raft log, or it cannot serve the query now.
     Unavailable,
+    /// The cluster has no such session group: it was divided, or this node has moved to another cluster.
+    Regrouped,
     /// The change was applied to this many records or dead letters.
     Applied(u64),
     Read(BufferReadResult),
@@ -84,7 +98,7 @@ pub struct BufferReadResult {
     pub is_sequel: bool,
     /// The records, each with its id, creation time and bytes. Time and bytes are `None` if no disk has an intact copy.
     pub records: Vec<(BufferRecordId, Option<(Epoch, Bytes)>)>,
-    /// The positions and checksums of the first records. Filled only for [`BufferQuery::Survey`].
+    /// The positions and checksums of the first records. Filled only for [`BufferOperation::Survey`].
     pub marks: Vec<BufferRecordId>,
 }
 
@@ -106,4 +120,73 @@ pub struct BufferStatus {
     /// unchanged.
     pub first_letter: Option<BufferRecordId>,
     pub oldest: Option<Epoch>,
+    /// True while the first session group has records from before the division, which may have any key.
+    pub has_inherited: bool,
+}
+
+impl BufferStatus {
+    /// Adds the status of the same buffer in another session group. A flag is set if any group has it, except `is_absent`.
+    pub fn merge(self, other: BufferStatus) -> BufferStatus {
+        BufferStatus {
+            is_absent: self.is_absent && other.is_absent,
+            is_owner: self.is_owner || other.is_owner,
+            is_reporter: self.is_reporter || other.is_reporter,
+            is_owner_failing: self.is_owner_failing || other.is_owner_failing,
+            records: self.records.saturating_add(other.records),
+            bytes: self.bytes.saturating_add(other.bytes),
+            dead_letters: self.dead_letters.saturating_add(other.dead_letters),
+            letter_bytes: self.letter_bytes.saturating_add(other.letter_bytes),
+            first_letter: self.first_letter.or(other.first_letter),
+            oldest: self.oldest.into_iter().chain(other.oldest).min(),
+            has_inherited: self.has_inherited || other.has_inherited,
+        }
+    }
+}
+
+/// The sizes of all buffers and their dead letters in one session group. Every node learns them, because a limit applies to
+/// the sum over all groups.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct BufferSizes(Vec<BufferSize>);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct BufferSize {
+    /// The hash of the session's id. It keeps the list short, which guests get with each change.
+    pub id_hash: u64,
+    pub count: u64,
+    pub bytes: u64,
+    pub first: Option<BufferRecordId>,
+    pub has_inherited: bool,
+}
+
+impl BufferSizes {
+    pub(super) fn new(mut all: Vec<BufferSize>) -> BufferSizes {
+        all.sort_by_key(|size| size.id_hash);
+        BufferSizes(all)
+    }
+
+    pub(super) fn find(&self, id: &str) -> Option<BufferSize> {
+        let at = self.0.binary_search_by_key(&stable_hash(id.as_bytes()), |size| size.id_hash).ok()?;
+        self.0.get(at).copied()
+    }
+
+    pub(super) fn inherited(&self) -> Vec<u64> {
+        self.0.iter().filter(|size| size.has_inherited).map(|size| size.id_hash).collect()
+    }
+
+    /// The status of a buffer, as far as it does not concern the lease.
+    pub(super) fn status_of(&self, buffer: &Buffer) -> BufferStatus {
+        let Some(records) = self.find(&buffer.id) else {
+            return BufferStatus { is_absent: true, ..BufferStatus::default() };
+        };
+        let letters = self.find(&buffer.dead_id).unwrap_or_default();
+        BufferStatus {
+            records: records.count,
+            bytes: records.bytes,
+            dead_letters: letters.count,
+            letter_bytes: letters.bytes,
+            first_letter: letters.first,
+            has_inherited: records.has_inherited,
+            ..BufferStatus::default()
+        }
+    }
 }

@@ -1,13 +1,17 @@
 //! The sink buffers in the Raft log, as one node uses them: leases, reads and limits (ADR 0043).
 
+mod leases;
+mod remote;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use consensus::{Blob, BlobContents, Bytes, NodeKey, Now, codec};
+use consensus::{BlobContents, Bytes, NodeKey, Now};
 use mqtt::Epoch;
 
 use super::buffer_query::{
-    BufferAnswer, BufferCursor, BufferPoll, BufferQuery, BufferReadResult, BufferStatus, DeadLetterQuery,
+    BufferAnswer, BufferCursor, BufferOperation, BufferPoll, BufferQuery, BufferReadResult, BufferSelector, BufferSize,
+    BufferSizes, BufferStatus, DeadLetterQuery,
 };
 use super::item::{BufferRecordId, QueueItem};
 use super::notice::{Notice, ReplicaMode};
@@ -16,16 +20,11 @@ use super::records::{
     Buffer, DEAD_LETTERS, RECORDS, encode_append_record, encode_create_buffer, encode_record_message,
 };
 use super::request::{BufferRequest, Extension};
+use super::session_group::SessionGroup;
 use super::sessions::buffers::Lease;
 use crate::replica::instance::{ProposalOrigin, Replica};
+use crate::routing::groups::stable_hash;
 
-/// Milliseconds between two renewals of a lease. An unrenewed lease ends after `LEASE_MS`, or `LEASE_OF_DOWN_MS` if its
-/// owner is down.
-const RENEW_MS: u64 = 500;
-const LEASE_MS: u64 = 3_000;
-const LEASE_OF_DOWN_MS: u64 = 1_500;
-/// Milliseconds for which only the preferred node may acquire a buffer's free lease.
-const PREFERENCE_MS: u64 = 200;
 /// Milliseconds after which a poll is answered without records: `NEWS_MS` if the status has changed, otherwise `POLL_MS`.
 const NEWS_MS: u64 = 50;
 const POLL_MS: u64 = 1_000;
@@ -33,7 +32,9 @@ const POLL_MS: u64 = 1_000;
 const READ_BYTES: u64 = 2 << 20;
 const RECORD_BYTES: u64 = 256;
 const LETTERS_MAX: usize = 1_000;
+/// Maximum number of records that a survey lists: of the whole, and of one of twelve groups.
 const SURVEY_MAX: usize = 20_000;
+const SURVEY_OF_PART_MAX: usize = 4_000;
 /// Minimum number of bytes by which dead letters may exceed their limit before the buffer refuses all records.
 const EXCESS_BYTES_MIN: u64 = 64 << 20;
 
@@ -44,11 +45,40 @@ pub(super) struct BufferConsumers {
     history: u64,
     /// The ids of the full buffers, as they were last reported to the shards.
     full: Option<BTreeSet<Arc<str>>>,
-    /// Disk reads in progress, by ticket: the query number, and the answer that still lacks the record bytes.
-    loads: BTreeMap<u64, (u64, BufferReadResult)>,
+    /// Disk reads in progress, by ticket: the asker, and the answer that still lacks the record bytes.
+    loads: BTreeMap<u64, (Asker, BufferReadResult)>,
     answers: Vec<(u64, BufferAnswer)>,
     /// True if a read or a lease claim has begun after the Raft group's last turn, so that the group has to run again.
     pub needs_turn: bool,
+    /// The sizes in this part of a divided cluster; `None` while the node has no state of the part.
+    pub sizes: Option<BufferSizes>,
+    /// The index of the entry after which `sizes` was computed.
+    measured_at: Option<u64>,
+    /// True if sizes or limits have changed since the last [`share_buffer_sizes`].
+    has_news: bool,
+    /// Kept by the first part: the ids of the buffers that are full by their sums over all parts.
+    full_in_sum: BTreeSet<Arc<str>>,
+    /// The hashes of the buffers that have records from before the division in the first part; `None` if that is unknown.
+    inherited_in_first: Option<Vec<u64>>,
+    /// The queries that this guest has sent to its server, by their numbers in the frames.
+    forwarded: BTreeMap<u64, ForwardedQuery>,
+    last_forwarded: u64,
+    read_for_guests: Vec<(Asker, BufferReadResult)>,
+}
+
+/// The receiver of a read: a query of this node with its number, or a guest.
+#[derive(Clone, Copy)]
+enum Asker {
+    Own(u64),
+    Guest { node: NodeKey, number: u64, needs_keys_only: bool },
+}
+
+struct ForwardedQuery {
+    query: u64,
+    until: u64,
+    status: BufferStatus,
+    /// The buffers to delete, if the query asks for the list of all buffers.
+    is_wanted: Option<BufferSelector>,
 }
 
 struct BufferConsumer {
@@ -64,16 +94,34 @@ struct BufferConsumer {
 
 impl BufferConsumers {
     pub fn new(seed: u64) -> BufferConsumers {
-        BufferConsumers { history: seed, ..BufferConsumers::default() }
+        BufferConsumers { history: seed, last_forwarded: seed, ..BufferConsumers::default() }
     }
 
     /// Invalidates all cursors and running reads. Otherwise a running read could mistake a moved record for a lost record.
     pub fn invalidate_cursors(&mut self) {
         self.history = self.history.wrapping_add(1);
-        let loads = std::mem::take(&mut self.loads).into_values();
-        self.answers.extend(loads.map(|(query, reading)| {
-            (query, BufferAnswer::Read(BufferReadResult { status: reading.status, ..BufferReadResult::default() }))
-        }));
+        self.measured_at = None;
+        for (asker, reading) in std::mem::take(&mut self.loads).into_values() {
+            self.answer_read(asker, BufferReadResult { status: reading.status, ..BufferReadResult::default() });
+        }
+    }
+
+    /// Takes the sizes that the server of a guest has sent, or that a replica has computed.
+    pub fn set_sizes(&mut self, sizes: BufferSizes) {
+        self.has_news |= self.sizes.as_ref() != Some(&sizes);
+        self.sizes = Some(sizes);
+    }
+
+    /// True if the first part is known to have no records of this buffer from before the division.
+    fn is_drained_in_first(&self, id: &str) -> bool {
+        self.inherited_in_first.as_ref().is_some_and(|all| !all.contains(&stable_hash(id.as_bytes())))
+    }
+
+    fn answer_read(&mut self, asker: Asker, reading: BufferReadResult) {
+        match asker {
+            Asker::Own(query) => self.answers.push((query, BufferAnswer::Read(reading))),
+            Asker::Guest { .. } => self.read_for_guests.push((asker, reading)),
+        }
     }
 
     pub fn on_proposal_applied(&mut self, tag: &ProposalOrigin) {
@@ -87,7 +135,7 @@ impl BufferConsumers {
     }
 
     pub fn on_blobs_loaded(&mut self, ticket: u64, contents: &BlobContents) {
-        let Some((query, mut reading)) = self.loads.remove(&ticket) else { return };
+        let Some((asker, mut reading)) = self.loads.remove(&ticket) else { return };
         let unwrap = |bytes: &Bytes| {
             let message = mqtt::message::decode(bytes).ok()?;
             Some((message.created, bytes.slice_ref(message.payload)))
@@ -97,7 +145,7 @@ impl BufferConsumers {
             .iter_mut()
             .zip(contents)
             .for_each(|((_, record), bytes)| *record = bytes.as_ref().and_then(unwrap));
-        self.answers.push((query, BufferAnswer::Read(reading)));
+        self.answer_read(asker, reading);
     }
 }
 
@@ -106,10 +154,10 @@ impl Replica {
     /// `query`.
     pub fn query_buffer(&mut self, query: u64, what: BufferQuery, now: Now) {
         let mut requests = Vec::new();
-        let count = match what {
-            BufferQuery::Poll(buffer, poll) => return self.begin_poll(query, buffer, poll, now),
-            BufferQuery::Survey(buffer, from) => return self.answer_survey_query(query, &buffer, from),
-            BufferQuery::Close(buffer) => {
+        let count = match what.operation {
+            BufferOperation::Poll(buffer, poll) => return self.begin_poll(query, buffer, poll, now),
+            BufferOperation::Close(buffer) => {
+                self.consumers.has_news = true;
                 let waiting = self.consumers.all.remove(&buffer.id).and_then(|consumer| consumer.waiting);
                 self.consumers.answers.extend(waiting.map(|(poll, _)| (poll, BufferAnswer::Unavailable)));
                 if self.mode == ReplicaMode::Ready && self.inspect_buffer(&buffer).0.is_owner {
@@ -117,58 +165,86 @@ impl Replica {
                 }
                 0
             }
-            BufferQuery::Finish(buffer, marks, letters) => {
+            BufferOperation::Finish(buffer, marks, letters) => {
                 self.encode_finish_records(&buffer, marks, &letters, &mut requests)
             }
-            BufferQuery::Delete(is_wanted) => self.encode_buffer_deletions(is_wanted, &mut requests),
-            BufferQuery::DeadLetters(buffer, what) => {
-                let status = self.inspect_buffer(&buffer).0;
-                let has_them = status.is_reporter || matches!(what, DeadLetterQuery::Beyond { .. });
-                let slot = self.sessions().find_buffer(&buffer.dead_id).filter(|_| has_them);
-                let Some(slot) = slot else {
-                    return self.consumers.answers.push((query, BufferAnswer::Applied(0)));
+            operation if self.is_guest() => return self.forward_buffer_query(query, operation, now),
+            BufferOperation::Survey(buffer, from) => return self.answer_survey_query(Asker::Own(query), &buffer, from),
+            BufferOperation::Delete(is_wanted) => encode_deletions(self.buffer_sessions(), &*is_wanted, &mut requests),
+            BufferOperation::DeadLetters(buffer, what) => {
+                let Some(count) = self.query_dead_letters(Asker::Own(query), &buffer, what, &mut requests) else {
+                    return;
                 };
-                let queue = self.sessions().table[slot].queue();
-                if let Some(items) = letters_to_read(&queue, what) {
-                    return self.read_buffer_records(
-                        query,
-                        slot,
-                        &items,
-                        BufferReadResult { status, ..BufferReadResult::default() },
-                    );
-                }
-                let (count, before) = match what {
-                    DeadLetterQuery::Trim(bytes_max) => dead_letters_to_trim(&queue, bytes_max),
-                    _ => (queue.len(), queue.next),
-                };
-                let to = (what == DeadLetterQuery::Resend).then_some(&*buffer.id);
-                Extension::Buffer(&buffer.dead_id, BufferRequest::Move { before, to }).encode_into(&mut requests);
                 count
             }
         };
+        self.propose_buffer_change(query, count, requests);
+    }
+
+    /// Answers all open queries, because this replica ends.
+    pub(super) fn abandon_buffer_queries(&mut self) -> Vec<(u64, BufferAnswer)> {
+        self.consumers.invalidate_cursors();
+        let polls = self.consumers.all.values_mut().filter_map(|consumer| Some(consumer.waiting.take()?.0));
+        let forwarded = std::mem::take(&mut self.consumers.forwarded).into_values().map(|asked| asked.query);
+        let proposed = self.group.unconfirmed_proposals().filter_map(|(tag, _)| match tag {
+            ProposalOrigin::Buffer { query, .. } => Some(*query),
+            _ => None,
+        });
+        let open = polls.chain(forwarded).chain(proposed);
+        self.consumers.answers.extend(open.map(|query| (query, BufferAnswer::Unavailable)));
+        self.take_buffer_answers()
+    }
+
+    fn propose_buffer_change(&mut self, query: u64, count: u64, requests: Vec<u8>) {
         if requests.is_empty() {
             self.consumers.answers.push((query, BufferAnswer::Applied(0)));
-        } else if self.sessions().supports_extensions() {
+        } else if self.sessions().group.is_part() || self.sessions().supports_extensions() {
             self.group.propose(ProposalOrigin::Buffer { query, count }, requests);
         } else {
             self.consumers.answers.push((query, BufferAnswer::Unavailable));
         }
     }
 
+    /// Reads dead letters and returns `None`, or encodes a change and returns the number of the affected dead letters.
+    fn query_dead_letters(
+        &mut self,
+        asker: Asker,
+        buffer: &Buffer,
+        what: DeadLetterQuery,
+        out: &mut Vec<u8>,
+    ) -> Option<u64> {
+        let reading = BufferReadResult { status: self.inspect_buffer(buffer).0, ..BufferReadResult::default() };
+        let has_them = reading.status.is_reporter || matches!(what, DeadLetterQuery::Beyond { .. });
+        let Some(slot) = self.sessions().find_buffer(&buffer.dead_id).filter(|_| has_them) else { return Some(0) };
+        let queue = self.sessions().table[slot].queue();
+        if let Some(items) = letters_to_read(&queue, what) {
+            self.read_buffer_records(asker, slot, &items, reading);
+            return None;
+        }
+        let (count, before) = match what {
+            DeadLetterQuery::Trim(bytes_max) => dead_letters_to_trim(&queue, bytes_max),
+            _ => (queue.len(), queue.next),
+        };
+        let to = (what == DeadLetterQuery::Resend).then_some(&*buffer.id);
+        Extension::Buffer(&buffer.dead_id, BufferRequest::Move { before, to }).encode_into(out);
+        Some(count)
+    }
+
     pub fn take_buffer_answers(&mut self) -> Vec<(u64, BufferAnswer)> {
         std::mem::take(&mut self.consumers.answers)
     }
 
-    fn answer_survey_query(&mut self, query: u64, buffer: &Buffer, from: u64) {
+    fn answer_survey_query(&mut self, asker: Asker, buffer: &Buffer, from: u64) {
         let (status, session) = self.inspect_buffer(buffer);
         let (mut reading, mut items) = (BufferReadResult { status, ..BufferReadResult::default() }, Vec::new());
         if let Some((slot, _)) = session {
             let queue = self.sessions().table[slot].queue();
-            let first = || queue.iter(0).take(SURVEY_MAX);
+            let count = if self.sessions().group.is_part() { SURVEY_OF_PART_MAX } else { SURVEY_MAX };
+            let first = || queue.iter(0).take(count);
             reading.marks = first().map(|item| item.record_id()).collect();
             items = take_within_bytes(first().filter(|item| item.position >= from), READ_BYTES);
         }
-        self.read_buffer_records(query, session.map_or(0, |(slot, _)| slot), &items, reading);
+        self.read_buffer_records(asker, session.map_or(0, |(slot, _)| slot), &items, reading);
     }
 
     fn encode_finish_records(
@@ -178,7 +254,8 @@ impl Replica {
         letters: &[(Epoch, Vec<u8>)],
         out: &mut Vec<u8>,
     ) -> u64 {
-        if self.sessions().find_buffer(&buffer.id).is_none() {
+        // A node that has just lost its replica still reports the records that it has sent.
+        if self.inspect_buffer(buffer).1.is_none() && (!self.is_guest() || self.inspect_buffer(buffer).0.is_absent) {
             return 0;
         }
         if !letters.is_empty() {
@@ -195,20 +272,39 @@ impl Replica {
         count
     }
 
-    fn encode_buffer_deletions(&self, is_wanted: impl Fn(&str) -> bool, out: &mut Vec<u8>) -> u64 {
+    /// The ids of the sessions that store records and dead letters, each with the length of its queue.
+    fn buffer_sessions(&self) -> impl Iterator<Item = (&str, u64)> {
         let sessions = self.sessions().buffers.iter().map(|slot| &self.sessions().table[*slot]);
-        let mut count = 0;
-        for session in sessions {
-            if session.id.strip_prefix(RECORDS).or(session.id.strip_prefix(DEAD_LETTERS)).is_some_and(&is_wanted) {
-                Extension::Buffer(&session.id, BufferRequest::Delete).encode_into(out);
-                count += session.queue().len();
-            }
+        sessions
+            .filter(|session| buffer_name(&session.id).is_some())
+            .map(|session| (&*session.id, session.queue().len()))
+    }
+
+    fn measure_buffers(&mut self) {
+        let applied = self.group.applied_index();
+        let is_between_entries = self.group.partly_applied_index().is_none();
+        if applied == 0 || !is_between_entries || self.consumers.measured_at.replace(applied) == Some(applied) {
+            return;
         }
-        count
+        let sessions = self.sessions().buffers.iter().map(|slot| &self.sessions().table[*slot]);
+        let sizes = sessions.filter(|session| buffer_name(&session.id).is_some()).map(|session| {
+            let queue = session.queue();
+            BufferSize {
+                id_hash: stable_hash(session.id.as_bytes()),
+                count: queue.len(),
+                bytes: queue.bytes(),
+                first: session.id.starts_with(DEAD_LETTERS).then(|| Some(queue.iter(0).next()?.record_id())).flatten(),
+                has_inherited: Lease::from_session(session).has_inherited(session),
+            }
+        });
+        let sizes = BufferSizes::new(sizes.collect());
+        self.consumers.set_sizes(sizes);
     }
 
     fn begin_poll(&mut self, query: u64, buffer: Arc<Buffer>, poll: BufferPoll, now: Now) {
         let (waiting, reported, watched, is_claiming) = Default::default();
+        let limits = |poll: BufferPoll| (poll.bytes_max, poll.letter_bytes_max);
+        self.consumers.has_news |= self.consumers.all.get(&buffer.id).map(|it| limits(it.poll)) != Some(limits(poll));
         let entry = self.consumers.all.entry(buffer.id.clone());
         let consumer = entry.or_insert(BufferConsumer { buffer, poll, waiting, reported, watched, is_claiming });
         consumer.poll = poll;
@@ -220,14 +316,17 @@ impl Replica {
     pub(super) fn serve_consumers(&mut self, now: Now) {
         let (mut all, mut full) = (std::mem::take(&mut self.consumers.all), BTreeSet::new());
         self.consumers.needs_turn = false;
+        let group = self.sessions().group;
+        if group.is_part() {
+            self.exchange_buffer_frames(now);
+            if !self.is_guest() {
+                self.measure_buffers();
+            }
+        }
         for consumer in all.values_mut() {
             let (status, session) = self.inspect_buffer(&consumer.buffer);
-            if is_full(&status, &consumer.poll) {
-                full.insert(consumer.buffer.id.clone());
-            }
-            // Report full dead letters like a full buffer, so that the shards ask their observers about each PUBLISH.
-            if status.letter_bytes >= consumer.poll.letter_bytes_max {
-                full.insert(consumer.buffer.dead_id.clone());
+            if !group.is_part() {
+                full.extend(consumer.full_ids(&status));
             }
             let session = session.filter(|_| self.sessions().supports_extensions());
             match session.filter(|_| self.mode == ReplicaMode::Ready) {
@@ -239,80 +338,15 @@ impl Replica {
             self.answer_poll(consumer, status, session.filter(|_| status.is_owner), now);
         }
         self.consumers.all = all;
+        if group == SessionGroup::FIRST {
+            full.clone_from(&self.consumers.full_in_sum);
+        } else if group.is_part() {
+            return;
+        }
         if self.consumers.full.as_ref() != Some(&full) {
             self.group.machine_mut().notify_all_shards(|| Notice::FullBuffers(full.clone()));
             self.consumers.full = Some(full);
         }
-    }
-
-    /// Returns the status of a buffer, with the slot and the lease of the session that stores its records.
-    fn inspect_buffer(&self, buffer: &Buffer) -> (BufferStatus, Option<(u32, Lease)>) {
-        let sessions = self.sessions();
-        let Some(slot) = sessions.find_buffer(&buffer.id) else {
-            return (BufferStatus { is_absent: self.mode != ReplicaMode::Waiting, ..BufferStatus::default() }, None);
-        };
-        let (lease, queue) = (Lease::from_session(&sessions.table[slot]), sessions.table[slot].queue());
-        let dead = sessions.find_buffer(&buffer.dead_id).map(|slot| sessions.table[slot].queue());
-        let status = BufferStatus {
-            is_absent: false,
-            // Until a restarted node has caught up with the Raft log, it may show a lease that ended long ago.
-            is_owner: lease.owner == Some(self.node) && self.group.has_caught_up_since_start(),
-            is_reporter: lease.owner == Some(self.node)
-                || (lease.owner.is_none_or(|owner| !self.running.contains(&owner))
-                    && self.is_preferred_for(&buffer.id)),
-            is_owner_failing: lease.is_failing,
-            records: queue.len(),
-            dead_letters: dead.as_ref().map_or(0, |dead| dead.len()),
-            bytes: queue.bytes(),
-            letter_bytes: dead.as_ref().map_or(0, |dead| dead.bytes()),
-            first_letter: dead.and_then(|dead| dead.iter(0).next()).map(|item| item.record_id()),
-            oldest: queue.iter(0).find_map(|item| Some(Epoch(item.stored?.created))),
-        };
-        (status, Some((slot, lease)))
-    }
-
-    /// Renews this node's lease of a buffer, or takes over a lease that has ended. An empty buffer causes no Raft log
-    /// entries.
-    fn renew_or_acquire_lease(&mut self, consumer: &mut BufferConsumer, lease: Lease, status: BufferStatus, now: Now) {
-        let (id, reaches_sink) = (&consumer.buffer.id, consumer.poll.reaches_sink);
-        let is_failing = reaches_sink == Some(false);
-        let wait = match lease.owner {
-            _ if status.is_owner && lease.is_failing != is_failing => 0,
-            Some(owner) if !status.is_owner && !self.running.contains(&owner) => LEASE_OF_DOWN_MS,
-            // Keep the lease owner's renewal timer running while the buffer is empty, because other nodes may already see
-            // records that the owner does not see yet.
-            Some(_) if status.is_owner => {
-                if status.records > 0 {
-                    RENEW_MS
-                } else {
-                    u64::MAX
-                }
-            }
-            Some(_) if status.records == 0 => return consumer.watched = None,
-            Some(_) if lease.is_failing && reaches_sink == Some(true) => 0,
-            Some(_) => LEASE_MS,
-            None if self.is_preferred_for(id) => 0,
-            None => PREFERENCE_MS,
-        };
-        consumer.watched.take_if(|(watched, _)| *watched != lease);
-        let (_, since) = *consumer.watched.get_or_insert((lease, now.at));
-        if now.at.saturating_sub(since) >= wait && !std::mem::replace(&mut consumer.is_claiming, true) {
-            let mut request = Vec::new();
-            Extension::Buffer(id, BufferRequest::Claim { renewed: lease.renewed, is_failing })
-                .encode_into(&mut request);
-            self.group.propose(ProposalOrigin::Claim(id.clone()), request);
-            self.consumers.needs_turn = true;
-        }
-    }
-
-    /// True if rendezvous hashing assigns the buffer to this node. Without it, the Raft leader would win every lease.
-    fn is_preferred_for(&self, id: &str) -> bool {
-        let rank = |node: &NodeKey| {
-            let mut bytes = Vec::new();
-            codec::put(&mut bytes, &(id, node));
-            Blob::new(0, &bytes).sum
-        };
-        self.running.iter().all(|other| rank(other) < rank(&self.node))
     }
 
     fn answer_poll(
@@ -333,25 +367,79 @@ impl Replica {
             (reading.cursor, reading.is_sequel) = (Some(BufferCursor { tenure, position }), cursor.is_some());
         }
         let has_ended = consumer.poll.cursor.is_some() && !reading.is_sequel;
-        let due = since + if status == consumer.reported { POLL_MS } else { NEWS_MS };
+        // A guest sends nothing, so the changing number of its records is no news to its consumer.
+        let shown = |it: BufferStatus| {
+            if self.is_guest() { BufferStatus { records: it.records.min(1), bytes: 0, ..it } } else { it }
+        };
+        let due = since + if shown(status) == shown(consumer.reported) { POLL_MS } else { NEWS_MS };
         // Without a Raft log this function is not called again, so answer now.
         if !items.is_empty() || has_ended || now.at >= due || self.mode == ReplicaMode::Off {
             (consumer.waiting, consumer.reported) = (None, status);
-            self.read_buffer_records(query, own.map_or(0, |(slot, _)| slot), &items, reading);
+            self.read_buffer_records(Asker::Own(query), own.map_or(0, |(slot, _)| slot), &items, reading);
         }
     }
 
     /// Reads the records of these items from disk, and then answers the query.
-    fn read_buffer_records(&mut self, query: u64, slot: u32, items: &[QueueItem], mut reading: BufferReadResult) {
+    fn read_buffer_records(&mut self, asker: Asker, slot: u32, items: &[QueueItem], mut reading: BufferReadResult) {
         if items.is_empty() {
-            return self.consumers.answers.push((query, BufferAnswer::Read(reading)));
+            return self.consumers.answer_read(asker, reading);
         }
         let blobs;
         (reading.records, blobs) =
             items.iter().filter_map(|item| Some(((item.record_id(), None), item.stored?.blob))).unzip();
-        self.consumers.loads.insert(self.group.load_blobs(Some(slot), blobs), (query, reading));
+        self.consumers.loads.insert(self.group.load_blobs(Some(slot), blobs), (asker, reading));
         self.consumers.needs_turn = true;
     }
+}
+
+impl BufferConsumer {
+    /// The ids for [`Notice::FullBuffers`]. Full dead letters are listed like a full buffer, so that the shards ask their
+    /// observers about each PUBLISH.
+    fn full_ids(&self, status: &BufferStatus) -> impl Iterator<Item = Arc<str>> {
+        let records = is_full(status, &self.poll).then(|| self.buffer.id.clone());
+        records
+            .into_iter()
+            .chain((status.letter_bytes >= self.poll.letter_bytes_max).then(|| self.buffer.dead_id.clone()))
+    }
+}
+
+/// Compares the sums over the twelve parts with the limits, and tells each part when the first has sent the records from
+/// before the division. A twelfth of the limit for each part would refuse one busy key too early.
+pub(super) fn share_buffer_sizes(seats: &mut [Box<Replica>]) {
+    let news = seats.iter_mut().map(|seat| std::mem::take(&mut seat.consumers.has_news));
+    if news.filter(|has_news| *has_news).count() == 0 {
+        return;
+    }
+    let Some(first) = seats.first() else { return };
+    let mut full = BTreeSet::new();
+    for consumer in first.consumers.all.values() {
+        let parts = seats.iter().filter_map(|seat| Some(seat.consumers.sizes.as_ref()?.status_of(&consumer.buffer)));
+        full.extend(consumer.full_ids(&parts.reduce(BufferStatus::merge).unwrap_or_default()));
+    }
+    let inherited = first.consumers.sizes.as_ref().map(BufferSizes::inherited);
+    for seat in seats.iter_mut().filter(|seat| seat.consumers.inherited_in_first != inherited) {
+        seat.consumers.inherited_in_first.clone_from(&inherited);
+        seat.consumers.needs_turn = true;
+    }
+    let first = &mut seats[0].consumers;
+    first.needs_turn |= first.full_in_sum != full;
+    first.full_in_sum = full;
+}
+
+fn buffer_name(id: &str) -> Option<&str> {
+    id.strip_prefix(RECORDS).or(id.strip_prefix(DEAD_LETTERS))
+}
+
+/// Encodes the deletion of the sessions whose buffers are wanted, and returns the number of their records.
+fn encode_deletions<'a>(
+    sessions: impl Iterator<Item = (&'a str, u64)>,
+    is_wanted: &dyn Fn(&str) -> bool,
+    out: &mut Vec<u8>,
+) -> u64 {
+    sessions.filter(|(id, _)| buffer_name(id).is_some_and(is_wanted)).fold(0, |sum, (id, count)| {
+        Extension::Buffer(id, BufferRequest::Delete).encode_into(out);
+        sum.saturating_add(count)
+    })
 }
 
 /// True if a buffer refuses all new records, whatever their keys.

@@ -7,6 +7,7 @@ use consensus::codec::{self, Raw};
 use mqtt::{Epoch, MessageRef, Properties, QoS};
 
 use super::request::{CheckedMessageBytes, Request, SessionParameters, SessionRules, SessionUpdate};
+use super::session_group::SessionGroup;
 use crate::clients::client::NEVER;
 use crate::{DropReason, Event, Options};
 
@@ -27,8 +28,17 @@ pub struct Buffer {
 
 impl Buffer {
     pub fn new(name: &str) -> Arc<Buffer> {
-        let (id, dead_id) = ([RECORDS, name].concat().into(), [DEAD_LETTERS, name].concat().into());
-        Arc::new(Buffer { id, dead_id, dropped: AtomicU64::new(0) })
+        Arc::new(Buffer::from_ids(&[RECORDS, name].concat(), &[DEAD_LETTERS, name].concat()))
+    }
+
+    pub(super) fn from_ids(id: &str, dead_id: &str) -> Buffer {
+        Buffer { id: id.into(), dead_id: dead_id.into(), dropped: AtomicU64::new(0) }
+    }
+
+    /// The session group that stores the records with this order key. This function is part of the stored format.
+    #[inline]
+    pub fn group_for(key: u64, is_divided: bool) -> SessionGroup {
+        SessionGroup::for_key(&key.to_be_bytes(), is_divided)
     }
 
     /// Returns the number of records that were dropped for lack of capacity since the last call.
@@ -62,30 +72,40 @@ pub struct Records {
     pub trigger: RecordTrigger,
     /// True if the message's acknowledgement must wait for the observer, see [`crate::ObserverEffects::pass_ticket_to_observers`].
     pub wants_hold: bool,
-    /// The records, each with the length of its encoded message; 0 if the record exceeded the byte limit.
-    list: Vec<(Arc<Buffer>, RecordTrigger, usize)>,
+    list: Vec<PendingRecord>,
     messages: Vec<u8>,
-    /// The indexes in `list` of the records whose keys are refused.
-    refused: Vec<usize>,
+}
+
+/// A record in [`Records`], without its bytes.
+#[derive(Clone)]
+pub(crate) struct PendingRecord {
+    pub buffer: Arc<Buffer>,
+    pub key: u64,
+    pub trigger: RecordTrigger,
+    /// True if the key is refused, as if the buffer were full.
+    pub is_refused: bool,
+    /// The length of the encoded message; 0 if the record exceeded the byte limit.
+    length: usize,
 }
 
 impl Records {
-    /// Adds a record that consists of these parts.
-    pub fn push(&mut self, buffer: &Arc<Buffer>, created: Epoch, parts: &[&[u8]]) {
+    /// Adds a record that consists of these parts. `key` is its order key.
+    pub fn push(&mut self, buffer: &Arc<Buffer>, key: u64, created: Epoch, parts: &[&[u8]]) {
         let start = self.messages.len();
         if start + parts.iter().map(|part| part.len()).sum::<usize>() <= BYTES_MAX {
             encode_record_message(&mut self.messages, created, parts);
         }
-        self.list.push((buffer.clone(), self.trigger, self.messages.len() - start));
+        let (buffer, length) = (buffer.clone(), self.messages.len() - start);
+        self.list.push(PendingRecord { buffer, key, trigger: self.trigger, is_refused: false, length });
     }
 
     /// Marks the last record as refused, as if its buffer were full.
     pub fn refuse_last(&mut self) {
-        self.refused.extend(self.list.len().checked_sub(1));
+        self.list.last_mut().into_iter().for_each(|record| record.is_refused = true);
     }
 
-    pub(crate) fn buffers(&self) -> impl Iterator<Item = &Buffer> {
-        self.list.iter().map(|(buffer, ..)| &**buffer)
+    pub(crate) fn list(&self) -> &[PendingRecord] {
+        &self.list
     }
 
     pub fn is_empty(&self) -> bool {
@@ -94,18 +114,15 @@ impl Records {
 
     /// True if a record of a published message did not fit into the byte limit.
     pub fn has_overflowed(&self) -> bool {
-        self.list.iter().any(|(_, trigger, length)| *length == 0 && *trigger != RecordTrigger::Event)
+        self.list.iter().any(|record| record.length == 0 && record.trigger != RecordTrigger::Event)
     }
 
-    /// Passes each record to `take` as an encoded message, or as `None` if it was too large. The flag is true if its key is
-    /// refused.
-    pub(crate) fn drain(&mut self, mut take: impl FnMut(&Buffer, RecordTrigger, Option<&[u8]>, bool)) {
+    /// Passes each record to `take` as an encoded message, or as `None` if it was too large.
+    pub(crate) fn drain(&mut self, mut take: impl FnMut(&PendingRecord, Option<&[u8]>)) {
         let mut rest = &self.messages[..];
-        for (at, (buffer, trigger, length)) in self.list.drain(..).enumerate() {
-            let message = rest.split_off(..length).filter(|message| !message.is_empty());
-            take(&buffer, trigger, message, self.refused.binary_search(&at).is_ok());
+        for record in self.list.drain(..) {
+            take(&record, rest.split_off(..record.length).filter(|message| !message.is_empty()));
         }
-        self.refused = Vec::new();
         self.messages.clear();
         self.messages.shrink_to(64 << 10);
         self.list.shrink_to(1 << 10);

@@ -131,7 +131,7 @@ impl Driver {
         let (shared, _replaced_setup) = (self.shared.clone(), self.setup.clone());
         let time = Time { now: Now(self.started.elapsed().as_millis() as u64), epoch: Clock::epoch() };
         let result = step(self, &mut shared.state.lock(), time);
-        for (record, cause) in take(&mut self.effects.failed) {
+        for (_, record, cause) in take(&mut self.effects.failed) {
             // A constant cause is the reason for a drop. A rejection has an owned text from the sink, and is not kept here.
             if let Cow::Borrowed(cause) = cause {
                 self.drop_cause = cause;

@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use broker::replica::Buffer;
 use parking_lot::Mutex;
 use pipeline::{CrossBufferOrder, Record};
 use platform::abort_on_panic::AbortOnPanic;
@@ -170,7 +171,7 @@ impl OrderingGate {
         if let Some(peers) = &self.peers
             && self.attached_queues().iter().any(|queue| uses_raft_log(queue))
         {
-            transit::wait_for_log(&peers.node).await;
+            transit::wait_for_log(&peers.node, keys.iter().map(|key| Buffer::group_for(*key, true)).collect()).await;
         }
         recent
     }

@@ -96,7 +96,7 @@ impl Queue {
         out: &mut Records,
     ) -> bool {
         let Some(buffer) = self.replicated_buffer() else { return false };
-        out.push(buffer, created, &[&format::encode_header(key, data, fallback), data, fallback]);
+        out.push(buffer, key, created, &[&format::encode_header(key, data, fallback), data, fallback]);
         if self.0.shared.replicated.refused.contains(key) {
             out.refuse_last();
         }
@@ -106,12 +106,12 @@ impl Queue {
     /// Returns false if the queue currently applies no back-pressure to any order key.
     pub fn may_apply_backpressure(&self, of: BackpressureLookup<'_>) -> bool {
         self.replicated_buffer()
-            .is_some_and(|buffer| of(buffer).is_some() || self.0.shared.replicated.refused.has_any())
+            .is_some_and(|buffer| of(buffer, None).is_some() || self.0.shared.replicated.refused.has_any())
     }
 
     /// The reason for back-pressure on a message whose record would have this order key. `None` if it need not wait.
     pub fn backpressure(&self, key: u64, of: BackpressureLookup<'_>) -> Option<DropReason> {
-        of(self.replicated_buffer()?).or(self
+        of(self.replicated_buffer()?, Some(key)).or(self
             .0
             .shared
             .replicated
@@ -158,7 +158,8 @@ impl Queue {
         self.0.shared.replicated.consumer.lock().pipeline.stats = Stats::default();
     }
 
-    /// Returns a page of dead letters, newest first, and their total number. The page may be shorter if they are large.
+    /// Returns a page of dead letters, and their total number. The page may be shorter if they are large. The newest dead
+    /// letters of each session group come first.
     pub async fn dead_letters(&self, skip: usize, limit: usize) -> Result<(Vec<DeadLetter>, usize), String> {
         let (mut page, own) = {
             let state = self.0.shared.state.lock();

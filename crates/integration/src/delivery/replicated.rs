@@ -10,12 +10,16 @@ pub(super) mod task;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::replica::{Buffer, BufferAnswer, BufferQuery, DeadLetterQuery};
+use broker::replica::{
+    Buffer, BufferAnswer, BufferOperation, BufferQuery, DeadLetterQuery, SessionGroup, SessionGroups,
+};
+use futures_util::future::join_all;
 use mqtt::Epoch;
 use node::SinkBuffersHandle;
 use parking_lot::Mutex;
 use pipeline::{Consumer, DeadLetter, Pipeline, Record, format};
 use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
 
 use super::metrics::QueueMetrics;
 use super::refused_keys::RefusedKeys;
@@ -44,33 +48,65 @@ impl ReplicatedState {
     pub fn add_to_metrics(&self, metrics: &mut QueueMetrics) {
         let consumer = self.consumer.lock();
         metrics.add_pipeline_stats(&consumer.pipeline);
-        let status = consumer.status();
-        if status.is_reporter {
-            metrics.add_backlog(status.records, status.bytes, status.oldest);
-            metrics.dead_letters += status.dead_letters;
-            (metrics.dead_letter_bytes, metrics.refused_keys) = (status.letter_bytes, self.refused.count());
-        }
+        let status = consumer.reported();
+        metrics.add_backlog(status.records, status.bytes, status.oldest);
+        metrics.dead_letters += status.dead_letters;
+        metrics.dead_letter_bytes = status.letter_bytes;
+        metrics.refused_keys = if consumer.reports_refused_keys() { self.refused.count() } else { 0 };
     }
 
+    /// Returns a page of the dead letters that this node reports, one session group after the other, and their number.
     pub async fn dead_letters(&self, skip: usize, limit: usize) -> Result<(Vec<DeadLetter>, usize), String> {
-        let query = BufferQuery::DeadLetters(self.buffer.clone(), DeadLetterQuery::List { skip, limit });
         let Some(log) = &self.log else { return Ok((Vec::new(), 0)) };
-        let answer = tokio::time::timeout(REQUEST_LIMIT, log.ask(query)).await.ok().and_then(Result::ok);
-        decode_page(answer.unwrap_or(BufferAnswer::Unavailable), skip, limit)
+        let list =
+            |skip, limit| BufferOperation::DeadLetters(self.buffer.clone(), DeadLetterQuery::List { skip, limit });
+        let deadline = Instant::now() + REQUEST_LIMIT;
+        match ask(log, SessionGroup::WHOLE, list(skip, limit), deadline).await {
+            Some(BufferAnswer::Regrouped) => {}
+            answer => {
+                return decode_page(answer.unwrap_or(BufferAnswer::Unavailable), SessionGroup::WHOLE, skip, limit);
+            }
+        }
+        let (mut page, mut count) = (Vec::new(), 0);
+        for group in SessionGroups::PARTS.iter() {
+            // After a group that has returned only some of its dead letters, the later groups are only counted.
+            let (skip, limit) =
+                (skip + page.len()).checked_sub(count).map_or((0, 0), |skip| (skip, limit - page.len()));
+            let answer = ask(log, group, list(skip, limit), deadline).await.unwrap_or(BufferAnswer::Unavailable);
+            let (letters, all) = decode_page(answer, group, skip, limit)?;
+            page.extend(letters);
+            count += all;
+        }
+        Ok((page, count))
     }
 
     /// Resends or deletes the dead letters, and returns their number.
     pub async fn change_dead_letters(&self, change: DeadLetterQuery) -> Result<usize, String> {
-        apply_buffer_change(self.log.as_ref(), BufferQuery::DeadLetters(self.buffer.clone(), change)).await
+        apply_buffer_change(self.log.as_ref(), || BufferOperation::DeadLetters(self.buffer.clone(), change)).await
     }
 }
 
+/// Returns `None` if the replica does not answer until the deadline.
+pub(super) async fn ask(
+    log: &SinkBuffersHandle,
+    group: SessionGroup,
+    operation: BufferOperation,
+    deadline: Instant,
+) -> Option<BufferAnswer> {
+    timeout_at(deadline, log.ask(BufferQuery { group, operation })).await.ok()?.ok()
+}
+
 /// Returns the dead letters in the answer to [`DeadLetterQuery::List`], and their total number.
-fn decode_page(answer: BufferAnswer, skip: usize, limit: usize) -> Result<(Vec<DeadLetter>, usize), String> {
+fn decode_page(
+    answer: BufferAnswer,
+    group: SessionGroup,
+    skip: usize,
+    limit: usize,
+) -> Result<(Vec<DeadLetter>, usize), String> {
     let reading = match answer {
         // The buffer has no dead letters, or another node reports them.
         BufferAnswer::Applied(_) => return Ok((Vec::new(), 0)),
-        BufferAnswer::Unavailable => return Err("the Raft log does not answer".into()),
+        BufferAnswer::Unavailable | BufferAnswer::Regrouped => return Err("the Raft log does not answer".into()),
         BufferAnswer::Read(reading) => reading,
     };
     let count = reading.status.dead_letters as usize;
@@ -78,24 +114,42 @@ fn decode_page(answer: BufferAnswer, skip: usize, limit: usize) -> Result<(Vec<D
         return Err("the read of the dead letters was interrupted; try again".into());
     }
     let letters = reading.records.into_iter().map(|(mark, record)| {
-        let id = mark.position + 1;
+        // Each session group counts its positions from 0.
+        let id = if group.is_part() {
+            mark.position * SessionGroup::PARTS as u64 + group.index() as u64
+        } else {
+            mark.position + 1
+        };
         let letter = record.and_then(|(created, bytes)| format::decode_dead_letter(id, created, &bytes));
         letter.unwrap_or_else(|| DeadLetter { id, time: Epoch(0), error: UNREADABLE.into(), record: Record::default() })
     });
     Ok((letters.collect(), count))
 }
 
-/// Applies a change to buffers in the Raft log, and returns the number of affected records.
-pub(super) async fn apply_buffer_change(log: Option<&SinkBuffersHandle>, change: BufferQuery) -> Result<usize, String> {
+/// Applies a change to buffers in all session groups, and returns the number of affected records.
+pub(super) async fn apply_buffer_change(
+    log: Option<&SinkBuffersHandle>,
+    change: impl Fn() -> BufferOperation,
+) -> Result<usize, String> {
     let Some(log) = log else { return Ok(0) };
-    match tokio::time::timeout(REQUEST_LIMIT, log.ask(change)).await {
-        Ok(Ok(BufferAnswer::Applied(count))) => Ok(count as usize),
-        Ok(Ok(_)) => {
-            Err("buffers in the Raft log cannot be changed until each member has started with release 0.3 or later"
-                .into())
+    let deadline = Instant::now() + REQUEST_LIMIT;
+    match ask(log, SessionGroup::WHOLE, change(), deadline).await {
+        Some(BufferAnswer::Applied(count)) => return Ok(count as usize),
+        Some(BufferAnswer::Regrouped) => {}
+        Some(_) => {
+            return Err("buffers in the Raft log cannot be changed until each member has started with release 0.3 or later, or during a division"
+                .into());
         }
-        _ => Err("the Raft log does not answer; the request may take effect when it has a quorum again".into()),
+        None => {
+            return Err("the Raft log does not answer; the request may take effect when it has a quorum again".into());
+        }
     }
+    let answers = join_all(SessionGroups::PARTS.iter().map(|group| ask(log, group, change(), deadline))).await;
+    let counts = SessionGroups::PARTS.iter().zip(answers).map(|(group, answer)| match answer {
+        Some(BufferAnswer::Applied(count)) => Ok(count as usize),
+        _ => Err(format!("session group {group} does not answer; the request has taken effect in the groups that do")),
+    });
+    counts.sum()
 }
 
 #[cfg(test)]
@@ -107,6 +161,7 @@ mod tests {
 
     #[test]
     fn a_failed_read_is_not_an_empty_list() {
+        let decode_page = |answer, skip, limit| decode_page(answer, SessionGroup::WHOLE, skip, limit);
         let of_two = |records| {
             let status = BufferStatus { dead_letters: 2, ..BufferStatus::default() };
             BufferAnswer::Read(BufferReadResult { status, records, ..BufferReadResult::default() })

@@ -160,7 +160,8 @@ impl RuleRunner {
             let statement = rule.statement.as_ref().filter(|_| may_block || republishing().next().is_some())?;
             let mut host = EventHost { node: self.state.node(), client_id: "", memories: &mut KeyValueStores::new() };
             let Ok(results) = statement.run(&input, &rule.definition.id, &mut host) else {
-                return of(rule.durable_failed_sql_queue()?.replicated_buffer()?);
+                let key = crate::delivery::order_key(client_id.as_bytes());
+                return of(rule.durable_failed_sql_queue()?.replicated_buffer()?, Some(key));
             };
             results.iter().map(|result| ActionInput { result, origin, now, is_indirect: false }).find_map(|run| {
                 republishing().for_each(|action| drop(action.execute(&run, chain)));

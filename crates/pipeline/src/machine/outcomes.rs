@@ -226,7 +226,7 @@ impl Pipeline {
         if matches!(step, NextStep::Answered | NextStep::GivenUp) {
             stream.suspicion = None;
             self.finish_record(number, &record, out);
-            self.reject(record, cause, time, out);
+            self.reject(number, record, cause, time, out);
             if matches!(step, NextStep::Answered) || self.count == 0 {
                 self.health.record_answer();
             }

@@ -113,7 +113,7 @@ impl Pipeline {
                 {
                     self.blame.record_proven_bad(bad.key, &cause, &self.health, time.now);
                     self.finish_record(failed, &bad, out);
-                    self.reject(bad, cause, time, out);
+                    self.reject(failed, bad, cause, time, out);
                 }
             }
             stream.suspicion = None;

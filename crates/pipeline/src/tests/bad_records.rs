@@ -123,7 +123,7 @@ impl World {
             }
             self.machine.run_due_work(time, &mut out);
             assert!(self.window.is_none_or(|window| self.machine.bytes() < 3 * window + 20_000));
-            for (record, _) in out.failed {
+            for (_, record, _) in out.failed {
                 assert_eq!(self.fates[number(&record)].rejected.replace(self.now), None);
             }
             out.batches.into_iter().for_each(|batch| self.send(batch));

@@ -9,9 +9,11 @@ use serde::{Deserialize, Serialize};
 use super::Sessions;
 use crate::replica::item::{ArrivingMessage, QueueItem};
 use crate::replica::queue::FlowControl;
+use crate::replica::records::RECORDS;
 use crate::replica::request::{BufferRequest, CheckedMessageBytes};
 use crate::replica::run::RequestReader;
 use crate::replica::session::Session;
+use crate::replica::session_group::SessionGroup;
 
 /// Maximum number of records that are queued in one step.
 const RUN_MAX: usize = 256;
@@ -27,12 +29,52 @@ pub(in crate::replica) struct Lease {
     pub renewed: u64,
     /// True if the owner cannot reach the sink.
     pub is_failing: bool,
+    /// Only a divided cluster stores this field, after the others.
+    #[serde(skip)]
+    pub inheritance: Option<Inheritance>,
+}
+
+/// The relation of a buffer to its records from before the division. Only the disk has their keys, so they all go to the
+/// first session group. The other groups have later records of the same keys, and must send these afterwards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::replica) enum Inheritance {
+    /// The records before this position are from before the division.
+    Until(u64),
+    /// No node may take the lease before it knows that the first group has sent those records. The first claim ends this
+    /// state, so that the group does not depend on the first group for ever.
+    AwaitsFirst,
 }
 
 impl Lease {
     pub fn from_session(session: &Session) -> Lease {
-        session.facts.strip_prefix(LEASE_TAG).and_then(|mut bytes| codec::take(&mut bytes)).unwrap_or_default()
+        let Some(mut bytes) = session.facts.strip_prefix(LEASE_TAG) else { return Lease::default() };
+        let lease: Lease = codec::take(&mut bytes).unwrap_or_default();
+        Lease { inheritance: codec::take(&mut bytes), ..lease }
     }
+
+    /// True if the session with this lease has records from before the division.
+    pub fn has_inherited(self, session: &Session) -> bool {
+        let Some(Inheritance::Until(end)) = self.inheritance else { return false };
+        session.queue().iter(0).next().is_some_and(|first| first.position < end)
+    }
+
+    fn encode(self) -> Box<[u8]> {
+        let mut facts = LEASE_TAG.to_vec();
+        codec::put(&mut facts, &self);
+        self.inheritance.iter().for_each(|inheritance| codec::put(&mut facts, inheritance));
+        facts.into()
+    }
+}
+
+/// The `facts` of a buffer's session in a part of the division; `None` if the part does not get the session. Only the first
+/// part gets its queue.
+pub(in crate::replica) fn facts_in_part(session: &Session, part: SessionGroup) -> Option<Box<[u8]>> {
+    let (queue, is_first) = (session.queue(), part == SessionGroup::FIRST);
+    if !session.id.starts_with(RECORDS) || queue.len() == 0 {
+        return is_first.then(Box::default);
+    }
+    let inheritance = Some(if is_first { Inheritance::Until(queue.next) } else { Inheritance::AwaitsFirst });
+    Some(Lease { inheritance, ..Lease::default() }.encode())
 }
 
 impl Sessions {
@@ -67,12 +109,15 @@ impl Sessions {
         let Some(slot) = self.find_buffer(id) else { return };
         let (lease, index) = (Lease::from_session(&self.table[slot]), self.at.index);
         let is_owner = lease.owner == Some(from);
+        let inheritance = lease.inheritance.filter(|it| *it != Inheritance::AwaitsFirst);
         match request {
             BufferRequest::Claim { renewed, is_failing } if is_owner || renewed == lease.renewed => {
                 let since = if is_owner { lease.since } else { index };
-                self.set_lease(slot, Lease { owner: Some(from), since, renewed: index, is_failing });
+                self.set_lease(slot, Lease { owner: Some(from), since, renewed: index, is_failing, inheritance });
             }
-            BufferRequest::Release if is_owner => self.set_lease(slot, Lease { renewed: index, ..Lease::default() }),
+            BufferRequest::Release if is_owner => {
+                self.set_lease(slot, Lease { renewed: index, inheritance, ..Lease::default() })
+            }
             BufferRequest::Claim { .. } | BufferRequest::Release => {}
             BufferRequest::Take(marks) => self.change_queue(slot, |editor| editor.queue.remove_records(&marks)),
             BufferRequest::Move { before, to } => match to.map(|id| self.find_buffer(id)) {
@@ -84,9 +129,7 @@ impl Sessions {
     }
 
     fn set_lease(&mut self, slot: u32, lease: Lease) {
-        let mut facts = LEASE_TAG.to_vec();
-        codec::put(&mut facts, &lease);
-        self.update_session(slot, |session| session.facts = facts.into());
+        self.update_session(slot, |session| session.facts = lease.encode());
     }
 
     fn move_records(&mut self, from: u32, before: u64, to: Option<u32>) {

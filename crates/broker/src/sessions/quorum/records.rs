@@ -6,67 +6,84 @@ use std::time::Duration;
 use mqtt::{Now, QoS};
 
 use crate::drops::DropReason;
+use crate::replica::log_position::LogPosition;
 use crate::replica::notice::ReplicaMode;
-use crate::replica::records::{Buffer, PublishOrigin, RecordTrigger, Records};
-use crate::replica::short_wait_ms;
+use crate::replica::records::{Buffer, PendingRecord, PublishOrigin, RecordTrigger, Records};
+use crate::replica::{SessionGroup, SessionGroups, short_wait_ms};
+use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::shard::Shard;
 
 impl Shard {
     /// False if [`Shard::backpressure`] returns `None` for every sink buffer.
     pub fn has_backpressure(&self) -> bool {
-        !self.sessions.outbox.full_buffers.is_empty()
-            || self.sessions.outbox.scarcity.is_active()
-            || self.raft_log_backpressure().is_some()
+        let outbox = &self.sessions.outbox;
+        !outbox.full_buffers.is_empty()
+            || outbox
+                .groups()
+                .iter()
+                .any(|group| outbox[group].scarcity.is_active() || log_backpressure(outbox, group).is_some())
     }
 
-    /// The reason why a message with a record for this buffer has to wait.
-    pub fn backpressure(&self, buffer: &Buffer) -> Option<DropReason> {
-        self.sessions
-            .outbox
+    /// The reason why a message with a record for this buffer has to wait: for this order key, or with `None` for some key.
+    pub fn backpressure(&self, buffer: &Buffer, key: Option<u64>) -> Option<DropReason> {
+        let outbox = &self.sessions.outbox;
+        let groups = key.map_or(outbox.groups(), |key| Buffer::group_for(key, outbox.is_divided()).into());
+        let of_group = |group| {
+            log_backpressure(outbox, group)
+                .or(outbox[group].scarcity.refuses_buffer(&buffer.id).then_some(DropReason::NoCapacity))
+        };
+        outbox
             .full_buffers
             .contains(&buffer.id)
             .then_some(DropReason::BufferFull)
-            .or(self.raft_log_backpressure())
-            .or(self.sessions.outbox.scarcity.refuses_buffer(&buffer.id).then_some(DropReason::NoCapacity))
+            .or_else(|| groups.iter().find_map(of_group))
     }
 
     /// True if a PUBLISH that has met back-pressure at `since` may keep waiting. `setting` is `session_quorum_wait`.
     pub fn may_wait_for_buffer(&self, setting: Option<Duration>, since: Now, now: Now) -> bool {
-        match self.raft_log_backpressure() {
-            Some(_) => self.may_wait_for_log(setting, since, now),
-            None => now.since(since) < short_wait_ms(setting),
+        let outbox = &self.sessions.outbox;
+        let late: SessionGroups =
+            outbox.groups().iter().filter(|group| log_backpressure(outbox, *group).is_some()).collect();
+        let is_short = now.since(since) < short_wait_ms(setting);
+        match late.is_empty() {
+            true => is_short,
+            // The message may wait for a full buffer, while a group that it does not need has no quorum.
+            false if outbox.is_divided() && is_short && !outbox.full_buffers.is_empty() => true,
+            false => self.may_wait_for_groups(late, setting, since, now),
         }
     }
 
-    /// All records so far are in the Raft log once this batch [is logged](Shard::is_batch_committed).
-    pub fn latest_record_batch(&self) -> u64 {
-        self.sessions.outbox.latest_batch()
+    /// All records so far with these order keys are in the Raft log once this position
+    /// [is committed](Shard::is_batch_committed). `parts` are the groups of the keys in a divided cluster.
+    pub fn latest_record_batch(&self, parts: SessionGroups) -> LogPosition {
+        self.sessions.outbox.latest_position(parts)
     }
 
-    fn raft_log_backpressure(&self) -> Option<DropReason> {
-        if self.sessions.outbox.mode != ReplicaMode::Ready {
-            return Some(DropReason::NoQuorum);
-        }
-        self.sessions.outbox.needs_backpressure().then_some(DropReason::NoCapacity)
-    }
-
-    /// Queues records for the Raft log, and returns [their batch](Shard::latest_record_batch). `None` if a buffer has
+    /// Queues records for the Raft log, and returns [their position](Shard::latest_record_batch). `None` if a buffer has
     /// back-pressure.
-    pub fn log_all_records(&mut self, records: &mut Records) -> Option<u64> {
-        if records.buffers().any(|buffer| self.backpressure(buffer).is_some()) {
+    pub fn log_all_records(&mut self, records: &mut Records) -> Option<LogPosition> {
+        if records.list().iter().any(|record| self.backpressure(&record.buffer, Some(record.key)).is_some()) {
             return None;
         }
+        let parts = records.list().iter().map(|record| Buffer::group_for(record.key, true)).collect();
         self.with_records_required(PublishOrigin::Feature(QoS::AtLeastOnce), |shard| shard.log_records(records))
             .ok()?;
-        Some(self.latest_record_batch())
+        Some(self.latest_record_batch(parts))
     }
 
     /// Queues records for their sink buffers in the Raft log.
     pub fn log_records(&mut self, records: &mut Records) {
         self.source.recording.wants_hold |= std::mem::take(&mut records.wants_hold);
         // If the records of a message are too large, none of them is logged, because the client will repeat the message.
-        let is_too_much = self.sessions.outbox.is_full() || records.has_overflowed();
-        records.drain(|buffer, trigger, message, is_refused| {
+        let outbox = &self.sessions.outbox;
+        let is_divided = outbox.is_divided();
+        let groups: SessionGroups =
+            records.list().iter().map(|record| Buffer::group_for(record.key, is_divided)).collect();
+        let full: SessionGroups = groups.iter().filter(|group| outbox.is_full((*group).into())).collect();
+        let has_overflowed = records.has_overflowed();
+        records.drain(|&PendingRecord { ref buffer, key, trigger, is_refused, .. }, message| {
+            let group = Buffer::group_for(key, is_divided);
+            let is_too_much = has_overflowed || full.contains(group);
             let is_of_message = trigger != RecordTrigger::Event;
             // A will or a feature's message is delivered in any case, so its sink records may exceed the buffer limit.
             let (is_refusable, is_last_copy) = match (self.source.recording.root, trigger) {
@@ -80,18 +97,23 @@ impl Shard {
             // Ignore an observer's refusal if the dead letters are below their limit again: observers learn that late.
             let is_refused = is_refused && outbox.full_buffers.contains(&buffer.dead_id);
             let failure = match message {
-                _ if outbox.mode == ReplicaMode::Off || (is_refusable && outbox.mode != ReplicaMode::Ready) => {
+                _ if outbox[group].mode == ReplicaMode::Off
+                    || (is_refusable && outbox[group].mode != ReplicaMode::Ready) =>
+                {
                     DropReason::NoQuorum
                 }
                 _ if !is_last_copy && (is_refused || outbox.full_buffers.contains(&buffer.id)) => {
                     DropReason::BufferFull
                 }
-                _ if is_too_much || outbox.scarcity.refuses_buffer(&buffer.id) => DropReason::NoCapacity,
-                _ if outbox.needs_backpressure() && !is_last_copy && !is_refusable => DropReason::NoCapacity,
+                _ if is_too_much || outbox[group].scarcity.refuses_buffer(&buffer.id) => DropReason::NoCapacity,
+                _ if outbox[group].needs_backpressure() && !is_last_copy && !is_refusable => DropReason::NoCapacity,
                 None => DropReason::NoCapacity,
                 Some(message) => {
-                    outbox.staged_count += u64::from(is_of_message);
-                    return outbox.append_record(buffer, message);
+                    outbox.append_record(group, buffer, message);
+                    if is_of_message {
+                        outbox.count_awaited(group);
+                    }
+                    return;
                 }
             };
             if is_refusable || is_last_copy {
@@ -100,4 +122,11 @@ impl Shard {
             buffer.dropped.fetch_add(u64::from(!is_refusable), Ordering::Relaxed);
         });
     }
+}
+
+fn log_backpressure(outbox: &RaftOutbox, group: SessionGroup) -> Option<DropReason> {
+    if outbox[group].mode != ReplicaMode::Ready {
+        return Some(DropReason::NoQuorum);
+    }
+    outbox[group].needs_backpressure().then_some(DropReason::NoCapacity)
 }

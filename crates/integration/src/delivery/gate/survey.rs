@@ -1,17 +1,25 @@
-//! Reads the order keys and timestamps of the oldest records of a buffer in the Raft log, from the local replica.
+//! Reads the order keys and timestamps of the oldest records of a buffer in the Raft log, from the local replica or from the
+//! server of a guest.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker::replica::{BufferAnswer, BufferQuery, BufferReadResult, BufferRecordId};
+use broker::replica::{
+    Buffer, BufferAnswer, BufferOperation, BufferReadResult, BufferRecordId, SessionGroup, SessionGroups,
+};
+use futures_util::future::join_all;
 use pipeline::format;
+use tokio::time::Instant;
 
 use super::firsts::{ANSWER_LIMIT, OldestStamps};
 use super::stamps::stamp_of;
-use crate::delivery::replicated::ReplicatedState;
+use crate::delivery::replicated::{ReplicatedState, ask};
 
 /// A cache of the keys and timestamps of records in the Raft log, so that each record is read from disk only once.
 #[derive(Default)]
-pub(super) struct LogStampCache {
+pub(super) struct LogStampCache(BTreeMap<SessionGroup, GroupStamps>);
+
+#[derive(Default)]
+struct GroupStamps {
     known: BTreeMap<BufferRecordId, CachedStamp>,
     /// The position of the first record that is not cached yet.
     next: u64,
@@ -28,19 +36,42 @@ struct CachedStamp {
 impl LogStampCache {
     pub async fn oldest_pending_stamps(&mut self, of: &ReplicatedState, keys: &BTreeSet<u64>) -> OldestStamps {
         let Some(log) = &of.log else { return OldestStamps::default() };
-        let asked = log.ask(BufferQuery::Survey(of.buffer.clone(), self.next));
-        let reading = match tokio::time::timeout(ANSWER_LIMIT, asked).await {
-            Ok(Ok(BufferAnswer::Read(reading))) => Some(reading),
-            _ => None,
+        let (is_divided, has_inherited) = {
+            let consumer = of.consumer.lock();
+            (consumer.groups() == SessionGroups::PARTS, consumer.status().has_inherited)
         };
+        let group_of = |key: &u64| Buffer::group_for(*key, is_divided);
+        let groups: SessionGroups =
+            keys.iter().map(group_of).chain(has_inherited.then_some(SessionGroup::FIRST)).collect();
+        let deadline = Instant::now() + ANSWER_LIMIT;
+        let survey =
+            |group| BufferOperation::Survey(of.buffer.clone(), self.0.get(&group).map_or(0, |cache| cache.next));
+        let answers =
+            join_all(Vec::from_iter(groups.iter().map(|group| ask(log, group, survey(group), deadline)))).await;
         let mut firsts = OldestStamps::default();
-        firsts.horizon = reading.map_or(Some(0), |reading| self.update(reading));
-        for entry in self.known.values().filter(|entry| keys.contains(&entry.key)) {
-            entry.stamp.into_iter().for_each(|stamp| firsts.add(entry.key, stamp));
+        for (group, answer) in groups.iter().zip(answers) {
+            let cache = self.0.entry(group).or_default();
+            let horizon = match answer {
+                Some(BufferAnswer::Read(reading)) => cache.update(reading),
+                // A group that is out of reach holds up only its own keys.
+                None | Some(BufferAnswer::Unavailable)
+                    if is_divided && !(has_inherited && group == SessionGroup::FIRST) =>
+                {
+                    keys.iter().filter(|key| group_of(key) == group).for_each(|key| firsts.add(*key, 0));
+                    None
+                }
+                _ => Some(0),
+            };
+            firsts.horizon = firsts.horizon.into_iter().chain(horizon).min();
+            for entry in cache.known.values().filter(|entry| keys.contains(&entry.key)) {
+                entry.stamp.into_iter().for_each(|stamp| firsts.add(entry.key, stamp));
+            }
         }
         firsts
     }
+}
 
+impl GroupStamps {
     /// Updates the cache. Returns the timestamp up to which records are known, or `None` if all records are known.
     fn update(&mut self, reading: BufferReadResult) -> Option<u64> {
         for (mark, stored) in reading.records {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use broker::replica::SessionGroups;
 use futures_util::future::join_all;
 use node::Node;
 use tokio::time::{Instant, sleep, timeout};
@@ -10,18 +11,22 @@ use tokio::time::{Instant, sleep, timeout};
 const LIMIT: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(5);
 
-/// Waits until all records created so far are in the Raft log, for at most 3 s.
-pub(super) async fn wait_for_log(node: &Node) {
+/// Waits until all records created so far for these session groups are in the Raft log, for at most 3 s.
+pub(super) async fn wait_for_log(node: &Node, parts: SessionGroups) {
     let began = Instant::now();
-    let _ = timeout(LIMIT, join_all((0..node.shard_count()).map(|shard| wait_until_logged(node, shard)))).await;
+    let _ = timeout(LIMIT, join_all((0..node.shard_count()).map(|shard| wait_until_logged(node, shard, parts)))).await;
     // Other replicas and consumers get the records a little later. This sleep covers a part of that delay, and the list of
     // recently issued timestamps covers the rest.
     sleep(began.elapsed() / 4).await;
 }
 
-async fn wait_until_logged(node: &Node, shard: usize) -> Option<()> {
-    let batch = node.query_shard(shard, |view| view.shard.latest_record_batch()).await.ok()?;
-    while !node.query_shard(shard, move |view| view.shard.is_batch_committed(batch)).await.ok()? {
+async fn wait_until_logged(node: &Node, shard: usize, parts: SessionGroups) -> Option<()> {
+    let batch = node.query_shard(shard, move |view| view.shard.latest_record_batch(parts)).await.ok()?;
+    while !node
+        .query_shard(shard, move |view| view.shard.is_batch_committed(batch) || view.shard.is_batch_lost(batch))
+        .await
+        .ok()?
+    {
         sleep(POLL).await;
     }
     Some(())

@@ -129,15 +129,17 @@ impl ConsumerTask {
 
     fn queue_snapshot(&self) -> QueueSnapshot {
         let consumer = self.shared.replicated.consumer.lock();
-        let owned = Some(consumer.status()).filter(|status| status.is_reporter).unwrap_or_default();
+        let owned = consumer.reported();
+        // The limit applies to the sum over all session groups.
+        let sum = if owned.is_reporter { consumer.status() } else { owned };
         let ((dropped, drop_cause), stats) = (consumer.drop_count_and_cause(), &consumer.pipeline.stats);
         QueueSnapshot {
-            bytes: owned.bytes,
-            queued: owned.records,
+            bytes: sum.bytes,
+            queued: sum.records,
             oldest_ms: age_ms(owned.oldest),
             batch_time: self.setup.options.batch_time,
             dead_letters: owned.dead_letters,
-            refused_keys: if owned.is_reporter { self.shared.replicated.refused.count() } else { 0 },
+            refused_keys: if consumer.reports_refused_keys() { self.shared.replicated.refused.count() } else { 0 },
             bytes_max: self.setup.options.bytes_max,
             dropped,
             drop_cause,
