@@ -42,6 +42,7 @@ nav:
       - guide/bans.md
   - Cluster:
       - guide/cluster.md
+      - guide/session-groups.md
       - guide/discovery.md
       - guide/load-balancers.md
       - guide/draining.md

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::alarms::request;
 use crate::node::{Node, cluster, cluster_with, status_line, until};
 
-fn ready(node: &Node) -> (u16, String) {
+pub fn ready(node: &Node) -> (u16, String) {
     request(node, "GET", "/ready", "")
 }
 

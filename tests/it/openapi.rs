@@ -388,6 +388,11 @@ fn every_path_answers_as_the_document_says() {
     for examples in [VIEWS, CHANGES, REMOVALS] {
         call(examples);
     }
+    let replica = || ask("GET /api/v4/durable_sessions", "").json()["data"][0]["replica"].take();
+    call("POST durable_sessions/adopt");
+    until("the sessions can be divided", || ask("POST /api/v4/durable_sessions/divide", "").json()["code"] == 0);
+    until("the node shows its groups", || replica()["groups"].is_array());
+    call("POST durable_sessions/divide\nGET durable_sessions");
     let types = &document["paths"]["/api/v4/data/file/{file}"]["get"]["responses"]["200"]["content"];
     let refusal = ask("GET /api/v4/data/file/none.json", "").json();
     faults.extend(fault(&document, &types["application/json"]["schema"], &refusal));

@@ -110,11 +110,12 @@ pub struct StoredSessions {
     pub replica: Option<ReplicaStatus>,
 }
 
-/// One node's copy of the replicated sessions, and their group as that node sees it.
+/// One node's copy of the replicated sessions, and their group as that node sees it. With twelve session groups, numbers are
+/// sums over the groups, and leader, voters and copies are those of the group in the worst state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReplicaStatus {
     pub role: Role,
-    /// Clients of this node can use the sessions.
+    /// Clients of this node can use all sessions.
     pub has_quorum: bool,
     pub leader: Option<String>,
     pub voters: Vec<String>,
@@ -178,6 +179,71 @@ pub struct ReplicaStatus {
     /// The voters of one `node.rack`, if the others are no quorum without them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub vital_rack: Vec<String>,
+    /// The twelve session groups of a divided cluster.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub groups: Vec<GroupStatus>,
+    /// While this node divides its sessions: `requested`, `closing`, `writing` or `opening`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub division: Option<String>,
+}
+
+/// One of twelve session groups, as a node sees it. The fields mean the same as those of its replica.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct GroupStatus {
+    /// 1 to 12.
+    pub group: u8,
+    pub role: Role,
+    pub has_quorum: bool,
+    pub is_waiting: bool,
+    pub leader: Option<String>,
+    pub voters: Vec<String>,
+    /// Nodes that get a replica, and have no vote yet.
+    pub learners: Vec<String>,
+    /// The nodes on which the replicas belong. They are the voters unless replicas move.
+    pub wanted: Vec<String>,
+    pub moves: Vec<MoveStatus>,
+    pub copies: Vec<String>,
+    pub copies_wanted: u64,
+    pub unheard: Vec<String>,
+    pub vital_rack: Vec<String>,
+    /// The node whose replica serves the clients of this node, if that is another one.
+    pub server: Option<String>,
+    pub generation: u32,
+    pub term: u64,
+    pub applied: u64,
+    pub lag: u64,
+    pub sessions: u64,
+    pub queued: u64,
+    pub queued_bytes: u64,
+    pub journal_bytes: u64,
+}
+
+impl GroupStatus {
+    /// True if the node has a replica of this group.
+    pub fn is_local(&self) -> bool {
+        self.role < Role::Guest
+    }
+}
+
+/// A replica that moves to another node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MoveStatus {
+    /// `None` if the group gets an additional replica.
+    pub from: Option<String>,
+    pub to: String,
+    pub stage: MoveStage,
+    /// Bytes that have been copied, and their total, if it is known.
+    pub bytes: u64,
+    pub total_bytes: u64,
+}
+
+/// A move waits while one of its nodes sends or receives another copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum MoveStage {
+    Waiting,
+    Copying,
+    CatchingUp,
 }
 
 /// The queue of a replicated session or of a shared group.
@@ -202,14 +268,15 @@ pub struct ImportProgress {
     pub total: u64,
 }
 
-/// A learner has a copy but no vote. A waiting node has neither.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+/// A learner has a copy but no vote. A guest uses the copy of another node. A waiting node has no access yet.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 #[schemars(rename = "ReplicaRole")]
 pub enum Role {
     Leader,
     Voter,
     Learner,
+    Guest,
     #[default]
     Waiting,
 }

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::*;
 use crate::client::Level;
+use crate::node::is_divided;
 use crate::plugins::{change, configure};
 use crate::rules::receiver::Receiver;
 use crate::rules::{api, becomes, column, data, get};
@@ -46,6 +47,13 @@ pub(super) fn numbers(range: RangeInclusive<u32>) -> Value {
     range.map(|number| number.to_string()).collect()
 }
 
+/// The numbers of the listed dead letters of one key. With twelve groups an id also has the number of the group.
+pub(super) fn letter_numbers(node: &Node, query: &str) -> Value {
+    let ids = column(&get(node, &format!("rules/r/dead_letters{query}")), "id");
+    let groups = if is_divided() { 12 } else { 1 };
+    ids.as_array().unwrap().iter().map(|id| id.as_u64().unwrap().div_ceil(groups)).collect()
+}
+
 #[test]
 fn acknowledged_records_arrive_in_order_although_their_sender_dies() {
     let mut nodes = quorum(3);
@@ -54,9 +62,11 @@ fn acknowledged_records_arrive_in_order_although_their_sender_dies() {
         assert_eq!(node.client(&node.name).publish_burst("t", 1..=50), [0x10; 50]);
     }
     let mut sender = None;
-    until("one node reports the backlog", || {
-        sender = metrics(&nodes[0]).into_iter().find(|it| it["queued"] == 150 && it["retried"] != 0);
-        sender.is_some()
+    // Each of the three keys may have its own session group and sender.
+    let share = if is_divided() { 50 } else { 150 };
+    until("one node reports the backlog of each group", || {
+        sender = metrics(&nodes[0]).into_iter().find(|it| it["queued"].as_u64() >= Some(share) && it["retried"] != 0);
+        sender.is_some() && total(&nodes[0], "queued") == 150
     });
     nodes.sort_by_key(|node| sender.as_ref().unwrap()["node"] == node.name);
     nodes[2].kill();
@@ -141,8 +151,8 @@ fn expired_records_become_dead_letters_that_can_all_be_read() {
     let mut client = node.client("device");
     (0..50).for_each(|_| client.publish("t", &"x".repeat(50_000), 1));
     becomes(json!(50), || total(node, "dead_letters"));
-    assert_eq!(column(&get(node, "rules/r/dead_letters"), "id"), (1..=50).rev().collect::<Value>());
-    assert_eq!(column(&get(node, "rules/r/dead_letters?_page=2&_limit=48"), "id"), json!([2, 1]));
+    assert_eq!(letter_numbers(node, ""), (1..=50).rev().collect::<Value>());
+    assert_eq!(letter_numbers(node, "?_page=2&_limit=48"), json!([2, 1]));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::buffers::{numbers, posting, rule, taken, total};
+use super::buffers::{letter_numbers, numbers, posting, rule, taken, total};
 use super::*;
 use crate::bridges::mosquitto;
 use crate::plugins::{change, configure};
@@ -125,7 +125,7 @@ fn a_message_on_which_the_sql_fails_outlives_a_crash_and_runs_the_corrected_rule
     until("an alarm reports them", || has_alarm(node, "dead_letters/sql:r"));
 
     node.ctl(&["buffers", "dead-letters", "sql:r", "resend"]).has("resent: 3").ok();
-    becomes(json!([6, 5, 4]), || letters("id"));
+    becomes(json!([6, 5, 4]), || letter_numbers(node, ""));
     set_statement(node, "SELECT clientid, substr(payload, 2) as payload FROM \"t\" WHERE payload != 'skip'", json!({}));
     assert_eq!(data(node, "POST rules/r/dead_letters/resend", Value::Null)["count"], 3);
     becomes(numbers(1..=2), || taken(&receiver, "device"));

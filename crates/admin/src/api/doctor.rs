@@ -1,13 +1,17 @@
 //! `cluster doctor`: the diagnosis of connections between nodes, and the checks that need a running node.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use node::Node;
 use node::doctor::{Finding, Verdict};
+use node::status::ReplicaStatus;
 
 use super::health::{ALARMS_LIMIT, NO_ANSWER, Problem, active_alarms, problems};
 use crate::exposures;
 use crate::state::Admin;
+
+/// Number of members from which twelve session groups cost less than one.
+const DIVIDE_FROM: usize = 5;
 
 /// Examines the connection to a node, or to all members.
 pub(super) async fn examine(admin: &Admin, target: Option<String>) -> Vec<Finding> {
@@ -23,7 +27,14 @@ pub(super) async fn examine(admin: &Admin, target: Option<String>) -> Vec<Findin
     findings.extend(missing_lane_findings(admin, &targets).await);
     findings.extend(duplicate_node_findings(admin, targets).await);
     findings.extend(discovery_finding(admin).await);
-    findings.extend(rack_finding(admin).await);
+    if let Some(replica) = admin.node.stored_sessions().await.and_then(|stored| stored.replica) {
+        let members = admin.node.cluster_status().await;
+        findings.extend(session_findings(
+            admin.node.name(),
+            &replica,
+            members.running_nodes.len() + members.stopped_nodes.len(),
+        ));
+    }
     let (problems, warnings) = tokio::join!(problem_findings(admin), open_access_findings(admin));
     findings.extend(problems.into_iter().chain(warnings));
     findings
@@ -90,16 +101,39 @@ async fn missing_lane_findings(admin: &Admin, nodes: &[String]) -> Vec<Finding> 
     unreached.into_iter().filter(|node| nodes.contains(node)).map(finding).collect()
 }
 
-async fn rack_finding(admin: &Admin) -> Option<Finding> {
-    let durable = admin.node.stored_sessions().await?;
-    let voters = Some(durable.replica?.vital_rack.join(", ")).filter(|names| !names.is_empty())?;
-    Some(Finding {
-        node: admin.node.name().to_owned(),
-        check: "zones".into(),
-        result: Verdict::Wrong,
-        found: format!("the loss of one zone would cost the quorum: {voters} have the same node.rack"),
-        advice: "run nodes in at least three zones".into(),
-    })
+/// Returns the findings about the placement of the replicated sessions.
+fn session_findings(node: &str, replica: &ReplicaStatus, members: usize) -> Vec<Finding> {
+    let finding = |check: &str, result, found, advice: &str| Finding {
+        node: node.to_owned(),
+        check: check.into(),
+        result,
+        found,
+        advice: advice.into(),
+    };
+    let rack = |groups: &str, voters: &[String]| {
+        let found =
+            format!("the loss of one zone would cost the quorum: {} have the same node.rack", voters.join(", "));
+        let found = if groups.is_empty() { found } else { format!("Session groups {groups}: {found}") };
+        finding("zones", Verdict::Wrong, found, "run nodes in at least three zones")
+    };
+    let mut by_voters: BTreeMap<&[String], Vec<String>> = BTreeMap::new();
+    for group in replica.groups.iter().filter(|group| !group.vital_rack.is_empty()) {
+        by_voters.entry(&group.vital_rack).or_default().push(group.group.to_string());
+    }
+    let mut findings: Vec<_> = by_voters.into_iter().map(|(voters, groups)| rack(&groups.join(", "), voters)).collect();
+    if replica.groups.is_empty() && !replica.vital_rack.is_empty() {
+        findings.push(rack("", &replica.vital_rack));
+    }
+    if replica.groups.is_empty() && replica.division.is_none() && members >= DIVIDE_FROM {
+        let found = format!("each of the {members} nodes stores all persistent sessions, so more nodes carry no more");
+        findings.push(finding(
+            "session groups",
+            Verdict::Advice,
+            found,
+            "`emqx_ctl durable divide` spreads them over the nodes, and cannot be undone",
+        ));
+    }
+    findings
 }
 
 /// Returns a finding about the state of automatic discovery. `None` if nodes are joined manually.
@@ -142,4 +176,30 @@ async fn discovery_finding(admin: &Admin) -> Option<Finding> {
 /// The setting `cluster.discovery`.
 pub(super) fn discovery_strategy(node: &Node) -> String {
     node.settings().values.entry("cluster.discovery").map_or("manual", |(word, _)| word).to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use node::status::GroupStatus;
+
+    use super::*;
+
+    #[test]
+    fn the_division_is_advised_from_five_nodes_on_and_racks_are_judged_by_group() {
+        let results = |replica: &ReplicaStatus, members| {
+            Vec::from_iter(session_findings("a", replica, members).into_iter().map(|it| it.result))
+        };
+        let whole = ReplicaStatus::default();
+        assert_eq!([4, 5].map(|members| results(&whole, members)), [vec![], vec![Verdict::Advice]]);
+        let group = |(group, voters): (u8, &str)| GroupStatus {
+            group,
+            vital_rack: voters.split_whitespace().map(str::to_owned).collect(),
+            ..GroupStatus::default()
+        };
+        let divided =
+            ReplicaStatus { groups: [(1, "a b"), (2, ""), (3, "a b"), (4, "c d")].map(group).into(), ..whole };
+        assert_eq!(results(&divided, 9), [Verdict::Wrong; 2]);
+        let found = session_findings("a", &divided, 9).remove(0).found;
+        assert!(found.starts_with("Session groups 1, 3: ") && found.contains("a, b have"), "{found}");
+    }
 }

@@ -6,13 +6,16 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::rest::schema::ClusterWideAnswer;
-use crate::rest::{Answer, Endpoint, Request, Result, Scope, endpoint_table, query, query_table, silent};
+use crate::rest::{
+    Answer, Code, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table, silent,
+};
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/durable_sessions" durable_sessions, "Shows how many sessions each running node has on disk, the state of its replica, and whether clients wait for the disk." -> ClusterWideAnswer<NodeDurable>;
     POST "/api/v4/durable_sessions/adopt" adopt, "Has all nodes replicate all their persistent sessions until they restart, whatever their settings say. Repeat it to see the progress." -> Adoption;
     POST "/api/v4/durable_sessions/found" found, "Lets a new node begin the replicated sessions of a new cluster although some of its seeds are silent." -> Founding;
+    POST "/api/v4/durable_sessions/divide" divide, "Begins to divide the replicated sessions into twelve groups. It needs all members, and cannot be undone. `durable_sessions` shows the progress." -> Division;
 };
 
 query_table! {
@@ -37,6 +40,14 @@ pub struct Adoption {
 pub struct Founding {
     /// False if the node was not waiting for its seeds.
     pub founded: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Division {
+    /// True if the sessions were divided before, or their division was under way.
+    pub had_begun: bool,
+    /// The running members. The division has ended when each of them shows twelve groups with a quorum.
+    pub nodes: Vec<String>,
 }
 
 /// The sessions on the disk of one node.
@@ -67,6 +78,32 @@ async fn adopt(admin: &Admin, _: Request) -> Result<Answer> {
 async fn replicate_local_sessions(node: &Node) -> (usize, bool) {
     let left = node.replicate_all_sessions().await;
     (left, node.stored_sessions().await.and_then(|stored| stored.replica).is_some_and(|replica| replica.has_quorum))
+}
+
+async fn divide(admin: &Admin, _: Request) -> Result<Answer> {
+    let refuse = |why: String| Err(Refusal::new(Code::Unknown, "not_divided", why));
+    let all = query::ask_scope(admin, Scope::Cluster, CountStored).await?;
+    let members = admin.node.cluster_status().await;
+    let replicas = || all.iter().filter_map(|(node, stored)| Some((node, stored.replica.as_ref()?)));
+    // A request that has not reached the Raft log yet may be lost with its node, so it is repeated.
+    let had_begun = replicas()
+        .any(|(_, it)| !it.groups.is_empty() || it.division.as_deref().is_some_and(|stage| stage != "requested"));
+    if !had_begun {
+        silent::record_missing_nodes(members.stopped_nodes);
+        let missing = silent::missing_nodes().join(", ");
+        if !missing.is_empty() {
+            return refuse(format!("the division needs all members: start or remove {missing}"));
+        }
+        if let Some((node, _)) = replicas().find(|(_, it)| it.import.is_some()) {
+            return refuse(format!(
+                "{node} still imports its earlier sessions: try again when `emqx_ctl durable status` shows no import"
+            ));
+        }
+        if let Err(why) = admin.node.divide_sessions().await {
+            return refuse(why);
+        }
+    }
+    Answer::data(&Division { had_begun, nodes: members.running_nodes })
 }
 
 async fn found(admin: &Admin, _: Request) -> Result<Answer> {

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
-use node::alarms::problems::{ROWS, problem_kind_of};
+use node::alarms::problems::{ProblemKind, ROWS, problem_kind_of};
 use node::status::Impact;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -16,6 +16,7 @@ use crate::state::Admin;
 
 /// The problem name for a member that is down or does not answer.
 pub(super) const NO_ANSWER: &str = "no_answer";
+const GROUP_NO_QUORUM: &str = "sessions_group_no_quorum";
 /// Time limit for the query for the alarms of other members.
 pub(super) const ALARMS_LIMIT: Duration = Duration::from_secs(1);
 /// Time limit for the queries of `/ready` to other members. Load balancers often give up after a second.
@@ -46,7 +47,12 @@ async fn ready(admin: &Admin, request: Request) -> Result<Answer> {
         return unready("no listener of that name is open");
     }
     let rows = node.problems();
-    let text = rows.iter().map(|row| format!("{} ({})", row.summary, row.alarm)).collect::<Vec<_>>().join("; ");
+    let has_lost_groups = rows.iter().any(|row| row.alarm == GROUP_NO_QUORUM);
+    let groups = if has_lost_groups { groups_without_quorum(admin).await.unwrap_or_default() } else { String::new() };
+    let describe = |row: &&ProblemKind| {
+        format!("{}{} ({})", row.summary, if row.alarm == GROUP_NO_QUORUM { &groups } else { "" }, row.alarm)
+    };
+    let text = rows.iter().map(describe).collect::<Vec<_>>().join("; ");
     if let Some(reason) = unavailable_reason(node) {
         let is_donor = admin.donor.progress().is_some();
         return unready(&if is_donor && !rows.is_empty() { format!("{reason}; {text}") } else { reason.into() });
@@ -61,6 +67,14 @@ async fn ready(admin: &Admin, request: Request) -> Result<Answer> {
         }
         Some(_) => Ok(Answer::Text(StatusCode::OK, format!("ready, with problems: {text}\n"))),
     }
+}
+
+/// The numbers of the session groups in this node's alarm, as the end of its summary.
+async fn groups_without_quorum(admin: &Admin) -> Option<String> {
+    let own = query::ask_one(admin, Scope::Node(admin.node.name().to_owned()), ListAlarms(AlarmFilter::Active));
+    let alarms = tokio::time::timeout(COMPARISON_LIMIT, own).await.ok()?.ok()?;
+    let groups = alarms.iter().find(|alarm| alarm.name == GROUP_NO_QUORUM)?.details["groups"].as_array()?;
+    Some(format!(": {}", groups.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")))
 }
 
 /// The problems of all members, the most urgent first. Takes up to a second.

@@ -1,5 +1,10 @@
 //! Commands about sessions on disk: `durable`.
 
+mod division;
+mod groups;
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use hyper::Method;
@@ -16,11 +21,15 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "durable status" => status, "Show the sessions on the disk of each node, their leader and quorum";
     "durable adopt" => replicate_sessions_now, "Replicate all persistent sessions now, before the restarts that switch to quorum";
     "durable found" => bootstrap_raft_group, "Begin the replicated sessions of a new cluster although seeds are silent";
+    "durable divide" => |call| division::divide(call, division::Consent::Ask), "Divide the replicated sessions into twelve groups, so that more nodes carry more. It asks first";
+    "durable divide --yes" => |call| division::divide(call, division::Consent::Given), "The same without the question";
 };
 
 /// Polling interval of `durable adopt`, and the time without progress after which the command fails.
 const ADOPT_PAUSE: Duration = Duration::from_millis(250);
 const ADOPT_PATIENCE: Duration = Duration::from_secs(20);
+
+const QUEUES_MAX: usize = 10;
 
 const ALONE: &str = "ALONE: new messages are on one disk, and may come twice when the other node is back\n";
 const OLD_RULES: &str = "Off until each member has started with release 0.3 or later: max_mqueue_bytes, work queues, going on alone, wills that survive their node\n";
@@ -28,11 +37,34 @@ const OLD_RULES: &str = "Off until each member has started with release 0.3 or l
 fn status(call: &mut CommandCall<'_>) -> Outcome {
     let (nodes, silent) = call.api.get_from_all_nodes::<NodeDurable>("/api/v4/durable_sessions")?;
 
-    let mut text: String =
-        most_current_replica(&nodes).map(quorum_summary).into_iter().chain(nodes.iter().map(node_line)).collect();
+    let (groups, best) = (groups::best_views(&nodes), most_current_replica(&nodes));
+    let summary = if groups.is_empty() { best.map(quorum_summary) } else { Some(groups::summary(&groups)) };
+    let mut text: String = summary.into_iter().chain(nodes.iter().map(node_line)).collect();
     text.extend(silent.iter().map(|node| format!("{node}: does not answer\n")));
-    text.extend(most_current_replica(&nodes).map(queues_text));
-    call.print(&json!({"nodes": nodes, "silent": silent}), text)
+    let mut document = json!({"nodes": nodes, "silent": silent});
+    if groups.is_empty() {
+        text.extend(best.map(queues_text));
+    } else {
+        text += &groups::table(&groups);
+        text += &queues_text(&ReplicaStatus {
+            queued_bytes: groups.iter().map(|it| it.queued_bytes).sum(),
+            ..queues_of_all(&nodes)
+        });
+        document["groups"] = json!(groups);
+    }
+    call.print(&document, text)
+}
+
+/// The largest and oldest queues of a divided cluster. Each node knows those of its own replicas.
+fn queues_of_all(nodes: &[NodeDurable]) -> ReplicaStatus {
+    let replicas = || nodes.iter().filter_map(|node| node.sessions.replica.as_ref());
+    let mut largest_queues: Vec<_> = replicas().flat_map(|it| it.largest_queues.iter().cloned()).collect();
+    largest_queues.sort_by(|a, b| (&a.name, b.bytes).cmp(&(&b.name, a.bytes)));
+    largest_queues.dedup_by(|a, b| a.name == b.name);
+    largest_queues.sort_by_key(|queue| Reverse(queue.bytes));
+    largest_queues.truncate(QUEUES_MAX);
+    let oldest_queue = replicas().filter_map(|it| it.oldest_queue.clone()).max_by_key(|queue| queue.age_ms);
+    ReplicaStatus { largest_queues, oldest_queue, ..ReplicaStatus::default() }
 }
 
 fn replicate_sessions_now(call: &mut CommandCall<'_>) -> Outcome {
@@ -80,15 +112,21 @@ fn bootstrap_raft_group(call: &mut CommandCall<'_>) -> Outcome {
 /// Returns a data loss warning for `cluster force-leave` if the replicated sessions have no quorum.
 pub(super) fn force_leave_loss_warning(call: &mut CommandCall<'_>) -> Option<String> {
     let (nodes, _) = call.api.get_from_all_nodes::<NodeDurable>("/api/v4/durable_sessions").ok()?;
-    let best = most_current_replica(&nodes)
-        .filter(|best| !best.has_quorum && best.generation > 0 && !best.unheard.is_empty())?;
-    let others: Vec<&str> = best.unheard.iter().map(String::as_str).filter(|node| *node != call.arg(0)).collect();
+    let groups = groups::best_views(&nodes);
+    let lacking: Vec<_> = groups.iter().filter(|group| !group.has_quorum).collect();
+    let whole =
+        most_current_replica(&nodes).filter(|best| groups.is_empty() && !best.has_quorum && best.generation > 0);
+    let unheard = lacking.iter().flat_map(|group| &group.unheard).chain(whole.iter().flat_map(|best| &best.unheard));
+    let unheard = Some(BTreeSet::from_iter(unheard.map(String::as_str))).filter(|unheard| !unheard.is_empty())?;
+    let others: Vec<&str> = unheard.into_iter().filter(|node| *node != call.arg(0)).collect();
+    let subject =
+        if lacking.is_empty() { String::new() } else { format!(" of the groups {}", groups::numbers(&lacking)) };
     let next = match others.join(", ") {
         none if none.is_empty() => "had no quorum, and go on now".to_owned(),
         others => format!("have no quorum. They go on when each of these nodes is back or removed: {others}"),
     };
     Some(format!(
-        "\nPersistent sessions {next}.\nAcknowledged messages and subscriptions that only removed nodes had are lost."
+        "\nPersistent sessions{subject} {next}.\nAcknowledged messages and subscriptions that only removed nodes had are lost."
     ))
 }
 
@@ -149,8 +187,17 @@ fn replica_text(replica: &ReplicaStatus) -> String {
         Role::Leader => "leader",
         Role::Voter => "voter",
         Role::Learner => "learner",
+        Role::Guest => "guest",
         Role::Waiting => "waiting",
     };
+    let held = replica.groups.iter().filter(|group| group.is_local()).count();
+    let led = replica.groups.iter().filter(|group| group.role == Role::Leader).count();
+    let role = match &replica.division {
+        Some(stage) => format!("{role}, divides its sessions ({stage})"),
+        None if replica.groups.is_empty() => role.to_owned(),
+        None => format!("{role}, {}, leads {led}", count_with_noun(held as u64, "replica")),
+    };
+    let lacking: Vec<_> = replica.groups.iter().filter(|group| !group.has_quorum).collect();
     let state = match replica {
         ReplicaStatus { unfit_snapshot_bytes: Some(bytes), .. } => {
             format!("has no room for a new copy of {}", size(*bytes))
@@ -162,6 +209,7 @@ fn replica_text(replica: &ReplicaStatus) -> String {
             format!("has got {} of a new copy", size(*bytes))
         }
         ReplicaStatus { is_disk_stuck: true, .. } => "its disk is stuck".to_owned(),
+        _ if !lacking.is_empty() => format!("no quorum in groups {}", groups::numbers(&lacking)),
         ReplicaStatus { has_quorum: false, .. } => "no quorum".to_owned(),
         ReplicaStatus { lag, .. } => format!("lag {lag}"),
     };

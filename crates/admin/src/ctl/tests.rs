@@ -1,5 +1,6 @@
 //! Tests of the commands against canned HTTP answers. `tests/it/rest_api.rs` runs commands against a real node.
 
+mod groups;
 mod texts;
 
 use std::io::Read;

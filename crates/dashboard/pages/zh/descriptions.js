@@ -809,6 +809,8 @@ export const descriptions = {
     "显示各运行节点磁盘上的会话数、副本状态，以及是否有客户端在等待磁盘。",
   "Has all nodes replicate all their persistent sessions until they restart, whatever their settings say. Repeat it to see the progress.":
     "让所有节点在重启前复制全部持久会话，不论配置如何。重复调用可查看进度。",
+  "Begins to divide the replicated sessions into twelve groups. It needs all members, and cannot be undone. `durable_sessions` shows the progress.":
+    "开始将复制会话划分为十二个组。需要所有成员在线，且不可撤销。`durable_sessions` 显示进度。",
   "Lets a new node begin the replicated sessions of a new cluster although some of its seeds are silent.":
     "让新节点在部分种子节点无响应时，仍为新集群启动会话复制。",
   "Limits the bytes and messages that a connected client may send. Fields: conn_bytes_in (100KB,10s), conn_messages_in (100,10s).":

@@ -312,6 +312,13 @@ export const reports = {
     "本节点磁盘同步一次需 {own_ms} 毫秒，其他多数节点只需 {others_ms} 毫秒。因此本节点不担任领导者，其持久客户端的等待时间更长。请检查磁盘",
   disk: "磁盘",
   memory: "内存",
+  "This node refuses the persistent sessions of the session groups {groups}, and messages for them: {+why}":
+    "本节点拒绝会话组 {groups} 的持久会话及发给它们的消息：{+why}",
+  "it has no current copy, and no other node serves it": "本节点没有最新副本，也没有其他节点为其提供服务",
+  "This node refuses all messages of QoS 1 and 2: it has not reached a replica of the session groups {groups} since it started":
+    "本节点拒绝所有 QoS 1、2 消息：自启动以来未能连接会话组 {groups} 的任何副本",
+  "Session group {group}: {+why}": "会话组 {group}：{+why}",
+  "Session groups {groups}: {+why}": "会话组 {groups}：{+why}",
   "it takes too long": "耗时过长",
   "its disk does not take them ({+error}). Make room there, or look for its errors (dmesg)":
     "磁盘无法写入（{+error}）。请释放空间或检查磁盘错误（dmesg）",
@@ -494,6 +501,11 @@ export const reports = {
   "two processes run as this member, and the one that was started first is refused": "有两个进程以此成员身份运行，先启动的被拒绝",
   "was its data directory copied? Stop one of them": "数据目录是否被复制过？请停止其中一个",
   "messages for it wait: neither node can connect to the other": "发给它的消息积压：两个节点互相无法连接",
+  "session groups": "会话组",
+  "each of the {n} nodes stores all persistent sessions, so more nodes carry no more":
+    "{n} 个节点各自存储全部持久会话，因此增加节点不会提高容量",
+  "`emqx_ctl durable divide` spreads them over the nodes, and cannot be undone":
+    "`emqx_ctl durable divide` 可将会话分散到各节点，此操作不可撤销",
   zones: "可用区",
   "the loss of one zone would cost the quorum: {voters} have the same node.rack":
     "失去一个可用区就会失去法定人数：{voters} 的 node.rack 相同",

@@ -36,6 +36,8 @@ pub static ROWS: &[ProblemKind] = &[
     problem_kind("sessions_disk_full", RefusesMessages, "the disk is nearly full"),
     problem_kind("disk_write_failed", RefusesMessages, "the disk cannot be written"),
     problem_kind("disk_stuck", RefusesMessages, "the disk does not answer"),
+    // The node must stay ready for the sessions of the other groups.
+    problem_kind("sessions_group_no_quorum", Loss, "some session groups have no quorum"),
     problem_kind("messages_refused", Loss, "messages are refused"),
     problem_kind("messages_dropped", Loss, "messages are dropped"),
     problem_kind("sessions_diverged", Loss, "acknowledged messages may be lost"),

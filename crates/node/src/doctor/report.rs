@@ -11,6 +11,8 @@ pub enum Verdict {
     Wrong,
     /// The node works, but strangers may get in. It does not count as wrong.
     Warning,
+    /// Nothing is wrong, but the cluster could do better.
+    Advice,
     /// Not checked, because an earlier check failed.
     Skipped,
 }

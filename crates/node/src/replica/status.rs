@@ -1,17 +1,20 @@
 //! The replica for operators: its status, its alarms and its lines in the log file.
 
+mod groups;
+
 use std::collections::BTreeMap;
 
-use broker::replica::{QueueMetrics, ReplicaMetrics};
+use broker::replica::{DivisionStage, QueueMetrics, ReplicaMetrics, SessionGroup};
 use consensus::{Event, NodeKey, Now, Shortage, SlowDiskSyncTimes};
 use platform::format::size;
 use serde_json::json;
 
 use super::{ClusterView, ReplicaHost};
 use crate::control::message::ControlHandle;
-use crate::status::{ImportProgress, QueueStatus, ReplicaStatus, Role};
+use crate::status::{GroupStatus, ImportProgress, MoveStage, MoveStatus, QueueStatus, ReplicaStatus, Role};
 
 const NO_QUORUM: &str = "sessions_no_quorum";
+const GROUP_NO_QUORUM: &str = "sessions_group_no_quorum";
 const NO_COPY: &str = "sessions_no_copy";
 const COPY_MISSING: &str = "sessions_copy_missing";
 const NOT_REPLICATED: &str = "sessions_not_replicated";
@@ -38,9 +41,9 @@ pub struct ReplicaAlarmState {
     look_at: u64,
     /// The current faults by alarm name, each with the time at which it was first seen.
     faults: BTreeMap<&'static str, u64>,
-    /// The last Raft log index at each of the recent checks, oldest first. A replica counts as lagging if it has not reached
+    /// For each session group, the last Raft log index at each of the recent checks, oldest first. A replica counts as lagging if it has not reached
     /// the oldest of these indexes.
-    ends: [u64; (LASTING_MS / LOOK_MS) as usize],
+    ends: [[u64; (LASTING_MS / LOOK_MS) as usize]; SessionGroup::PARTS + 1],
 }
 
 impl ClusterView {
@@ -49,17 +52,65 @@ impl ClusterView {
         other.unwrap_or(if node == self.own { &self.name } else { "an unknown node" }).to_owned()
     }
 
-    fn sorted_node_names(&self, nodes: &[NodeKey]) -> Vec<String> {
+    pub(super) fn sorted_node_names(&self, nodes: &[NodeKey]) -> Vec<String> {
         let mut names: Vec<String> = nodes.iter().map(|node| self.node_name(*node)).collect();
         names.sort();
         names
+    }
+
+    fn group_status(&self, group: SessionGroup, metrics: &ReplicaMetrics, own: &ReplicaStatus) -> GroupStatus {
+        let moves = metrics.group.moves.iter().map(|it| MoveStatus {
+            from: it.from.map(|node| self.node_name(node)),
+            to: self.node_name(it.to),
+            stage: match it.stage {
+                consensus::MoveStage::Waiting => MoveStage::Waiting,
+                consensus::MoveStage::Copying => MoveStage::Copying,
+                consensus::MoveStage::CatchingUp => MoveStage::CatchingUp,
+            },
+            bytes: it.bytes,
+            total_bytes: it.total,
+        });
+        GroupStatus {
+            group: group.index() as u8,
+            learners: self.sorted_node_names(&metrics.group.learners),
+            wanted: self.sorted_node_names(&metrics.group.wanted),
+            moves: moves.collect(),
+            server: metrics.server.map(|node| self.node_name(node)),
+            ..groups::shared_fields(own)
+        }
     }
 }
 
 impl ReplicaHost {
     /// Returns the status of the replica; `None` if the cluster has no replicated sessions and none are configured.
     pub fn status(&self, now: Now) -> Option<ReplicaStatus> {
-        let (replica, view) = self.running.as_ref()?;
+        self.status_from(&self.running.as_ref()?.0.metrics(now), now)
+    }
+
+    fn status_from(&self, all: &[(SessionGroup, ReplicaMetrics)], now: Now) -> Option<ReplicaStatus> {
+        let (replicas, view) = self.running.as_ref()?;
+        let each: Vec<_> = all.iter().map(|(group, metrics)| self.seat_status(*group, metrics, view, now)).collect();
+        let status = if replicas.is_divided() {
+            let groups = all.iter().zip(&each).map(|((group, metrics), own)| view.group_status(*group, metrics, own));
+            // The groups share the files from before the division, so the sum of their journals would be too large.
+            let journal_bytes = self.journal.state().capacity.journal_bytes;
+            ReplicaStatus { groups: groups.collect(), journal_bytes, ..groups::combine(&each)? }
+        } else {
+            each.into_iter().next()?
+        };
+        let stage = Some(replicas.division_stage())
+            .filter(|it| ![DivisionStage::Undivided, DivisionStage::Divided].contains(it));
+        Some(ReplicaStatus { division: stage.map(|stage| stage.as_str().to_owned()), ..status })
+    }
+
+    /// The status of this node in one session group.
+    fn seat_status(
+        &self,
+        number: SessionGroup,
+        metrics: &ReplicaMetrics,
+        view: &ClusterView,
+        now: Now,
+    ) -> ReplicaStatus {
         let ReplicaMetrics {
             group,
             is_waiting,
@@ -70,18 +121,20 @@ impl ReplicaHost {
             crowded,
             has_old_rules,
             dropped,
-        } = replica.metrics(now)?;
+            ..
+        } = metrics;
         // Limit the index to the current end of the log, because a new generation of the Raft log may be shorter.
-        let due = self.alarms.ends[0].min(group.applied + group.lag);
+        let due = self.alarms.ends[number.index()][0].min(group.applied + group.lag);
         let current = group.copies.iter().filter(|(_, last)| *last >= due).map(|(node, _)| *node);
         let others = view.others.iter().filter(|o| o.standing.is_member());
         // A Raft voter that `cluster.autoclean` has removed from the cluster counts as a member while it is still a voter.
         let members = group.voters.len().max(1 + others.count());
-        Some(ReplicaStatus {
+        ReplicaStatus {
             role: match group.role {
                 consensus::Role::Leader => Role::Leader,
                 consensus::Role::Voter => Role::Voter,
                 consensus::Role::Learner => Role::Learner,
+                consensus::Role::Guest => Role::Guest,
                 consensus::Role::Waiting => Role::Waiting,
             },
             has_quorum: group.leader.is_some() && !group.is_stuck,
@@ -90,7 +143,7 @@ impl ReplicaHost {
             vital_rack: view.sorted_node_names(&group.vital_rack),
             copies: view.sorted_node_names(&current.collect::<Vec<_>>()),
             copies_wanted: members.min(self.voters) as u64,
-            is_waiting,
+            is_waiting: *is_waiting,
             unheard: view.sorted_node_names(&group.unheard),
             generation: group.generation,
             term: group.term,
@@ -99,22 +152,24 @@ impl ReplicaHost {
             snapshot_bytes: group.snapshot_bytes,
             journal_bytes: group.journal_bytes,
             is_disk_stuck: group.is_stuck,
-            sessions,
-            queued,
-            dropped,
-            queued_bytes,
-            largest_queues: survey.largest.into_iter().map(|queue| queue_status(queue, now)).collect(),
-            oldest_queue: survey.oldest.map(|queue| queue_status(queue, now)),
+            sessions: *sessions,
+            queued: *queued,
+            dropped: *dropped,
+            queued_bytes: *queued_bytes,
+            largest_queues: survey.largest.iter().cloned().map(|queue| queue_status(queue, now)).collect(),
+            oldest_queue: survey.oldest.clone().map(|queue| queue_status(queue, now)),
             queues_high: crowded.0 as u64,
             disk_free_bytes: Some(self.journal.state().capacity.disk_free).filter(|bytes| *bytes < u64::MAX),
             snapshot_total_bytes: group.snapshot_total,
-            unfit_snapshot_bytes: group.unfit_snapshot.filter(|_| is_waiting || group.lag > 0),
+            unfit_snapshot_bytes: group.unfit_snapshot.filter(|_| *is_waiting || (group.lag > 0 && !number.is_part())),
             import: self.import.map(|import| ImportProgress { done: import.done, total: import.total }),
             is_alone: group.is_alone && members > 1,
             // A new Raft log reports the previous state machine version until its first entries are applied. Ignore this
             // while waiting.
-            has_old_rules: has_old_rules && !is_waiting && members > 1,
-        })
+            has_old_rules: *has_old_rules && !is_waiting && members > 1,
+            groups: Vec::new(),
+            division: None,
+        }
     }
 
     pub fn update_alarms(&mut self, control: &ControlHandle, now: Now) {
@@ -122,8 +177,9 @@ impl ReplicaHost {
             return;
         }
         self.alarms.look_at = now.at + LOOK_MS;
-        let status = self.status(now);
-        let faults = status.as_ref().map(|status| self.faults(status, now)).unwrap_or_default();
+        let all = self.running.as_ref().map(|(replicas, _)| replicas.metrics(now)).unwrap_or_default();
+        let status = self.status_from(&all, now);
+        let faults = status.as_ref().map(|status| self.faults(status, &all)).unwrap_or_default();
         self.alarms.faults.retain(|name, _| {
             let lasts = faults.iter().any(|(fault, _)| fault == name);
             if !lasts {
@@ -131,18 +187,24 @@ impl ReplicaHost {
             }
             lasts
         });
-        let Some(ReplicaStatus { unheard, copies, copies_wanted, applied, lag, queues_high, .. }) = status else {
+        let Some(ReplicaStatus { unheard, copies, copies_wanted, queues_high, groups, .. }) = status else {
             return;
         };
-        self.alarms.ends[0] = applied + lag;
-        self.alarms.ends.rotate_left(1);
+        for (group, metrics) in &all {
+            let ends = &mut self.alarms.ends[group.index()];
+            ends[0] = metrics.group.applied + metrics.group.lag;
+            ends.rotate_left(1);
+        }
         for (name, message) in faults {
             let since = *self.alarms.faults.entry(name).or_insert(now.at);
             if name == QUEUE_HIGH {
                 // Raise this alarm without delay, so that it comes before messages are dropped.
                 control.update_alarm(name, json!({ "queues": queues_high }), message);
             } else if now.at >= since + LASTING_MS {
-                let details = json!({ "unheard": unheard, "copies": copies, "copies_wanted": copies_wanted });
+                let mut details = json!({ "unheard": unheard, "copies": copies, "copies_wanted": copies_wanted });
+                if name == GROUP_NO_QUORUM {
+                    details["groups"] = groups.iter().filter(|it| !it.has_quorum).map(|it| it.group).collect();
+                }
                 control.update_alarm(name, details, message);
             }
         }
@@ -150,16 +212,19 @@ impl ReplicaHost {
 
     /// Returns the current alarms with their messages. An alarm that affects all clients or their data must be listed in
     /// `problems.rs`.
-    fn faults(&self, status: &ReplicaStatus, now: Now) -> Vec<(&'static str, String)> {
-        let Some((replica, view)) = &self.running else { return Vec::new() };
-        let ReplicaMetrics { group, crowded, .. } = replica.metrics(now).unwrap_or_default();
-        if group.is_held_back {
+    fn faults(&self, status: &ReplicaStatus, all: &[(SessionGroup, ReplicaMetrics)]) -> Vec<(&'static str, String)> {
+        let Some((_, view)) = &self.running else { return Vec::new() };
+        let reports = || all.iter().map(|(_, metrics)| &metrics.group);
+        let crowded = all.iter().flat_map(|(_, metrics)| metrics.crowded.1.iter().cloned()).collect();
+        let unrouted = all.iter().filter(|(group, metrics)| group.is_part() && !metrics.has_routes);
+        let unrouted: Vec<u8> = unrouted.map(|(group, _)| group.index() as u8).collect();
+        if reports().any(|report| report.is_held_back) {
             let message = "This node refuses persistent sessions and all messages of QoS 1 and 2: it has no data or no list of members, and its cluster may be \
                            out of reach. `emqx_ctl cluster discovery` shows who is silent. If this is a new cluster, start \
                            these nodes or run `emqx_ctl durable found`";
             return vec![(NOT_FOUNDED, message.to_owned())];
         }
-        let shortage = group.shortage.map_or((DISK_FULL, None), |shortage| {
+        let shortage = reports().find_map(|report| report.shortage).map_or((DISK_FULL, None), |shortage| {
             let (name, node, what) = match shortage {
                 Shortage::Disk(node) => (DISK_FULL, node, "disk"),
                 Shortage::Memory(node) => (MEMORY_FULL, node, "memory (node.max_memory)"),
@@ -174,11 +239,22 @@ impl ReplicaHost {
         });
         let faults = [
             (NO_QUORUM, self.no_quorum_message(status)),
-            (NO_COPY, no_local_replica_message(status)),
-            (COPY_MISSING, missing_replica_message(status)),
+            (GROUP_NO_QUORUM, groups::no_quorum_message(status)),
+            (
+                NO_COPY,
+                if status.groups.is_empty() {
+                    no_local_replica_message(status)
+                } else {
+                    groups::unserved_message(status, &unrouted)
+                },
+            ),
+            (
+                COPY_MISSING,
+                missing_replica_message(status).map(|message| groups::with_groups_lacking_copies(status, message)),
+            ),
             shortage,
-            (DISK_SLOW, group.slow_disk.map(disk_slow_message)),
-            (QUEUE_HIGH, queue_high_message(crowded)),
+            (DISK_SLOW, reports().find_map(|report| report.slow_disk).map(disk_slow_message)),
+            (QUEUE_HIGH, queue_high_message((status.queues_high as usize, crowded))),
             (ALONE, status.is_alone.then(|| running_alone_message(view))),
             (NOT_REPLICATED, self.not_replicated_message(status)),
         ];
@@ -192,11 +268,13 @@ impl ReplicaHost {
                 "{REFUSED}: its disk does not take them ({error}). Make room there, or look for its errors (dmesg)"
             ));
         }
-        if status.has_quorum || status.generation == 0 || status.snapshot_bytes.is_some() {
+        let is_divided = !status.groups.is_empty();
+        let has_no_copy = !is_divided && (status.generation == 0 || status.snapshot_bytes.is_some());
+        if status.has_quorum || has_no_copy || status.groups.iter().any(|group| group.has_quorum) {
             return None;
         }
         let hint = match (status.voters.len(), self.alone_after) {
-            (2, None) => ". With mqtt.session_alone_after, one of two nodes goes on by itself",
+            (2, None) if !is_divided => ". With mqtt.session_alone_after, one of two nodes goes on by itself",
             _ => "",
         };
         Some(match &*status.unheard {
@@ -211,23 +289,29 @@ impl ReplicaHost {
 
     fn not_replicated_message(&self, status: &ReplicaStatus) -> Option<String> {
         let is_waiting = status.generation == 0 && status.snapshot_bytes.is_none() && !status.unheard.is_empty();
-        is_waiting.then(|| format!(
+        (is_waiting && status.groups.is_empty()).then(|| format!(
                 "This node has no replica of the sessions yet. It waits for {}: start or upgrade these nodes, or remove them",
                 status.unheard.join(", ")
             ))
     }
 
-    pub fn report_event(&self, event: Event, control: &ControlHandle) {
+    pub fn report_event(&self, group: SessionGroup, event: Event, control: &ControlHandle) {
+        let of_group =
+            |message: String| if group.is_part() { format!("Session group {group}: {message}") } else { message };
+        let group = group.is_part().then_some(group.index());
         match event {
-            Event::Founded => tracing::info!("this node has begun the log of replicated sessions"),
-            Event::Elected { term } => tracing::info!(term, "this node leads the replicated sessions"),
+            Event::Founded => tracing::info!(group, "this node has begun the log of replicated sessions"),
+            Event::Elected { term } => tracing::info!(group, term, "this node leads the replicated sessions"),
             Event::Installed { bytes, .. } => {
-                tracing::info!(bytes, "this node has got a copy of the replicated sessions")
+                tracing::info!(group, bytes, "this node has got a copy of the replicated sessions")
             }
+            Event::Removed => tracing::info!(group, "the replica of a session group has moved to another node"),
             Event::Damaged => tracing::warn!(
+                group,
                 "the journal of replicated sessions may lack records: this node votes again when it has got them from others"
             ),
             Event::OldCopy => tracing::warn!(
+                group,
                 "data/replica is a copy, and may lack messages that this node has confirmed: it votes again when it has caught up"
             ),
             Event::Diverged => {
@@ -237,17 +321,19 @@ impl ReplicaHost {
                      subscriptions may be lost. This alarm stays until it is cleared: emqx_ctl \
                      alarms deactivate {DIVERGED}"
                 );
-                control.activate_alarm(DIVERGED, json!({}), message);
+                control.activate_alarm(DIVERGED, json!({}), of_group(message));
             }
             Event::Alone { without } => {
                 let without = self.running.as_ref().map(|(_, view)| view.node_name(without)).unwrap_or_default();
                 tracing::warn!(without, "this node goes on with the replicated sessions alone");
             }
             Event::Merged => tracing::warn!(
+                group,
                 "another node has gone on with the replicated sessions too, and this one adds its messages there: they may come twice \
                  and out of order"
             ),
             Event::Discarded => tracing::warn!(
+                group,
                 "this node drops its outdated copy of the replicated sessions to make room for a new one"
             ),
             Event::BlobsDamaged(_) | Event::BlobsLost(_) => {
@@ -270,7 +356,7 @@ impl ReplicaHost {
                      until it is cleared: emqx_ctl alarms deactivate {RECOVERED}",
                     gone.join(", ")
                 );
-                control.activate_alarm(RECOVERED, json!({ "gone": gone }), message);
+                control.activate_alarm(RECOVERED, json!({ "gone": gone }), of_group(message));
             }
         }
     }

@@ -8,7 +8,7 @@ use broker::DropReason;
 use broker::stats::{Gauges, Stats};
 use cluster::Digest;
 use node::alarms::problems::{ProblemKind, ROWS};
-use node::status::{ReplicaStatus, Role};
+use node::status::{GroupStatus, ReplicaStatus, Role};
 use node::{ClusterMetrics, LaneMetrics, Traffic};
 use platform::histogram::{self, Histogram};
 
@@ -45,6 +45,8 @@ pub struct Snapshot {
     pub(super) host_memory: (u64, u64),
 }
 
+const GROUP_LABELS: [&str; 12] = ["1", "2", "3", "4", "5", "6", "7", "8", "9", "10", "11", "12"];
+
 impl Snapshot {
     /// Routes of all running nodes.
     pub fn routes(&self) -> u64 {
@@ -65,6 +67,7 @@ impl Snapshot {
         self.add_gauges(&mut all);
         self.add_replica_metrics(&mut all);
         self.add_replica_sizes(&mut all);
+        self.add_session_group_metrics(&mut all);
         self.add_problem_metrics(&mut all);
         all
     }
@@ -120,15 +123,25 @@ impl Snapshot {
                 replica.dropped,
                 "Messages dropped from the full queues of absent clients while this node led.",
             ),
-            ("no_quorum", Kind::Gauge, u64::from(!replica.has_quorum), "1 while this node cannot write to them."),
-            ("leader", Kind::Gauge, u64::from(replica.role == Role::Leader), "1 on the leader of their log."),
+            (
+                "no_quorum",
+                Kind::Gauge,
+                u64::from(!replica.has_quorum),
+                "1 while this node cannot write to all of them.",
+            ),
+            (
+                "leader",
+                Kind::Gauge,
+                u64::from(replica.role == Role::Leader),
+                "1 on the leader of their log, or of one of twelve groups.",
+            ),
             ("term", Kind::Gauge, replica.term, "Grows with each election of a leader."),
-            ("voters", Kind::Gauge, replica.voters.len() as u64, "Nodes whose disks count for the quorum."),
+            ("voters", Kind::Gauge, replica.voters.len() as u64, "Nodes whose disks count for the quorum of a group."),
             (
                 "copies_missing",
                 Kind::Gauge,
                 replica.copies_wanted.saturating_sub(replica.copies.len() as u64),
-                "Copies that are lacking, as voters are down, behind or stuck.",
+                "Copies that are lacking, as voters are down, behind or stuck, in the worst group.",
             ),
             ("lag", Kind::Gauge, replica.lag, "Entries of the log that this node has yet to apply."),
             (
@@ -180,6 +193,43 @@ impl Snapshot {
         ] {
             let name = format!("sessions.replicated.{name}");
             all.push(Metric::new(name, Kind::Gauge, help, Values::One(value as f64)));
+        }
+    }
+
+    fn add_session_group_metrics(&self, all: &mut Vec<Metric>) {
+        let groups = self.replica.as_ref().map_or(&[][..], |replica| &replica.groups);
+        let count = if groups.is_empty() { usize::from(self.replica.is_some()) } else { groups.len() };
+        let help = "Session groups: 12 in a divided cluster, otherwise 1, or 0 without replicated sessions.";
+        all.push(Metric::new("sessions.replicated.groups", Kind::Gauge, help, Values::One(count as f64)));
+        type Row = (&'static str, fn(&GroupStatus) -> u64, &'static str);
+        let rows: [Row; 9] = [
+            ("count", |it| it.sessions, "Sessions of one of twelve groups."),
+            ("queued_bytes", |it| it.queued_bytes, "Size of its queued messages."),
+            ("no_quorum", |it| u64::from(!it.has_quorum), "1 while this node cannot write to the group."),
+            (
+                "copies_missing",
+                |it| it.copies_wanted.saturating_sub(it.copies.len() as u64),
+                "Copies that the group lacks.",
+            ),
+            ("replica", |it| u64::from(it.is_local()), "1 if this node has a replica of the group."),
+            ("leader", |it| u64::from(it.role == Role::Leader), "1 on the leader of the group."),
+            ("moves", |it| it.moves.len() as u64, "Replicas of the group that move or wait for their move."),
+            ("move_bytes", |it| it.moves.iter().map(|one| one.bytes).sum(), "Bytes that these moves have copied."),
+            (
+                "move_total_bytes",
+                |it| it.moves.iter().map(|one| one.total_bytes).sum(),
+                "Bytes that the running moves have to copy.",
+            ),
+        ];
+        for (name, value, help) in rows {
+            let values =
+                GROUP_LABELS.into_iter().zip(groups).map(|(label, group)| (label, value(group) as f64)).collect();
+            all.push(Metric::new(
+                format!("sessions.group.{name}"),
+                Kind::Gauge,
+                help,
+                Values::Labelled("group", values),
+            ));
         }
     }
 

@@ -249,6 +249,14 @@ const CASES: &[(&str, u8, &str)] = &[
          emqx@s3.emqx.io: does not answer\n",
     ),
     ("durable adopt", 0, "All persistent sessions are replicated. The nodes may restart.\n"),
+    (
+        "durable divide",
+        1,
+        "This divides the replicated sessions into twelve groups with three replicas each. Persistent clients wait meanwhile.\n\
+         There is no way back: the groups cannot be united, and earlier releases can neither join this cluster nor open its data.\n\
+         Nothing has been changed. To divide the sessions, repeat the command with --yes.\n",
+    ),
+    ("durable divide --yes", 1, "Nothing has been changed: the division needs all members: start or remove emqx@s3.emqx.io\n"),
     ("durable found", 0, "Ignore. This node does not wait for its seeds.\n"),
     ("exhook server list", 0, "Server(name=a, hooks=#{'client.connect' => #{},'message.acked' => #{topics => [<<\"t/#\">>]}}, active=true)\n"),
     ("exhook server stats", 0, "a.client.connect                   :7\n"),

@@ -29,6 +29,12 @@ function kinds() {
       todo: t("Start the missing nodes, or repair the network or the disk."),
       more: cluster,
     },
+    sessions_group_no_quorum: {
+      title: t("Some session groups have no quorum"),
+      text: t("The node refuses the sessions of these groups and messages for them. It serves all others."),
+      todo: t("Start the missing nodes, or repair the network or the disk."),
+      more: cluster,
+    },
     sessions_no_copy: {
       title: t("A node has no copy of the sessions yet"),
       text: t("The node refuses persistent sessions and messages for them."),

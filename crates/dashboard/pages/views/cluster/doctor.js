@@ -10,7 +10,7 @@ import { reported, translated } from "../../reported.js";
 import { useState } from "../../vendor/preact.js";
 import { t } from "../../words.js";
 
-/** @typedef {{ node: string, check: string, result: "ok" | "wrong" | "warning" | "skipped", found: string, advice: string }} Finding */
+/** @typedef {{ node: string, check: string, result: "ok" | "wrong" | "warning" | "advice" | "skipped", found: string, advice: string }} Finding */
 
 export function Doctor() {
   const [state, setState] = useState(
@@ -46,7 +46,7 @@ export function Doctor() {
 
 /** @param {{ findings: Finding[] }} props */
 function Findings({ findings }) {
-  const wrong = findings.filter((one) => one.result === "wrong" || one.result === "warning");
+  const wrong = findings.filter((one) => ["wrong", "warning", "advice"].includes(one.result));
   const fine = findings.filter((one) => one.result === "ok");
   /** @type {import("../../parts/table.js").Column<Finding>[]} */
   const columns = [

@@ -7,12 +7,13 @@ import { nodeLink } from "../../parts/names.js";
 import { Badge, Card, Silent } from "../../parts/page.js";
 import { Table } from "../../parts/table.js";
 import { t } from "../../words.js";
+import { bestViews, SessionGroups } from "./groups.js";
 
 /**
  * @typedef {{ name: string, messages: number, bytes: number, bytes_max: number, refuses: boolean, age_ms: number }} Queue
  * @typedef {{ queued_bytes: number, largest_queues: Queue[], oldest_queue: Queue | null, disk_free_bytes: number | null }} Sizes
  * @typedef {{ snapshot_total_bytes: number | null, unfit_snapshot_bytes: number | null, import: { done: number, total: number } | null, is_alone: boolean, has_old_rules: boolean }} Progress
- * @typedef {Sizes & Progress & { role: "leader" | "voter" | "learner" | "waiting", has_quorum: boolean, unheard: string[], copies: string[], copies_wanted: number, lag: number, snapshot_bytes: number | null, journal_bytes: number, is_disk_stuck: boolean, sessions: number, queued: number }} Replica
+ * @typedef {Sizes & Progress & { role: "leader" | "voter" | "learner" | "guest" | "waiting", groups?: import("./groups.js").Group[], division?: string, has_quorum: boolean, unheard: string[], copies: string[], copies_wanted: number, lag: number, snapshot_bytes: number | null, journal_bytes: number, is_disk_stuck: boolean, sessions: number, queued: number }} Replica
  * @typedef {{ node: string, enabled: boolean, sessions: number, log_bytes: number, waiting: number, waiting_ms: number, replica?: Replica | null }} NodeDurable
  */
 
@@ -22,13 +23,21 @@ const LONG = 1000;
 /** The part of its limit at which a queue raises `sessions_queue_high`. */
 const HIGH = 0.75;
 
+/** The number of queues in the list of the largest. */
+const LARGEST = 10;
+
 /** @param {Replica} replica */
 function role(replica) {
-  return { leader: t("Leader"), voter: t("Voter"), learner: t("Learner"), waiting: t("No vote yet") }[replica.role];
+  if (replica.groups) {
+    const n = replica.groups.filter((one) => ["leader", "voter", "learner"].includes(one.role)).length;
+    return t("{n} replicas, leads {led}", { n, led: replica.groups.filter((one) => one.role === "leader").length });
+  }
+  return { leader: t("Leader"), voter: t("Voter"), learner: t("Learner"), guest: "", waiting: t("No vote yet") }[replica.role];
 }
 
 /** @param {Replica} replica */
 function health(replica) {
+  if (replica.division) return t("Dividing the sessions");
   if (replica.unfit_snapshot_bytes) {
     return html`<${Badge} kind="bad">${t("No space for a copy")}<//> ${bytes(replica.unfit_snapshot_bytes)}`;
   }
@@ -66,12 +75,15 @@ function fill(queue) {
   return queue.bytes >= HIGH * queue.bytes_max ? html`<${Badge} kind="warn">${text}<//>` : text;
 }
 
-/** The queues of the node that is least behind. @param {{ nodes: NodeDurable[] }} props */
+/** The queues of the node that is least behind. With twelve groups each node has only some. @param {{ nodes: NodeDurable[] }} props */
 function Queues({ nodes }) {
-  const [replica] = nodes.flatMap((one) => (one.replica?.oldest_queue ? [one.replica] : [])).sort((a, b) => a.lag - b.lag);
-  if (!replica?.oldest_queue) return null;
-  const { name, age_ms } = replica.oldest_queue;
-  const about = { size: bytes(replica.queued_bytes), age: duration(age_ms), name };
+  const replicas = nodes.flatMap((one) => (one.replica?.oldest_queue ? [one.replica] : [])).sort((a, b) => a.lag - b.lag);
+  const sources = replicas[0]?.groups ? replicas : replicas.slice(0, 1);
+  const [oldest] = sources.flatMap((one) => one.oldest_queue ?? []).sort((a, b) => b.age_ms - a.age_ms);
+  if (!oldest) return null;
+  const all = sources.flatMap((one) => one.largest_queues).sort((a, b) => b.bytes - a.bytes);
+  const largest = all.filter((one, at) => all.findIndex((other) => other.name === one.name) === at).slice(0, LARGEST);
+  const about = { size: bytes(sources[0].queued_bytes), age: duration(oldest.age_ms), name: oldest.name };
   /** @type {import("../../parts/table.js").Column<Queue>[]} */
   const columns = [
     { title: t("Client or shared subscription"), cell: (one) => html`<code>${one.name}</code>` },
@@ -83,7 +95,7 @@ function Queues({ nodes }) {
   return html`
     <${Card} title=${t("Largest queues")} wide>
       <p class="message">${t("All queues hold {size}. The oldest message has waited {age} for {name}.", about)}</p>
-      <${Table} caption=${t("Largest queues")} rows=${replica.largest_queues} columns=${columns} />
+      <${Table} caption=${t("Largest queues")} rows=${largest} columns=${columns} />
     <//>
   `;
 }
@@ -119,6 +131,7 @@ export function DurableSessions() {
       <${Table} caption=${t("Sessions on disk")} rows=${nodes} columns=${columns} />
       ${hasOldRules && html`<p>${t("Some functions of the sessions are off until all members run this release.")}</p>`}
     <//>
+    <${SessionGroups} groups=${bestViews(nodes.flatMap((one) => one.replica?.groups ?? []))} />
     <${Queues} nodes=${nodes} />
   `;
 }
