@@ -28,7 +28,7 @@ pub struct ImportScope(pub(in crate::replica) Arc<Vec<(SessionGroup, QueueName)>
 pub(in crate::replica) struct KnownQueue {
     pub created_at: u64,
     pub has_clean_start: bool,
-    /// The checksums of its messages.
+    /// The checksum of each item; 0 for an item without a message.
     pub sums: Vec<u64>,
 }
 
@@ -38,7 +38,7 @@ impl KnownQueue {
         KnownQueue {
             created_at: session.map_or(0, |session| session.created_at),
             has_clean_start: session.is_some_and(Session::has_clean_start),
-            sums: queue.iter(0).filter_map(|item| Some(item.stored?.blob.sum)).skip(skip).take(limit).collect(),
+            sums: queue.iter(skip).take(limit).map(|item| item.stored.map_or(0, |it| it.blob.sum)).collect(),
         }
     }
 }

@@ -43,7 +43,7 @@ pub(super) struct LocalDivision {
     pub is_wanted: bool,
     /// True if the Raft log was unused when this process first saw it; `None` until then.
     was_unused: Option<bool>,
-    /// True if the node was ready before the division began, and so has to stay ready.
+    /// True once the node has been ready. Neither the division nor a move of a part takes that back.
     was_ready: bool,
     pub needs_turn: bool,
     /// The time at which `Closing` or `Opening` began.
@@ -263,6 +263,7 @@ impl Replicas {
     /// Removes the routes of the whole once the parts have their own.
     pub(super) fn finish_division(&mut self, now: Now) {
         self.division.needs_turn = false;
+        self.division.was_ready = self.is_ready(now);
         if self.division.stage != DivisionStage::Opening {
             return;
         }

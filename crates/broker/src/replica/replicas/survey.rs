@@ -42,6 +42,12 @@ pub(super) struct Survey {
 }
 
 impl Survey {
+    fn new(scope: ImportScope, parts: SessionGroups, now: Now) -> Survey {
+        let (next, skip, repeat_at, wanted_until, queues) = Default::default();
+        // The numbers of an earlier survey are lower, so its late answers do not count.
+        Survey { scope, parts, next, skip, number: now.unix << 20, repeat_at, wanted_until, queues }
+    }
+
     /// Goes on to the next queue that only another node has, and returns its part.
     fn next_part(&mut self) -> Option<SessionGroup> {
         self.next += self.scope.0[self.next..].iter().take_while(|(part, _)| !self.parts.contains(*part)).count();
@@ -53,10 +59,10 @@ impl Survey {
         for (n, queue) in queues.into_iter().enumerate() {
             let Some(name) = self.scope.0.get(self.next) else { return };
             self.skip += queue.as_ref().map_or(0, |queue| queue.sums.len());
-            if let Some(mut queue) = queue {
-                let earlier = self.queues.remove(name).unwrap_or_default();
-                queue.sums.extend(earlier.sums);
-                self.queues.insert(name.clone(), queue);
+            if let Some(page) = queue {
+                let mut sums = self.queues.remove(name).unwrap_or_default().sums;
+                sums.extend(&page.sums);
+                self.queues.insert(name.clone(), KnownQueue { sums, ..page });
             }
             if !has_more || n + 1 < count {
                 (self.next, self.skip) = (self.next + 1, 0);
@@ -72,11 +78,7 @@ impl Replicas {
         let guests = self.seats().filter(|(group, seat)| group.is_part() && seat.is_guest());
         let parts: SessionGroups = guests.map(|(group, _)| group).collect();
         self.survey.take_if(|survey| survey.scope != *scope || survey.parts != parts);
-        let survey = self.survey.get_or_insert_with(|| {
-            let (next, skip, repeat_at, wanted_until, queues) = Default::default();
-            // The numbers of an earlier survey are lower, so its late answers do not count.
-            Survey { scope: scope.clone(), parts, next, skip, number: now.unix << 20, repeat_at, wanted_until, queues }
-        });
+        let survey = self.survey.get_or_insert_with(|| Survey::new(scope.clone(), parts, now));
         survey.wanted_until = now.at + ABANDONED_MS;
         let remote = self.survey.take_if(|survey| survey.next_part().is_none())?.queues;
         let local = self.seats().filter(|(group, _)| !parts.contains(*group));
@@ -127,5 +129,25 @@ impl Replicas {
         codec::put(&mut bytes, frame);
         envelopes.add(to, SessionGroup::WHOLE, &bytes);
         self.send(envelopes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pages_of_a_long_queue_are_joined_and_local_parts_are_not_asked_for() {
+        let [local, remote] = [1, 2].map(|index| SessionGroup::from_index(index).unwrap());
+        let names = [(local, "a"), (remote, "b"), (remote, "c"), (remote, "d")];
+        let names = names.map(|(part, id)| (part, QueueName::Session(id.into())));
+        let mut survey = Survey::new(ImportScope(names.to_vec().into()), remote.into(), Now::default());
+        let page = |sums: &[u64]| Some(KnownQueue { sums: sums.to_vec(), ..KnownQueue::default() });
+        assert_eq!((survey.next_part(), survey.next), (Some(remote), 1));
+        survey.add_answer(vec![None, page(&[1, 2])], true);
+        assert_eq!((survey.next, survey.skip), (2, 2));
+        survey.add_answer(vec![page(&[3]), page(&[]), page(&[9])], false);
+        assert_eq!(survey.next_part(), None);
+        assert_eq!(Vec::from_iter(survey.queues.into_values().map(|queue| queue.sums)), [vec![1, 2, 3], vec![]]);
     }
 }

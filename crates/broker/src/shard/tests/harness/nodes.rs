@@ -156,11 +156,13 @@ impl Cluster {
         let running: Vec<&Node> = self.iter().filter(|node| node.runs()).collect();
         for node in &running {
             let wanted = running.len().min(node.config().voters);
-            let is_healthy = |group| {
-                let ReplicaMetrics { group, is_waiting, .. } = node.seat(group);
+            let is_healthy = |group: SessionGroup| {
+                let (is_part, ReplicaMetrics { group, is_waiting, .. }) = (group.is_part(), node.seat(group));
+                // A node that has dropped its state is still listed as a voter, under its former replica id.
+                let are_intact = !is_part || group.copies.len() == wanted;
                 let are_running = group.voters.iter().all(|key| running.iter().any(|node| node.key() == *key));
                 let is_current = !is_waiting && group.role != Role::Waiting && group.lag == 0;
-                group.leader.is_some() && is_current && are_running && group.voters.len() == wanted
+                group.leader.is_some() && is_current && are_running && are_intact && group.voters.len() == wanted
             };
             self.until("all replicas are healthy", || {
                 let is_settled = matches!(node.division_stage(), DivisionStage::Undivided | DivisionStage::Divided);

@@ -320,8 +320,8 @@ fn a_divided_cluster_of_two_never_goes_on_alone() {
     let nodes = Cluster::with(2, Config::divided);
     absent(&nodes[0], "device", "t", 1);
     nodes[1].kill();
+    nodes.wait(10_000);
     assert_eq!(nodes[0].client("publisher").try_publish("t", "refused", 1), Reason::QuotaExceeded);
-    nodes.wait(20_000);
     assert!(!nodes[0].events().iter().any(|event| matches!(event, Event::Alone { .. })));
     nodes[1].start();
     publish(&nodes[0], 1..=1);
