@@ -129,7 +129,8 @@ impl Node {
             *entry = DialState { next_at: now.at + pause, pause: entry.pause, ..DialState::default() };
             self.handle_reused_address(peer, fx);
         }
-        if self.is_stopping || self.phase.is_wiping() || peer.id == self.local.id {
+        let is_unfit = self.lacks_capabilities(peer.capabilities) && self.local.members.is_member(peer.id);
+        if self.is_stopping || self.phase.is_wiping() || peer.id == self.local.id || is_unfit {
             fx.close(link);
             return;
         }
@@ -140,7 +141,7 @@ impl Node {
         }
         let epoch = self.new_lane_epoch();
         let known = self.peers.entry(peer.id).or_insert_with(|| Peer::new(peer, epoch, now.at));
-        known.name = peer.name.clone();
+        (known.name, known.capabilities) = (peer.name.clone(), peer.capabilities);
         // A node that this node has admitted stays a member, even if its handshake began earlier and shows its former
         // cluster.
         if known.cluster != self.local.cluster {
