@@ -10,6 +10,8 @@
 //! Each write ends with an end mark, which the next write replaces. A sync takes less than half the work if the file does
 //! not grow. So an obsolete segment is reused, with a different checksum salt, and a new segment is padded with zeros after
 //! its end mark.
+//!
+//! Several journals may share a file by hard links. No journal appends to a file that it has not created, or reuses a shared one.
 
 mod catalog;
 mod checkpoint;
@@ -30,7 +32,7 @@ use bytes::Bytes;
 
 use catalog::JournalFile;
 pub use catalog::{Catalog, hard_link_journal};
-pub use checkpoint::NewCheckpoint;
+pub use checkpoint::{COPIES as CHECKPOINT_FILES, NewCheckpoint};
 pub use record::HEADER_BYTES;
 use unsynced::UnsyncedRecords;
 
@@ -173,6 +175,6 @@ impl Segments {
         self.open.iter().for_each(|open| self.catalog.push(open.entry));
         self.close();
         (self.unsynced, self.written) = (UnsyncedRecords::default(), 0);
-        self.catalog.clear()
+        self.catalog.clear().inspect(|()| self.has_new_names = false)
     }
 }

@@ -20,6 +20,8 @@ pub struct Catalog {
     /// The journal files, keyed by their first address.
     pub(super) files: Mutex<BTreeMap<u64, JournalFile>>,
     spare: Mutex<Vec<PathBuf>>,
+    /// The number of hard links of each shared file, by its first address. See [`Catalog::open_shared`].
+    links: Mutex<BTreeMap<u64, u64>>,
     /// Readers hold this lock, so that no file is removed while they use it.
     pub(super) reading: RwLock<()>,
 }
@@ -36,8 +38,8 @@ pub(super) struct JournalFile {
 impl Catalog {
     /// Lists the files, and removes those that a crash has left over. Nothing is created.
     pub fn open(dir: &Path) -> io::Result<Catalog> {
-        let (files, spare, reading) = Default::default();
-        let (catalog, mut found) = (Catalog { dir: dir.to_owned(), files, spare, reading }, Vec::new());
+        let (files, spare, links, reading) = Default::default();
+        let (catalog, mut found) = (Catalog { dir: dir.to_owned(), files, spare, links, reading }, Vec::new());
         for name in file_names(dir)? {
             let (path, mut parts) = (dir.join(&name), name.split('-'));
             let (kind, bytes) = (parts.next(), fs::metadata(&path)?.len());
@@ -62,6 +64,45 @@ impl Catalog {
             catalog.push(entry);
         }
         Ok(catalog)
+    }
+
+    /// Opens a journal that shares files with others. Each journal counts only its share of such a file, in its size and in the
+    /// decision to compact. Otherwise all would copy their bytes out of a file that is full of live ones.
+    pub fn open_shared(dir: &Path) -> io::Result<Catalog> {
+        let catalog = Catalog::open(dir)?;
+        *catalog.links.lock() = catalog.files.lock().keys().map(|start| (*start, 1)).collect();
+        catalog.recount_links();
+        Ok(catalog)
+    }
+
+    pub(super) fn recount_links(&self) {
+        let starts: Vec<u64> = self.links.lock().keys().copied().collect();
+        let count = |start| {
+            let entry = self.files.lock().get(&start).copied()?;
+            Some((start, fs::metadata(self.path(entry)).ok()?.nlink())).filter(|(_, links)| *links > 1)
+        };
+        let links = starts.into_iter().filter_map(count).collect();
+        *self.links.lock() = links;
+    }
+
+    /// True if a file was shared at the last compaction, apart from the last file, which is never compacted.
+    pub fn has_shared_files(&self) -> bool {
+        let last = self.files.lock().keys().next_back().copied();
+        self.links.lock().keys().any(|start| Some(*start) != last)
+    }
+
+    /// The bytes of a file that count for this journal.
+    pub(super) fn share_of(&self, entry: &JournalFile) -> u64 {
+        entry.bytes / self.links.lock().get(&entry.start).unwrap_or(&1)
+    }
+
+    /// Creates the directory `to` with hard links to the files with records. The caller syncs the directory.
+    pub fn link_records(&self, to: &Path) -> io::Result<()> {
+        crate::create_private_folder(to)?;
+        let paths: Vec<PathBuf> = self.files.lock().values().map(|entry| self.path(*entry)).collect();
+        // A file that is lost stays lost in the new journal, which asks other nodes for its bytes.
+        let mut present = paths.iter().filter(|path| !matches!(path.try_exists(), Ok(false)));
+        present.try_for_each(|path| link_or_copy(path, &to.join(path.file_name().unwrap_or_default())))
     }
 
     pub(super) fn path(&self, JournalFile { start, end, salt, .. }: JournalFile) -> PathBuf {
@@ -91,7 +132,7 @@ impl Catalog {
     pub fn bytes(&self) -> u64 {
         let checkpoints = super::checkpoint::COPIES.iter().flat_map(|name| fs::metadata(self.dir.join(name)));
         let others = checkpoints.map(|file| file.len()).sum::<u64>() + self.spare.lock().len() as u64 * SEGMENT_BYTES;
-        others + self.files.lock().values().map(|entry| entry.bytes).sum::<u64>()
+        others + self.files.lock().values().map(|entry| self.share_of(entry)).sum::<u64>()
     }
 
     /// Opens the next segment, in a spare file if there is one.
@@ -104,7 +145,7 @@ impl Catalog {
         }
         let entry = JournalFile { start, end: start, salt: Some(salt), bytes: 0 };
         let (path, spare) = (self.path(entry), self.spare.lock().pop());
-        // Do not overwrite a spare file that a backup has hard-linked. No backup can link it after the rename.
+        // Do not overwrite a spare file that a backup or another journal has hard-linked. No backup can link it after the rename.
         if spare.is_some_and(|spare| fs::rename(spare, &path).is_ok()) && fs::metadata(&path)?.nlink() > 1 {
             remove(&path)?;
         }
@@ -136,6 +177,11 @@ impl Catalog {
         }
         super::checkpoint::COPIES.iter().try_for_each(|name| remove(&self.dir.join(name)))?;
         self.sync_directories()?;
+        self.remove_records()
+    }
+
+    /// Removes all files but the checkpoint, which must not need them.
+    pub fn remove_records(&self) -> io::Result<()> {
         let files = std::mem::take(&mut *self.files.lock());
         files.into_values().try_for_each(|entry| remove(&self.path(entry)))?;
         self.remove_spare_files()?;
@@ -151,15 +197,19 @@ impl Catalog {
 pub fn hard_link_journal(from: &Path, to: &Path) -> io::Result<()> {
     crate::create_private_folder(to)?;
     for name in file_names(from)?.iter().filter(|name| !name.starts_with("spare-") && !name.starts_with("new-")) {
-        let (from, to) = (from.join(name), to.join(name));
-        if fs::hard_link(&from, &to).is_err() {
-            fs::copy(&from, &to)?;
-            File::open(&to)?.sync_all()?;
-            // Check that the source still exists: a segment is renamed before it is overwritten for reuse.
-            fs::metadata(&from)?;
-        }
+        link_or_copy(&from.join(name), &to.join(name))?;
     }
     File::open(to)?.sync_all()
+}
+
+fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
+    if fs::hard_link(from, to).is_err() {
+        fs::copy(from, to)?;
+        File::open(to)?.sync_all()?;
+        // Check that the source still exists: a segment is renamed before it is overwritten for reuse.
+        fs::metadata(from)?;
+    }
+    Ok(())
 }
 
 pub(super) fn file_names(dir: &Path) -> io::Result<Vec<String>> {

@@ -10,7 +10,7 @@ use super::catalog::{Catalog, create_new, remove};
 use super::reader::record_at;
 use super::record::{self, HEADER_BYTES};
 
-pub(super) const COPIES: [&str; 2] = ["checkpoint-a", "checkpoint-b"];
+pub const COPIES: [&str; 2] = ["checkpoint-a", "checkpoint-b"];
 
 /// A checkpoint that is being written. Its files are deleted on drop unless it was committed.
 pub struct NewCheckpoint {

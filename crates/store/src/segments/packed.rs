@@ -31,6 +31,7 @@ impl Catalog {
     /// Frees the bytes below the address `before`, except for the sorted `live` ranges. If `must_yield` returns true, the
     /// remaining copying is left to the next call.
     pub fn compact(&self, before: u64, live: &[Range<u64>], mut must_yield: impl FnMut() -> bool) -> io::Result<()> {
+        self.recount_links();
         let mut files: Vec<JournalFile> = self.files.lock().values().copied().collect();
         // Never compact the last file: at start-up it shows where the journal ends.
         files.pop();
@@ -44,7 +45,7 @@ impl Catalog {
                 self.replace_files(&[entry], None)?;
                 continue;
             }
-            let stays = 2 * bytes >= entry.bytes && entry.bytes >= SMALL_BYTES;
+            let stays = 2 * bytes >= self.share_of(&entry) && entry.bytes >= SMALL_BYTES;
             // Do not merge files across the address range of a lost file with live data: a repair must be able to fill that
             // range.
             let gap = live.partition_point(|extent| extent.end <= last_end);

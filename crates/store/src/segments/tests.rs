@@ -190,3 +190,36 @@ fn records_with_large_pieces_have_the_same_bytes_on_disk_as_copied_ones() {
     record::encode(&mut copied, 7, segments.end, &[[]]);
     assert!(large.is_unique() && fs::read(&paths(dir.path(), "log")[0]).unwrap() == copied);
 }
+
+/// Two journals that have the files of a third one, which is gone.
+fn sharing(root: &Path, count: u64) -> [Segments; 2] {
+    let first = filled(&root.join("first"), count);
+    let dirs = ["a", "b"].map(|name| root.join(name));
+    dirs.iter().for_each(|dir| first.catalog.link_records(dir).unwrap());
+    first.catalog.remove_records().unwrap();
+    dirs.map(|dir| Segments::open(Arc::new(Catalog::open_shared(&dir).unwrap()), 70).unwrap())
+}
+
+#[test]
+fn a_journal_neither_reuses_nor_extends_a_file_that_another_one_has() {
+    let root = tempfile::tempdir().unwrap();
+    let [mut a, b] = sharing(root.path(), 3);
+    a.catalog.compact(a.end, &[], || false).unwrap();
+    (0..3).for_each(|_| append(&mut a, SEGMENT_BYTES));
+    assert!(has(&root.path().join("b"), &[0, 1, 2].map(|segment| part(segment, 20..SEGMENT_BYTES))));
+    let again = open(&root.path().join("b"));
+    assert_eq!((again.end, again.is_torn), (b.end, false));
+}
+
+#[test]
+fn a_shared_file_counts_once_and_is_packed_when_the_other_journal_has_left_it() {
+    let root = tempfile::tempdir().unwrap();
+    let ([a, mut b], dir) = (sharing(root.path(), 3), root.path().join("a"));
+    assert_eq!((a.catalog.bytes() + b.catalog.bytes()) / SEGMENT_BYTES, 3);
+    let live = [0, 1].map(|segment| part(segment, 20..SEGMENT_BYTES / 3));
+    a.catalog.compact(a.end, &live, || false).unwrap();
+    assert!(paths(&dir, "packed").is_empty() && a.catalog.has_shared_files());
+    b.clear().unwrap();
+    a.catalog.compact(a.end, &live, || false).unwrap();
+    assert!(paths(&dir, "log").len() == 1 && !a.catalog.has_shared_files() && has(&dir, &live));
+}
