@@ -42,6 +42,7 @@ pub use gateway::GatewayClient;
 pub use metrics::NodeMetrics;
 pub use publish::{Busy, PublishReceipt, Publisher};
 pub use records::Records;
+pub use replica::HandOver;
 
 /// Handle of a running node, usable from any thread.
 pub struct Node {
@@ -60,6 +61,7 @@ pub struct Node {
     settings: watch::Sender<Arc<Settings>>,
     /// Round-robin counter for distributing publishers and sessions over the shards.
     turns: AtomicUsize,
+    replicated_route_count: parking_lot::Mutex<crate::replica::RouteCount>,
 }
 
 impl Node {
@@ -82,6 +84,7 @@ impl Node {
             feature_records: control.feature_records(),
             dialer: control.dialer(),
             turns: AtomicUsize::new(0),
+            replicated_route_count: Default::default(),
             settings: watch::Sender::new(Arc::new(settings.clone())),
         }
     }

@@ -37,7 +37,8 @@ pub use drop_alarms::{DropReasonStats, NodeDrops};
 pub use events::NodeEvent;
 pub use handle::observe::{ObserverHandle, Subscriber};
 pub use handle::{
-    AlarmHandle, Busy, GatewayClient, Node, NodeMetrics, PublishReceipt, Publisher, Records, SinkBuffersHandle,
+    AlarmHandle, Busy, GatewayClient, HandOver, Node, NodeMetrics, PublishReceipt, Publisher, Records,
+    SinkBuffersHandle,
 };
 pub use reconfigure::PreparedSettings;
 pub use records::{RecordKind, RecordMap, RecordSnapshot, RecordStore, RecordWrite};

@@ -1,28 +1,33 @@
-//! The node's replica of the Raft-replicated sessions (ADR 0021), with its journal. Shard 0 drives the replica
-//! (`shard/worker/replicating.rs`), and moves it to a separate thread for long processing steps.
+//! The node's replicas of the Raft-replicated sessions (ADR 0021, 0087), with their journals. Shard 0 drives the replicas
+//! (`shard/worker/replicating.rs`), and moves them to other threads for long processing steps and under load.
 
 mod imports;
 mod journal;
 pub(crate) mod message;
+mod pool;
+mod route_count;
 mod status;
 mod thread;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use broker::replica::{
-    BufferAnswer, BufferQuery, DelayedCopyAnswer, DelayedCopyQuery, Replica, ReplicaOutput, RequestBatch, Sessions,
+    BufferAnswer, BufferQuery, DelayedCopyAnswer, DelayedCopyQuery, DivisionRefusal, Recoveries, Replicas,
+    ReplicasOutput, RequestBatch, SessionGroup, Sessions,
 };
 use cluster::NodeId;
 use config::{SessionDurability, Settings, Zones};
-use consensus::{Bytes, Capacity, Effect, Event, Fork, MemberState, NodeKey, Now, Rack, Recovery, Setup, Uptime};
+use consensus::{Bytes, Capacity, Effect, Event, Fork, MemberState, NodeKey, Now, Rack, Setup, Uptime};
 use discovery::DiscoveryHandle;
 use tokio::sync::oneshot;
 
-pub use journal::{Journal, JournalJob, back_up};
+pub use journal::{Journal, back_up};
 pub use message::Routes;
-pub(crate) use message::{ClusterView, OtherNode, ReplicaMessage, ReplicaSender};
+pub(crate) use message::{ClusterView, LeaveProgress, OtherNode, ReplicaMessage, ReplicaSender};
+use pool::{LoadMeter, TurnPool};
+pub(crate) use route_count::RouteCount;
 pub use status::ReplicaAlarmState;
 pub use thread::{ReplicaThread, ReplicaTurn};
 
@@ -60,14 +65,15 @@ pub(crate) async fn ask_replica<T>(
     answer.await.ok()
 }
 
-/// Owns the session replica and its journal. The replica is created from the recovered journal once the node id is known.
+/// Owns the session replicas and their journals. The replicas are created from the recovered journals once the node id is known.
 pub struct ReplicaHost {
     pub journal: Journal,
-    pub running: Option<(Replica, ClusterView)>,
+    pub running: Option<(Replicas, ClusterView)>,
     /// The state recovered from the journal, kept until the replica starts. `early` holds the batches submitted before then.
-    recovery: Option<Recovery<Sessions>>,
+    recovery: Option<Recoveries>,
     early: Vec<RequestBatch>,
     is_wanted: bool,
+    wants_division: bool,
     voters: usize,
     rack: Option<Rack>,
     alone_after: Option<Duration>,
@@ -85,22 +91,19 @@ pub struct ReplicaHost {
     buffer_queries: PendingQueries<BufferAnswer>,
     /// The time at which the replica has to run next.
     pub wake_at: Option<u64>,
+    load: LoadMeter,
     pub alarms: ReplicaAlarmState,
 }
 
 impl ReplicaHost {
-    pub fn new(
-        journal: Journal,
-        recovery: Recovery<Sessions>,
-        all: &Settings,
-        discovery: Arc<DiscoveryHandle>,
-    ) -> ReplicaHost {
+    pub fn new(journal: Journal, recovery: Recoveries, all: &Settings, discovery: Arc<DiscoveryHandle>) -> ReplicaHost {
         ReplicaHost {
             journal,
             running: None,
             recovery: Some(recovery),
             early: Vec::new(),
             is_wanted: is_replication_enabled(all),
+            wants_division: all.broker.session_groups > 1,
             discovery: (all.cluster.discovery.is_automatic() && is_replication_enabled(all)).then_some(discovery),
             voters: all.broker.session_replicas,
             rack: all.node.rack.as_deref().filter(|name| !name.is_empty()).map(Rack::from_name),
@@ -113,15 +116,16 @@ impl ReplicaHost {
             buffer_queries: PendingQueries(BTreeMap::new()),
             import: None,
             wake_at: None,
+            load: LoadMeter::default(),
             alarms: ReplicaAlarmState::default(),
         }
     }
 
-    pub fn replica(&self) -> Option<&Replica> {
+    pub fn replicas(&self) -> Option<&Replicas> {
         self.running.as_ref().map(|(replica, _)| replica)
     }
 
-    /// Returns the routes of [`Replica::routes`] with node names. A node that is not running is replaced by this node.
+    /// Returns the routes of [`Replicas::routes`] with node names. A node that is not running is replaced by this node.
     pub fn routes(&self) -> Option<Routes> {
         let (routes, view) = self.running.as_ref().map(|(replica, view)| (replica.routes(), view.clone()))?;
         Some(Box::new(routes.map(move |(filter, node)| {
@@ -133,26 +137,32 @@ impl ReplicaHost {
     /// Returns whether an import may continue. It pauses before it uses up the capacity that publishers need.
     pub fn may_import(&self) -> bool {
         let Capacity { disk_free, disk_reserve, .. } = self.journal.state().capacity;
-        disk_free >= 2 * disk_reserve && self.replica().is_some_and(Replica::may_import)
+        disk_free >= 2 * disk_reserve && self.replicas().is_some_and(Replicas::may_import)
     }
 
     /// Returns the replica so that the caller can give it an input, and schedules the replica to run.
-    pub fn replica_mut(&mut self) -> Option<&mut Replica> {
+    pub fn replicas_mut(&mut self) -> Option<&mut Replicas> {
         let (replica, _) = self.running.as_mut()?;
         self.wake_at = Some(0);
         Some(replica)
     }
 
     pub fn submit(&mut self, batch: RequestBatch, now: Now) {
-        match self.replica_mut() {
+        match self.replicas_mut() {
             Some(replica) => replica.submit(batch, now),
             None => self.early.push(batch),
         }
     }
 
-    pub fn query_delayed_copies(&mut self, query: DelayedCopyQuery, reply: Reply<DelayedCopyAnswer>, now: Now) {
+    pub fn query_delayed_copies(
+        &mut self,
+        group: SessionGroup,
+        query: DelayedCopyQuery,
+        reply: Reply<DelayedCopyAnswer>,
+        now: Now,
+    ) {
         if let Some((replica, _)) = &mut self.running {
-            replica.query_copies(self.copy_queries.add(reply), query, now);
+            replica.query_copies(group, self.copy_queries.add(reply), query, now);
             self.wake_at = Some(0);
         }
     }
@@ -166,22 +176,66 @@ impl ReplicaHost {
 
     pub fn set_zones(&mut self, zones: &Zones) {
         self.zones.clone_from(zones);
-        self.replica_mut().into_iter().for_each(|replica| replica.set_zones(zones));
+        self.replicas_mut().into_iter().for_each(|replica| replica.set_zones(zones));
     }
 
-    /// Passes the frames from other nodes to the replica, lets it do its pending work, and returns its output.
-    pub fn run_turn(&mut self, frames: Vec<(NodeId, Bytes)>, now: Now) -> ReplicaOutput {
-        let Some((replica, _)) = &mut self.running else { return ReplicaOutput::default() };
+    /// True if the next turn should not run on a shard: it may take long, or the twelve groups are under load.
+    pub fn needs_own_thread(&self) -> bool {
+        self.replicas().is_some_and(|replicas| replicas.is_busy() || (replicas.is_divided() && self.load.is_high()))
+    }
+
+    /// Passes the frames from other nodes to the replicas, lets them do their pending work, and returns their output.
+    pub fn run_turn(&mut self, frames: Vec<(NodeId, Bytes)>, now: Now, pool: Option<&mut TurnPool>) -> ReplicasOutput {
+        let Some((replicas, _)) = &mut self.running else { return ReplicasOutput::default() };
+        let began = replicas.is_divided().then(Instant::now);
         for (from, frame) in frames {
-            replica.receive(NodeKey::from_uuid(from.0), &frame, now);
+            replicas.receive(NodeKey::from_uuid(from.0), &frame, now);
         }
-        let output = replica.turn(now);
-        self.wake_at = replica.wake_at(now);
-        self.copy_queries.answer(replica.take_copy_answers());
-        self.buffer_queries.answer(replica.take_buffer_answers());
-        self.holds_old_state |= output.effects.iter().any(|it| matches!(it, Effect::Event(Event::Discarded)))
-            && output.effects.iter().any(|it| matches!(it, Effect::SetAside(_)));
+        let output = match pool {
+            Some(pool) => replicas.turn_with(now, |turns| pool.run(turns)),
+            None => replicas.turn(now),
+        };
+        self.wake_at = replicas.wake_at(now);
+        self.copy_queries.answer(replicas.take_copy_answers());
+        self.buffer_queries.answer(replicas.take_buffer_answers());
+        self.holds_old_state |= output.effects.iter().any(|(_, effects)| {
+            effects.iter().any(|it| matches!(it, Effect::Event(Event::Discarded)))
+                && effects.iter().any(|it| matches!(it, Effect::SetAside(_)))
+        });
+        if let Some(began) = began {
+            self.load.record_turn(began.elapsed(), now.at);
+        }
         output
+    }
+
+    /// See [`ReplicaMessage::Divide`].
+    pub fn divide(&mut self, now: Now) -> Result<(), String> {
+        let Some((replicas, view)) = &mut self.running else { return Err("this node is joining a cluster".into()) };
+        self.wake_at = Some(0);
+        let outcome = match replicas.check_division(now) {
+            Ok(()) if self.import.is_some() => Err(DivisionRefusal::Importing),
+            Ok(()) => replicas.divide(now),
+            refusal => refusal,
+        };
+        outcome.or_else(|refusal| match refusal.nodes() {
+            _ if refusal == DivisionRefusal::AlreadyDivided => Ok(()),
+            [] => Err(refusal.to_string()),
+            nodes => Err(format!("{refusal}: {}", view.sorted_node_names(nodes).join(", "))),
+        })
+    }
+
+    pub fn set_leaving(&mut self, is_leaving: bool, now: Now) -> LeaveProgress {
+        let imported = self.import.map(|import| import.done);
+        let Some((replicas, view)) = &mut self.running else {
+            return LeaveProgress { is_done: true, ..LeaveProgress::default() };
+        };
+        self.wake_at = Some(0);
+        // An import needs the replica of this node, so the hand-over begins after it.
+        let is_done = replicas.set_leaving(is_leaving && imported.is_none(), now) && imported.is_none();
+        let groups = replicas.metrics(now);
+        let copied: u64 = groups.iter().flat_map(|(_, it)| &it.group.moves).map(|moving| moving.bytes).sum();
+        let votes = groups.iter().filter(|(_, it)| it.group.voters.contains(&view.own)).count();
+        LeaveProgress { is_done, votes, work: copied + imported.unwrap_or(0) }
     }
 
     pub fn set_cluster_view(&mut self, view: ClusterView, now: Now) {
@@ -202,9 +256,12 @@ impl ReplicaHost {
                 move_rate: self.move_rate,
                 alone_after: self.alone_after.map(|time| time.as_millis() as u64),
                 rules: Sessions::RULES,
+                is_placed: false,
+                pace_ms: consensus::PACE_MS,
             };
-            let mut replica = Replica::new(setup, recovery, now);
+            let mut replica = Replicas::new(setup, recovery, now);
             replica.set_zones(&self.zones);
+            replica.set_wants_division(self.wants_division);
             replica
         };
         let running = self.running.take().map(|(replica, _)| replica);
@@ -227,6 +284,13 @@ impl ReplicaHost {
             is_writable: disk.error.is_none(),
             ..disk.capacity
         });
+        if replica.is_divided() {
+            let journals = self.journal.journal_states();
+            for part in replica.groups().iter() {
+                let journal = journals[part.index()];
+                replica.set_journal_state(part, journal.bytes, !journal.is_failing);
+            }
+        }
         replica.set_may_found(self.discovery.as_ref().is_none_or(|handle| handle.may_found_cluster()));
     }
 
@@ -234,20 +298,20 @@ impl ReplicaHost {
     /// its cluster.
     pub fn enable_replication(&mut self) {
         (self.is_wanted, self.discovery) = (true, None);
-        if let Some(replica) = self.replica_mut() {
+        if let Some(replica) = self.replicas_mut() {
             replica.request_replication();
         }
     }
 
     /// Lets the node create a Raft log although its seed nodes do not answer. See [`ReplicaMessage::Found`].
     pub fn force_new_raft_log(&mut self, now: Now) -> bool {
-        let metrics = self.replica_mut().and_then(|replica| replica.metrics(now));
-        self.discovery.take_if(|_| metrics.is_some_and(|metrics| metrics.group.is_held_back)).is_some()
+        let groups = self.replicas_mut().map(|replicas| replicas.metrics(now)).unwrap_or_default();
+        self.discovery.take_if(|_| groups.iter().any(|(_, metrics)| metrics.group.is_held_back)).is_some()
     }
 
     /// Discards the replica. The next cluster view creates an empty replica.
-    pub fn wipe(&mut self, import: Option<Fork>) -> ReplicaOutput {
-        let Some((replica, _)) = self.running.take() else { return ReplicaOutput::default() };
+    pub fn wipe(&mut self, import: Option<Fork>) -> ReplicasOutput {
+        let Some((replica, _)) = self.running.take() else { return ReplicasOutput::default() };
         let (recovery, output) = replica.wipe(import);
         self.importers.clear();
         self.copy_queries.0.clear();

@@ -1,16 +1,17 @@
-//! Lists of offline replicated sessions, for operators. No shard has these sessions. Every node knows all, and lists those
-//! of its own clients.
+//! Lists of offline replicated sessions, for operators. No shard has these sessions. One node lists each: that of its
+//! last connection if possible, and in a divided cluster always a voter of its group.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use consensus::{NodeKey, codec};
 use mqtt::packet::SubscriptionOptions;
 use mqtt::topic::ParsedFilter;
 
-use super::Replica;
 use super::request::{ConnectionFacts, Request, SessionUpdate, Subscription};
 use super::session::{Session, SessionPresence};
 use super::sessions::Sessions;
+use super::{Replica, Replicas, SessionGroup};
 use crate::replica::instance::ProposalOrigin;
 use crate::routing::groups::shared_key;
 use crate::routing::linked::{FilterPage, PAGE_FILTERS, is_cluster_link};
@@ -64,11 +65,132 @@ impl<'a> ListedSession<'a> {
 }
 
 /// These methods mirror the methods of [`crate::Shard`] for operators.
+impl Replicas {
+    fn all_seats(&self) -> impl Iterator<Item = &Replica> {
+        self.seats().map(|(_, seat)| seat)
+    }
+
+    /// Returns a value that changes whenever [`Replicas::filter_page`] does.
+    pub fn filters_version(&self) -> [u64; 3] {
+        let mix = |all: [u64; 3], seat: [u64; 3]| [0, 1, 2].map(|n| all[n].wrapping_mul(31).wrapping_add(seat[n]));
+        self.all_seats().map(Replica::filters_version).fold([0; 3], mix)
+    }
+
+    /// Returns one page of the filters of the sessions of which this node has a replica.
+    pub fn filter_page(&self, number: usize) -> FilterPage {
+        let count = self.groups().iter().count();
+        let ids = number * (PAGE_FILTERS / count)..(number + 1) * (PAGE_FILTERS / count);
+        let mut all = FilterPage::default();
+        for page in self.all_seats().map(|seat| seat.filter_page(ids.clone())) {
+            all.filters.extend(page.filters);
+            all.has_more |= page.has_more;
+        }
+        all
+    }
+
+    /// Adds the sessions that this node lists. The routes of twelve groups overlap, so the driver has to count these.
+    pub fn add_gauges(&self, gauges: &mut Gauges) {
+        self.all_seats().for_each(|seat| seat.add_gauges(gauges));
+    }
+
+    pub fn index_entry(&self, id: &str) -> Option<(Arc<str>, usize)> {
+        self.seat_for(id).index_entry(id)
+    }
+
+    /// Examines `limit` slots, spread over all groups. Returns the matching sessions, and the next value of `from`.
+    pub fn scan_clients(
+        &self,
+        from: u32,
+        limit: u32,
+        mut matches: impl FnMut(&ClientListFields<'_>) -> bool,
+    ) -> (Vec<(Arc<str>, usize)>, Option<u32>) {
+        let (count, next) = (self.groups().iter().count() as u32, from.saturating_add(limit));
+        let (mut found, mut has_more) = (Vec::new(), false);
+        for seat in self.all_seats() {
+            let end = seat.sessions().table.pages.slot_end();
+            let listed = (from / count..end.min(next / count)).filter_map(|slot| seat.listed_session_at(slot));
+            found.extend(listed.filter(|listed| matches(&listed.list_fields())).map(ListedSession::into_index_entry));
+            has_more |= next / count < end;
+        }
+        (found, has_more.then_some(next))
+    }
+
+    /// Returns whether the session exists, whichever node lists it. A guest of its group only knows whether it may exist.
+    pub fn knows_session(&self, id: &str) -> bool {
+        let seat = self.seat_for(id);
+        if seat.is_guest() { seat.may_have_session(id) } else { seat.sessions().table.find(id).is_some() }
+    }
+
+    pub fn client(&self, id: &str) -> Option<ClientInfo> {
+        self.seat_for(id).client(id)
+    }
+
+    pub fn client_subscriptions(&self, id: &str) -> Option<Vec<SubscriptionInfo>> {
+        self.seat_for(id).client_subscriptions(id)
+    }
+
+    /// The filters for which no shard has a route, each with the last node of its session. In a divided cluster they are those of
+    /// the sessions that this node lists. The iterator may run on another thread.
+    pub fn routes(&self) -> impl Iterator<Item = (Arc<str>, NodeKey)> + Send + use<> {
+        self.all_seats().map(Replica::routes).collect::<Vec<_>>().into_iter().flatten()
+    }
+
+    /// The keys of the shared groups with members of which this node has a replica. A key may come several times.
+    pub fn shared_groups(&self) -> Vec<Arc<str>> {
+        self.all_seats().flat_map(|seat| seat.sessions().filters.groups.keys().cloned()).collect()
+    }
+
+    /// Lists the offline members of a shared group. The shards list the connected members.
+    pub fn group_members(&self, key: &str, limit: usize) -> Vec<(String, bool)> {
+        self.all_seats().flat_map(|seat| seat.group_members(key, limit)).take(limit).collect()
+    }
+
+    pub fn kick(&mut self, id: &str) -> bool {
+        self.seat_for_mut(id).kick(id)
+    }
+
+    /// Proposes to end these offline sessions. Returns the ids of the sessions for which it has done so.
+    pub fn end_offline_sessions(&mut self, ids: &[Arc<str>]) -> Vec<Arc<str>> {
+        let groups = self.groups().iter();
+        groups.filter_map(|group| Some(self.seat_mut(group)?.end_offline_sessions(ids))).flatten().collect()
+    }
+
+    pub fn end_banned_sessions(&mut self, id: Option<&str>, matches: impl Fn(&ClientIdentity<'_>) -> bool) {
+        for group in self.groups().iter() {
+            self.seat_mut(group).into_iter().for_each(|seat| seat.end_banned_sessions(id, &matches));
+        }
+    }
+
+    pub fn subscribe_for(&mut self, id: &str, text: &str, wanted: SubscriptionOptions) -> bool {
+        self.seat_for_mut(id).subscribe_for(id, text, wanted)
+    }
+
+    pub fn unsubscribe_for(&mut self, id: &str, text: &str) -> bool {
+        self.seat_for_mut(id).unsubscribe_for(id, text)
+    }
+}
+
+/// True if the node `own` lists the offline sessions that were last connected to `node`. `others` are the other nodes that could.
+/// The one with the lowest key also lists the sessions of all nodes that cannot.
+fn is_listed_by(own: NodeKey, node: NodeKey, mut others: impl Iterator<Item = NodeKey>) -> bool {
+    node == own || others.all(|other| other != node && other > own)
+}
+
 impl Replica {
-    /// True if this node shows, in client lists, the offline sessions that were last connected to `node`. The running node
-    /// with the lowest key also shows the sessions of nodes that are down.
+    /// True if this node shows, in client lists, the offline sessions that were last connected to `node`.
     fn lists_sessions_of(&self, node: NodeKey) -> bool {
-        node == self.node || self.running.iter().all(|other| *other != node && *other > self.node)
+        if self.session_group() == SessionGroup::WHOLE {
+            return is_listed_by(self.node, node, self.running.iter().copied());
+        }
+        self.is_voter() && is_listed_by(self.node, node, self.other_running_voters())
+    }
+
+    fn is_voter(&self) -> bool {
+        self.group.voter_nodes().any(|voter| voter == self.node)
+    }
+
+    fn other_running_voters(&self) -> impl Iterator<Item = NodeKey> {
+        self.group.voter_nodes().filter(|voter| self.running.contains(voter))
     }
 
     fn listed_session_at(&self, slot: u32) -> Option<ListedSession<'_>> {
@@ -86,14 +208,13 @@ impl Replica {
         self.listed_session_at(self.sessions().table.find(id)?)
     }
 
-    pub fn filters_version(&self) -> [u64; 3] {
+    fn filters_version(&self) -> [u64; 3] {
         let (filters, counters) = (&self.sessions().filters, &self.sessions().counters);
         [filters.plain.version(), filters.groups.len() as u64, counters.subscribed_in]
     }
 
-    /// Returns one page of the filters of the replicated sessions of all nodes.
-    pub fn filter_page(&self, number: usize) -> FilterPage {
-        let (sessions, ids) = (self.sessions(), number * PAGE_FILTERS..(number + 1) * PAGE_FILTERS);
+    fn filter_page(&self, ids: Range<usize>) -> FilterPage {
+        let sessions = self.sessions();
         let (plain, groups) = (&sessions.filters.plain, &sessions.filters.groups);
         let (mut filters, has_more) =
             plain.filters_with(ids.clone(), |target| !is_cluster_link(&sessions.table[target.session()].id));
@@ -103,8 +224,10 @@ impl Replica {
         FilterPage { filters, has_more: has_more || ids.end < groups.len() }
     }
 
-    pub fn add_gauges(&self, gauges: &mut Gauges) {
-        gauges.replicated_routes += self.sessions().filters.unrouted_filter_count() as u64;
+    fn add_gauges(&self, gauges: &mut Gauges) {
+        if !self.session_group().is_part() {
+            gauges.replicated_routes += self.sessions().filters.unrouted_filter_count() as u64;
+        }
         for (_, (sessions, subscriptions)) in
             self.sessions().detached.iter().filter(|(node, _)| self.lists_sessions_of(**node))
         {
@@ -113,30 +236,11 @@ impl Replica {
         }
     }
 
-    pub fn index_entry(&self, id: &str) -> Option<(Arc<str>, usize)> {
+    fn index_entry(&self, id: &str) -> Option<(Arc<str>, usize)> {
         self.find_listed_session(id).map(ListedSession::into_index_entry)
     }
 
-    pub fn scan_clients(
-        &self,
-        from: u32,
-        limit: u32,
-        mut matches: impl FnMut(&ClientListFields<'_>) -> bool,
-    ) -> (Vec<(Arc<str>, usize)>, Option<u32>) {
-        let (next, end) = (from.saturating_add(limit), self.sessions().table.pages.slot_end());
-        let listed = (from..next.min(end)).filter_map(|slot| self.listed_session_at(slot));
-        (
-            listed.filter(|listed| matches(&listed.list_fields())).map(ListedSession::into_index_entry).collect(),
-            (next < end).then_some(next),
-        )
-    }
-
-    /// Returns whether the session exists, whichever node lists it.
-    pub fn knows_session(&self, id: &str) -> bool {
-        self.sessions().table.find(id).is_some()
-    }
-
-    pub fn client(&self, id: &str) -> Option<ClientInfo> {
+    fn client(&self, id: &str) -> Option<ClientInfo> {
         let listed = self.find_listed_session(id)?;
         let ClientListFields { protocol, mqueue_len, mqueue_bytes, mqueue_dropped, .. } = listed.list_fields();
         let ListedSession { session, facts, disconnected_at, .. } = listed;
@@ -175,7 +279,7 @@ impl Replica {
         })
     }
 
-    pub fn client_subscriptions(&self, id: &str) -> Option<Vec<SubscriptionInfo>> {
+    fn client_subscriptions(&self, id: &str) -> Option<Vec<SubscriptionInfo>> {
         let info = |s: &Subscription| SubscriptionInfo {
             client_id: id.to_owned(),
             filter: s.filter.to_string(),
@@ -186,12 +290,13 @@ impl Replica {
         Some(self.find_listed_session(id)?.session.subscriptions.iter().map(info).collect())
     }
 
-    /// The filters for which no shard has a route, each with the last node of its session. The iterator may run on another
-    /// thread.
-    pub fn routes(&self) -> impl Iterator<Item = (Arc<str>, NodeKey)> + Send + use<> {
-        let pages = self.sessions().table.pages.clone();
-        (0..pages.slot_end()).flat_map(move |slot| {
-            let Some(session) = pages.get(slot) else { return Vec::new() };
+    fn routes(&self) -> impl Iterator<Item = (Arc<str>, NodeKey)> + Send + use<> {
+        let (pages, own, is_part) = (self.sessions().table.pages.clone(), self.node, self.session_group().is_part());
+        let others: Vec<NodeKey> = self.other_running_voters().collect();
+        let end = if is_part && !self.is_voter() { 0 } else { pages.slot_end() };
+        (0..end).flat_map(move |slot| {
+            let session = pages.get(slot).filter(|it| !is_part || is_listed_by(own, it.node, others.iter().copied()));
+            let Some(session) = session else { return Vec::new() };
             let unrouted = session
                 .subscriptions
                 .iter()
@@ -200,25 +305,18 @@ impl Replica {
         })
     }
 
-    /// The keys of the shared groups with replicated members.
-    pub fn shared_groups(&self) -> Vec<Arc<str>> {
-        self.sessions().filters.groups.keys().cloned().collect()
-    }
-
-    /// Lists the offline members of a shared group. The shards list the connected members.
-    pub fn group_members(&self, key: &str, limit: usize) -> Vec<(String, bool)> {
+    fn group_members(&self, key: &str, limit: usize) -> Vec<(String, bool)> {
         let members = self.sessions().filters.groups.get(key).into_iter().flat_map(|all| &all.detached);
         let listed = members.filter_map(|member| self.listed_session_at(member.session()));
         listed.take(limit).map(|listed| (listed.session.id.to_string(), false)).collect()
     }
 
-    pub fn kick(&mut self, id: &str) -> bool {
+    fn kick(&mut self, id: &str) -> bool {
         let change = self.find_listed_session(id).map(|_| SessionUpdate::End);
         self.propose_offline_change(id, change)
     }
 
-    /// Proposes to end these offline sessions. Returns the ids of the sessions for which it has done so.
-    pub fn end_offline_sessions(&mut self, ids: &[Arc<str>]) -> Vec<Arc<str>> {
+    fn end_offline_sessions(&mut self, ids: &[Arc<str>]) -> Vec<Arc<str>> {
         let ids: Vec<_> = ids.iter().filter(|id| self.find_listed_session(id).is_some()).cloned().collect();
         for some in ids.chunks(ENDS_A_PROPOSAL) {
             let mut requests = Vec::new();
@@ -228,7 +326,7 @@ impl Replica {
         ids
     }
 
-    pub fn end_banned_sessions(&mut self, id: Option<&str>, matches: impl Fn(&ClientIdentity<'_>) -> bool) {
+    fn end_banned_sessions(&mut self, id: Option<&str>, matches: impl Fn(&ClientIdentity<'_>) -> bool) {
         let all = id.is_none().then(|| 0..self.sessions().table.pages.slot_end());
         let listed = all.into_iter().flatten().filter_map(|slot| self.listed_session_at(slot));
         let listed = listed.chain(id.and_then(|id| self.find_listed_session(id)));
@@ -236,7 +334,7 @@ impl Replica {
         self.end_offline_sessions(&banned.map(|listed| listed.into_index_entry().0).collect::<Vec<_>>());
     }
 
-    pub fn subscribe_for(&mut self, id: &str, text: &str, wanted: SubscriptionOptions) -> bool {
+    fn subscribe_for(&mut self, id: &str, text: &str, wanted: SubscriptionOptions) -> bool {
         let filter = self.find_listed_session(id).and_then(|listed| listed.mounted_filter(text));
         let SubscriptionOptions { qos, no_local, retain_as_published, .. } = wanted;
         let options = Options { qos: qos as u8, no_local, retain_as_published, identifier: 0 }.pack();
@@ -246,7 +344,7 @@ impl Replica {
         self.propose_offline_change(id, filter.filter(|_| !text.starts_with("$exclusive/")).map(subscribe))
     }
 
-    pub fn unsubscribe_for(&mut self, id: &str, text: &str) -> bool {
+    fn unsubscribe_for(&mut self, id: &str, text: &str) -> bool {
         let filter = self.find_listed_session(id).and_then(|listed| {
             listed
                 .mounted_filter(text)

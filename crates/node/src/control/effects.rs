@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use broker::routing::routes::{Change, Destination, GroupCount, Interest};
+use broker::routing::routes::{Change, Destination, GroupCount, Interest, RouteDemand};
 use broker::sessions::handoff::holders::Holders;
 use broker::sessions::handoff::registry::AbsenceReason;
 use cluster::bus::handshake::HandshakeIdentity;
@@ -142,14 +142,9 @@ impl ClusterEffects {
     }
 
     /// Tells the other shards about a route of one shard.
-    pub(super) fn announce_shard_route(&mut self, shard: usize, filter: Arc<str>, on: bool) {
+    pub(super) fn announce_shard_route(&mut self, shard: usize, filter: Arc<str>, demand: Option<RouteDemand>) {
         if self.shards.len() > 1 {
-            let destination = Destination::shard(shard as u16);
-            self.interest.queue_change(if on {
-                Change::Add { destination, filter }
-            } else {
-                Change::Remove { destination, filter }
-            });
+            self.interest.queue_change(Change::for_route(Destination::shard(shard as u16), filter, demand));
         }
     }
 

@@ -126,6 +126,7 @@ pub struct Control {
     replica_view: ReplicaMembershipView,
     shared: Arc<SharedNodeState>,
     has_replicated_sessions: Arc<AtomicBool>,
+    has_begun_division: Arc<AtomicBool>,
     /// True if the node started with sessions on disk and has not wiped its data since.
     has_stored_sessions: bool,
     /// True while this node refuses clients because it has the name of an absent member: see [`cluster::ReplacedMember`].
@@ -168,6 +169,7 @@ impl Control {
             replica_view: ReplicaMembershipView::default(),
             shared: parts.shared.clone(),
             has_replicated_sessions: parts.shared.has_replicated_sessions.clone(),
+            has_begun_division: parts.shared.has_begun_division.clone(),
             has_stored_sessions: parts.has_stored_sessions,
             waits_for_join: false,
             joined_rules: wipe::RuleEngineJoinState::Running,
@@ -324,6 +326,8 @@ impl Control {
             || self.has_replicated_sessions.load(Ordering::Relaxed)
             || self.fx.data.retained.read().has_messages_of_clients();
         self.node.set_has_data(has_data);
+        let is_divided = self.has_begun_division.load(Ordering::Relaxed);
+        self.node.require_capabilities(if is_divided { wire_ids::CAN_DIVIDE } else { 0 });
         self.node
             .set_expects_records(crate::migration::has_recent_takeover(&self.fx.data.access, platform::Clock::epoch()));
         let rank = self.node.cluster_rank(self.fx.clock.cluster_now());

@@ -1,6 +1,5 @@
 //! The retained and the delayed messages.
 
-use broker::replica::DelayedCopyQuery;
 use config::Settings;
 use mqtt::Message;
 use parking_lot::RwLockReadGuard;
@@ -56,7 +55,7 @@ impl Node {
         let is_deleted = matches!(spawn_blocking(move || delayed.delete(key)).await, Ok(Ok(true)));
         if is_deleted {
             // The timeout is ignored: without a quorum, the copy of the message in the Raft log is removed later.
-            let removed = copies::query_replica(&self.shards[0], DelayedCopyQuery::Remove(vec![key]));
+            let removed = copies::remove_copies(&self.shards[0], vec![key]);
             let _ = tokio::time::timeout(LOG_LIMIT, removed).await;
         }
         is_deleted

@@ -38,6 +38,9 @@ impl Node {
             shards.latency.add(&shard.latency);
             shards.replica = shards.replica.or(shard.replica);
         }
+        if self.is_divided() {
+            shards.gauges.replicated_routes = self.replicated_route_count.lock().update(&shared.interest.load());
+        }
         NodeMetrics {
             shards,
             cluster: cluster.await.unwrap_or_default(),

@@ -7,11 +7,41 @@ use config::Settings;
 use tokio::time::{Instant, timeout_at};
 
 use super::Node;
-use crate::replica::{ReplicaMessage, Routes, ask_replica, is_replication_enabled, poll_replica_until_true};
-use crate::shard::message::{ShardCommand, ShardMessage};
+use crate::replica::{
+    LeaveProgress, ReplicaMessage, Routes, ask_replica, is_replication_enabled, poll_replica_until_true,
+};
+use crate::shard::message::{ShardCommand, ShardHandle, ShardMessage};
 use crate::status::StoredSessions;
 
+/// Time limit for the hand-over before a leave. In a divided cluster it is `MOVE_PATIENCE`, from the last progress on.
+const HAND_OVER_LIMIT: Duration = Duration::from_secs(10);
+const MOVE_PATIENCE: Duration = Duration::from_secs(30);
+
+/// Keeps the replicas of a node away until it is dropped. A node that is still a member then takes its share again.
+pub struct HandOver(ShardHandle);
+
+impl Drop for HandOver {
+    fn drop(&mut self) {
+        let (reply, _) = tokio::sync::oneshot::channel();
+        self.0.sender.send(ShardMessage::Replica(ReplicaMessage::SetLeaving(false, reply)));
+    }
+}
+
 impl Node {
+    /// True if the replicated sessions are in twelve groups, of which this node may have only some.
+    pub fn is_divided(&self) -> bool {
+        self.shared.is_divided.load(Ordering::Relaxed)
+    }
+
+    /// Begins to divide the replicated sessions of the cluster into twelve groups, unless that has begun. The status shows its end.
+    ///
+    /// # Errors
+    /// The reason why the division cannot begin now.
+    pub async fn divide_sessions(&self) -> Result<(), String> {
+        let answer = ask_replica(&self.shards, ReplicaMessage::Divide).await;
+        answer.unwrap_or_else(|| Err("this node is stopping".into()))
+    }
+
     /// Returns the sessions on the disk of this node, with the status of its replica; `None` if the node stops.
     pub async fn stored_sessions(&self) -> Option<StoredSessions> {
         self.ask_all(ShardCommand::DurableSessions).await.into_iter().reduce(|mut all, shard| {
@@ -25,7 +55,7 @@ impl Node {
         })
     }
 
-    /// Returns the routes that only the replicated sessions have.
+    /// Returns the routes that only the replicated sessions have. In a divided cluster each node has a part of them.
     pub async fn replicated_routes(&self) -> Option<Routes> {
         self.shards[0].ask(ShardCommand::ReplicatedRoutes).await.ok()?
     }
@@ -50,15 +80,30 @@ impl Node {
         poll_replica_until_true(&self.shards, ReplicaMessage::IsReady).await;
     }
 
-    /// Tells the other replicas whether this node is about to stop or leave.
+    /// Tells the other replicas whether this node is about to stop.
     pub async fn set_replica_stopping(&self, is_stopping: bool) {
         ask_replica(&self.shards, |reply| ReplicaMessage::SetStopping(is_stopping, reply)).await;
     }
 
-    /// Waits until no journal is left to import, and the other replicas can continue without this node.
-    pub async fn hand_over_replica(&self) {
-        poll_replica_until_true(&self.shards, ReplicaMessage::HasImported).await;
-        poll_replica_until_true(&self.shards, |reply| ReplicaMessage::SetStopping(true, reply)).await;
+    /// Waits until no journal is left to import, and the other nodes have taken over the replicas of this one. Returns `None` if
+    /// that takes too long.
+    pub async fn hand_over_replicas(&self) -> Option<HandOver> {
+        let hand_over = HandOver(self.shards[0].clone());
+        let (mut last, mut since) = (LeaveProgress::default(), Instant::now());
+        loop {
+            let progress = ask_replica(&self.shards, |reply| ReplicaMessage::SetLeaving(true, reply)).await?;
+            if progress.is_done {
+                return Some(hand_over);
+            }
+            let is_divided = self.is_divided();
+            if is_divided && progress != last {
+                (last, since) = (progress, Instant::now());
+            }
+            if since.elapsed() >= if is_divided { MOVE_PATIENCE } else { HAND_OVER_LIMIT } {
+                return None;
+            }
+            tokio::time::sleep(Duration::from_millis(if is_divided { 50 } else { 5 })).await;
+        }
     }
 
     /// Starts replicating all persistent sessions of this node. Returns the number of sessions that are not replicated yet.

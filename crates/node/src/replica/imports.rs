@@ -1,6 +1,6 @@
 //! Imports the sessions of a journal whose Raft log was replaced by another cluster's log. The journal waits in
-//! `data/replica.import/TIME-INDEX-ADDRESS`, where the last two numbers are its [`Fork`]. This thread proposes its contents,
-//! and removes it when all are applied. A crash restarts the import (ADR 0034).
+//! `data/replica.import/TIME-INDEX-ADDRESS`, where the last two numbers are its [`Fork`]; a session group adds `-GROUP`. This
+//! thread proposes its contents, and removes it when all are applied. A crash restarts the import (ADR 0034).
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -9,9 +9,9 @@ use std::sync::mpsc::Receiver;
 use std::time::Duration;
 use std::{io, thread};
 
-use broker::replica::DivergedState;
+use broker::replica::{DivergedState, SessionGroup};
 use consensus::{Blob, Bytes, Effect, Fork};
-use store::segments::Segments;
+use store::segments::{Catalog, Segments};
 use tokio::sync::oneshot;
 
 use super::journal::{create_backup_dir, recover};
@@ -23,14 +23,15 @@ const DIR: &str = "replica.import";
 const ASK_EVERY: Duration = Duration::from_millis(50);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
-pub(super) fn set_aside_for_import(journal: &Path, Fork { index, address }: Fork) -> io::Result<()> {
-    let all = journal.with_file_name(DIR);
-    let new = all.join("new");
+pub(super) fn set_aside_for_import(data_dir: &Path, journal: &Path, group: SessionGroup, fork: Fork) -> io::Result<()> {
+    let (all, Fork { index, address }) = (data_dir.join(DIR), fork);
+    let suffix = if group.is_part() { format!("-{group}") } else { String::new() };
+    let new = all.join(format!("new{suffix}"));
     if new.exists() {
         fs::remove_dir_all(&new)?;
     }
     store::segments::hard_link_journal(journal, &new)?;
-    fs::rename(new, all.join(format!("{}-{index}-{address}", platform::Clock::epoch().0)))?;
+    fs::rename(new, all.join(format!("{}-{index}-{address}{suffix}", platform::Clock::epoch().0)))?;
     all.ancestors().take(2).try_for_each(|dir| File::open(dir)?.sync_all())
 }
 
@@ -39,7 +40,8 @@ pub(super) fn run(data_dir: &Path, wake: &Receiver<()>, tell: &ReplicaSender) {
     loop {
         while let Some((dir, fork)) = pending_journals(data_dir).pop_first() {
             match import_journal(data_dir, &dir, fork, tell) {
-                Ok(()) => tell(ReplicaMessage::ImportProgress(None)),
+                Ok(()) if pending_journals(data_dir).is_empty() => tell(ReplicaMessage::ImportProgress(None)),
+                Ok(()) => {}
                 Err(error) => {
                     tracing::warn!(%error, "the import of earlier sessions of this node is interrupted, trying again");
                     thread::sleep(RETRY_AFTER);
@@ -56,8 +58,8 @@ pub(super) fn run(data_dir: &Path, wake: &Receiver<()>, tell: &ReplicaSender) {
 pub(super) fn pending_journals(data_dir: &Path) -> BTreeMap<PathBuf, Fork> {
     let journal = |entry: fs::DirEntry| {
         let name = entry.file_name();
-        let (index, address) = name.to_str()?.split_once('-')?.1.split_once('-')?;
-        Some((entry.path(), Fork { index: index.parse().ok()?, address: address.parse().ok()? }))
+        let mut numbers = name.to_str()?.split('-').skip(1).map(|number| number.parse().ok());
+        Some((entry.path(), Fork { index: numbers.next()??, address: numbers.next()?? }))
     };
     fs::read_dir(data_dir.join(DIR)).into_iter().flatten().flatten().filter_map(journal).collect()
 }
@@ -69,7 +71,9 @@ fn import_journal(data_dir: &Path, dir: &Path, fork: Fork, tell: &ReplicaSender)
     platform::allocator::release_free_memory();
     tell(ReplicaMessage::ImportRead);
     let (mut segments, remainder, has_gaps) = read?;
-    let mut import = remainder.into_import(ask_until_accepted(tell, ReplicaMessage::BeginImport)?);
+    let scope = remainder.scope();
+    let surviving = ask_until_accepted(tell, |reply| ReplicaMessage::BeginImport(Box::new(scope.clone()), reply))?;
+    let mut import = remainder.into_import(surviving);
     let (mut messages, mut damaged) = (0, 0);
     while let Some(draft) = import.next() {
         let read = segments.catalog.read(&draft.blobs.iter().map(Blob::range).collect::<Vec<_>>())?;
@@ -99,7 +103,7 @@ fn import_journal(data_dir: &Path, dir: &Path, fork: Fork, tell: &ReplicaSender)
 
 /// Reads a journal that was set aside for import. The returned flag is true if records are missing.
 fn read_set_aside_journal(dir: &Path, fork: Fork) -> io::Result<(Segments, DivergedState, bool)> {
-    let (mut segments, mut recovery) = recover(dir, 1, || Ok(()))?;
+    let (mut segments, mut recovery) = recover(Catalog::open(dir)?, 1, || Ok(()))?;
     let remainder = recovery.final_state().diverged_since(fork);
     for effect in recovery.take_effects() {
         if let Effect::Append(address, record) = effect {

@@ -1,105 +1,231 @@
-//! The journal of the replica in `data/replica` (ADR 0033). One thread appends to it, one writes checkpoints and compacts,
-//! and one reads, so that no thread waits for the others.
+//! The journals of the node's replicas in `data/replica` (ADR 0033, 0091). Each journal has a thread that appends to it. One more
+//! thread writes all checkpoints and compacts, and one reads, so that no thread waits for the others.
 
 mod checkpoints;
 mod conversion;
+mod disk;
+mod division;
+mod layout;
 mod reader;
 mod stamp;
+#[cfg(test)]
+mod tests;
 mod writer;
 
-use std::os::unix::fs::DirBuilderExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
-use std::{fs, io, thread};
+use std::{io, thread};
 
-use broker::replica::Sessions;
-use consensus::{Capacity, Effect, Recovery};
-use parking_lot::Mutex;
+use broker::replica::{LayoutChange, Recoveries, SessionGroup, SessionGroups, Sessions};
+use consensus::{Effect, Fork, Recovery};
 use platform::disk::Callback;
 use store::segments::{self, Catalog, Segments};
 
 use super::imports;
 use super::message::ReplicaSender;
-use writer::JournalWriter;
+use checkpoints::{CheckpointJob, LiveBytes};
+use disk::{Disk, JOURNALS};
+pub use disk::{DiskState, JournalState};
+pub use layout::back_up;
+pub(super) use layout::create_backup_dir;
+use reader::ReadJob;
+use writer::{JournalJob, JournalWriter, WriterChannels};
 
-const DIR: &str = "replica";
 const _: () = assert!(segments::HEADER_BYTES as u64 == consensus::RECORD_HEADER_BYTES);
 
-pub enum JournalJob {
-    Effect(Effect),
-    /// A callback that runs when all earlier jobs are done.
-    Barrier(Callback),
+/// The journals of the twelve groups, as they were read from the disk.
+pub struct OpenedParts {
+    journals: Vec<(Segments, Recovery<Sessions>)>,
+    /// After a division: the bytes that each journal needs of the files that all share.
+    needed: Vec<LiveBytes>,
 }
 
-#[derive(Clone, Default)]
-pub struct DiskState {
-    /// The reason why writes fail now.
-    pub error: Option<String>,
-    pub capacity: Capacity,
+impl OpenedParts {
+    fn open(data_dir: &Path, shards: usize) -> io::Result<OpenedParts> {
+        let journals = division::for_each_part(|part| open_journal(data_dir, part, shards))?;
+        Ok(OpenedParts { journals, needed: Vec::new() })
+    }
+}
+
+/// The journal of one group.
+struct GroupJournal {
+    catalog: Arc<Catalog>,
+    /// The writer, until the first job starts its thread.
+    unstarted: Option<JournalWriter>,
+    writer: Option<Sender<Vec<JournalJob>>>,
+}
+
+/// The threads that serve all journals.
+struct SharedThreads {
+    of_writers: WriterChannels,
+    reader: Sender<ReadJob>,
 }
 
 pub struct Journal {
-    /// The writer, until the first job starts the journal threads.
-    unstarted: Option<JournalWriter>,
-    threads: Option<(Sender<Vec<JournalJob>>, Sender<Effect>)>,
-    state: Arc<Mutex<DiskState>>,
+    disk: Arc<Disk>,
+    /// By the index of the group. The whole always has a journal, which is empty on a divided node.
+    journals: [Option<GroupJournal>; JOURNALS],
+    threads: Option<SharedThreads>,
+    shards: usize,
+    /// True from the start of a division job until a wipe. The whole must not write then.
+    has_whole_ended: bool,
+    wipes: u64,
 }
 
 impl Journal {
     /// # Errors
     /// Returns the reason why the node cannot start.
-    pub fn open(data_dir: &Path, shards: usize) -> Result<(Journal, Recovery<Sessions>), String> {
-        let dir = data_dir.join(DIR);
+    pub fn open(data_dir: &Path, shards: usize) -> Result<(Journal, Recoveries), String> {
+        let dir = data_dir.join(layout::DIR);
         let failure = |what: &str, error| format!("The replicated sessions in {} {what}: {error}", dir.display());
+        let unreadable = |error| failure("cannot be read", error);
         conversion::convert_old_journal(data_dir)
             .map_err(|error| failure("cannot be converted to format 2, which needs room for a copy", error))?;
-        let keep = || create_backup_dir(data_dir).and_then(|backup| back_up(data_dir, &backup));
-        let (segments, mut recovery) = recover(&dir, shards, keep).map_err(|error| failure("cannot be read", error))?;
-        if stamp::is_copy(&dir) {
-            recovery.mark_copied();
-        }
+        let has_whole_ended = layout::settle(data_dir).map_err(unreadable)?;
+        let (disk, journals) = (Arc::new(Disk::new(data_dir)), Default::default());
+        let mut journal = Journal { disk, journals, threads: None, shards, has_whole_ended, wipes: 0 };
+        let mut recoveries = if has_whole_ended {
+            let empty = Catalog::open(&dir).and_then(|catalog| Segments::open(Arc::new(catalog), random()));
+            journal.insert(SessionGroup::WHOLE, empty.map_err(unreadable)?);
+            Recoveries::Parts(journal.insert_parts(OpenedParts::open(data_dir, shards).map_err(unreadable)?))
+        } else {
+            let (segments, recovery) = open_journal(data_dir, SessionGroup::WHOLE, shards).map_err(unreadable)?;
+            journal.insert(SessionGroup::WHOLE, segments);
+            Recoveries::whole(recovery)
+        };
         for (dir, fork) in imports::pending_journals(data_dir) {
             // Skip a journal that cannot be read: the import reports that error later.
-            if let Ok((_, set_aside)) = recover(&dir, 1, || Ok(())) {
-                recovery.salvage(set_aside, fork);
+            if let Ok((_, set_aside)) = Catalog::open(&dir).and_then(|catalog| recover(catalog, 1, || Ok(()))) {
+                recoveries.salvage(set_aside, fork);
             }
         }
-        let state = Arc::default();
-        let unstarted = Some(JournalWriter::new(segments, data_dir, Arc::clone(&state)));
-        Ok((Journal { unstarted, threads: None, state }, recovery))
+        Ok((journal, recoveries))
     }
 
-    /// Queues jobs for the journal threads. The queue stays bounded: the replica accepts no entries while a sync is overdue,
-    /// and the shards limit their reads.
-    pub fn queue_jobs(&mut self, mut jobs: Vec<JournalJob>, tell: impl FnOnce() -> ReplicaSender) {
-        if let Some(writer) = self.unstarted.take_if(|_| !jobs.is_empty()) {
-            self.threads =
-                writer.start(&tell()).inspect_err(|error| self.state.lock().error = Some(error.to_string())).ok();
+    /// True if the node has the journals of twelve groups, or is writing them.
+    pub fn is_divided(&self) -> bool {
+        self.has_whole_ended
+    }
+
+    /// Starts the threads that serve all journals, unless they run. They send their answers with `tell`.
+    pub fn start(&mut self, tell: impl FnOnce() -> ReplicaSender) {
+        if self.threads.is_some() {
+            return;
         }
-        let Some((writer, reader)) = &self.threads else { return };
-        for job in jobs.extract_if(.., |job| matches!(job, JournalJob::Effect(Effect::Read(..) | Effect::Repair(..)))) {
-            if let JournalJob::Effect(effect) = job {
-                let _ = reader.send(effect);
+        let (disk, tell) = (&self.disk, tell());
+        let start = || {
+            let replica = tell.clone();
+            let reader = spawn_with_inbox("journal-read", move |inbox| reader::run(inbox, &replica))?;
+            let (own, replica) = (disk.clone(), tell.clone());
+            let checkpoints = spawn_with_inbox("checkpoint", move |inbox| checkpoints::run(&own, &inbox, &replica))?;
+            let (own, replica) = (disk.clone(), tell.clone());
+            let imports = spawn_with_inbox("import", move |wake| imports::run(&own.data_dir, &wake, &replica))?;
+            Ok(SharedThreads { of_writers: WriterChannels { replica: tell.clone(), checkpoints, imports }, reader })
+        };
+        self.threads = start().inspect_err(|error| _ = disk.record_write(SessionGroup::WHOLE, Some(error))).ok();
+        self.send(SessionGroup::WHOLE, Vec::new());
+    }
+
+    /// Queues the disk effects of a group, after [`Journal::start`]. The queue stays bounded: the replica accepts no entries while
+    /// a sync is overdue, and the shards limit their reads.
+    pub fn queue_effects(&mut self, group: SessionGroup, mut effects: Vec<Effect>) {
+        let (Some(threads), Some(journal)) = (&self.threads, &self.journals[group.index()]) else { return };
+        for effect in effects.extract_if(.., |effect| matches!(effect, Effect::Read(..) | Effect::Repair(..))) {
+            let _ = threads.reader.send((group, journal.catalog.clone(), effect));
+        }
+        if !effects.is_empty() && (group.is_part() || !self.has_whole_ended) {
+            self.send(group, effects.into_iter().map(JournalJob::Effect).collect());
+        }
+    }
+
+    /// Queues a change of the layout behind all earlier effects. `import` is that of the wipe which unites the journals.
+    pub fn change_layout(&mut self, change: LayoutChange, import: Option<Fork>) {
+        self.has_whole_ended = matches!(change, LayoutChange::Divide(_));
+        let job = match change {
+            LayoutChange::Divide(job) => {
+                JournalJob::Divide { job: Box::new(job), shards: self.shards, wipes: self.wipes }
             }
+            LayoutChange::Unite => {
+                self.wipes += 1;
+                // Groups that run set their own journals aside. Those of an open division job have not begun to run.
+                let import = import.filter(|_| self.journals[SessionGroup::FIRST.index()].is_none());
+                let parts = self.journals[1..].iter_mut().filter_map(|journal| journal.take()?.writer).collect();
+                JournalJob::Unite { parts, import }
+            }
+        };
+        self.send(SessionGroup::WHOLE, vec![job]);
+    }
+
+    /// Takes over the journals that a division has made. Returns `None` if a wipe has removed them again.
+    pub fn finish_division(&mut self, parts: OpenedParts, wipes: u64) -> Option<Vec<Recovery<Sessions>>> {
+        (wipes == self.wipes).then(|| self.insert_parts(parts))
+    }
+
+    /// Calls `done` when the effects of the whole and the changes of the layout that were queued so far are carried out.
+    pub fn call_when_done(&mut self, done: Callback) {
+        self.send(SessionGroup::WHOLE, vec![JournalJob::Barrier(done)]);
+    }
+
+    /// The state of the disk. Its `journal_bytes` are those of all journals.
+    pub fn state(&self) -> DiskState {
+        self.disk.state()
+    }
+
+    /// The state of each journal, by the index of its group.
+    pub fn journal_states(&self) -> [JournalState; JOURNALS] {
+        self.disk.journal_states()
+    }
+
+    fn insert(&mut self, group: SessionGroup, segments: Segments) {
+        let catalog = segments.catalog.clone();
+        let unstarted = Some(JournalWriter::new(group, segments, self.disk.clone()));
+        self.journals[group.index()] = Some(GroupJournal { catalog, unstarted, writer: None });
+    }
+
+    fn insert_parts(&mut self, OpenedParts { journals, needed }: OpenedParts) -> Vec<Recovery<Sessions>> {
+        let mut needed = needed.into_iter();
+        let insert = |(part, (segments, recovery)): (SessionGroup, (Segments, Recovery<Sessions>))| {
+            if let Some((threads, needed)) = self.threads.as_ref().zip(needed.next()) {
+                let _ =
+                    threads.of_writers.checkpoints.send(CheckpointJob::Shared(part, segments.catalog.clone(), needed));
+            }
+            self.insert(part, segments);
+            recovery
+        };
+        SessionGroups::PARTS.iter().zip(journals).map(insert).collect()
+    }
+
+    fn send(&mut self, group: SessionGroup, jobs: Vec<JournalJob>) {
+        let (Some(threads), Some(journal)) = (&self.threads, &mut self.journals[group.index()]) else { return };
+        if let Some(writer) = journal.unstarted.take() {
+            let started = writer.start(threads.of_writers.clone());
+            journal.writer = started.inspect_err(|error| _ = self.disk.record_write(group, Some(error))).ok();
         }
-        if !jobs.is_empty() {
+        if let Some(writer) = &journal.writer {
             let _ = writer.send(jobs);
         }
     }
-
-    pub fn state(&self) -> DiskState {
-        self.state.lock().clone()
-    }
 }
 
-/// Reads the journal in a directory. If its files are unusable, `keep` is called to back them up.
+fn open_journal(data_dir: &Path, group: SessionGroup, shards: usize) -> io::Result<(Segments, Recovery<Sessions>)> {
+    let dir = layout::journal_dir(data_dir, group);
+    let keep = || segments::hard_link_journal(&dir, &layout::journal_dir(&create_backup_dir(data_dir)?, group));
+    let catalog = if group.is_part() { Catalog::open_shared(&dir) } else { Catalog::open(&dir) }?;
+    let (segments, mut recovery) = recover(catalog, shards, keep)?;
+    if stamp::is_copy(&dir) {
+        recovery.mark_copied();
+    }
+    Ok((segments, recovery))
+}
+
+/// Reads a journal. If its files are unusable, `keep` is called to back them up.
 pub(super) fn recover(
-    dir: &Path,
+    catalog: Catalog,
     shards: usize,
     keep: impl FnOnce() -> io::Result<()>,
 ) -> io::Result<(Segments, Recovery<Sessions>)> {
-    let segments = Segments::open(Arc::new(Catalog::open(dir)?), random())?;
+    let segments = Segments::open(Arc::new(catalog), random())?;
     let mut recovery = Recovery::new(Sessions::new(shards, random()), segments.end);
     match segments.catalog.open_checkpoint()? {
         (Some(pieces), damaged) => {
@@ -127,17 +253,6 @@ pub(super) fn recover(
         recovery.mark_torn();
     }
     Ok((segments, recovery))
-}
-
-/// Links the journal's files into the directory `backup`. Fails if a file is removed or renamed during the call.
-pub fn back_up(data_dir: &Path, backup: &Path) -> io::Result<()> {
-    let from = data_dir.join(DIR);
-    if from.exists() { segments::hard_link_journal(&from, &backup.join(DIR)) } else { Ok(()) }
-}
-
-pub(super) fn create_backup_dir(data_dir: &Path) -> io::Result<PathBuf> {
-    let dir = data_dir.join("backup").join(platform::Clock::epoch().0.to_string());
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir).map(|()| dir)
 }
 
 /// Starts a thread with an inbox. The thread ends when the returned sender is dropped.

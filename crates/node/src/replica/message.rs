@@ -2,10 +2,14 @@
 
 use std::sync::Arc;
 
-use broker::replica::{BufferAnswer, BufferQuery, DelayedCopyAnswer, DelayedCopyQuery, RequestBatch, SurvivingQueues};
+use broker::replica::{
+    BufferAnswer, BufferQuery, DelayedCopyAnswer, DelayedCopyQuery, ImportScope, RequestBatch, SessionGroup,
+    SurvivingQueues,
+};
 use broker::routing::routes::Destination;
 use consensus::{Bytes, Fork, MemberState, NodeKey};
 
+use super::journal::OpenedParts;
 use crate::shard::message::Reply;
 
 /// The cluster as the control thread sees it.
@@ -34,35 +38,39 @@ pub enum ReplicaMessage {
     Batch(RequestBatch),
     View(Box<ClusterView>),
     /// The journal is synced up to this address. This variant and the next two report the results of disk effects.
-    Synced(u64),
-    WasRead(u64, Vec<Bytes>),
-    CheckpointWritten(u64, bool),
+    Synced(SessionGroup, u64),
+    WasRead(SessionGroup, u64, Vec<Bytes>),
+    CheckpointWritten(SessionGroup, u64, bool),
+    /// The journals that a division has made, and the number of wipes before it began.
+    Divided(Box<OpenedParts>, u64),
+    /// Begins the division of the cluster. An error is a sentence for the operator.
+    Divide(Reply<Result<(), String>>),
     /// Starts an import. This and `Import` reply `None` while the Raft log accepts no import. `Import` replies once it is
     /// applied.
-    BeginImport(Reply<Option<SurvivingQueues>>),
+    BeginImport(Box<ImportScope>, Reply<Option<SurvivingQueues>>),
     Import(Vec<u8>, Reply<Option<()>>),
     ImportProgress(Option<ImportCounts>),
     ImportDamaged(usize),
     /// The session state that was set aside for import has been freed from memory.
     ImportRead,
-    /// Replies true if no journal is waiting to be imported.
-    HasImported(Reply<bool>),
     /// The node joins or leaves a cluster; the `Fork` selects the sessions to import afterwards. Replies when the journal is
     /// empty.
     Wipe(Option<Fork>, Reply<()>),
     /// Replies true once clients may connect.
     IsReady(Reply<bool>),
-    /// Sets whether the node is about to stop or leave. Replies true if the other nodes can continue without this node.
+    /// Sets whether the node is about to stop. Replies true if the other nodes can continue without this node.
     SetStopping(bool, Reply<bool>),
+    /// Sets whether the node is about to leave its cluster, so that its replicas move to other nodes.
+    SetLeaving(bool, Reply<LeaveProgress>),
     /// Enables replicated sessions although the settings do not.
     Want,
     IsWantedByOthers(Reply<bool>),
     /// Lets the node create a new Raft log although its seed nodes do not answer. Replies true if it was waiting for them.
     Found(Reply<bool>),
     /// `Copies` and `Buffer` queries are not answered while the node joins or leaves a cluster.
-    Copies(DelayedCopyQuery, Reply<DelayedCopyAnswer>),
+    Copies(SessionGroup, DelayedCopyQuery, Reply<DelayedCopyAnswer>),
     Buffer(BufferQuery, Reply<BufferAnswer>),
-    /// Replies whether this node is the Raft leader; `None` if there is no leader.
+    /// Replies whether this node is the Raft leader, in a divided cluster that of the first group; `None` if there is no leader.
     IsLeader(Reply<Option<bool>>),
 }
 
@@ -74,4 +82,15 @@ pub type ReplicaSender = Arc<dyn Fn(ReplicaMessage) + Send + Sync>;
 pub struct ImportCounts {
     pub done: u64,
     pub total: u64,
+}
+
+/// The state of a hand-over before a leave. It changes while replicas move.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LeaveProgress {
+    /// True if the other nodes can continue without this node.
+    pub is_done: bool,
+    /// The voters of all groups that run on this node.
+    pub votes: usize,
+    /// The bytes that the moves of the cluster have copied, and the messages that this node has imported.
+    pub work: u64,
 }

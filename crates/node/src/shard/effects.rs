@@ -332,9 +332,12 @@ impl PeerEffects for ShardEffects {
     }
 
     fn interest_changed(&mut self, change: InterestChange<'_>) {
+        use broker::routing::routes::RouteDemand;
+        let route = |filter, demand| ShardNotification::Route { filter: Arc::clone(filter), demand };
         self.notes.push(match change {
-            InterestChange::Add(filter) => ShardNotification::Route { filter: Arc::clone(filter), on: true },
-            InterestChange::Remove(filter) => ShardNotification::Route { filter: Arc::clone(filter), on: false },
+            InterestChange::Add(filter) => route(filter, Some(RouteDemand::All)),
+            InterestChange::AddQos0(filter) => route(filter, Some(RouteDemand::Qos0)),
+            InterestChange::Remove(filter) => route(filter, None),
             InterestChange::Members(key, count) => ShardNotification::Members { key: key.into(), count },
             InterestChange::Persistent(key, on) => ShardNotification::Lasting { key: key.into(), on },
         });

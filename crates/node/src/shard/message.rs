@@ -373,8 +373,9 @@ pub enum PeerChange {
 
 /// A notification from a shard to the control thread, which handles the notifications of each shard in order.
 pub enum ShardNotification {
-    /// The first session of this shard has subscribed a filter, or the last one has unsubscribed it.
-    Route { filter: Arc<str>, on: bool },
+    /// The first session of this shard has subscribed a filter, or the last one has unsubscribed it (`None`).
+    /// It may come again with another demand.
+    Route { filter: Arc<str>, demand: Option<broker::routing::routes::RouteDemand> },
     /// Number of members that a shared group has in this shard.
     Members { key: Arc<str>, count: broker::routing::routes::GroupCount },
     /// The shard has got its first persistent session with this filter (`on`), or has lost its last one.

@@ -107,7 +107,7 @@ pub trait Observer: Any + Send {
 }
 
 /// A function that returns the reason why a sink buffer currently accepts no records (back-pressure), if any.
-pub type BackpressureLookup<'a> = &'a dyn Fn(&Buffer) -> Option<DropReason>;
+pub type BackpressureLookup<'a> = &'a dyn Fn(&Buffer, Option<u64>) -> Option<DropReason>;
 
 /// Guard that delays the acknowledgement of a message until the guard is dropped, on any thread.
 pub struct AckHold(pub(super) Box<dyn Fn() + Send + Sync>);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker::replica::Replica;
+use broker::replica::Replicas;
 use broker::routing::linked::FilterPage;
 use broker::stats::Gauges;
 use broker::{ClientListFields, Shard, SubscriptionInfo};
@@ -19,7 +19,7 @@ type IndexEntry = (Arc<str>, usize);
 pub struct ShardView<'a> {
     pub shard: &'a Shard,
     /// On shard 0: the replicated sessions without a connection.
-    pub replica: Option<&'a Replica>,
+    pub replica: Option<&'a Replicas>,
     pub now: Now,
 }
 
@@ -35,7 +35,7 @@ impl ShardView<'_> {
 
     /// Returns a version that changes whenever the result of [`ShardView::filter_page`] changes.
     pub fn filters_version(self) -> (u64, Option<[u64; 3]>) {
-        (self.shard.filters_version(), self.replica.map(Replica::filters_version))
+        (self.shard.filters_version(), self.replica.map(Replicas::filters_version))
     }
 
     /// Returns one page of the subscribed filters. Pages are numbered from 0.
@@ -49,7 +49,8 @@ impl ShardView<'_> {
     }
 
     /// Returns whether this shard has, or knows the location of, a session of the client. If the session exists anywhere in
-    /// the cluster, this is true on at least one shard.
+    /// the cluster, this is true on at least one shard. For a session group of which the node has no replica, it may also
+    /// be true of a session that does not exist.
     pub fn knows_session(self, client: &str) -> bool {
         self.shard.is_claimed(client) || self.replica.is_some_and(|replica| replica.knows_session(client))
     }

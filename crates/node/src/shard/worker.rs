@@ -385,7 +385,7 @@ impl Worker {
             ShardMessage::ReplicaTurnEnded => self.collect_replica_thread_result(now),
             ShardMessage::Notices(notices) => self.handle_replica_notifications(notices, now),
             ShardMessage::RoutesIn(REPLICA_ROUTES) => {
-                self.replica_mut().map_or((), |replica| replica.on_routes_visible())
+                self.replicas_mut().map_or((), |replica| replica.on_routes_visible())
             }
             ShardMessage::RoutesIn(ticket) => {
                 self.effects.observers.unrouted.retain(|(other, _)| *other != ticket);

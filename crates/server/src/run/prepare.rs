@@ -74,7 +74,7 @@ impl PreparedNode {
         let (session_logs, stored_sessions) =
             SessionLogs::open(&store, disk.disk(), count).map_err(|e| StartError(e.to_string()))?;
         let (journal, recovery) = Journal::open(&settings.node.data_dir, count).map_err(StartError)?;
-        let discovery = Arc::new(DiscoveryHandle::default());
+        let (discovery, is_divided) = (Arc::new(DiscoveryHandle::default()), journal.is_divided());
         let replica = Box::new(ReplicaHost::new(journal, recovery, settings, discovery.clone()));
 
         let unstarted = (0..count).map(|_| shard::prepare_shard()).collect::<Result<Vec<_>, _>>();
@@ -95,6 +95,8 @@ impl PreparedNode {
             stores_sessions: stores_sessions(settings),
             has_replicated_sessions: Arc::default(),
             has_current_log: false.into(),
+            is_divided: is_divided.into(),
+            has_begun_division: Arc::new(is_divided.into()),
             disk: disk.disk(),
             access_control,
             registrations: registrations.shared_registrations(),

@@ -1,53 +1,122 @@
-//! The thread that writes checkpoints, and compacts the journal after each checkpoint.
+//! The thread that writes the checkpoints of all journals, and compacts a journal after each of its checkpoints.
 
+use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
-use std::sync::mpsc::Receiver;
-use std::time::Duration;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant};
 
-use consensus::{CheckpointStep, Effect};
+use broker::replica::SessionGroup;
+use consensus::CheckpointStep;
+use platform::disk::Callback;
 use store::segments::{Catalog, NewCheckpoint};
 
-use super::JournalJob;
-use super::writer::free_ballast_if_disk_full;
+use super::disk::Disk;
 use crate::replica::message::{ReplicaMessage, ReplicaSender};
 
 const IDLE_AFTER: Duration = Duration::from_secs(1);
+/// Interval of compactions for a journal that shares files. They become worth packing when other groups move away, and an
+/// idle group writes no checkpoint.
+const REVISIT_EVERY: Duration = Duration::from_secs(60);
 
-pub(super) fn run(data_dir: &Path, catalog: &Catalog, inbox: &Receiver<JournalJob>, tell: &ReplicaSender) {
-    let (mut new, mut next, mut has_failed) = (None, None, false);
-    while let Some(job) = next.take().or_else(|| next_job(inbox)) {
+/// The bytes that a checkpoint needs, as in [`CheckpointStep::End`].
+#[derive(Default)]
+pub(super) struct LiveBytes {
+    pub before: u64,
+    pub live: Vec<Range<u64>>,
+}
+
+pub(super) enum CheckpointJob {
+    Step(SessionGroup, Arc<Catalog>, u64, CheckpointStep),
+    /// Names a journal that has begun with shared files.
+    Shared(SessionGroup, Arc<Catalog>, LiveBytes),
+    /// Leaves the files of a journal alone until its next checkpoint, and then calls back.
+    Release(SessionGroup, Callback),
+}
+
+struct CheckpointThread<'a> {
+    disk: &'a Disk,
+    inbox: &'a Receiver<CheckpointJob>,
+    /// A job that has interrupted a compaction.
+    next: Option<CheckpointJob>,
+    unfinished: BTreeMap<SessionGroup, Option<NewCheckpoint>>,
+    shared: BTreeMap<SessionGroup, (Arc<Catalog>, LiveBytes)>,
+    revisit_at: Instant,
+    has_failed: bool,
+}
+
+pub(super) fn run(disk: &Disk, inbox: &Receiver<CheckpointJob>, tell: &ReplicaSender) {
+    let (next, unfinished, shared, has_failed) = Default::default();
+    let mut thread = CheckpointThread { disk, inbox, next, unfinished, shared, revisit_at: Instant::now(), has_failed };
+    while let Some(job) = thread.next_job() {
         match job {
-            JournalJob::Effect(Effect::Checkpoint(ticket, step)) => {
-                let mut result = write_checkpoint_step(catalog, &mut new, &step);
-                tell(ReplicaMessage::CheckpointWritten(ticket, result.is_ok()));
-                if let (Ok(()), CheckpointStep::End { before, live }) = (&result, step) {
-                    result = catalog.compact(before, &live, || {
-                        next = inbox.try_recv().ok();
-                        next.is_some()
-                    });
-                    has_failed &= result.is_err();
-                }
-                if let Err(error) = result
-                    && !free_ballast_if_disk_full(data_dir, &error)
-                    && !std::mem::replace(&mut has_failed, true)
-                {
-                    tracing::error!(%error, "the journal of replicated sessions cannot be compacted, trying again later");
+            CheckpointJob::Step(group, catalog, ticket, step) => {
+                let result = write_checkpoint_step(&catalog, thread.unfinished.entry(group).or_default(), &step);
+                tell(ReplicaMessage::CheckpointWritten(group, ticket, result.is_ok()));
+                match (result, step) {
+                    (Ok(()), CheckpointStep::End { before, live }) => {
+                        thread.compact(group, catalog, LiveBytes { before, live })
+                    }
+                    (Ok(()), _) => {}
+                    (Err(error), _) => thread.report(&error),
                 }
             }
-            JournalJob::Barrier(done) => done(),
-            JournalJob::Effect(_) => {}
+            CheckpointJob::Shared(group, catalog, needed) => {
+                thread.shared.insert(group, (catalog, needed));
+                thread.revisit_at = Instant::now() + REVISIT_EVERY;
+            }
+            CheckpointJob::Release(group, done) => {
+                thread.unfinished.remove(&group);
+                thread.shared.remove(&group);
+                done();
+            }
         }
     }
 }
 
-/// Waits for the next job. Releases memory only when no job is waiting, because releasing also unmaps free pages that busy
-/// shards would need again.
-fn next_job(inbox: &Receiver<JournalJob>) -> Option<JournalJob> {
-    inbox.recv_timeout(IDLE_AFTER).ok().or_else(|| {
-        platform::allocator::release_free_memory();
-        inbox.recv().ok()
-    })
+impl CheckpointThread<'_> {
+    /// Waits for the next job. Releases memory only when no job is waiting, because releasing also unmaps free pages that busy
+    /// shards would need again.
+    fn next_job(&mut self) -> Option<CheckpointJob> {
+        loop {
+            if let Some(job) = self.next.take().or_else(|| self.inbox.recv_timeout(IDLE_AFTER).ok()) {
+                return Some(job);
+            }
+            platform::allocator::release_free_memory();
+            if self.shared.is_empty() {
+                return self.inbox.recv().ok();
+            }
+            match self.inbox.recv_timeout(self.revisit_at.saturating_duration_since(Instant::now())) {
+                Err(RecvTimeoutError::Timeout) => self.revisit_at = Instant::now() + REVISIT_EVERY,
+                other => return other.ok(),
+            }
+            for (group, (catalog, needed)) in std::mem::take(&mut self.shared) {
+                self.compact(group, catalog, needed);
+            }
+        }
+    }
+
+    fn compact(&mut self, group: SessionGroup, catalog: Arc<Catalog>, needed: LiveBytes) {
+        let result = catalog.compact(needed.before, &needed.live, || {
+            self.next = self.next.take().or_else(|| self.inbox.try_recv().ok());
+            self.next.is_some()
+        });
+        match result {
+            Ok(()) => self.has_failed = false,
+            Err(error) => self.report(&error),
+        }
+        self.shared.remove(&group);
+        if catalog.has_shared_files() {
+            self.shared.insert(group, (catalog, needed));
+        }
+    }
+
+    fn report(&mut self, error: &io::Error) {
+        if !self.disk.free_ballast_if_full(error) && !std::mem::replace(&mut self.has_failed, true) {
+            tracing::error!(%error, "the journal of replicated sessions cannot be compacted, trying again later");
+        }
+    }
 }
 
 /// Writes one step of a checkpoint. An error abandons the whole checkpoint.

@@ -5,11 +5,12 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use broker::replica::Sessions;
+use broker::replica::{SessionGroup, Sessions};
 use consensus::{Effect, Fork, Format1Converter};
 use store::segments::{Catalog, Segments, format_1};
 
-use super::{DIR, checkpoints, create_backup_dir, random, recover, stamp};
+use super::layout::{DIR, create_backup_dir};
+use super::{checkpoints, random, recover, stamp};
 use crate::replica::imports;
 
 /// Converts a journal of format 1 to format 2. After a crash, the next call restarts or completes the conversion.
@@ -20,7 +21,7 @@ pub(super) fn convert_old_journal(data_dir: &Path) -> io::Result<()> {
         if new.exists() {
             fs::remove_dir_all(&new)?;
         }
-        convert(&dir, &new).inspect_err(|_| drop(fs::remove_dir_all(&new)))?;
+        convert(data_dir, &dir, &new).inspect_err(|_| drop(fs::remove_dir_all(&new)))?;
         let backup = create_backup_dir(data_dir)?;
         stamp::remove_stamp_file(&dir);
         fs::rename(&dir, backup.join(DIR))?;
@@ -33,13 +34,13 @@ pub(super) fn convert_old_journal(data_dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn convert(from: &Path, to: &Path) -> io::Result<()> {
+fn convert(data_dir: &Path, from: &Path, to: &Path) -> io::Result<()> {
     let mut conversion = Format1Converter::default();
     let is_torn = format_1::read(from, |number, record| conversion.add_record(number, record))?;
     // After a downgrade, the old release has ignored the format 2 journal and run with a new or restored log. Set the format
     // 2 journal aside for import.
-    if conversion.differs_from(&recover(from, 1, || Ok(()))?.1) {
-        imports::set_aside_for_import(from, Fork::default())?;
+    if conversion.differs_from(&recover(Catalog::open(from)?, 1, || Ok(()))?.1) {
+        imports::set_aside_for_import(data_dir, from, SessionGroup::WHOLE, Fork::default())?;
     }
     let Some(effects) = conversion.finish(Sessions::new(1, random()), is_torn || stamp::is_copy(from)) else {
         tracing::error!(

@@ -1,10 +1,12 @@
-//! The thread that reads the journal, for consumers and for nodes that catch up.
+//! The thread that reads the journals, for consumers and for nodes that catch up.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 use std::{io, slice, thread};
 
+use broker::replica::SessionGroup;
 use consensus::{Bytes, Effect, JournalRead};
 use store::segments::Catalog;
 
@@ -15,17 +17,19 @@ const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// files, never count as damage.
 const ATTEMPTS: u32 = 25;
 
-pub(super) fn run(catalog: &Catalog, inbox: Receiver<Effect>, tell: &ReplicaSender) {
-    for effect in inbox {
+pub(super) type ReadJob = (SessionGroup, Arc<Catalog>, Effect);
+
+pub(super) fn run(inbox: Receiver<ReadJob>, tell: &ReplicaSender) {
+    for (group, catalog, effect) in inbox {
         match effect {
             Effect::Read(ticket, JournalRead::Bytes(ranges)) => {
-                tell(ReplicaMessage::WasRead(ticket, read_with_retries(catalog, &ranges)))
+                tell(ReplicaMessage::WasRead(group, ticket, read_with_retries(&catalog, &ranges)))
             }
             Effect::Read(ticket, JournalRead::Records(range)) => {
                 let mut records = Vec::new();
                 // Ignore read errors: a node that needs unreadable records gets a snapshot instead.
                 let _ = catalog.scan(range, |_, record| records.push(Bytes::copy_from_slice(record)));
-                tell(ReplicaMessage::WasRead(ticket, records));
+                tell(ReplicaMessage::WasRead(group, ticket, records));
             }
             // Ignore a failed repair: the next read then asks the other nodes again.
             Effect::Repair(address, bytes) => _ = catalog.repair(address, &bytes),

@@ -1,6 +1,6 @@
 //! Detects whether the journal is a copy, such as a restored backup. Copy tools do not preserve file creation times, so
 //! `data/replica.stamp` stores its own creation time and that of the journal directory. The file is recreated as the journal
-//! grows.
+//! grows. The journal of a session group has such a file beside its own directory.
 //!
 //! A snapshot of the whole file system preserves creation times. Only other nodes can detect such a copy.
 
@@ -29,6 +29,13 @@ pub fn renew_stamp_file(journal: &Path) -> io::Result<()> {
     written
         .and_then(|()| fs::rename(&new, &stamp))
         .inspect_err(|_| [new, stamp].iter().for_each(|file| drop(fs::remove_file(file))))
+}
+
+/// Writes a stamp that no journal matches, for a journal that is made from a copy.
+pub fn mark_as_copy(journal: &Path) -> io::Result<()> {
+    let mut file = File::create(journal.with_extension("stamp"))?;
+    file.write_all(b"0 0\n")?;
+    file.sync_all()
 }
 
 /// Removes the stamp file, for a journal directory that is replaced on purpose.

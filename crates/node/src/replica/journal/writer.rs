@@ -1,17 +1,22 @@
-//! The thread that appends to the journal and monitors the free disk space. One sync covers many records.
+//! The thread that appends to one journal. One sync covers many records. Each journal has its own thread, so that no sync
+//! waits for another. The thread of the whole also monitors the free disk space, and changes the layout.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::mpsc::{self, Receiver, Sender};
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
-use consensus::{Bytes, Capacity, Effect};
-use parking_lot::Mutex;
+use broker::replica::{DivisionJob, SessionGroup, SessionGroups};
+use consensus::{Bytes, Effect, Fork};
 use platform::allocator::{RELEASE_EVERY, release_free_memory};
+use platform::disk::Callback;
 use store::segments::Segments;
 
-use super::{DIR, DiskState, JournalJob, checkpoints, reader, spawn_with_inbox, stamp};
+use super::checkpoints::CheckpointJob;
+use super::disk::Disk;
+use super::{OpenedParts, division, layout, spawn_with_inbox, stamp};
 use crate::replica::imports;
 use crate::replica::message::{ReplicaMessage, ReplicaSender};
 
@@ -22,127 +27,118 @@ const STAMP_EVERY: Duration = Duration::from_secs(1);
 const LOOK_BYTES: usize = 1 << 20;
 /// Minimum number of record bytes that one sync covers, if that many are queued.
 const SYNC_BYTES_MIN: usize = 1 << 20;
-/// Disk space to keep free: see [`Capacity::disk_reserve`]. On a small disk the reserve is a tenth of its size instead.
-const RESERVE_BYTES: u64 = 128 << 20;
-/// A ballast file reserves disk space. It is deleted when other programs fill the disk, so that consumers still get their
-/// messages.
-const BALLAST: &str = "replica.ballast";
-const BALLAST_BYTES: u64 = 8 << 20;
 
-/// Channels from the journal writer to the other threads.
-struct WriterChannels {
-    replica: ReplicaSender,
-    checkpoints: Sender<JournalJob>,
-    imports: Sender<()>,
+pub(super) enum JournalJob {
+    Effect(Effect),
+    /// A callback that runs when all earlier jobs are done.
+    Barrier(Callback),
+    /// For the whole: replaces its journal by those of the parts. The node has `shards` shards, and has begun `wipes` wipes.
+    Divide {
+        job: Box<DivisionJob>,
+        shards: usize,
+        wipes: u64,
+    },
+    /// For the whole: ends these threads of the parts, and removes all journals. With `import` it first sets them aside.
+    Unite {
+        parts: Vec<Sender<Vec<JournalJob>>>,
+        import: Option<Fork>,
+    },
+    /// For a part: a channel that is closed when its thread has ended.
+    SignalEnd(Sender<()>),
+}
+
+/// Channels from the journal writers to the other threads.
+#[derive(Clone)]
+pub(super) struct WriterChannels {
+    pub replica: ReplicaSender,
+    pub checkpoints: Sender<CheckpointJob>,
+    pub imports: Sender<()>,
 }
 
 impl WriterChannels {
-    /// Waits until the checkpoint thread has finished its queued jobs, so that no other thread changes files.
-    fn wait_for_checkpoint_thread(&self) {
+    /// Waits until the checkpoint thread has finished its queued jobs, so that no other thread changes the files of a group.
+    fn wait_for_checkpoint_thread(&self, group: SessionGroup) {
         let (done, is_done) = mpsc::channel();
-        let _ = self.checkpoints.send(JournalJob::Barrier(Box::new(move || _ = done.send(()))));
+        let _ = self.checkpoints.send(CheckpointJob::Release(group, Box::new(move || _ = done.send(()))));
         let _ = is_done.recv();
     }
 }
 
 pub(super) struct JournalWriter {
+    group: SessionGroup,
     segments: Segments,
-    data_dir: PathBuf,
-    state: Arc<Mutex<DiskState>>,
+    dir: PathBuf,
+    disk: Arc<Disk>,
     /// Bytes written since the last check of the free disk space.
     unseen_bytes: usize,
     stamp_at: Instant,
     /// True once this process has synced the journal. `has_appended` is true if a record was appended after that first sync.
     has_synced: bool,
     has_appended: bool,
+    end_signals: Vec<Sender<()>>,
 }
 
 impl JournalWriter {
-    pub fn new(segments: Segments, data_dir: &Path, state: Arc<Mutex<DiskState>>) -> JournalWriter {
-        let mut writer = JournalWriter {
+    pub fn new(group: SessionGroup, mut segments: Segments, disk: Arc<Disk>) -> JournalWriter {
+        disk.set_catalog(group, Some(segments.catalog.clone()));
+        let journals = if group.is_part() { SessionGroup::PARTS as u64 } else { 1 };
+        segments.scale_to_disk_size(disk.measure().disk_size / journals);
+        JournalWriter {
+            group,
             segments,
-            data_dir: data_dir.to_owned(),
-            state,
+            dir: layout::journal_dir(&disk.data_dir, group),
+            disk,
             unseen_bytes: 0,
             stamp_at: Instant::now(),
             has_synced: false,
             has_appended: false,
-        };
-        writer.segments.scale_to_disk_size(writer.measure_disk_capacity().disk_size);
-        writer
+            end_signals: Vec::new(),
+        }
     }
 
-    /// Starts all journal threads. Returns the inboxes of the writer thread and of the reader thread.
-    pub fn start(self, tell: &ReplicaSender) -> io::Result<(Sender<Vec<JournalJob>>, Sender<Effect>)> {
-        let (catalog, replica) = (self.segments.catalog.clone(), tell.clone());
-        let reader = spawn_with_inbox("journal-read", move |inbox| reader::run(&catalog, inbox, &replica))?;
-        let (data_dir, catalog, replica) = (self.data_dir.clone(), self.segments.catalog.clone(), tell.clone());
-        let checkpoints =
-            spawn_with_inbox("checkpoint", move |inbox| checkpoints::run(&data_dir, &catalog, &inbox, &replica))?;
-        let (data_dir, replica) = (self.data_dir.clone(), tell.clone());
-        let imports = spawn_with_inbox("import", move |wake| imports::run(&data_dir, &wake, &replica))?;
-        let others = WriterChannels { replica: tell.clone(), checkpoints, imports };
-        Ok((spawn_with_inbox("journal", move |inbox| self.run(&inbox, &others))?, reader))
+    pub fn start(self, others: WriterChannels) -> io::Result<Sender<Vec<JournalJob>>> {
+        let name = if self.group.is_part() { format!("journal-{}", self.group) } else { "journal".into() };
+        spawn_with_inbox(&name, move |inbox| self.run(&inbox, &others))
     }
 
     fn run(mut self, inbox: &Receiver<Vec<JournalJob>>, others: &WriterChannels) {
         let (mut look_at, mut later) = (Instant::now(), Vec::new());
         let mut worked_at: Option<Instant> = None;
+        let is_monitor = !self.group.is_part();
         loop {
-            let next = if later.is_empty() { inbox.recv_timeout(LOOK_EVERY) } else { Ok(std::mem::take(&mut later)) };
+            let next = match worked_at {
+                _ if !later.is_empty() => Ok(std::mem::take(&mut later)),
+                _ if is_monitor => inbox.recv_timeout(LOOK_EVERY),
+                Some(_) => inbox.recv_timeout(RELEASE_EVERY),
+                None => inbox.recv().map_err(|_| RecvTimeoutError::Disconnected),
+            };
             match next {
                 Ok(mut jobs) => {
                     jobs.extend(inbox.try_iter().flatten());
                     later = jobs.split_off(job_count_for_next_sync(&jobs));
+                    self.disk.was_written[self.group.index()].store(true, Ordering::Relaxed);
                     self.execute_jobs(jobs, others);
                     worked_at = Some(look_at);
                 }
-                Err(mpsc::RecvTimeoutError::Timeout) => {
-                    self.retry_until_written(|segments| segments.catalog.remove_spare_files());
+                Err(RecvTimeoutError::Timeout) => {
+                    if is_monitor {
+                        self.disk.remove_idle_spare_files();
+                    }
                     if worked_at.take_if(|at| at.elapsed() >= RELEASE_EVERY).is_some() {
                         release_free_memory();
                     }
                 }
-                Err(mpsc::RecvTimeoutError::Disconnected) => return,
+                Err(RecvTimeoutError::Disconnected) => return,
             }
-            if Instant::now() >= look_at || self.unseen_bytes >= LOOK_BYTES {
+            if (is_monitor && Instant::now() >= look_at) || self.unseen_bytes >= LOOK_BYTES {
                 (look_at, self.unseen_bytes) = (Instant::now() + LOOK_EVERY, 0);
-                self.manage_disk_space();
+                self.disk.manage_space();
             }
         }
-    }
-
-    /// Deletes spare journal files while disk space is short; otherwise creates the ballast file if it is missing.
-    fn manage_disk_space(&mut self) {
-        let (Capacity { disk_free, disk_reserve, .. }, ballast) =
-            (self.measure_disk_capacity(), self.data_dir.join(BALLAST));
-        if disk_free < 2 * disk_reserve {
-            self.retry_until_written(|segments| segments.catalog.remove_spare_files());
-            self.measure_disk_capacity();
-        } else if let Ok(file) = fs::File::create_new(&ballast) {
-            let bytes = BALLAST_BYTES.min(disk_reserve / 2);
-            // Ignore errors: file systems without `fallocate` simply have no ballast.
-            let _ = rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, bytes);
-        }
-    }
-
-    /// Measures the disk capacity. The ballast file counts as free space, because it is deleted when a write needs the
-    /// space.
-    fn measure_disk_capacity(&self) -> Capacity {
-        let ballast = fs::metadata(self.data_dir.join(BALLAST)).map_or(0, |file| file.len());
-        let capacity = rustix::fs::statvfs(&self.data_dir).map_or(Capacity::default(), |disk| Capacity {
-            disk_free: disk.f_bavail * disk.f_frsize + ballast,
-            disk_size: disk.f_blocks * disk.f_frsize,
-            disk_reserve: RESERVE_BYTES.min(disk.f_blocks * disk.f_frsize / 10),
-            ..Capacity::default()
-        });
-        let capacity = Capacity { journal_bytes: self.segments.catalog.bytes(), ..capacity };
-        self.state.lock().capacity = capacity;
-        capacity
     }
 
     fn execute_jobs(&mut self, jobs: Vec<JournalJob>, others: &WriterChannels) {
-        let (mut synced, dir) = (None, |own: &JournalWriter| own.data_dir.join(DIR));
+        let (mut synced, group) = (None, self.group);
         for job in jobs {
             match job {
                 JournalJob::Effect(Effect::Append(address, record)) => {
@@ -152,18 +148,23 @@ impl JournalWriter {
                 }
                 JournalJob::Effect(Effect::Sync(address)) => synced = Some(address),
                 JournalJob::Effect(Effect::SetAside(fork)) => {
-                    others.wait_for_checkpoint_thread();
-                    self.retry_until_written(Segments::sync);
-                    self.segments.close();
-                    let dir = dir(self);
-                    self.retry_until_written(|_| imports::set_aside_for_import(&dir, fork));
+                    self.close(others);
+                    let (disk, dir) = (self.disk.clone(), self.dir.clone());
+                    self.retry_until_written(|_| imports::set_aside_for_import(&disk.data_dir, &dir, group, fork));
                     let _ = others.imports.send(());
                 }
-                JournalJob::Effect(Effect::Clear) => {
-                    others.wait_for_checkpoint_thread();
-                    self.retry_until_written(Segments::clear);
+                JournalJob::Effect(Effect::Clear) => self.clear(others),
+                JournalJob::Effect(Effect::Checkpoint(ticket, step)) => {
+                    _ = others.checkpoints.send(CheckpointJob::Step(group, self.segments.catalog.clone(), ticket, step))
                 }
-                other => _ = others.checkpoints.send(other),
+                JournalJob::Effect(_) => {}
+                JournalJob::Barrier(done) => _ = others.checkpoints.send(CheckpointJob::Release(group, done)),
+                JournalJob::Divide { job, shards, wipes } => {
+                    let parts = self.divide(*job, shards, others);
+                    (others.replica)(ReplicaMessage::Divided(Box::new(parts), wipes));
+                }
+                JournalJob::Unite { parts, import } => self.unite(parts, import, others),
+                JournalJob::SignalEnd(signal) => self.end_signals.push(signal),
             }
             if self.segments.is_full() {
                 self.retry_until_written(Segments::sync);
@@ -172,29 +173,91 @@ impl JournalWriter {
         let Some(address) = synced else { return self.retry_until_written(Segments::write) };
         self.retry_until_written(Segments::sync);
         self.has_synced = true;
-        (others.replica)(ReplicaMessage::Synced(address));
+        (others.replica)(ReplicaMessage::Synced(group, address));
         // Rewrite the stamp file (which detects copied journals) only after an append that follows a sync. Only then is the
         // new id of a replica that started from a copied journal on disk.
         if self.has_appended && Instant::now() >= self.stamp_at {
             self.stamp_at = Instant::now() + STAMP_EVERY;
             // Ignore errors: without a stamp file, the other nodes can still detect a copy.
-            let _ = stamp::renew_stamp_file(&self.data_dir.join(DIR));
+            let _ = stamp::renew_stamp_file(&self.dir);
         }
     }
 
+    /// Brings the files to rest, so that they can be linked.
+    fn close(&mut self, others: &WriterChannels) {
+        others.wait_for_checkpoint_thread(self.group);
+        self.retry_until_written(Segments::sync);
+        self.segments.close();
+    }
+
+    fn clear(&mut self, others: &WriterChannels) {
+        others.wait_for_checkpoint_thread(self.group);
+        self.retry_until_written(Segments::clear);
+        if self.group.is_part() {
+            // A guest has no files. Ignore errors: an empty directory is an empty journal too.
+            stamp::remove_stamp_file(&self.dir);
+            let _ = fs::remove_dir(&self.dir);
+            self.stamp_at = Instant::now();
+        }
+    }
+
+    /// Each step is repeated by itself: after the commit, the journal of the whole cannot be divided again.
+    fn divide(&mut self, job: DivisionJob, shards: usize, others: &WriterChannels) -> OpenedParts {
+        let (began, data_dir) = (Instant::now(), &self.disk.data_dir.clone());
+        self.close(others);
+        let needed = self.retry_until_written(|whole| {
+            division::build_journals(data_dir, &whole.catalog, |part| job.checkpoint(part))
+        });
+        // The job holds the sessions of the whole, whose memory the parts need.
+        drop(job);
+        self.retry_until_written(|_| layout::publish_groups(data_dir));
+        self.retry_until_written(|whole| layout::commit_division(&whole.catalog));
+        self.retry_until_written(|whole| layout::finish_division(data_dir, &whole.catalog));
+        let mut parts = self.retry_until_written(|_| OpenedParts::open(data_dir, shards));
+        parts.needed = needed;
+        tracing::info!(time = ?began.elapsed(), "the journal of the replicated sessions is divided into twelve");
+        parts
+    }
+
+    fn unite(&mut self, parts: Vec<Sender<Vec<JournalJob>>>, import: Option<Fork>, others: &WriterChannels) {
+        let (signal, all_ended) = mpsc::channel();
+        parts.into_iter().for_each(move |part| _ = part.send(vec![JournalJob::SignalEnd(signal.clone())]));
+        let _ = all_ended.recv();
+        let data_dir = self.disk.data_dir.clone();
+        for part in SessionGroups::PARTS.iter() {
+            others.wait_for_checkpoint_thread(part);
+            self.disk.set_catalog(part, None);
+            let dir = layout::journal_dir(&data_dir, part);
+            if let Some(fork) = import.filter(|_| dir.exists()) {
+                self.retry_until_written(|_| imports::set_aside_for_import(&data_dir, &dir, part, fork));
+                let _ = others.imports.send(());
+            }
+        }
+        self.retry_until_written(|_| layout::remove_groups(&data_dir));
+        self.clear(others);
+    }
+
     /// Repeats a disk operation until it succeeds.
-    fn retry_until_written(&mut self, action: impl Fn(&mut Segments) -> io::Result<()>) {
-        while let Err(error) = action(&mut self.segments) {
-            if free_ballast_if_disk_full(&self.data_dir, &error) {
+    fn retry_until_written<T>(&mut self, action: impl Fn(&mut Segments) -> io::Result<T>) -> T {
+        let mut has_failed = false;
+        loop {
+            let error = match action(&mut self.segments) {
+                Ok(result) => {
+                    if has_failed && self.disk.record_write(self.group, None) {
+                        tracing::warn!("the journal of replicated sessions is written again");
+                    }
+                    return result;
+                }
+                Err(error) => error,
+            };
+            if self.disk.free_ballast_if_full(&error) {
                 continue;
             }
-            if self.state.lock().error.replace(error.to_string()).is_none() {
+            has_failed = true;
+            if self.disk.record_write(self.group, Some(&error)) {
                 tracing::error!(%error, "the journal of replicated sessions cannot be written, trying again");
             }
             thread::sleep(RETRY_AFTER);
-        }
-        if self.state.lock().error.take().is_some() {
-            tracing::warn!("the journal of replicated sessions is written again");
         }
     }
 }
@@ -212,12 +275,6 @@ fn job_count_for_next_sync(jobs: &[JournalJob]) -> usize {
         left == 0 && matches!(job, JournalJob::Effect(Effect::Sync(_)))
     };
     jobs.iter().position(is_last).map_or(jobs.len(), |last| last + 1)
-}
-
-/// Deletes the ballast file if `error` means that the disk is full. Returns true if space was freed.
-pub(super) fn free_ballast_if_disk_full(data_dir: &Path, error: &io::Error) -> bool {
-    let is_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
-    is_full && fs::remove_file(data_dir.join(BALLAST)).is_ok()
 }
 
 #[cfg(test)]

@@ -121,6 +121,8 @@ mod tests {
             stores_sessions: false,
             has_replicated_sessions: Arc::default(),
             has_current_log: false.into(),
+            is_divided: false.into(),
+            has_begun_division: Arc::default(),
             disk,
             memory: Arc::new(MemoryGauge::new(MemoryLimit::Off)),
             clock,

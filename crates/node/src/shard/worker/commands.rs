@@ -2,7 +2,7 @@
 
 use auth::{BanTarget, Kind};
 use broker::ConnId;
-use broker::replica::Replica;
+use broker::replica::Replicas;
 use mqtt::{Message, Now};
 use tokio::sync::oneshot;
 
@@ -18,11 +18,11 @@ const CONGESTED_MAX: usize = 100;
 impl Worker {
     pub(super) fn execute_command(&mut self, command: ShardCommand, now: Now) {
         let (shard, fx) = (&mut self.shard, &mut self.effects);
-        let replica = self.host.as_mut().and_then(|host| host.replica_mut());
+        let replica = self.host.as_mut().and_then(|host| host.replicas_mut());
         match command {
             ShardCommand::TakeDrops(reply) => {
                 shard.record_external_drops(&fx.lanes.take_drops(), fx);
-                shard.record_external_drops(&replica.map(Replica::take_drops).unwrap_or_default(), fx);
+                shard.record_external_drops(&replica.map(Replicas::take_drops).unwrap_or_default(), fx);
                 let mut drops = shard.take_drops(fx);
                 drops.merge(&std::mem::take(&mut fx.drops));
                 send_reply(reply, drops);
@@ -113,7 +113,7 @@ impl Worker {
 
     fn metrics(&mut self, now: Now) -> ShardMetrics {
         let (shard, fx) = (&mut self.shard, &mut self.effects);
-        let replica = self.host.as_mut().and_then(|host| host.replica_mut());
+        let replica = self.host.as_mut().and_then(|host| host.replicas_mut());
         ShardMetrics {
             stats: shard.stats().clone(),
             traffic: Traffic { dropped: fx.traffic.dropped + fx.lanes.dropped_total(), ..fx.traffic.clone() },
@@ -127,7 +127,7 @@ impl Worker {
     pub(super) fn execute_client_command(&mut self, command: ClientCommand, now: Now) {
         let (shard, fx) = (&mut self.shard, &mut self.effects);
         // Replicated sessions without a connection are in the replica, not in the shard.
-        let replica = self.host.as_mut().and_then(|host| host.replica_mut());
+        let replica = self.host.as_mut().and_then(|host| host.replicas_mut());
         match command {
             ClientCommand::Clients { ids, reply } => {
                 let clients = ids.iter().filter_map(|id| shard.client(id).or_else(|| replica.as_ref()?.client(id)));
@@ -203,7 +203,7 @@ impl Worker {
     }
 
     pub(super) fn view(&self, now: Now) -> ShardView<'_> {
-        ShardView { shard: &self.shard, replica: self.host.as_ref().and_then(|host| host.replica()), now }
+        ShardView { shard: &self.shard, replica: self.host.as_ref().and_then(|host| host.replicas()), now }
     }
 
     /// Returns the clients whose socket send buffer is full, if their zone has the congestion alarm enabled.

@@ -1,7 +1,7 @@
 //! Receipts confirm messages that features (such as the REST API) publish. They wait for the same writes as a PUBACK.
 
 use broker::Ticket;
-use broker::replica::Records;
+use broker::replica::{LogPosition, Records};
 use mqtt::{Message, QoS, Reason};
 use tokio::sync::oneshot;
 
@@ -9,8 +9,8 @@ use super::Worker;
 use crate::shard::message::{FullQueuePolicy, Reply, send_reply};
 
 pub(super) struct PendingReceipt {
-    /// The number of this shard's request batch that must be committed to the Raft log before the receipt is confirmed.
-    batch: Option<u64>,
+    /// The requests of this shard that must be committed to the Raft log before the receipt is confirmed.
+    batch: Option<LogPosition>,
     /// Tickets of the local disk writes that must finish before the receipt is confirmed.
     tickets: Vec<Ticket>,
     reply: Reply<()>,
@@ -49,8 +49,9 @@ impl Worker {
         self.confirm_receipts();
     }
 
-    /// Confirms the receipts whose writes have finished, and drops those whose callers no longer wait.
+    /// Confirms the receipts whose writes have finished, and drops those whose callers no longer wait, or whose requests are void.
     pub(super) fn confirm_receipts(&mut self) {
+        self.receipts.retain(|receipt| !receipt.batch.is_some_and(|batch| self.shard.is_batch_lost(batch)));
         let has_ended = |PendingReceipt { batch, tickets, reply }: &mut PendingReceipt| {
             while tickets.pop_if(|ticket| !self.shard.tickets().has_pending_waits(*ticket)).is_some() {}
             (tickets.is_empty() && batch.is_none_or(|batch| self.shard.is_batch_committed(batch))) || reply.is_closed()

@@ -53,7 +53,7 @@ impl Worker {
         let (shard, epoch) = (&self.shard, self.effects.epoch);
         let topic = shard.effective_topic(conn, &publish, &self.effects)?;
         shard.preview_publish_event(conn, &topic, &publish, epoch, |event| {
-            self.effects.observers.backpressure(event, epoch, &|buffer| shard.backpressure(buffer))
+            self.effects.observers.backpressure(event, epoch, &|buffer, key| shard.backpressure(buffer, key))
         })
     }
 
@@ -67,6 +67,8 @@ impl Worker {
             Event::Published { client: None, message, is_retained: message.retain, is_dup: false, is_lowered: false };
         may_wait
             && self.shard.has_backpressure()
-            && observers.backpressure(&event, self.effects.epoch, &|buffer| self.shard.backpressure(buffer)).is_some()
+            && observers
+                .backpressure(&event, self.effects.epoch, &|buffer, key| self.shard.backpressure(buffer, key))
+                .is_some()
     }
 }

@@ -5,12 +5,12 @@
 use std::sync::atomic::Ordering;
 
 use broker::Ticket;
-use broker::replica::{Notices, Replica, ReplicaOutput};
-use consensus::{Effect, Event};
+use broker::replica::{DivisionStage, Notices, Replicas, ReplicasOutput, SessionGroup};
+use consensus::{Effect, Event, Fork};
 
 use super::*;
-use crate::replica::{JournalJob, ReplicaMessage, ReplicaSender, ReplicaThread, ReplicaTurn};
-use crate::shard::message::{ClientCommand, ShardCommand, send_reply};
+use crate::replica::{ReplicaMessage, ReplicaSender, ReplicaThread, ReplicaTurn};
+use crate::shard::message::{ClientCommand, Reply, ShardCommand, send_reply};
 use crate::status::ReplicaStatus;
 
 /// The reserved ticket (wait id) for the confirmation of the replica's route changes. The broker's tickets start at 1.
@@ -55,13 +55,18 @@ pub(super) fn needs_replica(message: &ShardMessage) -> bool {
     )
 }
 
+fn replica_sender(first_shard: &ShardHandle) -> ReplicaSender {
+    let sender = first_shard.sender.clone();
+    Arc::new(move |message| sender.send(ShardMessage::Replica(message)))
+}
+
 impl Worker {
     pub(super) fn replica_status(&self, now: Now) -> Option<ReplicaStatus> {
         self.host.as_ref()?.status(self.consensus_now(now))
     }
 
-    pub(super) fn replica_mut(&mut self) -> Option<&mut Replica> {
-        self.host.as_mut()?.replica_mut()
+    pub(super) fn replicas_mut(&mut self) -> Option<&mut Replicas> {
+        self.host.as_mut()?.replicas_mut()
     }
 
     fn consensus_now(&self, now: Now) -> consensus::Now {
@@ -79,67 +84,80 @@ impl Worker {
         match message {
             ReplicaMessage::Batch(batch) => host.submit(batch, at),
             ReplicaMessage::View(view) => host.set_cluster_view(*view, at),
-            ReplicaMessage::Synced(number) => host.replica_mut().map_or((), |replica| replica.on_synced(number)),
-            ReplicaMessage::WasRead(ticket, all) => {
-                host.replica_mut().map_or((), |replica| replica.on_read_done(ticket, all))
+            ReplicaMessage::Synced(group, number) => {
+                host.replicas_mut().map_or((), |replica| replica.on_synced(group, number))
             }
-            ReplicaMessage::CheckpointWritten(ticket, is_done) => {
-                host.replica_mut().map_or((), |replica| replica.checkpoint_written(ticket, is_done, at))
+            ReplicaMessage::WasRead(group, ticket, all) => {
+                host.replicas_mut().map_or((), |replica| replica.on_read_done(group, ticket, all))
             }
-            ReplicaMessage::BeginImport(reply) => send_reply(
-                reply,
-                host.replica().filter(|_| host.may_import()).map(|replica| replica.sessions().surviving_queues()),
-            ),
+            ReplicaMessage::CheckpointWritten(group, ticket, is_done) => {
+                host.replicas_mut().map_or((), |replica| replica.checkpoint_written(group, ticket, is_done, at))
+            }
+            ReplicaMessage::Divided(parts, wipes) => {
+                if let Some((parts, replicas)) = host.journal.finish_division(*parts, wipes).zip(host.replicas_mut()) {
+                    replicas.on_divided(parts, at);
+                }
+            }
+            ReplicaMessage::Divide(reply) => {
+                host.update_capacity(&self.shared.memory);
+                send_reply(reply, host.divide(at));
+            }
+            ReplicaMessage::BeginImport(scope, reply) => {
+                let may_import = host.may_import();
+                let replicas = host.replicas_mut().filter(|_| may_import);
+                send_reply(reply, replicas.and_then(|replicas| replicas.surviving_queues(&scope, at)));
+            }
             ReplicaMessage::Import(proposal, reply) if host.may_import() => {
-                if let Some(replica) = host.replica_mut() {
+                if let Some(replica) = host.replicas_mut() {
                     replica.import(proposal);
                 }
                 host.importers.push_back(reply);
             }
             ReplicaMessage::Import(_, reply) => send_reply(reply, None),
             ReplicaMessage::ImportDamaged(messages) => {
-                host.report_event(Event::BlobsLost(messages), &self.shared.control)
+                host.report_event(SessionGroup::WHOLE, Event::BlobsLost(messages), &self.shared.control)
             }
             ReplicaMessage::ImportRead => host.holds_old_state = false,
-            ReplicaMessage::HasImported(reply) => send_reply(reply, host.import.is_none()),
             ReplicaMessage::ImportProgress(progress) => host.import = progress,
             ReplicaMessage::IsReady(reply) => {
                 host.update_capacity(&self.shared.memory);
-                send_reply(reply, host.replica().is_none_or(|replica| replica.is_ready(at)))
+                send_reply(reply, host.replicas().is_none_or(|replica| replica.is_ready(at)))
             }
             ReplicaMessage::SetStopping(is_stopping, reply) => {
-                send_reply(reply, host.replica_mut().is_none_or(|replica| replica.set_stopping(is_stopping, at)));
+                send_reply(reply, host.replicas_mut().is_none_or(|replica| replica.set_stopping(is_stopping, at)));
             }
-            ReplicaMessage::Copies(query, reply) => host.query_delayed_copies(query, reply, at),
+            ReplicaMessage::SetLeaving(is_leaving, reply) => send_reply(reply, host.set_leaving(is_leaving, at)),
+            ReplicaMessage::Copies(group, query, reply) => host.query_delayed_copies(group, query, reply, at),
             ReplicaMessage::Buffer(query, reply) => host.query_buffer(query, reply, at),
             ReplicaMessage::IsLeader(reply) => {
-                send_reply(reply, host.replica().and_then(|replica| replica.is_leader(at)))
+                send_reply(reply, host.replicas().and_then(|replica| replica.is_leader(at)))
             }
             ReplicaMessage::Want => host.enable_replication(),
             ReplicaMessage::IsWantedByOthers(reply) => {
-                send_reply(reply, host.replica().is_some_and(|replica| replica.is_wanted_by_others(at)));
+                send_reply(reply, host.replicas().is_some_and(|replica| replica.is_wanted_by_others(at)));
             }
             ReplicaMessage::Found(reply) => send_reply(reply, host.force_new_raft_log(at)),
-            ReplicaMessage::Wipe(import, reply) => {
-                let output = host.wipe(import);
-                self.execute_replica_output(output, now);
-                self.shared.has_replicated_sessions.store(false, Ordering::Relaxed);
-                self.queue_journal_jobs(vec![JournalJob::Barrier(Box::new(move || send_reply(reply, ())))]);
-            }
+            ReplicaMessage::Wipe(import, reply) => self.wipe_replicas(import, reply, now),
         }
     }
 
-    fn queue_journal_jobs(&mut self, jobs: Vec<JournalJob>) {
+    fn wipe_replicas(&mut self, import: Option<Fork>, reply: Reply<()>, now: Now) {
         let Some(host) = &mut self.host else { return };
-        host.journal.queue_jobs(jobs, || -> ReplicaSender {
-            let own = self.effects.siblings[0].sender.clone();
-            std::sync::Arc::new(move |message| own.send(ShardMessage::Replica(message)))
-        });
+        host.journal.start(|| replica_sender(&self.effects.siblings[0]));
+        let output = host.wipe(import);
+        self.execute_replica_output(output, import, now);
+        let SharedNodeState { has_replicated_sessions, is_divided, has_begun_division, .. } = &*self.shared;
+        [&**has_replicated_sessions, is_divided, &**has_begun_division]
+            .into_iter()
+            .for_each(|flag| flag.store(false, Ordering::Relaxed));
+        if let Some(host) = &mut self.host {
+            host.journal.call_when_done(Box::new(move || send_reply(reply, ())));
+        }
     }
 
     /// Submits this loop iteration's requests to the replica, and runs the replica if it has work.
     pub(super) fn submit_and_run_replica(&mut self, now: Now) {
-        if let Some(batch) = self.shard.take_batch(now) {
+        while let Some(batch) = self.shard.take_batch(now) {
             self.send_to_replica(ReplicaMessage::Batch(batch), now);
         }
         if self.lending.waiting.is_some() {
@@ -154,16 +172,16 @@ impl Worker {
         host.update_capacity(&self.shared.memory);
         let Some((replica, _)) = &mut host.running else { return };
         replica.set_event_selection(&self.effects.observers.selection);
-        let is_busy = replica.is_busy();
+        let is_busy = host.needs_own_thread();
         if is_busy && self.lending.thread.is_none() {
-            self.lending.thread = ReplicaThread::start(self.effects.siblings[0].clone()).ok();
+            self.lending.thread = ReplicaThread::start(self.effects.siblings[0].clone(), self.shared.shards).ok();
         }
         if let Some(thread) = self.lending.thread.as_ref().filter(|_| is_busy) {
             let host = self.host.take().expect("the shard has the replica");
             thread.submit_turn(ReplicaTurn { host, frames, now: at });
             self.lending.waiting = Some(Vec::new());
         } else {
-            let output = host.run_turn(frames, at);
+            let output = host.run_turn(frames, at, None);
             self.finish_replica_step(output, now);
         }
     }
@@ -178,53 +196,64 @@ impl Worker {
         waiting.into_iter().flatten().for_each(|message| self.handle_shard_message(message, now));
     }
 
-    fn finish_replica_step(&mut self, output: ReplicaOutput, now: Now) {
+    fn finish_replica_step(&mut self, output: ReplicasOutput, now: Now) {
         let at = self.consensus_now(now);
         let Some(host) = &mut self.host else { return };
-        if let Some(sessions) = host.replica().map(Replica::sessions) {
-            self.shared.has_replicated_sessions.store(!sessions.is_empty(), Ordering::Relaxed);
-            self.shared.has_current_log.store(sessions.supports_extensions(), Ordering::Relaxed);
+        if let Some(replicas) = host.replicas() {
+            let has_begun = replicas.division_stage() > DivisionStage::Undivided;
+            self.shared.has_replicated_sessions.store(replicas.has_sessions(), Ordering::Relaxed);
+            self.shared.has_current_log.store(replicas.supports_extensions(), Ordering::Relaxed);
+            self.shared.is_divided.store(replicas.is_divided(), Ordering::Relaxed);
+            self.shared.has_begun_division.store(has_begun, Ordering::Relaxed);
         }
         host.update_alarms(&self.shared.control, at);
-        self.execute_replica_output(output, now);
+        self.execute_replica_output(output, None, now);
     }
 
-    fn execute_replica_output(
-        &mut self,
-        ReplicaOutput { effects, notices, routes, imported }: ReplicaOutput,
-        now: Now,
-    ) {
+    /// `import` is that of the wipe which has made the output.
+    fn execute_replica_output(&mut self, output: ReplicasOutput, import: Option<Fork>, now: Now) {
+        let ReplicasOutput { effects, mut notices, routes, imported, layout } = output;
         let Some(host) = &mut self.host else { return };
-        let mut jobs = Vec::new();
-        for effect in effects {
-            match effect {
-                Effect::Send(node, frame) => {
-                    let mut others = host.running.iter().flat_map(|(_, view)| &view.others);
-                    if let Some(destination) =
-                        others.find(|other| other.key == node).and_then(|other| other.destination)
-                    {
-                        self.effects.lanes.push_replica_frame(destination, frame);
+        let tell = || replica_sender(&self.effects.siblings[0]);
+        // A guest of all groups writes nothing, but may have journals to import.
+        if layout.is_some() || host.journal.is_divided() {
+            host.journal.start(tell);
+        }
+        for (group, effects) in effects {
+            let mut for_disk = Vec::new();
+            for effect in effects {
+                match effect {
+                    Effect::Send(node, frame) => {
+                        let mut others = host.running.iter().flat_map(|(_, view)| &view.others);
+                        if let Some(destination) =
+                            others.find(|other| other.key == node).and_then(|other| other.destination)
+                        {
+                            self.effects.lanes.push_replica_frame(destination, frame);
+                        }
                     }
+                    Effect::Event(event) => host.report_event(group, event, &self.shared.control),
+                    other => for_disk.push(other),
                 }
-                Effect::Event(event) => host.report_event(event, &self.shared.control),
-                other => jobs.push(JournalJob::Effect(other)),
+            }
+            if !for_disk.is_empty() {
+                host.journal.start(tell);
+                host.journal.queue_effects(group, for_disk);
             }
         }
+        if let Some(change) = layout {
+            host.journal.change_layout(change, import);
+        }
         // A state machine still in format 1 skips import proposals, so the importer must propose them again.
-        let is_applied = host.replica().is_some_and(|replica| replica.sessions().supports_extensions());
+        let is_applied = imported > 0 && host.replicas().is_some_and(Replicas::supports_extensions);
         host.importers.drain(..imported).for_each(|reply| send_reply(reply, is_applied.then_some(())));
-        self.queue_journal_jobs(jobs);
         if !routes.is_empty() {
             self.effects.notes.push(ShardNotification::LogRoutes { changes: routes, ticket: REPLICA_ROUTES });
         }
-        // Iterate in reverse, so that the other shards get the replica's notifications first and work in parallel with shard
-        // 0.
-        for (shard, notices) in notices.into_iter().rev() {
-            match shard {
-                0 => self.handle_replica_notifications(notices, now),
-                _ => self.effects.siblings[shard].sender.send(ShardMessage::Notices(notices)),
-            }
+        // The other shards get their notifications first, so that they work in parallel with shard 0.
+        for (shard, notices) in notices.extract_if(.., |(shard, _)| *shard > 0) {
+            self.effects.siblings[shard].sender.send(ShardMessage::Notices(notices));
         }
+        notices.into_iter().for_each(|(_, notices)| self.handle_replica_notifications(notices, now));
     }
 
     pub(super) fn handle_replica_notifications(&mut self, notices: Notices, now: Now) {

@@ -1,0 +1,119 @@
+//! The threads among which the turns of the twelve groups are spread, and the measure of their load.
+
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::time::{Duration, Instant};
+
+use broker::replica::{SeatTurn, SessionGroup};
+use platform::allocator::release_free_memory;
+
+use super::journal::spawn_with_inbox;
+
+/// Minimum work of a turn for which other threads are woken. Less is done sooner than they wake up.
+const SHARED_WORK_MIN: Duration = Duration::from_micros(150);
+/// Milliseconds over which the load is measured.
+const WINDOW_MS: u64 = 100;
+/// Percent of the time in turns at which the groups leave shard 0, and at which they return.
+const HIGH_PERCENT: u128 = 25;
+const LOW_PERCENT: u128 = 10;
+
+/// Tells whether the turns of the groups take so much time that a shard should not run them.
+#[derive(Default)]
+pub(super) struct LoadMeter {
+    began_at: u64,
+    spent: Duration,
+    is_high: bool,
+}
+
+impl LoadMeter {
+    pub fn is_high(&self) -> bool {
+        self.is_high
+    }
+
+    pub fn record_turn(&mut self, spent: Duration, now: u64) {
+        self.spent += spent;
+        if now >= self.began_at + WINDOW_MS {
+            let percent = self.spent.as_micros() / u128::from(10 * (now - self.began_at));
+            let is_high = percent >= if self.is_high { LOW_PERCENT } else { HIGH_PERCENT };
+            *self = LoadMeter { began_at: now, spent: Duration::ZERO, is_high };
+        }
+    }
+}
+
+/// Finished turns, with the time that they took.
+type Share = (Vec<SeatTurn>, Duration);
+
+/// Runs turns on the calling thread and on others, which start when they are first needed.
+pub struct TurnPool {
+    /// Maximum number of threads, the calling one included.
+    threads_max: usize,
+    /// The inboxes of the other threads. An empty list asks a thread to return its free memory to the system.
+    inboxes: Vec<Sender<Vec<SeatTurn>>>,
+    done: Sender<Share>,
+    results: Receiver<Share>,
+    last_work: Duration,
+}
+
+impl TurnPool {
+    pub(super) fn new(shards: usize) -> TurnPool {
+        let ((done, results), threads_max) = (channel(), (shards / 2).clamp(1, SessionGroup::PARTS));
+        TurnPool { threads_max, inboxes: Vec::new(), done, results, last_work: Duration::ZERO }
+    }
+
+    /// Runs all turns, and returns them in any order.
+    pub(super) fn run(&mut self, mut turns: Vec<SeatTurn>) -> Vec<SeatTurn> {
+        let is_worth_sharing = self.last_work >= SHARED_WORK_MIN || turns.iter().any(SeatTurn::is_busy);
+        let wanted = if is_worth_sharing { self.threads_max.min(turns.len()).saturating_sub(1) } else { 0 };
+        while self.inboxes.len() < wanted && self.start_thread() {}
+        let others = wanted.min(self.inboxes.len());
+        // Long turns go first, so that each thread gets its share of them.
+        turns.sort_by_key(|turn| !turn.is_busy());
+        let mut shares: Vec<Vec<SeatTurn>> = (0..=others).map(|_| Vec::new()).collect();
+        turns.into_iter().enumerate().for_each(|(n, turn)| shares[n % (others + 1)].push(turn));
+        for (inbox, share) in self.inboxes.iter().zip(shares.drain(1..)) {
+            inbox.send(share).expect("a panic of the thread ends the process");
+        }
+        let (mut all, mut work) = run_share(shares.remove(0));
+        for (share, spent) in self.results.iter().take(others) {
+            all.extend(share);
+            work += spent;
+        }
+        self.last_work = work;
+        all
+    }
+
+    pub(super) fn release_memory(&self) {
+        self.inboxes.iter().for_each(|inbox| _ = inbox.send(Vec::new()));
+        release_free_memory();
+    }
+
+    fn start_thread(&mut self) -> bool {
+        let done = self.done.clone();
+        let serve = move |turns: Vec<SeatTurn>| match turns.is_empty() {
+            true => release_free_memory(),
+            false => _ = done.send(run_share(turns)),
+        };
+        let name = format!("replica-{}", self.inboxes.len() + 2);
+        let started = spawn_with_inbox(&name, move |inbox| inbox.into_iter().for_each(serve));
+        started.map(|inbox| self.inboxes.push(inbox)).is_ok()
+    }
+}
+
+fn run_share(mut turns: Vec<SeatTurn>) -> Share {
+    let began = Instant::now();
+    turns.iter_mut().for_each(SeatTurn::run);
+    (turns, began.elapsed())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_high_load_ends_at_a_lower_level_than_it_begins() {
+        let mut meter = LoadMeter::default();
+        for (window, (percent, is_high)) in (1..).zip([(20, false), (30, true), (15, true), (5, false), (15, false)]) {
+            meter.record_turn(Duration::from_millis(percent * WINDOW_MS / 100), window * WINDOW_MS);
+            assert_eq!(meter.is_high(), is_high, "window {window}");
+        }
+    }
+}
