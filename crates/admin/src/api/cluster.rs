@@ -15,8 +15,6 @@ use super::health::{Problem, problems};
 use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, endpoint_table};
 use crate::state::Admin;
 
-/// Time limit for other nodes to take over the Raft leadership and the voter role of a leaving node.
-const HAND_OVER_LIMIT: Duration = Duration::from_secs(10);
 /// Time limit for connecting to all members after a join, and for telling the former cluster that this node has left.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -209,9 +207,9 @@ async fn plan_join(admin: &Admin, target: NodeName) -> Result<JoinAnswer> {
 async fn leave(admin: &Admin, _: Request) -> Result<Answer> {
     let node = &admin.node;
     let former = node.cluster_id().await;
-    let is_handed_over = tokio::time::timeout(HAND_OVER_LIMIT, node.hand_over_replica()).await.is_ok();
-    let outcome = if is_handed_over { Some(node.change_membership(Command::Leave).await) } else { None };
-    node.set_replica_stopping(false).await;
+    let hand_over = node.hand_over_replicas().await;
+    let outcome = if hand_over.is_some() { Some(node.change_membership(Command::Leave).await) } else { None };
+    drop(hand_over);
     match outcome {
         None => {
             let text = "the other nodes have not taken over the replicated sessions yet: see `emqx_ctl durable status`, and try again";

@@ -47,6 +47,7 @@ mod openapi;
 pub mod publish;
 pub(crate) mod resources;
 pub mod retained;
+mod routes;
 mod rule_types;
 pub(crate) mod rules;
 pub mod settings;

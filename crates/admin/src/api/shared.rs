@@ -8,6 +8,7 @@ use node::Node;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::routes::{RouteSelection, replicated_routes};
 use crate::rest::{Answer, Endpoint, Listing, Request, Result, Scope, endpoint_table, query, query_table};
 use crate::state::Admin;
 
@@ -50,13 +51,13 @@ pub struct GroupMember {
 async fn shared(admin: &Admin, request: Request) -> Result<Answer> {
     let (node, page) = (&admin.node, request.page()?);
     let mut keys = node.shared_groups().await;
-    keys.extend(
-        node.query_all_shards(|view| view.replica.map(|replica| replica.shared_groups()))
-            .await
-            .into_iter()
-            .flatten()
-            .flatten(),
-    );
+    if node.is_divided() {
+        let routes = replicated_routes(admin, RouteSelection { topic: None, only_shared: true }).await?;
+        keys.extend(routes.map(|(key, _)| key));
+    } else {
+        let of_replica = node.query_all_shards(|view| view.replica.map(|replica| replica.shared_groups())).await;
+        keys.extend(of_replica.into_iter().flatten().flatten());
+    }
     let split = |key: &Arc<str>| {
         broker::routing::routes::split_shared_filter(key)
             .map(|(group, filter)| (group.to_owned(), filter.to_owned(), key.to_string()))

@@ -13,6 +13,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::routes::{RouteSelection, replicated_routes};
 use crate::rest::client_index::{ClientSelector, ListItemKind, STEP, select_clients};
 use crate::rest::paging::{self, ListRange, ListSlice};
 use crate::rest::{
@@ -244,25 +245,26 @@ async fn routes(admin: &Admin, request: Request) -> Result<Answer> {
     // As in 4.4, the route of a shared group is listed under the group's topic filter, without `$share`.
     let plain: fn(&str) -> &str =
         |filter| broker::routing::routes::split_shared_filter(filter).map_or(filter, |(_, plain)| plain);
-    Answer::list(&list_routes(node, page, topic, wanted_node, plain).await?, page)
+    Answer::list(&list_routes(admin, page, topic, wanted_node, plain).await?, page)
 }
 
 /// Returns a page of the routes, of all or of one topic and node. `shown` gives the topic under which a filter is listed.
 pub async fn list_routes(
-    node: &Node,
+    admin: &Admin,
     page: Page,
     topic: Option<String>,
     wanted_node: Option<String>,
     shown: fn(&str) -> &str,
 ) -> Result<Listing<Route>> {
+    let node = &admin.node;
     // The routes of members that are down are hidden, so the answer reports these members as missing.
     silent::record_missing_nodes(node.cluster_status().await.stopped_nodes);
     let all = node.routes().await;
-    let replicated = node.replicated_routes().await;
+    let replicated = replicated_routes(admin, RouteSelection { topic: topic.clone(), only_shared: false }).await?;
     let own_name = node.name().to_owned();
     // There may be millions of routes, so another thread sorts them.
     let listing = tokio::task::spawn_blocking(move || {
-        let replicated: BTreeSet<_> = replicated.into_iter().flatten().collect();
+        let replicated: BTreeSet<_> = replicated.collect();
         let mut routes: Vec<(&str, &str, &str)> = all
             .iter()
             .map(|(filter, node)| (&**filter, node.as_ref().map_or(&*own_name, |name| name.as_str())))

@@ -93,6 +93,11 @@ impl ApiClient {
         &self.node.data_dir
     }
 
+    /// The name of the node according to its settings.
+    pub fn node_name(&self) -> &str {
+        &self.node.name
+    }
+
     /// Sets the time limit for requests that change something.
     pub fn set_change_timeout(&mut self, change_timeout: Duration) {
         self.change_timeout = change_timeout;

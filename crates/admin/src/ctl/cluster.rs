@@ -15,6 +15,7 @@ use super::command::{Command, CommandCall, command_table};
 use super::failure::{Failure, FailureMessage, Outcome, Refused};
 use super::term::{cluster_status, erlang_atom, escape_control_characters};
 use crate::api::cluster::{ClusterChange, ClusterReport, Discovery, JoinPlan, JoinProgress};
+use crate::api::durable::NodeDurable;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "cluster join <Node>" => |call| join(call, cluster_status), "Join the cluster";
@@ -59,14 +60,25 @@ fn join_progress(&JoinProgress { retained, session_bytes, session_bytes_total }:
 }
 
 pub(crate) fn leave(call: &mut CommandCall<'_>, status_text: StatusText) -> Outcome {
-    request_membership_change(
-        call,
-        "leave",
-        None,
-        status_text,
-        "Leave the cluster successfully.",
-        "Failed to leave the cluster",
-    )
+    // The limit is long, because the node itself gives up if its replicas stop moving.
+    let limit = Duration::from_secs(24 * 3_600);
+    let progress = |api: &mut ApiClient| {
+        let (nodes, _) = api.get_from_all_nodes::<NodeDurable>("/api/v4/durable_sessions").ok()?;
+        leave_progress(&nodes.into_iter().find(|it| it.node == api.node_name())?)
+    };
+    let answer = call.post_with_progress("/api/v4/cluster/leave", None, limit, progress);
+    print_change(call, answer, status_text, "Leave the cluster successfully.", "Failed to leave the cluster")
+}
+
+/// Formats the progress of a leave; `None` unless the node votes in some of twelve session groups.
+fn leave_progress(own: &NodeDurable) -> Option<String> {
+    let groups = &own.sessions.replica.as_ref()?.groups;
+    let left = groups.iter().filter(|group| group.voters.contains(&own.node)).count();
+    let moves = groups.iter().flat_map(|group| &group.moves);
+    let (bytes, total) = moves.fold((0, 0), |(bytes, total), it| (bytes + it.bytes, total + it.total_bytes));
+    let copied = format!("; the running moves have copied {} of {}", format::size(bytes), format::size(total));
+    let copied = if total > 0 { &copied } else { "" };
+    (left > 0).then(|| format!("leaving: this node still has {left} of the session groups{copied}"))
 }
 
 pub(crate) fn force_leave(call: &mut CommandCall<'_>, status_text: StatusText) -> Outcome {
@@ -243,6 +255,7 @@ fn doctor_text(findings: &[Finding]) -> String {
             let _ = writeln!(text, "{}", escape_control_characters(node));
         }
         let mark = match finding.result {
+            Verdict::Advice => "HINT",
             Verdict::Ok => "ok",
             Verdict::Wrong => "WRONG",
             Verdict::Warning => "WARN",

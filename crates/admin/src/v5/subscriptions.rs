@@ -141,12 +141,12 @@ async fn unsubscribe_all(admin: &Admin, request: Request) -> Result<Reply> {
 async fn topics(admin: &Admin, request: Request) -> Result<Reply> {
     let page = request.page()?;
     let [topic, node] = ["topic", "node"].map(|name| request.query(name).map(str::to_owned));
-    Reply::page(&subscriptions::list_routes(&admin.node, page, topic, node, |filter| filter).await?, page)
+    Reply::page(&subscriptions::list_routes(admin, page, topic, node, |filter| filter).await?, page)
 }
 
 async fn topic(admin: &Admin, request: Request) -> Result<Reply> {
     let topic = request.optional_path_part("topic");
-    let found = subscriptions::list_routes(&admin.node, EVERYTHING, topic, None, |filter| filter).await?;
+    let found = subscriptions::list_routes(admin, EVERYTHING, topic, None, |filter| filter).await?;
     if found.items.is_empty() {
         return Err(Error::new(StatusCode::NOT_FOUND, "TOPIC_NOT_FOUND", "Topic not found"));
     }
