@@ -60,6 +60,9 @@ impl<M: Machine, T> Group<M, T> {
     /// Begins anew as a replica without state. In a placed group the node is a guest from here on.
     pub(super) fn discard_state(&mut self, why: Event) {
         if self.setup.is_placed {
+            if self.seat.is_served && self.followed_history() == self.latest_history() {
+                self.proposals.append_salvaged();
+            }
             let own = self.own_position(self.setup.node);
             let followed =
                 if self.seat.is_served { self.seat.followed } else { own.filter(|_| why != Event::Diverged) };

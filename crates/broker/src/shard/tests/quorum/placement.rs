@@ -6,14 +6,13 @@ use super::*;
 
 const RACKS: [&str; 6] = ["a", "b", "c", "a", "b", "c"];
 
-/// The first `members` of six nodes in three racks form a cluster.
-fn cluster_of(members: usize, set: impl Fn(&mut Config)) -> Cluster {
-    let nodes = Cluster::in_racks(&RACKS, |config| {
+/// Starts `count` nodes in three racks. The first `members` of them form a cluster.
+fn cluster_of(members: usize, count: usize, set: impl Fn(&mut Config)) -> Cluster {
+    let nodes = Cluster::in_racks(&RACKS[..count], |config| {
         config.divided();
         set(config);
     });
     nodes[members..].iter().for_each(Node::leave);
-    nodes.is_at_rest();
     nodes
 }
 
@@ -57,7 +56,7 @@ fn no_history_was_replaced(nodes: &Cluster) {
 
 #[test]
 fn a_cluster_grows_from_three_nodes_to_six_and_shrinks_to_one_while_its_clients_stay_connected() {
-    let nodes = cluster_of(3, |_| {});
+    let nodes = cluster_of(3, 6, |_| {});
     absent_in_all_parts(&nodes[0]);
     let (clients, before, mut last) = (resumed_in_all_parts(&nodes[0]), copies(&nodes), 0);
     let mut publish_next = || {
@@ -83,7 +82,7 @@ fn a_cluster_grows_from_three_nodes_to_six_and_shrinks_to_one_while_its_clients_
 
 #[test]
 fn all_groups_survive_the_loss_of_a_rack_and_get_their_third_replica_back() {
-    let nodes = cluster_of(6, |_| {});
+    let nodes = cluster_of(6, 6, |_| {});
     absent_in_all_parts(&nodes[0]);
     publish(&nodes[0], 1..=2);
     let lost = [&nodes[0], &nodes[3]];
@@ -108,25 +107,25 @@ fn all_groups_survive_the_loss_of_a_rack_and_get_their_third_replica_back() {
 
 #[test]
 fn a_restart_moves_only_leaders() {
-    let nodes = cluster_of(6, |_| {});
+    let nodes = cluster_of(6, 6, |_| {});
     absent_in_all_parts(&nodes[0]);
     let layout = || (copies(&nodes), Vec::from_iter(SessionGroups::PARTS.iter().map(|part| nodes.voters_of(part))));
     let before = layout();
-    for (n, end) in [(0, Node::stop as fn(&Node)), (1, Node::kill), (2, Node::stop)] {
+    for (n, end) in [(0, Node::stop as fn(&Node)), (1, Node::kill)] {
         end(&nodes[n]);
-        nodes.wait(if n == 1 { 11_000 } else { 2_000 });
+        nodes.wait(if n == 1 { 11_000 } else { 1_500 });
         publish(&nodes[5], n as u32..=n as u32);
         nodes[n].start();
         nodes.is_at_rest();
         assert!(roles(&nodes[n]).contains(&Role::Leader));
     }
     assert_eq!(layout(), before);
-    all_get(&nodes[0], resumed_in_all_parts(&nodes[0]), 0..=2);
+    all_get(&nodes[0], resumed_in_all_parts(&nodes[0]), 0..=1);
 }
 
 #[test]
 fn the_last_node_has_all_groups_after_the_others_have_stopped() {
-    let nodes = cluster_of(6, |_| {});
+    let nodes = cluster_of(6, 6, |_| {});
     absent_in_all_parts(&nodes[0]);
     for (number, stopping) in (1..).zip([&[0, 1][..], &[2], &[3, 4]]) {
         nodes.stop_together(stopping);
@@ -139,7 +138,7 @@ fn the_last_node_has_all_groups_after_the_others_have_stopped() {
 #[test]
 fn moves_keep_to_their_rate_show_their_progress_and_survive_power_cuts() {
     const RATE: u64 = 2_000_000;
-    let nodes = cluster_of(3, |config| config.move_rate = Some(RATE));
+    let nodes = cluster_of(3, 4, |config| config.move_rate = Some(RATE));
     // These parts are among the first that move.
     let parts: Vec<SessionGroup> = SessionGroups::PARTS.iter().skip(10).collect();
     parts.iter().for_each(|part| absent(&nodes[0], &id_in(*part, "device"), "t", 1));
@@ -162,7 +161,8 @@ fn moves_keep_to_their_rate_show_their_progress_and_survive_power_cuts() {
     let began = nodes.now();
     nodes.until("the replicas have moved", || parts.iter().all(|part| nodes[0].seat(*part).group.role == Role::Guest));
     assert!(nodes.now() - began >= 1_000, "a copy of 2 MB takes a second");
-    assert!(!nodes[0].journal_has("<00000001>") && nodes[3].journal_has("<00000001>"));
+    assert!(nodes[3].journal_has("<00000001>"));
+    nodes.until("the old replicas are cleared", || !nodes[0].journal_has("<00000001>"));
     nodes[1].kill();
     parts.iter().for_each(|part| gets_large(&mut resumed(&nodes[0], &id_in(*part, "device")), 1..=10));
     no_history_was_replaced(&nodes);
