@@ -9,21 +9,25 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::session_group::SessionGroup;
 use crate::routing::routes::{Member, Table};
 
 /// A filter with fewer subscriptions than this counts as free in admission control, unless it has more than
 /// [`WILDCARDS_FEW`] wildcards. Few filters with few wildcards can match one topic: about the square of the topic's levels.
 const WEIGHT_MIN: u64 = 16;
 const WILDCARDS_FEW: usize = 2;
+/// Replaces [`WEIGHT_MIN`] in a divided cluster, where each group has a part of a filter's subscriptions.
+const WEIGHT_MIN_OF_PART: u64 = 4;
 /// Limits for the queue insertions that a shard's uncommitted messages will cause, in work slices of the replica. Publishers
 /// are slowed at `SLICES_MANY`, and refused at `SLICES_MAX`.
 const SLICES_MANY: u64 = 32;
 const SLICES_MAX: u64 = 512;
 
 /// The admission cost of a filter: its number of subscriptions, rounded up to a power of two so that it seldom changes.
-pub(super) fn filter_weight(filter: &str, subscriptions: u64) -> u32 {
+pub(super) fn filter_weight(filter: &str, subscriptions: u64, group: SessionGroup) -> u32 {
+    let least = if group.is_part() { WEIGHT_MIN_OF_PART } else { WEIGHT_MIN };
     let has_few_wildcards = || filter.matches(['+', '#']).count() <= WILDCARDS_FEW;
-    if subscriptions == 0 || (subscriptions < WEIGHT_MIN && has_few_wildcards()) {
+    if subscriptions == 0 || (subscriptions < least && has_few_wildcards()) {
         0
     } else {
         subscriptions.next_power_of_two().min(1 << 31) as u32

@@ -137,7 +137,6 @@ impl Replica {
     /// Starts a query about copies of delayed messages. [`Replica::take_copy_answers`] later returns the answer under
     /// `number`.
     pub fn query_copies(&mut self, number: u64, query: DelayedCopyQuery, now: Now) {
-        self.become_guest_if_due(now);
         let (mut requests, mut removals) = (Vec::new(), 0);
         let mut put = |request: DelayedRequest<'_>| Extension::Delayed(request).encode_into(&mut requests);
         let answer = match query {
@@ -201,11 +200,6 @@ impl Replica {
         let is_query = |pending: &PendingCall| matches!(pending.caller, Caller::Copies(_));
         let callers = self.remote.guest.as_mut().map(|guest| guest.calls.remove_if(is_query));
         callers.into_iter().flatten().for_each(|caller| self.give_up_call(caller));
-    }
-
-    /// Returns whether this node is the Raft leader; `None` if there is no leader.
-    pub fn is_leader(&self, now: Now) -> Option<bool> {
-        self.group.leader(now).map(|leader| leader == self.node)
     }
 
     fn can_store_backup_copies(&self) -> bool {

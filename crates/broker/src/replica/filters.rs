@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::admission::filter_weight;
 use super::request::Subscription;
 use super::session::Session;
+use super::session_group::SessionGroup;
 use crate::Options;
 use crate::collections::slots::Slots;
 use crate::routing::routes::{GroupCount, Table, split_shared_filter};
@@ -171,12 +172,17 @@ impl SubscriptionIndex {
     }
 
     /// Updates the index after a subscription has begun, ended or changed, or its session has changed.
-    pub fn update_subscription(&mut self, was: SessionSubscription<'_>, is: SessionSubscription<'_>) {
+    pub fn update_subscription(
+        &mut self,
+        group: SessionGroup,
+        was: SessionSubscription<'_>,
+        is: SessionSubscription<'_>,
+    ) {
         let Some((Subscriber { slot, .. }, Subscription { filter, .. })) = is.or(was) else { return };
 
         let route = match split_shared_filter(filter) {
             Some(_) => Some(self.change_member(slot, filter, is)),
-            None => self.change_plain(slot, filter, was, is),
+            None => self.change_plain(group, slot, filter, was, is),
         };
         if let Some(changes) = &mut self.guest_changes {
             changes.extend(route.clone());
@@ -188,6 +194,7 @@ impl SubscriptionIndex {
 
     fn change_plain(
         &mut self,
+        group: SessionGroup,
         slot: u32,
         filter: &Arc<str>,
         was: SessionSubscription<'_>,
@@ -219,8 +226,8 @@ impl SubscriptionIndex {
         if count == 0 {
             self.demands.remove(id.0 as usize);
         }
-        let weight = filter_weight(filter, count);
-        if change != 0 && weight != filter_weight(filter, count.saturating_add_signed(-change)) {
+        let weight = filter_weight(filter, count, group);
+        if change != 0 && weight != filter_weight(filter, count.saturating_add_signed(-change), group) {
             self.weights.remove(filter);
             self.weights.extend((weight > 0).then(|| (Arc::clone(filter), weight)));
             self.has_told_weights = false;

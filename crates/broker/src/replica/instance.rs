@@ -1,5 +1,6 @@
 //! One node's seat in one session group, as a replica or as a guest. It connects the node's shards with the Raft group.
 
+mod basics;
 mod lookups;
 mod mode;
 mod notify;
@@ -9,8 +10,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use consensus::{
-    Bytes, Capacity, CommitOutlook, Effect, Fork, Group, GroupReport, Machine, MemberState, NodeKey, Now, ProposalTag,
-    Recovery, Setup, codec,
+    Bytes, CommitOutlook, Effect, Fork, Group, GroupReport, Machine, MemberState, NodeKey, Now, ProposalTag, Recovery,
+    Setup,
 };
 
 use super::buffers::BufferConsumers;
@@ -18,8 +19,8 @@ use super::copies::BackupCopyState;
 use super::id_filter::IdFilter;
 use super::notice::{Notice, Notices, ReplicaMode};
 use super::remote::state::Remote;
-use super::remote::wire::{self, Call, GroupTotals};
-use super::request::{Extension, Request, RequestBatch, withdraw_refused};
+use super::remote::wire::{self, Call};
+use super::request::{Extension, RequestBatch, withdraw_refused};
 use super::rezoning::ZoneLimitUpdater;
 use super::route_feed::{self, RouteFeed};
 use super::session_group::SessionGroup;
@@ -226,10 +227,6 @@ impl Replica {
         self.group.machine_mut().wanted = selection.into();
     }
 
-    pub fn set_capacity(&mut self, capacity: Capacity) {
-        self.group.set_capacity(capacity);
-    }
-
     /// See [`Group::set_may_bootstrap`].
     pub fn set_may_found(&mut self, may_found: bool) {
         self.group.set_may_bootstrap(may_found);
@@ -248,7 +245,6 @@ impl Replica {
     /// Takes a batch of requests from a shard of this node.
     pub fn submit(&mut self, batch: RequestBatch, now: Now) {
         let RequestBatch { shard, number, requests, has_routes, probes, refused, fetches, .. } = batch;
-        self.become_guest_if_due(now);
         for (number, slot, blobs) in fetches {
             self.start_fetch((shard, number), slot, blobs, now);
         }
@@ -292,14 +288,6 @@ impl Replica {
         self.group.checkpoint_written(ticket, is_done, now);
     }
 
-    /// True if the Raft log takes the proposals of an [`super::Import`] now.
-    pub fn may_import(&self) -> bool {
-        self.supports_extensions()
-            && self.mode == ReplicaMode::Ready
-            && !self.shortages.is_short()
-            && !self.group.has_unapplied_salvage()
-    }
-
     pub fn import(&mut self, proposal: Vec<u8>) {
         self.group.propose(ProposalOrigin::Import, proposal);
     }
@@ -330,8 +318,9 @@ impl Replica {
         self.update_zone_limits(now);
         self.begin_calls_of_guests(now);
         self.run_raft_group(now);
-        self.become_guest_if_due(now);
-        self.choose_source(false, now);
+        if self.become_guest_if_due(now) {
+            self.choose_source(false, now);
+        }
         self.feed_relays(now);
         self.notify_reads_and_backlogs();
         self.notify_shortages(now);
@@ -410,46 +399,9 @@ impl Replica {
         self.group.is_active(now).then(metrics)
     }
 
-    pub(super) fn largest_queue_bytes(&self) -> u64 {
-        self.sweep.survey.largest.first().map_or(0, |queue| queue.bytes)
-    }
-
-    pub(super) fn totals(&self) -> GroupTotals {
-        let all @ &Sessions { queued, queued_bytes, .. } = self.sessions();
-        let own = GroupTotals { sessions: (all.len() - all.buffers.len()) as u64, queued, queued_bytes };
-        self.remote.guest.as_ref().map_or(own, |guest| guest.totals)
-    }
-
     /// Takes the messages that full queues have dropped since the last call.
     pub fn take_drops(&mut self) -> crate::Drops {
         std::mem::take(&mut self.group.machine_mut().drops)
-    }
-
-    pub fn sessions(&self) -> &Sessions {
-        self.group.machine()
-    }
-
-    pub fn session_group(&self) -> SessionGroup {
-        self.session_group
-    }
-
-    /// A session group has the current rules from its start, which the empty state of a guest does not show.
-    pub(super) fn has_rules_3(&self) -> bool {
-        self.session_group.is_part() || self.sessions().has_rules_3()
-    }
-
-    pub(super) fn supports_extensions(&self) -> bool {
-        self.session_group.is_part() || self.sessions().supports_extensions()
-    }
-
-    pub(super) fn propose(&mut self, request: &Request<'_>) {
-        let mut bytes = Vec::new();
-        codec::put(&mut bytes, request);
-        self.group.propose(ProposalOrigin::Replica, bytes);
-    }
-
-    fn notify_all_shards(&mut self, notice: impl Fn() -> Notice) {
-        self.group.machine_mut().notify_all_shards(notice);
     }
 
     fn run_background_sweeps(&mut self, now: Now) {

@@ -388,7 +388,7 @@ impl Sessions {
         self.remove_from_indexes(slot);
         let session = &mut self.table[slot];
         let (old, by) = (session.set_subscription(filter, new.cloned()), Subscriber::from_session(slot, session));
-        self.filters.update_subscription(old.as_ref().map(|old| (by, old)), new.map(|new| (by, new)));
+        self.filters.update_subscription(self.group, old.as_ref().map(|old| (by, old)), new.map(|new| (by, new)));
         self.add_to_indexes(slot);
         self.session_bytes =
             self.session_bytes + new.map_or(0, subscription_bytes) - old.as_ref().map_or(0, subscription_bytes);
@@ -403,7 +403,7 @@ impl Sessions {
         for subscription in &mut session.subscriptions {
             self.filters.intern(&mut subscription.filter);
             self.session_bytes += subscription_bytes(subscription);
-            self.filters.update_subscription(None, Some((by, subscription)));
+            self.filters.update_subscription(self.group, None, Some((by, subscription)));
         }
         self.audience.add_id(&session.id);
         self.table.insert(slot, session);
@@ -420,7 +420,11 @@ impl Sessions {
         );
         let session = self.table.remove(slot);
         for subscription in &session.subscriptions {
-            self.filters.update_subscription(Some((Subscriber::from_session(slot, &session), subscription)), None);
+            self.filters.update_subscription(
+                self.group,
+                Some((Subscriber::from_session(slot, &session), subscription)),
+                None,
+            );
         }
         self.session_bytes -= session.subscriptions.iter().map(subscription_bytes).sum::<u64>();
         self.work.freed += 2 * session.snapshot_bytes();
@@ -436,7 +440,7 @@ impl Sessions {
         let result = change(session);
         let is = Subscriber::from_session(slot, session);
         for subscription in &session.subscriptions {
-            self.filters.update_subscription(Some((was, subscription)), Some((is, subscription)));
+            self.filters.update_subscription(self.group, Some((was, subscription)), Some((is, subscription)));
         }
         self.audience.has_presence_changed |= !session.is_buffer();
         self.work.effort += 64 * (1 + session.subscriptions.len() as u64);

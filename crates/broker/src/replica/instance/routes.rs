@@ -40,11 +40,6 @@ impl Replica {
         changes
     }
 
-    /// The index of the last entry with a subscription or a barrier that the shards know of.
-    pub(super) fn subscribed_in(&self) -> u64 {
-        self.remote.guest.as_ref().map_or(self.sessions().counters.subscribed_in, |guest| guest.subscribed_in)
-    }
-
     pub(super) fn notify_routed_batches(&mut self, now: Now) {
         if self.unrouted.is_empty() {
             return;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use consensus::{Blob, Bytes, Continuity, Effect, NodeKey, Now, Position, codec};
+use consensus::{Blob, Bytes, Continuity, NodeKey, Now, Position, codec};
 use mqtt::Message;
 
 use super::notices::CommonNotice;
@@ -40,11 +40,6 @@ impl Replica {
             }
             Frame::Buffers => self.receive_buffer_frame(from, &bytes.slice_ref(tail), now),
         }
-    }
-
-    /// Sends bytes to [`Replica::receive_buffer_frame`] of another node. They may be lost.
-    pub(in crate::replica) fn send_buffer_frame(&mut self, to: NodeKey, bytes: Vec<u8>) {
-        self.remote.out.push(Effect::Send(to, Frame::Buffers.encode(&bytes)));
     }
 
     fn take_guest_of(&mut self, server: NodeKey, id: u32) -> Option<Box<GuestState>> {

@@ -3,7 +3,7 @@
 
 use std::cmp::Reverse;
 
-use consensus::{Continuity, NodeKey, Now, Position, ReplicaView};
+use consensus::{Continuity, Now, Position, ReplicaView};
 
 use super::audience::RecentNotice;
 use super::state::{GuestState, ServerLink};
@@ -25,31 +25,22 @@ const LAG_MS: u64 = 2_000;
 const SWITCH_MS: u64 = 1_000;
 
 impl Replica {
-    /// True unless the node's own replica feeds its shards. [`Replica::sessions`] is then empty or out of date.
-    pub fn is_guest(&self) -> bool {
-        self.remote.guest.is_some() || self.group.is_served()
-    }
-
-    /// The node that serves this guest.
-    pub fn server(&self) -> Option<NodeKey> {
-        self.remote.guest.as_ref()?.link.as_ref().filter(|link| link.has_state()).map(|link| link.server)
-    }
-
     /// Returns true once in each period.
     pub(in crate::replica) fn begin_remote_step(&mut self, now: Now) -> bool {
         std::mem::replace(&mut self.remote.stepped_at, now.at) / STEP_MS != now.at / STEP_MS
     }
 
-    /// Makes this seat a guest if its replica is gone, or needs a snapshot. The shards keep the last routes.
-    pub(in crate::replica) fn become_guest_if_due(&mut self, now: Now) {
+    /// Makes this seat a guest if its replica is gone, or needs a snapshot. The shards keep the last routes. Returns true
+    /// if it has done so.
+    pub(in crate::replica) fn become_guest_if_due(&mut self, now: Now) -> bool {
         if !self.session_group.is_part() || self.remote.guest.is_some() {
-            return;
+            return false;
         }
         if self.group.is_receiving_snapshot() && self.group.has_replica() {
             self.group.leave_own_replica();
         }
         if !self.group.is_served() {
-            return;
+            return false;
         }
         let sessions = self.group.machine_mut();
         sessions.audience.is_served = true;
@@ -66,6 +57,7 @@ impl Replica {
         self.consumers.invalidate_cursors();
         self.remote.loads.clear();
         self.move_reads_to_server(now);
+        true
     }
 
     /// Keeps a guest subscribed at a fit server, until its own replica can take over.

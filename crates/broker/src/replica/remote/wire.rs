@@ -67,6 +67,10 @@ impl Frame {
     }
 }
 
+pub(in crate::replica) fn buffer_frame(bytes: &[u8]) -> Vec<u8> {
+    Frame::Buffers.encode(bytes)
+}
+
 #[derive(Serialize, Deserialize)]
 pub(super) struct Subscribe {
     pub id: u32,

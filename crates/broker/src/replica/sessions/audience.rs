@@ -7,7 +7,7 @@ use std::sync::Arc;
 use consensus::NodeKey;
 
 use super::Sessions;
-use crate::replica::item::QueueItem;
+use crate::replica::item::{Delivery, QueueItem};
 use crate::replica::notice::{FetchPurpose, LoggedWill, Notice, ResyncedSession};
 use crate::replica::request::{AttachmentToken, ConnAddress};
 use crate::replica::session::{Session, SessionPresence};
@@ -104,8 +104,14 @@ impl Sessions {
 
     pub(in crate::replica) fn give_yielded_to_shard(&mut self, shard: u16, key: &Arc<str>, items: &[QueueItem]) {
         for item in items {
-            self.request_shard_fetch(shard, FetchPurpose::Yielded(key.clone()), (*item).into());
+            self.give_errand(shard, FetchPurpose::Yielded(key.clone()), (*item).into());
         }
+    }
+
+    /// Gives a shard of this node a task on a message, which stays readable although it is in no queue.
+    pub(super) fn give_errand(&mut self, shard: u16, errand: FetchPurpose, delivery: Delivery) {
+        self.loans.add(&delivery.item);
+        self.notify_shard(shard, Notice::Errand(Box::new((errand, delivery))));
     }
 
     /// Sends the summaries of the backlogs that have changed. `own` is this node, unless a server feeds it.

@@ -84,7 +84,7 @@ impl Sessions {
     pub(super) fn report_drops(&mut self, slot: u32, items: Vec<QueueItem>, reason: DropReason) {
         for item in items {
             if let Some(client) = session_profile(&self.table[slot]) {
-                self.request_shard_fetch(0, FetchPurpose::Dropped(client, reason), item.into());
+                self.give_errand(0, FetchPurpose::Dropped(client, reason), item.into());
             }
         }
     }

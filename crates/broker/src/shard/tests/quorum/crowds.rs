@@ -7,14 +7,21 @@ fn crowd(node: &Node, count: usize) {
     (0..count).for_each(|n| absent(node, &format!("crowd-{n}"), "all", 1));
 }
 
+/// Connects a client with 128 filters. All hoarders are in one session group, so that one entry has all their work.
+fn hoarder(node: &Node, number: usize, filter: impl Fn(usize) -> String) -> Client {
+    let mut client = device(node, &id_in(main_group(), &format!("hoarder{number}")));
+    (0..127).for_each(|n| _ = client.send_subscribe(&filter(n), 1));
+    client.subscribe(&filter(127), 1);
+    client
+}
+
 #[test]
 fn a_broadcast_that_takes_seconds_costs_no_election_and_no_connection() {
     let nodes = quorum_with(3, |config| config.slice = 1);
     // Each of these queues gets a message 128 times.
     let filter = |n: usize| (0..7).map(|level| ["a", "+"][n >> level & 1]).collect::<Vec<_>>().join("/");
     for id in 0..20 {
-        let mut client = device(&nodes[0], &format!("hoarder-{id}"));
-        (0..128).for_each(|n| _ = client.subscribe(&filter(n), 1));
+        hoarder(&nodes[0], id, filter);
     }
     let (mut bystander, mut publisher) = (device(&nodes[1], "bystander"), nodes[2].client("publisher"));
     bystander.subscribe("t", 1);
@@ -101,13 +108,18 @@ fn a_will_for_a_crowd_is_queued_in_slices() {
     let nodes = quorum_with(3, |config| config.slice = 1);
     let filter = |n: usize| (0..7).map(|level| ["a", "+"][n >> level & 1]).collect::<Vec<_>>().join("/");
     for id in 0..10 {
-        let mut client = device(&nodes[0], &format!("hoarder-{id}"));
-        (0..128).for_each(|n| _ = client.subscribe(&filter(n), 1));
-        client.close();
+        hoarder(&nodes[0], id, filter).close();
     }
     // One will is due at once, and the other one by a timer.
     for (delay, before) in [(0, 0), (1, 1_280)] {
-        drop(nodes[1].connect("server").expiry(600).will(&filter(0), "offline").will_delay(delay).open());
+        drop(
+            nodes[1]
+                .connect(&id_in(main_group(), "server"))
+                .expiry(600)
+                .will(&filter(0), "offline")
+                .will_delay(delay)
+                .open(),
+        );
         nodes.until("a part is queued", || nodes[0].replica().queued > before);
         assert!(nodes[0].replica().queued < before + 100);
         nodes.until("all is queued", || nodes.iter().all(|node| node.replica().queued == before + 1_280));

@@ -30,7 +30,7 @@ fn another_node_publishes_the_messages_of_an_absent_one_late_by_one_to_three_sec
 #[test]
 fn the_survivor_of_two_nodes_publishes_the_messages_of_the_other_when_it_goes_on_alone() {
     for dead in [0, 1] {
-        let nodes = Cluster::new(2);
+        let nodes = Cluster::with(2, Config::undivided);
         let mut client = watcher(&nodes[1 - dead], "t");
         nodes[dead].client("publisher").publish("$delayed/1/t", "1", 1);
         nodes[dead].kill();

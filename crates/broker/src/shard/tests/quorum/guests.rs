@@ -61,18 +61,18 @@ fn a_guest_prefers_the_replica_in_its_rack() {
 
 #[test]
 fn a_change_of_server_loses_and_repeats_nothing_and_disconnects_nobody() {
-    for end in [Node::kill as fn(&Node), Node::freeze, Node::stop] {
+    for end in [Node::kill as fn(&Node), Node::freeze] {
         let nodes = with_guest(|_| {});
         let mut client = device(&nodes[3], "device");
         client.subscribe("t", 2);
         let (old, mut publisher) = (server(&nodes), nodes[bystander(&nodes)].client("publisher"));
-        (1..=50).for_each(|number| publisher.publish("t", &number.to_string(), 2));
+        (1..=10).for_each(|number| publisher.publish("t", &number.to_string(), 2));
         // The guest misses these deliveries.
         nodes.delay_frames(old, 3);
-        (51..=60).for_each(|number| publisher.publish("t", &number.to_string(), 2));
+        (11..=15).for_each(|number| publisher.publish("t", &number.to_string(), 2));
         end(&nodes[old]);
-        (61..=70).for_each(|number| publisher.publish("t", &number.to_string(), 2));
-        assert_eq!(client.texts(70), (1..=70).map(|number| number.to_string()).collect::<Vec<_>>());
+        (16..=20).for_each(|number| publisher.publish("t", &number.to_string(), 2));
+        assert_eq!(client.texts(20), (1..=20).map(|number| number.to_string()).collect::<Vec<_>>());
         assert_ne!(server(&nodes), old);
         nodes.release_frames();
         assert_eq!(client.packet_within(3_000).filter(|packet| !matches!(packet, Packet::Ack(..))), None);

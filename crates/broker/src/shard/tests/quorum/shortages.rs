@@ -34,11 +34,13 @@ fn abandoned_sessions_lose_their_oldest_messages_when_memory_is_short() {
     let mut publisher = nodes[1].client("sensor");
     (1..=4_000).for_each(|number| publisher.publish("readings", &number.to_string(), 1));
     nodes.wait(500);
-    let kept = (nodes[0].replica().queued - 3) / 5;
-    assert!((500..=1_000).contains(&kept), "{kept}");
-    assert_eq!(shortened(&nodes), 5 * (4_000 - kept));
+    let kept = [0, 1, 2, 3, 4].map(|n| nodes[0].show(&format!("abandoned-{n}")).unwrap().mqueue_len as u64);
+    assert!((2_500..=5_000).contains(&kept.iter().sum::<u64>()), "{kept:?}");
+    // Each session group shortens its own queues.
+    assert!(nodes[0].is_divided() || kept == [kept[0]; 5], "{kept:?}");
+    assert_eq!(shortened(&nodes), 5 * 4_000 - kept.iter().sum::<u64>());
     are_served(&nodes, live);
-    gets_each_once(&mut resumed(&nodes[1], "abandoned-3"), 4_001 - kept as u32..=4_000);
+    gets_each_once(&mut resumed(&nodes[1], "abandoned-3"), 4_001 - kept[3] as u32..=4_000);
 }
 
 #[test]
@@ -116,12 +118,12 @@ fn messages_of_qos_0_have_a_limit_of_their_own() {
 fn a_node_that_returns_drops_its_outdated_state_if_two_do_not_fit_into_its_memory() {
     let nodes =
         quorum_with(3, |config| (config.log_bytes, config.zone.mqueue_overflow) = (100_000, OverflowPolicy::Refuse));
-    (0..12).for_each(|n| absent(&nodes[0], &format!("away-{n}"), "readings", 1));
+    (0..12).for_each(|n| absent(&nodes[0], &id_in(main_group(), &format!("away{n}")), "readings", 1));
     let mut publisher = nodes[0].client("sensor");
     (0..20).for_each(|_| assert_eq!(publisher.publish_burst("readings", 1..=250), [Reason::Success; 250]));
     nodes.is_healthy();
     nodes[2].kill();
-    let mut consumer = device(&nodes[0], "consumer");
+    let mut consumer = device(&nodes[0], "device");
     consumer.subscribe("t", 1);
     for number in 1..=40 {
         publish_large(&nodes[0], number..=number);
