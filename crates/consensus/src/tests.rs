@@ -5,7 +5,7 @@ mod cluster;
 mod machine;
 
 use crate::id::SeededRng;
-use crate::{Ending, Event, MemberState, Role};
+use crate::{Ending, Event, MarkedEntryProgress, MemberState, Role};
 use cluster::{Cluster, PARTS, STEP_MS, key, number_of};
 
 fn layout(cluster: &Cluster) -> Vec<Vec<usize>> {
@@ -34,6 +34,18 @@ fn a_division_sends_no_state_and_its_parts_have_leaders_at_once() {
     cluster.check();
     assert_eq!(copies(&cluster), before);
     assert!((0..6).all(|node| layout(&cluster).concat().iter().filter(|it| **it == node).count() == 2));
+}
+
+#[test]
+fn a_node_that_has_not_opened_its_parts_counts_as_lacking_all_marked_entries() {
+    let mut cluster = Cluster::undivided(3, 0);
+    cluster.nodes[2].is_slow = true;
+    cluster.end_log();
+    cluster.run(200);
+    let marks = MarkedEntryProgress { applied: 7, in_force: 7 };
+    cluster.nodes[1].groups[0].set_marked_entry_progress(marks, cluster.now);
+    cluster.run(2 * STEP_MS);
+    assert!(cluster.nodes[0].groups[0].marked_progress_of_peers().eq([marks, MarkedEntryProgress::default()]));
 }
 
 #[test]

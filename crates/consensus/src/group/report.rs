@@ -1,6 +1,7 @@
 //! The state of the group as this node sees it, for its user and for operators.
 
 use super::Group;
+use crate::frame::Status;
 use crate::id::ReplicaId;
 use crate::log::Replicas;
 use crate::{Machine, MarkedEntryProgress, NodeKey, Now, Shortage, SlowDiskSyncTimes};
@@ -157,9 +158,13 @@ impl<M: Machine, T> Group<M, T> {
     /// The progress with marked entries that each other running node has reported.
     pub fn marked_progress_of_peers(&self) -> impl Iterator<Item = MarkedEntryProgress> {
         let own = self.followed_history();
-        self.peers.statuses_of_running().map(move |status| {
+        let marks = move |status: &Status| {
             if status.followed_history() < own { MarkedEntryProgress::default() } else { status.marks }
-        })
+        };
+        // A node that has not opened its parts yet still serves its clients, by the routes of the undivided log.
+        let has_late_node =
+            self.setup.is_placed && self.peers.running().any(|node| self.peers.last_status(node).is_none());
+        self.peers.statuses_of_running().map(marks).chain(has_late_node.then(MarkedEntryProgress::default))
     }
 
     pub fn report(&self, now: Now) -> GroupReport {
