@@ -31,6 +31,9 @@ const CLOSE_MS: u64 = 3_000;
 /// Milliseconds after which the routes of the whole are removed although a part has not got its own. That part then gets all
 /// QoS 1 and 2 messages.
 const OLD_ROUTES_MS: u64 = 10_000;
+/// Milliseconds by which this node may open the parts later than another node, before it sends them all QoS 1 and 2 messages.
+/// It lacks the subscriptions that are made there, and their SUBACKs wait for it only for some seconds.
+const LATE_MS: u64 = 500;
 /// Minimum milliseconds between two frames that tell an undivided node of the division.
 const TELL_MS: u64 = 100;
 /// Maximum bytes of the envelopes that wait until the parts open. They spare the parts a second election.
@@ -52,6 +55,8 @@ pub(super) struct LocalDivision {
     shards: Vec<(DivisionAck, Vec<RequestBatch>)>,
     early_envelopes: VecDeque<(NodeKey, Bytes)>,
     early_bytes: usize,
+    /// The time at which this node counts as late, see [`LATE_MS`]; `u64::MAX` once it has been so.
+    late_at: Option<u64>,
     /// True if the shards have seen all entries of the whole and have no void requests, so that their connections go on.
     keeps_connections: bool,
     /// Requests of this node itself that the whole has not applied.
@@ -145,6 +150,10 @@ impl Replicas {
         if !self.division.has_begun() && (*progress != DivisionProgress::Undivided || ending != Ending::Open) {
             (self.division.stage, self.division.since) = (DivisionStage::Closing, now.at);
             self.notify_shards(|| Notice::Dividing);
+        }
+        if self.division.has_begun() && self.division.late_at.is_some_and(|at| at <= now.at) {
+            self.division.late_at = Some(u64::MAX);
+            self.routes.push(SessionGroups::NONE, vec![catch_all_route(SessionGroup::WHOLE)]);
         }
         match (self.division.stage, ending) {
             (DivisionStage::Undivided, _) => self.divide_if_unused(now),
@@ -275,9 +284,10 @@ impl Replicas {
     }
 
     /// Handles an envelope of a member that is divided while this node is not yet.
-    pub(super) fn receive_early_envelope(&mut self, from: NodeKey, envelope: &Bytes) {
+    pub(super) fn receive_early_envelope(&mut self, from: NodeKey, envelope: &Bytes, now: Now) {
         // The member tells of the division in answer to a status, and only an active whole sends those.
         self.seats[0].request_replication();
+        self.division.late_at.get_or_insert(now.at + LATE_MS);
         let LocalDivision { early_envelopes, early_bytes, .. } = &mut self.division;
         early_envelopes.push_back((from, envelope.clone()));
         *early_bytes += envelope.len() + size_of::<(NodeKey, Bytes)>();

@@ -86,7 +86,7 @@ impl Replicas {
         match (self.is_divided(), envelope::is_envelope(frame)) {
             (false, false) => self.seats[0].receive(from, frame, now),
             _ if !self.is_member(from) => {}
-            (false, true) => self.receive_early_envelope(from, frame),
+            (false, true) => self.receive_early_envelope(from, frame, now),
             (true, false) => self.tell_of_division(from, now),
             (true, true) => self.open_envelope(from, frame, now),
         }

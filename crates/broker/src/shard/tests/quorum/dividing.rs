@@ -197,6 +197,21 @@ fn a_node_that_misses_the_end_refuses_its_void_requests_and_gets_its_replicas_ba
 }
 
 #[test]
+fn a_node_that_still_writes_its_journals_passes_no_subscription_of_the_parts() {
+    let nodes = undivided(3);
+    let mut publisher = nodes[2].client("publisher");
+    nodes[2].slow_syncs(5);
+    nodes[0].divide().unwrap();
+    nodes.until("the node writes", || nodes[2].division_stage() == DivisionStage::Writing);
+    nodes[2].hold_syncs();
+    absent(&nodes[0], "device", "t", 1);
+    let id = publisher.send_publish("t", "1", 1);
+    nodes[2].release_syncs();
+    assert_eq!(publisher.answer(id), Reason::Success);
+    gets(&nodes[0], &mut resumed(&nodes[0], "device"), 1..=1);
+}
+
+#[test]
 fn a_node_that_starts_on_a_backup_from_before_the_division_brings_nothing_back() {
     let nodes = undivided(3);
     absent(&nodes[0], "device", "t", 1);

@@ -126,7 +126,10 @@ impl Journal {
             CheckpointStep::End { before, live } => {
                 self.checkpoint = std::mem::take(&mut self.unfinished);
                 self.records = self.records.split_off(&before);
-                self.collect(before.max(self.collected), &live);
+                // A pinned message can make `before` lower than that of an earlier checkpoint.
+                let earlier = live.iter().filter(|it| it.start < before).map(|it| it.start..it.end.min(before));
+                let needed: Vec<_> = earlier.chain(std::iter::once(before..u64::MAX)).collect();
+                self.collect(before.max(self.collected), &needed);
             }
         }
     }
