@@ -105,17 +105,6 @@ impl Shard {
         self.buffers.encode_cache = Some(cache);
     }
 
-    /// True if destinations with only replicated subscribers do not need this message, as the Raft log delivers it. They
-    /// still get a retained message for their store, and any message while a trace follows messages across nodes.
-    #[inline]
-    pub(super) fn skips_qos0_routes(&self, message: &MessageRef<'_>, is_retained: bool) -> bool {
-        message.qos > QoS::AtMostOnce
-            && !is_retained
-            && !self.sessions.may_need_live_copies()
-            && !self.wants_event(EventKind::Arrived)
-            && !self.wants_event(EventKind::Matched)
-    }
-
     /// The plain filters of [`Shard::announced_routes`] for which this shard wants only QoS 0 messages directly.
     pub fn qos0_only_routes(&self) -> Vec<&str> {
         self.subscriptions.qos0_only_filters()

@@ -7,6 +7,7 @@ use crate::clients::client::{Client, State};
 use crate::clients::mailbox::{Mailbox, QueuedMessage};
 use crate::drops::DropReason;
 use crate::effects::Effects;
+use crate::observers::event::EventKind;
 use crate::replica::queue::packet_id;
 use crate::routing::frame::PublicationId;
 use crate::routing::subscription::{Options, Target};
@@ -47,12 +48,6 @@ impl ShardSessions {
             self.outbox.hold_direct_message(slot, options, message, cache);
         }
         is_logged
-    }
-
-    /// True if replicated sessions may need live copies of QoS 1 and 2 messages, whatever their routes say so far.
-    #[inline]
-    pub(crate) fn may_need_live_copies(&self) -> bool {
-        self.outbox.is_switching_back()
     }
 
     /// False if the session has received this publication on another node.
@@ -143,6 +138,18 @@ impl ShardSessions {
 }
 
 impl Shard {
+    /// True if destinations with only replicated subscribers do not need this message, as the Raft log delivers it. They
+    /// still get a retained message for their store, and any message while a trace follows messages across nodes. They get
+    /// all messages while sessions move back into memory, whatever their routes say so far.
+    #[inline]
+    pub(crate) fn skips_qos0_routes(&self, message: &MessageRef<'_>, is_retained: bool) -> bool {
+        message.qos > QoS::AtMostOnce
+            && !is_retained
+            && !self.sessions.outbox.is_switching_back()
+            && !self.wants_event(EventKind::Arrived)
+            && !self.wants_event(EventKind::Matched)
+    }
+
     /// Keeps a message for a session that cannot take it now, or that is in transit to or from another node.
     /// `is_ordered` marks a will, which later messages of its client must not overtake.
     #[inline(never)]

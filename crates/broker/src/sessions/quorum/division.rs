@@ -23,11 +23,6 @@ use crate::shard::Shard;
 const VOID_MAX: usize = 4;
 
 impl Shard {
-    /// The session groups that take the requests of this shard.
-    pub fn session_groups(&self) -> SessionGroups {
-        self.sessions.outbox.groups()
-    }
-
     pub(super) fn on_dividing(&mut self, now: Now) {
         self.open_parts(now);
         self.sessions.outbox.whole.acknowledge(DivisionAck::Dividing);

@@ -29,6 +29,9 @@ const OVERHEAD_BYTES: usize = 96;
 /// Milliseconds that Raft requests may stay unsent, for batching, if no client waits for them.
 const LAZY_MS: u64 = 20;
 
+/// Size from which a batch is worth a commit round of its own, and is not postponed.
+const POSTPONED_BYTES_MAX: usize = 16 << 10;
+
 /// A batch that is closed but not committed.
 struct UncommittedBatch {
     /// The next batch number of the shard at the time of the batch's first request.
@@ -56,7 +59,7 @@ pub(crate) struct GroupOutbox {
     pub allowance: WeightLimits,
     /// The filters of the queues that are full and refuse their publishers, if there are any.
     refusing: Option<Box<Table<Target>>>,
-    /// True while a part has not reported yet, and is admitted to by the last state of the whole.
+    /// True while a part has not reported yet, so that the last state of the whole stands in.
     is_inherited: bool,
     /// True if the group has asked for the wills of the clean sessions.
     pub(super) wants_wills: bool,
@@ -69,6 +72,8 @@ pub(crate) struct GroupOutbox {
     /// True if the current batch has a request that must be sent without a batching delay.
     pub(super) is_urgent: bool,
     send_at: Option<Now>,
+    /// True if urgent requests wait until `send_at`.
+    is_postponed: bool,
     /// The sink buffers for which the current batch has records.
     pub(super) used_buffers: BTreeSet<Arc<str>>,
     /// Earlier batches that the driver has not taken yet.
@@ -207,18 +212,38 @@ impl GroupOutbox {
         if let Some(batch) = self.closed.pop_front() {
             return Some(batch);
         }
+        let has_queries = self.has_queries();
         let RequestBatch { requests, probes, refused, fetches, .. } = &mut self.batch;
-        if self.is_urgent || (!requests.is_empty() && *self.send_at.get_or_insert(now.plus(LAZY_MS)) <= now) {
+        let is_waiting = self.is_postponed || !requests.is_empty();
+        // Queries must not overtake the urgent requests that were made before them.
+        if self.is_urgent
+            || (self.is_postponed && has_queries)
+            || (is_waiting && *self.send_at.get_or_insert(now.plus(LAZY_MS)) <= now)
+        {
             return Some(self.seal_batch(last));
         }
-        let has_any = !probes.is_empty() || !refused.is_empty() || !fetches.is_empty();
-        has_any.then(|| RequestBatch {
+        has_queries.then(|| RequestBatch {
             group: self.group,
             probes: std::mem::take(probes),
             refused: std::mem::take(refused),
             fetches: std::mem::take(fetches),
             ..RequestBatch::default()
         })
+    }
+
+    /// True if the current batch has look-ups, withdrawals or reads, which never wait for later requests.
+    #[inline]
+    fn has_queries(&self) -> bool {
+        !self.batch.probes.is_empty() || !self.batch.refused.is_empty() || !self.batch.fetches.is_empty()
+    }
+
+    /// Lets a small urgent batch wait until `at`. A batch that waits already keeps its time.
+    pub(super) fn postpone(&mut self, at: Now) {
+        let is_small = self.closed.is_empty() && self.batch.requests.len() < POSTPONED_BYTES_MAX;
+        if self.is_urgent && is_small && !self.has_queries() {
+            (self.is_urgent, self.is_postponed) = (false, true);
+            self.send_at = Some(self.send_at.map_or(at, |earlier| earlier.min(at)));
+        }
     }
 
     /// Closes the current batch, so that later requests go into a new one.
@@ -237,7 +262,7 @@ impl GroupOutbox {
     fn seal_batch(&mut self, last: &mut u64) -> RequestBatch {
         *last += 1;
         let (number, bytes) = (*last, self.batch.requests.len());
-        (self.is_urgent, self.send_at, self.last) = (false, None, number);
+        (self.is_urgent, self.is_postponed, self.send_at, self.last) = (false, false, None, number);
         self.used_buffers.clear();
         let (opened_in, weight) = (self.opened_in.take().unwrap_or(number), std::mem::take(&mut self.batch_weight));
         self.uncommitted.push_back(UncommittedBatch { opened_in, number, bytes: bytes + OVERHEAD_BYTES, weight });
@@ -288,10 +313,8 @@ impl GroupOutbox {
     /// The time at which the driver has to take a batch, or `sweep_at` if the shard has deadlines to check before.
     #[inline]
     pub(super) fn wake_at(&self, sweep_at: Now) -> Option<Now> {
-        let RequestBatch { requests, probes, refused, fetches, .. } = &self.batch;
-        let is_unseen = !requests.is_empty() && self.send_at.is_none();
-        let has_queries = !probes.is_empty() || !refused.is_empty() || !fetches.is_empty();
-        if self.is_urgent || is_unseen || has_queries || !self.closed.is_empty() {
+        let is_unseen = !self.batch.requests.is_empty() && self.send_at.is_none();
+        if self.is_urgent || is_unseen || self.has_queries() || !self.closed.is_empty() {
             return Some(Now(0));
         }
         cluster::earlier((!self.waits.is_empty() || self.has_wills_to_send()).then_some(sweep_at), self.send_at)

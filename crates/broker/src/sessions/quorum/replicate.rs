@@ -24,6 +24,24 @@ impl Shard {
         batch.map(|batch| RequestBatch { shard: self.subscriptions.destination.number(), ..batch })
     }
 
+    /// Lets the urgent requests so far wait until `at`, so that later ones share their commit round (ADR 0092).
+    pub fn postpone_batches(&mut self, at: Now) {
+        let outbox = &mut self.sessions.outbox;
+        outbox.flush_staged();
+        outbox.whole.postpone(at);
+        outbox.parts.iter_mut().for_each(|part| part.postpone(at));
+    }
+
+    /// The session groups that take the requests of this shard.
+    pub fn session_groups(&self) -> SessionGroups {
+        self.sessions.outbox.groups()
+    }
+
+    /// True from the beginning of the division on.
+    pub fn is_divided(&self) -> bool {
+        self.sessions.outbox.is_divided()
+    }
+
     /// True if the requests of a position will never be confirmed, though some of them may have taken effect.
     pub fn is_batch_lost(&self, position: LogPosition) -> bool {
         self.sessions.outbox.is_lost(position)

@@ -3,6 +3,7 @@
 use config::SessionDurability;
 use mqtt::{Now, Version};
 
+use super::harness::nodes::id_in;
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5};
 use crate::ConnectionEndCause;
 use crate::replica::division::DivisionAck;
@@ -129,6 +130,23 @@ fn the_waiting_bytes_of_a_group_slow_down_and_refuse_only_its_own_publishers() {
     assert_eq!(harness.got(q), [ACCEPTED]);
     confirm(&mut harness, A);
     assert!(!is_paused(&harness, p));
+}
+
+#[test]
+fn postponed_requests_share_one_batch_that_leaves_at_the_first_time_or_with_a_query() {
+    let (mut harness, p, q) = divided(V5);
+    for (conn, at) in [(p, 2), (q, 3)] {
+        harness.publish_only(conn, "a", "x", 1, false);
+        harness.machines[0].shard.postpone_batches(Now(at));
+        assert!(batches(&mut harness).is_empty());
+    }
+    let number = harness.machines[0].shard.take_batch(Now(2)).unwrap().number;
+    notify(&mut harness, A, [Notice::Confirmed(number)]);
+    assert_eq!([harness.got(p), harness.got(q)], [[ACCEPTED]; 2]);
+    harness.publish_only(p, "a", "x", 1, false);
+    harness.machines[0].shard.postpone_batches(Now(5));
+    harness.connect(0, &id_in(A, "asks"), V5);
+    assert!(matches!(&batches(&mut harness)[..], [batch] if batch.number > number && batch.probes.len() == 1));
 }
 
 #[test]

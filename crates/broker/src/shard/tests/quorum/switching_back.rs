@@ -63,16 +63,19 @@ fn messages_that_flow_during_the_switch_come_once_and_in_order() {
 
 #[test]
 fn messages_that_another_group_relays_during_the_switch_come_once_and_in_order() {
-    let nodes = quorum_with(3, Config::divided);
+    let nodes = quorum_with(4, Config::divided);
     let id = id_in(SessionGroups::PARTS.iter().find(|group| *group != main_group()).unwrap(), "publisher");
     absent(&nodes[0], "device", "t", 2);
     absent(&nodes[0], &id, "unused", 1);
-    (0..3).for_each(|number| switch(&nodes, number));
+    (0..4).for_each(|number| switch(&nodes, number));
     // The session of the publisher stays replicated, as its zone is not for memory.
-    let stays = |zone: &mut config::Zone| zone.session_durability = config::SessionDurability::Local;
+    let stays = |zone: &mut config::Zone| {
+        (zone.session_durability, zone.max_awaiting_rel) = (config::SessionDurability::Local, None)
+    };
     let mut publisher = nodes[1].connect(&id).expiry(600).zone(stays).open();
     nodes.iter().for_each(|node| node.slow_syncs(70));
-    let (mut client, mut last) = (resumed(&nodes[0], "device"), 0);
+    let guest = (0..4).find(|n| !nodes.voters_of(main_group()).contains(n)).unwrap();
+    let (mut client, mut last) = (resumed(&nodes[guest], "device"), 0);
     nodes.until("the session is in memory", || {
         last += 1;
         publisher.send_publish("t", &last.to_string(), 2);
