@@ -5,4 +5,5 @@ pub mod shrink;
 pub mod slots;
 pub mod sorted;
 pub(crate) mod split_table;
+pub(crate) mod stable_hash;
 pub(crate) mod timers;

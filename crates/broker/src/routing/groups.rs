@@ -13,6 +13,7 @@ use smallvec::SmallVec;
 
 use crate::collections::shrink::remove_and_shrink;
 use crate::collections::slots::Slots;
+pub(crate) use crate::collections::stable_hash::stable_hash;
 use crate::routing::routes::{Destination, GroupCount};
 use crate::routing::subscription::Target;
 use crate::settings::Settings;
@@ -365,17 +366,6 @@ impl LastSelections {
 /// Returns a hash that identifies a shared group. It is the same on every node and after every restart.
 pub(crate) fn group_key(name: &str, filter: &str) -> u64 {
     stable_hash(name.as_bytes()) ^ stable_hash(filter.as_bytes()).rotate_left(1)
-}
-
-/// A hash that is the same on every node and in every version (FNV-1a, then mixed).
-pub(crate) fn stable_hash(bytes: &[u8]) -> u64 {
-    let mut hash = 0xcbf2_9ce4_8422_2325u64;
-    for byte in bytes {
-        hash = (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
-    }
-    hash ^= hash >> 32;
-    hash = hash.wrapping_mul(0xd6e8_feb8_6659_fd93);
-    hash ^ (hash >> 32)
 }
 
 /// Chooses a destination, and the member there. `None`: the group has no members.

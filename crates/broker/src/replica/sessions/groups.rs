@@ -51,7 +51,7 @@ impl Sessions {
             let hops = if let FrameRecipients::Picks(hops) = reach { hops } else { HOPS_MAX };
             if let Some(hops) = hops.checked_sub(1).filter(|_| self.at.is_author) {
                 let item = QueueItem { stored: Some(arrival.stored), ..QueueItem::default() };
-                self.request_shard_fetch(
+                self.give_errand(
                     0,
                     FetchPurpose::Orphan { key: key.into(), hops },
                     Delivery { item, message: arrival.message() },
@@ -232,7 +232,7 @@ impl Sessions {
         for (key, items) in groups.into_values() {
             let Some(key) = key else {
                 if let Some(first) = items.front().filter(|_| self.at.is_author) {
-                    self.request_shard_fetch(0, FetchPurpose::Left(id.clone()), first.into());
+                    self.give_errand(0, FetchPurpose::Left(id.clone()), first.into());
                 }
                 continue;
             };
@@ -258,7 +258,7 @@ impl Sessions {
                     let recipients = RelayRecipients::inherited(item.group, item.affinity, item.position as u32);
                     item.stored.into_iter().for_each(|stored| self.relay(self.group, &stored.into(), recipients));
                 }
-                None if self.at.is_author => self.request_shard_fetch(0, FetchPurpose::Stray, item.into()),
+                None if self.at.is_author => self.give_errand(0, FetchPurpose::Stray, item.into()),
                 None => {}
             }
         }
@@ -268,11 +268,6 @@ impl Sessions {
         if let Some(stored) = item.stored {
             self.queue_shared(key, MemberSelector::Sticky(token), FrameRecipients::Picks(HOPS_MAX), &stored.into());
         }
-    }
-
-    pub(super) fn request_shard_fetch(&mut self, shard: u16, errand: FetchPurpose, delivery: Delivery) {
-        self.loans.add(&delivery.item);
-        self.notify_shard(shard, Notice::Errand(Box::new((errand, delivery))));
     }
 }
 

@@ -42,9 +42,10 @@ impl Shard {
         }
         let relayed = source.map(|source| (source, outbox.staged().groups().without(source.into())));
         let relayed = relayed.filter(|(_, targets)| !targets.is_empty());
-        let refusal = outbox.refusal_of_staged();
-        let refusal =
-            refusal.or_else(|| relayed.and_then(|(source, targets)| self.relay_refusal(source, targets, now)));
+        let refusal = outbox.refusal_of_staged().or_else(|| match relayed {
+            Some((source, targets)) => self.relay_refusal(source, targets, now),
+            None => ack.qos2_packet_id().and_then(|_| self.refusal_of_partial_commit(now)),
+        });
         let (client, outbox) = (&mut self.clients[slot], &mut self.sessions.outbox);
         let State::Connected { session, .. } = &mut client.state else { return false };
         let refusal = refusal.filter(|reason| {

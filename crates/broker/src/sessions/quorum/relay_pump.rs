@@ -1,5 +1,7 @@
 //! Proposes the items of relay queues to their targets, and removes them at the source after the commit (ADR 0090).
 
+mod waits;
+
 use std::collections::BTreeMap;
 
 use consensus::codec::Raw;
@@ -12,7 +14,6 @@ use crate::effects::Effects;
 use crate::replica::admission::ShortageRefusal;
 use crate::replica::item::Delivery;
 use crate::replica::relay::{RelayNotice, RelayOffer, RelayRecipients, RelayRequest, history_of};
-use crate::replica::request::Extension;
 use crate::replica::{SessionGroup, SessionGroups};
 use crate::routing::frame::HOPS_MAX;
 use crate::routing::groups::{GroupTargets, MemberSelector, group_tag, shared_key};
@@ -69,10 +70,6 @@ impl Shard {
         let relays = &mut self.sessions.relays;
         (relays.transfers, relays.fences, relays.offered_work) = Default::default();
         self.end_relay_waits(Now(u64::MAX), now, fx);
-    }
-
-    pub(super) fn push_relay_request(&mut self, group: SessionGroup, request: RelayRequest<'_>) {
-        self.sessions.outbox.push_extension(group, &Extension::Relay(request));
     }
 
     fn begin_transfer(&mut self, source: SessionGroup, offer: RelayOffer) {

@@ -134,5 +134,9 @@ fn a_clean_member_that_reads_slowly_with_qos_0_loses_nothing_of_the_work_queue()
     let mut clean = node.client("clean");
     clean.subscribe(GROUP, 0);
     node.until("its output is full", || queue_length(node, "clean") != 0);
-    (0..200).for_each(|n| assert!(clean.message().text == payload(n), "message {n}"));
+    for n in 0..200 {
+        let (text, dropped) = (clean.message().text, node.count(|stats| stats.messages_dropped));
+        let damaged = node.dropped(DropReason::Damaged);
+        assert!(text == payload(n), "message {text:.10} instead of {n}; {dropped} dropped, {damaged} damaged");
+    }
 }

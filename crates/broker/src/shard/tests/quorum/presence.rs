@@ -5,6 +5,15 @@ use super::*;
 /// Longer than any will of these stories waits.
 const SETTLE_MS: u64 = 20_000;
 
+/// A cluster that outlives the loss of one node. Only an undivided pair does that.
+fn surviving(count: usize) -> Cluster {
+    Cluster::with(count, |config| {
+        if count == 2 {
+            config.undivided();
+        }
+    })
+}
+
 #[track_caller]
 fn online(node: &Node, id: &str, expiry: u32) -> Client {
     let mut device = node.connect(id).expiry(expiry).retained_will("state", "offline").open();
@@ -37,7 +46,7 @@ fn a_will_replaces_no_value_from_after_the_end_of_its_node() {
             .into_iter()
             .flat_map(|count| (0..8).map(move |bits| (count, bits & 1, (bits as u32 >> 1 & 1) * 600, bits & 4 != 0)))
         {
-            let nodes = Cluster::new(count);
+            let nodes = surviving(count);
             let mut old = nodes[dead].connect("old").expiry(expiry).retained_will("state", "offline").open();
             nodes.wait(3_000);
             old.retain("state", "online");
@@ -68,7 +77,7 @@ fn a_single_node_shows_the_devices_that_have_not_returned_after_a_crash_as_offli
 #[test]
 fn two_nodes_that_have_both_crashed_show_only_the_devices_as_online_that_have_returned() {
     for (is_split, returns) in [(false, false), (false, true), (true, false), (true, true)] {
-        let nodes = Cluster::new(2);
+        let nodes = surviving(2);
         let mut old = nodes[1].connect("old").retained_will("state", "offline").open();
         nodes.wait(3_000);
         old.retain("state", "online");
@@ -161,7 +170,7 @@ fn a_will_is_retained_although_the_leader_dies_when_it_is_due() {
 #[test]
 fn a_client_whose_will_was_published_behind_a_split_is_disconnected_once() {
     for (at, expiry, restarts) in (0..8).map(|bits| (bits & 1, (bits as u32 >> 1 & 1) * 600, bits & 4 != 0)) {
-        let (nodes, story) = (Cluster::new(2), format!("node {at}, expiry {expiry}, restart: {restarts}"));
+        let (nodes, story) = (surviving(2), format!("node {at}, expiry {expiry}, restart: {restarts}"));
         let mut device = online(&nodes[at], "device", expiry);
         nodes.wait(1_000);
         nodes.cut(&[0]);
@@ -184,7 +193,7 @@ fn a_client_whose_will_was_published_behind_a_split_is_disconnected_once() {
 #[test]
 fn a_will_from_before_a_split_is_noticed_follows_no_announcement() {
     for count in [2, 3] {
-        let nodes = Cluster::new(count);
+        let nodes = surviving(count);
         let old = online(&nodes[1], "device", 0);
         let mut near = watcher(&nodes[0], "state");
         nodes.wait(1_000);
@@ -204,7 +213,7 @@ fn a_will_from_before_a_split_is_noticed_follows_no_announcement() {
 #[test]
 fn a_persistent_subscriber_ends_with_the_true_state_of_a_device_after_a_merge() {
     for (at, expiry, returns) in (0..8).map(|bits| (bits & 1, (bits as u32 >> 1 & 1) * 600, bits & 4 != 0)) {
-        let nodes = Cluster::new(2);
+        let nodes = surviving(2);
         absent(&nodes[0], "archive", "state", 1);
         let mut device = online(&nodes[at], "device", expiry);
         nodes.wait(1_000);
@@ -226,7 +235,7 @@ fn a_persistent_subscriber_ends_with_the_true_state_of_a_device_after_a_merge() 
 #[test]
 fn a_persistent_subscriber_ends_with_the_return_of_a_device_that_has_changed_sides() {
     for (from, expiry) in [(0, 0), (0, 600), (1, 0), (1, 600)] {
-        let nodes = Cluster::new(2);
+        let nodes = surviving(2);
         absent(&nodes[0], "archive", "state", 1);
         let old = online(&nodes[from], "device", expiry);
         nodes.wait(1_000);
@@ -250,7 +259,7 @@ fn a_persistent_subscriber_ends_with_the_return_of_a_device_that_has_changed_sid
 #[test]
 fn a_device_that_has_reconnected_during_a_split_stays_online() {
     for at in [0, 1] {
-        let nodes = Cluster::new(2);
+        let nodes = surviving(2);
         let _old = online(&nodes[at], "device", 600);
         nodes.cut(&[0]);
         nodes.wait(SETTLE_MS);
@@ -283,7 +292,7 @@ fn a_device_that_dies_behind_a_split_is_offline_afterwards() {
 #[test]
 fn a_device_that_changes_sides_in_a_split_is_online_afterwards() {
     for (count, is_noticed) in [(2, false), (2, true), (3, false), (3, true)] {
-        let (nodes, story) = (Cluster::new(count), format!("{count} nodes, noticed: {is_noticed}"));
+        let (nodes, story) = (surviving(count), format!("{count} nodes, noticed: {is_noticed}"));
         let (old, mut dashboard) = (online(&nodes[0], "device", 0), watcher(&nodes[0], "state"));
         assert_eq!(dashboard.message().text, "online");
         nodes.cut(&[0]);

@@ -157,6 +157,10 @@ fn a_target_without_a_quorum_refuses_only_its_topics_and_gets_what_was_acknowled
     nodes.wait(8_000);
     assert_eq!(publisher.try_publish("t", "refused", 2), Reason::QuotaExceeded);
     assert_eq!((relayed(node, source), node.dropped(DropReason::NoQuorum)), (3, 1));
+    absent(node, &id_in(source, "both"), "t", 2);
+    let queued = node.seat(source).queued;
+    assert_eq!(node.client(&id_in(source, "clean")).try_publish("t", "refused", 2), Reason::QuotaExceeded);
+    assert_eq!(node.seat(source).queued, queued, "no group gets a QoS 2 message that one of them refuses");
     let began = nodes.now();
     publisher.publish("other", "flows", 2);
     drop(node.connect(&id_in(source, "dying")).expiry(600).will("other", "will").open());

@@ -69,7 +69,13 @@ fn the_will_of_an_evicted_client_outlives_its_short_session_and_a_crash_of_the_o
 #[test]
 fn a_node_that_returns_late_disconnects_the_clients_whose_wills_were_published() {
     for count in [3, 2] {
-        let nodes = quorum_with(count, |config| config.alone_after_ms = Some(2_000));
+        let nodes = quorum_with(count, |config| {
+            config.alone_after_ms = Some(2_000);
+            // Only an undivided pair goes on alone.
+            if count == 2 {
+                config.undivided();
+            }
+        });
         let (mut client, mut wills) = (with_will(&nodes, "cut"), watcher(&nodes[1], "wills/#"));
         nodes[0].freeze();
         assert_eq!(topics(&mut wills, 1), ["wills/cut"]);

@@ -1,0 +1,64 @@
+//! Ends the waits of connections for relay queues, which `relay_order.rs` begins.
+
+use mqtt::{Now, Reason};
+
+use crate::drops::DropReason;
+use crate::effects::Effects;
+use crate::sessions::quorum::relay_state::{HeldMessage, RelayWait};
+use crate::shard::Shard;
+
+impl Shard {
+    pub(in crate::sessions::quorum) fn on_relays_drained(&mut self, number: u64, now: Now, fx: &mut impl Effects) {
+        if let Some(wait) = self.sessions.relays.waits.remove(&number) {
+            self.end_relay_wait(wait, now, fx);
+        }
+    }
+
+    /// Ends the waits whose deadline is at or before `until`. Their messages may then arrive out of order.
+    pub(super) fn end_relay_waits(&mut self, until: Now, now: Now, fx: &mut impl Effects) {
+        while let Some(first) = self.sessions.relays.waits.first_entry().filter(|first| first.get().until <= until) {
+            let wait = first.remove();
+            self.end_relay_wait(wait, now, fx);
+        }
+    }
+
+    fn end_relay_wait(&mut self, wait: RelayWait, now: Now, fx: &mut impl Effects) {
+        let RelayWait { slot, serial, source, held, barriers, .. } = wait;
+        if let Some(held) = held {
+            self.release_held_message(slot, serial, *held, now, fx);
+        }
+        self.sessions.outbox.resume(serial, source);
+        if let Some(conn) = self.clients.conn_with_serial(slot, serial) {
+            self.pause_until_applied_in(slot, barriers, now, fx);
+            self.resume_after_ack(slot, conn, now, fx);
+        }
+    }
+
+    fn release_held_message(&mut self, slot: u32, serial: u64, held: HeldMessage, now: Now, fx: &mut impl Effects) {
+        // The message has been refused if its ticket has ended.
+        if held.answer.is_some_and(|(.., ticket)| !self.tickets.has_pending_waits(ticket)) {
+            return;
+        }
+        let outbox = &mut self.sessions.outbox;
+        let mark = outbox.staged_count;
+        for (n, (groups, frame)) in held.frames.iter().enumerate() {
+            if n == 0 { outbox.stage_frame(*groups, [frame, &[]]) } else { outbox.stage_variant(*groups, [frame, &[]]) }
+        }
+        let is_connected = self.clients.conn_with_serial(slot, serial).is_some();
+        if is_connected && let Some(publisher) = &mut self.clients[slot].publisher {
+            let trail = &mut publisher.routes.trail;
+            (trail.batch, trail.direct_batch) = (outbox.next_batch(), outbox.next_batch());
+        }
+        let Some((by, ack, ticket)) = held.answer else { return outbox.flush_staged() };
+        let is_taken = outbox.publish(by, mark);
+        if !is_taken {
+            outbox.discard_staged();
+            self.record_drops(is_connected.then_some(slot), 1, DropReason::NoCapacity, fx);
+        } else if is_connected {
+            outbox.slow_down(serial);
+            let groups = outbox.groups_since(mark);
+            self.answer_publish_after_log(slot, groups, ack, Reason::Success, Some(ticket), now, fx);
+        }
+        self.end_ack_wait(ticket, if is_taken { Reason::Success } else { Reason::QuotaExceeded }, fx);
+    }
+}
