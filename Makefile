@@ -121,14 +121,15 @@ bench-guard: release ## instruction counts of the hot path against the table in 
 	$(CARGO) build --release --locked -p flockmq-bench
 	@. tools/lib.sh && "$$(target_dir)/release/emqx_bench" guard --ours _rel/emqx
 
-sim: ## the simulated cluster: SEED=n repeats one run, SEEDS=n runs so many, SEED=small only with one to three nodes, FAILURES=n ends after so many
-	$(CARGO) run --release --locked -q -p flockmq-sim --example simulate -- $(if $(SEED),--seed $(SEED)) $(if $(SEEDS),--seeds $(SEEDS)) $(addprefix --failures ,$(FAILURES))
+sim: ## the simulated cluster: SEED=n repeats one run, SEEDS=n runs so many, SEED=small only with one to three nodes, FAILURES=n ends after so many, SESSION_GROUPS=1|12|division on up to nine hosts
+	$(CARGO) run --release --locked -q -p flockmq-sim --example simulate -- $(if $(SEED),--seed $(SEED)) $(if $(SEEDS),--seeds $(SEEDS)) $(addprefix --failures ,$(FAILURES)) $(addprefix --groups ,$(SESSION_GROUPS))
 
-chaos: ## real nodes under faults: ROUNDS=n of them, SEED=n for others, NODES=5, FAULTS=a,b
+chaos: ## real nodes under faults: ROUNDS=n of them, SEED=n for others, NODES=3 SESSION_GROUPS=1, FAULTS=a,b
 	@tools/setup.sh chaos
 	@tools/release.sh quick
 	@. tools/lib.sh && build_bench
-	ROUNDS=$(or $(ROUNDS),100) SEED=$(or $(SEED),1) HOLD_MS=$(or $(HOLD_MS),20000) BALLAST=$(or $(BALLAST),true) SINK=$(or $(SINK),true) tests/lab/chaos.sh
+	ROUNDS=$(or $(ROUNDS),100) SEED=$(or $(SEED),1) HOLD_MS=$(or $(HOLD_MS),20000) BALLAST=$(or $(BALLAST),true) SINK=$(or $(SINK),true) \
+		NODES=$(or $(NODES),6) RACKS=$(or $(RACKS),3) SESSION_GROUPS=$(or $(SESSION_GROUPS),12) tests/lab/chaos.sh
 	ROUNDS=$(or $(ROUNDS),100) SEED=$(or $(SEED),1) $(CARGO) test --locked --test it -- chaos --nocapture
 
 soak: release ## the long runs: ROUNDS=20 of each split, SECS=600 of each packet loss, SEEDS=100000 of the simulation; reports to target/soak

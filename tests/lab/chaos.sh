@@ -13,7 +13,7 @@ for part in clients dice disks nodes faults; do . "tests/lab/chaos/$part.sh"; do
 if $SINK; then . tests/lab/chaos/sink.sh; fi
 read -ra kinds <<<"$(tr , ' ' <<<"${FAULTS:-$(all_faults)}")"
 : "${SEED:=1}" "${ROUNDS:=${#kinds[@]}}" "${NODES:=3}" "${DURABILITY:=quorum}" "${RATE:=150}"
-: "${REPLICAS:=3}" "${HOLD_MS:=3500}" "${BALLAST:=false}" "${BACKLOG_MB:=0}"
+: "${REPLICAS:=3}" "${RACKS:=0}" "${HOLD_MS:=3500}" "${BALLAST:=false}" "${BACKLOG_MB:=0}"
 for kind in "${kinds[@]}"; do declare -F "fault_$kind" >/dev/null || die "no fault $kind; there are: $(all_faults)"; done
 mapfile -t hosts < <(seq -f 's%g' "$NODES")
 declare -A injected=()
@@ -28,6 +28,7 @@ make_cluster() {
 	preload=$DIR/faults.so
 	for h in "${hosts[@]}"; do
 		node "$h" "emqx@$h.emqx.io" "${settings[@]}"
+		((RACKS == 0)) || set_key "$DIR/$h/etc/emqx.conf" node.rack "$(rack_of "$h")"
 		new_disk "$h" || skip "no ext4 image can be mounted here"
 	done
 	start_nodes "${hosts[@]}"
@@ -55,7 +56,7 @@ end_run() {
 	say "$round rounds on $NODES nodes in $SECONDS s: ${verdicts[rc]:-FAILED}"
 	for kind in "${kinds[@]}"; do printf '%6d %s\n' "${injected[$kind]:-0}" "$kind"; done
 	echo "$totals"
-	echo "repeat with: make chaos SEED=$SEED ROUNDS=$ROUNDS NODES=$NODES REPLICAS=$REPLICAS DURABILITY=$DURABILITY RATE=$RATE HOLD_MS=$HOLD_MS BALLAST=$BALLAST SINK=$SINK BACKLOG_MB=$BACKLOG_MB${FAULTS:+ FAULTS=$FAULTS}"
+	echo "repeat with: make chaos SEED=$SEED ROUNDS=$ROUNDS NODES=$NODES RACKS=$RACKS SESSION_GROUPS=$SESSION_GROUPS REPLICAS=$REPLICAS DURABILITY=$DURABILITY RATE=$RATE HOLD_MS=$HOLD_MS BALLAST=$BALLAST SINK=$SINK BACKLOG_MB=$BACKLOG_MB${FAULTS:+ FAULTS=$FAULTS}"
 	exit $rc
 }
 

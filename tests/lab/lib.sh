@@ -15,6 +15,11 @@ IN_MEMORY=(mqtt.session_durability=memory zone.external.max_mqueue_len=1000 zone
 
 skip() { echo "$*"; exit 77; }
 
+# With SESSION_GROUPS=12 each node gets `mqtt.session_groups = 12`.
+: "${SESSION_GROUPS:=1}"
+# needs_one_group REASON : skips a test of something that a divided cluster does not do.
+needs_one_group() { ((SESSION_GROUPS == 1)) || skip "needs one session group: $*"; }
+
 # lab N : creates N hosts. Skips the test, with the reason, if the kernel or the user does not allow network namespaces.
 lab() {
 	[[ $(id -u) == 0 ]] || skip "needs root to make network namespaces"
@@ -52,8 +57,12 @@ node() {
 	shift 2
 	# A new node would wait for a cluster that knows its name. Only tests of a replaced machine need that.
 	[[ $* == *cluster.discovery* || $* == *cluster.join_wait* ]] || set -- "$@" cluster.join_wait=1ms
+	((SESSION_GROUPS == 1)) || set -- mqtt.session_groups="$SESSION_GROUPS" "$@"
 	make_node "$DIR/$h" "$name" node.cookie=cookie-of-the-lab log.level=info "$@"
 }
+
+# rack_of HOST : prints the rack of the host. The hosts take turns with RACKS of them.
+rack_of() { echo "rack-$(((${1#s} - 1) % RACKS + 1))"; }
 
 # on HOST CMD... : runs a command on the host, in the directory of its node.
 on() {

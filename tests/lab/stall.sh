@@ -7,7 +7,8 @@ lab 3
 for h in s1 s2 s3; do node $h "emqx@$($NET addr $h)" mqtt.session_durability=quorum; start $h; done
 for h in s2 s3; do says "Join the cluster successfully." ctl $h cluster join "$(name_of s1)"; done
 status_has() { ctl s1 durable status | grep -q "$1"; }
-until_ok 20 status_has "$(name_of s3): voter"
+all_vote() { ctl s1 durable status --json | jq -e 'all(.nodes[].replica | (.groups // [.])[]; .voters | length == 3)'; }
+until_ok 20 all_vote
 client() { LAB_TIMEOUT=100 on "$1" "mosquitto_$2" -h "$(mqtt_host)" -q 1 "${@:3}"; }
 
 client s1 sub -i sink -c -t large -F %l >"$DIR/sink" &

@@ -5,6 +5,7 @@
 # The pauses are printed as lines `pause …`.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
+needs_one_group "one of two nodes goes on alone"
 lab 2
 DEVICES=5
 for h in s1 s2; do node $h "emqx@$($NET addr $h)"; start $h; done

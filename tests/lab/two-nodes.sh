@@ -3,6 +3,7 @@
 # Takes: 20 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
+needs_one_group "one of two nodes goes on alone"
 lab 2
 for h in s1 s2; do node $h "emqx@$($NET addr $h)"; start $h; done
 says "Join the cluster successfully." ctl s2 cluster join "$(name_of s1)"

@@ -1,7 +1,7 @@
 # The steps that operator stories share. Sourced; call `story N` first. tests/README.md describes a story.
 . "$(dirname "${BASH_SOURCE[0]}")/../lab/lib.sh"
 for part in lab/chaos/{clients,disks,nodes} stories/signals; do . "tests/$part.sh"; done
-: "${SEED:=1}" "${DURABILITY:=quorum}" "${RATE:=60}" "${REPLICAS:=3}"
+: "${SEED:=1}" "${DURABILITY:=quorum}" "${RATE:=60}" "${REPLICAS:=3}" "${RACKS:=0}"
 # The threads for argon2id have a low priority, so on a busy machine a login would time out.
 export EMQX_AUTH__MNESIA__NEW_PASSWORDS=sha256
 
@@ -30,7 +30,11 @@ name_for() { if [[ ${NAMES:-} == addresses ]]; then echo "emqx@$($NET addr "$1")
 # install_nodes HOST... : gives each host a new node with an empty disk.
 install_nodes() {
 	local h
-	for h; do rm -rf "${DIR:?}/$h"/{bin,data,etc}; node "$h" "$(name_for "$h")" "${settings[@]}"; done
+	for h; do
+		rm -rf "${DIR:?}/$h"/{bin,data,etc}
+		node "$h" "$(name_for "$h")" "${settings[@]}"
+		((RACKS == 0)) || configure node.rack "$(rack_of "$h")" "$h"
+	done
 }
 
 # configure KEY VALUE HOST...
@@ -84,6 +88,17 @@ drain() { local h; for h; do clients drain "$($NET addr "$h")"; done; }
 admit() { local h; for h; do clients admit "$($NET addr "$h")"; done; }
 
 leader() { await_health; cat "$DIR/leader"; }
+
+# expect_replicas COUNT : waits until no replica moves, and each running node votes in so many groups.
+expect_replicas() { until_ok 60 slowly has_replicas "$1" || { expect_no_crash; fail "the nodes do not get $1 replicas each"; }; }
+has_replicas() {
+	local up=($(running)) status
+	status=$(ctl "${up[0]}" durable status --json) && jq -c '.groups[] | {group, voters, learners, moves}' <<<"$status" &&
+		jq -e --argjson nodes ${#up[@]} --argjson count "$1" '
+			all(.groups[]; .moves == [] and .learners == []) and
+			([.groups[].voters[]] | group_by(.) | length == $nodes and all(length == $count))
+		' <<<"$status"
+}
 
 # others HOST... : prints the running hosts except these.
 others() { running | tr ' ' '\n' | grep -vxF "$(printf '%s\n' "$@")" | xargs; }

@@ -3,6 +3,7 @@
 # Takes: 30 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
+needs_one_group "only a node that leads all groups has all acknowledged messages"
 story 5
 cluster s1 s2 s3
 begin_traffic

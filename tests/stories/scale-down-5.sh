@@ -8,7 +8,7 @@ use_seeds "${hosts[@]}"
 cluster "${hosts[@]}"
 begin_traffic
 clients archive away
-voters() { ctl s1 durable status --json | jq -r '.nodes[0].replica.voters[] | ltrimstr("emqx@") | split(".")[0]' | xargs; }
+voters() { ctl s1 durable status --json | jq -r '(.groups[0] // .nodes[0].replica).voters[] | ltrimstr("emqx@") | split(".")[0]' | xargs; }
 
 gone=$(voters)
 step "one after the other: $gone"

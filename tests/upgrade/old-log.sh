@@ -4,6 +4,7 @@
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
 new=$(realpath "$INSTALLATION") v2=$(tools/released.sh 0.2) v3=$(tools/released.sh 0.3)
+needs_one_group "earlier releases have no other"
 lab 3
 
 device() { on "$1" mosquitto_sub -i device -c -q 1 -t t "${@:2}"; }

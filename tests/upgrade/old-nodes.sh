@@ -5,6 +5,7 @@ set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
 new=$(realpath "$INSTALLATION")
 advice="Upgrade all nodes to 0.3 first, or stop all nodes and start them with this version"
+needs_one_group "earlier releases have no other"
 lab 3
 
 install() { cp --remove-destination "$2/bin/emqx" "$DIR/$1/bin/"; }

@@ -41,7 +41,7 @@ flip_bit() {
 	read -r size blocks file <<<"${files[RANDOM % ${#files[@]}]}"
 	# The journal of the store ends with a hole, and a segment of the replica with up to 256 KiB of zeros.
 	((size < blocks * 512)) || size=$((blocks * 512))
-	[[ $file != */replica/log-* ]] || ((size <= 4096)) || size=$((size > 266240 ? size - 262144 : 4096))
+	[[ $file != */replica/*log-* ]] || ((size <= 4096)) || size=$((size > 266240 ? size - 262144 : 4096))
 	at=$(((RANDOM << 15 | RANDOM) % size))
 	byte=$(od -An -tu1 -j "$at" -N 1 "$file")
 	note "flip bit $bit of byte $at in ${file#"$DIR/"}"

@@ -35,6 +35,17 @@ fault_power_cut_all() {
 	start_nodes "$victim"
 }
 
+if ((${RACKS:-0})); then
+	# The power fails in the rack of the victim.
+	fault_lose_rack() {
+		local h lost=()
+		for h in "${hosts[@]}"; do [[ $(rack_of "$h") != "$(rack_of "$victim")" ]] || lost+=("$h"); done
+		cut_power "${lost[@]}"
+		hold
+		start_nodes "${lost[@]}"
+	}
+fi
+
 fault_rolling_restart() {
 	local h
 	for h in "${order[@]}"; do end_nodes TERM "$h"; start_nodes "$h"; done

@@ -85,15 +85,20 @@ await_health() {
 	until_ok 60 is_healthy || { expect_no_crash; fail "the cluster does not become healthy${round:+ in round $round}"; }
 }
 
-# is_healthy : succeeds if all nodes run and follow one leader, and the voters are complete. Writes the leader's host to a file.
+# is_healthy : succeeds if all nodes run and follow one leader in each session group, and the voters are complete. Writes the host of
+# the first leader to a file.
 is_healthy() {
 	local status up=($(running))
 	status=$(ctl "${up[0]}" durable status --json) && echo "$status" &&
 		jq -er --argjson nodes ${#up[@]} --argjson replicas "$REPLICAS" --arg durability "$DURABILITY" '
 			def count(role): map(select(.role == role)) | length;
-			select(.nodes | map(.replica) | length == $nodes and ($durability != "quorum" or (
-				all(.has_quorum and .lag < 100) and (map(.generation) | unique | length) == 1 and
-				count("waiting") == 0 and count("leader") == 1 and count("voter") + 1 == ([$nodes, $replicas] | min)
-			))) | first(.nodes[] | select(.replica.role == "leader") | .node | split("@")[1] | split(".")[0]) // ""
+			def seats: .replica | .groups // [.];
+			select(.nodes | length == $nodes and ($durability != "quorum" or (
+				all(.replica | .has_quorum and .lag < 100) and (map(seats | length) | unique | length) == 1 and
+				(map(seats) | transpose | all(
+					(map(.generation) | unique | length) == 1 and
+					count("waiting") == 0 and count("leader") == 1 and count("voter") + 1 == ([$nodes, $replicas] | min)
+				))
+			))) | first(.nodes[] | select(seats[0].role == "leader") | .node | split("@")[1] | split(".")[0]) // ""
 		' <<<"$status" >"$DIR/leader" || { sleep 0.3; return 1; }
 }
