@@ -23,6 +23,8 @@ pub(crate) struct Seat {
     /// The time from which a leader makes optional moves.
     pub calm_at: u64,
     pub is_leaving: bool,
+    /// The journal before this address says that the last membership change is committed.
+    pub membership_address: u64,
     /// The snapshots of the other groups of this node.
     pub others: Transfers,
     /// The interval of [`STATUS_MS`] in which the last heartbeat was due.

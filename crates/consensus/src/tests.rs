@@ -131,6 +131,17 @@ fn the_nodes_that_remain_after_any_graceful_stops_have_all_groups() {
 }
 
 #[test]
+fn the_last_node_restarts_alone_after_a_power_cut_that_follows_a_stop_at_once() {
+    for stopped in 0..2 {
+        let mut cluster = Cluster::divided(2, 0);
+        cluster.stop(&[stopped], false);
+        cluster.cut_power(1 - stopped);
+        cluster.start(1 - stopped);
+        cluster.check();
+    }
+}
+
+#[test]
 fn an_absent_node_is_replaced_and_clears_its_journals_or_uses_them_when_it_returns() {
     let mut cluster = Cluster::divided(6, 3);
     cluster.remove(0, MemberState::Absent);

@@ -64,12 +64,23 @@ impl<M: Machine, T> Group<M, T> {
         if let Some(change) = codec::decode(&entry.context).filter(|_| !is_normal) {
             engine.apply_change(change);
             self.checkpoints.is_wanted = true;
-            self.told.take_if(|_| self.setup.is_placed);
+            if self.setup.is_placed {
+                self.record_membership(now);
+            }
         }
         if self.machine.has_ended() {
             self.leadership = None;
         }
         true
+    }
+
+    /// Tells and stores that a membership change is committed. After a restart, the voters that remain could not commit it
+    /// again without a node that has stopped meanwhile.
+    fn record_membership(&mut self, now: Now) {
+        let notes = self.journal_notes(now);
+        let Some(engine) = &mut self.engine else { return };
+        self.journal.append_notes(engine.record_commit_index(), &notes, &mut self.out);
+        (self.seat.membership_address, self.told) = (self.journal.sync(now.at, &mut self.out), None);
     }
 
     /// Begins or continues to apply an entry. Returns false if the entry is not finished.

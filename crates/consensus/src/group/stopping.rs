@@ -73,7 +73,8 @@ impl<M: Machine, T> Group<M, T> {
         let is_prepared = |engine: &RaftEngine| {
             let survey = self.survey_replicas(engine, now);
             if self.setup.is_placed {
-                let goal = self.goal(now);
+                let is_stored = self.journal.is_synced(self.seat.membership_address);
+                let goal = self.goal(now).filter(|_| is_stored);
                 return !engine.has_pending_conf_change() && goal.is_some_and(|goal| survey.allows_stops(&goal));
             }
             let is_settled = !engine.has_pending_conf_change() && survey.next_step(self.setup.voters).is_none();
