@@ -285,8 +285,14 @@ impl Replica {
     /// Cancels the will that the Raft log stores for a client which has reconnected to `node` without a replicated session. The
     /// node of its previous connection may be dead, and unable to cancel the will.
     pub(super) fn cancel_will(&mut self, node: NodeKey, id: &Arc<str>) {
+        // Until the first proposal of a process is applied, the copies of its node belong to the previous process.
+        let has_begun = if node == self.node {
+            self.group.has_caught_up_since_start()
+        } else {
+            self.sessions().audience.open_guest(node).is_some()
+        };
         if let Some(copy) = self.group.machine().wills.copies.get(id)
-            && (copy.node != node || copy.due_at.is_some() || !self.group.has_caught_up_since_start())
+            && (copy.node != node || copy.due_at.is_some() || !has_begun)
         {
             self.copying.cancelled.insert((id.clone(), copy.stamp));
         }

@@ -43,6 +43,7 @@ impl Replica {
         let caller = if probe == SessionProbe::Owner { Caller::Owner(address) } else { Caller::Probe(address) };
         let reply = match &self.remote.guest {
             None => self.probe(self.node, id, probe, now),
+            Some(_) if probe != SessionProbe::Owner && self.is_incomplete(now) => Reply::MayExist(true),
             Some(guest)
                 if self.is_incomplete(now)
                     || ((guest.ids.is_some() || guest.had_replica) && self.may_have_session(id)) =>

@@ -14,8 +14,10 @@ use crate::replica::instance::Replica;
 const LOADING_BYTES: u64 = 8 << 20;
 /// Maximum size of one read: what a shard reads ahead, and a message of the largest size.
 const READ_BYTES_MAX: u64 = 320 << 20;
-/// Milliseconds after which a guest gives up a look-up. A CONNECT then asks the Raft log.
-const LOOKUP_MS: u64 = 2_000;
+/// Milliseconds after which a CONNECT asks the Raft log instead of the server. A shard accepts that answer for one second.
+const PROBE_MS: u64 = 600;
+/// Milliseconds after which a query about delayed messages is unavailable.
+const COPIES_MS: u64 = 2_000;
 /// Milliseconds after which a guest forgets a look-up of an owner. The shard has refused its connection by then.
 const OWNER_MS: u64 = 20_000;
 
@@ -29,7 +31,8 @@ impl Replica {
                 // A read never ends without its messages, because the shard would count them as lost.
                 Caller::Fetch(..) => false,
                 Caller::Owner(_) => now.at >= pending.since + OWNER_MS,
-                Caller::Probe(_) | Caller::Copies(_) => now.at >= pending.since + LOOKUP_MS,
+                Caller::Probe(_) => now.at >= pending.since + PROBE_MS,
+                Caller::Copies(_) => now.at >= pending.since + COPIES_MS,
             };
             guest.calls.remove_if(is_overdue).into_iter().for_each(|caller| self.give_up_call(caller));
         }

@@ -139,14 +139,15 @@ fn work_that_has_left_its_queue_for_a_guest_survives_the_server() {
     let other = bystander(&nodes);
     absent(&nodes[other], "device", "$share/g/t", 1);
     publish(&nodes[other], 1..=20);
-    let mut member = nodes[3].client("member");
+    let (old, mut member) = (server(&nodes), nodes[3].client("member"));
+    // The guest asks for the work at the next offer. The answer is lost.
+    nodes.iter().for_each(Node::hold_syncs);
     member.subscribe("$share/g/t", 1);
-    let old = server(&nodes);
-    // The server hands the work over when it offers it next, and its answer is lost.
-    nodes[old].slow_syncs(20);
-    nodes[other].slow_syncs(20);
-    nodes.until("the work has left its queue", || nodes[old].seat(main_group()).queued == 0);
+    nodes.wait(300);
     nodes.delay_frames(old, 3);
+    nodes.iter().for_each(Node::release_syncs);
+    nodes.until("the work has left its queue", || nodes[other].seat(main_group()).queued == 0);
+    assert_eq!(member.message_within(0), None);
     nodes[old].kill();
     gets_each_once(&mut member, 1..=20);
     assert_eq!(member.message_within(3_000), None);
@@ -203,6 +204,23 @@ fn a_clean_start_on_a_guest_ends_each_of_many_sessions() {
     drop(clients);
     ids.iter().step_by(10).for_each(|id| nodes[3].client(id).close());
     assert_eq!(nodes[0].replica().sessions, 540);
+}
+
+#[test]
+fn a_clean_start_on_a_guest_ends_the_session_although_its_server_is_silent() {
+    let nodes = with_guest(|_| {});
+    absent(&nodes[3], "device", "t", 1);
+    // The guest must still hear the leader, so it first gets another server.
+    nodes.delay_frames(0, 3);
+    nodes.until("another replica serves the guest", || {
+        nodes[3].seat(main_group()).server.is_some_and(|it| it != nodes[0].key())
+    });
+    nodes.release_frames();
+    nodes.wait(500);
+    assert_ne!(server(&nodes), 0);
+    nodes.delay_frames(server(&nodes), 3);
+    assert!(!nodes[3].client("device").is_present);
+    assert_eq!(nodes[0].replica().sessions, 0);
 }
 
 #[test]

@@ -33,7 +33,8 @@ fn abandoned_sessions_lose_their_oldest_messages_when_memory_is_short() {
     nodes[2].limit_memory(100_000);
     let mut publisher = nodes[1].client("sensor");
     (1..=4_000).for_each(|number| publisher.publish("readings", &number.to_string(), 1));
-    nodes.wait(500);
+    // A session group that has just shortened its queues waits 5 s for the effect, while the others may still be too large.
+    nodes.wait(if nodes[0].is_divided() { 5_500 } else { 500 });
     let kept = [0, 1, 2, 3, 4].map(|n| nodes[0].show(&format!("abandoned-{n}")).unwrap().mqueue_len as u64);
     assert!((2_500..=5_000).contains(&kept.iter().sum::<u64>()), "{kept:?}");
     // Each session group shortens its own queues.
