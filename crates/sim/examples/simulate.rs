@@ -5,17 +5,20 @@ use std::process::ExitCode;
 use std::sync::Mutex;
 use std::thread;
 
-const USAGE: &str = "usage: simulate [--seed N] [--seeds COUNT] [--steps MS] [--failures N]
+const USAGE: &str = "usage: simulate [--seed N] [--seeds COUNT] [--steps MS] [--failures N] [--groups LAYOUT]
   --seed N       the first seed; without it, seeds of each kind of run. `small` is the first of those with one, two and three nodes
   --seeds COUNT  how many (1 with --seed, else 200)
   --steps MS     length of the chaos phase of each, in milliseconds of simulated time (25000)
-  --failures N   a range of seeds ends after so many failures (10)";
+  --failures N   a range of seeds ends after so many failures (10)
+  --groups LAYOUT  only runs of the shipped mode on up to nine hosts in racks, with `1` session group, with `12`, or with a `division`";
 
 struct Options {
     seed: Option<u64>,
     seeds: Option<u64>,
     chaos: u64,
     failures_max: u64,
+    /// Is added to each seed of the shipped mode.
+    layout: Option<u64>,
 }
 
 fn main() -> ExitCode {
@@ -28,14 +31,19 @@ fn main() -> ExitCode {
         // The report of a failure has the message of a panic.
         std::panic::set_hook(Box::new(|_| {}));
     }
-    let ranges = options.seed.map_or_else(|| all_kinds(count), |first| vec![(first, count)]);
+    let ranges = match (options.seed, options.layout) {
+        (Some(first), None) => vec![(first, count)],
+        (Some(first), Some(layout)) => vec![(first | sim::QUORUM | layout, count)],
+        (None, Some(layout)) => quorum_kinds(layout, count).collect(),
+        (None, None) => all_kinds(count),
+    };
     let failed: u64 =
         ranges.into_iter().map(|(first, count)| run_all(first..first.saturating_add(count), &options)).sum();
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn parse(mut args: impl Iterator<Item = String>) -> Option<Options> {
-    let mut options = Options { seed: None, seeds: None, chaos: sim::CHAOS, failures_max: 10 };
+    let mut options = Options { seed: None, seeds: None, chaos: sim::CHAOS, failures_max: 10, layout: None };
     while let Some(name) = args.next() {
         let value = args.next()?;
         match name.as_str() {
@@ -44,6 +52,9 @@ fn parse(mut args: impl Iterator<Item = String>) -> Option<Options> {
             "--seeds" => options.seeds = Some(value.parse().ok()?),
             "--steps" => options.chaos = value.parse().ok()?,
             "--failures" => options.failures_max = value.parse().ok()?,
+            "--groups" if value == "1" => options.layout = Some(sim::WITH_RACKS),
+            "--groups" if value == "12" => options.layout = Some(sim::DIVIDED),
+            "--groups" if value == "division" => options.layout = Some(sim::DIVIDING),
             _ => return None,
         }
     }
@@ -52,10 +63,15 @@ fn parse(mut args: impl Iterator<Item = String>) -> Option<Options> {
 
 /// The first seed of each kind of run, and the number of its seeds.
 fn all_kinds(count: u64) -> Vec<(u64, u64)> {
-    let quorum = [sim::QUORUM, sim::QUORUM_BURSTS, sim::QUORUM_STORIES, sim::QUORUM_PAIRS, sim::QUORUM_CROWDS];
-    let quorum = quorum.into_iter().flat_map(|first| [(first, count), (first + sim::WITH_SINK, count)]);
+    let large = [sim::WITH_RACKS, sim::DIVIDED, sim::DIVIDING].map(|layout| quorum_kinds(layout, count / 10));
+    let quorum = quorum_kinds(0, count).chain(large.into_iter().flatten());
     let others = [sim::EXCLUSIVE, sim::EVACUATIONS, sim::STORED, sim::OPERATIONS].map(|first| (first, count / 4));
     quorum.chain([(0, count), (sim::DELIVERY, 10 * count)]).chain(others).collect()
+}
+
+fn quorum_kinds(layout: u64, count: u64) -> impl Iterator<Item = (u64, u64)> {
+    let kinds = [sim::QUORUM, sim::QUORUM_BURSTS, sim::QUORUM_STORIES, sim::QUORUM_PAIRS, sim::QUORUM_CROWDS];
+    kinds.into_iter().flat_map(move |kind| [(kind + layout, count), (kind + layout + sim::WITH_SINK, count)])
 }
 
 /// The sums of the seeds that have ended.

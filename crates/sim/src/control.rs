@@ -7,7 +7,7 @@ use broker::Ticket;
 use broker::replica::Notices;
 use broker::retained::Retained;
 use broker::routing::exclusive::{Effect, ExclusiveClaims, RoundId};
-use broker::routing::routes::{Change, Destination, GroupCount, Interest};
+use broker::routing::routes::{Change, Destination, GroupCount, Interest, RouteDemand};
 use broker::sessions::handoff::holders::Holders;
 use broker::sessions::handoff::registry::AbsenceReason;
 use cluster::replica::{BucketDigests, HybridClock, Origin};
@@ -18,7 +18,7 @@ use cluster::{
 
 use crate::shard_io::TracedBytes;
 
-/// Filters that this node subscribes to. The value is 1 if sessions with an expiry interval do.
+/// Filters that this node subscribes to. See [`Control::route_value`].
 pub const ROUTES: TableId = TableId(1);
 /// Shared filter → number of members.
 pub const GROUPS: TableId = TableId(2);
@@ -47,12 +47,12 @@ pub type DiskRecord = (Vec<u8>, Stamp, Option<Vec<u8>>);
 /// A position on an outgoing lane: own shard, slot of the peer, number of frames.
 pub type LanePosition = (usize, u16, u64);
 
-/// Notices of the replica, which the trace does not show.
+/// Notices of the replica, of which the trace shows the beginning.
 pub struct TracedNotices(pub Notices);
 
 impl std::fmt::Debug for TracedNotices {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("…")
+        write!(f, "{:.400}", format!("{:?}", self.0))
     }
 }
 
@@ -159,7 +159,7 @@ pub struct Control {
     pub store: RetainedStore,
     pub clock: HybridClock,
     /// Shards that subscribe to each filter.
-    pub filter_shards: BTreeMap<String, BTreeSet<u16>>,
+    pub filter_shards: BTreeMap<String, BTreeMap<u16, RouteDemand>>,
     /// Shards with subscribers whose sessions outlive their connections, for each plain or shared filter.
     pub lasting_shards: BTreeMap<String, BTreeSet<u16>>,
     /// Members of each shared group, by shard.
@@ -227,9 +227,15 @@ impl Control {
         self.slots.iter().find(|(_, known)| **known == slot).map(|(node, _)| *node)
     }
 
-    /// Returns the value of a route: 1 if sessions that outlive their connections subscribe to the filter.
+    /// Returns the value of a route: 1 if sessions that outlive their connections subscribe to the filter, and 2 if only
+    /// replicated sessions do.
     pub fn route_value(&self, filter: &str) -> &'static [u8] {
-        if self.lasting_shards.get(filter).is_some_and(|shards| !shards.is_empty()) { &[1] } else { &[] }
+        let demand = self.filter_shards.get(filter).and_then(|shards| shards.values().max());
+        match self.lasting_shards.get(filter) {
+            Some(shards) if !shards.is_empty() => &[1],
+            _ if demand == Some(&RouteDemand::Qos0) => &[2],
+            _ => &[],
+        }
     }
 
     /// Sets or removes an own entry. Returns the former value if it has changed.
@@ -276,10 +282,8 @@ impl Control {
         match table {
             ROUTES => {
                 let key: std::sync::Arc<str> = text.into();
-                self.interest.apply(&match value {
-                    Some(_) => Change::Add { destination, filter: key.clone() },
-                    None => Change::Remove { destination, filter: key.clone() },
-                });
+                let demand = value.map(|value| if value == [2] { RouteDemand::Qos0 } else { RouteDemand::All });
+                self.interest.apply(&Change::for_route(destination, key.clone(), demand));
                 if value == Some(&[1]) {
                     self.interest.apply(&Change::Persistent { destination, key, on: true });
                 }

@@ -140,7 +140,7 @@ impl Run {
             Capacity::Buffer(bytes) => bytes < 1 << 30,
             Capacity::Window(_) => self.disk.as_ref().is_some_and(|disk| disk.records_max < usize::MAX),
         };
-        for (record, cause) in failed {
+        for (_, record, cause) in failed {
             let has_expired = self.options.ttl_ms.is_some_and(|ttl| self.now - record.created.0 >= ttl);
             if cause == receiver::ERROR {
                 self.oracle.rejected(&record);

@@ -1,9 +1,9 @@
-//! The Raft journal on the disk of a host. Bytes that the replica has given up become zeros at once, so that any later use of them shows.
+//! The Raft journal of one session group. Bytes that the replica has given up become zeros at once, so that any later use of them shows.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use broker::replica::{Sessions, SurvivingQueues};
+use broker::replica::{DivergedState, Sessions, SurvivingQueues};
 use consensus::{Blob, Bytes, CheckpointStep, Effect, Fork, JournalRead, RECORD_HEADER_BYTES, Recovery};
 use rand::RngExt;
 use rand::rngs::StdRng;
@@ -23,15 +23,12 @@ pub struct Journal {
     pub is_torn: bool,
     /// The node can tell that these are not the files which it has written.
     pub is_copy: bool,
-    pub busy_until: u64,
-    /// Journals that wait for their import.
-    pub set_aside: Vec<(Journal, Fork)>,
 }
 
 impl Journal {
     pub fn recover(&mut self, shards: usize, seed: u64) -> Recovery<Sessions> {
         // Opening the journal syncs it.
-        self.synced = self.records.last_key_value().map_or(self.collected, |(_, end)| *end);
+        self.synced = self.end();
         let mut recovery = Recovery::new(Sessions::new(shards, seed), self.synced);
         if !self.checkpoint.is_empty() {
             let first = recovery.load_checkpoint(self.checkpoint.iter().cloned()).expect("the checkpoint is intact");
@@ -47,6 +44,11 @@ impl Journal {
             recovery.mark_copied();
         }
         recovery
+    }
+
+    /// The address behind the last record.
+    pub fn end(&self) -> u64 {
+        self.records.last_key_value().map_or(self.collected, |(_, end)| *end)
     }
 
     pub fn append(&mut self, address: u64, record: &[Bytes]) {
@@ -74,18 +76,22 @@ impl Journal {
         }
     }
 
-    /// The proposals that import the oldest journal that was set aside.
-    pub fn import(&self, known: SurvivingQueues) -> Vec<Vec<u8>> {
-        let Some((mut old, fork)) = self.set_aside.first().cloned() else { return Vec::new() };
-        let mut recovery = old.recover(1, 0);
-        let drafts = recovery.final_state().diverged_since(fork).into_import(known);
+    /// The state that this journal has got since the fork. The entries that are applied for it may add records.
+    pub fn diverged_since(&mut self, fork: Fork) -> DivergedState {
+        let mut recovery = self.recover(1, 0);
+        let state = recovery.final_state().diverged_since(fork);
         for effect in recovery.take_effects() {
             if let Effect::Append(address, record) = effect {
-                old.append(address, &record);
+                self.append(address, &record);
             }
         }
-        let proposals = drafts.map(|draft| {
-            let all = old.read(&JournalRead::Bytes(draft.blobs.iter().map(Blob::range).collect()));
+        state
+    }
+
+    /// The proposals that import the result of [`Journal::diverged_since`].
+    pub fn import(&self, state: DivergedState, known: SurvivingQueues) -> Vec<Vec<u8>> {
+        let proposals = state.into_import(known).map(|draft| {
+            let all = self.read(&JournalRead::Bytes(draft.blobs.iter().map(Blob::range).collect()));
             let intact = draft.blobs.iter().zip(all).map(|(blob, bytes)| blob.matches(&bytes).then_some(bytes));
             (draft.finish)(intact.collect())
         });
@@ -139,12 +145,13 @@ impl Journal {
         self.bytes.get_mut(start as usize..end).unwrap_or_default().fill(0);
     }
 
-    pub fn clear(&mut self) {
-        *self = Journal {
-            busy_until: self.busy_until,
-            set_aside: std::mem::take(&mut self.set_aside),
-            ..Journal::default()
-        };
+    /// A journal with the same records and no checkpoint, as hard links give it.
+    pub fn linked(&self) -> Journal {
+        Journal { checkpoint: Vec::new(), unfinished: Vec::new(), is_torn: false, is_copy: false, ..self.clone() }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.records.is_empty() && self.checkpoint.is_empty()
     }
 }
 

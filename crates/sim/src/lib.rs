@@ -18,6 +18,7 @@ pub mod evacuations;
 pub mod failure;
 pub mod faults;
 pub mod journal;
+pub mod journals;
 pub mod network;
 pub mod operations;
 pub mod oracle;
@@ -39,8 +40,8 @@ use rand::RngExt;
 pub use failure::Failure;
 use oracle::Counts;
 pub use seeds::{
-    DELIVERY, EVACUATIONS, EXCLUSIVE, OPERATIONS, QUORUM, QUORUM_BURSTS, QUORUM_CROWDS, QUORUM_PAIRS, QUORUM_SMALL,
-    QUORUM_STORIES, STORED, WITH_SINK,
+    DELIVERY, DIVIDED, DIVIDING, EVACUATIONS, EXCLUSIVE, OPERATIONS, QUORUM, QUORUM_BURSTS, QUORUM_CROWDS,
+    QUORUM_PAIRS, QUORUM_SMALL, QUORUM_STORIES, STORED, WITH_RACKS, WITH_SINK,
 };
 use world::{Event, World};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use broker::access::AllowAll;
-use broker::replica::Replica;
+use broker::replica::Replicas;
 use broker::routing::exclusive::RoundId;
 use broker::routing::routes::Destination;
 use broker::{Settings, Shard, ShardConfig, StoredSessions};
@@ -13,7 +13,7 @@ use rand::rngs::StdRng;
 
 use crate::control::{Control, DiskRecord, LanePosition, RETAINED, Round, TABLES, node_key};
 use crate::delayed::DelayedStore;
-use crate::journal::Journal;
+use crate::journals::Journals;
 use crate::replicated::{Replicated, Replication};
 use crate::rule::Rule;
 use crate::shard_io::{ShardEffects, ShardIo};
@@ -26,7 +26,7 @@ pub struct Disk {
     pub retained: BTreeMap<Vec<u8>, (Stamp, Option<Vec<u8>>)>,
     /// The log of each shard's sessions.
     pub sessions: BTreeMap<usize, StoredSessions>,
-    pub journal: Journal,
+    pub journals: Journals,
     pub delayed: DelayedStore,
 }
 
@@ -86,8 +86,8 @@ impl Host {
         self.process.as_mut()?.replicated.as_deref_mut()
     }
 
-    pub fn replica(&self) -> Option<&Replica> {
-        self.replicated()?.replica.as_ref()
+    pub fn replicas(&self) -> Option<&Replicas> {
+        self.replicated()?.replicas.as_ref()
     }
 }
 
@@ -149,7 +149,7 @@ impl Process {
         });
         let mut workers: Vec<_> = workers.collect();
         let replicated = replication.map(|settings| {
-            let replicated = Replicated::new(settings, &mut disk.journal, shards, now, rng);
+            let replicated = Replicated::new(settings, &mut disk.journals, shards, now, rng);
             for worker in workers.iter_mut().filter(|_| settings.buffer_bytes_max.is_some()) {
                 let buffer = replicated.sink_task.as_ref().map(|task| task.buffer.clone());
                 worker.io.rule = Some(Rule::new(buffer, rng.random()));

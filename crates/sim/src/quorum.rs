@@ -5,7 +5,9 @@ mod check;
 mod cluster;
 mod devices;
 mod faults;
+mod groups;
 mod history;
+mod outages;
 mod plan;
 mod sink;
 mod stories;
@@ -26,7 +28,7 @@ use check::Checks;
 use devices::Device;
 pub use history::Counts;
 use history::{Audience, History};
-use plan::Plan;
+use plan::{Layout, Plan};
 use sink::Sink;
 use troubles::Troubles;
 
@@ -51,6 +53,8 @@ enum Timer {
     /// The sink commits a batch of this host.
     Insert(usize, Vec<Row>),
     DisturbSink,
+    /// The operator asks for the division, again and again until it is done.
+    Divide,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -84,6 +88,8 @@ struct Run<'a> {
     sink: Option<Sink>,
     /// Messages may be damaged on one disk, and its node does not know. No other disk must fail then.
     has_rot: bool,
+    /// The random faults have begun, after the stories.
+    has_faults: bool,
     /// The furthest that a wall clock has been ahead after a jump.
     skew_max: u64,
 }
@@ -120,6 +126,7 @@ impl Run<'_> {
             checks: Checks::default(),
             sink: plan.replication.buffer_bytes_max.map(|_| Sink::default()),
             has_rot: false,
+            has_faults: false,
             skew_max: 0,
             plan,
             world,
@@ -133,7 +140,8 @@ impl Run<'_> {
         } else {
             (0..self.plan.hosts).for_each(|host| self.start(host));
             self.run_until("the group is founded", Run::is_whole);
-            self.troubles = Troubles::new(self.plan.hosts);
+            let founding = std::mem::replace(&mut self.troubles, Troubles::new(self.plan.hosts));
+            self.troubles.division = founding.division;
             self.add_devices();
         }
         self.phase = Phase::Chaos;
@@ -148,9 +156,15 @@ impl Run<'_> {
             (0..STORIES).for_each(|_| self.story());
         }
         self.after(100..500, Timer::Fault);
+        if self.plan.layout == Layout::Dividing {
+            self.after(0..1 + chaos * 2 / 3, Timer::Divide);
+        }
         self.run_for(chaos);
         self.end_faults();
         self.run_until("the group is whole again", Run::is_whole);
+        if self.plan.layout == Layout::Dividing {
+            self.run_until("the log is divided", |run| run.is_divided() && run.is_whole());
+        }
         self.recover();
         self.history.counts
     }
@@ -167,6 +181,11 @@ impl Run<'_> {
         self.run_until_it_holds(|run| check::delayed::all_arrived(&run.history));
         self.run_until_it_holds(|run| run.checks.wills.all_arrived());
         self.run_until("all devices are back", Run::are_all_connected);
+        if self.plan.layout != Layout::Small {
+            self.check_sharing();
+        }
+        let voters = self.await_placement();
+        self.run_until_it_holds(|run| check::replicas::relays_are_empty(run.world));
         self.run_until("all replicas have no message left", |run| check::replicas::is_at_rest(run.world));
         self.judge(check::replicas::are_equal(self.world));
         self.judge(self.checks.queue_limit.holds(&self.history, self.plan.queue_limit, &self.troubles));
@@ -175,6 +194,7 @@ impl Run<'_> {
         self.run_until_it_holds(|run| check::replicas::nodes_agree(run.world));
         self.run_for(check::presence::SETTLE_MS);
         self.judge(check::presence::is_online(self.world, &self.online_topics(), &self.troubles));
+        self.judge(voters.map_or(Ok(()), |voters| check::placement::has_rested(self.world, &voters)));
     }
 
     fn at(&mut self, time: u64, timer: Timer) {
@@ -188,8 +208,9 @@ impl Run<'_> {
     }
 
     /// Ends the run if a check has failed.
-    fn judge(&self, verdict: Verdict) {
+    fn judge(&mut self, verdict: Verdict) {
         if let Err(violation) = verdict {
+            self.log_replicas();
             violation.raise();
         }
     }
@@ -218,10 +239,13 @@ impl Run<'_> {
     }
 
     fn run_until_it_holds(&mut self, check: impl Fn(&Self) -> Verdict) {
-        let end = self.world.now + PATIENCE_MS;
+        self.run_within(PATIENCE_MS, check);
+    }
+
+    fn run_within(&mut self, time: u64, check: impl Fn(&Self) -> Verdict) {
+        let end = self.world.now + time;
         while let Err(violation) = check(self) {
             if self.world.now >= end {
-                self.log_replicas();
                 return self.judge(Err(violation));
             }
             self.run_for(WATCH_MS);
@@ -239,6 +263,7 @@ impl Run<'_> {
             Timer::MendDisk(host, sync_ms) => self.world.hosts[host].sync_ms = sync_ms,
             Timer::Insert(host, rows) => self.insert(host, &rows),
             Timer::DisturbSink => self.disturb_sink(),
+            Timer::Divide => self.divide(),
         }
     }
 
@@ -262,6 +287,7 @@ impl Run<'_> {
                 }
                 self.aim_at(host, &event);
             }
+            Report::Division { host, stage } => self.note_stage(host, stage),
             Report::Attempt { host, number, rows } => self.send_to_sink(host, number, rows),
             Report::SinkCheck { host } => self.answer_sink_check(host),
             Report::Stopped { host } => self.start_later(host),
@@ -272,12 +298,16 @@ impl Run<'_> {
         let now = self.world.now;
         self.at(now + WATCH_MS, Timer::Watch);
         self.join_outsiders();
-        let is_whole = self.is_whole();
+        // The state of all groups is costly to collect, and matters only after a trouble.
+        let is_whole = (self.troubles.has_impairment() || self.plan.is_pair) && self.is_whole();
         self.troubles.update(self.world, is_whole);
-        if is_whole && self.world.hosts.iter().all(|host| host.disk.journal.set_aside.is_empty()) {
+        if is_whole && self.world.hosts.iter().all(|host| host.disk.journals.set_aside.is_empty()) {
             self.history.forks.close(now);
         }
         self.checks.wills.expect_copied(now, &self.troubles);
         self.judge(check::memory::is_within_limit(self.world));
+        if now.is_multiple_of(10 * WATCH_MS) {
+            self.judge(check::homes::are_right(self.world));
+        }
     }
 }

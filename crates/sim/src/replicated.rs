@@ -2,16 +2,20 @@
 
 use std::time::Duration;
 
-use broker::replica::{BufferQuery, Replica, ReplicaOutput, RequestBatch, Sessions};
+use broker::replica::{
+    BufferQuery, DivergedState, DivisionJob, DivisionStage, Recoveries, Replicas, ReplicasOutput, RequestBatch,
+    SessionGroup,
+};
 use broker::routing::routes::Change;
 use broker::{SessionDurability, Settings};
 use cluster::{NodeId, Now};
-use consensus::{Capacity, JournalRead, Machine, MemberState, NodeKey, Rack, Recovery, Setup, Uptime};
+use consensus::{Capacity, JournalRead, MemberState, NodeKey, Rack, Setup, Uptime};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
 use crate::delayed::DelayedTasks;
 use crate::journal::Journal;
+use crate::journals::Journals;
 use crate::sink_task::SinkTask;
 
 /// The use of memory from which the queues are limited, and their limit then, in percent of `node.max_memory`.
@@ -36,6 +40,10 @@ pub struct Replication {
     pub item_micros: u64,
     /// See [`Setup::slice`].
     pub slice: u64,
+    /// `mqtt.session_groups = 12`.
+    pub wants_division: bool,
+    /// Without a rack here, the id of the node decides whether it has one, and which.
+    pub rack: Option<&'static str>,
 }
 
 impl Replication {
@@ -60,9 +68,12 @@ pub struct View {
 pub enum ReplicaInput {
     View(View),
     Batch(RequestBatch),
-    Synced(u64),
-    Read(u64, JournalRead),
-    CheckpointWritten(u64, bool),
+    Synced(SessionGroup, u64),
+    Read(SessionGroup, u64, JournalRead),
+    CheckpointWritten(SessionGroup, u64, bool),
+    /// The journals of the parts are written, and become visible.
+    PartsWritten(DivisionJob),
+    PartsRead,
     /// Changes of the routes become visible to the shards.
     Routes(Vec<Change>),
     Buffer(u64, BufferQuery),
@@ -71,9 +82,9 @@ pub enum ReplicaInput {
 pub struct Replicated {
     pub settings: Replication,
     /// `None` until the node knows its identity in its cluster.
-    pub replica: Option<Replica>,
+    pub replicas: Option<Replicas>,
     /// Until then: the contents of the journal, and batches.
-    pub recovery: Option<Recovery<Sessions>>,
+    pub recovery: Option<Recoveries>,
     pub early: Vec<RequestBatch>,
     /// The last view that control has sent. `None` while the node changes its cluster.
     pub told: Option<View>,
@@ -84,11 +95,16 @@ pub struct Replicated {
     pub turn_at: Option<u64>,
     /// The replica applies entries until then. Its output waits.
     pub busy_until: u64,
-    pub output: Option<ReplicaOutput>,
+    pub output: Option<ReplicasOutput>,
     /// Time of applying that has not added up to a millisecond yet.
     owed_micros: u64,
     /// Proposals of an import that are not applied yet.
     pub importing: usize,
+    /// The oldest journal that was set aside and its state, while the import waits for the queues of another node.
+    pub prepared_import: Option<(Journal, DivergedState)>,
+    /// The last stage of the division that the world has reported.
+    pub stage: DivisionStage,
+    pub rack: Option<Rack>,
     /// A shortage that other programs cause.
     pub capacity: Capacity,
     pub memory_peak: u64,
@@ -118,16 +134,19 @@ pub enum StopStep {
 }
 
 impl Replicated {
-    pub fn new(settings: Replication, journal: &mut Journal, shards: usize, now: Now, rng: &mut StdRng) -> Replicated {
+    pub fn new(
+        settings: Replication,
+        journals: &mut Journals,
+        shards: usize,
+        now: Now,
+        rng: &mut StdRng,
+    ) -> Replicated {
         let seed = rng.random();
-        let mut recovery = journal.recover(shards, seed);
-        for (old, fork) in &mut journal.set_aside {
-            recovery.salvage(old.recover(1, 0), *fork);
-        }
+        let recovery = journals.recover(shards, seed);
         let buffer_bytes_max = settings.buffer_bytes_max.filter(|_| settings.is_quorum());
         Replicated {
             settings,
-            replica: None,
+            replicas: None,
             recovery: Some(recovery),
             early: Vec::new(),
             told: None,
@@ -138,6 +157,9 @@ impl Replicated {
             output: None,
             owed_micros: 0,
             importing: 0,
+            prepared_import: None,
+            stage: DivisionStage::Undivided,
+            rack: None,
             capacity: Capacity::default(),
             memory_peak: 0,
             started_at: now.at,
@@ -150,14 +172,14 @@ impl Replicated {
     }
 
     /// For an input. A turn follows.
-    pub fn replica_mut(&mut self) -> Option<&mut Replica> {
-        self.turn_at = self.replica.is_some().then_some(0);
-        self.replica.as_mut()
+    pub fn replicas_mut(&mut self) -> Option<&mut Replicas> {
+        self.turn_at = self.replicas.is_some().then_some(0);
+        self.replicas.as_mut()
     }
 
     pub fn submit(&mut self, batch: RequestBatch, now: consensus::Now) {
-        match self.replica_mut() {
-            Some(replica) => replica.submit(batch, now),
+        match self.replicas_mut() {
+            Some(replicas) => replicas.submit(batch, now),
             None => self.early.push(batch),
         }
     }
@@ -167,13 +189,15 @@ impl Replicated {
         if let Some(recovery) = self.recovery.take() {
             self.seed = self.seed.rotate_left(17) ^ view.incarnation;
             let seed = self.seed;
+            let by_id = [None, Some("a"), Some("a"), Some("b")][usize::from(view.own.0[0] % 4)];
+            self.rack = self.settings.rack.or(by_id).map(Rack::from_name);
             let setup = Setup {
                 node: NodeKey::from_uuid(view.own.0),
                 run: view.incarnation,
                 seed,
                 is_wanted: self.settings.durability == SessionDurability::Quorum,
                 voters: 3,
-                rack: [None, Some("a"), Some("a"), Some("b")][usize::from(view.own.0[0] % 4)].map(Rack::from_name),
+                rack: self.rack,
                 // Short logs make many checkpoints and snapshots.
                 log_bytes: [2_000, 20_000, 1 << 20][(seed >> 8) as usize % 3],
                 slice: self.settings.slice,
@@ -181,33 +205,44 @@ impl Replicated {
                 alone_after: self.settings.alone_after,
                 rules: self.settings.rules,
                 uptime: Uptime { boot: 1 + seed % 2, ms: 0 },
+                is_placed: false,
+                pace_ms: consensus::PACE_MS,
             };
-            self.replica = Some(Replica::new(setup, recovery, now));
+            self.replicas.insert(Replicas::new(setup, recovery, now)).set_wants_division(self.settings.wants_division);
         }
         let (early, others) = (std::mem::take(&mut self.early), view.others.iter());
-        let Some(replica) = self.replica_mut() else { return };
-        replica.set_nodes(&others.map(|(id, standing)| (NodeKey::from_uuid(id.0), *standing)).collect::<Vec<_>>(), now);
-        early.into_iter().for_each(|batch| replica.submit(batch, now));
+        let Some(replicas) = self.replicas_mut() else { return };
+        replicas
+            .set_nodes(&others.map(|(id, standing)| (NodeKey::from_uuid(id.0), *standing)).collect::<Vec<_>>(), now);
+        early.into_iter().for_each(|batch| replicas.submit(batch, now));
     }
 
     /// Gives the replica its turn, and charges time and memory for the items that it applies. Its results are in `output`.
     pub fn turn(&mut self, now: consensus::Now) {
         let frames = std::mem::take(&mut self.frames);
         let limit = self.settings.memory_max.filter(|_| self.is_memory_short());
-        let Some(replica) = &mut self.replica else { return };
-        let before = items(replica);
+        let Some(replicas) = &mut self.replicas else { return };
+        let before = items(replicas);
         let backlog_max = self.capacity.backlog_max.or(limit.map(|limit| limit * SHORT_QUEUES / 100));
-        let free = |limit: u64| (limit * REFUSING_FROM / 100).saturating_sub(replica.sessions().size().image);
+        let free = |limit: u64| (limit * REFUSING_FROM / 100).saturating_sub(replicas.size().image);
         let memory_free = self.settings.memory_max.map_or(u64::MAX, free).min(self.capacity.memory_free);
         let memory_reserve = self.settings.memory_max.unwrap_or(0) * (REFUSING_FROM - SHORT_FROM) / 200;
-        replica.set_capacity(Capacity { backlog_max, memory_free, memory_reserve, ..self.capacity });
-        frames.into_iter().for_each(|(from, frame)| replica.receive(NodeKey::from_uuid(from.0), &frame.into(), now));
-        self.output = Some(replica.turn(now));
-        self.turn_at = replica.wake_at(now).map(|at| at.max(now.at + 1));
-        self.memory_peak = self.memory_peak.max(replica.sessions().size().image);
-        self.owed_micros += items(replica).abs_diff(before) * self.settings.item_micros;
+        replicas.set_capacity(Capacity { backlog_max, memory_free, memory_reserve, ..self.capacity });
+        frames.into_iter().for_each(|(from, frame)| replicas.receive(NodeKey::from_uuid(from.0), &frame.into(), now));
+        self.output = Some(replicas.turn(now));
+        self.turn_at = replicas.wake_at(now).map(|at| at.max(now.at + 1));
+        self.memory_peak = self.memory_peak.max(replicas.size().image);
+        self.owed_micros += items(replicas).abs_diff(before) * self.settings.item_micros;
         self.busy_until = now.at + self.owed_micros / 1_000;
         self.owed_micros %= 1_000;
+    }
+
+    /// Opens the parts after the division.
+    pub fn open_parts(&mut self, journals: &mut Journals, shards: usize, now: consensus::Now) {
+        let seed = self.seed;
+        if let Some(replicas) = self.replicas_mut() {
+            replicas.on_divided(journals.recover_parts(shards, seed), now);
+        }
     }
 
     /// A shortage may be over within a turn.
@@ -216,19 +251,19 @@ impl Replicated {
     }
 
     pub fn is_memory_short(&self) -> bool {
-        let used = self.replica.as_ref().map_or(0, |replica| replica.sessions().size().image);
+        let used = self.replicas.as_ref().map_or(0, |replicas| replicas.size().image);
         self.settings.memory_max.is_some_and(|limit| 100 * used >= SHORT_FROM * limit)
     }
 
     pub fn wake_at(&self) -> Option<u64> {
         let output = self.output.is_some().then_some(0);
-        let delayed = self.replica.is_some().then_some(self.delayed.wake_at);
+        let delayed = self.replicas.is_some().then_some(self.delayed.wake_at);
         let on_shard = [self.turn_at, output, delayed].into_iter().flatten().map(|at| at.max(self.busy_until));
         on_shard.chain(self.sink_task.as_ref().and_then(|task| task.wake_at)).min()
     }
 }
 
 /// The number of sessions, and of messages in all their queues.
-fn items(replica: &Replica) -> u64 {
-    replica.sessions().len() as u64 + replica.sessions().queued()
+fn items(replicas: &Replicas) -> u64 {
+    replicas.seats().map(|(_, seat)| seat.sessions().len() as u64 + seat.sessions().queued()).sum()
 }

@@ -22,5 +22,11 @@ pub const QUORUM_CROWDS: u64 = QUORUM + (1 << 29);
 pub const QUORUM_SMALL: u64 = QUORUM + (1 << 30);
 /// Added to any seed of [`quorum`], it gives a run of that kind with a sink and `at_least_once`.
 pub const WITH_SINK: u64 = 1 << 32;
+/// Added to any seed of [`quorum`], it gives a run of that kind with one session group on up to nine hosts in racks.
+pub const WITH_RACKS: u64 = 1 << 31;
+/// Instead of [`WITH_RACKS`]: the same hosts with twelve groups from the start.
+pub const DIVIDED: u64 = 1 << 33;
+/// Instead of [`WITH_RACKS`]: the operator divides the one group in the middle of the faults.
+pub const DIVIDING: u64 = DIVIDED + WITH_RACKS;
 /// First seed of the runs of [`delivery`].
 pub const DELIVERY: u64 = 1 << 35;

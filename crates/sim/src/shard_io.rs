@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker::retained::RetainedSearch;
-use broker::routing::routes::{Destination, GroupCount, Interest};
+use broker::routing::routes::{Destination, GroupCount, Interest, RouteDemand};
 use broker::sessions::handoff::holders::HolderChange;
 use broker::{
     AllowedPackets, ByteChain, ClientNames, Completion, ConnId, ConnectionEffects, ConnectionEndCause, DropReason,
@@ -46,7 +46,7 @@ impl std::fmt::Debug for TracedBytes {
 /// Messages of a shard to control, in order. Each stands for an effect of the broker's shard.
 #[derive(Debug)]
 pub enum ControlMessage {
-    Route { filter: String, on: bool },
+    Route { filter: String, demand: Option<RouteDemand> },
     Members { key: String, count: GroupCount },
     Lasting { key: String, on: bool },
     Holders(HolderChange),
@@ -271,8 +271,13 @@ impl PeerEffects for ShardEffects<'_> {
 
     fn interest_changed(&mut self, change: InterestChange<'_>) {
         self.io.to_control.push(match change {
-            InterestChange::Add(filter) => ControlMessage::Route { filter: filter.to_string(), on: true },
-            InterestChange::Remove(filter) => ControlMessage::Route { filter: filter.to_string(), on: false },
+            InterestChange::Add(filter) => {
+                ControlMessage::Route { filter: filter.to_string(), demand: Some(RouteDemand::All) }
+            }
+            InterestChange::AddQos0(filter) => {
+                ControlMessage::Route { filter: filter.to_string(), demand: Some(RouteDemand::Qos0) }
+            }
+            InterestChange::Remove(filter) => ControlMessage::Route { filter: filter.to_string(), demand: None },
             InterestChange::Members(key, count) => ControlMessage::Members { key: key.to_owned(), count },
             InterestChange::Persistent(key, on) => ControlMessage::Lasting { key: key.to_owned(), on },
         });

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::Arc;
 
-use broker::replica::{Buffer, BufferAnswer, BufferQuery, DeadLetterQuery};
+use broker::replica::{Buffer, BufferAnswer, BufferOperation, BufferQuery, DeadLetterQuery};
 use pipeline::{
     Batch, Capacity, Consumer, ConsumerEffect, ConsumerOptions, KeyOrdering, Options, Outcome, Pipeline, SinkLimits,
     Time,
@@ -41,7 +41,7 @@ pub enum SinkOutput {
 pub struct SinkTask {
     pub buffer: Arc<Buffer>,
     pub consumer: Consumer,
-    /// The last list of the dead letters.
+    /// The last lists of the dead letters of all groups.
     pub dead_letters: Vec<Row>,
     pub wake_at: Option<u64>,
     options: ConsumerOptions,
@@ -91,7 +91,7 @@ impl SinkTask {
             SinkInput::Wake => {}
             SinkInput::Answer(number, answer) => match (self.queries.remove(&number), answer) {
                 (Some(Some(query)), answer) => self.consumer.handle_answer(query, answer, time, &mut effects),
-                (Some(None), answer) => self.dead_letters = letters_of(answer),
+                (Some(None), answer) => self.dead_letters.extend(letters_of(answer)),
                 (None, _) => {}
             },
             SinkInput::Outcomes(number, outcomes) => {
@@ -101,7 +101,11 @@ impl SinkTask {
             }
             SinkInput::Checked(reaches_sink) => self.consumer.handle_sink_check(reaches_sink),
             SinkInput::DeadLetters(query) => {
-                out.push(self.query(None, BufferQuery::DeadLetters(self.buffer.clone(), query)))
+                self.dead_letters.clear();
+                for group in self.consumer.groups().iter() {
+                    let operation = BufferOperation::DeadLetters(self.buffer.clone(), query);
+                    out.push(self.query(None, BufferQuery { group, operation }));
+                }
             }
             SinkInput::Reconfigure => self.needs_options = true,
             SinkInput::Reload | SinkInput::Close => {

@@ -151,3 +151,28 @@ fn acknowledged_messages_reach_the_sink_or_the_dead_letters() {
     assert_seen!(all, full_buffers, merges);
     assert_eq!(quorum_runs(QUORUM_BURSTS + WITH_SINK, 1, CHAOS), all[..1], "a seed repeats its run");
 }
+
+#[test]
+fn one_group_on_hosts_in_racks_loses_nothing() {
+    assert_seen!(quorum_runs(QUORUM_BURSTS + WITH_RACKS, 4, 10_000), acknowledged, wills, elections);
+}
+
+#[test]
+fn twelve_groups_lose_nothing_and_their_replicas_come_to_rest() {
+    let all = [0, WITH_SINK].map(|sink| quorum_runs(QUORUM_BURSTS + DIVIDED + sink, 3, 10_000)).concat();
+    assert_seen!(all, acknowledged, wills, delayed_messages, rows, moves);
+    assert_eq!(quorum_runs(QUORUM_BURSTS + DIVIDED, 1, 10_000), all[..1], "a seed repeats its run");
+}
+
+#[test]
+fn a_division_among_faults_keeps_all_messages_and_the_order_of_each_key() {
+    let all = [0, WITH_SINK].map(|sink| quorum_runs(QUORUM_BURSTS + DIVIDING + sink, 3, 10_000)).concat();
+    assert!(all.iter().all(|counts| counts.divisions > 0));
+    assert_seen!(all, acknowledged, rows, moves);
+}
+
+#[test]
+fn a_group_without_a_quorum_stops_no_other_topic() {
+    let first = QUORUM_STORIES + DIVIDED;
+    assert!((first..first + 40).any(|seed| quorum_runs(seed, 1, 1_000)[0].outages > 0));
+}

@@ -79,11 +79,11 @@ fn different_interest(n: usize, process: &Process, members: &[(usize, &Process)]
         wanted.extend(groups.map(|(key, count)| group_share(&key, worker.io.destination, count)));
     }
     let interest = &process.control.interest;
-    let logs = [Destination::LOG, Destination::LOG_ACKNOWLEDGED];
-    let known = interest.iter().filter(|(_, share)| !logs.contains(&share.destination)).map(|(filter, share)| {
-        let group = share.group.map_or(String::new(), |group| interest.group_name(group).to_owned());
-        (filter.to_owned(), share.destination, group, share.count.to_bytes())
-    });
+    let known =
+        interest.iter().filter(|(_, share)| share.destination.session_group().is_none()).map(|(filter, share)| {
+            let group = share.group.map_or(String::new(), |group| interest.group_name(group).to_owned());
+            (filter.to_owned(), share.destination, group, share.count.to_bytes())
+        });
     let known: BTreeSet<Share> = known.collect();
     let surplus: Vec<_> = known.difference(&wanted).collect();
     let missing: Vec<_> = wanted.difference(&known).collect();

@@ -4,12 +4,15 @@ pub(super) mod acked;
 pub(super) mod delayed;
 pub(super) mod duplicates;
 pub(super) mod expiry;
+pub(super) mod homes;
 pub(super) mod memory;
 pub(super) mod order;
+pub(super) mod placement;
 pub(super) mod presence;
 pub(super) mod queue_limit;
 pub(super) mod refusals;
 pub(super) mod replicas;
+pub(super) mod sharing;
 pub(super) mod wills;
 
 /// The state of the checks that have any.

@@ -1,10 +1,11 @@
 //! The nodes of a run, as their operator sees them: their starts and ends, their joins, and their health.
 
-use broker::replica::ReplicaMetrics;
+use broker::replica::{DivisionStage, Replica, ReplicaMetrics, SessionGroup};
 use cluster::Command;
-use consensus::Role;
+use consensus::{GroupReport, NodeKey, Role};
 use rand::RngExt;
 
+use super::plan::Layout;
 use super::{Run, Timer};
 use crate::world::AfterStop;
 
@@ -52,6 +53,7 @@ impl Run<'_> {
         self.joins.retain(|host, (command, run)| world.runs(*host, *run) && !world.outcomes.contains_key(command));
         for host in 0..self.plan.hosts {
             let is_idle = self.world.hosts[host].process.as_ref().is_some_and(|process| !process.node.is_joining())
+                && self.world.hosts[host].replicated().is_some_and(|own| own.stop.is_none())
                 && self.world.hosts[host].paused_until <= self.world.now;
             if !is_idle || self.is_member(host) || self.is_retired[host] || self.joins.contains_key(&host) {
                 continue;
@@ -66,34 +68,52 @@ impl Run<'_> {
         }
     }
 
-    pub(super) fn metrics(&self, host: usize) -> Option<ReplicaMetrics> {
-        self.world.hosts[host].replica()?.metrics(self.world.log_clock(host))
+    pub(super) fn seats(&self, host: usize) -> impl Iterator<Item = (SessionGroup, &Replica)> {
+        self.world.hosts[host].replicas().into_iter().flat_map(|replicas| replicas.seats())
     }
 
-    pub(super) fn has_leader(&self, host: usize) -> bool {
-        self.metrics(host).is_some_and(|metrics| metrics.group.leader.is_some())
+    pub(super) fn metrics(&self, host: usize, group: SessionGroup) -> Option<ReplicaMetrics> {
+        self.world.hosts[host].replicas()?.seat(group)?.metrics(self.world.log_clock(host))
     }
 
-    pub(super) fn is_only_voter(&self, host: usize) -> bool {
-        self.metrics(host).is_some_and(|metrics| metrics.group.role == Role::Leader && metrics.group.voters.len() == 1)
+    /// Tells for each session group whether a node knows its leader.
+    pub(super) fn known_leaders(&self, host: usize) -> impl Iterator<Item = bool> {
+        let groups = self.world.hosts[host].disk.journals.groups().iter();
+        groups.map(move |group| self.metrics(host, group).is_some_and(|metrics| metrics.group.leader.is_some()))
+    }
+
+    pub(super) fn has_leaders(&self, host: usize) -> bool {
+        self.known_leaders(host).all(|is_known| is_known)
     }
 
     pub(super) fn is_ready(&self, host: usize) -> bool {
-        let is_ready = |replica: &broker::replica::Replica| replica.is_ready(self.world.log_clock(host));
+        let is_ready = |replicas: &broker::replica::Replicas| replicas.is_ready(self.world.log_clock(host));
         self.is_member(host)
             && self.world.admits_clients(host)
-            && self.world.hosts[host].replica().is_some_and(is_ready)
+            && self.world.hosts[host].replicas().is_some_and(is_ready)
     }
 
-    /// True if all hosts are ready members that follow one leader, and as many vote as should.
+    /// True if all hosts are ready members with the same session groups, and each group is complete.
     pub(super) fn is_whole(&self) -> bool {
-        let hosts = 0..self.plan.hosts;
-        if !hosts.clone().all(|host| self.is_ready(host)) {
-            return false;
-        }
-        let groups: Vec<_> = hosts.filter_map(|host| Some(self.metrics(host)?.group)).collect();
+        let stage = if self.is_divided() { DivisionStage::Divided } else { DivisionStage::Undivided };
+        (self.is_divided() || self.plan.layout != Layout::Divided)
+            && (0..self.plan.hosts).all(|host| self.is_ready(host) && self.stage(host) == Some(stage))
+            && self.world.hosts[0].disk.journals.groups().iter().all(|group| self.is_complete(group))
+    }
+
+    pub(super) fn is_divided(&self) -> bool {
+        self.world.hosts[0].disk.journals.is_divided
+    }
+
+    pub(super) fn stage(&self, host: usize) -> Option<DivisionStage> {
+        Some(self.world.hosts[host].replicas()?.division_stage())
+    }
+
+    /// True if all hosts follow one leader of the group, and as many vote as should.
+    fn is_complete(&self, group: SessionGroup) -> bool {
+        let groups: Vec<_> = (0..self.plan.hosts).filter_map(|host| Some(self.metrics(host, group)?.group)).collect();
         let votes = groups.iter().filter(|group| matches!(group.role, Role::Leader | Role::Voter));
-        let is_part = |group: &consensus::GroupReport| {
+        let is_part = |group: &GroupReport| {
             let is_same = (group.generation, group.term, &group.voters)
                 == (groups[0].generation, groups[0].term, &groups[0].voters);
             is_same && group.leader.is_some() && group.role != Role::Waiting && !group.is_stuck
@@ -105,11 +125,19 @@ impl Run<'_> {
             && groups[0].voters.len() == wanted
     }
 
+    pub(super) fn key_of(&self, host: usize) -> Option<NodeKey> {
+        Some(NodeKey::from_uuid(self.world.hosts[host].process.as_ref()?.identity().id.0))
+    }
+
     pub(super) fn log_replicas(&mut self) {
         for host in 0..self.plan.hosts {
-            let metrics = self.metrics(host).map(|metrics| (metrics.queued, metrics.group));
-            let (is_member, admits) = (self.is_member(host), self.world.admits_clients(host));
-            self.world.log(|| format!("n{host}: member {is_member}, open {admits}, queued and group {metrics:?}"));
+            let (is_member, admits, stage) = (self.is_member(host), self.world.admits_clients(host), self.stage(host));
+            let key = self.key_of(host);
+            self.world.log(|| format!("n{host}: {key:?}, member {is_member}, open {admits}, {stage:?}"));
+            for group in self.world.hosts[host].disk.journals.groups().iter() {
+                let metrics = self.metrics(host, group).map(|it| (it.queued, it.is_waiting, it.server, it.group));
+                self.world.log(|| format!("n{host} g{group}: queued, waiting, server and report {metrics:?}"));
+            }
         }
     }
 }

@@ -1,7 +1,9 @@
 //! The clients of a run. They connect to any member, lose their connections, and report what they see to the history and the checks.
 
+use std::ops::Range;
+
 use broker::ConnectionEndCause;
-use broker::replica::ReplicaMetrics;
+use broker::replica::{SessionGroup, SessionGroups};
 use config::OverflowPolicy;
 use mqtt::{QoS, Version};
 use rand::RngExt;
@@ -10,6 +12,7 @@ use super::check::presence::{OFFLINE, ONLINE};
 use super::check::refusals::{self, Refusal};
 use super::check::{acked, delayed, duplicates, expiry, wills};
 use super::history::{Audience, number_of};
+use super::plan::Layout;
 use super::troubles::Seen;
 use super::{Phase, Run, Timer};
 use crate::client::{Client, ClientEvent, LastWill};
@@ -28,7 +31,7 @@ enum Role {
     Subscriber(Audience),
     /// Connects once with a will and is lost. Then it takes a new client id.
     Mortal,
-    /// Publishes with a clean session, in runs with a sink.
+    /// Publishes with a clean session, except in small runs without a sink.
     Clean,
     /// Shows its presence by a retained message and a retained will. Some take a new client id for each connection.
     Presence {
@@ -40,6 +43,8 @@ enum Role {
     Delayer,
     Feeder,
     Broadcaster,
+    Dispatcher,
+    Neighbour,
 }
 
 pub(super) struct Device {
@@ -78,41 +83,98 @@ impl Device {
 
 impl Run<'_> {
     pub(super) fn add_devices(&mut self) {
-        use Audience::{Crowd, Everything, Group, Late, Limited, OnePublisher, Wills};
+        use Audience::{Crowd, Everything, Group, Late, Limited, OnePublisher, Wills, Workers};
         let audiences = [Everything, OnePublisher, Group, Wills, Group, Late, Limited];
         let subscribers = audiences.into_iter().chain((0..self.plan.crowd).map(Crowd)).map(Role::Subscriber);
         let presence = [true, true, false].map(|keeps_id| Role::Presence { keeps_id });
         let brief = std::iter::repeat_n(Role::Brief, if self.plan.is_pair { 4 } else { 1 });
-        let optional = [self.sink.is_some().then_some(Role::Clean), (self.plan.crowd > 0).then_some(Role::Broadcaster)];
+        let is_small = self.plan.layout == Layout::Small;
+        let optional = [
+            (self.sink.is_some() || !is_small).then_some(Role::Clean),
+            (self.plan.crowd > 0).then_some(Role::Broadcaster),
+        ];
+        let work =
+            [Role::Subscriber(Workers), Role::Subscriber(Workers), Role::Dispatcher].into_iter().filter(|_| !is_small);
         let others = [Role::Mortal, Role::Delayer, Role::Feeder].into_iter().chain(presence).chain(brief);
-        for (n, role) in subscribers.chain(others).chain(optional.into_iter().flatten()).enumerate() {
-            let version = if role == Role::Brief || self.world.rng.random() { Version::V5 } else { Version::V311 };
-            let mut client = Client::new(format!("c{n}"), version, role != Role::Clean);
-            match role {
-                Role::Subscriber(audience) => _ = self.history.audiences.insert(audience),
-                Role::Brief => client.expiry_secs = self.world.rng.random_range(4..12),
-                Role::Presence { keeps_id } => {
-                    client.persistent = keeps_id && self.world.rng.random();
-                    client.will =
-                        Some(LastWill { topic: format!("p/{n}"), payload: OFFLINE, retain: true, delay_secs: 0 });
-                }
-                _ => {}
-            }
-            self.devices.push(Device {
-                client,
-                role,
-                has_subscribed: !matches!(role, Role::Subscriber(_)),
-                is_awake: true,
-                away_until: 0,
-                connected_at: 0,
-                alive_at: None,
-                abandoned: Seen::default(),
-                is_announced: false,
-            });
-            self.after(1..50, Timer::Act(n));
+        for (n, role) in subscribers.chain(others).chain(optional.into_iter().flatten()).chain(work).enumerate() {
+            self.add_device(role, format!("c{n}{}", self.plan.id_suffix));
         }
         let is_prepared = |device: &Device| device.has_subscribed && !(device.is_awake && device.stays_away());
         self.run_until("all clients have subscribed", |run| run.devices.iter().all(is_prepared));
+    }
+
+    /// Adds a subscriber and then its publisher, each with a session in one of these groups.
+    pub(super) fn add_bystanders(&mut self, groups: SessionGroups) {
+        for role in [Role::Subscriber(Audience::Bystander), Role::Neighbour] {
+            let n = self.devices.len();
+            let mut ids = (0..u32::MAX).map(|attempt| format!("c{n}.{attempt}"));
+            let id = ids.find(|id| groups.contains(SessionGroup::part_for(id.as_bytes())));
+            self.add_device(role, id.expect("each group has client ids"));
+            self.run_until("a bystander is connected", |run| {
+                run.devices[n].has_subscribed && run.devices[n].client.is_connected()
+            });
+        }
+    }
+
+    fn add_device(&mut self, role: Role, id: String) {
+        let n = self.devices.len();
+        let version = if role == Role::Brief || self.world.rng.random() { Version::V5 } else { Version::V311 };
+        let mut client = Client::new(id, version, role != Role::Clean);
+        match role {
+            Role::Subscriber(audience) => _ = self.history.audiences.insert(audience),
+            Role::Brief => client.expiry_secs = self.world.rng.random_range(4..12),
+            Role::Presence { keeps_id } => {
+                client.persistent = keeps_id && self.world.rng.random();
+                client.will = Some(LastWill { topic: format!("p/{n}"), payload: OFFLINE, retain: true, delay_secs: 0 });
+            }
+            _ => {}
+        }
+        self.devices.push(Device {
+            client,
+            role,
+            has_subscribed: !matches!(role, Role::Subscriber(_)),
+            is_awake: true,
+            away_until: 0,
+            connected_at: 0,
+            alive_at: None,
+            abandoned: Seen::default(),
+            is_announced: false,
+        });
+        self.after(1..50, Timer::Act(n));
+    }
+
+    pub(super) fn workers(&self) -> [usize; 2] {
+        let first = self.position_of(Role::Subscriber(Audience::Workers));
+        [first, first + 1]
+    }
+
+    fn position_of(&self, role: Role) -> usize {
+        self.devices.iter().position(|device| device.role == role).expect("the run has such a device")
+    }
+
+    pub(super) fn send_away(&mut self, n: usize) {
+        self.abandon_connection(n, 1);
+        self.devices[n].away_until = u64::MAX;
+    }
+
+    pub(super) fn call_back(&mut self, n: usize) {
+        self.devices[n].away_until = 0;
+        self.run_until("a device is back", |run| run.devices[n].client.is_connected());
+    }
+
+    pub(super) fn set_busy(&mut self, n: usize, is_busy: bool) {
+        self.devices[n].client.is_busy = is_busy;
+    }
+
+    /// Publishes messages for the workers. Returns their numbers when all are acknowledged.
+    pub(super) fn dispatch(&mut self, count: u64) -> Range<u64> {
+        let (n, first) = (self.position_of(Role::Dispatcher), self.history.messages.len() as u64);
+        for _ in 0..count {
+            let bytes = self.publish(n);
+            self.send(n, bytes);
+        }
+        self.run_until("the jobs are acknowledged", |run| run.devices[n].client.pending.is_empty());
+        first..first + count
     }
 
     pub(super) fn wake_absent_devices(&mut self) {
@@ -134,8 +196,10 @@ impl Run<'_> {
     /// A client is in touch with this host.
     pub(super) fn note_client(&mut self, host: usize) {
         // A node may need a second for its election after it has gone on alone. Its clients wait for that.
-        let has_own_history = |own: ReplicaMetrics| own.group.is_alone && own.group.voters.len() == 1;
-        if self.plan.is_pair && (self.is_only_voter(host) || self.metrics(host).is_some_and(has_own_history)) {
+        let is_on_its_own = |own: consensus::GroupReport| {
+            own.voters.len() == 1 && (own.is_alone || own.role == consensus::Role::Leader)
+        };
+        if self.plan.is_pair && self.metrics(host, SessionGroup::WHOLE).is_some_and(|own| is_on_its_own(own.group)) {
             self.history.forks.note_service(host);
         }
     }
@@ -163,7 +227,7 @@ impl Run<'_> {
             } else if is_wanted && !is_away {
                 self.connect(n);
             }
-        } else if !is_wanted || (has_traffic && self.world.rng.random_ratio(1, patience)) {
+        } else if !is_wanted || (has_traffic && self.world.rng.random_ratio(1, patience * self.plan.steadiness)) {
             // The node may notice long after the client is back. Under a new client id, its will would then rightly come last.
             let may_linger = is_wanted && device.role != Role::Presence { keeps_id: false };
             let delay = if may_linger && self.world.rng.random() { 3_000 } else { 1 };
@@ -198,7 +262,7 @@ impl Run<'_> {
         self.note_client(host);
         let role = self.devices[n].role;
         if matches!(role, Role::Mortal | Role::Presence { keeps_id: false }) {
-            self.devices[n].client.id = format!("c{n}-{}", self.history.counts.connects);
+            self.devices[n].client.id = format!("c{n}-{}{}", self.history.counts.connects, self.plan.id_suffix);
         }
         if role == Role::Mortal {
             self.draw_will(n);
@@ -212,8 +276,14 @@ impl Run<'_> {
         let device = &mut self.devices[n];
         (device.connected_at, device.is_announced) = (now, false);
         self.world.open(host, zone, |attempt| device.client.connect(attempt, host, false));
-        self.world
-            .log(|| format!("c{n} ({role:?}) connects to n{host} as {}: {:?}", device.client.id, device.client.conn));
+        self.world.log(|| {
+            format!(
+                "c{n} ({role:?}) connects to n{host} as {} in g{}: {:?}",
+                device.client.id,
+                SessionGroup::part_for(device.client.id.as_bytes()),
+                device.client.conn
+            )
+        });
     }
 
     fn draw_will(&mut self, n: usize) {
@@ -237,7 +307,8 @@ impl Run<'_> {
         let count = match role {
             Role::Subscriber(_) if n < PUBLISHERS => rng.random_range(0..=capacity.min(3)),
             Role::Clean => rng.random_range(0..=capacity.min(3)),
-            Role::Brief | Role::Feeder | Role::Delayer if rng.random_ratio(1, 3) => capacity.min(1),
+            Role::Neighbour => capacity.min(2),
+            Role::Brief | Role::Feeder | Role::Delayer | Role::Dispatcher if rng.random_ratio(1, 3) => capacity.min(1),
             Role::Broadcaster if pending == 0 && rng.random_ratio(1, 25) => rng.random_range(1..BROADCAST_MAX),
             _ => 0,
         };
@@ -259,9 +330,15 @@ impl Run<'_> {
             Role::Delayer => ("late", QoS::AtLeastOnce, Some(rng.random_range(1..6u64))),
             Role::Feeder => ("q", QoS::ExactlyOnce, None),
             Role::Broadcaster => ("b", QoS::AtLeastOnce, None),
-            _ => {
+            role => {
                 let qos = if rng.random() || self.phase != Phase::Chaos { QoS::AtLeastOnce } else { QoS::ExactlyOnce };
-                (if self.sink.is_some() && rng.random() { "r" } else { "t" }, qos, None)
+                let root = match role {
+                    Role::Dispatcher => "j",
+                    Role::Neighbour => "i",
+                    _ if self.sink.is_some() && rng.random() => "r",
+                    _ => "t",
+                };
+                (root, qos, None)
             }
         };
         let topic = format!("{root}/{n}/{}", qos as u8);
@@ -295,7 +372,10 @@ impl Run<'_> {
                 _ => {}
             }
         }
-        self.send(n, [out, acks].concat());
+        if !self.devices[n].client.is_busy {
+            out.extend(acks);
+        }
+        self.send(n, out);
         if self.devices[n].client.conn.take_if(|_| is_end).is_some() {
             self.devices[n].go_away(self.world);
         }

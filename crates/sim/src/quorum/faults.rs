@@ -1,12 +1,13 @@
 //! Faults of processes, disks, clocks and the network. They overlap, but a disk loses synced records only while the group is whole.
 
+use broker::replica::SessionGroup;
 use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom};
 
-use super::plan::{Fault, SKEW};
+use super::plan::{Fault, Layout, SKEW};
 use super::troubles::SLOW_SYNC_MS;
 use super::{Phase, Run, Timer};
-use crate::journal::Journal;
+use crate::journals::Journals;
 use crate::network::Conditions;
 use crate::process::{Disk, Host};
 use crate::world::AfterStop;
@@ -19,17 +20,21 @@ impl Run<'_> {
         if self.phase != Phase::Chaos {
             return;
         }
+        self.has_faults = true;
         self.after(1..if self.plan.is_focused { 20_000 } else { 3_000 }, Timer::Fault);
         let (count, rng) = (self.plan.hosts, &mut self.world.rng);
         let (Some(&fault), n) = (self.plan.faults.choose(rng), rng.random_range(0..count)) else { return };
         let (now, until) = (self.world.now, self.world.now + rng.random_range(10..4_000));
-        let is_loss = matches!(fault, Fault::DamageRecord | Fault::LoseJournal | Fault::Replace);
+        let is_loss = matches!(fault, Fault::DamageRecord | Fault::LoseJournal | Fault::Replace | Fault::Leave);
         // A node may give up its vote when it stops. It has forgotten that at its start, and lacks what another one did alone.
         if is_loss && (count == 1 || self.has_rot || self.plan.is_pair || !self.is_whole()) {
             return;
         }
         // A run damages only one disk. Mostly it waits for a checkpoint, behind which only the messages of queues are left.
-        let has_checkpoint = self.world.hosts[n].disk.journal.collected > 0;
+        let has_checkpoint = {
+            let all = &self.world.hosts[n].disk.journals;
+            all.groups().iter().any(|group| all[group].collected > 0)
+        };
         if fault == Fault::DamageRecord && !has_checkpoint && self.world.rng.random_ratio(3, 4) {
             return;
         }
@@ -42,8 +47,8 @@ impl Run<'_> {
             Fault::Stop => self.stop(n, AfterStop::Exit),
             Fault::Pause => self.world.pause(n, until - now),
             Fault::StuckDisk => {
-                let journal = &mut self.world.hosts[n].disk.journal;
-                journal.busy_until = journal.busy_until.max(until);
+                let journals = &mut self.world.hosts[n].disk.journals;
+                journals.busy_until = journals.busy_until.max(until);
                 self.troubles.impair(n, now);
             }
             Fault::SlowDisk => self.slow_down_disks(n..n + 1),
@@ -56,6 +61,15 @@ impl Run<'_> {
                 self.disturb_network(fault, n)
             }
             Fault::DamageRecord | Fault::LoseJournal | Fault::Replace => self.damage_disk(fault, n),
+            Fault::LoseRack => self.hosts_in_rack(n).into_iter().for_each(|n| self.cut_power(n)),
+            Fault::KillServer => {
+                let server = self.seats(n).find_map(|(_, seat)| seat.server());
+                self.kill((0..count).find(|other| server.is_some() && self.key_of(*other) == server).unwrap_or(n));
+            }
+            Fault::Leave => {
+                self.is_outside[n] = true;
+                self.stop(n, AfterStop::Leave);
+            }
         }
         self.troubles.update(self.world, false);
     }
@@ -102,23 +116,33 @@ impl Run<'_> {
         let (disk, rng) = (&mut self.world.hosts[n].disk, &mut self.world.rng);
         match fault {
             Fault::DamageRecord => {
-                let journal = &mut disk.journal;
+                let all = &mut disk.journals;
+                let used = all.groups().iter().filter(|group| group.is_part() && !all[*group].is_empty());
+                let group =
+                    if all.is_divided { used.choose(rng).unwrap_or(SessionGroup::FIRST) } else { SessionGroup::WHOLE };
+                let journal = &mut all[group];
                 let address = journal.records.keys().copied().choose(rng).unwrap_or(0);
                 journal.lose_record(address);
                 journal.erase(rng.random_range(0..=journal.collected)..journal.collected);
                 journal.is_torn |= journal.records.range(address..).next().is_none();
                 self.has_rot = true;
             }
-            Fault::LoseJournal => disk.journal = Journal::default(),
+            Fault::LoseJournal => disk.journals = Journals::default(),
             _ => (*disk, self.is_outside[n]) = (Disk::default(), true),
         }
     }
 
-    /// Random faults seldom hit the milliseconds in which one of two nodes changes its history.
+    /// Random faults seldom hit the milliseconds in which one of two nodes changes its history, or in which a replica moves.
     pub(super) fn aim_at(&mut self, n: usize, event: &consensus::Event) {
-        use consensus::Event::{Alone, Merged, Recovered};
+        use consensus::Event::{Alone, Installed, Merged, Recovered, Removed};
         let is_change = matches!(event, Alone { .. } | Merged | Recovered { .. });
-        if is_change && self.plan.is_pair && self.phase == Phase::Chaos && self.world.rng.random_ratio(1, 4) {
+        let is_move = matches!(event, Installed { .. } | Removed) && self.plan.layout != Layout::Small;
+        let odds = match (is_change && self.plan.is_pair, is_move && !self.plan.is_focused && self.has_faults) {
+            (true, _) => 4,
+            (_, true) => 40,
+            _ => return,
+        };
+        if self.phase == Phase::Chaos && self.world.rng.random_ratio(1, odds) {
             self.history.counts.faults += 1;
             self.after(1..20, Timer::PowerCut(n));
         }
@@ -151,7 +175,7 @@ impl Run<'_> {
             }
             self.start(n);
         }
-        let until = self.world.hosts.iter().map(|host| host.paused_until.max(host.disk.journal.busy_until)).max();
+        let until = self.world.hosts.iter().map(|host| host.paused_until.max(host.disk.journals.busy_until)).max();
         self.run_for(until.unwrap_or(0).saturating_sub(self.world.now) + 1_500);
     }
 }

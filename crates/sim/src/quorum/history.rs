@@ -21,6 +21,10 @@ pub(super) enum Audience {
     Limited,
     /// One of many clients that stay away.
     Crowd(usize),
+    /// A second shared group, whose members are in turn absent and busy at the end of a run.
+    Workers,
+    /// Comes while another session group has no quorum.
+    Bystander,
 }
 
 impl Audience {
@@ -33,6 +37,8 @@ impl Audience {
             Audience::Late => "late/#",
             Audience::Limited => "q/#",
             Audience::Crowd(_) => "b/#",
+            Audience::Workers => "$share/g/j/#",
+            Audience::Bystander => "i/#",
         }
     }
 
@@ -70,6 +76,11 @@ pub struct Counts {
     /// Times that one of two nodes has gone on alone.
     pub alone: u64,
     pub merges: u64,
+    /// Nodes that have divided their own log, and replicas that have moved away from their nodes.
+    pub divisions: u64,
+    pub moves: u64,
+    /// Times that clients have gone on beside a session group without a quorum.
+    pub outages: u64,
     /// Rows of the sink, and the further copies of a record among them.
     pub rows: u64,
     pub repeated_rows: u64,
@@ -196,6 +207,7 @@ impl History {
             Event::Recovered { .. } => self.counts.recoveries += 1,
             Event::Diverged => panic!("the log has one history"),
             Event::Alone { .. } => (self.counts.alone, self.forks.ends[0]) = (self.counts.alone + 1, u64::MAX),
+            Event::Removed => self.counts.moves += 1,
             Event::Merged => self.counts.merges += 1,
             Event::BlobsDamaged(_) => self.counts.repairs += 1,
             Event::BlobsLost(_) | Event::Discarded | Event::Founded | Event::Damaged | Event::OldCopy => {}

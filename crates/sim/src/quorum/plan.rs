@@ -12,7 +12,9 @@ use rand::rngs::StdRng;
 use super::history::Audience;
 use crate::process::Host;
 use crate::replicated::Replication;
-use crate::seeds::{QUORUM_BURSTS, QUORUM_CROWDS, QUORUM_PAIRS, QUORUM_SMALL, QUORUM_STORIES, WITH_SINK};
+use crate::seeds::{
+    DIVIDED, DIVIDING, QUORUM_BURSTS, QUORUM_CROWDS, QUORUM_PAIRS, QUORUM_SMALL, QUORUM_STORIES, WITH_RACKS, WITH_SINK,
+};
 
 /// `mqtt.session_alone_after` as shipped, and as release 0.3 has shipped it.
 const SHIPPED_ALONE_MS: [u64; 2] = [3_000, 10_000];
@@ -23,6 +25,20 @@ const CROWD: usize = 40;
 const CROWD_ITEM_MICROS: u64 = 2_500;
 const CROWD_SLICE: u64 = 8;
 const CROWD_MEMORY_BYTES: u64 = 50_000;
+/// The numbers of hosts. Nine hosts cost ten times as much as three, so they are rare.
+const FEW_HOSTS: [usize; 8] = [1, 2, 3, 3, 3, 3, 4, 5];
+const MANY_HOSTS: [usize; 16] = [1, 2, 3, 3, 3, 4, 4, 4, 4, 5, 5, 6, 6, 6, 7, 9];
+const RACKS: [&str; 4] = ["a", "b", "c", "d"];
+
+/// The hosts and session groups of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Layout {
+    /// One group on up to five hosts. Tests name such seeds, so these runs get no new devices, faults or random draws.
+    Small,
+    OneGroup,
+    Divided,
+    Dividing,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
@@ -44,7 +60,16 @@ pub(super) enum Fault {
     LoseJournal,
     /// The host loses its whole disk, and joins as a new member.
     Replace,
+    /// All hosts of a rack lose their power.
+    LoseRack,
+    /// The node that serves a guest is killed.
+    KillServer,
+    /// The node leaves its cluster, and joins it again.
+    Leave,
 }
+
+/// Further faults of all layouts but [`Layout::Small`].
+const CLUSTER_FAULTS: [Fault; 3] = [Fault::LoseRack, Fault::KillServer, Fault::Leave];
 
 const FAULTS: [Fault; 17] = {
     use Fault::*;
@@ -77,7 +102,14 @@ pub(super) struct QueueLimit {
 
 #[derive(Debug)]
 pub(super) struct Plan {
+    pub layout: Layout,
     pub hosts: usize,
+    /// The hosts take turns with so many racks. With 0 the id of each node decides.
+    pub racks: usize,
+    /// The end of each client id, so that the clients are in other groups in each run.
+    pub id_suffix: String,
+    /// Clients keep their connections so many times as long. A reconnect would hide a connection that is stuck.
+    pub steadiness: u32,
     pub replication: Replication,
     /// Otherwise the times are shorter, so that more refusals and merges fit into a run.
     pub has_shipped_times: bool,
@@ -99,6 +131,13 @@ pub(super) struct Plan {
 impl Plan {
     pub fn draw(seed: u64, rng: &mut StdRng) -> Plan {
         let (has_sink, seed) = (seed & WITH_SINK != 0, seed & !WITH_SINK);
+        let layout = match seed & DIVIDING {
+            WITH_RACKS => Layout::OneGroup,
+            DIVIDED => Layout::Divided,
+            DIVIDING => Layout::Dividing,
+            _ => Layout::Small,
+        };
+        let (seed, is_small) = (seed & !DIVIDING, layout == Layout::Small);
         let few_hosts = seed.checked_sub(QUORUM_SMALL).map(|n| 1 + (n % 3) as usize);
         let is_pair = (QUORUM_PAIRS..QUORUM_CROWDS).contains(&seed) || few_hosts == Some(2);
         let has_crowd = (QUORUM_CROWDS..QUORUM_SMALL).contains(&seed);
@@ -119,8 +158,11 @@ impl Plan {
             item_micros: if has_crowd { CROWD_ITEM_MICROS } else { 1 },
             // Short slices interrupt most entries.
             slice: if has_crowd { CROWD_SLICE } else { [Sessions::SLICE, 24][seed as usize % 2] },
+            wants_division: layout == Layout::Divided,
+            rack: None,
         };
-        let any = FAULTS[rng.random_range(0..FAULTS.len())];
+        let all = [&FAULTS[..], if is_small { &[] } else { &CLUSTER_FAULTS }].concat();
+        let any = all[rng.random_range(0..all.len())];
         let (faults, is_focused) = match rng.random_range(0..12) {
             0 => (vec![Fault::Kill, Fault::PowerCut], true),
             1 => (vec![Fault::SlowDisk, Fault::SlowDisksEverywhere], true),
@@ -130,13 +172,17 @@ impl Plan {
             4 if is_pair => (vec![Fault::Isolate], true),
             5 if is_pair => (vec![Fault::Kill], true),
             7 if !is_pair => (vec![Fault::DamageRecord, Fault::Kill], false),
-            _ => (FAULTS.to_vec(), false),
+            8 if !is_small => (CLUSTER_FAULTS.to_vec(), rng.random()),
+            _ => (all, false),
         };
         let overflow = if rng.random() { OverflowPolicy::DropOldest } else { OverflowPolicy::Refuse };
+        let sizes: &[usize] = if is_small { &FEW_HOSTS } else { &MANY_HOSTS };
         Plan {
-            hosts: few_hosts
-                .or(is_pair.then_some(2))
-                .unwrap_or_else(|| [1, 2, 3, 3, 3, 3, 4, 5][rng.random_range(0..8)]),
+            layout,
+            hosts: few_hosts.or(is_pair.then_some(2)).unwrap_or_else(|| sizes[rng.random_range(0..sizes.len())]),
+            racks: if is_small { 0 } else { [0, 2, 3, 3, 3, 4][rng.random_range(0..6)] },
+            id_suffix: if is_small { String::new() } else { format!(".{}", rng.random::<u16>()) },
+            steadiness: if is_small { 1 } else { [1, 1, 4, 20][rng.random_range(0..4)] },
             replication,
             has_shipped_times,
             quorum_wait,
@@ -153,7 +199,10 @@ impl Plan {
 
     pub fn host(&self, n: usize, rng: &mut StdRng) -> Host {
         Host {
-            replication: Some(self.replication),
+            replication: Some(Replication {
+                rack: n.checked_rem(self.racks).map(|rack| RACKS[rack]),
+                ..self.replication
+            }),
             sync_ms: (1, [2, 2, 10, 40][rng.random_range(0..4)]),
             ..Host::new(&format!("n{n}@h"), SKEW + rng.random_range(0..3))
         }

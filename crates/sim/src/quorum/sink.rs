@@ -105,7 +105,11 @@ impl Run<'_> {
         let Some(victim) = self.owner().filter(|_| self.plan.hosts >= 3) else { return };
         self.is_retired[victim] = true;
         self.kill(victim);
+        let killed_at = self.history.messages.len() as u64;
         self.run_for(FAIL_OVER_MS);
+        let is_late = |message: &u64| *message < killed_at && !Row { id: 0, client: 0, message: *message }.is_bad();
+        let late = self.history.missing_rows().find(is_late).filter(|_| self.is_divided());
+        assert_eq!(late, None, "each group goes on in time");
         assert!(self.owner().is_some(), "another node goes on in time");
         assert!(self.history.counts.repeated_rows <= 2 * UNCONFIRMED_MAX as u64, "only unconfirmed batches come twice");
         self.is_retired[victim] = false;

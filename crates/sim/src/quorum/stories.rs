@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use broker::SessionDurability;
-use broker::replica::Sessions;
+use broker::replica::{SessionGroup, Sessions};
 use cluster::{Command, NodeName};
 use consensus::{Capacity, FORMAT_2_RULES};
 use rand::RngExt;
@@ -23,7 +23,7 @@ impl Run<'_> {
         self.run_until("the group is whole before a story", Run::is_whole);
         let mut order: Vec<usize> = (0..self.plan.hosts).collect();
         order.shuffle(&mut self.world.rng);
-        let story = self.world.rng.random_range(0..8);
+        let story = self.world.rng.random_range(0..if self.is_divided() { 11 } else { 8 });
         self.world.log(|| format!("-- story {story} with {order:?}"));
         self.history.counts.faults += 1;
         match (story, &order[..]) {
@@ -32,8 +32,10 @@ impl Run<'_> {
             (2, &[restored, behind, current]) => self.restore_backup(restored, behind, current),
             (3, _) => self.restart_with_wrong_clock(order[0]),
             (4, _) => self.stall(order[0]),
-            (5, [_, _, ..]) => self.downgrade_and_upgrade(&order),
+            (5, [_, _, ..]) if !self.is_divided() => self.downgrade_and_upgrade(&order),
             (6, [leaving, staying, ..]) => self.leave_and_join(*leaving, *staying),
+            (5 | 8, _) if self.is_divided() => self.lose_rack_in_story(order[0]),
+            (9 | 10, _) => self.lose_quorum_of_one_group(),
             _ => self.run_short(order[0]),
         }
         self.is_retired.fill(false);
@@ -62,7 +64,7 @@ impl Run<'_> {
     fn adopt_all(&mut self, n: usize) -> usize {
         self.world.hosts[n]
             .replicated_mut()
-            .and_then(|own| own.replica_mut())
+            .and_then(|own| own.replicas_mut())
             .expect("the node runs")
             .request_replication();
         let workers = self.world.hosts[n].process.iter_mut().flat_map(|process| &mut process.workers);
@@ -99,7 +101,7 @@ impl Run<'_> {
         }
         self.await_stop(stopping);
         self.run_for(NOTICE_MS);
-        assert!(staying.iter().all(|n| self.has_leader(*n)), "an orderly stop does not cost the quorum");
+        assert!(staying.iter().all(|n| self.has_leaders(*n)), "an orderly stop does not cost the quorum");
     }
 
     /// Each node returns with a new address and an empty disk. Its former self stays a member that is down, until `force-leave`.
@@ -115,7 +117,10 @@ impl Run<'_> {
             self.start(n);
             self.run_until("a new node is ready", |run| run.is_ready(n));
         }
-        self.run_until("the new nodes have the votes", Run::is_whole);
+        // In a divided cluster a member that is down keeps its votes, as a restart must move no replica.
+        if !self.is_divided() {
+            self.run_until("the new nodes have the votes", Run::is_whole);
+        }
         for name in former {
             self.world.command(order[0], Command::ForceLeave(name));
         }
@@ -127,16 +132,17 @@ impl Run<'_> {
         self.stop(leaving, AfterStop::Leave);
         self.run_until("the node has left", |run| !run.world.in_same_cluster(leaving, staying));
         self.run_for(NOTICE_MS);
-        assert!(self.has_leader(staying), "a leave does not cost the quorum");
+        assert!(self.has_leaders(staying), "a leave does not cost the quorum");
     }
 
     /// A voter starts on its backup while one other node is behind and the third one is down.
     fn restore_backup(&mut self, restored: usize, behind: usize, current: usize) {
-        let backup = self.world.hosts[restored].disk.journal.clone();
+        let backup = self.world.hosts[restored].disk.journals.clone();
         // Only the node that is behind can recognise a snapshot of the volume, and only by entries that are not in it.
-        let is_copy: bool = self.world.rng.random();
+        // An idle part gets no such entries.
+        let is_copy = self.world.rng.random::<bool>() || self.is_divided();
         if !is_copy {
-            let applied = |run: &Self| run.metrics(restored).map(|metrics| metrics.group.applied);
+            let applied = |run: &Self| run.metrics(restored, SessionGroup::WHOLE).map(|metrics| metrics.group.applied);
             let before = applied(self);
             self.run_until("the log grows", |run| applied(run) > before.map(|index| index + 8));
             self.run_for(500);
@@ -148,14 +154,14 @@ impl Run<'_> {
             }
             self.run_for(time);
         }
-        self.world.hosts[restored].disk.journal = backup;
-        self.world.hosts[restored].disk.journal.is_copy = is_copy;
+        self.world.hosts[restored].disk.journals = backup;
+        self.world.hosts[restored].disk.journals.mark_copied(is_copy);
         for n in [restored, behind] {
             self.is_retired[n] = false;
             self.start(n);
         }
         self.run_for(NOTICE_MS);
-        assert!(!self.has_leader(restored), "a node on a backup makes no quorum");
+        assert!(!self.known_leaders(restored).any(|is_known| is_known), "a node on a backup makes no quorum");
     }
 
     fn restart_with_wrong_clock(&mut self, n: usize) {
@@ -180,7 +186,9 @@ impl Run<'_> {
 
     /// The queue of a consumer that stays away reaches the limit of one node's memory or disk.
     fn run_short(&mut self, n: usize) {
-        self.run_until("a message waits", |run| run.metrics(n).is_some_and(|metrics| metrics.queued > 0));
+        self.run_until("a message waits", |run| {
+            run.seats(n).any(|(group, _)| run.metrics(n, group).is_some_and(|metrics| metrics.queued > 0))
+        });
         let short = [
             Capacity { backlog_max: Some(0), memory_free: 0, ..Capacity::default() },
             Capacity { disk_free: 0, disk_reserve: 1, ..Capacity::default() },

@@ -50,6 +50,8 @@ pub(super) struct Troubles {
     pub clock_jump: Seen,
     /// A node keeps its sessions in memory.
     pub memory_mode: Seen,
+    /// A node takes a step of the division.
+    pub division: Seen,
 }
 
 impl Troubles {
@@ -78,7 +80,7 @@ impl Troubles {
         }
         for (n, host) in world.hosts.iter().enumerate() {
             let is_bad =
-                !world.admits_clients(n) || host.paused_until > now || host.disk.journal.busy_until > now + STUCK_MS;
+                !world.admits_clients(n) || host.paused_until > now || host.disk.journals.busy_until > now + STUCK_MS;
             self.is_impaired[n] = is_bad || (self.is_impaired[n] && !is_whole);
             let own = host.replicated();
             let is_short = own.is_some_and(|own| own.is_memory_short());
@@ -96,13 +98,25 @@ impl Troubles {
         }
     }
 
+    pub fn has_impairment(&self) -> bool {
+        self.is_network_impaired || self.is_impaired.contains(&true)
+    }
+
     pub fn was_short(&self) -> bool {
         self.shortage.since(0) || self.had_backlog
     }
 
     /// True if a node may have lacked a quorum, or the space for a request, since that time.
     pub fn any_since(&self, time: u64) -> bool {
-        let others = [self.network, self.slow_disk, self.shortage, self.backlog, self.broadcast, self.memory_mode];
+        let others = [
+            self.network,
+            self.slow_disk,
+            self.shortage,
+            self.backlog,
+            self.broadcast,
+            self.memory_mode,
+            self.division,
+        ];
         self.hosts.iter().chain(&others).any(|seen| seen.since(time))
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker::routing::exclusive::ClaimRequester;
-use broker::routing::routes::{Change, Destination, GroupCount};
+use broker::routing::routes::{Change, Destination, GroupCount, RouteDemand};
 use broker::sessions::handoff::holders::{HolderAnnouncement, HolderChange};
 use broker::{RouteSyncScope, Stamp, Ticket};
 use cluster::{NodeId, Now, RequestId};
@@ -25,7 +25,7 @@ impl World {
         let Some((process, now)) = self.process(host) else { return };
         process.control.now = now;
         match message {
-            ControlMessage::Route { filter, on } => set_route(process, shard, &filter, on),
+            ControlMessage::Route { filter, demand } => set_route(process, shard, &filter, demand),
             ControlMessage::Members { key, count } => set_members(process, shard, &key, count),
             ControlMessage::Lasting { key, on } => set_lasting(process, shard, &key, on),
             ControlMessage::Holders(change) => change_holders(process, change, now),
@@ -112,18 +112,17 @@ impl World {
 }
 
 /// Adds or removes a shard's plain subscription to a filter.
-fn set_route(process: &mut Process, shard: usize, filter: &str, on: bool) {
+fn set_route(process: &mut Process, shard: usize, filter: &str, demand: Option<RouteDemand>) {
     let control = &mut process.control;
     let destination = Destination::shard(shard as u16);
     let shards = control.filter_shards.entry(filter.to_owned()).or_default();
-    let has_changed = if on { shards.insert(shard as u16) } else { shards.remove(&(shard as u16)) };
-    assert!(has_changed, "a shard reports only changes: {filter} {on} of shard {shard}");
+    let former = match demand {
+        Some(demand) => shards.insert(shard as u16, demand),
+        None => shards.remove(&(shard as u16)),
+    };
+    assert!(former != demand, "a shard reports only changes: {filter} {demand:?} of shard {shard}");
     let has_subscribers = !shards.is_empty();
-    let shared_filter = filter.into();
-    control.interest.apply(&match on {
-        true => Change::Add { destination, filter: shared_filter },
-        false => Change::Remove { destination, filter: shared_filter },
-    });
+    control.interest.apply(&Change::for_route(destination, filter.into(), demand));
     let value = has_subscribers.then_some(control.route_value(filter));
     process.set_own(ROUTES, filter.as_bytes(), value);
 }

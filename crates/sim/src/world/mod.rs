@@ -5,6 +5,7 @@ mod clients;
 mod control;
 mod event;
 mod exclusive;
+mod journals;
 mod node;
 mod replica;
 mod report;
@@ -35,10 +36,10 @@ pub use stopping::AfterStop;
 
 /// Wall clock at the start of a run, in milliseconds since 1970.
 const EPOCH: u64 = 1_700_000_000_000;
-/// Events of a run above which a node is taken to spin. A run has some ten thousand.
+/// Events of a run above which a node is taken to spin. A run of three hosts has some ten thousand.
 const STEPS_MAX: u64 = 1_000_000;
 /// Lines that the trace keeps.
-const TRACE_LINES: usize = 50_000;
+const TRACE_LINES: usize = 200_000;
 
 /// The network connection between a client and a node.
 struct ClientStream {
@@ -205,7 +206,8 @@ impl World {
         if self.steps.is_multiple_of(64) {
             check::limits::now(self);
             check::exclusive::now(self);
-            assert!(self.steps < STEPS_MAX, "the nodes come to rest between their inputs");
+            let factor = (self.hosts.len() as u64).pow(2).div_ceil(25);
+            assert!(self.steps < factor * STEPS_MAX, "the nodes come to rest between their inputs");
         }
         true
     }
@@ -378,7 +380,7 @@ impl World {
         self.oracle.node_lost(host, self.now, false);
         if loses_power {
             let disk = &mut self.hosts[host].disk;
-            disk.journal.lose_power(&mut self.rng);
+            disk.journals.lose_power(&mut self.rng);
             disk.delayed.lose_power(self.now);
         } else {
             let streams = self.streams_with(|end| end.host == host);

@@ -45,9 +45,7 @@ impl World {
     }
 
     pub(super) fn shard_message(&mut self, host: usize, shard: usize, message: ShardMessage) {
-        if !matches!(message, ShardMessage::Notices(_)) {
-            self.log(|| format!("n{host}.{shard} gets {message:?}"));
-        }
+        self.log(|| format!("n{host}.{shard} gets {message:?}"));
         let Some((process, now)) = self.process(host) else { return };
         process.shard_input(shard, now, |shard, now, fx| match message {
             ShardMessage::Forward { from, bytes } => shard.receive_forwarded(from, &bytes.0, fx),

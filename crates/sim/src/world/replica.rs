@@ -1,8 +1,8 @@
 //! Shard 0 drives the replica of its node: between the shards, the members that control sees, the data lanes and the journal.
 
-use broker::replica::{BufferAnswer, ReplicaOutput, member_states};
+use broker::replica::{BufferAnswer, Replicas, ReplicasOutput, member_states};
 use cluster::{LinkState, WipeReason};
-use consensus::{Effect, Fork, NodeKey};
+use consensus::{Fork, NodeKey};
 use pipeline::Time;
 use rand::RngExt;
 
@@ -92,10 +92,12 @@ impl World {
             while process.workers[shard].shard.has_unopened_sessions() && self.rng.random() {
                 any |= process.shard_input(shard, now, |shard, now, fx| shard.open_next_session(now, fx));
             }
-            match (process.workers[shard].shard.take_batch(mqtt::Now(now.at)), &mut process.replicated) {
-                (Some(batch), Some(own)) if shard == 0 => own.submit(batch, log_now),
-                (Some(batch), _) => self.tell_replica(host, shard, ReplicaInput::Batch(batch)),
-                (None, _) => {}
+            let batches = std::iter::from_fn(|| process.workers[shard].shard.take_batch(mqtt::Now(now.at)));
+            for batch in batches.collect::<Vec<_>>() {
+                match self.hosts[host].replicated_mut() {
+                    Some(own) if shard == 0 => own.submit(batch, log_now),
+                    _ => self.tell_replica(host, shard, ReplicaInput::Batch(batch)),
+                }
             }
         }
         any
@@ -116,33 +118,46 @@ impl World {
         else {
             return;
         };
-        match (input, own.replica_mut()) {
+        match (input, own.replicas_mut()) {
             (ReplicaInput::View(view), _) => own.set_view(&view, now),
             (ReplicaInput::Batch(batch), _) => own.submit(batch, now),
             (ReplicaInput::Routes(changes), replica) => {
                 changes.iter().for_each(|change| control.interest.apply(change));
                 replica.into_iter().for_each(|replica| replica.on_routes_visible());
             }
-            (ReplicaInput::Synced(address), Some(replica)) => {
-                disk.journal.sync(address);
-                replica.on_synced(address);
+            (ReplicaInput::Synced(group, address), Some(replicas)) => {
+                disk.journals[group].sync(address);
+                replicas.on_synced(group, address);
             }
-            (ReplicaInput::Read(ticket, read), Some(replica)) => replica.on_read_done(ticket, disk.journal.read(&read)),
-            (ReplicaInput::CheckpointWritten(ticket, is_done), Some(replica)) => {
-                replica.checkpoint_written(ticket, is_done, now)
+            (ReplicaInput::Read(group, ticket, read), Some(replicas)) => {
+                replicas.on_read_done(group, ticket, disk.journals[group].read(&read))
             }
-            (ReplicaInput::Buffer(number, query), Some(replica)) => replica.query_buffer(number, query, now),
+            (ReplicaInput::CheckpointWritten(group, ticket, is_done), Some(replicas)) => {
+                replicas.checkpoint_written(group, ticket, is_done, now)
+            }
+            (ReplicaInput::PartsWritten(job), _) => self.show_parts(host, &job),
+            (ReplicaInput::PartsRead, _) => own.open_parts(&mut disk.journals, self.shards, now),
+            (ReplicaInput::Buffer(number, query), Some(replicas)) => replicas.query_buffer(number, query, now),
             (ReplicaInput::Buffer(number, _), None) => {
                 self.tell_sink_task(host, 1, SinkInput::Answer(number, BufferAnswer::Unavailable))
             }
-            (ReplicaInput::Synced(_) | ReplicaInput::Read(..) | ReplicaInput::CheckpointWritten(..), None) => {}
+            (ReplicaInput::Synced(..) | ReplicaInput::Read(..) | ReplicaInput::CheckpointWritten(..), None) => {}
         }
     }
 
-    fn carry_out(&mut self, host: usize, ReplicaOutput { effects, notices, routes, imported }: ReplicaOutput) {
-        effects.into_iter().for_each(|effect| self.replica_effect(host, effect));
+    fn carry_out(
+        &mut self,
+        host: usize,
+        ReplicasOutput { effects, notices, routes, imported, layout }: ReplicasOutput,
+    ) {
+        for (group, effects) in effects {
+            effects.into_iter().for_each(|effect| self.replica_effect(host, group, effect));
+        }
+        layout.into_iter().for_each(|change| self.change_layout(host, change));
+        self.report_stage(host);
         self.continue_import(host, imported);
         if !routes.is_empty() {
+            self.log(|| format!("n{host}: routes {routes:?}"));
             self.tell_replica(host, self.shards, ReplicaInput::Routes(routes));
         }
         for (shard, notices) in notices {
@@ -154,47 +169,24 @@ impl World {
                 self.push(at, Event::ToShard { host, run: self.hosts[host].run, shard, message });
             }
         }
-        let replica = self.hosts[host].replicated_mut().and_then(|own| own.replica.as_mut());
+        let replica = self.hosts[host].replicated_mut().and_then(|own| own.replicas.as_mut());
         for (number, answer) in replica.map(|replica| replica.take_buffer_answers()).unwrap_or_default() {
             let delay = self.queue_time(host, 0, SINKS) - self.now;
             self.tell_sink_task(host, delay, SinkInput::Answer(number, answer));
         }
     }
 
-    fn replica_effect(&mut self, host: usize, effect: Effect) {
-        let Host { disk, run, sync_ms: (fastest, slowest), frame_loss, .. } = &mut self.hosts[host];
-        let (journal, run, now) = (&mut disk.journal, *run, self.now);
-        let (at, input) = match effect {
-            Effect::Send(to, frame) => return self.send_replica_frame(host, to, &frame),
-            Effect::Append(address, record) => return journal.append(address, &record),
-            Effect::Repair(address, bytes) => return journal.repair(address, &bytes),
-            Effect::SetAside(fork) => return journal.set_aside.push((journal.clone(), fork)),
-            Effect::Clear => return journal.clear(),
-            Effect::Event(event) => {
-                self.log(|| format!("n{host}: {event:?}"));
-                return self.reports.push_back(Report::Group { host, event });
-            }
-            Effect::Sync(address) => {
-                journal.busy_until = journal.busy_until.max(now + self.rng.random_range(*fastest..=*slowest));
-                (journal.busy_until, ReplicaInput::Synced(address))
-            }
-            Effect::Read(ticket, read) => {
-                (now + self.rng.random_range(1..=(*slowest).min(40)), ReplicaInput::Read(ticket, read))
-            }
-            Effect::Checkpoint(ticket, step) => {
-                let is_done = !self.rng.random_bool(frame_loss.min(0.5));
-                if is_done {
-                    journal.write_checkpoint(step);
-                }
-                let at = journal.busy_until.max(now + self.rng.random_range(1..=(*slowest).min(40)));
-                (at, ReplicaInput::CheckpointWritten(ticket, is_done))
-            }
-        };
-        self.push(at, Event::ToReplica { host, run, input });
+    fn report_stage(&mut self, host: usize) {
+        let Some(own) = self.hosts[host].replicated_mut() else { return };
+        let stage = own.replicas.as_ref().map(Replicas::division_stage).unwrap_or_default();
+        if std::mem::replace(&mut own.stage, stage) != stage {
+            self.log(|| format!("n{host}: division {stage:?}"));
+            self.reports.push_back(Report::Division { host, stage });
+        }
     }
 
     /// The replica repeats what is lost, so its frames do not wait for a connection.
-    fn send_replica_frame(&mut self, host: usize, to: NodeKey, frame: &[u8]) {
+    pub(super) fn send_replica_frame(&mut self, host: usize, to: NodeKey, frame: &[u8]) {
         let is_receiver = |other: &&Host| {
             other
                 .replicated()
@@ -208,26 +200,6 @@ impl World {
         let mut lanes = process.workers[0].io.lanes_out.values_mut();
         if let Some(out) = lanes.find(|out| NodeKey::from_uuid(out.peer.0) == to && out.stream.is_some()) {
             let _ = out.lane.push(REPLICA, frame);
-        }
-    }
-
-    /// Proposes all of the oldest journal that was set aside, and removes it when all is applied.
-    fn continue_import(&mut self, host: usize, imported: usize) {
-        let Host { process: Some(Process { replicated: Some(own), .. }), disk, .. } = &mut self.hosts[host] else {
-            return;
-        };
-        own.importing -= imported;
-        if own.importing > 0 || disk.journal.set_aside.is_empty() {
-            return;
-        }
-        if imported > 0 {
-            disk.journal.set_aside.remove(0);
-        } else if let Some(replica) = own.replica.as_mut().filter(|replica| replica.may_import()) {
-            for proposal in disk.journal.import(replica.sessions().surviving_queues()).into_iter().chain([Vec::new()]) {
-                replica.import(proposal);
-                own.importing += 1;
-            }
-            own.turn_at = Some(0);
         }
     }
 
@@ -252,7 +224,7 @@ impl World {
         else {
             return false;
         };
-        let (Some(replica), Worker { shard, io }) = (&mut own.replica, &mut workers[0]) else { return false };
+        let (Some(replica), Worker { shard, io }) = (&mut own.replicas, &mut workers[0]) else { return false };
         control.now = now;
         let fx = &mut ShardEffects { now, io, control, node };
         let has_worked =
@@ -267,7 +239,7 @@ impl World {
     fn open_when_ready(&mut self, host: usize) {
         let (now, log_now) = (self.clock(host), self.log_clock(host));
         let Some(Process { node, replicated: Some(own), .. }) = &mut self.hosts[host].process else { return };
-        if own.is_open || !own.replica.as_ref().is_some_and(|replica| replica.is_ready(log_now)) {
+        if own.is_open || !own.replicas.as_ref().is_some_and(|replica| replica.is_ready(log_now)) {
             return;
         }
         own.is_open = node.member_links(now).iter().all(|link| match link.state {
@@ -292,8 +264,9 @@ impl World {
             disk.delayed = DelayedStore::default();
         }
         (own.told, own.turn_at, own.importing, own.stop) = (None, None, 0, None);
+        own.prepared_import = None;
         own.delayed = DelayedTasks::new(self.now);
-        if let Some(replica) = own.replica.take() {
+        if let Some(replica) = own.replicas.take() {
             let (recovery, output) = replica.wipe(import);
             own.recovery = Some(recovery);
             self.carry_out(host, output);

@@ -1,6 +1,7 @@
 //! Reports of the world to a run that has clients and a sink of its own.
 
 use broker::ConnectionEndCause;
+use broker::replica::DivisionStage;
 
 use crate::rule::Row;
 
@@ -29,6 +30,11 @@ pub enum Report {
     Group {
         host: usize,
         event: consensus::Event,
+    },
+    /// A node has reached another stage of the division.
+    Division {
+        host: usize,
+        stage: DivisionStage,
     },
     /// A node sends rows to the sink, and waits for the outcomes of the attempt with this number.
     Attempt {

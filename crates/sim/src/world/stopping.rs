@@ -2,6 +2,7 @@
 //! its vote in the same way.
 
 use broker::EvictionOptions;
+use broker::replica::Replicas;
 use broker::routing::routes::Destination;
 use cluster::Command;
 
@@ -16,6 +17,8 @@ const WILL_GRACE_SECS: u32 = 10;
 /// Longest times for the clients and for the vote to go to other nodes.
 const CLIENTS_MS: u64 = 5_000;
 const VOTE_MS: u64 = 7_500;
+/// Longest time for the replicas of a node that leaves a divided cluster to move.
+const MOVES_MS: u64 = 120_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum AfterStop {
@@ -37,7 +40,12 @@ impl World {
         let now = self.log_clock(host);
         let Some(own) = self.hosts[host].replicated_mut() else { return };
         let Some(Stop { step, since, is_leave }) = own.stop else { return };
-        let is_dispensable = own.replica_mut().is_none_or(|replica| replica.set_stopping(true, now));
+        let is_dispensable = own.replicas_mut().is_none_or(|replicas| match is_leave {
+            true => replicas.set_leaving(true, now),
+            false => replicas.set_stopping(true, now),
+        });
+        let limit =
+            if is_leave && own.replicas.as_ref().is_some_and(Replicas::is_divided) { MOVES_MS } else { VOTE_MS };
         let has_sent = is_leave || own.sink_task.as_ref().is_none_or(|task| task.consumer.is_closed());
         match step {
             StopStep::HandOverClients if self.hand_over_clients(host) || now.at >= since + CLIENTS_MS => {
@@ -48,7 +56,7 @@ impl World {
             }
             // One step passes in any case, so that the last requests of the shards reach the replica.
             StopStep::HandOverVote
-                if (is_dispensable && has_sent && now.at > since + STEP_MS) || now.at >= since + VOTE_MS =>
+                if (is_dispensable && has_sent && now.at > since + STEP_MS) || now.at >= since + limit =>
             {
                 if is_leave {
                     self.command(host, Command::Leave);

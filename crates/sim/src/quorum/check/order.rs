@@ -20,7 +20,7 @@ impl Order {
     /// To be called for the first delivery to an audience.
     pub fn delivered(&mut self, history: &History, audience: Audience, number: u64) -> Verdict {
         // Messages can move between the members of a group, and each delayed message has a time of its own.
-        if matches!(audience, Audience::Group | Audience::Late) {
+        if matches!(audience, Audience::Group | Audience::Workers | Audience::Late) {
             return Ok(());
         }
         let latest = self.latest.entry((audience, history.message(number).topic.clone())).or_default();

@@ -2,7 +2,7 @@
 //! its client id, other programs fill a disk or a memory, or its own message is for a full queue or buffer.
 //!
 //! A node lacks a quorum only if the network, the node itself or two nodes are in trouble. One of two nodes is a quorum if it may go on
-//! alone. Slow disks, broadcasts and the backlogs of others are no cause.
+//! alone, which ends with the division. Slow disks, broadcasts and the backlogs of others are no cause.
 
 use crate::quorum::plan::Plan;
 use crate::quorum::troubles::Troubles;
@@ -29,12 +29,14 @@ pub struct Refusal<'a> {
 
 pub fn has_cause(refusal: &Refusal<'_>, plan: &Plan, troubles: &Troubles, now: u64) -> Verdict {
     let impaired = troubles.hosts.iter().filter(|seen| seen.is_recent(now)).count();
-    // A short `session_quorum_wait` does not outlast an election or a slow sync.
-    let is_impatient = !plan.has_shipped_times && (impaired > 0 || troubles.slow_disk.is_recent(now));
+    // A short `session_quorum_wait` does not outlast an election, a slow sync or the division.
+    let is_delayed = impaired > 0 || troubles.slow_disk.is_recent(now) || troubles.division.is_recent(now);
+    let is_impatient = !plan.has_shipped_times && is_delayed;
+    let may_go_alone = plan.is_pair && !troubles.division.since(0);
     let lacks_quorum = troubles.network.is_recent(now)
         || troubles.hosts[refusal.host].is_recent(now)
         || impaired >= 2
-        || (impaired == 1 && plan.hosts == 2 && !plan.is_pair)
+        || (impaired == 1 && plan.hosts == 2 && !may_go_alone)
         || is_impatient;
     let is_full = troubles.shortage.is_recent(now) || troubles.full_buffer.is_recent(now);
     let circumstances = [
