@@ -39,12 +39,17 @@ impl Shard {
         if held.answer.is_some_and(|(.., ticket)| !self.tickets.has_pending_waits(ticket)) {
             return;
         }
+        // Earlier messages of a closed connection may have been withdrawn. The client repeats all that are unacknowledged.
+        let is_connected = self.clients.conn_with_serial(slot, serial).is_some();
+        if !is_connected && let Some((.., ticket)) = held.answer {
+            self.end_ack_wait(ticket, Reason::QuotaExceeded, fx);
+            return;
+        }
         let outbox = &mut self.sessions.outbox;
         let mark = outbox.staged_count;
         for (n, (groups, frame)) in held.frames.iter().enumerate() {
             if n == 0 { outbox.stage_frame(*groups, [frame, &[]]) } else { outbox.stage_variant(*groups, [frame, &[]]) }
         }
-        let is_connected = self.clients.conn_with_serial(slot, serial).is_some();
         if is_connected && let Some(publisher) = &mut self.clients[slot].publisher {
             let trail = &mut publisher.routes.trail;
             (trail.batch, trail.direct_batch) = (outbox.next_batch(), outbox.next_batch());
@@ -53,8 +58,8 @@ impl Shard {
         let is_taken = outbox.publish(by, mark);
         if !is_taken {
             outbox.discard_staged();
-            self.record_drops(is_connected.then_some(slot), 1, DropReason::NoCapacity, fx);
-        } else if is_connected {
+            self.record_drops(Some(slot), 1, DropReason::NoCapacity, fx);
+        } else {
             outbox.slow_down(serial);
             let groups = outbox.groups_since(mark);
             self.answer_publish_after_log(slot, groups, ack, Reason::Success, Some(ticket), now, fx);
