@@ -74,6 +74,8 @@ pub(crate) struct SeatStatus {
     pub is_occupied: bool,
     /// Bytes received of an incoming snapshot, and its total size.
     pub received: Option<(u64, u64)>,
+    /// True while the node's history is not on its disk. A crash may then end that history without a trace.
+    pub is_tentative: bool,
     /// True if the node asks for [`Frame::Ended`].
     pub lacks_origin: bool,
     /// True between two guests, which send statuses less often.

@@ -182,6 +182,21 @@ fn the_last_replica_continues_its_group_with_all_that_was_confirmed() {
 }
 
 #[test]
+fn a_history_that_never_reached_a_disk_holds_up_no_guest() {
+    let mut cluster = Cluster::divided(4, 0);
+    let holders = cluster.holders(0);
+    cluster.nodes[holders[0]].drops_checkpoints = true;
+    holders[1..].iter().for_each(|node| cluster.remove(*node, MemberState::Gone));
+    cluster.run_until("a new generation", |it| it.nodes[holders[0]].groups[0].is_bootstrapping());
+    cluster.run(100);
+    cluster.cut_power(holders[0]);
+    cluster.nodes[holders[0]].drops_checkpoints = false;
+    cluster.start(holders[0]);
+    cluster.settle();
+    cluster.check();
+}
+
+#[test]
 fn a_busy_leader_begins_one_entry_in_an_interval_and_an_idle_one_does_not_wait() {
     let mut cluster = Cluster::undivided(3, 0);
     cluster.pace_ms = 10 * STEP_MS;

@@ -69,10 +69,16 @@ impl<M: Machine, T> Group<M, T> {
                 engine.set_patience(0);
             }
         }
-        if let Some(group) = status.group.filter(|_| replicas.all().count() <= REPLICAS_MAX) {
+        if let Some(group) =
+            status.group.filter(|_| !status.seat.is_tentative && replicas.all().count() <= REPLICAS_MAX)
+        {
             // A node never returns to a replaced history while a replica of the later one may exist: its proposals have
             // other numbers there, and could be confirmed in error.
-            let is_gone = |roster: &Roster| roster.replicas.all().all(|id| self.peers.is_gone(id, now.at));
+            let is_gone = |roster: &Roster| {
+                let lacks_it =
+                    |node| self.peers.status(node, now.at).is_some_and(|it| it.group < Some(roster.applied.0));
+                roster.replicas.all().all(|id| self.peers.is_gone(id, now.at) || lacks_it(id.node()))
+            };
             let is_later = |roster: &Roster| {
                 (group, status.applied) > roster.applied || (status.seat.leads > 0 && is_gone(roster))
             };
@@ -155,6 +161,7 @@ impl<M: Machine, T> Group<M, T> {
             copies: self.setup.voters.try_into().unwrap_or(u8::MAX),
             is_occupied: self.seat.others.is_receiving && is_listed(),
             received: self.incoming.as_ref().map(|incoming| (incoming.bytes, incoming.total)),
+            is_tentative: self.checkpoints.is_required(),
             lacks_origin: self.log_end.is_none(),
             is_sparse: false,
         }

@@ -54,6 +54,8 @@ pub struct Node {
     pub is_cut_off: bool,
     /// True if the node does not open its parts yet.
     pub is_slow: bool,
+    /// True if the disk completes no checkpoint.
+    pub drops_checkpoints: bool,
     pub events: Vec<Event>,
 }
 
@@ -255,7 +257,7 @@ impl Cluster {
 
     fn turn(&mut self, node: usize, part: usize) {
         self.follow_server(node, part);
-        let Node { groups, disks, events, .. } = &mut self.nodes[node];
+        let Node { groups, disks, events, drops_checkpoints, .. } = &mut self.nodes[node];
         let transfers = transfers(groups);
         let (group, disk) = (&mut groups[part], &mut disks[part]);
         let name = group.is_placed().then_some(part);
@@ -276,6 +278,7 @@ impl Cluster {
                 Effect::Read(ticket, JournalRead::Records(range)) => {
                     group.complete_read(ticket, disk.records.range(range).map(|it| it.1.clone().into()).collect())
                 }
+                Effect::Checkpoint(..) if *drops_checkpoints => {}
                 Effect::Checkpoint(ticket, step) => {
                     disk.write(step);
                     group.checkpoint_written(ticket, true, self.now);
