@@ -11,6 +11,7 @@ use consensus::{Machine, Now, Shortage, StateSize};
 use super::admission::{FilterSums, StalledBacklogs};
 use super::backlog::Backlog;
 use super::queue::{Queue, SHORTENED_MAX};
+use super::relay::{RelayLimit, target_of};
 use super::request::{BacklogSize, Extension};
 use super::sessions::{ITEM_BYTES, Sessions};
 use super::walk::QueueOwner;
@@ -153,7 +154,10 @@ impl ReliefRound {
                 owner.slot().map_or(Extension::ShortenGroup(name, most), |slot| Extension::Shorten(slot, most));
             (0..shorten_request_count(&queue, size, findings.level)).for_each(|_| request.encode_into(out));
         }
-        if is_shortened || size - qos0 <= findings.level / LARGE_SHARE {
+        // A short relay queue has only messages that are on their way to another group.
+        let is_passing =
+            is_buffer && target_of(name).is_some() && !RelayLimit::Long.is_reached(queue.len(), queue.bytes());
+        if is_shortened || is_passing || size - qos0 <= findings.level / LARGE_SHARE {
             return;
         }
         match session {
