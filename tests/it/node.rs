@@ -26,6 +26,11 @@ pub fn until_within(limit: Duration, what: &str, mut done: impl FnMut() -> bool)
     }
 }
 
+/// True if `SESSION_GROUPS=12` asks for divided clusters in all tests.
+pub fn is_divided() -> bool {
+    std::env::var("SESSION_GROUPS").is_ok_and(|count| count == "12")
+}
+
 /// The output of a command, and its exit code.
 #[derive(Debug)]
 pub struct CommandOutput {
@@ -121,6 +126,9 @@ impl Node {
         let base = node.ports.base;
         node.set("node.name", &node.name);
         node.set("node.cookie", "cookie-of-the-tests");
+        if is_divided() {
+            node.set("mqtt.session_groups", "12");
+        }
         LONG_TIMERS.iter().for_each(|key| node.set(key, "10m"));
         for (i, key) in
             ["tcp.external", "tcp.internal", "ssl.external", "ws.external", "wss.external"].iter().enumerate()
@@ -151,6 +159,14 @@ impl Node {
 
     pub fn conf(&self) -> PathBuf {
         self.root.join("etc/emqx.conf")
+    }
+
+    /// The files of all journals of the replicated sessions.
+    pub fn journal_files(&self) -> Vec<PathBuf> {
+        let list = |dir: PathBuf| fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+        let (whole, groups) = (self.root.join("data/replica"), self.root.join("data/replica/groups"));
+        let dirs = if groups.exists() { list(groups).collect() } else { vec![whole] };
+        dirs.into_iter().flat_map(list).filter(|path| path.is_file()).collect()
     }
 
     /// Sets an environment variable for all further commands of this node.

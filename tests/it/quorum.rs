@@ -7,6 +7,7 @@ mod crowds;
 mod dead_letters;
 mod delayed;
 mod disk;
+mod dividing;
 mod events;
 mod failures;
 mod limits;
@@ -16,6 +17,7 @@ mod republish;
 mod restoring;
 mod room;
 mod seen;
+mod session_groups;
 mod sessions;
 mod settings;
 mod stopping;
@@ -60,15 +62,24 @@ fn replica(node: &Node) -> Value {
     own.map(|own| own["replica"].clone()).unwrap_or_default()
 }
 
-/// Waits until these nodes have the whole log, and three of them or all are the voters.
+/// Waits until each group has its voters on three of these nodes or on all, and no replica lags or moves.
 pub fn is_healthy(nodes: &[Node]) {
+    let has_voters = |group: &Value| {
+        let voters = group["voters"].as_array().cloned().unwrap_or_default();
+        let are_these = voters.iter().all(|voter| nodes.iter().any(|node| *voter == node.name.as_str()));
+        group["has_quorum"] == true && group["role"] != "waiting" && are_these && voters.len() == nodes.len().min(3)
+    };
+    let is_empty = |list: &Value| list.as_array().is_none_or(Vec::is_empty);
+    let is_at_rest =
+        |group: &Value| group["voters"] == group["wanted"] && is_empty(&group["learners"]) && is_empty(&group["moves"]);
     for node in nodes {
         until(&format!("{} has a healthy replica", node.name), || {
             let replica = replica(node);
-            let voters = replica["voters"].as_array().cloned().unwrap_or_default();
-            let are_these = voters.iter().all(|voter| nodes.iter().any(|node| *voter == node.name.as_str()));
-            let is_current = replica["has_quorum"] == true && replica["role"] != "waiting" && replica["lag"] == 0;
-            is_current && are_these && voters.len() == nodes.len().min(3)
+            replica["lag"] == 0
+                && match replica["groups"].as_array().filter(|groups| !groups.is_empty()) {
+                    Some(groups) => groups.iter().all(|group| has_voters(group) && is_at_rest(group)),
+                    None => has_voters(&replica),
+                }
         });
     }
 }

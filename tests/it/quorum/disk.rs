@@ -21,7 +21,7 @@ pub fn gets_large(client: &mut Client, numbers: impl Iterator<Item = u32>) {
 }
 
 fn files(node: &Node) -> impl Iterator<Item = PathBuf> {
-    fs::read_dir(node.root.join("data/replica")).expect("a journal").flatten().map(|file| file.path())
+    node.journal_files().into_iter()
 }
 
 fn disk_use(node: &Node) -> u64 {
@@ -71,10 +71,13 @@ fn a_damaged_checkpoint_costs_a_single_node_nothing() {
     let damages: [fn(&mut Vec<u8>); 2] = [|bytes| bytes[40] ^= 1, Vec::clear];
     for (name, damage) in ["checkpoint-a", "checkpoint-b"].into_iter().zip(damages) {
         node.kill();
-        let path = node.root.join("data/replica").join(name);
-        let mut bytes = fs::read(&path).expect("read");
-        damage(&mut bytes);
-        fs::write(path, bytes).expect("written");
+        let paths: Vec<_> = files(node).filter(|path| path.ends_with(name)).collect();
+        assert!(!paths.is_empty());
+        for path in paths {
+            let mut bytes = fs::read(&path).expect("read");
+            damage(&mut bytes);
+            fs::write(path, bytes).expect("written");
+        }
         node.start();
     }
     gets_large(&mut resumed(node, "device"), 1..=200);

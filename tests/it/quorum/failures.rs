@@ -59,10 +59,10 @@ fn a_damaged_or_missing_journal_is_fetched_from_the_others() {
         [|bytes| bytes.iter_mut().skip(2_000).take(1).for_each(|byte| *byte ^= 4), |bytes| bytes[30] ^= 1, Vec::clear];
     for (n, damage) in damages.into_iter().enumerate() {
         nodes[n].kill();
-        for file in fs::read_dir(nodes[n].root.join("data/replica")).expect("a journal").flatten() {
-            let mut bytes = fs::read(file.path()).expect("read");
+        for file in nodes[n].journal_files() {
+            let mut bytes = fs::read(&file).expect("read");
             damage(&mut bytes);
-            fs::write(file.path(), bytes).expect("written");
+            fs::write(file, bytes).expect("written");
         }
         nodes[n].start();
         is_healthy(&nodes);
@@ -83,7 +83,7 @@ fn an_absent_node_and_an_absent_client_do_not_keep_the_log() {
         busy.publish("large", &payload, 1);
         busy.message();
     }
-    let files = || fs::read_dir(nodes[0].root.join("data/replica")).expect("a journal").flatten();
+    let files = || nodes[0].journal_files().into_iter();
     until("the journal is short", || files().flat_map(|file| file.metadata()).map(|m| m.len()).sum::<u64>() < 32 << 20);
     nodes[2].start();
     is_healthy(&nodes);

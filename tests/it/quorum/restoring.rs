@@ -20,7 +20,9 @@ fn restore(nodes: &mut [Node], backup: Backup) {
     fs::remove_dir_all(&data).expect("removed");
     fs::rename(nodes[1].root.join("saved"), &data).expect("restored");
     if backup == Backup::Volume {
-        fs::remove_file(data.join("replica.stamp")).expect("removed");
+        let of_groups = (1..=12).map(|group| data.join(format!("replica/groups/{group:02}.stamp")));
+        let stamps = of_groups.chain([data.join("replica.stamp")]);
+        assert!(stamps.filter(|stamp| fs::remove_file(stamp).is_ok()).count() > 0);
     }
     nodes[1..].iter_mut().for_each(|node| _ = node.start());
 }

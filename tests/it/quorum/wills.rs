@@ -17,8 +17,8 @@ fn with_will(nodes: &[Node], id: &str) -> Client {
 
 pub fn is_in_journal(node: &Node, text: &str) {
     until("the journal has the copy", || {
-        let files = node.root.join("data/replica").read_dir().into_iter().flatten().flatten();
-        files.filter_map(|file| std::fs::read(file.path()).ok()).any(|all| String::from_utf8_lossy(&all).contains(text))
+        let files = node.journal_files().into_iter();
+        files.filter_map(|file| std::fs::read(file).ok()).any(|all| String::from_utf8_lossy(&all).contains(text))
     });
 }
 

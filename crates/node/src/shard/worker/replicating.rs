@@ -157,6 +157,10 @@ impl Worker {
 
     /// Submits this loop iteration's requests to the replica, and runs the replica if it has work.
     pub(super) fn submit_and_run_replica(&mut self, now: Now) {
+        let batch_time = self.coalescing.batch_time(self.shard.is_divided(), now, self.effects.epoch);
+        if batch_time > now && self.shared.coalesces_wakeups.load(Ordering::Relaxed) {
+            self.shard.postpone_batches(batch_time);
+        }
         while let Some(batch) = self.shard.take_batch(now) {
             self.send_to_replica(ReplicaMessage::Batch(batch), now);
         }
