@@ -35,10 +35,16 @@ impl Buffer {
         Buffer { id: id.into(), dead_id: dead_id.into(), dropped: AtomicU64::new(0) }
     }
 
-    /// The session group that stores the records with this order key. This function is part of the stored format.
+    /// The session group that stores the records with this order key. This function is part of the stored format. It
+    /// completes the hash of a client id as `SessionGroup::part_for` does, so the default key has the group of its client.
     #[inline]
     pub fn group_for(key: u64, is_divided: bool) -> SessionGroup {
-        SessionGroup::for_key(&key.to_be_bytes(), is_divided)
+        if !is_divided {
+            return SessionGroup::WHOLE;
+        }
+        let hash = key.wrapping_mul(0xd6e8_feb8_6659_fd93);
+        let index = 1 + (hash ^ (hash >> 32)) % SessionGroup::PARTS as u64;
+        SessionGroup::from_index(index as usize).unwrap_or(SessionGroup::FIRST)
     }
 
     /// Returns the number of records that were dropped for lack of capacity since the last call.
@@ -142,6 +148,8 @@ pub enum PublishOrigin {
 #[derive(Default)]
 pub(crate) struct RecordingOutcome {
     pub root: PublishOrigin,
+    /// The group that takes the records whatever their keys, see [`crate::Shard::keep_records_with_packet_id`].
+    pub home: Option<SessionGroup>,
     /// The reason why the Raft log has refused one of the records.
     pub failure: Option<DropReason>,
     pub wants_hold: bool,

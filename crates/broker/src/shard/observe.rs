@@ -28,7 +28,11 @@ impl Shard {
             return (ObserverOutcome::Done, false);
         }
         let qos = if self.is_qos_lowered(from, message) { self.source.qos } else { message.qos };
-        match self.with_records_required(PublishOrigin::Client(qos), |shard| shard.publish_follow_ups(from, fx)) {
+        let follow_up = |shard: &mut Shard| {
+            shard.keep_records_with_packet_id(from, qos);
+            shard.publish_follow_ups(from, fx)
+        };
+        match self.with_records_required(PublishOrigin::Client(qos), follow_up) {
             Ok(has_published) if self.source.recording.wants_hold => (ObserverOutcome::Held, has_published),
             Ok(has_published) => (ObserverOutcome::Done, has_published),
             Err(reason) => {

@@ -62,6 +62,13 @@ impl Groups {
 }
 
 #[test]
+fn the_default_order_key_has_the_group_of_its_client() {
+    for id in (0..100).map(|number| format!("device-{number}")) {
+        assert_eq!(Buffer::group_for(crate::order_key(id.as_bytes()), true), SessionGroup::part_for(id.as_bytes()));
+    }
+}
+
+#[test]
 fn a_group_without_a_quorum_holds_up_no_other_group_and_nothing_is_sent_twice() {
     let options =
         Options { batch_size: 4, batch_ms: 0, capacity: Capacity::Window(0), ttl_ms: None, keeps_dead_letters: false };

@@ -71,18 +71,30 @@ impl Shard {
         Some(self.latest_record_batch(parts))
     }
 
+    /// Sends the records of a QoS 2 message to the group of its publisher's replicated session, in one proposal with the
+    /// packet identifier. If that group had only the identifier after a crash, the repeated message would run no rule.
+    pub(crate) fn keep_records_with_packet_id(&mut self, publisher: Option<u32>, qos: QoS) {
+        let outbox = &mut self.sessions.outbox;
+        let slot = publisher.filter(|_| qos == QoS::ExactlyOnce && outbox.is_divided());
+        self.source.recording.home = slot.and_then(|slot| Some(outbox.attachment_mut(slot)?.group));
+    }
+
     /// Queues records for their sink buffers in the Raft log.
     pub fn log_records(&mut self, records: &mut Records) {
         self.source.recording.wants_hold |= std::mem::take(&mut records.wants_hold);
         // If the records of a message are too large, none of them is logged, because the client will repeat the message.
         let outbox = &self.sessions.outbox;
         let is_divided = outbox.is_divided();
-        let groups: SessionGroups =
-            records.list().iter().map(|record| Buffer::group_for(record.key, is_divided)).collect();
+        let home =
+            self.source.recording.home.filter(|_| matches!(self.source.recording.root, PublishOrigin::Client(_)));
+        let group_of = |key, trigger| {
+            home.filter(|_| trigger != RecordTrigger::Event).unwrap_or_else(|| Buffer::group_for(key, is_divided))
+        };
+        let groups: SessionGroups = records.list().iter().map(|record| group_of(record.key, record.trigger)).collect();
         let full: SessionGroups = groups.iter().filter(|group| outbox.is_full((*group).into())).collect();
         let has_overflowed = records.has_overflowed();
         records.drain(|&PendingRecord { ref buffer, key, trigger, is_refused, .. }, message| {
-            let group = Buffer::group_for(key, is_divided);
+            let group = group_of(key, trigger);
             let is_too_much = has_overflowed || full.contains(group);
             let is_of_message = trigger != RecordTrigger::Event;
             // A will or a feature's message is delivered in any case, so its sink records may exceed the buffer limit.
