@@ -55,26 +55,17 @@ impl Rule {
     pub fn observe(&mut self, event: &Event<'_>) {
         let Event::Published { message, .. } = event else { return };
         let Some(buffer) = &self.buffer else { return self.unrecorded.push(message.payload.to_vec()) };
-        let client = publisher_of(message.topic);
+        let client: u64 = message.topic.split('/').nth(1).and_then(|level| level.parse().ok()).expect("a publisher");
+        let key = pipeline::order_key(message.publisher);
         self.last_id = self.last_id.wrapping_add(1);
         let row = [&self.last_id.to_be_bytes(), &client.to_be_bytes(), message.payload].concat();
         self.records.trigger = event.into();
-        self.records.push(
-            buffer,
-            client,
-            message.created,
-            &[&pipeline::format::encode_header(client, &row, &[]), &row],
-        );
+        self.records.push(buffer, key, message.created, &[&pipeline::format::encode_header(key, &row, &[]), &row]);
     }
 
     /// The reason why the buffer cannot take the record of a message to this topic.
-    pub fn backpressure(&self, shard: &Shard, topic: &str) -> Option<DropReason> {
+    pub fn backpressure(&self, shard: &Shard, topic: &str, order_key: u64) -> Option<DropReason> {
         let buffer = self.buffer.as_ref().filter(|_| Rule::selects(topic))?;
-        shard.backpressure(buffer, Some(publisher_of(topic)))
+        shard.backpressure(buffer, Some(order_key))
     }
-}
-
-/// The order key of a message to this topic.
-fn publisher_of(topic: &str) -> u64 {
-    topic.split('/').nth(1).and_then(|level| level.parse().ok()).expect("a publisher")
 }

@@ -61,6 +61,8 @@ pub enum ControlMessage {
 pub struct Socket {
     pub attempt: u64,
     pub version: Version,
+    /// The order key of the records of its client.
+    pub order_key: u64,
     /// Received bytes that the shard has not processed.
     pub input: Vec<u8>,
     pub out: OutputBuffer,

@@ -35,7 +35,10 @@ impl Run<'_> {
         }
         self.troubles.division.note(self.world.now);
         self.history.counts.divisions += u64::from(stage == DivisionStage::Writing);
-        let is_aimed = self.plan.layout == Layout::Dividing && self.phase == Phase::Chaos && !self.plan.is_focused;
+        // A divided node also reports its stage at each start.
+        let is_step = stage != DivisionStage::Divided;
+        let is_aimed =
+            is_step && self.plan.layout == Layout::Dividing && self.phase == Phase::Chaos && !self.plan.is_focused;
         if is_aimed && self.world.rng.random_ratio(1, 3 * self.plan.hosts as u32) {
             let longest = [5, 50, 500][self.world.rng.random_range(0..3)];
             self.history.counts.faults += 1;

@@ -129,6 +129,7 @@ impl World {
         let conn = process.workers[shard].io.add_socket(Socket {
             attempt,
             version: connect.version,
+            order_key: pipeline::order_key(id.as_bytes()),
             input: greeting[frame.length..].to_vec(),
             out: OutputBuffer::default(),
             paused: false,
@@ -210,7 +211,7 @@ impl World {
         else {
             return false;
         };
-        let backpressure = rule.backpressure(shard, publish.topic);
+        let backpressure = rule.backpressure(shard, publish.topic, socket.order_key);
         let is_full = backpressure == Some(DropReason::BufferFull);
         let backpressure = backpressure.filter(|_| !is_full || conn.0.is_multiple_of(2));
         socket.blocked_since = backpressure.map(|_| socket.blocked_since.unwrap_or(self.now));
