@@ -27,6 +27,7 @@ DIE_BEFORE="rename */replica/groups.new" upgrade s2
 ! ctl s1 durable divide --yes || fail "the cluster was divided with a member of 0.3"
 DIE_BEFORE="unlink */replica/log-*" upgrade s3
 
+clients divided
 step "s1 is killed while the shards close the log"
 # The division waits for a node that stands still, so this stage lasts.
 signal_nodes STOP s3

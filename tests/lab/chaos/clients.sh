@@ -13,6 +13,7 @@ start_clients() {
 	$NET exec cli "$BENCH" chaos --host "$addresses" --history "$DIR/history" "$@" <"$DIR/commands" >"$DIR/answers" &
 	# The pipe is open for reading too, so that a write after the end of the clients raises no SIGPIPE.
 	exec {commands}<>"$DIR/commands" {answers}<"$DIR/answers"
+	((SESSION_GROUPS == 1)) || clients divided
 }
 
 # note TEXT : writes a step to the history.

@@ -17,6 +17,8 @@ pub(super) enum Event {
     /// The changing subscriber is about to send a SUBSCRIBE or an UNSUBSCRIBE.
     Changing,
     Unsubscribed,
+    /// From now on a QoS 2 message may wait in a relay queue after its PUBREC (ADR 0090).
+    Divided,
     /// The message is about to be sent for the first time.
     Published(Message),
     /// By a PUBACK or PUBREC, and a will by its CONNACK.
@@ -115,6 +117,7 @@ pub(super) struct Checker {
     sessions: BTreeSet<String>,
     subscribed: BTreeSet<String>,
     changing: Subscription,
+    is_divided: bool,
     /// Its state from the PUBLISH of each matching message until the acknowledgement.
     changing_for: BTreeMap<Message, Subscription>,
     violations: Vec<Violation>,
@@ -170,8 +173,14 @@ impl Checker {
             }
             Event::Changing => {
                 self.changing = Subscription::Uncertain;
-                self.changing_for.retain(|message, _| self.acknowledged[message.publisher][message.number]);
+                let consumer = SUBSCRIBERS[CHANGING].consumer();
+                self.changing_for.retain(|message, _| {
+                    let may_be_relayed =
+                        self.is_divided && message.qos() == 2 && self.undelivered.contains(&(*message, consumer));
+                    self.acknowledged[message.publisher][message.number] && !may_be_relayed
+                });
             }
+            Event::Divided => self.is_divided = true,
             Event::Unsubscribed => self.changed(Subscription::Ended),
             Event::Published(message) => {
                 self.acknowledged[message.publisher].push(false);
