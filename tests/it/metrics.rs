@@ -6,7 +6,7 @@ use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
 use crate::client::LIMIT;
-use crate::node::{Node, cluster, until};
+use crate::node::{Node, cluster, cluster_with, until};
 use crate::timing::on_a_quiet_machine;
 
 /// The metrics of a node as text.
@@ -25,6 +25,25 @@ pub fn scrape(node: &Node) -> String {
 pub fn value(text: &str, name: &str) -> f64 {
     let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
     line.unwrap_or_else(|| panic!("no {name} in {text}")).parse().expect("a number")
+}
+
+#[test]
+fn only_messages_that_bypass_the_raft_log_are_forwarded_to_a_replicated_session() {
+    let nodes = cluster_with(2, |node| node.set("mqtt.session_durability", "quorum"));
+    let mut device = nodes[1].connect("device").expiry(600).open();
+    device.subscribe("t", 1);
+    let mut writer = nodes[0].client("writer");
+    let mut forwarded_after = |text: &str, qos: u8| {
+        writer.publish("t", text, qos);
+        assert_eq!(device.message().text(), text);
+        value(&scrape(&nodes[0]), "emqx_messages_forward")
+    };
+    assert_eq!(forwarded_after("direct", 0), 1.0);
+    assert_eq!(forwarded_after("logged", 1), 1.0);
+    let mut clean = nodes[1].client("clean");
+    clean.subscribe("t", 1);
+    assert_eq!(forwarded_after("both", 1), 2.0);
+    assert_eq!(clean.message().text(), "both");
 }
 
 #[test]
