@@ -26,7 +26,7 @@ pack() {
 	date +%s >"$DIR/written"
 	mkdir -p "tests/stored/$release"
 	# A stamp would tell the node that its files are a copy, which they are not in an upgrade.
-	XZ_OPT=-9e tar -C "$DIR" --sparse --sort=name --exclude={bin,log,certs,ctl.sock,replica.stamp} -cJf "tests/stored/$release/$1.tar.xz" written "${@:2}"
+	XZ_OPT=-9e tar -C "$DIR" --sparse --sort=name --exclude={bin,log,certs,ctl.sock,'*.stamp'} -cJf "tests/stored/$release/$1.tar.xz" written "${@:2}"
 	ls -l "tests/stored/$release/$1.tar.xz"
 }
 

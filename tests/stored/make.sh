@@ -2,10 +2,15 @@
 # Lets the real program of a release write the archives in tests/stored/RELEASE. Run it once for each release, and commit them.
 #
 # Usage: tests/stored/make.sh RELEASE     a release that tools/released.sh lists, such as 0.3
+#        tests/stored/make.sh --next RELEASE     today's program writes the format that is new in this coming release
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
-release=$(tools/released.sh --name "${1:?usage: tests/stored/make.sh RELEASE}")
-INSTALLATION=$(tools/released.sh "$release")
+if [[ ${1:-} == --next ]]; then
+	release=${2:?usage: tests/stored/make.sh --next RELEASE}
+else
+	release=$(tools/released.sh --name "${1:?usage: tests/stored/make.sh RELEASE}")
+	INSTALLATION=$(tools/released.sh "$release")
+fi
 lab 3
 
 # new_nodes "HOST..." KEY=VALUE...
@@ -18,6 +23,20 @@ new_nodes() {
 	done
 	start_all $1
 }
+
+if ! is_before 0.4; then
+	echo "-- divided: three nodes that are divided with queued messages, get more, and are killed"
+	new_nodes "s1 s2 s3"
+	for h in s2 s3; do says "Join the cluster successfully." ctl $h cluster join emqx@s1.emqx.io; done
+	all_vote
+	write_delayed
+	write_sessions
+	write_division
+	numbers 3 4
+	crash_all s1 s2 s3
+	pack divided s1 s2 s3
+fi
+[[ $1 != --next ]] || exit 0
 
 echo "-- cluster: three nodes with the shipped settings, which are killed"
 new_nodes "s1 s2 s3"

@@ -40,6 +40,10 @@ fn absent_fleet(nodes: &[Node]) {
 
 fn fleet_gets(nodes: &[Node], numbers: RangeInclusive<u32>) {
     nodes[0].client("last").publish("t", "end", 1);
+    fleet_gets_until_end(nodes, numbers);
+}
+
+fn fleet_gets_until_end(nodes: &[Node], numbers: RangeInclusive<u32>) {
     let expected: Vec<_> = numbers.map(|number| format!("t {number}")).collect();
     for (id, node) in ids().zip(nodes.iter().rev().cycle()) {
         assert_eq!(resumed(node, &id).lines_until("end"), expected, "{id}");
@@ -85,7 +89,9 @@ fn a_division_under_load_loses_and_repeats_nothing_and_keeps_the_connections() {
     publisher.publish("t", &(last + 1).to_string(), 2);
     (2..=last + 1).for_each(|number| assert_eq!(online.message().text(), number.to_string()));
     assert!(nodes.iter().all(|node| journals(node) == 12));
-    fleet_gets(&nodes, 1..=last + 1);
+    // A message of another publisher could overtake those that wait in a relay queue.
+    publisher.publish("t", "end", 2);
+    fleet_gets_until_end(&nodes, 1..=last + 1);
 }
 
 #[test]

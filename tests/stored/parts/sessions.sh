@@ -38,6 +38,16 @@ write_checkpoint() {
 }
 have_packed() { local h; for h; do ls "$DIR/$h"/data/replica/{checkpoint,packed}-* || return 1; done; }
 
+# has_groups HOST : succeeds if the host sees twelve groups, each with a quorum and three voters.
+has_groups() {
+	ctl "$1" durable status --json | jq -e '[.nodes[].replica.groups[] | select(.has_quorum and (.voters | length) == 3)] | length == 36'
+}
+
+write_division() {
+	says "" ctl s1 durable divide --yes
+	until_ok 60 has_groups s1
+}
+
 # check_sessions HOST LAST : expects the numbers up to LAST in each queue. The clients do not subscribe to their topics again.
 check_sessions() {
 	numbers "$(($2 + 1))" "$(($2 + 1))"
