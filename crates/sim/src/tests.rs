@@ -122,7 +122,9 @@ fn small_clusters_take_turns_with_one_two_and_three_nodes() {
 fn seeds_of_small_clusters_that_once_failed_pass() {
     let runs = [632, 760, 3_979, 8_428].map(|n| quorum_runs(QUORUM_SMALL + n, 1, CHAOS)[0]);
     // A change of the broker may give each seed another course. Every third one has as many nodes.
-    assert!(runs[1..].iter().any(|counts| counts.alone > 0));
+    let further = (763..1_000).step_by(3).map(|n| quorum_runs(QUORUM_SMALL + n, 1, CHAOS)[0]);
+    let pairs = runs[1..].iter().copied().chain(further);
+    assert_eq!(pairs.filter(|counts| counts.alone > 0).take(3).count(), 3, "three runs go on alone");
     assert!((632..1_000).step_by(3).any(|n| quorum_runs(QUORUM_SMALL + n, 1, CHAOS)[0].recoveries > 0));
 }
 

@@ -5,6 +5,7 @@ use cluster::Command;
 use consensus::{GroupReport, NodeKey, Role};
 use rand::RngExt;
 
+use super::check::placement;
 use super::plan::Layout;
 use super::{Run, Timer};
 use crate::world::AfterStop;
@@ -123,6 +124,11 @@ impl Run<'_> {
             && groups.iter().all(is_part)
             && votes.count() == wanted
             && groups[0].voters.len() == wanted
+    }
+
+    pub(super) fn hosts_in_rack(&self, host: usize) -> Vec<usize> {
+        let rack = placement::rack_of(self.world, host);
+        (0..self.plan.hosts).filter(|other| placement::rack_of(self.world, *other) == rack).collect()
     }
 
     pub(super) fn key_of(&self, host: usize) -> Option<NodeKey> {

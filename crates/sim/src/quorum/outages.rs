@@ -55,11 +55,6 @@ impl Run<'_> {
         self.history.counts.outages += 1;
     }
 
-    pub(super) fn hosts_in_rack(&self, host: usize) -> Vec<usize> {
-        let rack = placement::rack_of(self.world, host);
-        (0..self.plan.hosts).filter(|other| placement::rack_of(self.world, *other) == rack).collect()
-    }
-
     fn keep_down(&mut self, hosts: &[usize]) {
         for &host in hosts {
             self.is_retired[host] = true;

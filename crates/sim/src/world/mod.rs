@@ -5,6 +5,7 @@ mod clients;
 mod control;
 mod event;
 mod exclusive;
+mod hosts;
 mod journals;
 mod node;
 mod replica;
@@ -17,7 +18,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use broker::{SessionDurability, Zone};
-use cluster::{Cause, Command, CommandId, Now, Outcome};
+use cluster::{Cause, Command, CommandId, Outcome};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -170,11 +171,6 @@ impl World {
         self.log(|| format!("-- {what}"));
     }
 
-    /// Returns the clocks of a host.
-    pub fn clock(&self, host: usize) -> Now {
-        Now::new(self.now, EPOCH + self.now + self.hosts[host].skew)
-    }
-
     /// Schedules an event.
     pub fn push(&mut self, at: u64, event: Event) {
         self.last_id += 1;
@@ -324,30 +320,6 @@ impl World {
                 }
             }
         }
-    }
-
-    /// True if a host's node is still in that run.
-    pub fn runs(&self, host: usize, run: u64) -> bool {
-        self.hosts[host].process.as_ref().is_some_and(|process| process.run == run)
-    }
-
-    /// True if both nodes run, in the same cluster.
-    pub fn in_same_cluster(&self, a: usize, b: usize) -> bool {
-        let cluster = |host: usize| self.hosts[host].process.as_ref().map(|p| p.identity().cluster);
-        cluster(a).is_some() && cluster(a) == cluster(b)
-    }
-
-    /// True if a node other than that of `host` has a session of the client.
-    pub fn has_session_elsewhere(&self, client: usize, host: usize) -> bool {
-        let id = &self.clients[client].id;
-        let others = self.hosts.iter().enumerate().filter(|(n, _)| *n != host).filter_map(|(_, h)| h.process.as_ref());
-        others.flat_map(|process| &process.workers).any(|worker| worker.shard.client(id).is_some())
-    }
-
-    /// Returns the running process of a host, and the host's clocks.
-    pub fn process(&mut self, host: usize) -> Option<(&mut Process, Now)> {
-        let now = self.clock(host);
-        self.hosts[host].process.as_mut().map(|process| (process, now))
     }
 
     /// Starts a host's node, unless it runs.
