@@ -16,7 +16,7 @@ const FILES_MAX = 7;
  */
 const CALLING_FILES = {
   "broker::Shard": 7,
-  "broker::Sessions": 13,
+  "broker::Sessions": 7,
   "cluster::Node": 15,
   "node::Worker": 18,
   "sim::World": 9,

@@ -9,6 +9,7 @@ mod division;
 mod events;
 mod groups;
 mod limits;
+mod machine;
 mod merge;
 mod messages;
 mod presence;
@@ -22,39 +23,32 @@ mod versions;
 pub(super) mod wills;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::iter::{from_fn, once};
+use std::iter::once;
 use std::sync::Arc;
 
-use consensus::{AddressMap, Blob, EntryInfo, Fork, JournaledBytes, Machine, NodeKey, StateSize, WorkSinceCheckpoint};
-use mqtt::{Epoch, Message};
+use consensus::{EntryInfo, FORMAT_2_RULES, JournaledBytes, NodeKey, WorkSinceCheckpoint};
+use mqtt::Message;
 use serde::{Deserialize, Serialize};
 
 use super::backlog::BlockPool;
 use super::division::DivisionState;
 use super::filters::{Subscriber, SubscriptionIndex};
-use super::image::{ImageLoader, SessionsImage};
 use super::notice::{FlushBarrier, Notice, WantedEvents};
-use super::queue::PACKET_IDS;
 use super::relay::RelayProgress;
 use super::remote::audience::Audience;
-use super::request::{AttachmentToken, Extension, Request, SessionUpdate, Subscription};
-use super::run::RequestReader;
+use super::request::{AttachmentToken, SessionUpdate, Subscription};
 use super::session::{DetachReason, Session, SessionPresence};
 use super::session_group::SessionGroup;
 use super::table::SessionTable;
 use super::walk::{QueueOwner, WorkQueues};
+use crate::OwnedProfile;
 use crate::clients::will::ConnectionEnd;
 use crate::routing::routes::split_shared_filter;
 use crate::routing::subscription::Target;
-use crate::{ConnectionEndCause, OwnedProfile};
 use queues::{PinnedAddresses, QueueFill};
 
 /// Version 3 of the replicated state machine's behaviour. `versions.rs` describes the versions.
 const RULES_3: u8 = 3;
-/// Maximum number of sessions whose will or expiry one Raft log entry triggers. The others follow with later entries.
-const DUE_MAX: usize = 1_000;
-/// Milliseconds that a shard may take to propose the end of a connection.
-const SHARD_LAG_MS: u64 = 50;
 /// The share of the work budget, in steps, that one change of a session costs, see [`Sessions::SLICE`].
 const UPDATE_STEPS: u64 = 8;
 /// Approximate bytes of a queue item in memory and in a snapshot, and of a subscription without its filter.
@@ -236,6 +230,14 @@ impl Sessions {
         self.group
     }
 
+    pub(super) fn has_rules_3(&self) -> bool {
+        self.counters.rules >= RULES_3
+    }
+
+    pub fn supports_extensions(&self) -> bool {
+        self.counters.rules >= FORMAT_2_RULES
+    }
+
     pub fn len(&self) -> usize {
         self.table.len()
     }
@@ -261,86 +263,6 @@ impl Sessions {
 
     fn spend_budget(&mut self, steps: u64) {
         self.budget = self.budget.saturating_sub(steps);
-    }
-
-    /// Applies a request, with the similar requests that follow it in `others`. Returns false if the work budget ran out
-    /// first.
-    fn apply_request<'a>(
-        &mut self,
-        from: NodeKey,
-        seen: u64,
-        request: Request<'a>,
-        others: &mut RequestReader<'a>,
-    ) -> bool {
-        match request {
-            Request::Publish { by, frame } => match Extension::parse(frame.0) {
-                Some(extension) => self.apply_extension(from, extension, others),
-                None => self.publish(from, seen, by, frame.0, others),
-            },
-            Request::Session(handle, change) => match (self.attached_slot(from, handle), change) {
-                (Some(slot), SessionUpdate::Taken(id)) => {
-                    self.remove_acknowledged(slot, once(id).chain(from_fn(|| others.next_packet_id_in_series(id))))
-                }
-                (Some(slot), change) => self.apply_session_update(slot, change, others.whole),
-                (None, _) => {}
-            },
-            Request::Attach(attach) => self.attach(from, seen, attach),
-            Request::Absent(id, change) => {
-                let is_absent = |slot: &u32| !self.table[*slot].is_attached() && self.table[*slot].attached_in <= seen;
-                match (self.table.find(id).filter(is_absent), change) {
-                    (Some(slot), SessionUpdate::Retained { message, options, since: u64::MAX })
-                        if self.table[slot].is_buffer() =>
-                    {
-                        self.append_records(slot, message, options, others)
-                    }
-                    (Some(slot), change) => {
-                        if self.hears(from) {
-                            self.report_operator_change(from, slot, &change);
-                        }
-                        self.apply_session_update(slot, change, others.whole);
-                    }
-                    (None, _) => {}
-                }
-            }
-            Request::Prepare(terms, subscriptions) => _ = self.prepare_adoption(from, terms, subscriptions),
-            Request::Adopt(adopted) => self.adopt(from, *adopted, others.whole),
-            Request::Unprepare(id) => {
-                if let Some(slot) = self.table.find(id).filter(|slot| self.table[*slot].is_still_in_node_memory()) {
-                    self.end_session(slot);
-                }
-            }
-            Request::Reset => {
-                return self.detach_all_of_node(from, Some(ConnectionEnd::silent_before(self.at.unix)));
-            }
-        }
-        self.fan_out.is_none()
-    }
-
-    /// Detaches all sessions that are connected to `node`. Returns false if the work budget ran out first.
-    fn detach_all_of_node(&mut self, node: NodeKey, end: Option<ConnectionEnd>) -> bool {
-        while self.deliver_wills() {
-            let Some(&(_, slot)) = self.attached.range((node, 0)..=(node, u32::MAX)).next() else {
-                return true;
-            };
-            end.inspect(|end| self.table[slot].set_will_end_time(*end));
-            self.evict_connection(slot, ConnectionEndCause::NoQuorum, DetachReason::NodeLost);
-            if !self.has_budget() {
-                break;
-            }
-        }
-        false
-    }
-
-    /// Runs one timer that is due. Returns false if none is due, or if the current entry has run its maximum.
-    fn run_timer(&mut self) -> bool {
-        let due = self.timers.first().filter(|timer| timer.at <= self.at.time && self.timers_run.0 < DUE_MAX);
-        if let Some(&Timer { slot, .. }) = due {
-            self.timers_run.0 += 1;
-            self.expire_session(slot);
-            return true;
-        }
-        self.timers_run.1 += 1;
-        self.timers_run.1 <= DUE_MAX && self.publish_orphaned_will()
     }
 
     /// The slot of a connection's session, if the connection is still attached to that session.
@@ -486,175 +408,4 @@ impl Sessions {
 
 fn subscription_bytes(subscription: &Subscription) -> u64 {
     SUBSCRIPTION_BYTES + subscription.filter.len() as u64
-}
-
-impl Machine for Sessions {
-    type Image = SessionsImage;
-    type Loader = ImageLoader;
-
-    fn begin(&mut self, position: EntryInfo) {
-        self.at = position;
-        self.audience.forget_old(position.time);
-        self.slots_after_gap.take_if(|_| position.own.is_some());
-        if position.rules != self.counters.rules {
-            self.change_machine_version(position.rules);
-        }
-    }
-
-    fn apply(&mut self, from: NodeKey, seen: u64, proposal: JournaledBytes<'_>, position: EntryInfo) -> bool {
-        self.at = position;
-        self.delayed.lost.remove(&from);
-        let mut requests = RequestReader::starting_at(proposal, self.applied_bytes);
-        while self.deliver_wills() {
-            let Some(request) = requests.next_request() else {
-                self.applied_bytes = 0;
-                return true;
-            };
-            if !self.apply_request(from, seen, request, &mut requests) {
-                return false;
-            }
-            self.spend_budget(1);
-            self.applied_bytes = requests.offset();
-            if !self.has_budget() && self.applied_bytes < proposal.bytes.len() {
-                return false;
-            }
-        }
-        false
-    }
-
-    fn apply_node_loss(&mut self, node: NodeKey, settled: Option<u64>, position: EntryInfo) -> bool {
-        self.at = position;
-        let end = settled.map(|unix| ConnectionEnd::Silent(Epoch(unix.saturating_sub(SHARD_LAG_MS))));
-        let is_done = self.detach_all_of_node(node, end);
-        if is_done {
-            self.start_wills_of_lost_node(node, end);
-            if self.has_rules_3() {
-                self.delayed.lost.entry(node).or_insert(position.unix);
-            }
-            self.delayed.mark_node_lost(node, position.unix);
-        }
-        is_done
-    }
-
-    fn set_budget(&mut self, steps: u64) {
-        self.budget = steps;
-    }
-
-    fn has_budget(&self) -> bool {
-        self.budget > 0
-    }
-
-    fn finish(&mut self, position: EntryInfo) -> bool {
-        self.at = position;
-        while self.deliver_wills() {
-            if !self.run_timer() {
-                self.timers_run = (0, 0);
-                return true;
-            }
-            if !self.has_budget() {
-                break;
-            }
-        }
-        false
-    }
-
-    fn take_blobs(&mut self) -> Vec<u8> {
-        std::mem::take(&mut self.new_blobs)
-    }
-
-    fn due_at(&self) -> Option<u64> {
-        self.timers.first().map(|timer| timer.at).into_iter().chain(self.wills.due_at()).min()
-    }
-
-    fn has_ended(&self) -> bool {
-        self.division.has_ended()
-    }
-
-    fn applied_version(&self) -> u8 {
-        self.counters.rules
-    }
-
-    /// Makes the two nodes of a split cluster use different packet identifiers, so that a client that changes nodes does not
-    /// mistake a new message for a duplicate.
-    fn begin_fork(&mut self, is_first: bool) {
-        self.counters.forked_until = u64::MAX;
-        // Add 3,000: with exact thirds, a node that splits off twice would reach the other node's packet identifiers.
-        let step = PACKET_IDS / 3 * (1 + u64::from(is_first)) + 3_000;
-        for slot in self.table.iter().map(|(slot, _)| slot).collect::<Vec<_>>() {
-            let session = &mut self.table[slot];
-            session.queue_mut().next += step;
-            if !session.is_attached() {
-                session.shrink_queue();
-            }
-        }
-    }
-
-    fn on_entries_lost(&mut self) {
-        self.slots_after_gap.get_or_insert_default();
-    }
-
-    fn salvage(&self, fork: Fork) -> Vec<Vec<u8>> {
-        self.import_subscriptions(fork).into_iter().chain(self.salvage_wills(fork.index)).collect()
-    }
-
-    fn salvage_emitted_output(&self, fork: Fork) -> Vec<Vec<u8>> {
-        self.salvage_wills(fork.index).into_iter().collect()
-    }
-
-    fn has_clients(&self, node: NodeKey) -> bool {
-        self.attached.range((node, 0)..=(node, u32::MAX)).next().is_some()
-    }
-
-    fn take_work_since_checkpoint(&mut self) -> WorkSinceCheckpoint {
-        std::mem::take(&mut self.work)
-    }
-
-    fn size(&self) -> StateSize {
-        let backlog = self.queued * ITEM_BYTES;
-        let image = self.session_bytes + self.wills.bytes + backlog;
-        let memory = MEMORY_PER_IMAGE * (image - backlog) + backlog + self.used_queues * QUEUE_MEMORY_BYTES;
-        self.delayed.add_to_size(StateSize { image, blobs: self.queued_bytes, backlog, memory })
-    }
-
-    fn locate_blobs(&self, hint: Option<u32>, sums: BTreeSet<u64>) -> Vec<Blob> {
-        self.find_blobs(hint, sums)
-    }
-
-    fn lowest_loadable_address(&self) -> Option<u64> {
-        self.loans.lowest_address()
-    }
-
-    fn image(&self) -> SessionsImage {
-        SessionsImage::new(self)
-    }
-
-    fn loader(&self) -> ImageLoader {
-        ImageLoader::new(self.new_empty_like())
-    }
-
-    fn load_image_piece(loader: &mut ImageLoader, piece: &[u8], moves: &AddressMap) -> bool {
-        loader.load(piece, moves).is_some()
-    }
-
-    fn load_format_1(loader: &mut ImageLoader, piece: JournaledBytes<'_>) -> bool {
-        loader.load_format_1(piece).is_some()
-    }
-
-    fn install(&mut self, ImageLoader { mut sessions, .. }: ImageLoader) {
-        self.audience.on_state_replaced();
-        if !self.audience.is_served {
-            for filter in std::mem::take(&mut self.refusing).into_keys() {
-                self.notify_all_shards(|| Notice::Refusing(filter.clone(), false));
-            }
-            self.notices.iter_mut().zip(&mut sessions.notices).for_each(|(earlier, later)| earlier.append(later));
-        }
-        *self = Sessions {
-            notices: std::mem::take(&mut self.notices),
-            audience: std::mem::take(&mut self.audience),
-            dropped: self.dropped,
-            loans: self.loans,
-            wanted: self.wanted,
-            ..sessions
-        };
-    }
 }

@@ -3,7 +3,7 @@
 use std::iter::{from_fn, once};
 use std::sync::Arc;
 
-use consensus::{JournaledBytes, Machine, NodeKey};
+use consensus::{JournaledBytes, NodeKey};
 use mqtt::message::EncodedMessage;
 use mqtt::{Epoch, Message, MessageRef, QoS};
 use smallvec::SmallVec;
@@ -299,7 +299,7 @@ impl Sessions {
                 self.queue_for_target(*target, MessageSeries { messages, ..publication }, own.targets.len());
                 self.spend_budget(messages.len() as u64);
                 own.target += 1;
-                if !self.has_budget() && own.target < own.targets.len() {
+                if self.budget == 0 && own.target < own.targets.len() {
                     return Some(own);
                 }
             }

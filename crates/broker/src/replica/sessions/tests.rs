@@ -1,15 +1,17 @@
 //! Random requests, some of them damaged: the machine never fails, and an image can stand in for the entries before it.
 
+use std::iter::from_fn;
+
 use consensus::codec::{self, Raw};
-use consensus::{Image as _, LiveBlobSet};
+use consensus::{AddressMap, Image as _, LiveBlobSet, Machine};
 use mqtt::{Epoch, MessageRef, Properties, QoS};
 
 use super::*;
 use crate::replica::item::QueueItem;
 use crate::replica::queue::packet_id;
 use crate::replica::request::{
-    AdoptedSession, AttachRequest, CheckedMessage, CheckedMessageBytes, ConnAddress, ImportedSessionState, Publisher,
-    SessionParameters, SessionRules, Will,
+    AdoptedSession, AttachRequest, CheckedMessage, CheckedMessageBytes, ConnAddress, Extension, ImportedSessionState,
+    Publisher, Request, SessionParameters, SessionRules, Will,
 };
 use crate::replica::unreleased::Fingerprint;
 use crate::routing::frame::{self, FrameHeader, FrameRecipients, PublicationId};

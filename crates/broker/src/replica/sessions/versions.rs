@@ -4,10 +4,10 @@
 //! in flight, gives offline sessions new limits, slices the fan-out of wills, releases sessions into memory, and queues
 //! ordered messages (ADR 0060 to 0062).
 
-use consensus::{FORMAT_2_RULES, NodeKey};
+use consensus::NodeKey;
 
+use super::Sessions;
 use super::merge::SessionImport;
-use super::{RULES_3, Sessions};
 use crate::replica::item::QueueItem;
 use crate::replica::notice::Notice;
 use crate::replica::pace::DeliveryRate;
@@ -16,14 +16,6 @@ use crate::replica::request::{Extension, Recipient, Request};
 use crate::replica::run::RequestReader;
 
 impl Sessions {
-    pub(in crate::replica) fn has_rules_3(&self) -> bool {
-        self.counters.rules >= RULES_3
-    }
-
-    pub fn supports_extensions(&self) -> bool {
-        self.counters.rules >= FORMAT_2_RULES
-    }
-
     /// Converts the state to another version of the state machine.
     #[cold]
     pub(super) fn change_machine_version(&mut self, rules: u8) {

@@ -146,6 +146,20 @@ impl Shard {
         (self.sessions.outbox.needs_log_ordering(message, SessionGroups::WHOLE, trail), SessionGroups::NONE)
     }
 
+    /// Keeps the message that has just been dispatched behind its publisher's relayed messages to the groups `behind`.
+    #[cold]
+    pub(crate) fn hold_behind_relays(&mut self, behind: SessionGroups, trail: &mut RecentPublishes) {
+        self.hold_staged_message(behind, trail);
+    }
+
+    /// Sends the records of a QoS 2 message to the group of its publisher's replicated session, in one proposal with the
+    /// packet identifier. If that group had only the identifier after a crash, the repeated message would run no rule.
+    pub(crate) fn keep_records_with_packet_id(&mut self, publisher: Option<u32>, qos: QoS) {
+        let outbox = &mut self.sessions.outbox;
+        let slot = publisher.filter(|_| qos == QoS::ExactlyOnce && outbox.is_divided());
+        self.source.recording.home = slot.and_then(|slot| Some(outbox.attachment_mut(slot)?.group));
+    }
+
     /// Answers a message or a burst that has been dispatched, at once or when a quorum has it.
     #[inline(always)]
     pub(crate) fn answer_dispatched(

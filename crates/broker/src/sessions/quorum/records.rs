@@ -71,14 +71,6 @@ impl Shard {
         Some(self.latest_record_batch(parts))
     }
 
-    /// Sends the records of a QoS 2 message to the group of its publisher's replicated session, in one proposal with the
-    /// packet identifier. If that group had only the identifier after a crash, the repeated message would run no rule.
-    pub(crate) fn keep_records_with_packet_id(&mut self, publisher: Option<u32>, qos: QoS) {
-        let outbox = &mut self.sessions.outbox;
-        let slot = publisher.filter(|_| qos == QoS::ExactlyOnce && outbox.is_divided());
-        self.source.recording.home = slot.and_then(|slot| Some(outbox.attachment_mut(slot)?.group));
-    }
-
     /// Queues records for their sink buffers in the Raft log.
     pub fn log_records(&mut self, records: &mut Records) {
         self.source.recording.wants_hold |= std::mem::take(&mut records.wants_hold);

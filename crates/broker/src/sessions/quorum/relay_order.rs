@@ -115,8 +115,7 @@ impl Shard {
 
     /// Takes the staged message back until the relayed messages of its publisher have arrived in the groups `behind`. The
     /// wait begins at the end of the PUBLISH, as the pause after ordered messages does.
-    #[cold]
-    pub(crate) fn hold_behind_relays(&mut self, behind: SessionGroups, trail: &mut RecentPublishes) {
+    pub(in crate::sessions) fn hold_staged_message(&mut self, behind: SessionGroups, trail: &mut RecentPublishes) {
         let outbox = &mut self.sessions.outbox;
         let staged = outbox.staged();
         if staged.groups().is_empty() || outbox.refusal_of_staged().is_some() {
