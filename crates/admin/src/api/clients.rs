@@ -166,9 +166,18 @@ pub struct ClientCounts {
     pub acl_denied: Option<Denials>,
 }
 
+/// Returns the nodes to ask about one client. In a divided cluster an offline session is only on the nodes of its group, so a
+/// request to any single node finds it there.
+pub(super) async fn scope_of_client(admin: &Admin, scope: Scope, id: Option<String>) -> Scope {
+    let Some(id) = id.filter(|_| scope != Scope::Cluster && admin.node.is_divided()) else { return scope };
+    let is_offline = find(admin, &id).await.is_ok_and(|client| !client.connected);
+    if is_offline { Scope::Cluster } else { scope }
+}
+
 async fn clients(admin: &Admin, request: Request) -> Result<Answer> {
     let (scope, page) = (request.scope(), request.page()?);
     let (id, username) = (request.optional_path_part("clientid"), request.optional_path_part("username"));
+    let scope = scope_of_client(admin, scope, id.clone()).await;
     let filter = if id.is_none() && username.is_none() { ClientFilter::from_request(&request)? } else { None };
     let mut listing = match (&filter, SortOrder::from_request(&request)?) {
         (_, Some(order)) => collect_sorted_page(admin, scope, page, filter.clone().unwrap_or_default(), order).await?,

@@ -145,7 +145,8 @@ async fn subscriptions(admin: &Admin, request: Request) -> Result<Answer> {
             paging::collect_page(admin, request.scope(), page, |part| FilterSubscriptions(filter.clone(), part)).await?
         }
         (id, _) => {
-            paging::collect_page(admin, request.scope(), page, |part| ListSubscriptions(id.clone(), part)).await?
+            let scope = super::clients::scope_of_client(admin, request.scope(), id.clone()).await;
+            paging::collect_page(admin, scope, page, |part| ListSubscriptions(id.clone(), part)).await?
         }
     };
     if request.needs_emqx4_format() {
