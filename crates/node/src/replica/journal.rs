@@ -6,6 +6,7 @@ mod conversion;
 mod disk;
 mod division;
 mod layout;
+mod parts;
 mod reader;
 mod stamp;
 #[cfg(test)]
@@ -24,22 +25,16 @@ use store::segments::{self, Catalog, Segments};
 
 use super::imports;
 use super::message::ReplicaSender;
-use checkpoints::{CheckpointJob, LiveBytes};
+use checkpoints::CheckpointJob;
 use disk::{Disk, JOURNALS};
 pub use disk::{DiskState, JournalState};
 pub use layout::back_up;
 pub(super) use layout::create_backup_dir;
+pub use parts::OpenedParts;
 use reader::ReadJob;
 use writer::{JournalJob, JournalWriter, WriterChannels};
 
 const _: () = assert!(segments::HEADER_BYTES as u64 == consensus::RECORD_HEADER_BYTES);
-
-/// The journals of the twelve groups, as they were read from the disk.
-pub struct OpenedParts {
-    journals: Vec<(Segments, Recovery<Sessions>)>,
-    /// After a division: the bytes that each journal needs of the files that all share.
-    needed: Vec<LiveBytes>,
-}
 
 impl OpenedParts {
     fn open(data_dir: &Path, shards: usize) -> io::Result<OpenedParts> {

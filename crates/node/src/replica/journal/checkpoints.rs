@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
@@ -13,19 +12,13 @@ use platform::disk::Callback;
 use store::segments::{Catalog, NewCheckpoint};
 
 use super::disk::Disk;
+use super::parts::LiveBytes;
 use crate::replica::message::{ReplicaMessage, ReplicaSender};
 
 const IDLE_AFTER: Duration = Duration::from_secs(1);
 /// Interval of compactions for a journal that shares files. They become worth packing when other groups move away, and an
 /// idle group writes no checkpoint.
 const REVISIT_EVERY: Duration = Duration::from_secs(60);
-
-/// The bytes that a checkpoint needs, as in [`CheckpointStep::End`].
-#[derive(Default)]
-pub(super) struct LiveBytes {
-    pub before: u64,
-    pub live: Vec<Range<u64>>,
-}
 
 pub(super) enum CheckpointJob {
     Step(SessionGroup, Arc<Catalog>, u64, CheckpointStep),

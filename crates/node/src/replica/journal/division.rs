@@ -7,7 +7,8 @@ use broker::replica::{SessionGroup, SessionGroups};
 use consensus::CheckpointStep;
 use store::segments::Catalog;
 
-use super::checkpoints::{LiveBytes, write_checkpoint_step};
+use super::checkpoints::write_checkpoint_step;
+use super::parts::LiveBytes;
 use super::{layout, stamp};
 
 /// Number of threads that write or read the twelve journals at a division or a start. They mostly wait for the disk.
