@@ -6,9 +6,11 @@ mod clean;
 mod clients;
 mod cluster;
 mod failover;
+mod growth;
 mod options;
 mod rate;
 mod restart;
+mod round;
 mod setup;
 mod size;
 
@@ -39,6 +41,8 @@ pub(crate) const PARTS: &[(&str, Part)] = &[
     ("queue", size::long_queue),
     ("restart", restart::run),
     ("against", rate::against),
+    ("round", round::run),
+    ("growth", growth::run),
     ("backlog-1", |options| backlog::through_kill(options, 1)),
     ("backlog-3", |options| backlog::through_kill(options, 3)),
     ("returning", backlog::returning_node),

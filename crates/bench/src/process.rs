@@ -1,7 +1,9 @@
 //! CPU time and memory of processes, from `/proc`.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The kernel's unit of `utime` and `stime` on every Linux that this runs on (USER_HZ).
@@ -25,7 +27,21 @@ pub fn cpu(pid: u32) -> io::Result<Duration> {
 
 /// Returns the CPU time of the calling thread.
 pub fn thread_cpu() -> io::Result<Duration> {
-    let line = fs::read_to_string("/proc/thread-self/schedstat")?;
+    scheduled_time(Path::new("/proc/thread-self"))
+}
+
+/// Returns the CPU time of each thread of these processes, by its directory in `/proc`.
+pub fn cpu_by_thread(pids: &[u32]) -> io::Result<BTreeMap<PathBuf, Duration>> {
+    let mut all = BTreeMap::new();
+    for pid in pids {
+        let threads = fs::read_dir(format!("/proc/{pid}/task"))?.flatten().map(|thread| thread.path());
+        all.extend(threads.filter_map(|dir| scheduled_time(&dir).ok().map(|time| (dir, time))));
+    }
+    Ok(all)
+}
+
+fn scheduled_time(thread: &Path) -> io::Result<Duration> {
+    let line = fs::read_to_string(thread.join("schedstat"))?;
     let nanos = line.split_whitespace().next().and_then(|nanos| nanos.parse().ok());
     nanos.map(Duration::from_nanos).ok_or_else(|| invalid("no schedstat"))
 }

@@ -1,6 +1,7 @@
 //! The report of a comparison: lines for the terminal, and a Markdown page with plots.
 
 mod bars;
+pub(crate) mod capacity;
 mod curves;
 mod goals;
 mod markup;

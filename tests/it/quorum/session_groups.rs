@@ -115,7 +115,7 @@ fn the_limits_and_the_dead_letters_of_a_buffer_are_those_of_all_groups_on_each_n
     devices().take(22).for_each(|id| nodes[0].client(&id).publish("t", &"x".repeat(2_500), 1));
     nodes[0].client("last").publish("t", &"x".repeat(11_000), 1);
     until("the sum has reached the limit", || total(&nodes[0], "queued_bytes").as_u64() >= Some(64 << 10));
-    nodes.iter().for_each(|node| _ = crate::live::reload(node, "mqtt.session_quorum_wait = 2s"));
+    nodes.iter().for_each(|node| crate::live::reload(node, "mqtt.session_quorum_wait = 2s"));
     std::thread::scope(|scope| {
         for mut client in nodes.iter().map(|node| node.client(&node.name)) {
             scope.spawn(move || until("each node refuses", || client.publish_with("t", "x", 1, false, vec![]) == 0x97));

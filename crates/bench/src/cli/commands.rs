@@ -205,7 +205,7 @@ fn durable_command() -> Command {
                 .value_delimiter(',')
                 .value_parser(part_names(durable::PARTS)),
         )
-        .arg(option("against", None, "", "another build, for the parts against and instructions"))
+        .arg(option("against", None, "", "another build, for the parts against, round and instructions"))
         .arg(number_option(option("rounds", None, "3", "turns of each side of a comparison")))
         .arg(number_option(option("backlog", None, "2000", "megabytes of the queue that exceeds the memory")))
         .arg(option("dir", None, "/var/tmp", "a directory on the disk to measure"))

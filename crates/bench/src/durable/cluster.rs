@@ -41,7 +41,7 @@ impl Cluster {
             }
         }
         if setup.kind == Kind::Quorum && !setup.is_counted {
-            cluster.await_leader()?;
+            cluster.await_replicas()?;
         }
         for (index, node) in cluster.nodes.iter().enumerate() {
             clients::resume(node.address(), &format!("probe{index}"), 0, limit).map_err(|e| {
@@ -75,6 +75,27 @@ impl Cluster {
         })
     }
 
+    /// Waits until each group has three voters if the nodes allow that, no replica lags, and none has to move.
+    pub fn await_replicas(&self) -> Fallible<()> {
+        let check = || {
+            let status: Value = serde_json::from_slice(&self.nodes[0].control(&["durable", "status", "--json"])?)?;
+            let replicas = || status["nodes"].as_array().into_iter().flatten().map(|row| &row["replica"]);
+            let are_current = replicas().filter(|it| it["has_quorum"] == true && it["lag"] == 0).count();
+            let is_placed = match status["groups"].as_array().filter(|groups| groups.len() > 1) {
+                Some(groups) => groups.iter().all(is_at_rest),
+                None => replicas().filter(|it| it["role"] == "voter").count() + 1 == self.nodes.len().min(3),
+            };
+            let is_healthy = is_placed && are_current == self.nodes.len();
+            if is_healthy { Ok(()) } else { Err(format!("not healthy: {status}").into()) }
+        };
+        // Replicas move one at a time.
+        (1..self.nodes.len()).fold(retry(check), |outcome, _| outcome.or_else(|_| retry(check)))
+    }
+
+    pub fn pids(&self) -> Vec<u32> {
+        self.nodes.iter().map(Node::pid).collect()
+    }
+
     pub fn addresses(&self) -> Vec<SocketAddr> {
         self.nodes.iter().map(Node::address).collect()
     }
@@ -88,6 +109,11 @@ impl Cluster {
             sources: (1..200).map(|n| Ipv4Addr::new(127, 0, 0, n).into()).collect(),
         })
     }
+}
+
+fn is_at_rest(group: &Value) -> bool {
+    let count = |key: &str| group[key].as_array().map_or(0, Vec::len);
+    count("voters") == count("wanted") && count("learners") + count("moves") == 0
 }
 
 pub(crate) fn retry<T>(attempt: impl Fn() -> Fallible<T>) -> Fallible<T> {

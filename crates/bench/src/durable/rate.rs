@@ -15,7 +15,7 @@ use crate::verify::Faults;
 const PAIRS: usize = 50;
 /// A broker gets no window that it would need longer to drain, at the rate of its previous window.
 const BACKLOG_SECONDS_MAX: f64 = 2.0;
-const WARM_UP: Duration = Duration::from_millis(500);
+pub(super) const WARM_UP: Duration = Duration::from_millis(500);
 
 /// The messages of a run.
 struct Rate {
@@ -89,8 +89,8 @@ fn print_head(options: &Options) {
 /// Prints a row for each window, and returns the rate of each.
 fn print_rows(options: &Options, setup: &Setup) -> Fallible<Vec<Rate>> {
     let cluster = Cluster::start(options, setup)?;
-    let pids: Vec<u32> = cluster.nodes.iter().map(|node| node.pid()).collect();
-    let (mut connections, mut traffic) = connect_pairs(options, &cluster)?;
+    let pids = cluster.pids();
+    let (mut connections, mut traffic) = connect_pairs(options, &cluster, PAIRS)?;
     let (mut rates, mut rate) = (Vec::new(), f64::INFINITY);
     for &window in &options.windows {
         if PAIRS as f64 * window as f64 > rate * BACKLOG_SECONDS_MAX {
@@ -118,12 +118,14 @@ fn print_rows(options: &Options, setup: &Setup) -> Fallible<Vec<Rate>> {
     Ok(rates)
 }
 
-fn connect_pairs(options: &Options, cluster: &Cluster) -> Fallible<(Connections, Traffic)> {
+/// Connects clean publishers, each with a persistent subscriber on the next node.
+pub(super) fn connect_pairs(options: &Options, cluster: &Cluster, pairs: usize) -> Fallible<(Connections, Traffic)> {
     let mut connections = cluster.connections()?;
     let mut traffic = Traffic::new(options.payload_bytes, 1, 1, Pace::Window(1));
-    for (publisher, n) in (0..).zip(0..PAIRS) {
-        let receiver = subscribe(&mut connections, n..n + 1, |n| n + 1, own_topic)?[0];
-        let sender = connect_all(&mut connections, &[ClientSpec::clean(format!("p{n}")).at(n)], 1)?[0];
+    let receivers = subscribe(&mut connections, 0..pairs, |n| n + 1, own_topic)?;
+    let senders: Vec<_> = (0..pairs).map(|n| ClientSpec::clean(format!("p{n}")).at(n)).collect();
+    let senders = connect_all(&mut connections, &senders, PAIRS)?;
+    for (publisher, (n, (sender, receiver))) in (0..).zip(senders.into_iter().zip(receivers).enumerate()) {
         traffic.add_sender(&connections, sender, &own_topic(n), false);
         traffic.add_receiver(receiver, publisher, 1);
     }

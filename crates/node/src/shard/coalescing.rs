@@ -1,11 +1,11 @@
 //! Coalescing of wake-ups (ADR 0022, 0052). A wake-up costs half as much as the message that causes it. So a shard that
 //! receives single messages from many clients sleeps briefly between loop iterations, and then handles several messages at
-//! once.
+//! once. A commit round costs far more than a wake-up, so the requests of many quiet clients also share rounds (ADR 0092).
 
 use std::time::Duration;
 
-use mqtt::Now;
 use mqtt::packet::kind;
+use mqtt::{Epoch, Now};
 
 /// Target number of reads per loop iteration. A coalescing sleep needs a timer, so it costs as much as two socket wake-ups.
 const READS_PER_TURN: u64 = 4;
@@ -24,6 +24,13 @@ const CLIENTS_MIN: u32 = 200;
 const TURNS_PER_REQUEST_MIN: u64 = 6;
 /// Milliseconds for which coalescing sleeps are suspended after messages had to wait for a client's inflight window.
 const STALL_MS: u64 = 2;
+/// Milliseconds between two batches for the Raft log, with one session group and with twelve.
+const BATCH_MS: u64 = 3;
+const BATCH_MS_DIVIDED: u64 = 8;
+/// Minimum number of distinct clients per counting period (320 a second) for batches to wait. Fewer would seldom share one.
+const BATCH_CLIENTS_MIN: u32 = 8;
+/// Maximum number of requests of any one client per counting period for batches to wait: a message of QoS 2 takes two.
+const BATCH_REQUESTS_MAX: u8 = 2;
 
 /// The number of requests that one connection sent in the latest counting period (`PERIOD_MS`) in which it was active.
 #[derive(Clone, Copy, Default)]
@@ -42,6 +49,8 @@ pub struct WakeupCoalescer {
     most_requests: u8,
     /// Time between loop iterations in microseconds, recomputed every `PERIOD_MS`; `None` if the shard does not sleep.
     interval: Option<u64>,
+    /// True if the last counting period had many clients, and none that may be waiting for each answer.
+    had_quiet_crowd: bool,
     stalls: u64,
     stalled_until: Now,
 }
@@ -66,6 +75,9 @@ impl WakeupCoalescer {
         let period = now.0 / PERIOD_MS;
         if period != self.period {
             self.interval = self.next_interval().filter(|_| period == self.period + 1);
+            self.had_quiet_crowd = period == self.period + 1
+                && self.clients >= BATCH_CLIENTS_MIN
+                && self.most_requests <= BATCH_REQUESTS_MAX;
             (self.period, self.clients, self.reads, self.most_requests) = (period, 0, 0, 0);
         }
         if std::mem::replace(&mut self.stalls, stalls) != stalls {
@@ -73,6 +85,19 @@ impl WakeupCoalescer {
         }
         let interval = self.interval.filter(|it| self.slows_no_client(*it) && now > self.stalled_until)?;
         Some(Duration::from_micros(interval - TIMER_SLACK_US))
+    }
+
+    /// The time until which new requests for the Raft log wait for others. It is on a grid of the wall clock, so that the
+    /// batches of all shards and nodes reach a leader together.
+    #[inline]
+    pub fn batch_time(&self, is_divided: bool, now: Now, epoch: Epoch) -> Now {
+        let is_recent = now.0 / PERIOD_MS <= self.period + 1;
+        if !(self.had_quiet_crowd && is_recent && self.most_requests <= BATCH_REQUESTS_MAX && now > self.stalled_until)
+        {
+            return now;
+        }
+        let interval = if is_divided { BATCH_MS_DIVIDED } else { BATCH_MS };
+        now.plus(epoch.0.next_multiple_of(interval) - epoch.0)
     }
 
     fn next_interval(&self) -> Option<u64> {
@@ -131,6 +156,18 @@ mod tests {
         };
         assert_eq!([9, 16, 21, 100].map(|per_turn| micros(per_turn, 0)), [350, 210, 150, 150].map(Some));
         assert_eq!([9, 10, 19, 20].map(|requests| micros(9, requests)), [Some(350), Some(150), Some(150), None]);
+    }
+
+    #[test]
+    fn batches_wait_for_the_grid_only_while_many_clients_send_and_none_often() {
+        let waits = |(shard, _): (WakeupCoalescer, bool), now| {
+            [false, true].map(|is_divided| shard.batch_time(is_divided, Now(now), Epoch(25)).since(Now(now)))
+        };
+        assert_eq!(waits(pauses(2_000, 1, None), 1_100), [2, 7]);
+        assert_eq!(waits(pauses(2_000, 1, Some(PUBACK)), 1_100), [2, 7]);
+        assert_eq!(waits(pauses(2_000, 1, Some(PUBLISH)), 1_100), [0, 0], "one client waits for its answers");
+        assert_eq!(waits(pauses(5, 1, None), 1_100), [0, 0]);
+        assert_eq!(waits(pauses(2_000, 1, None), 1_200), [0, 0], "the clients have gone quiet");
     }
 
     #[test]

@@ -59,7 +59,7 @@ pub(super) struct LocalDivision {
     late_at: Option<u64>,
     /// True if the shards have seen all entries of the whole and have no void requests, so that their connections go on.
     keeps_connections: bool,
-    /// Requests of this node itself that the whole has not applied.
+    /// Requests that the whole has not confirmed. The parts get those that no client repeats.
     void: Vec<Bytes>,
     /// The proposals that this node has saved from other Raft histories.
     pub salvaged: Vec<Vec<u8>>,
@@ -217,7 +217,11 @@ impl Replicas {
         division.keeps_connections = job.is_some() && has_closed && whole.group.has_caught_up_since_start();
         for (origin, requests) in whole.group.unconfirmed_proposals() {
             match origin {
-                ProposalOrigin::Shard { .. } if !requests.is_empty() => division.keeps_connections = false,
+                ProposalOrigin::Shard { .. } if !requests.is_empty() => {
+                    division.keeps_connections = false;
+                    // No client repeats the adoption of a session, whose shard has already given its messages away.
+                    division.void.push(requests.clone());
+                }
                 ProposalOrigin::Replica | ProposalOrigin::Upkeep => division.void.push(requests.clone()),
                 _ => {}
             }

@@ -216,7 +216,7 @@ impl World {
             turns.iter_mut().for_each(SeatTurn::run);
             turns
         };
-        let output = if node % 2 == 0 { replica.turn(clock) } else { replica.turn_with(clock, backwards) };
+        let output = if node.is_multiple_of(2) { replica.turn(clock) } else { replica.turn_with(clock, backwards) };
         // Work that takes several turns takes time too.
         host.wake_at = replica.wake_at(clock).map(|at| at.max(now + 1));
         if !output.routes.is_empty() {
