@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: six nodes with twelve session groups lose one of three racks, and serve all clients. The groups replace its nodes.
-# Takes: 40 s
+# Takes: 150 s
 set -euo pipefail
 SESSION_GROUPS=12 RACKS=3
 . "$(dirname "$0")/lib.sh"

@@ -32,9 +32,9 @@ settings! {
         /// Nodes whose disks count for `mqtt.session_durability = quorum`, if the cluster has so many. More than half of them have to
         /// run: 3 survive the loss of one, 5 that of two. Other nodes keep a copy without a vote.
         session_replicas: usize = number, ["mqtt.session_replicas": OneOf["1", "2", "3", "4", "5", "6", "7"] = "3" @ Restart];
-        /// Groups among which a new cluster divides its replicated sessions. With 1 every node stores all sessions. With 12 each
-        /// session is on three nodes, so that more nodes carry more. A node follows the cluster that it joins, and
-        /// `emqx_ctl durable divide` divides a cluster that is in use. A division cannot be undone.
+        /// Groups among which a new cluster divides its replicated sessions. With 1 every node stores all sessions, and with 12
+        /// three nodes store each. A node follows the cluster that it joins. `emqx_ctl durable divide` divides one that is in use.
+        /// A division cannot be undone.
         session_groups: usize = number, ["mqtt.session_groups": OneOf["1", "12"] = "1" @ Restart];
         /// Time after which one of two nodes goes on with the replicated sessions alone. Messages may then come twice. With `off` it waits
         /// for the other node. A value of up to 10 s is that for a silent node: it is shorter for a process that has ended, and longer for

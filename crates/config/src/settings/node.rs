@@ -28,9 +28,9 @@ settings! {
         /// Maximum memory of the node: a size, or off for no limit. Without this line: 80 % of the memory of the host or its
         /// control group.
         max_memory: MemoryLimit = memory_limit, ["node.max_memory": ByteSizeOr["off"] @ AtOnce];
-        /// A thread that hears from more than 8,000 clients in a second sleeps for up to 0.4 ms between its turns. That saves processor
-        /// time, and delays messages by as much. With hundreds of quiet clients, requests for replicated sessions also wait up to 3 ms
-        /// for a common commit, or 8 ms with twelve groups. Choose `off` if such a delay matters.
+        /// A thread with many clients pauses between its turns for up to 0.4 ms, and lets requests for replicated sessions wait for
+        /// a common commit for up to 3 ms (8 ms with twelve groups). That saves processor time, and delays messages by as much.
+        /// Choose `off` if such a delay matters.
         coalesce_wakeups: bool = flag, ["node.coalesce_wakeups": Flag = "on" @ AtOnce];
         /// Reads from and writes to many clients in one system call, by io_uring, where the system allows it. Choose `off` if a filter of
         /// system calls ends processes that try.

@@ -51,8 +51,8 @@ export const descriptions = {
   "Directory of all data that must survive a restart.": "重启后须保留的数据所在的目录。",
   "Maximum memory of the node: a size, or off for no limit. Without this line: 80 % of the memory of the host or its control group.":
     "节点内存上限：一个大小，off 表示不限。未设置时为主机或 cgroup 内存的 80 %。",
-  "A thread that hears from more than 8,000 clients in a second sleeps for up to 0.4 ms between its turns. That saves processor time, and delays messages by as much. With hundreds of quiet clients, requests for replicated sessions also wait up to 3 ms for a common commit, or 8 ms with twelve groups. Choose `off` if such a delay matters.":
-    "每秒收到超过 8,000 个客户端数据的线程，在两轮处理之间最多休眠 0.4 ms。这样节省 CPU，但消息也相应延迟。有数百个低频客户端时，复制会话的请求还会最多等待 3 ms 以合并提交（十二个会话组时为 8 ms）。若在意此延迟请选 `off`。",
+  "A thread with many clients pauses between its turns for up to 0.4 ms, and lets requests for replicated sessions wait for a common commit for up to 3 ms (8 ms with twelve groups). That saves processor time, and delays messages by as much. Choose `off` if such a delay matters.":
+    "客户端很多的线程在两轮处理之间最多暂停 0.4 ms，并让复制会话的请求最多等待 3 ms 以合并提交（十二个会话组时为 8 ms）。这样节省 CPU，但消息也相应延迟。若在意此延迟请选 `off`。",
   "Reads from and writes to many clients in one system call, by io_uring, where the system allows it. Choose `off` if a filter of system calls ends processes that try.":
     "系统允许时，用 io_uring 在一次系统调用中读写多个客户端。若系统调用过滤器会因此终止进程，请选 `off`。",
   "Name of the availability zone or rack of this node. The voters of replicated sessions are chosen from different ones.":

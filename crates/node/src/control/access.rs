@@ -11,11 +11,11 @@ impl ClusterEffects {
     pub(super) fn apply_access_changes(&mut self) {
         for (kind, who) in self.data.access.take_banned() {
             tracing::info!(kind = kind.as_str(), who, "banned");
-            // For a banned client id, tell only the shard that owns the id. Flapping detection bans many ids, so this saves
-            // many searches.
-            let is_client = kind == Kind::ClientId;
-            let home = home_shard_index(&who, self.shards.len());
-            for shard in if is_client { &self.shards[home..=home] } else { &self.shards } {
+            // For a banned client id, tell only the shard that owns the id, and shard 0, which has the replicated sessions.
+            // Flapping detection bans many ids, so this saves many searches.
+            let home = (kind == Kind::ClientId).then(|| home_shard_index(&who, self.shards.len()));
+            let is_concerned = |(number, _): &(usize, _)| home.is_none_or(|home| [0, home].contains(number));
+            for (_, shard) in self.shards.iter().enumerate().filter(is_concerned) {
                 shard.tell(ClientCommand::Ban { kind, who: who.clone() });
             }
         }
