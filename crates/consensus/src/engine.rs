@@ -18,7 +18,7 @@ use crate::{Effect, NodeKey, codec};
 pub(crate) const TICK_MS: u64 = 50;
 /// Number of ticks without a message after which a leader, or its quorum, counts as gone.
 const SILENT_TICKS: u64 = 20;
-/// Ticks between two heartbeats. Those of a placed group travel with its statuses, see [`RaftEngine::align_heartbeat`].
+/// Ticks between two heartbeats. In a placed group they travel with its statuses, see [`RaftEngine::align_heartbeat`].
 pub(crate) const HEARTBEAT_TICKS: usize = 3;
 pub(crate) const PLACED_HEARTBEAT_TICKS: usize = 4;
 const COMMITTED_BYTES_MAX: usize = 16 << 20;

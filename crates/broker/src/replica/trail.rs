@@ -22,7 +22,7 @@ pub(crate) struct RecentPublishes {
     pub batch: u64,
     acknowledged_at: u64,
     ordered_at: u64,
-    /// The session groups that got the recent messages. Those in `relayed` got some through a relay queue.
+    /// The session groups that got the recent messages. The groups in `relayed` got some through a relay queue.
     pub groups: SessionGroups,
     pub relayed: SessionGroups,
     /// The request batch of the last message that was not relayed, in a divided cluster.

@@ -37,7 +37,7 @@ pub(crate) struct Targets {
 /// The session groups that want a topic.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LogTargets {
-    /// The groups with plain subscribers. Those in `with_qos0` also want messages of QoS 0.
+    /// The groups with plain subscribers. The groups in `with_qos0` also want messages of QoS 0.
     pub(crate) plain: SessionGroups,
     pub(crate) with_qos0: SessionGroups,
     /// The groups with plain subscribers or with members of shared groups.

@@ -143,7 +143,7 @@ impl Journal {
             }
             LayoutChange::Unite => {
                 self.wipes += 1;
-                // Groups that run set their own journals aside. Those of an open division job have not begun to run.
+                // Groups that run set their own journals aside. The groups of an open division job have not begun to run.
                 let import = import.filter(|_| self.journals[SessionGroup::FIRST.index()].is_none());
                 let parts = self.journals[1..].iter_mut().filter_map(|journal| journal.take()?.writer).collect();
                 JournalJob::Unite { parts, import }

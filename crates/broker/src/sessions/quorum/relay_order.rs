@@ -87,7 +87,7 @@ impl Shard {
         })
     }
 
-    /// Refuses a staged QoS 2 message that is not relayed, if only some of its groups could commit it. Those groups would get
+    /// Refuses a staged QoS 2 message that is not relayed, if only some of its groups could commit it. Such groups would get
     /// the message again with each attempt of its publisher.
     pub(super) fn refusal_of_partial_commit(&self, now: Now) -> Option<DropReason> {
         let (outbox, groups) = (&self.sessions.outbox, self.sessions.outbox.staged().groups().iter());
