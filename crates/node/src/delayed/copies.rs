@@ -52,14 +52,14 @@ fn query_groups(
     by_group.into_iter().map(|(group, keys)| query_replica(shard, group, query(keys))).collect()
 }
 
-async fn is_divided(shard: &ShardHandle) -> bool {
+pub async fn is_divided(shard: &ShardHandle) -> bool {
     let answer = query_replica(shard, SessionGroup::WHOLE, DelayedCopyQuery::Inherited(Vec::new())).await;
     matches!(answer, Ok(DelayedCopyAnswer::NoSuchGroup))
 }
 
 /// Removes the copies of messages, and waits until the Raft log has applied that.
-pub async fn remove_copies(shard: &ShardHandle, keys: Vec<Key>) {
-    for answer in query_groups(shard, &keys, is_divided(shard).await, DelayedCopyQuery::Remove) {
+pub async fn remove_copies(shard: &ShardHandle, keys: Vec<Key>, is_divided: bool) {
+    for answer in query_groups(shard, &keys, is_divided, DelayedCopyQuery::Remove) {
         let _ = answer.await;
     }
 }

@@ -51,11 +51,12 @@ impl Node {
 
     /// Deletes a delayed message. Returns false if this node has none with that key.
     pub async fn delete_delayed(&self, key: Key) -> bool {
-        let delayed = self.shared.delayed.clone();
+        // Nothing may wait between the two removals, or the restore after a start could bring the message back from its copy.
+        let (delayed, is_divided) = (self.shared.delayed.clone(), copies::is_divided(&self.shards[0]).await);
         let is_deleted = matches!(spawn_blocking(move || delayed.delete(key)).await, Ok(Ok(true)));
         if is_deleted {
             // The timeout is ignored: without a quorum, the copy of the message in the Raft log is removed later.
-            let removed = copies::remove_copies(&self.shards[0], vec![key]);
+            let removed = copies::remove_copies(&self.shards[0], vec![key], is_divided);
             let _ = tokio::time::timeout(LOG_LIMIT, removed).await;
         }
         is_deleted
