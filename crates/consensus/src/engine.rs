@@ -1,6 +1,7 @@
 //! One replica of `raft`: its settings, the times of its elections, and the order of its writes and messages.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use bytes::Bytes;
 use raft::eraftpb::{ConfChange, ConfChangeType, Entry, EntryType, Message, MessageType};
@@ -21,6 +22,9 @@ const SILENT_TICKS: u64 = 20;
 /// Ticks between two heartbeats. In a placed group they travel with its statuses, see [`RaftEngine::align_heartbeat`].
 pub(crate) const HEARTBEAT_TICKS: usize = 3;
 pub(crate) const PLACED_HEARTBEAT_TICKS: usize = 4;
+/// The election timeouts of the chosen successor and of the other voters during a hand-over. The new term doubles them.
+const SUCCESSOR_MS: u64 = 1_000;
+const ELECTOR_MS: Range<u64> = 1_200..1_500;
 const COMMITTED_BYTES_MAX: usize = 16 << 20;
 
 pub(crate) struct RaftEngine {
@@ -186,6 +190,18 @@ impl RaftEngine {
     /// Sets the milliseconds before the next election.
     pub fn set_patience(&mut self, ms: u64) {
         self.patience = ms;
+    }
+
+    /// Postpones the next election if this message is part of a hand-over. With syncs that outlast the usual timeout, the
+    /// successor would give up before its votes arrive, and the old leader would win again.
+    pub fn allow_for_hand_over(&mut self, message: &Message, dice: &mut SeededRng) {
+        match message.msg_type {
+            MessageType::MsgTimeoutNow if message.term == self.term() => self.patience = SUCCESSOR_MS,
+            MessageType::MsgRequestVote if message.term > self.term() && message.context == raft::CAMPAIGN_TRANSFER => {
+                self.patience = dice.next_in_range(ELECTOR_MS);
+            }
+            _ => {}
+        }
     }
 
     /// Commits an unapplied entry that another node knows to be committed. Returns false if the log lacks that entry.

@@ -344,6 +344,9 @@ impl<M: Machine, T> Group<M, T> {
         if !is_addressed || !has_capacity || engine.would_overload(&message) || self.peers.last_status(from).is_none() {
             return;
         }
+        if self.setup.is_placed {
+            engine.allow_for_hand_over(&message, &mut self.dice);
+        }
         if engine.is_contradicted_by(&message) {
             self.record_log_conflict(message.term, now);
         } else if !engine.step(message) {
