@@ -225,6 +225,7 @@ impl ReplicaHost {
     }
 
     pub fn set_leaving(&mut self, is_leaving: bool, now: Now) -> LeaveProgress {
+        self.journal.set_leaving(is_leaving);
         let imported = self.import.map(|import| import.done);
         let Some((replicas, view)) = &mut self.running else {
             return LeaveProgress { is_done: true, ..LeaveProgress::default() };

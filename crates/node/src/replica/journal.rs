@@ -66,6 +66,8 @@ pub struct Journal {
     /// True from the start of a division job until a wipe. The whole must not write then.
     has_whole_ended: bool,
     wipes: u64,
+    /// True if the journals of the parts have been told that the node leaves.
+    is_leaving: bool,
 }
 
 impl Journal {
@@ -79,7 +81,8 @@ impl Journal {
             .map_err(|error| failure("cannot be converted to format 2, which needs room for a copy", error))?;
         let has_whole_ended = layout::settle(data_dir).map_err(unreadable)?;
         let (disk, journals) = (Arc::new(Disk::new(data_dir)), Default::default());
-        let mut journal = Journal { disk, journals, threads: None, shards, has_whole_ended, wipes: 0 };
+        let mut journal =
+            Journal { disk, journals, threads: None, shards, has_whole_ended, wipes: 0, is_leaving: false };
         let mut recoveries = if has_whole_ended {
             let empty = Catalog::open(&dir).and_then(|catalog| Segments::open(Arc::new(catalog), random()));
             journal.insert(SessionGroup::WHOLE, empty.map_err(unreadable)?);
@@ -142,7 +145,7 @@ impl Journal {
                 JournalJob::Divide { job: Box::new(job), shards: self.shards, wipes: self.wipes }
             }
             LayoutChange::Unite => {
-                self.wipes += 1;
+                (self.wipes, self.is_leaving) = (self.wipes + 1, false);
                 // Groups that run set their own journals aside. The groups of an open division job have not begun to run.
                 let import = import.filter(|_| self.journals[SessionGroup::FIRST.index()].is_none());
                 let parts = self.journals[1..].iter_mut().filter_map(|journal| journal.take()?.writer).collect();
@@ -150,6 +153,14 @@ impl Journal {
             }
         };
         self.send(SessionGroup::WHOLE, vec![job]);
+    }
+
+    /// Sets whether the node is about to leave. [`back_up`] then also has the parts whose replicas move away meanwhile.
+    pub fn set_leaving(&mut self, is_leaving: bool) {
+        if is_leaving != self.is_leaving && self.journals[SessionGroup::FIRST.index()].is_some() {
+            self.is_leaving = is_leaving;
+            SessionGroups::PARTS.iter().for_each(|part| self.send(part, vec![JournalJob::SetLeaving(is_leaving)]));
+        }
     }
 
     /// Takes over the journals that a division has made. Returns `None` if a wipe has removed them again.

@@ -5,6 +5,7 @@
 //! | `checkpoint-a`, `checkpoint-b` | its checkpoint | only the number of the format, which release 0.3 refuses |
 //! | `log-…`, `packed-…` | its records | none |
 //! | `groups/NN/`, `groups/NN.stamp` | none | the journal of each group of which the node has a replica |
+//! | `moved/NN/` | none | while the node leaves: the journals of replicas that have moved away, for its backup |
 //! | `0000000003-0/` | none | an empty directory, which release 0.2 fails to read as a file |
 //!
 //! The rename of `checkpoint-a` commits a division, for this release and for 0.3 alike.
@@ -21,6 +22,7 @@ pub(super) const DIR: &str = "replica";
 /// The directory of the twelve journals. It is complete if it exists: it is built and deleted as `UNFINISHED`.
 const GROUPS: &str = "groups";
 const UNFINISHED: &str = "groups.new";
+const MOVED: &str = "moved";
 const GUARD: &str = "0000000003-0";
 const FORMAT_WHOLE: u8 = 2;
 const FORMAT_DIVIDED: u8 = 3;
@@ -39,7 +41,7 @@ pub(super) fn part_dir(groups: &Path, part: SessionGroup) -> PathBuf {
 /// Completes or undoes a change of the layout that a crash has interrupted. Returns whether the node has twelve groups.
 pub(super) fn settle(data_dir: &Path) -> io::Result<bool> {
     let dir = data_dir.join(DIR);
-    remove_tree(&dir.join(UNFINISHED))?;
+    [UNFINISHED, MOVED].iter().try_for_each(|name| remove_tree(&dir.join(name)))?;
     let has_groups = dir.join(GROUPS).try_exists()?;
     let is_small = |name: &&str| fs::metadata(dir.join(name)).is_ok_and(|file| file.len() <= MARKER_BYTES_MAX);
     if !has_groups && !CHECKPOINT_FILES.iter().any(is_small) {
@@ -102,16 +104,43 @@ pub(super) fn remove_groups(data_dir: &Path) -> io::Result<()> {
         fs::rename(dir.join(GROUPS), dir.join(UNFINISHED))?;
         File::open(&dir)?.sync_all()?;
     }
-    [UNFINISHED, GUARD].iter().try_for_each(|name| remove_tree(&dir.join(name)))
+    [UNFINISHED, MOVED, GUARD].iter().try_for_each(|name| remove_tree(&dir.join(name)))
+}
+
+fn moved_dir(data_dir: &Path, part: SessionGroup) -> PathBuf {
+    part_dir(&data_dir.join(DIR).join(MOVED), part)
+}
+
+/// Links the files of a part that is about to be cleared, so that [`back_up`] still finds them.
+pub(super) fn keep_moved_journal(data_dir: &Path, part: SessionGroup) -> io::Result<()> {
+    let dir = journal_dir(data_dir, part);
+    if !has_checkpoint(&dir) {
+        return Ok(());
+    }
+    remove_moved_journal(data_dir, part)?;
+    hard_link_journal(&dir, &moved_dir(data_dir, part)).inspect_err(|_| _ = remove_moved_journal(data_dir, part))
+}
+
+pub(super) fn remove_moved_journal(data_dir: &Path, part: SessionGroup) -> io::Result<()> {
+    remove_tree(&moved_dir(data_dir, part))
+}
+
+fn has_checkpoint(journal: &Path) -> bool {
+    CHECKPOINT_FILES.iter().any(|name| journal.join(name).exists())
 }
 
 /// Links the files of all journals into the directory `backup`. Fails if a file is removed or renamed during the call.
 pub fn back_up(data_dir: &Path, backup: &Path) -> io::Result<()> {
     // The whole goes first: once its checkpoint says that the node is divided, the groups are complete.
     for group in SessionGroups::WHOLE.union(SessionGroups::PARTS).iter() {
-        let from = journal_dir(data_dir, group);
+        let (from, to, moved) = (journal_dir(data_dir, group), journal_dir(backup, group), moved_dir(data_dir, group));
         if from.exists() {
-            hard_link_journal(&from, &journal_dir(backup, group))?;
+            hard_link_journal(&from, &to)?;
+        }
+        // The moved journal is complete before the checkpoint of the original is removed.
+        if !has_checkpoint(&to) && moved.exists() {
+            remove_tree(&to)?;
+            hard_link_journal(&moved, &to)?;
         }
     }
     let groups = backup.join(DIR).join(GROUPS);

@@ -43,6 +43,8 @@ pub(super) enum JournalJob {
         parts: Vec<Sender<Vec<JournalJob>>>,
         import: Option<Fork>,
     },
+    /// For a part: whether the node is about to leave. Its journal is then kept for the backup when its replica moves away.
+    SetLeaving(bool),
     /// For a part: a channel that is closed when its thread has ended.
     SignalEnd(Sender<()>),
 }
@@ -75,6 +77,7 @@ pub(super) struct JournalWriter {
     /// True once this process has synced the journal. `has_appended` is true if a record was appended after that first sync.
     has_synced: bool,
     has_appended: bool,
+    is_leaving: bool,
     end_signals: Vec<Sender<()>>,
 }
 
@@ -92,6 +95,7 @@ impl JournalWriter {
             stamp_at: Instant::now(),
             has_synced: false,
             has_appended: false,
+            is_leaving: false,
             end_signals: Vec::new(),
         }
     }
@@ -164,6 +168,11 @@ impl JournalWriter {
                     (others.replica)(ReplicaMessage::Divided(Box::new(parts), wipes));
                 }
                 JournalJob::Unite { parts, import } => self.unite(parts, import, others),
+                JournalJob::SetLeaving(is_leaving) => {
+                    self.is_leaving = is_leaving;
+                    // Ignore errors: the next start removes the files.
+                    let _ = layout::remove_moved_journal(&self.disk.data_dir, group);
+                }
                 JournalJob::SignalEnd(signal) => self.end_signals.push(signal),
             }
             if self.segments.is_full() {
@@ -192,6 +201,13 @@ impl JournalWriter {
 
     fn clear(&mut self, others: &WriterChannels) {
         others.wait_for_checkpoint_thread(self.group);
+        if self.is_leaving {
+            // The clearing must not wait for a full disk, because it frees the space.
+            let kept = self.segments.sync().and_then(|()| layout::keep_moved_journal(&self.disk.data_dir, self.group));
+            if let Err(error) = kept {
+                tracing::warn!(%error, group = %self.group, "the backup of this node will lack a session group");
+            }
+        }
         self.retry_until_written(Segments::clear);
         if self.group.is_part() {
             // A guest has no files. Ignore errors: an empty directory is an empty journal too.
