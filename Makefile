@@ -7,7 +7,7 @@ MAKEFLAGS += --no-print-directory
 CARGO ?= cargo
 export CARGO
 
-.PHONY: help fuzz soak release image packages dist cluster cluster-stop test test-quick test-rust test-scripts test-stored test-upgrade test-unsafe test-sinks test-install test-containers test-clients test-lab check fix bench bench-guard sim chaos stories docs site
+.PHONY: help fuzz soak release image packages dist cluster cluster-stop test test-quick test-rust test-groups test-scripts test-stored test-upgrade test-unsafe test-sinks test-install test-containers test-clients test-lab check fix bench bench-guard sim chaos stories docs site
 
 help:
 	@awk -F'## ' '/^[a-z-]+:.*## /{split($$1,a,":"); printf "  make %-15s %s\n", a[1], $$2}' Makefile
@@ -52,6 +52,10 @@ test-quick: ## units, scenarios and a short simulation; builds no program and st
 test-rust: ## units and sockets only
 	@tools/setup.sh rust
 	@tools/test.sh rust
+
+test-groups: ## all tests of replicated sessions with twelve session groups: scenarios, sockets, hosts and stories
+	@tools/setup.sh test
+	@tools/test.sh groups
 
 test-scripts: ## all of `make test` but units and sockets
 	@tools/setup.sh scripts

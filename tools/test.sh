@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the tests. Each script under tests/ is one test: exit 0 passed, 77 skipped (its last line says why), else failed.
 #
-# Usage: tools/test.sh all|quick|rust|sinks|scripts
+# Usage: tools/test.sh all|quick|rust|groups|sinks|scripts
 #        tools/test.sh install|stored|clients|lab|stories|upgrade|containers [NAME...]     NAME narrows: tests/lab/NAME.sh
 #        tools/test.sh renew     writes the times of the last run into the lines `# Takes:` of its scripts
 #
@@ -46,6 +46,11 @@ all | scripts)
 	[[ $what == scripts ]] || targets=(--lib --bins --tests)
 	;;
 rust) targets=(--lib --bins --tests) ;;
+groups)
+	export SESSION_GROUPS=12
+	enqueue tests/stories/*.sh tests/lab/{chaos,disk-full-start,disk-reserve,stall,static}.sh
+	targets=(--lib --bins --tests) filter=(-- quorum::)
+	;;
 quick) targets=(--lib) ;;
 sinks) targets=(--lib --bins --tests) filter=(-- --include-ignored sinks::) ;;
 install | stored | clients | lab | stories | upgrade | containers)
@@ -54,8 +59,12 @@ install | stored | clients | lab | stories | upgrade | containers)
 	[[ $what != containers ]] || : "${LIMIT:=1800}" "${SCRIPTS:=1}"
 	;;
 renew) renew_durations; exit ;;
-*) die "usage: tools/test.sh all|quick|rust|sinks|scripts|renew, or install|stored|clients|lab|stories|upgrade|containers [NAME...]" ;;
+*) die "usage: tools/test.sh all|quick|rust|groups|sinks|scripts|renew, or install|stored|clients|lab|stories|upgrade|containers [NAME...]" ;;
 esac
+
+# The scenarios of replicated sessions run a second time, with twelve session groups.
+repeats_scenarios=false
+[[ ! $what =~ ^(all|rust)$ || ${SESSION_GROUPS:-1} != 1 ]] || repeats_scenarios=true
 
 # A second Ctrl-C must not cut the clean-up short.
 trap 'trap "" INT TERM HUP PIPE; end_rust; end_scripts' EXIT
@@ -70,12 +79,16 @@ if ((${#queue[@]})); then
 fi
 
 say "running the tests; their logs are in $logs"
-((${#targets[@]} == 0)) || start_rust "${targets[@]}" "${filter[@]}"
+((${#targets[@]} == 0)) || start_rust "Rust tests" rust.log "${targets[@]}" "${filter[@]}"
 while rust_runs || scripts_remain; do
 	# Most scripts wait for timers, so two cores can run several.
 	if rust_runs; then advance_queue "${SCRIPTS:-4}"; else advance_queue "${SCRIPTS:-6}"; fi
 	sleep 0.2
 	collect_rust
+	if $repeats_scenarios && ! rust_runs; then
+		repeats_scenarios=false
+		SESSION_GROUPS=12 start_rust "scenarios with SESSION_GROUPS=12" rust-divided.log --lib -- shard::tests::quorum::
+	fi
 done
 [[ $(untracked) == "$before" ]] || record FAIL "" "untracked files" "$(diff <(echo "$before") <(untracked) || true)"
 finish

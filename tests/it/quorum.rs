@@ -38,6 +38,11 @@ fn replicating(node: &Node) {
     node.set("mqtt.session_alone_after", "off");
 }
 
+/// Keeps one session group whatever `SESSION_GROUPS` says, for a test of something that a divided cluster does not do.
+fn undivided(node: &Node) {
+    node.set("mqtt.session_groups", "1");
+}
+
 /// Starts a cluster whose first node is the leader.
 fn quorum_with(count: usize, set: impl Fn(&Node)) -> Vec<Node> {
     let mut nodes = cluster_with(count, |node| {

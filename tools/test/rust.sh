@@ -11,21 +11,23 @@ else
 	rust_options=(--color never)
 	[[ -z ${JOBS:-} ]] || export RUST_TEST_THREADS=$JOBS
 fi
-rust_pid='' rust_began='' progress_pid=''
+rust_pid='' rust_began='' progress_pid='' rust_name='' rust_log=''
 
 # build_rust TARGET...
 build_rust() { "${rust_tests[@]}" --no-run "$@"; }
 
-# start_rust ARGUMENT...
+# start_rust NAME LOG ARGUMENT...
 start_rust() {
+	rust_name=$1 rust_log=$logs/$2
+	shift 2
 	# A Rust test that cannot run here adds a line to this file.
 	export SKIPPED_TESTS=$logs/skipped
 	: >"$SKIPPED_TESTS"
-	: >"$logs/rust.log"
-	setsid "${rust_tests[@]}" --no-fail-fast "${rust_options[@]}" "$@" >>"$logs/rust.log" 2>&1 </dev/null &
+	: >"$rust_log"
+	setsid "${rust_tests[@]}" --no-fail-fast "${rust_options[@]}" "$@" >>"$rust_log" 2>&1 </dev/null &
 	rust_pid=$! rust_began=$SECONDS
 	# Failures and each 200th test appear among the results of the scripts.
-	tail -n +1 -f -s 0.2 --pid "$rust_pid" "$logs/rust.log" | sed -nuE '/^ +Summary \[/,$d
+	tail -n +1 -f -s 0.2 --pid "$rust_pid" "$rust_log" | sed -nuE '/^ +Summary \[/,$d
 		s/^ +PASS \[[^]]*\] \( *([0-9]*[02468]00)\/([0-9]+)\).*/     \1 of \2 Rust tests have run/p
 		s/^ +(FAIL|TIMEOUT|SIG[A-Z]+) \[[^]]*\] (\([^)]*\) )?/FAIL /p
 		/^test result: |^test .* FAILED$/p' &
@@ -36,22 +38,22 @@ rust_runs() { [[ -n $rust_pid ]]; }
 
 # collect_rust : records the results if the tests have ended.
 collect_rust() {
-	local rc=0 log=$logs/rust.log results
+	local rc=0 log=$rust_log results
 	rust_runs && ! kill -0 "$rust_pid" 2>/dev/null || return 0
 	wait "$rust_pid" || rc=$?
 	wait "$progress_pid" || true
 	rust_pid=
-	note_stage "Rust tests" "$rust_began"
+	note_stage "$rust_name" "$rust_began"
 	cat "$SKIPPED_TESTS"
 	sed -E 's/^SKIP ([^ ]*): .*/SKIP\t\t\1/' "$SKIPPED_TESTS" | sort -u >>"$logs/times"
 	results=$(nextest_results "$log")
 	[[ -z $results ]] || echo "$results" >>"$logs/times"
 	if ((rc == 0)); then
-		$has_nextest || record PASS "" "Rust tests"
-		echo "PASS Rust tests ($((SECONDS - rust_began)) s)"
+		$has_nextest || record PASS "" "$rust_name"
+		echo "PASS $rust_name ($((SECONDS - rust_began)) s)"
 	else
-		grep -q ^FAIL <<<"$results" || record FAIL "" "Rust tests"
-		explain "Rust tests; the log is $log" "$(sed -nE '/^ +Summary \[/,$p; /^failures:$/,/^test result: /p' "$log" | grep . || tail -n 60 "$log")"
+		grep -q ^FAIL <<<"$results" || record FAIL "" "$rust_name"
+		explain "$rust_name; the log is $log" "$(sed -nE '/^ +Summary \[/,$p; /^failures:$/,/^test result: /p' "$log" | grep . || tail -n 60 "$log")"
 	fi
 }
 

@@ -102,9 +102,11 @@ fn a_damaged_message_costs_a_single_node_only_that_one_and_an_alarm_says_so() {
 #[test]
 fn a_damaged_message_comes_from_another_node_and_is_repaired() {
     let nodes = quorum(2);
-    ["first", "second"].into_iter().for_each(|id| absent(&nodes[0], id, "t", 1));
+    // These ids are in the same one of twelve groups, so each disk has the message once.
+    let ids = ["first", "other"];
+    ids.into_iter().for_each(|id| absent(&nodes[0], id, "t", 1));
     publish_large(&nodes[0], 1..=5);
-    for (node, id) in nodes.iter().zip(["first", "second"]) {
+    for (node, id) in nodes.iter().zip(ids) {
         damage(node, 3);
         gets_large(&mut resumed(node, id), 1..=5);
         until("an alarm names the disk", || has_alarm(node, "sessions_damaged"));

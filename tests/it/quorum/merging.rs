@@ -33,12 +33,14 @@ fn a_node_that_joins_brings_its_sessions_even_if_it_crashes_then() {
         .for_each(|(id, all)| has_all_once(&nodes, id, all));
 }
 
+/// No node of a divided cluster goes on alone.
 #[test]
 fn one_of_two_nodes_goes_on_while_the_disk_of_the_other_is_stuck() {
     for stuck in [0, 1] {
         let mut nodes = [Node::new(), Node::new()];
         let switch = with_failing_syncs(&mut nodes[stuck]);
         for node in &mut nodes {
+            undivided(node);
             node.set("mqtt.session_alone_after", "1s");
             node.set("mqtt.session_quorum_wait", "60s");
             node.start();

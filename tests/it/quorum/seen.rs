@@ -4,9 +4,11 @@ use super::*;
 use crate::alarms::request;
 use crate::health::has_metric;
 
+/// No node of a divided cluster goes on alone.
 #[test]
 fn a_filling_queue_and_a_node_that_is_alone_are_seen_until_they_are_over() {
     let mut nodes = quorum_with(2, |node| {
+        undivided(node);
         node.set("zone.external.max_mqueue_bytes", "100KB");
         node.set("mqtt.session_alone_after", "2s");
     });

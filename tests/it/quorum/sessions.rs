@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::client::Packet;
+use crate::node::is_divided;
 
 #[test]
 fn a_publisher_that_does_not_wait_is_slowed_down_and_loses_nothing() {
@@ -31,9 +32,10 @@ fn operators_see_and_change_sessions_without_a_connection() {
     until("the topic has a subscriber", || publisher.publish_with("t", "1", 1, false, vec![]) != 0x10);
     publisher.publish("t", "2", 1);
     nodes[1].routes("t", &nodes[0]);
+    let role = if is_divided() { "leader, 12 replicas, leads 6, lag 0" } else { "voter, lag 0" };
     until("the status has both messages", || {
         let status = nodes[1].ctl(&["durable", "status"]).out;
-        status.contains("1 replicated session with 2 messages") && status.contains("voter, lag 0")
+        status.contains("1 replicated session with 2 messages") && status.contains(role)
     });
     nodes[0].ctl(&["banned", "add", "clientid", "device"]).ok();
     until("the ban has ended the session", || replica(&nodes[1])["sessions"] == 0);

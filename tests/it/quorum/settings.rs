@@ -6,6 +6,7 @@ use super::*;
 use crate::client::Connect;
 use crate::http_api::{API, send};
 use crate::metrics::{scrape, value};
+use crate::node::is_divided;
 
 #[test]
 fn the_doctor_names_the_voters_of_a_zone_whose_loss_would_cost_the_quorum() {
@@ -20,10 +21,12 @@ fn the_doctor_names_the_voters_of_a_zone_whose_loss_would_cost_the_quorum() {
     until("the doctor is content", || !warns(&nodes[0]));
 }
 
+/// A divided cluster has no permanent learners.
 #[test]
 fn a_single_voter_goes_on_without_its_learners() {
     let mut nodes = cluster_with(3, |node| {
         replicating(node);
+        undivided(node);
         node.set("mqtt.session_replicas", "1");
     });
     let learners = |nodes: &[Node]| nodes.iter().filter(|node| replica(node)["role"] == "learner").count();
@@ -66,7 +69,16 @@ fn the_api_confirms_a_message_only_with_a_quorum_and_the_metrics_show_the_replic
     let metric = |node: &Node, name: &str| value(&scrape(node), &format!("emqx_sessions_replicated_{name}"));
     let figures = ["count", "queued", "leader", "voters", "no_quorum"].map(|name| metric(&nodes[0], name));
     assert_eq!(figures, [1.0, 1.0, 1.0, 3.0, 0.0]);
-    assert_eq!(metric(&nodes[1], "leader"), 0.0);
+    if is_divided() {
+        let leads = |text: &String, group| value(text, &format!("emqx_sessions_group_leader{{group=\"{group}\"}}"));
+        until("each group has one leader, and each node leads some", || {
+            let texts: Vec<String> = nodes.iter().map(scrape).collect();
+            (1..=12).all(|group| texts.iter().filter(|text| leads(text, group) > 0.0).count() == 1)
+                && nodes.iter().all(|node| metric(node, "leader") == 1.0)
+        });
+    } else {
+        assert_eq!(metric(&nodes[1], "leader"), 0.0);
+    }
 
     nodes[..2].iter_mut().for_each(Node::kill);
     let began = Instant::now();
