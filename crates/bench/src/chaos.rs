@@ -13,7 +13,7 @@
 //! | `bulk N` | N more large messages go to the archive; `settle` waits for them |
 //! | `dropped N` | the nodes have counted N messages as dropped, so the archive may lack as many |
 //! | `repeats on`, `repeats off` | QoS 2 messages that wait for their PUBREC between the two may come twice |
-//! | `divided` | the cluster has twelve session groups: a change of a subscription may overtake an acknowledged QoS 2 message |
+//! | `divided` | the cluster has twelve session groups: a new subscription may get a QoS 2 message that was acknowledged before |
 //! | `lost ADDRESS` | the node has died with its sessions: its clients are excused until the next `settle` |
 //!
 //! The answer to each command but `note` is one line that begins with `ok` or `failed`. Violations go to standard error.

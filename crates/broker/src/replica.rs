@@ -8,6 +8,7 @@
 //! | `session_group`, `division` | the group of a client id; the steps from one group to twelve |
 //! | `remote`, `remote/` | guests, which have no replica of a group, and their servers |
 //! | `relay`, `relay_feed` | messages that wait for another session group, and their way to a shard of the leader |
+//! | `ended` | subscriptions that have ended while a relayed message may be on its way to them |
 //! | `request`, `run`, `notice`, `log_position` | what shards and replica say to each other |
 //! | `session`, `queue`, `packed`, `pace`, `backlog`, `item` | one session, and the addresses of its messages |
 //! | `trail` | recent messages and wills, which later messages must not overtake |
@@ -29,6 +30,7 @@ mod buffer_query;
 mod buffers;
 mod copies;
 pub(crate) mod division;
+mod ended;
 mod filters;
 pub(crate) mod id_filter;
 mod image;

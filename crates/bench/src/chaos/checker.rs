@@ -173,11 +173,9 @@ impl Checker {
             }
             Event::Changing => {
                 self.changing = Subscription::Uncertain;
-                let consumer = SUBSCRIBERS[CHANGING].consumer();
-                self.changing_for.retain(|message, _| {
-                    let may_be_relayed =
-                        self.is_divided && message.qos() == 2 && self.undelivered.contains(&(*message, consumer));
-                    self.acknowledged[message.publisher][message.number] && !may_be_relayed
+                self.changing_for.retain(|message, state| {
+                    let may_come_late = self.is_divided && message.qos() == 2 && *state == Subscription::Ended;
+                    self.acknowledged[message.publisher][message.number] && !may_come_late
                 });
             }
             Event::Divided => self.is_divided = true,

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backlog::ItemDeltaCodec;
 use super::division::DivisionProgress;
+use super::ended::EndedSubscription;
 use super::item::{JournalMessage, QueueItem};
 use super::pace::DeliveryRate;
 use super::queue::Queue;
@@ -48,6 +49,8 @@ enum ImageRecord<'a> {
     Delayed(DelayedRecord),
     /// It follows the counters. The image of an undivided whole lacks it, because release 0.3 refuses unknown records.
     Division(DivisionProgress),
+    /// Only a part has these records.
+    Ended(EndedSubscription),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -79,7 +82,8 @@ pub struct SessionsImage {
 impl SessionsImage {
     pub(super) fn new(sessions: &Sessions) -> SessionsImage {
         let (wills, delayed) = (sessions.wills.image_records(), sessions.delayed.image_records());
-        let copies = Box::new(wills.map(ImageRecord::Will).chain(delayed.map(ImageRecord::Delayed)));
+        let ended = sessions.ended.image_records().map(ImageRecord::Ended);
+        let copies = Box::new(wills.map(ImageRecord::Will).chain(delayed.map(ImageRecord::Delayed)).chain(ended));
         let progress = match sessions.group {
             group if group.is_part() => {
                 DivisionProgress::Part { group, last_attachment: sessions.division.last_inherited_attachment() }
@@ -199,6 +203,7 @@ impl ImageLoader {
                     self.add_fingerprints(&text[FINGERPRINTS.len()..])?
                 }
                 ImageRecord::Group(key) => self.owner = Some(QueueOwner::Group(key.into())),
+                ImageRecord::Ended(ended) => self.sessions.ended.push(ended),
                 ImageRecord::Will(record) => self.sessions.wills.load(record),
                 ImageRecord::Delayed(mut record) => {
                     if let DelayedRecord::Copy { address, len, .. } = &mut record {

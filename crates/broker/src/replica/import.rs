@@ -174,6 +174,9 @@ impl DivergedState {
             if self.fork.index > 0 && !is_relayed {
                 source.items.retain(|item| (item.group, item.affinity) != (0, PRESUMED_WILL));
             }
+            if is_relayed {
+                source.items = relay::number_twins(source.items.iter(0)).collect();
+            }
             source.items = missing_in_other_queue(source.items, other, fork);
             source.items.dedup_all_blocks(&mut pool);
             if source.items.len > 0 || is_needed {

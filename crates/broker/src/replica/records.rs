@@ -148,8 +148,8 @@ pub enum PublishOrigin {
 #[derive(Default)]
 pub(crate) struct RecordingOutcome {
     pub root: PublishOrigin,
-    /// The group that takes the records whatever their keys, see [`crate::Shard::keep_records_with_packet_id`].
-    pub home: Option<SessionGroup>,
+    /// The slot of the client whose group relays the records, see [`crate::Shard::keep_records_with_packet_id`].
+    pub relayed_for: Option<u32>,
     /// The reason why the Raft log has refused one of the records.
     pub failure: Option<DropReason>,
     pub wants_hold: bool,
@@ -165,10 +165,15 @@ pub(super) fn encode_record_message(out: &mut Vec<u8>, created: Epoch, parts: &[
     parts.iter().for_each(|part| out.extend_from_slice(part));
 }
 
-/// Encodes a request to create the session of a buffer unless it exists. The session has no expiry and no limit.
-pub(crate) fn encode_create_buffer(out: &mut Vec<u8>, id: &str) {
+/// The session of a buffer has no expiry and no limit.
+pub(super) fn buffer_parameters(id: &str) -> SessionParameters<'_> {
     let rules = SessionRules { expiry: NEVER, queue_max: 0, keeps_qos0: false, upgrades_qos: false };
-    codec::put(out, &Request::Prepare(SessionParameters { id, rules, facts: Raw(&[]) }, Vec::new()));
+    SessionParameters { id, rules, facts: Raw(&[]) }
+}
+
+/// Encodes a request to create the session of a buffer unless it exists.
+pub(crate) fn encode_create_buffer(out: &mut Vec<u8>, id: &str) {
+    codec::put(out, &Request::Prepare(buffer_parameters(id), Vec::new()));
 }
 
 /// Encodes a request that appends a message to a sink buffer. Releases with storage format 1 understand this request too.

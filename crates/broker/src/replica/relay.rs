@@ -17,6 +17,9 @@ use crate::routing::groups::MemberSelector;
 /// A number for each session group, by [`SessionGroup::index`].
 pub(crate) type ByGroup = [u64; SessionGroup::PARTS + 1];
 
+/// A flag in a `seen`. The node did not follow that group, so the index does not tell which entries are older than a message.
+pub(super) const OUT_OF_TOUCH: u64 = 1 << 62;
+
 macro_rules! for_each_group {
     ($prefix:literal) => {
         for_each_group!($prefix, 0 1 2 3 4 5 6 7 8 9 10 11 12)
@@ -128,6 +131,16 @@ pub(crate) enum RelayRequest<'a> {
         shard: u16,
         number: u64,
     },
+    /// Like `Assign`, for a shared group without members. The session that has left it last gets the message.
+    Return {
+        history: u32,
+        position: u64,
+    },
+    /// A record whose order key belongs to `target`. The id of its buffer is the publisher of the message.
+    Record {
+        target: SessionGroup,
+        message: Raw<'a>,
+    },
 }
 
 /// The receivers of an item of a relay queue.
@@ -141,11 +154,15 @@ pub(crate) enum RelayRecipients {
     SharedWill,
     /// A member of the shared group with this tag. An inherited message displaces no other one from a full queue.
     Member { tag: u32, pick: MemberSelector, is_inherited: bool },
+    /// The buffer of a [`RelayRequest::Record`].
+    Buffer,
 }
 
 /// The `options` of an item have, from the lowest bit on: QoS 1, so that no limit drops it, the kind, two flags and the history.
 const KIND_SHIFT: u32 = 2;
 const STICKY: u32 = 1 << 4;
+/// Tells a record from a will, which has the same kind.
+const RECORD: u32 = STICKY;
 const INHERITED: u32 = 1 << 5;
 const HISTORY_SHIFT: u32 = 6;
 /// Keeps `seen` apart from the values by which an import recognizes wills.
@@ -162,6 +179,7 @@ impl RelayRecipients {
         let (kind, flags, group, affinity) = match self {
             RelayRecipients::Subscribers { seen } => (0, 0, (seen >> 32) as u32 | SEEN_MARK, seen as u32),
             RelayRecipients::Will => (1, 0, 0, 0),
+            RelayRecipients::Buffer => (1, RECORD, 0, 0),
             RelayRecipients::SharedWill => (2, 0, 0, 0),
             RelayRecipients::Member { tag, pick, is_inherited } => {
                 let flags = u32::from(is_inherited) * INHERITED;
@@ -179,6 +197,7 @@ impl RelayRecipients {
     pub fn from_item(&QueueItem { options, group, affinity, .. }: &QueueItem) -> RelayRecipients {
         match options >> KIND_SHIFT & 3 {
             0 => RelayRecipients::Subscribers { seen: u64::from(group & !SEEN_MARK) << 32 | u64::from(affinity) },
+            1 if options & RECORD != 0 => RelayRecipients::Buffer,
             1 => RelayRecipients::Will,
             2 => RelayRecipients::SharedWill,
             _ => RelayRecipients::Member {
@@ -196,6 +215,19 @@ impl RelayRecipients {
 /// The low bits of the Raft history in which an item was queued. A new history may use the positions of lost entries again.
 pub(crate) fn history_of(item: &QueueItem) -> u32 {
     item.options >> HISTORY_SHIFT
+}
+
+/// Prepares the items of a relay queue for an import. Each one for plain subscribers gets, as its `group`, the number of earlier
+/// ones with the same checksum.
+pub(super) fn number_twins(items: impl Iterator<Item = QueueItem>) -> impl Iterator<Item = QueueItem> {
+    let mut counts = BTreeMap::new();
+    items.map(move |item| match (RelayRecipients::from_item(&item), item.stored) {
+        (RelayRecipients::Subscribers { .. } | RelayRecipients::Will, Some(stored)) => {
+            let group = *counts.entry(stored.blob.sum).and_modify(|count| *count += 1).or_insert(0);
+            QueueItem { group, affinity: 0, ..item }
+        }
+        _ => item,
+    })
 }
 
 /// The position up to which a group has applied the items of one source, for the latest histories of that source. The marks
@@ -318,6 +350,7 @@ mod tests {
             RelayRecipients::Subscribers { seen: 7 << 40 | 9 },
             RelayRecipients::Will,
             RelayRecipients::SharedWill,
+            RelayRecipients::Buffer,
             member(MemberSelector::Index(u32::MAX), false),
             member(MemberSelector::Sticky(77), true),
         ] {

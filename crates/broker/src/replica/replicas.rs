@@ -175,7 +175,12 @@ impl Replicas {
     /// Takes a batch of requests from a shard of this node.
     pub fn submit(&mut self, mut batch: RequestBatch, now: Now) {
         if batch.has_relays {
-            batch.prepend_seen(|group| self.seat(group).unwrap_or(&self.seats[0]).group.seen_index());
+            batch.prepend_seen(|group| match self.seat(group) {
+                Some(seat) if seat.mode == super::notice::ReplicaMode::Ready && seat.has_routes() => {
+                    seat.group.seen_index()
+                }
+                seat => seat.unwrap_or(&self.seats[0]).group.seen_index() | super::relay::OUT_OF_TOUCH,
+            });
         }
         if self.division.has_begun() {
             self.submit_after_begin(batch, now);

@@ -32,6 +32,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backlog::BlockPool;
 use super::division::DivisionState;
+use super::ended::EndedSubscriptions;
 use super::filters::{Subscriber, SubscriptionIndex};
 use super::notice::{FlushBarrier, Notice, WantedEvents};
 use super::relay::RelayProgress;
@@ -106,6 +107,7 @@ pub struct Sessions {
     pub(super) group: SessionGroup,
     pub(super) division: DivisionState,
     pub(super) relays: RelayProgress,
+    pub(super) ended: EndedSubscriptions,
     pub(super) audience: Audience,
     pub(super) table: SessionTable,
     pub(super) filters: SubscriptionIndex,
@@ -182,6 +184,7 @@ impl Sessions {
             group: SessionGroup::WHOLE,
             division: DivisionState::default(),
             relays: RelayProgress::default(),
+            ended: EndedSubscriptions::default(),
             audience: Audience::default(),
             table: SessionTable::new(seed),
             filters: SubscriptionIndex::new(seed),
@@ -284,6 +287,9 @@ impl Sessions {
                 let old = self.set_subscription(slot, filter, None);
                 old.iter().for_each(|old| self.leave_group(filter, Target::new(slot, old.options)));
                 self.return_to_groups(slot, old.is_none().then_some(filter));
+                if let Some(old) = old.filter(|_| self.group.is_part()) {
+                    self.keep_ended_subscription(slot, old);
+                }
             }
             SessionUpdate::Retained { message, options, since } => {
                 self.queue_retained(slot, message, proposal, options, since)
@@ -300,6 +306,12 @@ impl Sessions {
 
     fn subscribe(&mut self, slot: u32, mut new: Subscription) {
         self.filters.intern(&mut new.filter);
+        if self.group.is_part()
+            && split_shared_filter(&new.filter).is_some()
+            && !self.filters.groups.contains_key(&new.filter)
+        {
+            self.ended.forget_last_member(&new.filter);
+        }
         self.set_subscription(slot, &new.filter, Some(&new));
         self.counters.subscribed_in = self.at.index;
         self.refill_from_work_queues(slot);

@@ -109,6 +109,7 @@ fn a_message_is_owed_if_the_subscription_is_in_force_until_its_acknowledgement()
         checker.missing(&checker.mark()).iter().filter(|lost| lost.evidence.starts_with("changing")).count()
     };
     assert_eq!(missing([&[Subscribed], &[], &[Changing, Unsubscribed]]), 1);
+    assert_eq!(missing([&[Event::Divided, Subscribed], &[], &[Changing, Unsubscribed]]), 1);
     assert_eq!(missing([&[Subscribed], &[Changing, Subscribed], &[]]), 0);
     assert_eq!(missing([&[Changing], &[Subscribed], &[]]), 0);
     assert_eq!(missing([&[Unsubscribed], &[], &[]]), 0);

@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use consensus::codec::{self, Raw};
 use serde::{Deserialize, Serialize};
 
-use crate::replica::request::{CheckedMessageBytes, Extension, Recipient, Request, WillRequest};
+use crate::replica::request::{CheckedMessageBytes, Extension, Publisher, Recipient, Request, WillRequest};
 use crate::replica::session_group::{SessionGroup, SessionGroups};
+use crate::routing::frame;
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum ImportRecord<'a> {
@@ -41,7 +42,8 @@ pub(in crate::replica) fn requests_by_group(mut proposal: &[u8], is_divided: boo
 }
 
 /// Sorts requests that a replica has made for the whole into the parts: its salvage, and the changes of operators. It leaves
-/// out the maintenance that each part does by itself, and buffers, which their consumers and imports create.
+/// out the maintenance that each part does by itself, and buffers, which their consumers and imports create. Of the messages of
+/// a shard it keeps only wills, which no client repeats.
 pub(in crate::replica) fn sort_into_parts(mut requests: &[u8]) -> BTreeMap<SessionGroup, Vec<u8>> {
     let mut all: BTreeMap<SessionGroup, Vec<u8>> = BTreeMap::new();
     let part_of = |id: &str| match id.starts_with('\0') {
@@ -51,11 +53,15 @@ pub(in crate::replica) fn sort_into_parts(mut requests: &[u8]) -> BTreeMap<Sessi
     let mut unsorted = requests;
     while let Some(request) = codec::take::<Request<'_>>(&mut requests) {
         let parts = match request {
-            Request::Publish { frame, .. } => match Extension::parse(frame.0) {
+            Request::Publish { by, frame } => match Extension::parse(frame.0) {
                 // This request belongs to the next one.
                 Some(Extension::Import { .. }) => continue,
                 Some(Extension::Will(WillRequest::Published(..) | WillRequest::Lost { .. })) => SessionGroups::PARTS,
                 Some(Extension::Will(WillRequest::Remove { id, .. })) => part_of(id),
+                None if matches!(by, Publisher::Any) => {
+                    add_if_will(frame.0, &mut all);
+                    SessionGroups::NONE
+                }
                 _ => SessionGroups::NONE,
             },
             Request::Adopt(adopted) => part_of(adopted.terms.id),
@@ -68,4 +74,19 @@ pub(in crate::replica) fn sort_into_parts(mut requests: &[u8]) -> BTreeMap<Sessi
         unsorted = requests;
     }
     all
+}
+
+/// Gives a will to the plain subscribers of all parts. Only the first part gets its shared groups, and passes the will on to
+/// their members.
+fn add_if_will(bytes: &[u8], all: &mut BTreeMap<SessionGroup, Vec<u8>>) {
+    // QoS 0 may be lost but not repeated, and the whole may have committed the request unseen.
+    let is_acknowledged = |message| mqtt::message::decode(message).is_ok_and(|it| it.qos > mqtt::QoS::AtMostOnce);
+    let Some(will) = frame::parse(bytes).filter(|it| it.head.is_ordered && is_acknowledged(it.message)) else { return };
+    let mut plain = Vec::new();
+    frame::write_header(&mut plain, will.head);
+    plain.extend_from_slice(will.message);
+    for part in SessionGroups::PARTS.iter() {
+        let frame = Raw(if part == SessionGroup::FIRST { bytes } else { &plain });
+        codec::put(all.entry(part).or_default(), &Request::Publish { by: Publisher::Any, frame });
+    }
 }

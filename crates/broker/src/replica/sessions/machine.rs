@@ -226,7 +226,7 @@ impl Machine for Sessions {
 
     fn size(&self) -> StateSize {
         let backlog = self.queued * ITEM_BYTES;
-        let image = self.session_bytes + self.wills.bytes + backlog;
+        let image = self.session_bytes + self.wills.bytes + self.ended.bytes + backlog;
         let memory = MEMORY_PER_IMAGE * (image - backlog) + backlog + self.used_queues * QUEUE_MEMORY_BYTES;
         self.delayed.add_to_size(StateSize { image, blobs: self.queued_bytes, backlog, memory })
     }

@@ -13,7 +13,7 @@ use crate::clients::will::{ConnectionEnd, client_hash};
 use crate::replica::item::{ArrivingMessage, JournalMessage, PRESUMED_WILL, QueueItem, WILL};
 use crate::replica::notice::{LoggedWill, Notice};
 use crate::replica::queue::Queue;
-use crate::replica::relay::RelayRecipients;
+use crate::replica::relay::{OUT_OF_TOUCH, RelayRecipients};
 use crate::replica::request::{CheckedMessageBytes, Publisher};
 use crate::replica::run::RequestReader;
 use crate::replica::session::{DetachReason, Session, SessionPresence};
@@ -49,6 +49,8 @@ struct MessageSeries<'a> {
 pub(super) enum MessageAge {
     /// The index of the last Raft log entry that the publisher's node had seen.
     Seen(u64),
+    /// Like `Seen`, for a message that was acknowledged before it has reached this group. It may have [`OUT_OF_TOUCH`].
+    Relayed(u64),
     /// A will that another group has published. Only its time relates it to the entries of this group.
     RelayedWill,
 }
@@ -247,18 +249,21 @@ impl Sessions {
 
     /// Queues an imported message for the plain subscribers whose client ids belong to one part. A subscriber that has
     /// the message is skipped: the part may have applied it before the source has removed it, and an import may be repeated.
+    /// `twins` is the number of earlier items of its relay queue with the same checksum, which are other messages.
     pub(super) fn queue_for_subscribers_in(
         &mut self,
         part: SessionGroup,
+        twins: usize,
         arrival: &ArrivingMessage<'_>,
         view: &MessageRef<'_>,
     ) {
         let (messages, age, mut targets) = (std::slice::from_ref(arrival), MessageAge::Seen(u64::MAX), Vec::new());
         self.filters.matches(view.topic, &mut targets);
-        let is_it = |item: QueueItem| item.stored.is_some_and(|it| it.blob.sum == arrival.stored.blob.sum);
+        let is_it = |item: &QueueItem| item.stored.is_some_and(|it| it.blob.sum == arrival.stored.blob.sum);
         targets.retain(|target| {
             let session = &self.table[target.session()];
-            SessionGroup::part_for(session.id.as_bytes()) == part && !session.queue().iter(0).any(is_it)
+            SessionGroup::part_for(session.id.as_bytes()) == part
+                && session.queue().iter(0).filter(is_it).nth(twins).is_none()
         });
         self.spend_budget(targets.len() as u64);
         for target in &targets {
@@ -289,6 +294,9 @@ impl Sessions {
         let mut own = earlier.unwrap_or_else(|| {
             let mut targets = std::mem::take(&mut self.targets);
             let filters = self.filters.matches(publication.view.topic, &mut targets);
+            if let MessageAge::Relayed(seen) = publication.age {
+                self.add_ended_subscribers(publication.view, seen, &mut targets);
+            }
             self.work.effort += (16 * targets.len() * publication.messages.len()) as u64;
             // If several filters match, queue one message at a time: a session must get all its copies before the next
             // message.
@@ -336,6 +344,7 @@ impl Sessions {
             SessionPresence::Detached { how, index, unix, .. } => {
                 let was_offline = match age {
                     MessageAge::Seen(seen) => index <= seen,
+                    MessageAge::Relayed(seen) => index <= seen & !OUT_OF_TOUCH,
                     MessageAge::RelayedWill => unix <= view.created.0,
                 };
                 was_offline || (is_logged && how != DetachReason::Prepared)
@@ -343,9 +352,11 @@ impl Sessions {
         };
         if is_wanted {
             let like = QueueItem { options: options.pack(), affinity, ..QueueItem::default() };
+            // A part has only its share of the targets of a broadcast.
+            let is_shared = targets * if self.group.is_part() { SessionGroup::PARTS } else { 1 } >= SHARING_TARGETS_MIN;
             self.change_queue(target.session(), |editor| {
                 messages.iter().for_each(|one| editor.publish(one, like));
-                if targets >= SHARING_TARGETS_MIN {
+                if is_shared {
                     editor.dedup_tail_blocks();
                 }
             });

@@ -1,18 +1,25 @@
 //! A session group as the target of relayed messages (ADR 0090). It applies each item once, however often leaders propose it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use consensus::JournaledBytes;
+use consensus::{JournaledBytes, NodeKey};
 use mqtt::MessageRef;
 use mqtt::message::EncodedMessage;
 
 use super::Sessions;
 use super::messages::MessageAge;
+use crate::Options;
+use crate::replica::ended::EndedSubscription;
 use crate::replica::item::{ArrivingMessage, QueueItem};
-use crate::replica::relay::{AppliedMarks, RelayRecipients};
+use crate::replica::records::{RECORDS, buffer_parameters};
+use crate::replica::relay::{AppliedMarks, OUT_OF_TOUCH, RelayRecipients};
+use crate::replica::request::Subscription;
 use crate::replica::session_group::SessionGroup;
 use crate::routing::frame::{FrameRecipients, HOPS_MAX};
 use crate::routing::groups::{MemberSelector, group_tag};
+use crate::routing::routes::split_shared_filter;
+use crate::routing::subscription::Target;
 
 impl Sessions {
     pub(super) fn deliver_relayed(
@@ -33,9 +40,13 @@ impl Sessions {
             }
             let is_done = match *recipients {
                 RelayRecipients::Subscribers { seen } => {
-                    self.queue_for_subscribers(&arrival, view, MessageAge::Seen(seen))
+                    self.queue_for_subscribers(&arrival, view, MessageAge::Relayed(seen))
                 }
                 RelayRecipients::Will => self.queue_for_subscribers(&arrival, view, MessageAge::RelayedWill),
+                RelayRecipients::Buffer => {
+                    self.append_relayed_record(&arrival, view);
+                    true
+                }
                 shared => {
                     self.queue_for_shared_groups(shared, key.as_deref(), &arrival, view);
                     true
@@ -62,10 +73,60 @@ impl Sessions {
         let arrival = ArrivingMessage::new(whole.address_of(bytes), bytes, &encoded);
         match RelayRecipients::from_item(item) {
             RelayRecipients::Subscribers { .. } | RelayRecipients::Will => {
-                self.queue_for_subscribers_in(target, &arrival, encoded.message())
+                self.queue_for_subscribers_in(target, item.group as usize, &arrival, encoded.message())
             }
+            RelayRecipients::Buffer => self.append_relayed_record(&arrival, encoded.message()),
             shared => self.queue_for_shared_groups(shared, None, &arrival, encoded.message()),
         }
+    }
+
+    fn append_relayed_record(&mut self, arrival: &ArrivingMessage<'_>, view: &MessageRef<'_>) {
+        let Some(id) = str::from_utf8(view.publisher).ok().filter(|id| id.starts_with(RECORDS)) else { return };
+        let slot = self.prepare_adoption(NodeKey::from_uuid([0; 16]), buffer_parameters(id), Vec::new());
+        let like = QueueItem { options: Options { qos: 1, ..Options::default() }.pack(), ..QueueItem::default() };
+        self.change_queue(slot, |editor| editor.publish(arrival, like));
+    }
+
+    /// Remembers a subscription that has just ended. Its UNSUBACK waits until all nodes have seen this entry, so that no later
+    /// message counts as an earlier one.
+    pub(super) fn keep_ended_subscription(&mut self, slot: u32, subscription: Subscription) {
+        let (session, ended_in) = (&self.table[slot], self.at.index);
+        self.counters.subscribed_in = ended_in;
+        if !self.filters.groups.contains_key(&subscription.filter) {
+            let (id, created_at) = (session.id.clone(), session.created_at);
+            self.ended.push(EndedSubscription { id, created_at, subscription, ended_in, ended_at: self.at.unix });
+        }
+    }
+
+    /// Adds the plain subscriptions to a topic whose end the publisher's node had not seen. A session gets one copy for a
+    /// filter, however often it has subscribed to it.
+    pub(super) fn add_ended_subscribers(&mut self, message: &MessageRef<'_>, seen: u64, targets: &mut Vec<Target>) {
+        let all = self.ended.after(seen & !OUT_OF_TOUCH);
+        let (count, mut added) = (all.len(), BTreeSet::new());
+        // An UNSUBACK does not wait for a node that is cut off, so only the clocks tell whether its message is earlier.
+        for ended in all.filter(|ended| seen & OUT_OF_TOUCH == 0 || message.created.0 <= ended.ended_at) {
+            let filter = &ended.subscription.filter;
+            if split_shared_filter(filter).is_none()
+                && mqtt::topic::matches(filter, message.topic)
+                && let Some(target) = self.former_subscriber(ended)
+                && self.table[target.session()].subscriptions.binary_search_by(|own| own.filter.cmp(filter)).is_err()
+                && added.insert((target.session(), filter))
+            {
+                targets.push(target);
+            }
+        }
+        self.spend_budget(count as u64);
+    }
+
+    /// The session that has left the shared group with this tag as its last member in this part.
+    pub(super) fn last_member(&self, tag: u32) -> Option<Target> {
+        let is_it = |key: &str| split_shared_filter(key).is_some() && group_tag(key) == tag;
+        self.former_subscriber(self.ended.after(0).find(|ended| is_it(&ended.subscription.filter))?)
+    }
+
+    fn former_subscriber(&self, ended: &EndedSubscription) -> Option<Target> {
+        let slot = self.table.find(&ended.id).filter(|slot| self.table[*slot].created_at == ended.created_at)?;
+        Some(Target::new(slot, ended.subscription.options))
     }
 
     fn queue_for_shared_groups(

@@ -6,14 +6,15 @@ use consensus::{JournaledBytes, NodeKey};
 use mqtt::message::EncodedMessage;
 
 use super::Sessions;
-use super::messages::MessageAge;
+use super::messages::{MessageAge, delivery_options};
 use crate::DropReason;
 use crate::clients::client::NEVER;
-use crate::replica::item::{ArrivingMessage, QueueItem};
+use crate::replica::item::{ArrivingMessage, JournalMessage, QueueItem};
 use crate::replica::notice::Notice;
 use crate::replica::queue::Queue;
 use crate::replica::relay::{
-    AppliedMarks, RelayEnds, RelayFence, RelayLimit, RelayRecipients, RelayRequest, RelayWaiter, history_of, queue_id,
+    AppliedMarks, OUT_OF_TOUCH, RelayEnds, RelayFence, RelayLimit, RelayRecipients, RelayRequest, RelayWaiter,
+    history_of, queue_id,
 };
 use crate::replica::request::{AttachmentToken, SessionParameters, SessionRules};
 use crate::replica::session::DetachReason;
@@ -77,6 +78,13 @@ impl Sessions {
                 self.pop_relayed(target, |item| history_of(item) == history && item.position < end, drop)
             }
             RelayRequest::Assign { history, position, picks } => self.assign_to_groups(history, position, &picks),
+            RelayRequest::Return { history, position } => self.return_to_last_member(history, position),
+            RelayRequest::Record { target, message: Raw(bytes) } => {
+                if let Ok(encoded) = EncodedMessage::check(bytes) {
+                    let arrival = ArrivingMessage::new(whole.address_of(bytes), bytes, &encoded);
+                    self.relay(target, &arrival, RelayRecipients::Buffer);
+                }
+            }
             RelayRequest::Move { key, to } => self.move_work_to_group(key, to),
             RelayRequest::Keep { key, id, options } => self.leave_work_to_last_member(key, id, options),
             RelayRequest::Fence { target, shard, batch } => {
@@ -111,7 +119,7 @@ impl Sessions {
         let Ok(encoded) = EncodedMessage::check(bytes) else { return };
         let arrival = ArrivingMessage::new(whole.address_of(bytes), bytes, &encoded);
         let seen = if self.relays.seen.0 == self.at.index { self.relays.seen.1 } else { Default::default() };
-        let age = MessageAge::Seen(seen[self.group.index()]);
+        let age = MessageAge::Seen(seen[self.group.index()] & !OUT_OF_TOUCH);
         if groups.contains(self.group) && !self.queue_for_subscribers(&arrival, encoded.message(), age) {
             return;
         }
@@ -165,10 +173,30 @@ impl Sessions {
         })
     }
 
-    fn assign_to_groups(&mut self, history: u32, position: u64, picks: &[(SessionGroup, String)]) {
+    /// Removes the first item of the group's queue for itself, unless another leader has decided about it.
+    fn take_unassigned(&mut self, history: u32, position: u64) -> Option<(QueueItem, JournalMessage)> {
         let mut first = None;
         self.pop_relayed(self.group, |it| (history_of(it), it.position) == (history, position), |it| first = Some(it));
-        let Some((item, stored)) = first.and_then(|item| Some((item, item.stored?))) else { return };
+        first.and_then(|item| Some((item, item.stored?)))
+    }
+
+    fn return_to_last_member(&mut self, history: u32, position: u64) {
+        if let Some((item, stored)) = self.take_unassigned(history, position)
+            && let RelayRecipients::Member { tag, pick, .. } = RelayRecipients::from_item(&item)
+        {
+            // A member may have come whose route the shard did not have yet.
+            if let Some(key) = self.filters.groups.keys().find(|key| group_tag(key) == tag).cloned() {
+                self.queue_relayed_shared(&key, pick, true, &stored.into());
+            } else if let Some(member) = self.last_member(tag) {
+                let options = delivery_options(member, &self.table[member.session()], &stored).pack();
+                let like = QueueItem { options, group: tag, ..QueueItem::default() };
+                self.change_queue(member.session(), |editor| editor.push(&stored.into(), like));
+            }
+        }
+    }
+
+    fn assign_to_groups(&mut self, history: u32, position: u64, picks: &[(SessionGroup, String)]) {
+        let Some((item, stored)) = self.take_unassigned(history, position) else { return };
         let (pick, is_inherited) = match RelayRecipients::from_item(&item) {
             RelayRecipients::Member { pick, is_inherited, .. } => (pick, is_inherited),
             _ => (MemberSelector::Index(position as u32), false),

@@ -154,10 +154,15 @@ impl Shard {
 
     /// Sends the records of a QoS 2 message to the group of its publisher's replicated session, in one proposal with the
     /// packet identifier. If that group had only the identifier after a crash, the repeated message would run no rule.
+    /// The group relays records to the groups of their keys. Later records of the connection take the same way, to stay in order.
     pub(crate) fn keep_records_with_packet_id(&mut self, publisher: Option<u32>, qos: QoS) {
         let outbox = &mut self.sessions.outbox;
-        let slot = publisher.filter(|_| qos == QoS::ExactlyOnce && outbox.is_divided());
-        self.source.recording.home = slot.and_then(|slot| Some(outbox.attachment_mut(slot)?.group));
+        self.source.recording.relayed_for = publisher.filter(|slot| {
+            outbox.is_divided()
+                && outbox
+                    .attachment_mut(*slot)
+                    .is_some_and(|own| qos == QoS::ExactlyOnce || own.record_targets.is_some())
+        });
     }
 
     /// Answers a message or a burst that has been dispatched, at once or when a quorum has it.

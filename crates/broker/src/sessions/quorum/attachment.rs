@@ -1,11 +1,11 @@
 //! The part of a replicated session that a shard has while its client is connected.
 
 use super::feed::DeliveryFeed;
-use crate::replica::SessionGroup;
 use crate::replica::item::Delivery;
 use crate::replica::notice::{AttachedSession, BacklogSummary};
 use crate::replica::request::AttachmentToken;
 use crate::replica::unreleased::Fingerprint;
+use crate::replica::{SessionGroup, SessionGroups};
 use crate::sessions::quorum::switch_back_state::DualDeliveryTracker;
 
 /// The replicated session of a connected client.
@@ -39,6 +39,8 @@ pub(crate) struct Attachment {
     /// message.
     pub doubtful: Box<[Fingerprint]>,
     pub last_published: Fingerprint,
+    /// Set from the first relayed record of the connection on. It has the targets for which no answer waits yet.
+    pub record_targets: Option<SessionGroups>,
 }
 
 /// A session that the Raft log has attached, and that the shard has not opened yet.

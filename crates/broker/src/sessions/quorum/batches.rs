@@ -130,7 +130,7 @@ impl RaftOutbox {
     #[inline]
     pub fn push_wait(&mut self, group: SessionGroup, wait: CommitWait) {
         if let Some(outbox) = self.open_batch(group) {
-            outbox.batch.has_routes |= wait.then.waits_for_all_nodes();
+            outbox.batch.has_routes |= wait.then.waits_for_all_nodes(group);
             outbox.is_urgent = true;
         }
         self[group].waits.push_back(wait);

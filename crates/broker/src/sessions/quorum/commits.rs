@@ -23,18 +23,12 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
+        if wait.then.waits_for_all_nodes(group) {
+            return self.sessions.outbox[group].unrouted.push_back(wait);
+        }
         let CommitWait { slot, serial, .. } = wait;
         let conn = self.clients.conn_with_serial(slot, serial);
         match (wait.then, conn) {
-            (
-                then @ (AfterCommit::Suback { .. }
-                | AfterCommit::Adopt
-                | AfterCommit::ReleaseApplied(_)
-                | AfterCommit::Read(_)),
-                _,
-            ) => {
-                return self.sessions.outbox[group].unrouted.push_back(CommitWait { then, ..wait });
-            }
             (AfterCommit::Release(id), _) => self.release_claim(group, &id, serial, fx),
             (AfterCommit::Attach, _) if self.sessions.outbox.unopened.contains_key(&serial) => {}
             (AfterCommit::Attach, _) if !self.has_raft_log() => {
@@ -56,16 +50,21 @@ impl Shard {
                 self.apply_replicated_ack(slot, &Ack::new(kind, id, Reason::Success), now, fx)
             }
             (AfterCommit::Unsuback { id, codes }, _) => {
-                self.pending.remove_suback(serial);
-                if let Some(conn) = conn {
-                    self.answer_unsubscribe(slot, conn, id, &codes, fx);
-                    self.send_queued(slot, fx);
-                }
+                return self.send_held_unsuback(slot, serial, id, &codes, now, fx);
             }
             (AfterCommit::Retained, _) => self.resume_after_retained_commit(slot, serial, fx),
-            (AfterCommit::Refused, _) | (_, None) => {}
+            _ => {}
         }
         if let Some(conn) = conn {
+            self.resume_after_ack(slot, conn, now, fx);
+        }
+    }
+
+    fn send_held_unsuback(&mut self, slot: u32, serial: u64, id: u16, codes: &[u8], now: Now, fx: &mut impl Effects) {
+        self.pending.remove_suback(serial);
+        if let Some(conn) = self.clients.conn_with_serial(slot, serial) {
+            self.answer_unsubscribe(slot, conn, id, codes, fx);
+            self.send_queued(slot, fx);
             self.resume_after_ack(slot, conn, now, fx);
         }
     }
@@ -88,6 +87,7 @@ impl Shard {
     ) {
         match then {
             AfterCommit::Suback { id, codes } => self.suback_when_routes_known(slot, serial, id, codes, now, fx),
+            AfterCommit::Unsuback { id, codes } => self.send_held_unsuback(slot, serial, id, &codes, now, fx),
             AfterCommit::ReleaseApplied(id) => self.release_claim(group, &id, serial, fx),
             AfterCommit::Read(serial) => self.resume_after_applied(slot, serial, group, now, fx),
             _ => self.after_routes_synced(RouteSyncScope::Delivered, SessionStep::Adopt { slot, serial }, now, fx),

@@ -158,6 +158,7 @@ impl Shard {
             switch: None,
             doubtful,
             last_published: Default::default(),
+            record_targets: None,
         };
         self.sessions.outbox.set_attachment(slot, Some(attachment));
         if late_until > 0

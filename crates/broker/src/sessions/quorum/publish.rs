@@ -77,6 +77,9 @@ impl Shard {
         if let Some(held) = &mut self.sessions.relays.held {
             held.answer = Some((publisher_for_log(client), ack, *ticket.insert(self.tickets.add_hold(ticket))));
         }
+        if self.sessions.outbox.is_divided() {
+            self.await_relayed_records(slot, &mut ticket, now);
+        }
         self.answer_publish_after_log(slot, groups, ack, reason, ticket, now, fx);
         if let Some((source, targets)) = relayed {
             self.slow_down_for_relays(slot, source, targets, now, fx);

@@ -9,6 +9,7 @@ use crate::drops::DropReason;
 use crate::replica::log_position::LogPosition;
 use crate::replica::notice::ReplicaMode;
 use crate::replica::records::{Buffer, PendingRecord, PublishOrigin, RecordTrigger, Records};
+use crate::replica::relay::RelayLimit;
 use crate::replica::{SessionGroup, SessionGroups, short_wait_ms};
 use crate::sessions::quorum::outbox::RaftOutbox;
 use crate::shard::Shard;
@@ -75,10 +76,10 @@ impl Shard {
     pub fn log_records(&mut self, records: &mut Records) {
         self.source.recording.wants_hold |= std::mem::take(&mut records.wants_hold);
         // If the records of a message are too large, none of them is logged, because the client will repeat the message.
-        let outbox = &self.sessions.outbox;
+        let (outbox, recording) = (&mut self.sessions.outbox, &self.source.recording);
         let is_divided = outbox.is_divided();
-        let home =
-            self.source.recording.home.filter(|_| matches!(self.source.recording.root, PublishOrigin::Client(_)));
+        let publisher = recording.relayed_for.filter(|_| matches!(recording.root, PublishOrigin::Client(_)));
+        let home = publisher.and_then(|slot| Some(outbox.attachment_mut(slot)?.group));
         let group_of = |key, trigger| {
             home.filter(|_| trigger != RecordTrigger::Event).unwrap_or_else(|| Buffer::group_for(key, is_divided))
         };
@@ -87,7 +88,10 @@ impl Shard {
         let has_overflowed = records.has_overflowed();
         records.drain(|&PendingRecord { ref buffer, key, trigger, is_refused, .. }, message| {
             let group = group_of(key, trigger);
-            let is_too_much = has_overflowed || full.contains(group);
+            let relayed = publisher.map(|slot| (slot, Buffer::group_for(key, true))).filter(|(_, to)| *to != group);
+            let is_too_much = has_overflowed
+                || full.contains(group)
+                || relayed.is_some_and(|(_, to)| !self.sessions.outbox.has_room_for_relay(group, to, buffer));
             let is_of_message = trigger != RecordTrigger::Event;
             // A will or a feature's message is delivered in any case, so its sink records may exceed the buffer limit.
             let (is_refusable, is_last_copy) = match (self.source.recording.root, trigger) {
@@ -113,9 +117,12 @@ impl Shard {
                 _ if outbox[group].needs_backpressure() && !is_last_copy && !is_refusable => DropReason::NoCapacity,
                 None => DropReason::NoCapacity,
                 Some(message) => {
-                    outbox.append_record(group, buffer, message);
+                    match relayed {
+                        Some((slot, target)) => self.relay_record(slot, target, buffer, message),
+                        None => outbox.append_record(group, buffer, message),
+                    }
                     if is_of_message {
-                        outbox.count_awaited(group);
+                        self.sessions.outbox.count_awaited(group);
                     }
                     return;
                 }
@@ -125,6 +132,13 @@ impl Shard {
             }
             buffer.dropped.fetch_add(u64::from(!is_refusable), Ordering::Relaxed);
         });
+    }
+}
+
+impl RaftOutbox {
+    fn has_room_for_relay(&self, source: SessionGroup, target: SessionGroup, buffer: &Buffer) -> bool {
+        self[source].refusal_reason(RelayLimit::Full.filter(target)).is_none()
+            && !self[target].scarcity.refuses_buffer(&buffer.id)
     }
 }
 

@@ -8,8 +8,9 @@ use super::relay_state::{HeldMessage, RelayWait};
 use super::staged::StagedMessage;
 use crate::clients::client::State;
 use crate::drops::DropReason;
-use crate::effects::Effects;
+use crate::effects::{Effects, Ticket};
 use crate::replica::log_position::LogPosition;
+use crate::replica::records::Buffer;
 use crate::replica::relay::{RelayLimit, RelayRequest, queue_id};
 use crate::replica::request::{Extension, Publisher, Request};
 use crate::replica::trail::{LAG_MS, RecentPublishes};
@@ -52,6 +53,32 @@ impl Shard {
         {
             self.fence_relays(source, groups, batch);
         }
+    }
+
+    /// Sends a record through the group of its publisher to the group of its order key.
+    pub(super) fn relay_record(&mut self, slot: u32, target: SessionGroup, buffer: &Buffer, record: &[u8]) {
+        let (Some(own), Ok(record)) = (self.sessions.outbox.attachment_mut(slot), mqtt::message::decode(record)) else {
+            return;
+        };
+        let (source, is_first) = (own.group, own.record_targets.is_none());
+        own.record_targets.get_or_insert_default().insert(target);
+        if is_first {
+            let LogPosition { groups, batch } = self.sessions.outbox.latest_position(SessionGroups::PARTS);
+            self.fence_relays(source, groups, batch);
+        }
+        let message = MessageRef { publisher: buffer.id.as_bytes(), ..record }.to_message();
+        self.push_relay_request(source, RelayRequest::Record { target, message: Raw(message.as_bytes()) });
+    }
+
+    /// Delays an acknowledgement until the relayed records of its message have arrived, so that no later record of another
+    /// publisher overtakes them.
+    pub(super) fn await_relayed_records(&mut self, slot: u32, ticket: &mut Option<Ticket>, now: Now) {
+        let Some(own) = self.sessions.outbox.attachment_mut(slot) else { return };
+        let Some(targets) = own.record_targets.as_mut().map(std::mem::take).filter(|it| !it.is_empty()) else { return };
+        let (source, serial, until) = (own.group, self.clients[slot].serial, now.plus(LAG_MS));
+        *ticket = Some(self.tickets.add_hold(*ticket));
+        let barriers = SessionGroups::NONE;
+        self.await_relays(targets, RelayWait { slot, serial, source, until, held: None, barriers, ticket: *ticket });
     }
 
     /// Makes the next items from `source` wait until each target has committed a batch of this shard.
@@ -146,12 +173,14 @@ impl Shard {
             fx.pause(conn);
         }
         self.sessions.outbox.pause(serial, source);
+        let until = now.plus(LAG_MS);
+        self.await_relays(targets, RelayWait { slot, serial, source, until, held, barriers, ticket: None });
+    }
+
+    fn await_relays(&mut self, targets: SessionGroups, wait: RelayWait) {
         let (shard, number) = (self.subscriptions.destination.number(), self.clients.next_serial());
-        self.push_relay_request(source, RelayRequest::Await { targets, shard, number });
-        self.sessions
-            .relays
-            .waits
-            .insert(number, RelayWait { slot, serial, source, until: now.plus(LAG_MS), held, barriers });
+        self.push_relay_request(wait.source, RelayRequest::Await { targets, shard, number });
+        self.sessions.relays.waits.insert(number, wait);
     }
 
     pub(super) fn push_relay_request(&mut self, group: SessionGroup, request: RelayRequest<'_>) {

@@ -200,7 +200,11 @@ impl Shard {
                         next.message.iter().for_each(|message| self.redispatch_to_group(&key, message, HOPS_MAX, fx));
                         Vec::new()
                     }
-                    None => Vec::new(),
+                    None => {
+                        let (history, position) = (history_of(&next.item), next.item.position);
+                        self.push_relay_request(source, RelayRequest::Return { history, position });
+                        return true;
+                    }
                 }
             }
             _ if waits => return false,

@@ -68,6 +68,8 @@ pub(super) struct RelayWait {
     pub held: Option<Box<HeldMessage>>,
     /// The groups whose requests all nodes have to apply afterwards, before the connection is read.
     pub barriers: SessionGroups,
+    /// If set, the connection is read meanwhile, and only the acknowledgement with this ticket waits.
+    pub ticket: Option<Ticket>,
 }
 
 /// A message for the Raft logs that must not overtake the relayed messages of its publisher.

@@ -62,11 +62,15 @@ pub(crate) enum AfterCommit {
 
 impl AfterCommit {
     /// True if the action waits until all nodes have applied the batch, and not only for the commit.
-    pub fn waits_for_all_nodes(&self) -> bool {
-        matches!(
-            self,
-            AfterCommit::Suback { .. } | AfterCommit::Adopt | AfterCommit::ReleaseApplied(_) | AfterCommit::Read(_)
-        )
+    pub fn waits_for_all_nodes(&self, group: SessionGroup) -> bool {
+        match self {
+            AfterCommit::Suback { .. } | AfterCommit::Adopt | AfterCommit::ReleaseApplied(_) | AfterCommit::Read(_) => {
+                true
+            }
+            // A part keeps an ended subscription for the relayed messages of nodes that had not seen its end.
+            AfterCommit::Unsuback { .. } => group.is_part(),
+            _ => false,
+        }
     }
 }
 

@@ -19,6 +19,7 @@ mod packet_ids;
 mod pairs;
 mod placement;
 mod presence;
+mod relay_order;
 mod relays;
 mod rezoning;
 mod sessions;

@@ -23,11 +23,14 @@ impl Shard {
     }
 
     fn end_relay_wait(&mut self, wait: RelayWait, now: Now, fx: &mut impl Effects) {
-        let RelayWait { slot, serial, source, held, barriers, .. } = wait;
+        let RelayWait { slot, serial, source, held, barriers, ticket, .. } = wait;
         if let Some(held) = held {
             self.release_held_message(slot, serial, *held, now, fx);
         }
-        self.sessions.outbox.resume(serial, source);
+        match ticket {
+            Some(ticket) => _ = self.end_ack_wait(ticket, Reason::Success, fx),
+            None => self.sessions.outbox.resume(serial, source),
+        }
         if let Some(conn) = self.clients.conn_with_serial(slot, serial) {
             self.pause_until_applied_in(slot, barriers, now, fx);
             self.resume_after_ack(slot, conn, now, fx);

@@ -16,7 +16,7 @@ use crate::effects::{
     RouteSyncScope, StorageEffects, Ticket,
 };
 use crate::observers::event::{ConnectionEndCause, Event};
-use crate::replica::Records;
+use crate::replica::{Buffer, Records};
 use crate::retained::{Retained, RetainedSearch};
 use crate::routing::routes::{Destination, Interest};
 use crate::sessions::handoff::holders::HolderChange;
@@ -61,6 +61,9 @@ pub struct Driver {
     /// The events that `selection` wants: kind or drop reason, client, payload.
     pub selected: Vec<String>,
     pub selection: crate::Selection,
+    /// If set, each selected event makes a record with this order key.
+    pub order_key: Option<u64>,
+    records: Records,
     pub epoch: u64,
     pub stamps: u64,
     pub node: u64,
@@ -98,6 +101,8 @@ impl Driver {
             events: Vec::new(),
             selected: Vec::new(),
             selection: Default::default(),
+            order_key: None,
+            records: Records::default(),
             epoch: 1_000_000,
             stamps: 0,
             node: (node as u64 + 1) << 32,
@@ -279,6 +284,10 @@ impl ObserverEffects for Driver {
         self.events.push(format!("{event:?}"));
         let (client, message) = event.client_and_message();
         for _ in self.selection.matching_observers(event.kind(), client, message) {
+            if let Some(key) = self.order_key {
+                self.records.trigger = (&event).into();
+                self.records.push(&Buffer::new("sink"), key, mqtt::Epoch(self.epoch), &[b"record"]);
+            }
             let what = match event {
                 Event::Dropped { reason, .. } => format!("{reason:?}"),
                 Event::Session { change, .. } => format!("{change:?}"),
@@ -310,7 +319,11 @@ impl ObserverEffects for Driver {
         None
     }
 
-    fn drain_records(&mut self, _: impl FnMut(&mut Records)) {}
+    fn drain_records(&mut self, mut take: impl FnMut(&mut Records)) {
+        if !self.records.is_empty() {
+            take(&mut self.records);
+        }
+    }
 
     fn pass_ticket_to_observers(&mut self, _: Ticket) {}
 

@@ -17,7 +17,7 @@ fn part(index: usize) -> SessionGroup {
 }
 
 /// Six nodes, and two groups without a common voter.
-fn apart() -> (Cluster, SessionGroup, SessionGroup) {
+pub(super) fn apart() -> (Cluster, SessionGroup, SessionGroup) {
     let nodes = Cluster::in_racks(&["a", "b", "c", "a", "b", "c"], Config::divided);
     let voters = nodes.voters_of(part(1));
     let is_apart = |other: &SessionGroup| nodes.voters_of(*other).iter().all(|node| !voters.contains(node));
@@ -44,7 +44,7 @@ fn member(node: &Node, group: SessionGroup, qos: u8) -> Client {
 }
 
 /// The payloads that these clients get within a second.
-fn drain(clients: &mut [Client]) -> Vec<String> {
+pub(super) fn drain(clients: &mut [Client]) -> Vec<String> {
     let of =
         |client: &mut Client| Vec::from_iter(std::iter::from_fn(|| client.message_within(1_000)).map(|it| it.text));
     clients.iter_mut().flat_map(of).collect()
@@ -303,4 +303,48 @@ fn the_last_member_of_all_groups_keeps_the_waiting_work() {
     nodes.wait(1_000);
     last.close();
     assert_eq!(resumed(&nodes[0], "last").texts(20), numbers(1..=20));
+}
+
+#[test]
+fn an_import_keeps_equal_messages_on_their_way_to_another_group() {
+    let nodes = Cluster::apart_with(4, Config::divided);
+    nodes[1..3].iter().for_each(|node| node.join(&nodes[0]));
+    let led_by = |node: usize| {
+        let leads = |group: &SessionGroup| nodes[node].seat(*group).group.role == Role::Leader;
+        SessionGroups::PARTS.iter().find(leads)
+    };
+    nodes.is_at_rest();
+    let (source, target) = (led_by(0).unwrap(), led_by(1).unwrap());
+    let to = id_in(target, "to");
+    absent(&nodes[2], &to, "t", 2);
+    let mut publisher = device(&nodes[2], &id_in(source, "from"));
+    nodes.delay_frames(0, 1);
+    // The messages are sent in the same millisecond, so they have one checksum.
+    for id in [(); 3].map(|()| publisher.send_publish("t", "same", 2)) {
+        assert_eq!(publisher.answer(id), Reason::Success);
+    }
+    assert_eq!((relayed(&nodes[2], source), nodes[2].seat(target).queued), (3, 0));
+    nodes[2].join(&nodes[3]);
+    nodes.until("all is imported", || !nodes[2].has_import());
+    nodes[2].repeat_imports();
+    nodes.until("all is imported again", || !nodes[2].has_import());
+    assert_eq!(drain(&mut [resumed(&nodes[3], &to)]), ["same"; 3]);
+}
+
+#[test]
+fn a_node_that_misses_the_end_of_the_division_still_sends_the_will_of_a_clean_session() {
+    let nodes = quorum_with(3, Config::undivided);
+    let ids = [(1, "t"), (7, "t"), (3, GROUP)].map(|(index, filter)| (id_in(part(index), "to"), filter));
+    ids.iter().for_each(|(id, filter)| absent(&nodes[0], id, filter, 1));
+    let client = nodes[2].connect("clean").will("t", "gone").open();
+    nodes.wait(200);
+    nodes.cut(&[2]);
+    nodes[0].divide().unwrap();
+    drop(client);
+    nodes.until("the others are divided", || {
+        nodes[..2].iter().all(|node| node.is_divided() && !node.replica().is_waiting)
+    });
+    nodes.heal();
+    nodes.is_divided();
+    ids.iter().for_each(|(id, _)| assert_eq!(drain(&mut [resumed(&nodes[0], id)]), ["gone"], "{id}"));
 }

@@ -277,6 +277,18 @@ impl Node {
         self.host(|host| read(host.replica.as_ref().expect("the node runs")))
     }
 
+    /// Makes a record with this order key of each published message, as a rule with `at_least_once` does.
+    pub fn record_messages(&self, key: u64) {
+        let selector =
+            crate::Selector::new(&[crate::EventKind::Published], crate::SelectorScope::Topics(vec!["#".into()]));
+        self.world.change(|world| {
+            world.each_machine(self.number, |m| {
+                (m.driver.selection, m.driver.order_key) = (crate::Selection::new([&selector]), Some(key));
+                m.shard.select_events(m.driver.selection.clone());
+            });
+        });
+    }
+
     /// Begins `emqx_ctl durable divide`.
     pub fn divide(&self) -> Result<(), DivisionRefusal> {
         self.world.change(|world| {

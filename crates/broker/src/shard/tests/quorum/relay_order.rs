@@ -1,0 +1,138 @@
+//! Relayed messages keep their place against the end of a subscription, and relayed records against others with their key.
+
+use consensus::Machine;
+
+use super::relays::{apart, drain};
+use super::*;
+use crate::replica::Buffer;
+
+#[test]
+fn an_acknowledged_message_reaches_a_subscription_that_ends_before_the_relay() {
+    for (filter, subscribes_again) in [("t", false), ("t", true), ("$share/g/t", false)] {
+        let (nodes, source, target) = apart();
+        let (far, leader) = (nodes.leader_of(target), nodes.leader_of(source));
+        let home = nodes.voters_of(source).into_iter().find(|node| *node != leader).unwrap();
+        let mut subscriber = device(&nodes[far], &id_in(target, "to"));
+        subscriber.subscribe(filter, 2);
+        absent(&nodes[far], &id_in(target, "other"), "t", 2);
+        let mut publisher = device(&nodes[home], &id_in(source, "from"));
+        nodes.delay_frames(leader, far);
+        publisher.publish("t", "before", 2);
+        subscriber.unsubscribe(filter);
+        if subscribes_again {
+            subscriber.subscribe(filter, 2).unsubscribe(filter);
+        }
+        assert_eq!(nodes[far].seat(target).queued, 0, "the message is still on its way");
+        publisher.publish("t", "after", 2);
+        nodes.release_frames();
+        assert_eq!(drain(&mut [subscriber]), ["before"], "{filter}, again: {subscribes_again}");
+    }
+}
+
+#[test]
+fn an_ended_subscription_is_in_the_image_and_serves_no_later_session() {
+    for begins_anew in [false, true] {
+        let (nodes, source, target) = apart();
+        let (near, far, to) = (nodes.voters_of(source), nodes.leader_of(target), id_in(target, "to"));
+        let mut subscriber = device(&nodes[far], &to);
+        subscriber.subscribe("t", 2);
+        let mut publisher = device(&nodes[near[0]], &id_in(source, "from"));
+        nodes.delay_frames(nodes.leader_of(source), far);
+        publisher.publish("t", "before", 2);
+        near.iter().for_each(|node| nodes[*node].kill());
+        nodes.release_frames();
+        subscriber.unsubscribe("t");
+        subscriber.close();
+        nodes[far].inspect(|all| {
+            let sessions = all.seat(target).unwrap().sessions();
+            let (pieces, mut loader) = (sessions.image().into_comparable_pieces(), sessions.loader());
+            let mut copy = crate::replica::Sessions::new(1, 0);
+            let moves = consensus::AddressMap::default();
+            assert!(pieces.iter().all(|piece| crate::replica::Sessions::load_image_piece(&mut loader, piece, &moves)));
+            copy.install(loader);
+            assert_eq!((copy.size().image, sessions.queued()), (sessions.size().image, 0));
+        });
+        if begins_anew {
+            nodes[far].client(&to).close();
+            device(&nodes[far], &to).close();
+        }
+        near.iter().for_each(|node| _ = nodes[*node].start());
+        nodes.until("the message is relayed", || {
+            near.iter().all(|node| nodes[*node].seat(source).queued == 0 && !nodes[*node].seat(source).is_waiting)
+        });
+        assert_eq!(drain(&mut [resumed(&nodes[far], &to)]).len(), usize::from(!begins_anew));
+    }
+}
+
+#[test]
+fn across_a_split_only_the_messages_before_the_unsuback_reach_the_subscription() {
+    for wait_ms in [0, 2_500] {
+        let (nodes, source, target) = apart();
+        let mut subscriber = device(&nodes[nodes.leader_of(target)], &id_in(target, "to"));
+        subscriber.subscribe("t", 2);
+        let mut publisher = device(&nodes[nodes.leader_of(source)], &id_in(source, "from"));
+        nodes.cut(&nodes.voters_of(source));
+        nodes.wait(wait_ms);
+        publisher.publish("t", "before", 2);
+        subscriber.unsubscribe("t");
+        nodes.wait(1);
+        publisher.publish("t", "after", 2);
+        nodes.heal();
+        nodes.until("both are relayed", || nodes[nodes.leader_of(source)].seat(source).queued == 0);
+        assert_eq!(drain(&mut [subscriber]), ["before"], "{wait_ms} ms");
+    }
+}
+
+/// Lets all nodes make a record of each message, with an order key of this group.
+fn record_into(nodes: &Cluster, group: SessionGroup) {
+    let key = (0..1_000).find(|key| Buffer::group_for(*key, true) == group).unwrap();
+    nodes.iter().for_each(|node| node.record_messages(key));
+}
+
+#[test]
+fn a_record_of_a_qos_2_message_is_in_the_group_of_its_key_at_the_pubrec() {
+    let (nodes, source, target) = apart();
+    let (node, far) = (&nodes[nodes.leader_of(source)], nodes.voters_of(target));
+    record_into(&nodes, target);
+    let mut publisher = device(node, &id_in(source, "from"));
+    far.iter().for_each(|node| nodes[*node].hold_syncs());
+    let id = publisher.send_publish("t", "1", 2);
+    assert_eq!(publisher.packet_within(500), None);
+    far.iter().for_each(|node| nodes[*node].release_syncs());
+    assert_eq!(publisher.answer(id), Reason::Success);
+    assert_eq!([nodes[nodes.leader_of(target)].seat(target).queued, node.seat(source).queued], [1, 0]);
+}
+
+#[test]
+fn records_of_one_publisher_keep_their_order_whatever_their_qos() {
+    for qos in [[2, 1], [2, 0], [1, 2]] {
+        let (nodes, source, target) = apart();
+        let (near, far) = (nodes.voters_of(source), nodes.leader_of(target));
+        let home = near.iter().copied().find(|node| *node != nodes.leader_of(source)).unwrap();
+        record_into(&nodes, target);
+        let mut publisher = device(&nodes[home], &id_in(source, "from"));
+        nodes.delay_frames(home, if qos[0] == 2 { nodes.leader_of(source) } else { far });
+        for qos in qos {
+            publisher.send_publish("t", "record", qos);
+        }
+        nodes.wait(300);
+        assert_eq!(nodes[far].seat(target).queued, 0, "{qos:?}");
+        nodes.release_frames();
+        nodes.until("both records arrive", || nodes[far].seat(target).queued == 2);
+    }
+}
+
+#[test]
+fn a_record_survives_with_the_packet_identifier_of_its_message() {
+    let (nodes, source, target) = apart();
+    let (home, far, from) = (nodes.leader_of(source), nodes.leader_of(target), id_in(source, "from"));
+    record_into(&nodes, target);
+    let mut publisher = device(&nodes[home], &from);
+    nodes.delay_frames(home, far);
+    let id = publisher.send_publish("t", "1", 2);
+    nodes.wait(100);
+    nodes[home].kill();
+    nodes.release_frames();
+    resumed(&nodes[far], &from).begin_exchange(id, true, "t", "1");
+    nodes.until("the record arrives", || nodes[far].seat(target).queued == 1);
+}
