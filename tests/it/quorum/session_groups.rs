@@ -83,6 +83,19 @@ fn a_group_without_a_quorum_is_named_and_stops_only_its_own_records() {
 }
 
 #[test]
+fn a_guest_that_has_reached_no_replica_of_a_group_is_not_ready() {
+    let mut nodes = five_divided();
+    let voters = groups(&nodes[0])[0]["voters"].take();
+    nodes.sort_by_key(|node| voters.as_array().unwrap().contains(&json!(node.name)));
+    nodes[1..].iter_mut().for_each(Node::kill);
+    nodes[1].start();
+    assert_eq!(ready(&nodes[1]).0, 503);
+    nodes[1].ctl(&["alarms", "list"]).has("sessions_no_copy").ok();
+    nodes[2].start();
+    until("one replica gives the guest its routes", || !has_alarm(&nodes[1], "sessions_no_copy"));
+}
+
+#[test]
 fn the_limits_and_the_dead_letters_of_a_buffer_are_those_of_all_groups_on_each_node() {
     let nodes = five_divided();
     let receiver = posting(&nodes[0], 422, json!({}));

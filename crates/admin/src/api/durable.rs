@@ -1,5 +1,6 @@
 //! Sessions on the disks of the nodes.
 
+use broker::replica::DivisionRefusal;
 use node::Node;
 use node::status::StoredSessions;
 use schemars::JsonSchema;
@@ -23,6 +24,7 @@ query_table! {
     "AdoptSessions" Adopt -> (usize, bool) = |admin| replicate_local_sessions(&admin.node).await;
     /// The reply is false if the node was not waiting for its seeds.
     "FoundLog" Found -> bool = |admin| admin.node.force_new_raft_log().await;
+    "LacksDiskToDivide" LacksDiskToDivide -> bool = |admin| matches!(admin.node.division_refusal().await, Some(DivisionRefusal::LacksDisk(_)));
 }
 
 /// The progress of the replication of persistent sessions to a quorum of disks.
@@ -98,6 +100,15 @@ async fn divide(admin: &Admin, _: Request) -> Result<Answer> {
             return refuse(format!(
                 "{node} still imports its earlier sessions: try again when `emqx_ctl durable status` shows no import"
             ));
+        }
+        // An earlier release would not answer this query, and prevents the division in any case.
+        if admin.node.division_refusal().await.is_none() {
+            let disks = query::ask_scope(admin, Scope::Cluster, LacksDiskToDivide).await?;
+            if let Some((node, _)) = disks.iter().find(|(_, is_short)| *is_short) {
+                return refuse(format!(
+                    "{node} has too little disk space for the division: each group keeps its own copy of a message"
+                ));
+            }
         }
         if let Err(why) = admin.node.divide_sessions().await {
             return refuse(why);

@@ -90,13 +90,14 @@ impl Default for WeightLimits {
 impl WeightLimits {
     /// Computes the limits. `items` is the number of queue items that fit into each node's memory, and `shards` the number
     /// of shards in the cluster. `slice` insertions are always allowed: they need little memory, and a memory shortage on
-    /// one node must not block messages that have few subscribers.
-    pub(super) fn new(items: u64, shards: u64, slice: u64) -> WeightLimits {
+    /// one node must not block messages that have few subscribers. The `replicas` of a node take turns, so they share the
+    /// work that may wait.
+    pub(super) fn new(items: u64, shards: u64, slice: u64, replicas: u64) -> WeightLimits {
         // Round down to three significant bits, so that the shards seldom need new limits.
         let shift = (items | 7).ilog2() - 2;
         let alone = (items >> shift << shift).max(slice);
         let together = (alone / shards).clamp(slice, SLICES_MAX * slice);
-        WeightLimits { alone, together, many: together.min(SLICES_MANY * slice) }
+        WeightLimits { alone, together, many: together.min(SLICES_MANY * slice / replicas) }
     }
 
     pub fn admits(self, weight: u64, unconfirmed: u64) -> bool {

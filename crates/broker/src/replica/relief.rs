@@ -43,6 +43,11 @@ pub(super) struct ReliefConditions {
     pub may_cut: bool,
     /// The bytes of the largest queue of all session groups on this node. The disk is shared with that queue.
     pub largest_bytes: u64,
+    /// The memory of all session groups on this node, in items: that of their backlogs, that of the delayed messages among
+    /// those, and the sum of [`ShortageRelief::kept_items`]. All are 0 with one group.
+    pub node_items: u64,
+    pub node_delayed_items: u64,
+    pub node_kept_items: u64,
 }
 
 #[derive(Default)]
@@ -51,6 +56,8 @@ pub(super) struct ShortageRelief {
     next_at: u64,
     /// The time of the last cut, and the size of all backlogs before it.
     last_cut: Option<(u64, u64)>,
+    /// The items of the large backlogs that cannot be shortened, as of the last round of a memory shortage.
+    pub kept_items: u64,
 }
 
 struct ReliefRound {
@@ -66,6 +73,17 @@ struct SecondPassResults {
     cuts: bool,
     filters: BTreeMap<Arc<str>, u32>,
     buffers: BTreeSet<Arc<str>>,
+    /// The total size of the backlogs behind `filters` and `buffers`.
+    kept: u64,
+}
+
+impl ReliefConditions {
+    /// True if backlogs that are large within their session group have little of the node's memory. The cuts in all groups
+    /// then end the shortage, and no message has to be refused.
+    fn can_spare(&self, kept_items: u64) -> bool {
+        (1..=self.node_items / LARGE_SHARE).contains(&kept_items)
+            && self.node_kept_items <= self.node_items / FREED_SHARE
+    }
 }
 
 impl ShortageRelief {
@@ -74,7 +92,7 @@ impl ShortageRelief {
     }
 
     pub fn cancel_round(&mut self) {
-        self.round = None;
+        (self.round, self.kept_items) = (None, 0);
     }
 
     /// Visits the next queues, and appends requests to shorten them to `out`. Returns the large backlogs at the end.
@@ -98,11 +116,20 @@ impl ShortageRelief {
             round.last = sessions.next_queue_owner(round.last.as_ref());
             if round.last.is_some() {
                 round.visit_current_queue(sessions, out);
-            } else if let Some(SecondPassResults { filters, buffers, .. }) = round.findings {
+            } else if let Some(SecondPassResults { mut filters, mut buffers, kept, .. }) = round.findings {
                 self.next_at = now.at + PAUSE_MS + sessions.len() as u64 / QUEUES_PER_MS;
                 let [delayed, all] = [sessions.delayed.add_to_size(StateSize::default()), sessions.size()]
                     .map(|size| resource_usage(size, round.need.shortage));
-                let has_delayed = delayed > all / FREED_SHARE;
+                let is_memory = matches!(round.need.shortage, Shortage::Memory(_));
+                let has_delayed = if is_memory && need.node_items > 0 {
+                    delayed > 0 && need.node_delayed_items > need.node_items / FREED_SHARE
+                } else {
+                    delayed > all / FREED_SHARE
+                };
+                self.kept_items = if is_memory { kept } else { 0 };
+                if need.can_spare(self.kept_items) {
+                    (filters, buffers) = Default::default();
+                }
                 return Some(StalledBacklogs { filters: FilterSums::new(&filters, now.at), buffers, has_delayed });
             } else {
                 let total = round.sizes.total;
@@ -122,7 +149,7 @@ impl ShortageRelief {
                 };
                 let level = round.sizes.target_backlog_size().max(least - least / FREED_SHARE);
                 let (filters, buffers) = Default::default();
-                round.findings = Some(SecondPassResults { level, cuts, filters, buffers });
+                round.findings = Some(SecondPassResults { level, cuts, filters, buffers, kept: 0 });
             }
         }
         self.round = Some(round);
@@ -160,6 +187,7 @@ impl ReliefRound {
         if is_shortened || is_passing || size - qos0 <= findings.level / LARGE_SHARE {
             return;
         }
+        findings.kept += size - qos0;
         match session {
             _ if is_buffer => _ = findings.buffers.insert(name.into()),
             _ if findings.filters.len() >= FILTERS_MAX => {}

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use consensus::{Capacity, Machine, Now};
+use consensus::{Capacity, Machine, Now, StateSize};
 
 use super::admission::{FilterSums, ShortageRefusal, StalledBacklogs, WeightLimits};
 use super::notice::Notice;
 use super::relief::{ReliefConditions, ShortageRelief};
 use super::session_group::SessionGroup;
+use super::sessions::ITEM_BYTES;
 use crate::replica::instance::{ProposalOrigin, Replica};
 
 /// Number of filters that add one millisecond to the pause before the shards get the next list of admission weights.
@@ -34,6 +35,9 @@ pub(super) struct SeatLoad {
     memory: SumAndMax,
     disk: SumAndMax,
     largest_queue_bytes: u64,
+    delayed_memory: u64,
+    /// See [`ShortageRelief::kept_items`].
+    kept_items: u64,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -61,6 +65,8 @@ impl std::ops::Add for SeatLoad {
             memory: self.memory.add(other.memory),
             disk: self.disk.add(other.disk),
             largest_queue_bytes: self.largest_queue_bytes.max(other.largest_queue_bytes),
+            delayed_memory: self.delayed_memory + other.delayed_memory,
+            kept_items: self.kept_items + other.kept_items,
         }
     }
 }
@@ -87,7 +93,9 @@ impl Replica {
     pub(super) fn load(&self) -> SeatLoad {
         let size = self.sessions().size();
         let [memory, disk] = [size.backlog, size.blobs].map(|own| SumAndMax { sum: own, max: own });
-        SeatLoad { memory, disk, largest_queue_bytes: self.largest_queue_bytes().min(size.blobs) }
+        let largest_queue_bytes = self.largest_queue_bytes().min(size.blobs);
+        let delayed_memory = self.sessions().delayed.add_to_size(StateSize::default()).backlog;
+        SeatLoad { memory, disk, largest_queue_bytes, delayed_memory, kept_items: self.shortages.relief.kept_items }
     }
 
     /// Sets the capacity of a node that has several seats with the load `all`. The limits for queued messages apply to their
@@ -115,9 +123,16 @@ impl Replica {
         let is_leader = self.group.leader(now) == Some(self.node);
         let may_cut =
             is_leader && !self.group.unconfirmed_proposals().any(|(tag, _)| matches!(tag, ProposalOrigin::Shorten));
-        let largest_bytes = self.shortages.node_load.largest_queue_bytes;
-        let (need, mut requests) =
-            (ReliefConditions { shortage, is_shortening: excess.is_some(), may_cut, largest_bytes }, Vec::new());
+        let (node, mut requests) = (self.shortages.node_load, Vec::new());
+        let need = ReliefConditions {
+            shortage,
+            is_shortening: excess.is_some(),
+            may_cut,
+            largest_bytes: node.largest_queue_bytes,
+            node_items: node.memory.sum / ITEM_BYTES,
+            node_delayed_items: node.delayed_memory / ITEM_BYTES,
+            node_kept_items: node.kept_items,
+        };
         if let Some(backlogs) = self.shortages.relief.step(self.group.machine(), need, now, &mut requests) {
             self.shortages.backlogs = Some(Arc::new(backlogs));
         }
@@ -161,16 +176,25 @@ impl Replica {
             return;
         }
         let shards = (1 + self.running.len()) * self.sessions().notices.len();
-        let items = self.sessions().items_fitting_in(self.group.memory_free(now) / self.replicas_per_node());
-        let allowance = WeightLimits::new(items, shards as u64, self.group.work_per_turn());
+        // A broadcast fills all replicas of a node at once.
+        let replicas = if self.session_group.is_part() { self.parts_per_node() } else { 1 };
+        let items = self.sessions().items_fitting_in(self.group.memory_free(now) / replicas);
+        let allowance = WeightLimits::new(items, shards as u64, self.group.work_per_turn(), replicas);
         if self.shortages.allowance.replace(allowance) != Some(allowance) {
             self.group.machine_mut().notify_everyone(|| Notice::Allowance(allowance));
         }
     }
 
-    /// The number of replicas that share the memory of a node. A broadcast fills all of them at once.
-    fn replicas_per_node(&self) -> u64 {
+    /// The number of replicas that a node has once the twelve groups are placed.
+    fn parts_per_node(&self) -> u64 {
         let (nodes, voters) = (1 + self.copying.members.len(), self.group.voter_nodes().count().max(1));
-        if self.session_group.is_part() { (SessionGroup::PARTS * voters).div_ceil(nodes.max(voters)) as u64 } else { 1 }
+        (SessionGroup::PARTS * voters).div_ceil(nodes.max(voters)) as u64
+    }
+
+    /// True if the disk cannot hold this node's share of the messages once each part keeps its own copy of a broadcast.
+    pub(super) fn lacks_disk_for_parts(&self) -> bool {
+        let (parts, stored) = (SessionGroup::PARTS as u64, self.group.live_bytes_max());
+        let in_all_parts = self.sessions().size().blobs.min(parts * stored);
+        !self.group.fits_more_blobs((in_all_parts / parts * self.parts_per_node()).saturating_sub(stored))
     }
 }

@@ -10,7 +10,7 @@ const SLACK_BYTES: u64 = 2 << 20;
 /// Blobs take too much space if they fill more than 1/`BLOBS_SHARE` of the disk while less than `EARLY_RESERVES` times the
 /// disk reserve is free. Only a checkpoint can free them.
 const BLOBS_SHARE: u64 = 10;
-const EARLY_RESERVES: u64 = 3;
+pub(super) const EARLY_RESERVES: u64 = 3;
 
 impl<M: Machine, T> Group<M, T> {
     pub fn set_capacity(&mut self, capacity: Capacity) {
@@ -91,8 +91,13 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     /// An upper bound for the size of the blobs in the journal that are still needed.
-    pub(super) fn live_bytes_max(&self) -> u64 {
+    pub fn live_bytes_max(&self) -> u64 {
         self.machine.size().blobs.min(self.checkpoints.live_bytes_max(self.journal.end))
+    }
+
+    /// True if so many further bytes of blobs would cause no shortage of this node's disk.
+    pub fn fits_more_blobs(&self, bytes: u64) -> bool {
+        self.capacity.disk_free.saturating_sub(bytes) >= self.capacity.disk_reserve + self.checkpoint_bytes()
     }
 
     pub(super) fn lacks_disk(&self) -> bool {

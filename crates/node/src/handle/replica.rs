@@ -42,6 +42,11 @@ impl Node {
         answer.unwrap_or_else(|| Err("this node is stopping".into()))
     }
 
+    /// Returns the reason why the replica of this node would refuse a division now.
+    pub async fn division_refusal(&self) -> Option<broker::replica::DivisionRefusal> {
+        ask_replica(&self.shards, ReplicaMessage::CheckDivision).await?
+    }
+
     /// Returns the sessions on the disk of this node, with the status of its replica; `None` if the node stops.
     pub async fn stored_sessions(&self) -> Option<StoredSessions> {
         self.ask_all(ShardCommand::DurableSessions).await.into_iter().reduce(|mut all, shard| {

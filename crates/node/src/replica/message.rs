@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use broker::replica::{
-    BufferAnswer, BufferQuery, DelayedCopyAnswer, DelayedCopyQuery, ImportScope, RequestBatch, SessionGroup,
-    SurvivingQueues,
+    BufferAnswer, BufferQuery, DelayedCopyAnswer, DelayedCopyQuery, DivisionRefusal, ImportScope, RequestBatch,
+    SessionGroup, SurvivingQueues,
 };
 use broker::routing::routes::Destination;
 use consensus::{Bytes, Fork, MemberState, NodeKey};
@@ -45,6 +45,7 @@ pub enum ReplicaMessage {
     Divided(Box<OpenedParts>, u64),
     /// Begins the division of the cluster. An error is a sentence for the operator.
     Divide(Reply<Result<(), String>>),
+    CheckDivision(Reply<Option<DivisionRefusal>>),
     /// Starts an import. This and `Import` reply `None` while the Raft log accepts no import. `Import` replies once it is
     /// applied.
     BeginImport(Box<ImportScope>, Reply<Option<SurvivingQueues>>),

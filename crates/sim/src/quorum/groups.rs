@@ -1,11 +1,12 @@
 //! The session groups of a run: their division, their placement, and the work of a shared group across them.
 
-use broker::replica::DivisionStage;
+use broker::replica::{DivisionRefusal, DivisionStage};
 use rand::RngExt;
 
 use super::check::{placement, sharing};
 use super::plan::Layout;
 use super::{Phase, Run, Timer};
+use crate::replicated::Replication;
 
 /// Messages for the workers in each step of [`Run::check_sharing`]. Half of them are more than two inflight windows.
 const JOBS: u64 = 24;
@@ -26,6 +27,19 @@ impl Run<'_> {
         let outcome = known.replicated_mut().and_then(|own| own.replicas_mut()).map(|replicas| replicas.divide(now));
         self.world.log(|| format!("-- n{host} is asked to divide: {outcome:?}"));
         self.world.drain(host);
+        if matches!(outcome, Some(Err(DivisionRefusal::LacksMemory { .. }))) {
+            self.add_memory();
+        }
+    }
+
+    /// The operator gives all nodes half as much memory again.
+    fn add_memory(&mut self) {
+        self.troubles.update(self.world, false);
+        let grow = |settings: &mut Replication| settings.memory_max = settings.memory_max.map(|max| max + max / 2);
+        for host in &mut self.world.hosts {
+            host.replication.iter_mut().for_each(grow);
+            host.replicated_mut().into_iter().for_each(|own| grow(&mut own.settings));
+        }
     }
 
     /// Random faults seldom hit the short stages of the division, so some are aimed at them.

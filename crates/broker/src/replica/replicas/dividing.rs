@@ -127,10 +127,22 @@ impl Replicas {
         if batch.group.is_part() && (!is_open || *ack < DivisionAck::Divided) {
             return waiting.push(batch);
         }
+        if !batch.group.is_part() && self.division.stage >= DivisionStage::Writing {
+            self.division.void.push(batch.requests.into());
+            self.repeat_void_requests();
+            return self.submit_waiting_batches(shard, now);
+        }
         self.submit_waiting_batches(shard, now);
-        let is_void = self.division.is_writing();
-        if let Some(seat) = self.seat_mut(batch.group).filter(|_| !is_void) {
+        if let Some(seat) = self.seat_mut(batch.group) {
             seat.submit(batch, now);
+        }
+    }
+
+    /// Proposes to the parts, once they are open, those void requests that no client repeats.
+    fn repeat_void_requests(&mut self) {
+        let void = if self.is_divided() { std::mem::take(&mut self.division.void) } else { Vec::new() };
+        for (part, requests) in void.iter().flat_map(|requests| sort_into_parts(requests)) {
+            self.seat_at_mut(super::position(part)).group.propose(ProposalOrigin::Replica, requests);
         }
     }
 
@@ -263,9 +275,7 @@ impl Replicas {
                 seat.propose(&Request::Reset);
             }
         }
-        for (part, requests) in std::mem::take(&mut self.division.void).iter().flat_map(|void| sort_into_parts(void)) {
-            self.seat_at_mut(super::position(part)).group.propose(ProposalOrigin::Replica, requests);
-        }
+        self.repeat_void_requests();
         self.repeat_void_imports();
         (0..self.shards).for_each(|shard| self.submit_waiting_batches(shard, now));
         for (from, envelope) in std::mem::take(&mut self.division.early_envelopes) {

@@ -105,7 +105,8 @@ impl Replicas {
         Ok(())
     }
 
-    /// Returns the result of [`Replicas::divide`] without beginning anything.
+    /// Returns the result of [`Replicas::divide`] without beginning anything. Only this node can tell whether its own disk
+    /// holds the parts, so a driver asks each node.
     pub fn check_division(&self, now: Now) -> Result<(), DivisionRefusal> {
         match self.division.stage {
             DivisionStage::Undivided => {}
@@ -130,6 +131,7 @@ impl Replicas {
             Some(Shortage::Disk(node)) => DivisionRefusal::LacksDisk(node),
             Some(Shortage::Memory(_)) => DivisionRefusal::LacksMemory { needed, free: 0 },
             None if needed > free => DivisionRefusal::LacksMemory { needed, free },
+            None if whole.lacks_disk_for_parts() => DivisionRefusal::LacksDisk(self.setup.node),
             None => return whole.group.node_that_lacks_disk(now).map(DivisionRefusal::LacksDisk).map_or(Ok(()), Err),
         })
     }

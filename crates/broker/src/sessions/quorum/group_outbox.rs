@@ -284,9 +284,8 @@ impl GroupOutbox {
         }
     }
 
-    /// Forgets all batches and waits of a Raft log that has ended, and the state of that log.
+    /// Forgets the waits and the state of a Raft log that has ended. Its closed batches still leave, as they may adopt sessions.
     pub(super) fn end(&mut self) {
-        self.closed.retain(|batch| batch.division != DivisionAck::None);
         *self = GroupOutbox { group: self.group, closed: std::mem::take(&mut self.closed), ..GroupOutbox::default() };
     }
 

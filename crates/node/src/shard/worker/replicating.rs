@@ -102,6 +102,10 @@ impl Worker {
                 host.update_capacity(&self.shared.memory);
                 send_reply(reply, host.divide(at));
             }
+            ReplicaMessage::CheckDivision(reply) => {
+                host.update_capacity(&self.shared.memory);
+                send_reply(reply, host.replicas().and_then(|replicas| replicas.check_division(at).err()));
+            }
             ReplicaMessage::BeginImport(scope, reply) => {
                 let may_import = host.may_import();
                 let replicas = host.replicas_mut().filter(|_| may_import);

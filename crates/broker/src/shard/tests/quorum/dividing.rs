@@ -1,5 +1,6 @@
 //! A cluster with one session group is divided into twelve, and nodes join clusters of the other kind.
 
+use config::SessionDurability;
 use consensus::{Event, Machine, Role};
 
 use super::merging::are_merged;
@@ -194,6 +195,48 @@ fn a_node_that_misses_the_end_refuses_its_void_requests_and_gets_its_replicas_ba
     assert!(!nodes[2].events().contains(&Event::Merged) && !nodes[2].has_import());
     nodes[0].kill();
     gets(&nodes[1], &mut resumed(&nodes[2], "device"), 1..=3);
+}
+
+#[test]
+fn a_session_that_moves_into_the_log_on_a_node_that_misses_the_end_keeps_its_messages() {
+    // The node is cut off before, during and after the commit of the session's messages.
+    for wait_ms in 0..6 {
+        let nodes = undivided(3);
+        nodes[2].set_zone(|zone| zone.session_durability = SessionDurability::Memory);
+        absent(&nodes[2], "device", "t", 1);
+        publish(&nodes[2], 1..=3);
+        nodes[2].adopt_all();
+        nodes.until("the log has the subscription", || nodes[0].replica().sessions == 1);
+        nodes.wait(wait_ms);
+        nodes.cut(&[2]);
+        nodes[0].divide().unwrap();
+        nodes.until("the others are divided", || {
+            nodes[..2].iter().all(|node| node.is_divided() && !node.replica().is_waiting)
+        });
+        assert!(wait_ms > 0 || nodes[0].replica().queued == 0, "the whole has ended without the messages");
+        nodes.heal();
+        nodes.is_divided();
+        nodes.until("the messages are replicated", || nodes[2].adopt_all() == 0 && nodes[0].replica().queued == 3);
+        nodes.is_healthy();
+        nodes[2].kill();
+        gets(&nodes[1], &mut resumed(&nodes[0], "device"), 1..=3);
+    }
+}
+
+#[test]
+fn a_division_needs_disk_space_for_a_copy_of_each_broadcast_in_each_group() {
+    let nodes = undivided(1);
+    let node = &nodes[0];
+    node.limit_disk(16 << 20);
+    absent(node, "device", "t", 1);
+    publish_large(node, 1..=10);
+    assert_eq!(node.inspect(|all| all.check_division(consensus::Now { at: nodes.now(), unix: 0 })), Ok(()));
+    ids("listener").iter().for_each(|id| absent(node, id, "t", 1));
+    publish_large(node, 11..=20);
+    assert_eq!(node.divide(), Err(DivisionRefusal::LacksDisk(node.key())));
+    node.limit_disk(64 << 20);
+    nodes.wait(1_000);
+    nodes.divide();
 }
 
 #[test]
