@@ -55,8 +55,8 @@ pub enum Event {
     /// This node has created the Raft log of its cluster.
     Founded,
     /// These voters are permanently gone, and the remaining voters are no quorum. This node has the longest Raft log, and
-    /// continues the cluster with that log. A placed group without any replica begins empty.
-    Recovered { gone: Vec<NodeKey> },
+    /// continues the cluster with that log. With `is_empty`, a placed group had no replica left and begins anew.
+    Recovered { gone: Vec<NodeKey>, is_empty: bool },
     /// The journal lacks records. The replica has no vote until it has caught up.
     Damaged,
     /// The journal is a copy, or is older than other nodes have seen it. The replica has no vote until it has caught up.

@@ -18,6 +18,8 @@ pub(crate) struct Seat {
     /// True while another replica feeds this node. `followed` is then the last position that the node has got.
     pub is_served: bool,
     pub followed: Option<Position>,
+    /// True if this node has dropped its last replica in order to get a new copy.
+    pub is_returning: bool,
     pub roster: Option<Roster>,
     pub target: Target,
     /// The time from which a leader makes optional moves.

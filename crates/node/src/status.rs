@@ -221,7 +221,7 @@ pub struct GroupStatus {
 impl GroupStatus {
     /// True if the node has a replica of this group.
     pub fn is_local(&self) -> bool {
-        self.role < Role::Guest
+        self.role != Role::Guest
     }
 }
 

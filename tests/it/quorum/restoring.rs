@@ -136,3 +136,33 @@ fn an_operator_lets_a_new_node_begin_without_its_seeds() {
     gets(&node, &mut resumed(&node, "device"), 1..=3);
     seed.signal("CONT");
 }
+
+#[test]
+fn a_divided_cluster_that_is_restored_from_one_copy_names_the_groups_that_it_has_lost() {
+    let mut nodes = quorum_with(4, |node| node.set("mqtt.session_groups", "12"));
+    let numbers = |node: &Node, is_guest: bool| {
+        let groups = replica(node)["groups"].as_array().cloned().unwrap_or_default();
+        let selected = groups.iter().filter(|it| (it["role"] == "guest") == is_guest);
+        Vec::from_iter(selected.map(|it| it["group"].to_string()))
+    };
+    until("the replicas are spread", || nodes.iter().all(|node| numbers(node, false).len() == 9));
+    is_healthy(&nodes);
+    let [held, lacking] = [false, true].map(|is_guest| numbers(&nodes[0], is_guest).join(", "));
+    nodes.iter_mut().for_each(Node::kill);
+    let (data, saved) = (nodes[0].root.join("data"), nodes[0].root.join("saved"));
+    copy_folder(&data, &saved);
+    fs::remove_dir_all(&data).expect("removed");
+    fs::rename(saved, data).expect("restored");
+    nodes[0].start();
+    let node = &nodes[0];
+    node.ctl(&["durable", "status"]).has(", 9 replicas");
+    for dead in &nodes[1..] {
+        let warning = format!("No running node has a copy of the groups {lacking}.");
+        node.ctl(&["cluster", "force-leave", &dead.name]).has(&warning);
+    }
+    until("the alarm names all groups", || {
+        let alarms = node.ctl(&["alarms", "list"]).out;
+        alarms.contains(&format!("groups {lacking} had no copy left"))
+            && alarms.contains(&format!("groups {held} go on"))
+    });
+}

@@ -125,8 +125,17 @@ pub(super) fn force_leave_loss_warning(call: &mut CommandCall<'_>) -> Option<Str
         none if none.is_empty() => "had no quorum, and go on now".to_owned(),
         others => format!("have no quorum. They go on when each of these nodes is back or removed: {others}"),
     };
+    let views = || nodes.iter().filter_map(|node| node.sessions.replica.as_ref()).flat_map(|it| &it.groups);
+    let is_held = |group| views().any(|view| view.group == group && view.is_local());
+    let vacant: Vec<_> = lacking.into_iter().filter(|it| !is_held(it.group)).collect();
+    let vacant = match groups::numbers(&vacant) {
+        none if none.is_empty() => none,
+        all => format!(
+            "\nNo running node has a copy of the groups {all}. Without one of their nodes, ALL their sessions are lost."
+        ),
+    };
     Some(format!(
-        "\nPersistent sessions{subject} {next}.\nAcknowledged messages and subscriptions that only removed nodes had are lost."
+        "\nPersistent sessions{subject} {next}.\nAcknowledged messages and subscriptions that only removed nodes had are lost.{vacant}"
     ))
 }
 

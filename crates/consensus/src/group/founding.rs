@@ -119,7 +119,11 @@ impl<M: Machine, T> Group<M, T> {
             let is_renamed = self.peers.is_empty() && self.was_only_copy;
             self.create_next_generation(None, now);
             self.lineage.usage = Usage::Served;
-            self.out.push(Effect::Event(if is_renamed { Event::Founded } else { Event::Recovered { gone } }));
+            self.out.push(Effect::Event(if is_renamed {
+                Event::Founded
+            } else {
+                Event::Recovered { gone, is_empty: false }
+            }));
         } else if let Some(without) = missed {
             self.continue_alone(without, now);
         } else if let Some(rival) = self.less_used_peer_generation(now) {
@@ -149,7 +153,7 @@ impl<M: Machine, T> Group<M, T> {
         // Without a known origin, any undivided log that a node still has counts as another history.
         let origin = self.id().map(|group| LogEnd { last: LogPrefix(group, (0, 0)), ancestors: Vec::new() });
         self.log_end = self.log_end.take().or(origin);
-        self.out.push(Effect::Event(Event::Recovered { gone }));
+        self.out.push(Effect::Event(Event::Recovered { gone, is_empty: true }));
     }
 
     /// Creates the next generation of the Raft log, with all entries of the current generation.

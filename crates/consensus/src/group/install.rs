@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use raft::eraftpb::EntryType;
 
 use super::Group;
+use super::shortage::EARLY_RESERVES;
 use super::snapshots::PATIENCE_MS;
 use crate::clock::LogClock;
 use crate::engine::RaftEngine;
@@ -16,6 +17,8 @@ use crate::log::Log;
 use crate::{AddressMap, Effect, Event, Fork, Machine, NodeKey, Now, codec};
 
 const SMALL_STATE_BYTES: u64 = 1 << 20;
+/// A new replica of less than this part of the disk reserve causes no shortage, even if all placed groups get one.
+const SMALL_REPLICA_SHARE: u64 = 16;
 
 pub(super) struct IncomingSnapshot<L> {
     from: NodeKey,
@@ -78,6 +81,14 @@ impl<M: Machine, T> Group<M, T> {
         }
     }
 
+    /// The disk space that a snapshot of `bytes` has to leave free. A node takes no further replica that causes a shortage,
+    /// because the leaders would then drop acknowledged messages. A quarter of the size is for its checkpoints.
+    fn room_beside_snapshot(&self, bytes: u64) -> u64 {
+        let reserve = self.capacity.disk_reserve;
+        let is_new = self.is_guest() && !self.seat.is_returning;
+        if is_new && bytes > reserve / SMALL_REPLICA_SHARE { EARLY_RESERVES * reserve + bytes / 4 } else { 0 }
+    }
+
     fn begin_snapshot_receipt(
         &mut self,
         from: NodeKey,
@@ -100,7 +111,7 @@ impl<M: Machine, T> Group<M, T> {
             true => head.index > own.applied && !self.conflicts_with_snapshot(&head),
             false => fork.is_none(),
         });
-        if !self.snapshot_fits(total, 0) {
+        if !self.snapshot_fits(total.saturating_add(self.room_beside_snapshot(total)), 0) {
             let unused = fork.filter(|fork| self.is_unused_since(*fork));
             if (is_obsolete || unused.is_some()) && self.snapshot_fits(total, self.capacity.journal_bytes) {
                 unused.into_iter().for_each(|fork| self.preserve_for_merge(fork));

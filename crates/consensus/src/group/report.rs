@@ -172,12 +172,13 @@ impl<M: Machine, T> Group<M, T> {
         if let Some(replicas) = self.known_replicas().filter(|_| self.setup.is_placed && leader.is_some()) {
             unheard.retain(|node| replicas.has_node(*node));
         }
+        let is_awaited = self.known_replicas().is_some_and(|replicas| replicas.has_node(self.setup.node));
         let bare = GroupReport {
             role: if self.is_guest() { Role::Guest } else { Role::Waiting },
             unheard,
             snapshot_bytes: self.incoming.as_ref().map(|incoming| incoming.bytes),
             snapshot_total: self.incoming.as_ref().map(|incoming| incoming.total),
-            unfit_snapshot: self.unfit_snapshot,
+            unfit_snapshot: self.unfit_snapshot.filter(|_| !self.is_guest() || is_awaited),
             is_alone: self.is_alone(),
             is_stuck: self.is_disk_stuck(now),
             journal_bytes: self.capacity.journal_bytes,

@@ -44,6 +44,7 @@ pub struct ReplicaAlarmState {
     /// For each session group, the last Raft log index at each of the recent checks, oldest first. A replica counts as lagging if it has not reached
     /// the oldest of these indexes.
     ends: [[u64; (LASTING_MS / LOOK_MS) as usize]; SessionGroup::PARTS + 1],
+    recovered: groups::RecoveredGroups,
 }
 
 impl ClusterView {
@@ -161,7 +162,9 @@ impl ReplicaHost {
             queues_high: crowded.0 as u64,
             disk_free_bytes: Some(self.journal.state().capacity.disk_free).filter(|bytes| *bytes < u64::MAX),
             snapshot_total_bytes: group.snapshot_total,
-            unfit_snapshot_bytes: group.unfit_snapshot.filter(|_| *is_waiting || (group.lag > 0 && !number.is_part())),
+            unfit_snapshot_bytes: group.unfit_snapshot.filter(|_| {
+                *is_waiting || group.role == consensus::Role::Guest || (group.lag > 0 && !number.is_part())
+            }),
             import: self.import.map(|import| ImportProgress { done: import.done, total: import.total }),
             is_alone: group.is_alone && members > 1,
             // A new Raft log reports the previous state machine version until its first entries are applied. Ignore this
@@ -295,7 +298,7 @@ impl ReplicaHost {
             ))
     }
 
-    pub fn report_event(&self, group: SessionGroup, event: Event, control: &ControlHandle) {
+    pub fn report_event(&mut self, group: SessionGroup, event: Event, control: &ControlHandle) {
         let of_group =
             |message: String| if group.is_part() { format!("Session group {group}: {message}") } else { message };
         let group = group.is_part().then_some(group.index());
@@ -348,15 +351,20 @@ impl ReplicaHost {
                 );
                 control.update_alarm(DAMAGED, json!({}), message);
             }
-            Event::Recovered { gone } => {
+            Event::Recovered { gone, is_empty } => {
                 let gone = self.running.as_ref().map(|(_, view)| view.sorted_node_names(&gone)).unwrap_or_default();
+                if let Some(group) = group {
+                    let (details, message) = self.alarms.recovered.add(group as u8, gone, is_empty);
+                    tracing::warn!(group, is_empty, "a session group goes on without most of its copies");
+                    return control.update_alarm(RECOVERED, details, message);
+                }
                 let message = format!(
                     "The copies of the sessions on {} are removed, damaged or restored from a backup, and the others were no quorum. The cluster goes on with \
                      the longest copy that is left. Messages and subscriptions that only the former had are lost. This alarm stays \
                      until it is cleared: emqx_ctl alarms deactivate {RECOVERED}",
                     gone.join(", ")
                 );
-                control.activate_alarm(RECOVERED, json!({ "gone": gone }), of_group(message));
+                control.activate_alarm(RECOVERED, json!({ "gone": gone }), message);
             }
         }
     }

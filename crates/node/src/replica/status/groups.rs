@@ -3,6 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use serde_json::{Value, json};
+
+use super::RECOVERED;
 use crate::status::{GroupStatus, ReplicaStatus};
 
 /// Maximum number of queues in [`ReplicaStatus::largest_queues`].
@@ -106,6 +109,35 @@ pub(super) fn with_groups_lacking_copies(status: &ReplicaStatus, message: String
     match numbers(lacking.map(|it| it.group)) {
         none if none.is_empty() => message,
         groups => format!("Session groups {groups}: {message}"),
+    }
+}
+
+/// The groups that this process has continued without their quorum. One alarm names them all.
+#[derive(Default)]
+pub(super) struct RecoveredGroups {
+    continued: BTreeSet<u8>,
+    emptied: BTreeSet<u8>,
+    gone: BTreeSet<String>,
+}
+
+impl RecoveredGroups {
+    /// Adds a group, and returns the details and the message of the alarm.
+    pub fn add(&mut self, group: u8, gone: Vec<String>, is_empty: bool) -> (Value, String) {
+        if is_empty { &mut self.emptied } else { &mut self.continued }.insert(group);
+        self.gone.extend(gone);
+        let fates = [
+            (&self.emptied, "had no copy left and have begun empty: ALL their sessions and messages are lost"),
+            (&self.continued, "go on with the longest copy that is left: what only the other copies had is lost"),
+        ];
+        let fates = fates.into_iter().filter(|(groups, _)| !groups.is_empty());
+        let fates =
+            fates.map(|(groups, fate)| format!("The session groups {} {fate}", numbers(groups.iter().copied())));
+        let message = format!(
+            "Copies of the sessions are removed, damaged or restored from a backup, and the others were no quorum. {}. Other nodes \
+             may name further groups. This alarm stays until it is cleared: emqx_ctl alarms deactivate {RECOVERED}",
+            fates.collect::<Vec<_>>().join(". ")
+        );
+        (json!({ "gone": self.gone, "groups": self.continued, "empty_groups": self.emptied }), message)
     }
 }
 

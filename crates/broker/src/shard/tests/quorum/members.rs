@@ -88,7 +88,7 @@ fn the_survivor_of_two_nodes_goes_on_at_once_when_the_dead_one_is_forced_out() {
         dead.force_out();
         publish(survivor, 4..=6);
         gets(survivor, &mut resumed(survivor, "device"), 1..=6);
-        assert!(survivor.events().contains(&Event::Recovered { gone }));
+        assert!(survivor.events().contains(&Event::Recovered { gone, is_empty: false }));
     }
 }
 

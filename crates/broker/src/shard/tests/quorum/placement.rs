@@ -167,3 +167,30 @@ fn moves_keep_to_their_rate_show_their_progress_and_survive_power_cuts() {
     parts.iter().for_each(|part| gets_large(&mut resumed(&nodes[0], &id_in(*part, "device")), 1..=10));
     no_history_was_replaced(&nodes);
 }
+
+#[test]
+fn the_replicas_of_a_dead_node_wait_for_disk_space_instead_of_displacing_messages() {
+    let nodes = Cluster::with(4, |config| config.divided());
+    nodes.is_at_rest();
+    nodes.iter().for_each(|node| node.limit_disk(22_000_000));
+    let ids: Vec<String> = SessionGroups::PARTS.iter().map(|part| id_in(part, "device")).collect();
+    let mut publisher = nodes[0].client("publisher");
+    for id in &ids {
+        absent(&nodes[0], id, id, 1);
+        (1..=7).for_each(|number| publisher.publish(id, &large(number), 1));
+    }
+    nodes[3].kill();
+    nodes[3].clean_away();
+    let lacks_room =
+        |node: &Node| SessionGroups::PARTS.iter().any(|part| node.seat(part).group.unfit_snapshot.is_some());
+    nodes.wait(15_000);
+    let queued = |part| nodes[..3].iter().map(|node| node.seat(part).queued).min();
+    assert_eq!(Vec::from_iter(SessionGroups::PARTS.iter().map(queued)), [Some(7); SessionGroup::PARTS]);
+    assert!(nodes[..3].iter().any(lacks_room));
+
+    nodes[..3].iter().for_each(|node| node.limit_disk(100_000_000));
+    nodes
+        .until("each node has all groups", || nodes[..3].iter().all(|node| replica_count(node) == SessionGroup::PARTS));
+    assert!(!nodes[..3].iter().any(lacks_room));
+    ids.iter().for_each(|id| gets_large(&mut resumed(&nodes[0], id), 1..=7));
+}
