@@ -20,6 +20,8 @@ const RECONNECTED_FOR: u64 = 30_000;
 
 /// Milliseconds for which the link counts as losing packets after a late heartbeat outside an outage.
 const LOSS_FOR: u64 = 60_000;
+/// Milliseconds within which three separate delays count as steady packet loss. One or two may be stalls of a host.
+const STEADY_LOSS_WITHIN: u64 = 15_000;
 
 /// Measures the delay of a peer's heartbeats.
 #[derive(Debug, Default)]
@@ -36,6 +38,10 @@ pub(crate) struct FlapDetector {
     /// The time at which the control link last carried bytes again after a silent period.
     link_resumed_at: u64,
     loss_until: u64,
+    /// The times of the last two late heartbeats that followed a punctual one, the earlier first.
+    delays_at: [Option<u64>; 2],
+    was_late: bool,
+    steady_loss_until: u64,
 }
 
 impl FlapDetector {
@@ -82,9 +88,22 @@ impl FlapDetector {
             self.outages += outages;
         }
         // Any late heartbeat ends the count. Under packet loss most heartbeats are on time, also those after a silence.
-        if delay >= RETRANSMIT_DELAY {
+        let is_late = delay >= RETRANSMIT_DELAY;
+        if is_late {
             (self.loss_until, self.outages) = (at + LOSS_FOR, 0);
         }
+        if is_late && !self.was_late {
+            if self.delays_at[0].is_some_and(|first| at <= first + STEADY_LOSS_WITHIN) {
+                self.steady_loss_until = at + LOSS_FOR;
+            }
+            self.delays_at = [self.delays_at[1], Some(at)];
+        }
+        self.was_late = is_late;
+    }
+
+    /// Whether heartbeats are late so often that even the first long silence is probably packet loss.
+    pub fn has_steady_loss(&self, at: u64) -> bool {
+        at < self.steady_loss_until
     }
 
     /// Whether packet loss may explain a silence. Always true for peers of the first releases, whose heartbeats have no
@@ -141,6 +160,20 @@ mod tests {
         detector.record_heartbeat(2_400, 2_610);
         assert!(detector.may_lose_packets(2_610));
         assert!(!detector.may_lose_packets(2_610 + LOSS_FOR));
+    }
+
+    #[test]
+    fn three_separate_delays_show_steady_loss_before_any_silence() {
+        let has_steady_loss = |delays: &[u64]| {
+            let mut detector = FlapDetector::default();
+            (1..).zip(delays).for_each(|(n, delay)| detector.record_heartbeat(n * 400, n * 400 + delay));
+            detector.has_steady_loss(delays.len() as u64 * 400)
+        };
+        assert!(has_steady_loss(&[2, 210, 2, 2, 210, 3, 210, 2]));
+        assert!(!has_steady_loss(&[2, 210, 2, 2, 210, 3]));
+        assert!(!has_steady_loss(&[2, 300, 250, 200, 150, 2]), "one stall delays several heartbeats");
+        assert!(!has_steady_loss(&[&[2; 20][..], &[210]].concat().repeat(5)), "the delays are far apart");
+        assert!(!has_steady_loss(&[&[2, 210].repeat(3)[..], &[2; 160]].concat()), "the loss has ended");
     }
 
     #[test]

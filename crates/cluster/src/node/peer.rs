@@ -21,7 +21,7 @@ const SILENCE_FLAPPING: SilenceLimits = SilenceLimits { unconfirmed: 2_000, conf
 /// Milliseconds of silence that indicate packet loss or an outage, as heartbeats arrive every 400 ms. The [`FlapDetector`]
 /// tells the two causes apart.
 const LOSSY_SILENCE: u64 = 700;
-/// Milliseconds that a link counts as lossy after `LOSSY_SILENCE` without input. At 30 % loss that happens about every 10 s.
+/// Milliseconds that a link counts as lossy after `LOSSY_SILENCE` without input.
 const LOSSY_FOR: u64 = 60_000;
 /// Limits of a control lane. Bulk transfers leave [`super::BULK_RESERVE`] of the buffer free.
 const LIMITS: LaneLimits = LaneLimits { buffer_bytes_max: 8 * 1024 * 1024, frame_bytes_max: 32 * 1024 * 1024 };
@@ -168,7 +168,7 @@ impl Peer {
     /// Whether the peer has been silent for so long that it counts as down. `detected_alive` is the view of the failure
     /// detector.
     pub fn is_silent(&self, at: u64, detected_alive: Option<bool>) -> bool {
-        let limits = if at >= self.lossy_until {
+        let limits = if at >= self.lossy_until && !self.flaps.has_steady_loss(at) {
             &SILENCE
         } else if self.flaps.may_lose_packets(at) {
             &SILENCE_LOSSY
