@@ -12,6 +12,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 const NAME: &str = "stopping";
+/// The beginning of a last text that makes `emqx stop` fail.
+const FAILURE: &str = "ERROR: ";
 /// The interval between writes of the progress file. A stop that is quicker than this shows no progress.
 const WRITE_EVERY: Duration = Duration::from_secs(1);
 
@@ -32,7 +34,7 @@ impl ProgressWriter {
             loop {
                 let text = match ended.recv_timeout(WRITE_EVERY) {
                     Err(RecvTimeoutError::Timeout) => next.lock().take(),
-                    Ok(Some(warning)) => return write(format!("WARNING: {warning}")),
+                    Ok(Some(last)) => return write(last),
                     _ => return drop(fs::remove_file(&path)),
                 };
                 text.into_iter().for_each(&write);
@@ -49,9 +51,10 @@ impl ProgressWriter {
         *self.unwritten.lock() = Some(text);
     }
 
-    /// Removes the progress file, or leaves a warning in it.
-    pub fn end(self, warning: Option<String>) {
-        let _ = self.end.send(warning);
+    /// Removes the progress file, or leaves a warning and a failure in it.
+    pub fn end(self, warning: Option<String>, failure: Option<&str>) {
+        let texts = [failure.map(|text| format!("{FAILURE}{text}")), warning.map(|text| format!("WARNING: {text}"))];
+        let _ = self.end.send(texts.into_iter().flatten().reduce(|first, second| format!("{first}. {second}")));
         let _ = self.thread.map(thread::JoinHandle::join);
     }
 }
@@ -80,10 +83,33 @@ impl ProgressReader {
         let before = std::mem::replace(&mut self.last_text, text.to_owned());
         (before != text).then_some(self.last_text.as_str())
     }
+
+    /// True if the last text that was read reports a failure.
+    pub fn has_failed(&self) -> bool {
+        self.last_text.starts_with(FAILURE)
+    }
 }
 
 impl Drop for ProgressReader {
     fn drop(&mut self) {
         let _ = fs::remove_file(&self.path);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_fails_the_stop_and_a_warning_does_not() {
+        let dir = std::env::temp_dir().join(format!("stop-progress-{}", std::process::id()));
+        fs::create_dir_all(&dir).unwrap();
+        for (failure, text) in [(None, "WARNING: lost"), (Some("needed"), "ERROR: needed. WARNING: lost")] {
+            let mut reader = ProgressReader::new(&dir);
+            ProgressWriter::start(&dir, Duration::from_secs(30)).end(Some("lost".into()), failure);
+            assert_eq!(reader.read_changed_text(), Some(text));
+            assert_eq!(reader.has_failed(), failure.is_some());
+        }
+        fs::remove_dir_all(dir).unwrap();
     }
 }

@@ -6,10 +6,12 @@
 //! | `turn`, `envelope` | the turns of the seats that have work, and their frames |
 //! | `dividing`, `job`, `operator` | the division: its steps on this node, its journals, its conditions and stages |
 //! | `recoveries` | the start from journals, and the wipe |
+//! | `first_copies` | the replicas that a new node gets before it is ready |
 //! | `imports`, `survey` | imports into all groups, also into those of which this node is a guest |
 
 mod dividing;
 mod envelope;
+mod first_copies;
 mod imports;
 mod job;
 mod operator;
@@ -319,7 +321,8 @@ impl Replicas {
 
     /// True once clients may connect after a start or a join, and the cluster can rely on this node.
     pub fn is_ready(&self, now: Now) -> bool {
-        self.readiness_by_division().unwrap_or_else(|| self.seats.iter().all(|seat| seat.is_ready(now)))
+        self.readiness_by_division()
+            .unwrap_or_else(|| self.seats.iter().all(|seat| seat.is_ready(now)) && !self.may_await_first_copies(now))
     }
 
     /// True if the next turn may take milliseconds, which is too long to block the clients of a shard.

@@ -121,6 +121,21 @@ impl<M: Machine, T> Group<M, T> {
         voters.is_some_and(|voters| voters.len() < self.setup.voters && !voters.contains(&self.replica))
     }
 
+    /// True if the group has a leader, and fewer voters that answer than it should have.
+    pub fn lacks_copy(&self, now: Now) -> bool {
+        let answers = |id: &&ReplicaId| {
+            **id == self.replica || self.peers.status(id.node(), now.at).is_some_and(|status| status.replica == **id)
+        };
+        let copies = self.known_replicas().map_or(0, |replicas| replicas.voters.iter().filter(answers).count());
+        self.leader(now).is_some() && copies < self.setup.voters.min(1 + self.peers.members().count())
+    }
+
+    /// True if the placement wants this node as a voter, and it is none yet.
+    pub fn is_next_voter(&self) -> bool {
+        self.seat.target.nodes.contains(&self.setup.node)
+            && self.known_replicas().is_none_or(|replicas| !replicas.voters.contains(&self.replica))
+    }
+
     /// True if the settings of another running node ask for a group.
     pub fn is_wanted_by_others(&self, now: Now) -> bool {
         self.peers.recent_statuses(now.at).any(|status| status.is_wanted)

@@ -146,15 +146,17 @@ impl Node {
         }
     }
 
-    /// Waits until the remaining voters form a quorum without this node.
-    pub async fn hand_over_vote(&self, deadline: Instant) {
+    /// Waits until the remaining voters form a quorum without this node. Returns false if they do not by the deadline.
+    pub async fn hand_over_vote(&self, deadline: Instant) -> bool {
         let handed_over = poll_replica_until_true(&self.shards, |reply| ReplicaMessage::SetStopping(true, reply));
-        if timeout_at(deadline, handed_over).await.is_err() {
+        let is_in_time = timeout_at(deadline, handed_over).await.is_ok();
+        if !is_in_time {
             tracing::error!(
                 "the other nodes have not taken over the replicated sessions in time. If `emqx_ctl durable status` shows no quorum there, \
              start this node again and wait until they have caught up"
             );
         }
+        is_in_time
     }
 }
 

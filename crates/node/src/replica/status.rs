@@ -35,6 +35,8 @@ const LOOK_MS: u64 = 250;
 /// Milliseconds that a fault must last before its alarm is raised. A leader election takes less time.
 const LASTING_MS: u64 = 1_000;
 const REFUSED: &str = "This node refuses persistent sessions and messages for them";
+const FIRST_COPIES: &str = "This new node is getting its replicas of the session groups that lack a copy. Stop no other node until \
+                            it is ready. `emqx_ctl durable status` shows the progress";
 
 #[derive(Default)]
 pub struct ReplicaAlarmState {
@@ -216,7 +218,7 @@ impl ReplicaHost {
     /// Returns the current alarms with their messages. An alarm that affects all clients or their data must be listed in
     /// `problems.rs`.
     fn faults(&self, status: &ReplicaStatus, all: &[(SessionGroup, ReplicaMetrics)]) -> Vec<(&'static str, String)> {
-        let Some((_, view)) = &self.running else { return Vec::new() };
+        let Some((replicas, view)) = &self.running else { return Vec::new() };
         let reports = || all.iter().map(|(_, metrics)| &metrics.group);
         let crowded = all.iter().flat_map(|(_, metrics)| metrics.crowded.1.iter().cloned()).collect();
         let unrouted = all.iter().filter(|(group, metrics)| group.is_part() && !metrics.has_routes);
@@ -249,6 +251,7 @@ impl ReplicaHost {
                     no_local_replica_message(status)
                 } else {
                     groups::unserved_message(status, &unrouted)
+                        .or_else(|| replicas.awaits_first_copies().then(|| FIRST_COPIES.to_owned()))
                 },
             ),
             (

@@ -330,6 +330,9 @@ pub(super) fn stop(install: &Installation) -> Result<(), String> {
         std::thread::sleep(Duration::from_millis(5));
     }
     progress.read_changed_text().into_iter().for_each(super::warn);
+    if progress.has_failed() {
+        return Err("The hand-over is incomplete: do not remove this node".to_owned());
+    }
     Ok(())
 }
 

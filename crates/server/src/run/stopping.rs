@@ -14,6 +14,8 @@ use crate::stop_progress::ProgressWriter;
 /// Time limit for moving sessions into the Raft log at a switch to `quorum`. `FLUSH_LIMIT` is for clients' last reads.
 const ADOPT_LIMIT: Duration = Duration::from_secs(4);
 const FLUSH_LIMIT: Duration = Duration::from_secs(4);
+const STILL_NEEDED: &str = "The node has stopped before other nodes had taken over its session groups, and may have the only copy \
+                            of some. Keep its data and start it again. `emqx_ctl cluster leave` waits until its replicas have moved";
 
 impl RunningNode {
     /// Stops the node: first the health checks and discovery, then the clients and their sessions, the cluster, and the disk last.
@@ -73,7 +75,8 @@ impl RunningNode {
         }
 
         stop::set_current_step("other nodes to take over the replicated sessions");
-        self.node.hand_over_vote(send_until).await;
+        // Without a division, each other node has a copy even if the votes have not moved.
+        let is_still_needed = !self.node.hand_over_vote(send_until).await && self.node.is_divided();
 
         stop::set_current_step("rules, web hooks and bridges to send their last records");
         if tokio::time::timeout_at(send_until, sending).await.is_err() {
@@ -94,7 +97,7 @@ impl RunningNode {
             }
         }
         self.disk.stop_by(send_until.into_std());
-        progress.end(loss);
+        progress.end(loss, is_still_needed.then_some(STILL_NEEDED));
         tracing::warn!(target: NOTICE, "the node has stopped");
     }
 }

@@ -11,6 +11,7 @@ use std::collections::VecDeque;
 
 use consensus::{Bytes, Effect, Ending, NodeKey, Now, Recovery};
 
+use super::first_copies::FirstCopies;
 use super::job::DivisionJob;
 use super::operator::DivisionStage;
 use super::recoveries::Recoveries;
@@ -49,6 +50,7 @@ pub(super) struct LocalDivision {
     /// True once the node has been ready. Neither the division nor a move of a part takes that back.
     was_ready: bool,
     pub needs_turn: bool,
+    pub first_copies: Option<FirstCopies>,
     /// The time at which `Closing` or `Opening` began.
     since: u64,
     /// The latest answer of each shard, and its batches for the parts that have to wait. The shards limit their batches.
@@ -275,6 +277,7 @@ impl Replicas {
                 seat.propose(&Request::Reset);
             }
         }
+        self.begin_first_copies(now);
         self.repeat_void_requests();
         self.repeat_void_imports();
         (0..self.shards).for_each(|shard| self.submit_waiting_batches(shard, now));
@@ -286,6 +289,7 @@ impl Replicas {
     /// Removes the routes of the whole once the parts have their own.
     pub(super) fn finish_division(&mut self, now: Now) {
         self.division.needs_turn = false;
+        self.update_first_copies(now);
         self.division.was_ready = self.is_ready(now);
         if self.division.stage != DivisionStage::Opening {
             return;

@@ -194,3 +194,64 @@ fn the_replicas_of_a_dead_node_wait_for_disk_space_instead_of_displacing_message
     assert!(!nodes[..3].iter().any(lacks_room));
     ids.iter().for_each(|id| gets_large(&mut resumed(&nodes[0], id), 1..=7));
 }
+
+#[test]
+fn the_replicas_of_a_dead_node_wait_for_memory_instead_of_displacing_messages() {
+    let nodes = Cluster::with(4, |config| config.divided());
+    nodes.is_at_rest();
+    // The queues of nine groups take 36,000 bytes, and those of twelve 48,000.
+    nodes.iter().for_each(|node| node.limit_memory(46_000));
+    absent_in_all_parts(&nodes[0]);
+    publish(&nodes[0], 1..=200);
+    nodes[3].kill();
+    nodes[3].force_out();
+    nodes.wait(12_000);
+    let queued = |part| nodes[..3].iter().map(|node| node.seat(part).queued).min();
+    assert_eq!(Vec::from_iter(SessionGroups::PARTS.iter().map(queued)), [Some(200); SessionGroup::PARTS]);
+    assert!(nodes[..3].iter().all(|node| replica_count(node) == 10));
+    assert!(SessionGroups::PARTS.iter().any(|part| nodes[0].seat(part).group.unfit_snapshot.is_some()));
+
+    nodes[..3].iter().for_each(|node| node.limit_memory(100_000));
+    nodes
+        .until("each node has all groups", || nodes[..3].iter().all(|node| replica_count(node) == SessionGroup::PARTS));
+    all_get(&nodes[0], resumed_in_all_parts(&nodes[0]), 1..=200);
+}
+
+#[test]
+fn a_node_without_room_delays_no_copy_for_another_node_and_the_placement_rests() {
+    for small in [1, 2] {
+        let nodes = cluster_of(1, 3, |_| {});
+        absent_in_all_parts(&nodes[0]);
+        publish(&nodes[0], 1..=20);
+        nodes[small].limit_memory(100);
+        nodes[1..].iter().for_each(|node| node.join(&nodes[0]));
+        nodes.wait(4_000);
+        assert_eq!([small, 3 - small].map(|at| replica_count(&nodes[at])), [0, SessionGroup::PARTS]);
+        let layout = || {
+            let reports = SessionGroups::PARTS.iter().map(|part| nodes[0].seat(part).group);
+            Vec::from_iter(reports.map(|it| (it.term, it.voters, it.learners, it.wanted)))
+        };
+        let before = (layout(), copies(&nodes));
+        for _ in 0..24 {
+            nodes.wait(500);
+            assert_eq!((layout(), copies(&nodes)), before);
+        }
+        all_get(&nodes[small], resumed_in_all_parts(&nodes[small]), 1..=20);
+    }
+}
+
+#[test]
+fn each_node_is_replaced_as_soon_as_the_last_replacement_is_ready() {
+    let nodes = cluster_of(3, 6, |config| config.move_rate = Some(4_000_000));
+    absent_in_all_parts(&nodes[0]);
+    publish_large(&nodes[0], 1..=3);
+    for old in 0..3 {
+        nodes[old].kill();
+        nodes[old].force_out();
+        nodes[old + 3].join(&nodes[old + 1]);
+        let roles = roles(&nodes[old + 3]);
+        assert!(roles.iter().all(|role| matches!(role, Role::Leader | Role::Voter)), "{roles:?}");
+    }
+    resumed_in_all_parts(&nodes[5]).iter_mut().for_each(|client| gets_large(client, 1..=3));
+    no_history_was_replaced(&nodes);
+}
