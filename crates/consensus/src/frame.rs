@@ -70,8 +70,10 @@ pub(crate) struct SeatStatus {
     pub is_leaving: bool,
     /// [`crate::Setup::voters`] of the node.
     pub copies: u8,
-    /// True while the node receives a snapshot of another group.
+    /// True while the node receives a snapshot of another group, and for a while after it had no room for one of this group.
     pub is_occupied: bool,
+    /// [`crate::StateSize::memory`] and [`crate::StateSize::backlog`] of the leader, and 0 on other nodes.
+    pub size: (u64, u64),
     /// Bytes received of an incoming snapshot, and its total size.
     pub received: Option<(u64, u64)>,
     /// True while the node's history is not on its disk. A crash may then end that history without a trace.
@@ -174,7 +176,8 @@ impl Status {
     /// True if the statuses differ only in figures that need not be told at once.
     pub fn is_like(&self, other: &Status) -> bool {
         let Status { last, applied, sync_ms, memory_free, settled, regard, .. } = *other;
-        let seat = SeatStatus { received: other.seat.received, is_sparse: other.seat.is_sparse, ..self.seat };
+        let SeatStatus { received, is_sparse, size, .. } = other.seat;
+        let seat = SeatStatus { received, is_sparse, size, ..self.seat };
         Status { last, applied, sync_ms, memory_free, settled, regard, seat, ..*self } == *other
     }
 }

@@ -136,7 +136,7 @@ pub struct Group<M: Machine, T> {
     /// True if this node may create a new Raft log, see [`Group::set_may_bootstrap`].
     may_found: bool,
     capacity: Capacity,
-    /// The bytes of a snapshot for which the disk has no space.
+    /// The bytes of a snapshot for which the disk or the memory has no space.
     unfit_snapshot: Option<u64>,
     /// True if disk space was short at the last tick.
     lacked_disk: bool,

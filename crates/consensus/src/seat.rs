@@ -20,6 +20,8 @@ pub(crate) struct Seat {
     pub followed: Option<Position>,
     /// True if this node has dropped its last replica in order to get a new copy.
     pub is_returning: bool,
+    /// The time until which this node asks for no snapshot, because it had no room for the last one.
+    pub declines_until: u64,
     pub roster: Option<Roster>,
     pub target: Target,
     /// The time from which a leader makes optional moves.

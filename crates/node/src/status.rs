@@ -164,7 +164,7 @@ pub struct ReplicaStatus {
     /// Size of the new copy that is under way, if it is known.
     #[serde(default)]
     pub snapshot_total_bytes: Option<u64>,
-    /// Size of a new copy for which the disk has no space.
+    /// Size of a new copy for which the disk or the memory has no space.
     #[serde(default)]
     pub unfit_snapshot_bytes: Option<u64>,
     /// The node adds the sessions that it had before a join or during a split.

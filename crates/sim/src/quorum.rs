@@ -233,6 +233,7 @@ impl Run<'_> {
         let now = self.world.now;
         self.at(now + WATCH_MS, Timer::Watch);
         self.join_outsiders();
+        self.make_room_for_replicas();
         // The state of all groups is costly to collect, and matters only after a trouble.
         let is_whole = (self.troubles.has_impairment() || self.plan.is_pair) && self.is_whole();
         self.troubles.update(self.world, is_whole);

@@ -175,10 +175,11 @@ fn a_division_among_faults_keeps_all_messages_and_the_order_of_each_key() {
     assert_seen!(all, acknowledged, rows, moves);
 }
 
-/// The faults, in this order: small backlogs that were large within their group, and refused in a shortage; a burst of broadcasts that held up all groups.
+/// The faults, in this order: small backlogs that were large within their group, and refused in a shortage; a burst of broadcasts that held up all groups;
+/// small groups that filled the memory while the large ones waited for the effect of a cut.
 #[test]
 fn seeds_of_twelve_groups_that_once_failed_pass() {
-    for seed in [26_306_674_689, 30_601_642_085] {
+    for seed in [26_306_674_689, 30_601_642_085, 26_306_674_796] {
         assert!(quorum_runs(seed, 1, CHAOS)[0].acknowledged > 0);
     }
 }

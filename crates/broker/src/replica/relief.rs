@@ -56,6 +56,8 @@ pub(super) struct ShortageRelief {
     next_at: u64,
     /// The time of the last cut, and the size of all backlogs before it.
     last_cut: Option<(u64, u64)>,
+    /// The lowest [`ReliefConditions::node_items`] before a cut, among the cuts that followed each other closely.
+    node_items_at_cut: u64,
     /// The items of the large backlogs that cannot be shortened, as of the last round of a memory shortage.
     pub kept_items: u64,
 }
@@ -93,6 +95,21 @@ impl ShortageRelief {
 
     pub fn cancel_round(&mut self) {
         (self.round, self.kept_items) = (None, 0);
+    }
+
+    /// Records a cut of backlogs with the size `total`, unless the last cut may still take effect. It cannot if this group
+    /// has grown back, or if the other groups of the node have taken the memory that it has freed.
+    fn begin_cut_if_due(&mut self, total: u64, need: ReliefConditions, now: Now) -> bool {
+        let recent = self.last_cut.filter(|(at, _)| now.at < at + EFFECT_MS);
+        let is_refilled = matches!(need.shortage, Shortage::Memory(_))
+            && need.node_items > 0
+            && need.node_items >= self.node_items_at_cut;
+        let is_due = is_refilled || recent.is_none_or(|(_, before)| total >= before);
+        if is_due {
+            self.node_items_at_cut = need.node_items.min(recent.map_or(u64::MAX, |_| self.node_items_at_cut));
+            self.last_cut = Some((now.at, total));
+        }
+        is_due
     }
 
     /// Visits the next queues, and appends requests to shorten them to `out`. Returns the large backlogs at the end.
@@ -135,11 +152,8 @@ impl ShortageRelief {
                 let total = round.sizes.total;
                 // Delayed or inflight messages may cause the shortage instead of the backlogs.
                 round.need.is_shortening &= 2 * total >= resource_usage(sessions.size(), round.need.shortage);
-                let is_due = self.last_cut.is_none_or(|(at, before)| now.at >= at + EFFECT_MS || total >= before);
-                let cuts = is_due && round.need.is_shortening && need.may_cut && round.need.may_cut;
-                if cuts {
-                    self.last_cut = Some((now.at, total));
-                }
+                let may_cut = round.need.is_shortening && need.may_cut && round.need.may_cut;
+                let cuts = may_cut && self.begin_cut_if_due(total, round.need, now);
                 // Queues may share their messages on disk, so cutting many small queues frees less than the sum of their
                 // sizes.
                 let least = if let Shortage::Disk(_) = round.need.shortage {

@@ -103,8 +103,9 @@ impl Replica {
     pub(super) fn share_capacity(&mut self, mut capacity: Capacity, all: SeatLoad) {
         let size = self.sessions().size();
         let others = all.memory.sum.saturating_sub(size.backlog);
-        capacity.backlog_max =
-            capacity.backlog_max.filter(|_| all.memory.is_large(size.backlog)).map(|max| max.saturating_sub(others));
+        // A guest needs the limit to decide whether a replica fits.
+        let is_limited = all.memory.is_large(size.backlog) || self.group.is_guest();
+        capacity.backlog_max = capacity.backlog_max.filter(|_| is_limited).map(|max| max.saturating_sub(others));
         if all.disk.is_large(size.blobs) {
             let share =
                 u128::from(capacity.disk_size) * u128::from(size.blobs) / u128::from(all.disk.sum.max(size.blobs));

@@ -17,8 +17,10 @@ use crate::log::Log;
 use crate::{AddressMap, Effect, Event, Fork, Machine, NodeKey, Now, codec};
 
 const SMALL_STATE_BYTES: u64 = 1 << 20;
-/// A new replica of less than this part of the disk reserve causes no shortage, even if all placed groups get one.
+/// A new replica of less than this part of the reserve of disk or memory causes no shortage, even if all placed groups get one.
 const SMALL_REPLICA_SHARE: u64 = 16;
+/// Milliseconds for which a node without room for a snapshot leaves its sender to the other receivers.
+const DECLINE_MS: u64 = 5_000;
 
 pub(super) struct IncomingSnapshot<L> {
     from: NodeKey,
@@ -85,8 +87,22 @@ impl<M: Machine, T> Group<M, T> {
     /// because the leaders would then drop acknowledged messages. A quarter of the size is for its checkpoints.
     fn room_beside_snapshot(&self, bytes: u64) -> u64 {
         let reserve = self.capacity.disk_reserve;
-        let is_new = self.is_guest() && !self.seat.is_returning;
-        if is_new && bytes > reserve / SMALL_REPLICA_SHARE { EARLY_RESERVES * reserve + bytes / 4 } else { 0 }
+        let is_large = bytes > reserve / SMALL_REPLICA_SHARE;
+        if self.gets_further_replica() && is_large { EARLY_RESERVES * reserve + bytes / 4 } else { 0 }
+    }
+
+    fn gets_further_replica(&self) -> bool {
+        self.is_guest() && !self.seat.is_returning
+    }
+
+    /// True if a further replica with the state of `leader` would bring this node close to a shortage of memory. The backlog
+    /// counts twice, because its limit falls as the memory fills.
+    fn lacks_memory_for_state_of(&self, leader: NodeKey) -> bool {
+        let (memory, backlog) = self.peers.last_status(leader).map_or((0, 0), |status| status.seat.size);
+        let reserve = self.capacity.memory_reserve;
+        let fits = memory <= self.capacity.memory_free.saturating_sub(EARLY_RESERVES * reserve)
+            && self.capacity.backlog_max.is_none_or(|max| backlog <= max / 2);
+        self.gets_further_replica() && memory > reserve / SMALL_REPLICA_SHARE && !fits
     }
 
     fn begin_snapshot_receipt(
@@ -111,16 +127,19 @@ impl<M: Machine, T> Group<M, T> {
             true => head.index > own.applied && !self.conflicts_with_snapshot(&head),
             false => fork.is_none(),
         });
-        if !self.snapshot_fits(total.saturating_add(self.room_beside_snapshot(total)), 0) {
+        let needed = total.saturating_add(self.room_beside_snapshot(total));
+        if !self.snapshot_fits(needed, 0) || self.lacks_memory_for_state_of(from) {
             let unused = fork.filter(|fork| self.is_unused_since(*fork));
             if (is_obsolete || unused.is_some()) && self.snapshot_fits(total, self.capacity.journal_bytes) {
                 unused.into_iter().for_each(|fork| self.preserve_for_merge(fork));
                 self.discard_state(Event::Discarded);
+            } else {
+                self.seat.declines_until = now.at + DECLINE_MS;
             }
             self.unfit_snapshot = Some(total);
             return None;
         }
-        self.unfit_snapshot = None;
+        (self.unfit_snapshot, self.seat.declines_until) = (None, 0);
         // The new state is probably as large as the old state, so drop the old state if both do not fit. A small state is
         // kept, because dropping it costs this replica its vote.
         if (is_obsolete || fork.is_some())

@@ -62,7 +62,7 @@ pub struct GroupReport {
     /// Bytes received of an incoming snapshot, and its total size.
     pub snapshot_bytes: Option<u64>,
     pub snapshot_total: Option<u64>,
-    /// The bytes of a snapshot for which the disk has no space.
+    /// The bytes of a snapshot for which the disk or the memory has no space.
     pub unfit_snapshot: Option<u64>,
     /// True while this node continues without its peer, see [`Group::is_alone`].
     pub is_alone: bool,

@@ -147,19 +147,22 @@ impl<M: Machine, T> Group<M, T> {
             parent: self.lineage.parent_if_unused(),
             is_failing: self.is_disk_stuck(now) && !self.capacity.is_writable,
             settled: Some(self.proposals.settled_time(now.unix)),
-            seat: if self.setup.is_placed { self.seat_status() } else { SeatStatus::default() },
+            seat: if self.setup.is_placed { self.seat_status(now) } else { SeatStatus::default() },
         }
     }
 
-    fn seat_status(&self) -> SeatStatus {
+    fn seat_status(&self, now: Now) -> SeatStatus {
         let is_listed = || self.known_replicas().is_some_and(|replicas| replicas.has_node(self.setup.node));
+        let leading = self.engine.as_ref().filter(|engine| engine.is_leader());
+        let size = leading.map(|_| self.machine.size()).unwrap_or_default();
         SeatStatus {
             is_served: self.seat.is_served,
             follows: self.followed_history().filter(|_| self.seat.is_served),
-            leads: self.engine.as_ref().filter(|engine| engine.is_leader()).map_or(0, RaftEngine::term),
+            leads: leading.map_or(0, RaftEngine::term),
             is_leaving: self.seat.is_leaving,
             copies: self.setup.voters.try_into().unwrap_or(u8::MAX),
-            is_occupied: self.seat.others.is_receiving && is_listed(),
+            is_occupied: (self.seat.others.is_receiving || now.at < self.seat.declines_until) && is_listed(),
+            size: (size.memory, size.backlog),
             received: self.incoming.as_ref().map(|incoming| (incoming.bytes, incoming.total)),
             is_tentative: self.checkpoints.is_required(),
             lacks_origin: self.log_end.is_none(),

@@ -319,6 +319,19 @@ export const reports = {
     "本节点拒绝所有 QoS 1、2 消息：自启动以来未能连接会话组 {groups} 的任何副本",
   "Session group {group}: {+why}": "会话组 {group}：{+why}",
   "Session groups {groups}: {+why}": "会话组 {groups}：{+why}",
+  "The session groups {groups} have {n} of {all} copies: {+why}. {+rest}":
+    "会话组 {groups} 应有 {all} 个副本，现有 {n} 个：{+why}。{+rest}",
+  "A further failure may stop them or lose messages": "再有故障可能导致不可用或丢失消息",
+  "This new node is getting its replicas of the session groups that lack a copy. Stop no other node until it is ready. `emqx_ctl durable status` shows the progress":
+    "此新节点正在接收缺少副本的会话组的副本。在它就绪之前请勿停止其他节点。可用 `emqx_ctl durable status` 查看进度",
+  "Copies of the sessions are removed, damaged or restored from a backup, and the others were no quorum. {+fate}. Other nodes may name further groups. This alarm stays until it is cleared: {command}":
+    "部分会话副本被删除、损坏或从备份恢复，其余副本不足多数派。{+fate}。其他节点可能还会列出别的组。此告警须手动解除：{command}",
+  "The session groups {groups} had no copy left and have begun empty: ALL their sessions and messages are lost":
+    "会话组 {groups} 已没有任何副本，从空状态重新开始：其全部会话和消息均已丢失",
+  "The session groups {groups} had no copy left and have begun empty: ALL their sessions and messages are lost. {+rest}":
+    "会话组 {groups} 已没有任何副本，从空状态重新开始：其全部会话和消息均已丢失。{+rest}",
+  "The session groups {groups} go on with the longest copy that is left: what only the other copies had is lost":
+    "会话组 {groups} 使用剩余最长的副本继续运行：仅存于其他副本的内容已丢失",
   "it takes too long": "耗时过长",
   "its disk does not take them ({+error}). Make room there, or look for its errors (dmesg)":
     "磁盘无法写入（{+error}）。请释放空间或检查磁盘错误（dmesg）",

@@ -5,11 +5,13 @@ use rand::RngExt;
 
 use super::check::{placement, sharing};
 use super::plan::Layout;
-use super::{Phase, Run, Timer};
+use super::{Phase, Run, Timer, WATCH_MS};
 use crate::replicated::Replication;
 
 /// Messages for the workers in each step of [`Run::check_sharing`]. Half of them are more than two inflight windows.
 const JOBS: u64 = 24;
+/// Milliseconds between the operator's looks for replicas that wait for memory. A node tries again within this time.
+const ROOM_MS: u64 = 6_000;
 
 impl Run<'_> {
     /// Runs `durable divide` on a random member. A request may be refused, or lost with its node.
@@ -28,6 +30,20 @@ impl Run<'_> {
         self.world.log(|| format!("-- n{host} is asked to divide: {outcome:?}"));
         self.world.drain(host);
         if matches!(outcome, Some(Err(DivisionRefusal::LacksMemory { .. }))) {
+            self.add_memory();
+        }
+    }
+
+    /// Adds memory if a node has too little for a further replica.
+    pub(super) fn make_room_for_replicas(&mut self) {
+        if self.plan.replication.memory_max.is_none() || self.world.now % ROOM_MS >= WATCH_MS {
+            return;
+        }
+        let lacks_room = |host: usize| {
+            let mut reports = self.seats(host).filter_map(|(group, _)| self.metrics(host, group)).map(|it| it.group);
+            reports.any(|it| it.role == consensus::Role::Guest && it.unfit_snapshot.is_some())
+        };
+        if (0..self.plan.hosts).any(lacks_room) {
             self.add_memory();
         }
     }

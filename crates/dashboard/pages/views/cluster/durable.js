@@ -26,10 +26,20 @@ const HIGH = 0.75;
 /** The number of queues in the list of the largest. */
 const LARGEST = 10;
 
+/** The groups of which the node has a replica, with or without a vote. @param {import("./groups.js").Group[]} groups */
+function held(groups) {
+  return groups.filter((one) => one.role !== "guest");
+}
+
+/** The number on this node. A divided replica reports that of the cluster. @param {Replica} replica @param {"sessions" | "queued"} field */
+function stored(replica, field) {
+  return replica.groups ? held(replica.groups).reduce((sum, one) => sum + one[field], 0) : replica[field];
+}
+
 /** @param {Replica} replica */
 function role(replica) {
   if (replica.groups) {
-    const n = replica.groups.filter((one) => ["leader", "voter", "learner"].includes(one.role)).length;
+    const n = held(replica.groups).length;
     return t("{n} replicas, leads {led}", { n, led: replica.groups.filter((one) => one.role === "leader").length });
   }
   return { leader: t("Leader"), voter: t("Voter"), learner: t("Learner"), guest: "", waiting: t("No vote yet") }[replica.role];
@@ -53,6 +63,9 @@ function health(replica) {
     const about = { n: replica.copies.length, all: replica.copies_wanted };
     return html`<${Badge} kind="warn">${t("{n} of {all} copies", about)}<//>${missing}`;
   }
+  if (!replica.has_quorum && replica.groups?.some((one) => one.has_quorum)) {
+    return html`<${Badge} kind="bad">${t("Some session groups have no quorum")}<//>${missing}`;
+  }
   return replica.has_quorum
     ? html`<${Badge} kind="good">${t("Quorum")}<//>${missing}`
     : html`<${Badge} kind="bad">${t("No quorum")}<//>${missing}`;
@@ -64,7 +77,7 @@ function replicaColumns() {
     { title: t("Role"), cell: ({ replica }) => replica && role(replica) },
     { title: t("State"), cell: ({ replica }) => replica && health(replica) },
     { title: t("Entries behind"), isNumber: true, cell: ({ replica }) => replica && number(replica.lag) },
-    { title: t("Messages"), isNumber: true, cell: ({ replica }) => replica && number(replica.queued) },
+    { title: t("Messages"), isNumber: true, cell: ({ replica }) => replica && number(stored(replica, "queued")) },
   ];
 }
 
@@ -109,7 +122,11 @@ export function DurableSessions() {
   const columns = [
     { title: t("Node"), cell: (one) => html`<b>${nodeLink(one.node)}</b>` },
     ...(nodes.some((one) => one.replica) ? replicaColumns() : []),
-    { title: t("Sessions"), isNumber: true, cell: (one) => number(one.sessions + (one.replica?.sessions ?? 0)) },
+    {
+      title: t("Sessions"),
+      isNumber: true,
+      cell: (one) => number(one.sessions + (one.replica ? stored(one.replica, "sessions") : 0)),
+    },
     { title: t("Size"), isNumber: true, cell: (one) => bytes(one.log_bytes + (one.replica?.journal_bytes ?? 0)) },
     {
       title: t("Free on disk"),

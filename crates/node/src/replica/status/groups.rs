@@ -1,7 +1,7 @@
 //! The status and the alarm messages of a node with twelve session groups (ADR 0087).
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
@@ -103,13 +103,29 @@ pub(super) fn unserved_message(status: &ReplicaStatus, unrouted: &[u8]) -> Optio
     })
 }
 
-/// Names the groups that lack a copy before `message`, which describes the worst of them.
+/// Names the groups that lack a copy, with their counts and causes. `message` is for a cluster that is not divided.
 pub(super) fn with_groups_lacking_copies(status: &ReplicaStatus, message: String) -> String {
-    let lacking = status.groups.iter().filter(|it| (it.copies.len() as u64) < it.copies_wanted);
-    match numbers(lacking.map(|it| it.group)) {
-        none if none.is_empty() => message,
-        groups => format!("Session groups {groups}: {message}"),
+    let mut by_count: BTreeMap<(u64, u64), Vec<&GroupStatus>> = BTreeMap::new();
+    for group in status.groups.iter().filter(|it| (it.copies.len() as u64) < it.copies_wanted) {
+        by_count.entry((group.copies.len() as u64, group.copies_wanted)).or_default().push(group);
     }
+    if by_count.is_empty() {
+        return message;
+    }
+    let sentences = by_count.into_iter().map(|((count, wanted), groups)| {
+        let causes: BTreeSet<String> = groups.iter().copied().flat_map(causes_of_missing_copies).collect();
+        let causes = Vec::from_iter(causes).join(", ");
+        let causes = if causes.is_empty() { "a member has no vote yet" } else { causes.as_str() };
+        let groups = numbers(groups.iter().map(|it| it.group));
+        format!("The session groups {groups} have {count} of {wanted} copies: {causes}")
+    });
+    format!("{}. A further failure may stop them or lose messages", sentences.collect::<Vec<_>>().join(". "))
+}
+
+fn causes_of_missing_copies(group: &GroupStatus) -> Vec<String> {
+    let silent = group.unheard.iter().map(|node| format!("{node} does not answer"));
+    let late = group.voters.iter().filter(|node| !group.copies.contains(node) && !group.unheard.contains(node));
+    silent.chain(late.map(|node| format!("{node} is behind or its disk is stuck"))).collect()
 }
 
 /// The groups that this process has continued without their quorum. One alarm names them all.
@@ -183,7 +199,12 @@ mod tests {
         );
         let message = no_quorum_message(&status).unwrap();
         assert!(message.contains("groups 2, 3, and") && message.contains("without e, f."), "{message}");
-        assert_eq!(with_groups_lacking_copies(&status, "few".into()), "Session groups 2, 3: few");
+        let thin = ReplicaStatus { voters: names("a b c"), copies: names("a b"), ..fine.clone() };
+        assert_eq!(
+            with_groups_lacking_copies(&status_of(&[thin, lost.clone(), lost.clone(), fine.clone()]), String::new()),
+            "The session groups 2, 3 have 1 of 3 copies: e does not answer, f does not answer. The session groups 1 have \
+             2 of 3 copies: c is behind or its disk is stuck. A further failure may stop them or lose messages"
+        );
         assert_eq!([fine, lost].map(|only| no_quorum_message(&status_of(&[only]))), [None, None]);
     }
 }

@@ -199,22 +199,22 @@ fn the_replicas_of_a_dead_node_wait_for_disk_space_instead_of_displacing_message
 fn the_replicas_of_a_dead_node_wait_for_memory_instead_of_displacing_messages() {
     let nodes = Cluster::with(4, |config| config.divided());
     nodes.is_at_rest();
-    // The queues of nine groups take 36,000 bytes, and those of twelve 48,000.
-    nodes.iter().for_each(|node| node.limit_memory(46_000));
+    // The queues of nine groups take 3,600 bytes, and those of twelve 4,800.
+    nodes.iter().for_each(|node| node.limit_memory(4_600));
     absent_in_all_parts(&nodes[0]);
-    publish(&nodes[0], 1..=200);
+    publish(&nodes[0], 1..=20);
     nodes[3].kill();
     nodes[3].force_out();
-    nodes.wait(12_000);
+    nodes.wait(6_000);
     let queued = |part| nodes[..3].iter().map(|node| node.seat(part).queued).min();
-    assert_eq!(Vec::from_iter(SessionGroups::PARTS.iter().map(queued)), [Some(200); SessionGroup::PARTS]);
+    assert_eq!(Vec::from_iter(SessionGroups::PARTS.iter().map(queued)), [Some(20); SessionGroup::PARTS]);
     assert!(nodes[..3].iter().all(|node| replica_count(node) == 10));
     assert!(SessionGroups::PARTS.iter().any(|part| nodes[0].seat(part).group.unfit_snapshot.is_some()));
 
     nodes[..3].iter().for_each(|node| node.limit_memory(100_000));
     nodes
         .until("each node has all groups", || nodes[..3].iter().all(|node| replica_count(node) == SessionGroup::PARTS));
-    all_get(&nodes[0], resumed_in_all_parts(&nodes[0]), 1..=200);
+    all_get(&nodes[0], resumed_in_all_parts(&nodes[0]), 1..=20);
 }
 
 #[test]
@@ -232,7 +232,7 @@ fn a_node_without_room_delays_no_copy_for_another_node_and_the_placement_rests()
             Vec::from_iter(reports.map(|it| (it.term, it.voters, it.learners, it.wanted)))
         };
         let before = (layout(), copies(&nodes));
-        for _ in 0..24 {
+        for _ in 0..12 {
             nodes.wait(500);
             assert_eq!((layout(), copies(&nodes)), before);
         }

@@ -153,3 +153,21 @@ fn delayed_messages_are_refused_only_for_a_large_backlog_or_as_one() {
     assert!((0..2_000).take_while(|_| is_taken("$delayed/600/live")).count() < 2_000);
     are_served(&nodes, live);
 }
+
+#[test]
+fn a_large_group_is_shortened_again_when_small_groups_take_the_memory_that_it_has_freed() {
+    let nodes = Cluster::with(1, |config| config.divided());
+    let node = &nodes[0];
+    for part in SessionGroups::PARTS.iter() {
+        absent(node, &id_in(part, "device"), if part == SessionGroup::FIRST { "t" } else { "all" }, 1);
+    }
+    node.limit_memory(20_000);
+    publish(node, 1..=700);
+    let mut publisher = node.client("broadcaster");
+    for (broadcasts, kept) in [(28, 525), (20, 394)] {
+        (0..broadcasts).for_each(|_| publisher.publish("all", "news", 1));
+        nodes.wait(500);
+        assert_eq!(node.seat(SessionGroup::FIRST).queued, kept);
+    }
+    assert_eq!(shortened(&nodes), 700 - 394);
+}
