@@ -171,6 +171,8 @@ pub struct Node {
     tick_at: u64,
     digests_at: u64,
     autoclean_at: u64,
+    /// The time since which autoclean has known each member.
+    members_since: BTreeMap<NodeId, u64>,
     is_partitioned: bool,
     /// Whether a member has treated this incarnation of the node as a member.
     is_accepted: bool,
@@ -240,6 +242,7 @@ impl Node {
             tick_at: now.at + TICK,
             digests_at: now.at + DIGEST_INTERVAL,
             autoclean_at: now.at,
+            members_since: BTreeMap::new(),
             is_partitioned: false,
             is_accepted: false,
             is_stopping: false,

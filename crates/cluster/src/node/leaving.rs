@@ -153,12 +153,17 @@ impl Node {
     pub(super) fn remove_absent_members(&mut self, fx: &mut dyn Effects) {
         let Some(limit) = self.autoclean else { return };
         self.autoclean_at = self.now.at + (limit / 4).max(1);
+        // A member that has joined through another node has not been absent before that.
+        let last_check = self.now.at.saturating_sub(limit / 4);
+        let since = |m: &Member| (m.id, self.members_since.get(&m.id).copied().unwrap_or(last_check));
+        self.members_since = self.local.members.members().map(since).collect();
         let away = |m: &&Member| {
             // Keep a running member that waits for an operator's `cluster heal` after a network partition.
             if self.peers.get(&m.id).is_some_and(|peer| peer.is_apart) {
                 return false;
             }
-            let since = self.peers.get(&m.id).map_or(self.started_at, |peer| peer.lost_at);
+            let lost_at = self.peers.get(&m.id).map_or(self.started_at, |peer| peer.lost_at);
+            let since = lost_at.max(self.members_since[&m.id]);
             !self.is_running(m.id) && self.now.at.saturating_sub(since) > limit
         };
         for member in self.local.members.members().filter(away).cloned().collect::<Vec<_>>() {

@@ -436,6 +436,26 @@ fn a_partition_heals_after_autoclean_on_both_sides() {
 }
 
 #[test]
+fn autoclean_counts_the_absence_of_a_new_member_from_its_join() {
+    let mut harness = Harness::new(3, 31);
+    harness.hosts[1].autoclean = Some(Duration::from_secs(20));
+    harness.kill(1);
+    harness.start(1);
+    assert_eq!(harness.join(1, 0), Outcome::Done);
+    harness.run(30_000);
+    harness.cut(&[1], &[2]);
+    assert_eq!(harness.join(2, 0), Outcome::Done);
+    harness.run(1_000);
+    harness.kill(2);
+    for _ in 0..12 {
+        assert_eq!(harness.node(1).status().stopped.len(), 1);
+        harness.run(1_000);
+    }
+    harness.run(20_000);
+    assert_eq!(harness.node(1).status().stopped, []);
+}
+
+#[test]
 fn a_member_that_returns_after_autoclean_receives_all_tables() {
     for seed in seeds(20) {
         let mut harness = Harness::new(3, 7_000 + seed);
