@@ -35,7 +35,7 @@ pub(crate) fn plot([whole, divided]: [NineNodes; 2]) -> String {
     let rate = move |nodes| 1e-6 / divided.busiest_thread * work_of_busiest(9.0) / work_of_busiest(nodes);
     curves::draw(&[
         Chart {
-            title: "Million messages a second that fill the busiest thread",
+            title: "Million messages a second, at most",
             x_title: "nodes",
             x_marks: NODES,
             y_marks: &[0.1, 0.3, 1.0, 3.0, 10.0],
