@@ -2,6 +2,9 @@
 
 use crate::NodeKey;
 
+/// A node is close to a shortage if less than this multiple of a reserve is free.
+pub(crate) const EARLY_RESERVES: u64 = 3;
+
 /// The free disk space and memory of this node, and their reserves.
 #[derive(Clone, Copy, Debug)]
 pub struct Capacity {

@@ -321,8 +321,15 @@ impl Replicas {
 
     /// True once clients may connect after a start or a join, and the cluster can rely on this node.
     pub fn is_ready(&self, now: Now) -> bool {
-        self.readiness_by_division()
-            .unwrap_or_else(|| self.seats.iter().all(|seat| seat.is_ready(now)) && !self.may_await_first_copies(now))
+        self.readiness_by_division().unwrap_or_else(|| {
+            self.seats.iter().all(|seat| seat.is_ready(now))
+                && !self.division.first_copies.is_some_and(|it| it.may_be_awaited(&self.seats, now))
+        })
+    }
+
+    /// True while a new node gets its replicas of groups that lack a copy.
+    pub fn awaits_first_copies(&self) -> bool {
+        self.division.first_copies.is_some_and(|it| it.are_awaited())
     }
 
     /// True if the next turn may take milliseconds, which is too long to block the clients of a shard.

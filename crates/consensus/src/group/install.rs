@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use raft::eraftpb::EntryType;
 
 use super::Group;
-use super::shortage::EARLY_RESERVES;
 use super::snapshots::PATIENCE_MS;
+use crate::capacity::EARLY_RESERVES;
 use crate::clock::LogClock;
 use crate::engine::RaftEngine;
 use crate::frame::{Frame, SnapshotPart};

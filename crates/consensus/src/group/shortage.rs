@@ -2,6 +2,7 @@
 //! gives the space of the log back (ADR 0060).
 
 use super::Group;
+use crate::capacity::EARLY_RESERVES;
 use crate::frame::Status;
 use crate::{Capacity, Machine, NodeKey, Now, Shortage};
 
@@ -10,7 +11,6 @@ const SLACK_BYTES: u64 = 2 << 20;
 /// Blobs take too much space if they fill more than 1/`BLOBS_SHARE` of the disk while less than `EARLY_RESERVES` times the
 /// disk reserve is free. Only a checkpoint can free them.
 const BLOBS_SHARE: u64 = 10;
-pub(super) const EARLY_RESERVES: u64 = 3;
 
 impl<M: Machine, T> Group<M, T> {
     pub fn set_capacity(&mut self, capacity: Capacity) {

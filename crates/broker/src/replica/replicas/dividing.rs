@@ -277,7 +277,7 @@ impl Replicas {
                 seat.propose(&Request::Reset);
             }
         }
-        self.begin_first_copies(now);
+        self.division.first_copies = FirstCopies::begin(&self.seats, now);
         self.repeat_void_requests();
         self.repeat_void_imports();
         (0..self.shards).for_each(|shard| self.submit_waiting_batches(shard, now));
@@ -289,7 +289,7 @@ impl Replicas {
     /// Removes the routes of the whole once the parts have their own.
     pub(super) fn finish_division(&mut self, now: Now) {
         self.division.needs_turn = false;
-        self.update_first_copies(now);
+        self.division.first_copies = self.division.first_copies.and_then(|it| it.update(&self.seats, now));
         self.division.was_ready = self.is_ready(now);
         if self.division.stage != DivisionStage::Opening {
             return;

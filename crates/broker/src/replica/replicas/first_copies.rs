@@ -3,7 +3,7 @@
 
 use consensus::Now;
 
-use super::Replicas;
+use crate::replica::instance::Replica;
 
 /// Milliseconds without any progress after which the node is ready nevertheless.
 const PATIENCE_MS: u64 = 10_000;
@@ -17,38 +17,38 @@ pub(super) struct FirstCopies {
     until: u64,
 }
 
-impl Replicas {
-    /// True while a new node gets its replicas of groups that lack a copy.
-    pub fn awaits_first_copies(&self) -> bool {
-        self.division.first_copies.is_some_and(|it| it.awaited > 0)
+impl FirstCopies {
+    /// Returns `None` if the node has a replica already.
+    pub fn begin(seats: &[Box<Replica>], now: Now) -> Option<FirstCopies> {
+        let is_new = seats.iter().all(|seat| !seat.group.has_replica());
+        is_new.then_some(FirstCopies { awaited: 0, until: now.at + PATIENCE_MS })
     }
 
-    /// True while a new node awaits copies, or may be about to.
-    pub(super) fn may_await_first_copies(&self, now: Now) -> bool {
-        self.division.first_copies.is_some_and(|it| it.awaited > 0 || self.knows_all_leaders(now))
-    }
-
-    pub(super) fn begin_first_copies(&mut self, now: Now) {
-        let is_new = self.seats.iter().all(|seat| !seat.group.has_replica());
-        self.division.first_copies = is_new.then_some(FirstCopies { awaited: 0, until: now.at + PATIENCE_MS });
-    }
-
-    pub(super) fn update_first_copies(&mut self, now: Now) {
-        let Some(last) = self.division.first_copies else { return };
-        let groups = || self.seats.iter().map(|seat| &seat.group);
+    /// Returns `None` when the wait is over.
+    pub fn update(self, seats: &[Box<Replica>], now: Now) -> Option<FirstCopies> {
+        let groups = || seats.iter().map(|seat| &seat.group);
         let lacking = || groups().filter(|group| group.lacks_copy(now));
         let awaited = lacking().filter(|group| group.is_next_voter()).count();
         let until = match awaited {
-            0 if !self.knows_all_leaders(now) => last.until,
+            0 if !knows_all_leaders(seats, now) => self.until,
             0 if lacking().next().is_none() => now.at,
-            0 => last.until.min(now.at + CHOICE_MS),
-            _ if awaited != last.awaited || groups().any(|group| group.is_receiving_snapshot()) => now.at + PATIENCE_MS,
-            _ => last.until,
+            0 => self.until.min(now.at + CHOICE_MS),
+            _ if awaited != self.awaited || groups().any(|group| group.is_receiving_snapshot()) => now.at + PATIENCE_MS,
+            _ => self.until,
         };
-        self.division.first_copies = (now.at < until).then_some(FirstCopies { awaited, until });
+        (now.at < until).then_some(FirstCopies { awaited, until })
     }
 
-    fn knows_all_leaders(&self, now: Now) -> bool {
-        self.seats.iter().all(|seat| seat.group.leader(now).is_some())
+    pub fn are_awaited(self) -> bool {
+        self.awaited > 0
     }
+
+    /// True while the node awaits copies, or may be about to.
+    pub fn may_be_awaited(self, seats: &[Box<Replica>], now: Now) -> bool {
+        self.are_awaited() || knows_all_leaders(seats, now)
+    }
+}
+
+fn knows_all_leaders(seats: &[Box<Replica>], now: Now) -> bool {
+    seats.iter().all(|seat| seat.group.leader(now).is_some())
 }

@@ -15,6 +15,7 @@ use crate::replica::item::{ArrivingMessage, QueueItem};
 use crate::replica::records::{RECORDS, buffer_parameters};
 use crate::replica::relay::{AppliedMarks, OUT_OF_TOUCH, RelayRecipients};
 use crate::replica::request::Subscription;
+use crate::replica::session::DetachReason;
 use crate::replica::session_group::SessionGroup;
 use crate::routing::frame::{FrameRecipients, HOPS_MAX};
 use crate::routing::groups::{MemberSelector, group_tag};
@@ -82,7 +83,8 @@ impl Sessions {
 
     fn append_relayed_record(&mut self, arrival: &ArrivingMessage<'_>, view: &MessageRef<'_>) {
         let Some(id) = str::from_utf8(view.publisher).ok().filter(|id| id.starts_with(RECORDS)) else { return };
-        let slot = self.prepare_adoption(NodeKey::from_uuid([0; 16]), buffer_parameters(id), Vec::new());
+        let (nobody, terms) = (NodeKey::from_uuid([0; 16]), buffer_parameters(id));
+        let slot = self.table.find(id).unwrap_or_else(|| self.begin_session(nobody, terms, DetachReason::Prepared));
         let like = QueueItem { options: Options { qos: 1, ..Options::default() }.pack(), ..QueueItem::default() };
         self.change_queue(slot, |editor| editor.publish(arrival, like));
     }
