@@ -23,7 +23,9 @@ note() { [[ -z ${commands:-} ]] || echo "note $*" >&"$commands"; }
 clients() {
 	local verdict
 	echo "$*" >&"$commands"
-	read -r -t 120 verdict totals <&"$answers" || fail "the clients do not answer"
+	# The checker gives up by itself after 30 s without progress.
+	patience 120
+	read -r -t "$patience" verdict totals <&"$answers" || fail "the clients do not answer"
 	expect_no_crash
 	[[ $verdict == ok ]] || fail "the checker has found violations${round:+ in round $round}"
 }
