@@ -88,7 +88,11 @@ fn a_new_node_acknowledges_nothing_while_its_seeds_are_silent() {
     let node = beside_silent(seed);
     crate::live::reload(&node, "mqtt.session_quorum_wait = 10m");
     seed.signal("CONT");
-    until("the node has joined", || replica(&node)["role"] == "voter" && replica(&node)["is_waiting"] == false);
+    until("the node has joined", || {
+        let replica = replica(&node);
+        // The leaders of twelve groups spread over both nodes.
+        (replica["role"] == "voter" || replica["role"] == "leader") && replica["is_waiting"] == false
+    });
     publish(&node, 1..=3);
     gets(&node, &mut resumed(seed, "device"), 1..=3);
 }

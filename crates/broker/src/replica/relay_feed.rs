@@ -5,7 +5,7 @@ use consensus::Now;
 
 use super::instance::Replica;
 use super::item::{Delivery, QueueItem};
-use super::notice::{Notice, ReplicaMode};
+use super::notice::Notice;
 use super::relay::{OfferedItems, RelayNotice, RelayOffer, history_of};
 use super::session_group::{SessionGroup, SessionGroups};
 use super::sessions::Sessions;
@@ -23,7 +23,7 @@ impl Replica {
         if !self.sessions().group.is_part() || (relays.idle == SessionGroups::PARTS && relays.fences.is_empty()) {
             return;
         }
-        let is_leader = self.mode == ReplicaMode::Ready && self.group.leader(now) == Some(self.node);
+        let is_in_charge = self.is_in_charge_of_queues(now);
         let sessions = self.group.machine_mut();
         sessions.relays.fences.retain_mut(|fence| now.at < *fence.until.get_or_insert(now.at + LAG_MS));
         let mut lowest = u64::MAX;
@@ -32,7 +32,7 @@ impl Replica {
             let (count, bytes, first) =
                 queue.map_or((0, 0, None), |(_, queue)| (queue.len(), queue.bytes(), queue.backlog.front()));
             sessions.publish_relay_limits(target, count, bytes);
-            match first.filter(|_| is_leader) {
+            match first.filter(|_| is_in_charge) {
                 Some(first) => {
                     offer_if_due(sessions, target, first, now);
                     let is_stuck = sessions.relays.offers[target.index()].is_some_and(|last| last.attempt > 0);

@@ -65,7 +65,7 @@ impl Replica {
         if self.mode != ReplicaMode::Ready || self.is_guest() {
             return;
         }
-        let (is_leader, sessions) = (self.group.leader(now) == Some(self.node), self.group.machine_mut());
+        let (is_leader, sessions) = (self.is_in_charge_of_queues(now), self.group.machine_mut());
         for key in sessions.work_queues.keys().cloned().collect::<Vec<_>>() {
             for (shard, notices) in sessions.notices.iter_mut().enumerate() {
                 notices.push(Notice::Offer { key: key.clone(), is_in_charge: is_leader && shard == 0 });

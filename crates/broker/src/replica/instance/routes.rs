@@ -3,7 +3,7 @@
 use consensus::{MarkedEntryProgress, Now};
 
 use crate::replica::instance::Replica;
-use crate::replica::notice::Notice;
+use crate::replica::notice::{Notice, ReplicaMode};
 use crate::replica::route_feed::RouteSourceState;
 use crate::routing::routes::Change;
 
@@ -16,6 +16,12 @@ impl Replica {
     /// True once the shards have seen all routes of this group.
     pub(in crate::replica) fn has_routes(&self) -> bool {
         self.feed.was_complete
+    }
+
+    /// True if this node leads, and its shards may decide by their routes who gets a queued message. Before their first routes
+    /// they lack even the catch-all route, and would drop the message as one without subscribers.
+    pub(in crate::replica) fn is_in_charge_of_queues(&self, now: Now) -> bool {
+        self.mode == ReplicaMode::Ready && self.feed.has_begun && self.group.leader(now) == Some(self.node)
     }
 
     pub(super) fn next_route_changes(&mut self, now: Now) -> Vec<Change> {

@@ -251,6 +251,17 @@ fn a_will_reaches_each_kind_of_subscriber_and_each_shared_group_once() {
 }
 
 #[test]
+fn a_will_that_is_due_before_a_starting_node_has_its_routes_reaches_all_groups() {
+    let node = &divided(1)[0];
+    let ids = [(2, "t"), (7, "t"), (3, GROUP)].map(|(index, filter)| (id_in(part(index), "to"), filter));
+    ids.iter().for_each(|(id, filter)| absent(node, id, filter, 1));
+    let _client = node.connect(&id_in(part(1), "dying")).expiry(600).will("t", "gone").open();
+    node.kill();
+    node.start_without_routes(8_000);
+    ids.iter().for_each(|(id, _)| assert_eq!(drain(&mut [resumed(node, id)]), ["gone"], "{id}"));
+}
+
+#[test]
 fn waiting_work_moves_to_an_idle_member_of_another_group_unless_the_strategy_binds_it() {
     for (strategy, moves) in [(SharedStrategy::RoundRobin, true), (SharedStrategy::HashClientId, false)] {
         let nodes = quorum_with(1, |config| {

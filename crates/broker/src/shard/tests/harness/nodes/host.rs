@@ -10,6 +10,7 @@ use super::links::Links;
 use super::world::World;
 use crate::Drops;
 use crate::replica::{Recoveries, Replicas, ReplicasOutput, SeatTurn, SessionGroup};
+use crate::routing::routes::Change;
 
 /// The wall clock at the time 0.
 const EPOCH: u64 = 1_700_000_000_000;
@@ -52,6 +53,9 @@ pub(super) struct Host {
     pub replica: Option<Replicas>,
     /// The time of the replica's next turn.
     pub wake_at: Option<u64>,
+    /// The route changes that its shards get only from `routes_at` on, as with a busy control thread.
+    pub late_routes: Vec<Change>,
+    pub routes_at: u64,
     /// Proposals of an import that are not applied yet.
     pub importing: usize,
     /// All events of its replicas, and the drops that a story has asked for.
@@ -70,6 +74,8 @@ impl Host {
             next_config: config.clone(),
             phase: Phase::Down,
             is_frozen: false,
+            late_routes: Vec::new(),
+            routes_at: 0,
             run: 0,
             clock_ahead_ms: 0,
             backlog_max: None,
@@ -216,9 +222,13 @@ impl World {
             turns.iter_mut().for_each(SeatTurn::run);
             turns
         };
-        let output = if node.is_multiple_of(2) { replica.turn(clock) } else { replica.turn_with(clock, backwards) };
+        let mut output = if node.is_multiple_of(2) { replica.turn(clock) } else { replica.turn_with(clock, backwards) };
         // Work that takes several turns takes time too.
         host.wake_at = replica.wake_at(clock).map(|at| at.max(now + 1));
+        host.late_routes.append(&mut output.routes);
+        if now >= host.routes_at {
+            output.routes = std::mem::take(&mut host.late_routes);
+        }
         if !output.routes.is_empty() {
             host.replica_mut().on_routes_visible();
         }

@@ -55,6 +55,14 @@ impl Node {
         self
     }
 
+    /// Starts it with shards that get no routes for this time.
+    #[track_caller]
+    pub fn start_without_routes(&self, ms: u64) {
+        let at = self.world.borrow().now() + ms;
+        self.change(|host| host.routes_at = at);
+        self.start();
+    }
+
     #[track_caller]
     pub(super) fn is_ready(&self) {
         self.until("the node admits clients", || self.host(|host| host.admits_clients(self.world.borrow().now())));
