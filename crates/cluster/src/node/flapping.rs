@@ -101,7 +101,7 @@ impl FlapDetector {
         self.was_late = is_late;
     }
 
-    /// Whether heartbeats are late so often that even the first long silence is probably packet loss.
+    /// Whether heartbeats are late so often that even the first long silence may be packet loss.
     pub fn has_steady_loss(&self, at: u64) -> bool {
         at < self.steady_loss_until
     }

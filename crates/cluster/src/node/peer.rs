@@ -168,8 +168,9 @@ impl Peer {
     /// Whether the peer has been silent for so long that it counts as down. `detected_alive` is the view of the failure
     /// detector.
     pub fn is_silent(&self, at: u64, detected_alive: Option<bool>) -> bool {
-        let limits = if at >= self.lossy_until && !self.flaps.has_steady_loss(at) {
-            &SILENCE
+        let limits = if at >= self.lossy_until {
+            // Short outages delay heartbeats just as steady loss does, so the long limits need a silence as well.
+            if self.flaps.has_steady_loss(at) { &SILENCE_FLAPPING } else { &SILENCE }
         } else if self.flaps.may_lose_packets(at) {
             &SILENCE_LOSSY
         } else {
