@@ -25,6 +25,7 @@ impl Shard {
         self.sessions.held_wills.abort_transfers_to(None);
         self.publish_held_wills(Now(u64::MAX), now, fx);
         // Send the pending Raft requests now, so that the Raft log does not keep wills that were just published or dropped.
+        self.sessions.outbox.remove_ended_will_copies(true);
         self.sessions.outbox.mark_urgent(self.session_groups());
         let end = SessionChange::Terminated(ConnectionEndCause::Stopping.name());
         for slot in slots {

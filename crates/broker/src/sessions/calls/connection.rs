@@ -59,8 +59,10 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         forget_uncommitted_qos2(&mut self.clients[slot], self.sessions.outbox.all_waits());
-        self.sessions.outbox.remove_will_copy(slot, &self.clients[slot]);
-        if self.clients[slot].will.is_some() {
+        let (outbox, client) = (&mut self.sessions.outbox, &self.clients[slot]);
+        let kept_copy = outbox.end_will_copy(slot, client, self.is_stopping);
+        let staged = outbox.staged_count;
+        if client.will.is_some() {
             self.stamp_will_end(slot, fx);
         }
         self.apply_zone_expiry(slot, now, fx);
@@ -88,6 +90,9 @@ impl Shard {
         self.session_changed(slot, Changed::State);
         self.expire_disconnected(slot, end, now, fx);
         self.clients.arm_timer(slot);
+        if let Some(copy) = kept_copy {
+            self.sessions.outbox.remove_will_copy_after(staged, copy);
+        }
     }
 
     fn end_replicated_connection(

@@ -1,6 +1,6 @@
 //! The state of a shard towards the replicated sessions: an outbox for each session group, and the state that all share.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::{Index, IndexMut, Range};
 use std::sync::Arc;
 
@@ -29,11 +29,20 @@ use crate::replica::{SessionGroup, SessionGroups};
 /// The interval in milliseconds at which deadlines are checked.
 const SWEEP_MS: u64 = 50;
 
+/// Names the copy of a will in the Raft log.
+pub(crate) struct WillCopyKey {
+    pub id: Arc<str>,
+    pub stamp: u64,
+}
+
 /// The wills that a shard has copied to the Raft log, and the wills that the Raft log has published.
 #[derive(Default)]
 pub(crate) struct WillCopies {
     /// The timestamp with which each will was sent to the Raft log, by client slot.
     pub stamps: BTreeMap<u32, u64>,
+    /// The copies of wills that this shard has published, each with the requests whose commit ends it. There is a queue for
+    /// each set of groups, so a group without a quorum holds up only its own.
+    pub ending: Vec<VecDeque<(LogPosition, WillCopyKey)>>,
     pub published: PublishedWills,
     /// A timestamp taken at the start of this process.
     pub started: Stamp,

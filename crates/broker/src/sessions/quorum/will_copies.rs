@@ -3,7 +3,7 @@
 use config::SessionDurability;
 use mqtt::Now;
 
-use super::outbox::RaftOutbox;
+use super::outbox::{RaftOutbox, WillCopyKey};
 use crate::clients::client::Client;
 use crate::effects::Effects;
 use crate::replica::SessionGroup;
@@ -87,10 +87,66 @@ impl RaftOutbox {
 
     #[inline]
     pub(in crate::sessions) fn remove_will_copy(&mut self, slot: u32, client: &Client) {
+        if let Some(copy) = self.take_will_copy(slot, client) {
+            self.push_will_removal(&copy);
+        }
+    }
+
+    /// Removes the copy of a will whose connection has ended, or returns it for [`RaftOutbox::remove_will_copy_after`]. With
+    /// session groups the will goes to other Raft logs than its copy, and a crash between their commits would lose it.
+    /// A node that stops waits for all its commits.
+    #[inline]
+    pub(in crate::sessions) fn end_will_copy(
+        &mut self,
+        slot: u32,
+        client: &Client,
+        is_stopping: bool,
+    ) -> Option<WillCopyKey> {
+        if self.is_divided() && client.will.is_some() && !is_stopping {
+            return self.take_will_copy(slot, client);
+        }
+        self.remove_will_copy(slot, client);
+        None
+    }
+
+    /// Removes a copy once the messages after the `staged_count` of `mark` are committed.
+    pub(in crate::sessions) fn remove_will_copy_after(&mut self, mark: u64, copy: WillCopyKey) {
+        let Some(position) = self.position_since(mark).filter(|position| !self.is_lost(*position)) else {
+            return self.push_will_removal(&copy);
+        };
+        let ending = &mut self.wills.ending;
+        match ending.iter_mut().find(|queue| queue.front().is_some_and(|(first, _)| first.groups == position.groups)) {
+            Some(queue) => queue.push_back((position, copy)),
+            None => ending.push([(position, copy)].into()),
+        }
+    }
+
+    /// Removes the copies whose wills are committed, or all that wait for this if the node stops.
+    #[inline]
+    pub(in crate::sessions) fn remove_ended_will_copies(&mut self, is_stopping: bool) {
+        if self.wills.ending.is_empty() {
+            return;
+        }
+        let mut ending = std::mem::take(&mut self.wills.ending);
+        ending.retain_mut(|queue| {
+            while let Some((_, copy)) =
+                queue.pop_front_if(|(at, _)| is_stopping || self.is_committed(*at) || self.is_lost(*at))
+            {
+                self.push_will_removal(&copy);
+            }
+            !queue.is_empty()
+        });
+        self.wills.ending = ending;
+    }
+
+    #[inline]
+    fn take_will_copy(&mut self, slot: u32, client: &Client) -> Option<WillCopyKey> {
         let group = self.group_of(&client.id);
         self[group].unsent_wills.remove(&slot);
-        if let Some(stamp) = self.wills.stamps.remove(&slot) {
-            self.push_lazy_extension(group, &Extension::Will(WillRequest::Remove { id: &client.id, stamp }));
-        }
+        self.wills.stamps.remove(&slot).map(|stamp| WillCopyKey { id: client.id.clone(), stamp })
+    }
+
+    fn push_will_removal(&mut self, WillCopyKey { id, stamp }: &WillCopyKey) {
+        self.push_lazy_extension(self.group_of(id), &Extension::Will(WillRequest::Remove { id, stamp: *stamp }));
     }
 }

@@ -262,6 +262,23 @@ fn a_will_that_is_due_before_a_starting_node_has_its_routes_reaches_all_groups()
 }
 
 #[test]
+fn the_will_of_a_clean_session_survives_a_crash_before_the_group_of_its_subscriber_has_it() {
+    let (nodes, source, target) = apart();
+    let home = nodes.voters_of(source).into_iter().find(|node| *node != nodes.leader_of(source)).unwrap();
+    let (far, to) = (nodes.leader_of(target), id_in(target, "to"));
+    absent(&nodes[far], &to, "t", 1);
+    let client = nodes[home].connect(&id_in(source, "clean")).will("t", "gone").open();
+    nodes.wait(200);
+    nodes.delay_frames(home, far);
+    drop(client);
+    nodes.wait(200);
+    nodes[home].kill();
+    nodes.release_frames();
+    nodes.wait(12_000);
+    assert_eq!(drain(&mut [resumed(&nodes[far], &to)]), ["gone"]);
+}
+
+#[test]
 fn waiting_work_moves_to_an_idle_member_of_another_group_unless_the_strategy_binds_it() {
     for (strategy, moves) in [(SharedStrategy::RoundRobin, true), (SharedStrategy::HashClientId, false)] {
         let nodes = quorum_with(1, |config| {
