@@ -24,6 +24,7 @@ use crate::sessions::PublishAnswer;
 impl Shard {
     /// Publishes the message of a client. Returns the number of input bytes after the packet that were handled in the same
     /// burst.
+    #[inline(always)]
     pub(super) fn publish_from_client(
         &mut self,
         slot: u32,
