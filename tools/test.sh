@@ -48,6 +48,8 @@ all | scripts)
 rust) targets=(--lib --bins --tests) ;;
 groups)
 	export SESSION_GROUPS=12
+	# A divided node takes several times the CPU, and two cores cannot elect the leaders of more clusters in time.
+	: "${SCRIPTS:=2}"
 	enqueue tests/stories/*.sh tests/lab/{chaos,disk-full-start,disk-reserve,stall,static}.sh
 	targets=(--lib --bins --tests) filter=(-- quorum::)
 	;;
