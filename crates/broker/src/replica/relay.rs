@@ -69,6 +69,9 @@ impl RelayLimit {
     }
 }
 
+/// No PUBLISH has this packet identifier.
+pub(crate) const NO_PACKET_ID: u16 = 0;
+
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum RelayRequest<'a> {
     /// The `seen` of the proposing node in each group, for the messages that follow in this proposal.
@@ -77,6 +80,7 @@ pub(crate) enum RelayRequest<'a> {
     Publish {
         /// The slot and the attachment number of the session.
         token: (u32, u64),
+        /// [`NO_PACKET_ID`] for a follow-up of the message.
         packet_id: u16,
         groups: SessionGroups,
         picks: Vec<(SessionGroup, String, MemberSelector)>,

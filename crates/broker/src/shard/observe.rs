@@ -81,7 +81,9 @@ impl Shard {
         let mut has_published = false;
         fx.drain_records(|records| self.log_records(records));
         while let Some(message) = fx.next_follow_up(cause) {
+            let mark = self.sessions.publish_mark();
             self.publish_local(&message.view(), fx);
+            self.keep_follow_up_with_packet_id(mark);
             fx.drain_records(|records| self.log_records(records));
             has_published = true;
         }

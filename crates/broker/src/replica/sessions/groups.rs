@@ -169,6 +169,15 @@ impl Sessions {
         }
     }
 
+    /// Ends the work queue of a shared group without members. The last member of a part keeps the messages: a crash may
+    /// have lost the decision of the shard, or the members in other parts have left at the same time.
+    pub(super) fn abandon_work_queue(&mut self, key: &str) {
+        let work = self.take_work_queue(key);
+        if let Some(member) = self.last_member(group_tag(key)) {
+            work.iter(0).for_each(|item| self.assign_to_member(member, item));
+        }
+    }
+
     /// Moves the oldest messages of a work queue into the relay queue for another session group. While a member is connected
     /// here, half of the messages stay, and so do those with an affinity.
     pub(super) fn move_work_to_group(&mut self, key: &str, to: SessionGroup) {

@@ -13,8 +13,8 @@ use crate::replica::item::{ArrivingMessage, JournalMessage, QueueItem};
 use crate::replica::notice::Notice;
 use crate::replica::queue::Queue;
 use crate::replica::relay::{
-    AppliedMarks, OUT_OF_TOUCH, RelayEnds, RelayFence, RelayLimit, RelayRecipients, RelayRequest, RelayWaiter,
-    history_of, queue_id,
+    AppliedMarks, NO_PACKET_ID, OUT_OF_TOUCH, RelayEnds, RelayFence, RelayLimit, RelayRecipients, RelayRequest,
+    RelayWaiter, history_of, queue_id,
 };
 use crate::replica::request::{AttachmentToken, SessionParameters, SessionRules};
 use crate::replica::session::DetachReason;
@@ -67,7 +67,9 @@ impl Sessions {
             RelayRequest::Publish { token: (slot, attachment), packet_id, groups, picks, message: Raw(bytes) } => {
                 // A newer connection that has the session accepts the message when the client sends it again.
                 if let Some(slot) = self.attached_slot(from, AttachmentToken { slot, attachment }) {
-                    self.table[slot].awaiting_rel.insert(packet_id);
+                    if packet_id != NO_PACKET_ID {
+                        self.table[slot].awaiting_rel.insert(packet_id);
+                    }
                     self.publish_to_groups(groups, &picks, bytes, whole);
                 }
             }

@@ -91,7 +91,7 @@ impl Sessions {
                 }
             }
             Extension::Yield(key, shard) => self.hand_group_messages_to_shard(from, shard, key),
-            Extension::Abandon(key) if !self.filters.groups.contains_key(key) => drop(self.take_work_queue(key)),
+            Extension::Abandon(key) if !self.filters.groups.contains_key(key) => self.abandon_work_queue(key),
             Extension::Expire(slot) if self.table.pages.get(slot).is_some() => {
                 self.report_expired(slot);
                 self.count_expired(|all| {

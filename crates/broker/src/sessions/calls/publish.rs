@@ -6,6 +6,7 @@ use mqtt::{MessageRef, Now, QoS, Reason};
 
 use crate::clients::client::{ConnId, State};
 use crate::effects::{Effects, Ticket};
+use crate::replica::records::PublishOrigin;
 use crate::replica::trail::RecentPublishes;
 use crate::replica::unreleased::Fingerprint;
 use crate::replica::{SessionGroup, SessionGroups};
@@ -163,6 +164,15 @@ impl Shard {
                     .attachment_mut(*slot)
                     .is_some_and(|own| qos == QoS::ExactlyOnce || own.record_targets.is_some())
         });
+    }
+
+    /// Sends a follow-up of a QoS 2 message in one proposal with the packet identifier, for the same reason as its records.
+    /// The mark is from before the follow-up was dispatched.
+    pub(crate) fn keep_follow_up_with_packet_id(&mut self, mark: PublishMark) {
+        let recording = &self.source.recording;
+        if let (Some(slot), PublishOrigin::Client(QoS::ExactlyOnce)) = (recording.relayed_for, recording.root) {
+            self.relay_follow_up(slot, mark.0);
+        }
     }
 
     /// Answers a message or a burst that has been dispatched, at once or when a quorum has it.

@@ -81,7 +81,9 @@ impl Shard {
             self.await_relayed_records(slot, &mut ticket, now);
         }
         self.answer_publish_after_log(slot, groups, ack, reason, ticket, now, fx);
-        if let Some((source, targets)) = relayed {
+        if let Some(source) = source {
+            let of_follow_ups = std::mem::take(&mut self.sessions.relays.follow_up_targets);
+            let targets = relayed.map_or(of_follow_ups, |(_, targets)| targets.union(of_follow_ups));
             self.slow_down_for_relays(slot, source, targets, now, fx);
         }
         true

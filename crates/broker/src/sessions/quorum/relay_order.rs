@@ -11,7 +11,7 @@ use crate::drops::DropReason;
 use crate::effects::{Effects, Ticket};
 use crate::replica::log_position::LogPosition;
 use crate::replica::records::Buffer;
-use crate::replica::relay::{RelayLimit, RelayRequest, queue_id};
+use crate::replica::relay::{NO_PACKET_ID, RelayLimit, RelayRequest, queue_id};
 use crate::replica::request::{Extension, Publisher, Request};
 use crate::replica::trail::{LAG_MS, RecentPublishes};
 use crate::replica::{SessionGroup, SessionGroups};
@@ -68,6 +68,28 @@ impl Shard {
         }
         let message = MessageRef { publisher: buffer.id.as_bytes(), ..record }.to_message();
         self.push_relay_request(source, RelayRequest::Record { target, message: Raw(message.as_bytes()) });
+    }
+
+    /// Sends the message that was staged after the mark through the group of this publisher. A message that a queue refuses
+    /// stays staged.
+    pub(in crate::sessions) fn relay_follow_up(&mut self, slot: u32, mark: u64) {
+        let (serial, outbox) = (self.clients[slot].serial, &mut self.sessions.outbox);
+        let Some((source, handle)) = outbox.attachment_mut(slot).map(|own| (own.group, own.handle)) else { return };
+        let (staged, by) = (outbox.staged(), Publisher::Once(serial, handle, NO_PACKET_ID));
+        let targets = staged.groups().without(source.into());
+        let is_full = |target| {
+            outbox[source].refusal_reason(RelayLimit::Full.filter(target)).is_some()
+                || outbox[source].scarcity.refuses_buffer(queue_id(target))
+        };
+        if staged.number > mark
+            && !targets.is_empty()
+            && staged.message().is_some_and(|message| message.qos > QoS::AtMostOnce)
+            && outbox.refusal_of_staged().is_none()
+            && !targets.iter().any(is_full)
+            && outbox.publish_in(source, mark, |out, all| encode_publish_once(out, by, source, all))
+        {
+            self.sessions.relays.follow_up_targets = self.sessions.relays.follow_up_targets.union(targets);
+        }
     }
 
     /// Delays an acknowledgement until the relayed records of its message have arrived, so that no later record of another

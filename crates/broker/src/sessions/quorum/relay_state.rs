@@ -22,6 +22,8 @@ pub(crate) struct ShardRelays {
     pub(super) waits: BTreeMap<u64, RelayWait>,
     /// The message of the current PUBLISH, if it has to wait for relayed ones.
     pub(super) held: Option<Box<HeldMessage>>,
+    /// The targets to which the follow-ups of the current PUBLISH are relayed.
+    pub(super) follow_up_targets: SessionGroups,
     /// The work queues that session groups have offered recently, with the times of the first and the last offer.
     pub(super) offered_work: BTreeMap<(SessionGroup, Arc<str>), (Now, Now)>,
     pub(super) offers_pruned_at: Now,

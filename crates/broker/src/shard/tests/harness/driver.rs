@@ -64,6 +64,9 @@ pub struct Driver {
     /// If set, each selected event makes a record with this order key.
     pub order_key: Option<u64>,
     records: Records,
+    /// If set, each selected message is published again to this topic.
+    pub follow_up_topic: Option<&'static str>,
+    follow_ups: VecDeque<Message>,
     pub epoch: u64,
     pub stamps: u64,
     pub node: u64,
@@ -102,6 +105,8 @@ impl Driver {
             selected: Vec::new(),
             selection: Default::default(),
             order_key: None,
+            follow_up_topic: None,
+            follow_ups: VecDeque::new(),
             records: Records::default(),
             epoch: 1_000_000,
             stamps: 0,
@@ -278,12 +283,15 @@ impl StorageEffects for Driver {
     }
 }
 
-/// The only observer is [`Driver::selection`], which changes and publishes nothing.
+/// The only observer is [`Driver::selection`], which changes nothing.
 impl ObserverEffects for Driver {
     fn report_event(&mut self, event: Event<'_>) {
         self.events.push(format!("{event:?}"));
         let (client, message) = event.client_and_message();
         for _ in self.selection.matching_observers(event.kind(), client, message) {
+            if let Some((topic, message)) = self.follow_up_topic.zip(message) {
+                self.follow_ups.push_back(MessageRef { topic, ..*message }.to_message());
+            }
             if let Some(key) = self.order_key {
                 self.records.trigger = (&event).into();
                 self.records.push(&Buffer::new("sink"), key, mqtt::Epoch(self.epoch), &[b"record"]);
@@ -316,7 +324,7 @@ impl ObserverEffects for Driver {
     fn feature_message(&mut self, _: u64, _: &MessageRef<'_>) {}
 
     fn next_follow_up(&mut self, _: Option<ConnId>) -> Option<Message> {
-        None
+        self.follow_ups.pop_front()
     }
 
     fn drain_records(&mut self, mut take: impl FnMut(&mut Records)) {

@@ -136,3 +136,38 @@ fn a_record_survives_with_the_packet_identifier_of_its_message() {
     resumed(&nodes[far], &from).begin_exchange(id, true, "t", "1");
     nodes.until("the record arrives", || nodes[far].seat(target).queued == 1);
 }
+
+#[test]
+fn a_republished_message_survives_with_the_packet_identifier_of_its_original() {
+    let (nodes, source, target) = apart();
+    let (home, far, from) = (nodes.leader_of(source), nodes.leader_of(target), id_in(source, "from"));
+    let ids = [(target, "derived"), (source, "t")].map(|(group, filter)| (id_in(group, "to"), filter));
+    ids.iter().for_each(|(id, filter)| absent(&nodes[far], id, filter, 2));
+    nodes.iter().for_each(|node| node.republish("t", "derived"));
+    let mut publisher = device(&nodes[home], &from);
+    nodes.delay_frames(home, far);
+    let packet_id = publisher.send_publish("t", "1", 2);
+    nodes.wait(100);
+    nodes[home].kill();
+    nodes.release_frames();
+    let mut publisher = resumed(&nodes[far], &from);
+    publisher.begin_exchange(packet_id, true, "t", "1");
+    publisher.end_exchange(packet_id);
+    publisher.publish("t", "2", 2);
+    ids.iter().for_each(|(id, _)| assert_eq!(drain(&mut [resumed(&nodes[far], id)]), ["1", "2"], "{id}"));
+}
+
+#[test]
+fn the_last_member_keeps_the_waiting_work_after_a_power_cut_at_its_unsuback() {
+    let nodes = quorum_with(1, Config::divided);
+    let node = &nodes[0];
+    let mut last = node.connect("last").expiry(600).property(Property::ReceiveMax(1)).open();
+    last.subscribe("$share/g/t", 1).acknowledge_by_hand();
+    publish(node, 1..=20);
+    node.slow_syncs(50);
+    last.unsubscribe("$share/g/t");
+    node.cut_power();
+    node.start();
+    nodes.wait(2_000);
+    gets_each_once(&mut resumed(node, "last"), 1..=20);
+}

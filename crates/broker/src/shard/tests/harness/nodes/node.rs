@@ -297,6 +297,18 @@ impl Node {
         });
     }
 
+    /// Publishes each message of one topic again to another one, as a rule does.
+    pub fn republish(&self, from: &str, to: &'static str) {
+        let selector =
+            crate::Selector::new(&[crate::EventKind::Published], crate::SelectorScope::Topics(vec![from.into()]));
+        self.world.change(|world| {
+            world.each_machine(self.number, |m| {
+                (m.driver.selection, m.driver.follow_up_topic) = (crate::Selection::new([&selector]), Some(to));
+                m.shard.select_events(m.driver.selection.clone());
+            });
+        });
+    }
+
     /// Begins `emqx_ctl durable divide`.
     pub fn divide(&self) -> Result<(), DivisionRefusal> {
         self.world.change(|world| {
