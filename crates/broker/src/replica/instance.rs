@@ -99,7 +99,7 @@ pub struct ReplicaMetrics {
     pub dropped: u64,
     /// The replica that serves this node, if this node is a guest.
     pub server: Option<NodeKey>,
-    /// False while a guest has no routes of the group, and so sends it every acknowledged message.
+    /// False while a guest has no routes of the group, and so refuses every message of QoS 1 or 2.
     pub has_routes: bool,
     /// The nodes that this replica serves.
     pub guests: Vec<NodeKey>,
@@ -329,6 +329,7 @@ impl Replica {
         self.serve_consumers(now);
         self.publish_id_filters(now);
         let routes = self.next_route_changes(now);
+        self.notify_lack_of_routes(now);
         let imported = self.handle_applied_proposals(now);
         effects.append(&mut self.group.take_effects());
         if self.session_group.is_part() {

@@ -48,6 +48,8 @@ pub(crate) enum Notice {
     /// Bloom filters of the client ids with a session and with a will copy. `None` means that any client id may have a
     /// session.
     Ids(Option<[IdFilter; 2]>),
+    /// True while a guest that has waited in vain for a server has no routes of its group.
+    LacksRoutes(bool),
     Scarcity(ShortageRefusal),
     /// The admission cost (number of subscriptions) of each filter; `None` if all filters have few subscriptions.
     Weights(Option<Arc<FilterSums>>),

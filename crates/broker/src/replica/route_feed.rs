@@ -26,6 +26,8 @@ pub(super) struct RouteFeed {
     pub has_begun: bool,
     /// True once the shards have had all routes.
     pub was_complete: bool,
+    /// The value last sent to the shards in [`super::notice::Notice::LacksRoutes`].
+    pub is_lacking: bool,
 }
 
 /// The state of the replica that the routes are taken from.

@@ -5,6 +5,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
 
+use crate::replica::SessionGroups;
 use crate::routing::groups::{CandidateDestination, GroupTargets, group_key};
 use crate::routing::routes::{Destination, DestinationInterest, Interest, split_shared_filter};
 use crate::routing::subscriptions::Subscriptions;
@@ -18,6 +19,19 @@ const STICKY_MAX: usize = 100_000;
 #[inline]
 pub(crate) fn routing_versions(subscriptions: &Subscriptions, interest: &Interest) -> (u64, u64) {
     (subscriptions.version() + 1, interest.version() + 1)
+}
+
+/// The parts whose catch-all route stands in for a topic that begins with `$`, which the filter `#` does not match.
+#[cold]
+fn parts_with_catch_all_for(topic: &str, interest: &Interest) -> SessionGroups {
+    let mut parts = SessionGroups::NONE;
+    if !topic.starts_with("$SYS/") {
+        interest.matches("any", |_, share| match share.destination.session_group() {
+            Some(part) if part.is_part() && share.destination == Destination::log_unknown(part) => parts.insert(part),
+            _ => {}
+        });
+    }
+    parts
 }
 
 /// Look-up results that a shard caches for all its publishers together.
@@ -135,6 +149,9 @@ impl Subscriptions {
                 }
             }
         });
+        if topic.starts_with('$') {
+            logs.plain = logs.plain.union(parts_with_catch_all_for(topic, interest));
+        }
         if !logs.plain.is_empty() {
             logs.any = logs.any.union(logs.plain);
             if logs.with_qos0.is_empty() { absent } else { &mut *destinations }.push(Destination::LOG);

@@ -20,7 +20,9 @@ const ABANDONED_MS: u64 = 10_000;
 impl Replica {
     /// True once clients may connect after a start or a join, and the cluster can rely on this node.
     pub fn is_ready(&self, now: Now) -> bool {
-        let waits = self.is_starting(now) || (self.group.awaits_promotion() && now.at < self.starts_until);
+        let waits = self.is_starting(now)
+            || self.awaits_first_routes(now)
+            || (self.group.awaits_promotion() && now.at < self.starts_until);
         // Seed nodes that do not answer must not delay the start.
         self.feed.has_begun && (!waits || self.group.is_bootstrap_blocked(now))
     }

@@ -24,6 +24,26 @@ impl Replica {
         self.mode == ReplicaMode::Ready && self.feed.has_begun && self.group.leader(now) == Some(self.node)
     }
 
+    /// True while the shards of a starting node may have only the catch-all route of a part, and do not refuse its messages.
+    pub(super) fn awaits_first_routes(&self, now: Now) -> bool {
+        let is_open = self.session_group.is_part() && !self.feed.was_complete && !self.feed.is_lacking;
+        is_open && (now.at < self.starts_until || self.is_guest_without_routes())
+    }
+
+    fn is_guest_without_routes(&self) -> bool {
+        self.remote.guest.as_ref().is_some_and(|guest| guest.routes.is_none())
+    }
+
+    /// Lets the shards refuse messages from the end of the start until they have their first routes. A shard chooses the
+    /// members of shared groups, so a message that takes only the catch-all route would be committed without them.
+    pub(super) fn notify_lack_of_routes(&mut self, now: Now) {
+        let is_lacking = !self.feed.was_complete
+            && (self.feed.is_lacking || (now.at >= self.starts_until && self.is_guest_without_routes()));
+        if std::mem::replace(&mut self.feed.is_lacking, is_lacking) != is_lacking {
+            self.notify_all_shards(|| Notice::LacksRoutes(is_lacking));
+        }
+    }
+
     pub(super) fn next_route_changes(&mut self, now: Now) -> Vec<Change> {
         let (subscribed_in, source) = (self.last_subscription_index(), self.route_source_state(now));
         let mut changes = Vec::new();

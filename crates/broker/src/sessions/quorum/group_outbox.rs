@@ -54,6 +54,8 @@ pub(crate) struct GroupOutbox {
     pub ids: Option<[IdFilter; 2]>,
     /// The number of the last batch that asked for messages from a shared group's work queue.
     pub last_yield: u64,
+    /// True while the node knows no subscriptions of the group, which may include shared ones.
+    pub(super) lacks_routes: bool,
     pub scarcity: ShortageRefusal,
     pub weights: Option<Arc<FilterSums>>,
     pub allowance: WeightLimits,
@@ -175,19 +177,22 @@ impl GroupOutbox {
         (self.weight, self.batch_weight) = (self.weight + weight, self.batch_weight + weight);
     }
 
-    /// True if disk or memory do not allow a message to this topic now.
+    /// True if disk, memory or missing routes do not allow a message to this topic now.
     pub fn lacks_capacity_for(&self, topic: &str) -> bool {
-        self.scarcity.refuses_topic(topic) || !self.admits_weight(self.fan_out_weight(topic))
+        self.lacks_routes || self.scarcity.refuses_topic(topic) || !self.admits_weight(self.fan_out_weight(topic))
     }
 
     /// False if [`GroupOutbox::refusal_reason`] is `None` for every topic.
     #[inline]
     pub(super) fn may_refuse(&self) -> bool {
-        self.scarcity.is_active() || self.refusing.is_some() || self.weights.is_some()
+        self.scarcity.is_active() || self.refusing.is_some() || self.weights.is_some() || self.lacks_routes
     }
 
     /// Returns the reason why the group now refuses messages to this topic, if it does.
     pub fn refusal_reason(&self, topic: &str) -> Option<DropReason> {
+        if self.lacks_routes {
+            return Some(DropReason::NoQuorum);
+        }
         let mut reason = self.lacks_capacity_for(topic).then_some(DropReason::NoCapacity);
         self.refusing.iter().for_each(|table| table.matches(topic, |_, _| reason = Some(DropReason::QueueRefuses)));
         reason

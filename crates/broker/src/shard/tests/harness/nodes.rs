@@ -224,6 +224,18 @@ impl Cluster {
         self.world.change(|world| world.hosts.iter_mut().for_each(|host| host.side = 0));
     }
 
+    /// Starts these nodes at once, and does not wait until they admit clients.
+    pub fn start_together(&self, indexes: &[usize]) {
+        self.world.change(|world| indexes.iter().for_each(|n| world.start(self[*n].number)));
+    }
+
+    /// Gives the shards of a starting node no further routes for this time, and waits until it admits clients.
+    #[track_caller]
+    pub fn finish_start_without_routes(&self, index: usize, ms: u64) {
+        self.world.change(|world| world.hosts[self[index].number].routes_at = world.now() + ms);
+        self[index].is_ready();
+    }
+
     /// Stops these nodes at once, in good order.
     #[track_caller]
     pub fn stop_together(&self, indexes: &[usize]) {

@@ -304,3 +304,37 @@ fn a_guest_that_returns_in_time_keeps_the_will_of_a_clean_session_from_being_pub
     nodes[3].kill();
     assert_eq!(wills.message().topic, "wills/clean");
 }
+
+#[test]
+fn a_guest_that_starts_without_any_server_acknowledges_nothing_that_misses_a_session() {
+    for (filter, topic) in [("$share/g/t", "t"), ("$things/#", "$things/1")] {
+        let nodes = with_guest(|_| {});
+        absent(&nodes[0], "device", filter, 1);
+        nodes.iter().for_each(Node::kill);
+        let mut publisher = nodes[3].start().client(&own_id("publisher"));
+        let id = publisher.send_publish(topic, "1", 1);
+        nodes.wait(100);
+        nodes.start_together(&[0, 1, 2]);
+        let answer = publisher.answer(id);
+        nodes.is_healthy();
+        if answer.is_error() {
+            publisher.publish(topic, "1", 1);
+        }
+        let got = resumed(&nodes[0], "device").message_within(5_000).map(|message| message.text);
+        assert_eq!(got.as_deref(), Some("1"), "{filter}: {answer:?}");
+    }
+}
+
+#[test]
+fn a_starting_guest_admits_clients_only_when_its_shards_know_the_shared_groups() {
+    let nodes = with_guest(|_| {});
+    absent(&nodes[0], "device", "$share/g/t", 1);
+    nodes[3].kill();
+    nodes.start_together(&[3]);
+    // The first turn gives the shards the catch-all routes.
+    nodes.wait(1);
+    assert!(!nodes[3].seat(main_group()).has_routes);
+    nodes.finish_start_without_routes(3, 2_000);
+    nodes[3].client(&own_id("publisher")).publish("t", "1", 1);
+    assert_eq!(resumed(&nodes[0], "device").message_within(5_000).map(|message| message.text), Some("1".into()));
+}
