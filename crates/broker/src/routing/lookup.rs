@@ -21,17 +21,17 @@ pub(crate) fn routing_versions(subscriptions: &Subscriptions, interest: &Interes
     (subscriptions.version() + 1, interest.version() + 1)
 }
 
-/// The parts whose catch-all route stands in for a topic that begins with `$`, which the filter `#` does not match.
+/// The session groups whose catch-all route stands in for a topic that begins with `$`, which the filter `#` does not match.
 #[cold]
-fn parts_with_catch_all_for(topic: &str, interest: &Interest) -> SessionGroups {
-    let mut parts = SessionGroups::NONE;
+fn groups_with_catch_all_for(topic: &str, interest: &Interest) -> SessionGroups {
+    let mut groups = SessionGroups::NONE;
     if !topic.starts_with("$SYS/") {
         interest.matches("any", |_, share| match share.destination.session_group() {
-            Some(part) if part.is_part() && share.destination == Destination::log_unknown(part) => parts.insert(part),
+            Some(group) if share.destination == Destination::log_unknown(group) => groups.insert(group),
             _ => {}
         });
     }
-    parts
+    groups
 }
 
 /// Look-up results that a shard caches for all its publishers together.
@@ -150,7 +150,7 @@ impl Subscriptions {
             }
         });
         if topic.starts_with('$') {
-            logs.plain = logs.plain.union(parts_with_catch_all_for(topic, interest));
+            logs.plain = logs.plain.union(groups_with_catch_all_for(topic, interest));
         }
         if !logs.plain.is_empty() {
             logs.any = logs.any.union(logs.plain);

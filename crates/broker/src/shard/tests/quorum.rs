@@ -10,6 +10,7 @@ mod failures;
 mod groups;
 mod guests;
 mod isolation;
+mod lagging;
 mod limits;
 mod members;
 mod merged_fields;
