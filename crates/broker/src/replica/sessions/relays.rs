@@ -28,6 +28,9 @@ const WILL_BYTES_MAX: u64 = 1 << 30;
 const RECENT_BYTES_MAX: usize = 2 << 20;
 /// Maximum number of fences, and of shards' waits. The oldest are dropped, which costs order or a timeout.
 const WAITS_MAX: usize = 16_384;
+/// Positions follow the wall clock at this rate. A source that starts from a volume snapshot keeps its history, and a target
+/// would skip the positions that it uses again. The number is a prime, as positions also choose members of shared groups.
+const POSITIONS_PER_MS: u64 = 1_009;
 
 impl Sessions {
     /// The number of items in all relay queues.
@@ -152,7 +155,11 @@ impl Sessions {
             return;
         }
         let (slot, like) = (self.ensure_relay_session(target), recipients.to_item(self.at.history));
-        self.change_queue(slot, |editor| editor.push(arrival, like));
+        let earliest = self.at.unix.saturating_mul(POSITIONS_PER_MS).min(u64::MAX / 2);
+        self.change_queue(slot, |editor| {
+            editor.queue.next = editor.queue.next.max(earliest);
+            editor.push(arrival, like);
+        });
         self.spend_budget(1);
         let (relays, blob) = (&mut self.relays, arrival.stored.blob);
         relays.idle.remove(target);

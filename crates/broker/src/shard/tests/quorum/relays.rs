@@ -376,3 +376,21 @@ fn a_node_that_misses_the_end_of_the_division_still_sends_the_will_of_a_clean_se
     nodes.is_divided();
     ids.iter().for_each(|(id, _)| assert_eq!(drain(&mut [resumed(&nodes[0], id)]), ["gone"], "{id}"));
 }
+
+#[test]
+fn a_source_that_is_restored_from_an_older_copy_than_its_target_relays_new_messages() {
+    let (nodes, source, target) = apart();
+    let (near, far) = (nodes.voters_of(source), nodes.voters_of(target));
+    let (from, to) = (id_in(source, "from"), id_in(target, "to"));
+    absent(&nodes[far[0]], &to, "t", 2);
+    let backups = Vec::from_iter(near.iter().map(|node| nodes[*node].back_up()));
+    publish_once(&mut device(&nodes[far[0]], &from), 1..=3);
+    nodes.wait(300);
+    nodes.iter().for_each(Node::kill);
+    near.iter().zip(backups).for_each(|(node, backup)| nodes[*node].restore(backup));
+    nodes.wait(2_000);
+    nodes.iter().for_each(|node| _ = node.start());
+    nodes.is_healthy();
+    publish_once(&mut device(&nodes[far[0]], &from), 4..=8);
+    assert_eq!(drain(&mut [resumed(&nodes[far[1]], &to)]), numbers(1..=8));
+}
