@@ -150,7 +150,7 @@ pub struct Replica {
     sweep: Sweep,
     sweep_at: u64,
     /// The ticket of the running disk read of the background scrub.
-    scrubbing: Option<u64>,
+    pub(super) scrubbing: Option<u64>,
     /// Notices for each shard that are held back until a new Raft log generation is on disk, see
     /// [`Group::is_bootstrapping`].
     withheld: Vec<Vec<Notice>>,

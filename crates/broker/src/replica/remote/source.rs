@@ -56,6 +56,7 @@ impl Replica {
         }));
         self.consumers.invalidate_cursors();
         self.remote.loads.clear();
+        self.scrubbing = None;
         self.move_reads_to_server(now);
         true
     }
