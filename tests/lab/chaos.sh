@@ -86,9 +86,11 @@ while ((round < ROUNDS)); do
 	wait_ms 100 600
 	# A third of the faults of nodes meet a backlog of records.
 	if $SINK && [[ $kind != sink_* ]] && ((RANDOM % 3 == 0)); then break_sink; wait_ms 300 1500; fi
+	[[ $kind != partition* ]] || clients split on
 	"fault_$kind"
 	if $SINK; then repair_sink; fi
 	await_health
+	[[ $kind != partition* ]] || clients split off
 	clients settle
 done
 ((BACKLOG_MB == 0)) || clients archive back

@@ -13,6 +13,7 @@
 //! | `bulk N` | N more large messages go to the archive; `settle` waits for them |
 //! | `dropped N` | the nodes have counted N messages as dropped, so the archive may lack as many |
 //! | `repeats on`, `repeats off` | QoS 2 messages that wait for their PUBREC between the two may come twice |
+//! | `split on`, `split off` | in between, a new subscription in a divided cluster may miss the messages of the other side |
 //! | `divided` | the cluster has twelve session groups: a new subscription may get a QoS 2 message that was acknowledged before |
 //! | `lost ADDRESS` | the node has died with its sessions: its clients are excused until the next `settle` |
 //!
@@ -165,6 +166,7 @@ impl Run {
             ("bulk", _) => self.bulk_left.store(argument.parse()?, Ordering::Relaxed),
             ("dropped", _) => self.history.record(archive, Event::Dropped(argument.parse()?)),
             ("repeats", "on" | "off") => self.history.record("run", Event::Repeats(argument == "on")),
+            ("split", "on" | "off") => self.history.record("run", Event::Split(argument == "on")),
             ("divided", "") => self.history.record("run", Event::Divided),
             ("lost", _) => {
                 for client_id in self.balancer.clients_of(self.node(argument)?) {

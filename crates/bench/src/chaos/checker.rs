@@ -19,6 +19,8 @@ pub(super) enum Event {
     Unsubscribed,
     /// From now on a QoS 2 message may wait in a relay queue after its PUBREC (ADR 0090).
     Divided,
+    /// A time begins or ends in which some nodes may not reach each other.
+    Split(bool),
     /// The message is about to be sent for the first time.
     Published(Message),
     /// By a PUBACK or PUBREC, and a will by its CONNACK.
@@ -118,6 +120,7 @@ pub(super) struct Checker {
     subscribed: BTreeSet<String>,
     changing: Subscription,
     is_divided: bool,
+    is_split: bool,
     /// Its state from the PUBLISH of each matching message until the acknowledgement.
     changing_for: BTreeMap<Message, Subscription>,
     violations: Vec<Violation>,
@@ -168,7 +171,9 @@ impl Checker {
             Event::Subscribed => {
                 self.subscribed.insert(client_id.to_owned());
                 if client_id == SUBSCRIBERS[CHANGING].login.client_id {
-                    self.changed(Subscription::InForce);
+                    // With session groups both sides of a split go on, and one cannot learn the subscriptions of the other.
+                    let may_be_unknown = self.is_divided && self.is_split;
+                    self.changed(if may_be_unknown { Subscription::Uncertain } else { Subscription::InForce });
                 }
             }
             Event::Changing => {
@@ -179,6 +184,7 @@ impl Checker {
                 });
             }
             Event::Divided => self.is_divided = true,
+            Event::Split(is_split) => self.is_split = is_split,
             Event::Unsubscribed => self.changed(Subscription::Ended),
             Event::Published(message) => {
                 self.acknowledged[message.publisher].push(false);

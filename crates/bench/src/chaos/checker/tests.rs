@@ -110,6 +110,11 @@ fn a_message_is_owed_if_the_subscription_is_in_force_until_its_acknowledgement()
     };
     assert_eq!(missing([&[Subscribed], &[], &[Changing, Unsubscribed]]), 1);
     assert_eq!(missing([&[Event::Divided, Subscribed], &[], &[Changing, Unsubscribed]]), 1);
+    let (divided, split) = (Event::Divided, Event::Split(true));
+    assert_eq!(missing([&[divided, split, Subscribed], &[], &[]]), 0);
+    assert_eq!(missing([&[divided, Subscribed, split], &[], &[]]), 1);
+    assert_eq!(missing([&[divided, split, Event::Split(false), Subscribed], &[], &[]]), 1);
+    assert_eq!(missing([&[split, Subscribed], &[], &[]]), 1);
     assert_eq!(missing([&[Subscribed], &[Changing, Subscribed], &[]]), 0);
     assert_eq!(missing([&[Changing], &[Subscribed], &[]]), 0);
     assert_eq!(missing([&[Unsubscribed], &[], &[]]), 0);
