@@ -103,18 +103,17 @@ fn around_a_message([before, during, after]: [&[Event]; 3]) -> Checker {
 
 #[test]
 fn a_message_is_owed_if_the_subscription_is_in_force_until_its_acknowledgement() {
-    use Event::{Changing, Subscribed, Unsubscribed};
-    let missing = |events| {
+    use Event::{Changing, Divided, Split, Subscribed, Unsubscribed};
+    let missing = |events: [&[Event]; 3]| {
         let checker = around_a_message(events);
         checker.missing(&checker.mark()).iter().filter(|lost| lost.evidence.starts_with("changing")).count()
     };
     assert_eq!(missing([&[Subscribed], &[], &[Changing, Unsubscribed]]), 1);
-    assert_eq!(missing([&[Event::Divided, Subscribed], &[], &[Changing, Unsubscribed]]), 1);
-    let (divided, split) = (Event::Divided, Event::Split(true));
-    assert_eq!(missing([&[divided, split, Subscribed], &[], &[]]), 0);
-    assert_eq!(missing([&[divided, Subscribed, split], &[], &[]]), 1);
-    assert_eq!(missing([&[divided, split, Event::Split(false), Subscribed], &[], &[]]), 1);
-    assert_eq!(missing([&[split, Subscribed], &[], &[]]), 1);
+    assert_eq!(missing([&[Divided, Subscribed], &[], &[Changing, Unsubscribed]]), 1);
+    assert_eq!(missing([&[Divided, Split(true), Subscribed], &[], &[]]), 0);
+    assert_eq!(missing([&[Divided, Subscribed, Split(true)], &[], &[]]), 1);
+    assert_eq!(missing([&[Divided, Split(true), Split(false), Subscribed], &[], &[]]), 1);
+    assert_eq!(missing([&[Split(true), Subscribed], &[], &[]]), 1);
     assert_eq!(missing([&[Subscribed], &[Changing, Subscribed], &[]]), 0);
     assert_eq!(missing([&[Changing], &[Subscribed], &[]]), 0);
     assert_eq!(missing([&[Unsubscribed], &[], &[]]), 0);
