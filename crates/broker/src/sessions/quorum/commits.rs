@@ -125,7 +125,9 @@ impl Shard {
                 other.then = AfterCommit::Refused;
             }
         }
+        let serials = waits.iter().map(|(_, wait)| wait.serial).collect();
         waits.into_iter().for_each(|(group, wait)| self.refuse_overdue(group, wait, now, fx));
+        self.release_held_messages_of(&serials, now, fx);
     }
 
     /// Lets a PINGRESP overtake delayed acknowledgements after half of the keep-alive. Otherwise the client would

@@ -1,5 +1,7 @@
 //! Ends the waits of connections for relay queues, which `relay_order.rs` begins.
 
+use std::collections::BTreeSet;
+
 use mqtt::{Now, Reason};
 
 use crate::drops::DropReason;
@@ -18,6 +20,19 @@ impl Shard {
     pub(super) fn end_relay_waits(&mut self, until: Now, now: Now, fx: &mut impl Effects) {
         while let Some(first) = self.sessions.relays.waits.first_entry().filter(|first| first.get().until <= until) {
             let wait = first.remove();
+            self.end_relay_wait(wait, now, fx);
+        }
+    }
+
+    /// Sends the held messages of connections that a refusal lets read again, so that their next messages do not overtake them.
+    pub(in crate::sessions::quorum) fn release_held_messages_of(
+        &mut self,
+        serials: &BTreeSet<u64>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let is_over = |_: &u64, wait: &mut RelayWait| wait.held.is_some() && serials.contains(&wait.serial);
+        for (_, wait) in self.sessions.relays.waits.extract_if(.., is_over).collect::<Vec<_>>() {
             self.end_relay_wait(wait, now, fx);
         }
     }

@@ -1,8 +1,10 @@
 //! Relayed messages keep their place against the end of a subscription, and relayed records against others with their key.
 
+use std::time::Duration;
+
 use consensus::Machine;
 
-use super::relays::{apart, drain};
+use super::relays::{apart, apart_with, drain};
 use super::*;
 use crate::replica::Buffer;
 
@@ -81,6 +83,26 @@ fn across_a_split_only_the_messages_before_the_unsuback_reach_the_subscription()
         nodes.until("both are relayed", || nodes[nodes.leader_of(source)].seat(source).queued == 0);
         assert_eq!(drain(&mut [subscriber]), ["before"], "{wait_ms} ms");
     }
+}
+
+#[test]
+fn a_refusal_lets_no_message_overtake_one_that_waits_for_a_relay() {
+    let (nodes, source, target) = apart_with(|config| config.zone.session_quorum_wait = Some(Duration::from_secs(1)));
+    let (near, leader, far) = (nodes.voters_of(source), nodes.leader_of(source), nodes.leader_of(target));
+    let home = near.iter().copied().find(|node| *node != leader).unwrap();
+    let mut subscriber = device(&nodes[far], &id_in(target, "to"));
+    subscriber.subscribe("t", 2);
+    absent(&nodes[home], &id_in(source, "neighbour"), "own", 1);
+    let mut publisher = device(&nodes[home], &id_in(source, "from"));
+    nodes.delay_frames(leader, far);
+    publisher.publish("t", "relayed", 2);
+    near.iter().for_each(|node| nodes[*node].hold_syncs());
+    for (topic, text) in [("own", "refused"), ("t", "1"), ("t", "2")] {
+        publisher.send_publish(topic, text, 1);
+    }
+    nodes.wait(4_000);
+    let direct = drain(&mut [subscriber]).into_iter().filter(|text| text != "relayed");
+    assert_eq!(Vec::from_iter(direct), ["1", "2"]);
 }
 
 /// Lets all nodes make a record of each message, with an order key of this group.

@@ -18,7 +18,14 @@ fn part(index: usize) -> SessionGroup {
 
 /// Six nodes, and two groups without a common voter.
 pub(super) fn apart() -> (Cluster, SessionGroup, SessionGroup) {
-    let nodes = Cluster::in_racks(&["a", "b", "c", "a", "b", "c"], Config::divided);
+    apart_with(|_| {})
+}
+
+pub(super) fn apart_with(set: impl Fn(&mut Config)) -> (Cluster, SessionGroup, SessionGroup) {
+    let nodes = Cluster::in_racks(&["a", "b", "c", "a", "b", "c"], |config| {
+        config.divided();
+        set(config);
+    });
     let voters = nodes.voters_of(part(1));
     let is_apart = |other: &SessionGroup| nodes.voters_of(*other).iter().all(|node| !voters.contains(node));
     let target = SessionGroups::PARTS.iter().find(is_apart).expect("six nodes have two sets of voters");
