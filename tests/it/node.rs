@@ -269,14 +269,16 @@ impl Node {
             .spawn()
             .expect("the program can be run");
         self.child = Some(child);
-        let end = Instant::now() + 2 * LIMIT;
+        let began = Instant::now();
         while !self.console().contains(" is running now!") {
             let child = self.child.as_mut().expect("it was just started");
             if let Some(status) = child.try_wait().expect("a child can be waited for") {
                 self.child = None;
                 panic!("{} ended while starting, {status}:\n{}", self.name, self.console());
             }
-            assert!(Instant::now() < end, "{} does not serve:\n{}", self.name, self.console());
+            // A node that lacks the replicated sessions first gets a copy, which may have hundreds of megabytes.
+            let limit = if self.console().contains("sessions_no_copy is activated") { 8 * LIMIT } else { 2 * LIMIT };
+            assert!(began.elapsed() < limit, "{} does not serve:\n{}", self.name, self.console());
             std::thread::sleep(Duration::from_millis(5));
         }
         self
