@@ -133,6 +133,11 @@ export const descriptions = {
     "此 Zone 的发布和订阅授权只询问这些系统，名称同 `acl_order`。",
   "Uses the user name as client id.": "用用户名作为客户端 ID。",
   "Maximum time until a new connection has sent its CONNECT.": "新连接发送 CONNECT 的时限。",
+  "Longest keep-alive in seconds for MQTT 5.0 clients. It replaces a longer one, and none at all; 0 is no limit.": "MQTT 5.0 客户端的最长保活秒数。它替代更长的保活时间，也用于未设保活的客户端；0 表示不限制。",
+  "Longest session expiry interval that an MQTT 5.0 client gets. Without this line there is no limit.": "MQTT 5.0 客户端可获得的最长会话过期间隔。没有这一行则不限制。",
+  "Accepts clients without a client id, and assigns them one.": "接受没有客户端 ID 的客户端，并为其分配一个。",
+  "Text with which the client id in a CONNECT must begin. Other clients are refused.": "CONNECT 中的客户端 ID 必须以此文本开头。其他客户端会被拒绝。",
+  "Versions of MQTT that are refused, separated by commas: `3.1`, `3.1.1`, `5.0`. Clients of gateways count as 5.0.": "被拒绝的 MQTT 版本，以逗号分隔：`3.1`、`3.1.1`、`5.0`。网关的客户端算作 5.0。",
   "Keep-alive in seconds that replaces the one an MQTT 5.0 client asks for.": "替代 MQTT 5.0 客户端所请求值的保活秒数。",
   "A connection is closed after 2 × this factor × its keep-alive without a packet.":
     "连接在 2 × 此系数 × 保活时间内没有报文则被关闭。",
@@ -244,6 +249,7 @@ export const descriptions = {
   "Password of an encrypted private key (PKCS #8, AES).": "加密私钥（PKCS #8、AES）的密码。",
   "Address of a listener for MQTT over WebSocket: a port, an address with a port, or the absolute path of a Unix socket.":
     "MQTT WebSocket 监听器的地址：端口、地址加端口，或 Unix 套接字的绝对路径。",
+  "Path in the URL of the WebSocket; `*` is any path.": "WebSocket URL 中的路径；`*` 表示任意路径。",
   "Path in the URL of the WebSocket.": "WebSocket URL 中的路径。",
   "Refuses clients that name no subprotocol.": "拒绝未指定子协议的客户端。",
   "Accepted subprotocols, separated by commas.": "接受的子协议，以逗号分隔。",
