@@ -38,7 +38,7 @@ earlier_releases() {
 untracked() { git ls-files --others --exclude-standard 2>/dev/null || true; }
 
 # The Rust tests do not run if `targets` is empty.
-what=${1:-all} targets=() filter=()
+what=${1:-all} targets=() filter=() scripts_beside_rust=${SCRIPTS:-4}
 (($#)) && shift
 case $what in
 all | scripts)
@@ -48,8 +48,9 @@ all | scripts)
 rust) targets=(--lib --bins --tests) ;;
 groups)
 	export SESSION_GROUPS=12
-	# A divided node takes several times the CPU, and two cores cannot elect the leaders of more clusters in time.
+	# A divided node takes several times the CPU. With more clusters on two cores, a commit takes longer than the clients wait.
 	: "${SCRIPTS:=2}"
+	scripts_beside_rust=0
 	enqueue tests/stories/*.sh tests/lab/{chaos,disk-full-start,disk-reserve,stall,static}.sh
 	targets=(--lib --bins --tests) filter=(-- quorum::)
 	;;
@@ -84,7 +85,7 @@ say "running the tests; their logs are in $logs"
 ((${#targets[@]} == 0)) || start_rust "Rust tests" rust.log "${targets[@]}" "${filter[@]}"
 while rust_runs || scripts_remain; do
 	# Most scripts wait for timers, so two cores can run several.
-	if rust_runs; then advance_queue "${SCRIPTS:-4}"; else advance_queue "${SCRIPTS:-6}"; fi
+	if rust_runs; then advance_queue "$scripts_beside_rust"; else advance_queue "${SCRIPTS:-6}"; fi
 	sleep 0.2
 	collect_rust
 	if $repeats_scenarios && ! rust_runs; then
