@@ -29,6 +29,7 @@ nav:
       - guide/migration.md
       - differences.md
       - guide/migration-5.md
+      - guide/migration-mosquitto.md
   - MQTT:
       - guide/mqtt-features.md
       - guide/sessions.md

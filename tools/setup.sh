@@ -254,6 +254,7 @@ install() {
 	command -v docker-compose >/dev/null || apt docker-compose python3-yaml
 	# A database of EMQ X 4.4.
 	apt erlang-mnesia erlang-crypto
+	mosquitto_broker
 	kubernetes
 }
 

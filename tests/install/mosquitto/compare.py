@@ -1,0 +1,26 @@
+"""Compares both brokers for the installation that the argument names, in the current directory. Without one it lists the names."""
+
+import sys
+
+from access import AclFile, Passwords
+from bridges import Bridges
+from database import Database
+from dynamic_security import DynamicSecurity
+from limits import Defaults, Limits
+from listeners import Certificates, PerListener
+from refusals import Refusals
+
+INSTALLATIONS = {
+    "certificates": Certificates, "bridges": Bridges, "database": Database, "dynamic-security": DynamicSecurity,
+    "passwords": Passwords, "acl-file": AclFile, "per-listener": PerListener, "defaults": Defaults, "limits": Limits,
+    "refusals": Refusals,
+}
+
+if len(sys.argv) == 1:
+    print(*INSTALLATIONS)
+else:
+    installation = INSTALLATIONS[sys.argv[1]]()
+    installation.build()
+    faults = list(installation.faults())
+    sys.stdout.flush()
+    sys.exit("\n".join(f"FAILED: {fault}" for fault in faults) or 0)

@@ -1,0 +1,102 @@
+"""Retained messages and persistent sessions in mosquitto.db."""
+
+from client import Client, lines, received
+from installation import Installation, add_users, configure, write
+
+DETAILS = {"format": 1, "content_type": "text/plain", "response_topic": "answers/1", "correlation": "17", "user": ("unit", "°C")}
+NO_LOCAL, AS_PUBLISHED = 0x04, 0x08
+
+
+class Database(Installation):
+    def build(self):
+        configure("""
+            listener 1883
+            password_file $PWD/passwd
+            acl_file $PWD/acl
+            persistence true
+            persistence_location $PWD/
+            persistence_file broker.db
+        """)
+        add_users("passwd", {"admin": "secret", "ann": "secret"})
+        write("acl", "user admin\ntopic #\nuser ann\ntopic read acl/#\ntopic deny acl/secret\n")
+
+    @staticmethod
+    def client(id="", user="admin", **options):
+        return Client(1883, user, "secret", id=id, **options)
+
+    def old(self, id, user="admin"):
+        return self.client(id, user, version=4, clean=False)
+
+    def new(self, id):
+        return self.client(id, clean=False, session_expiry=3600)
+
+    def use(self):
+        with self.old("old") as old, self.new("new") as new, self.old("ann", "ann") as ann, self.old("idle"):
+            old.subscribe("queue/#", 2)
+            old.subscribe("low/#", 0)
+            old.subscribe("dropped/#")
+            old.unsubscribe("dropped/#")
+            new.subscribe("details/#", 1 | NO_LOCAL | AS_PUBLISHED, subscription_id=7)
+            ann.subscribe("#")
+        with self.old("backlog") as backlog:
+            backlog.subscribe("backlog")
+        with self.client() as publisher, self.old("slow") as slow:
+            slow.subscribe("slow")
+            slow.acknowledges = False
+            publisher.publish("slow", "in flight")
+            slow.message()
+            for qos in 0, 1, 2:
+                publisher.publish(f"kept/{qos}", "größe", qos, retain=True)
+                publisher.publish(f"queue/{qos}", "x", qos)
+            publisher.publish("kept/deleted", retain=True)
+            publisher.publish("kept/deleted", "", retain=True)
+            publisher.publish("large", "x" * 2_000_000, retain=True)
+            publisher.publish("details/a", retain=True, expiry=3600, **DETAILS)
+            for topic in "acl/open", "acl/secret":
+                publisher.publish(topic, retain=True)
+            for number in range(500):
+                publisher.publish("backlog", str(number))
+
+    @staticmethod
+    def details(message):
+        """The expiry interval has run since the message was published."""
+        return str(message), message.properties | {"expiry": 3000 < message.properties.get("expiry", 0) <= 3600}
+
+    def ask_retained(self):
+        with self.client() as client:
+            client.subscribe("kept/#", 2)
+            kept = [client.message() for _ in range(3)]
+            client.publish("kept/end", "end")
+            yield "all", sorted(lines(kept + client.until_end())), [f"kept/{qos} größe q{qos} retained" for qos in range(3)]
+            client.subscribe("large")
+            yield "2 MB", len(client.message().payload), 2_000_000
+            client.subscribe("details/a")
+            yield "properties", self.details(client.message()), ("details/a x q1 retained", DETAILS | {"expiry": True})
+
+    def ask_sessions(self):
+        with self.client() as publisher:
+            with self.old("old") as old:
+                yield "present", old.has_session, True
+                yield "queued", lines(old.message() for _ in range(2)), ["queue/1 x q1", "queue/2 x q2"]
+                for topic, qos in ("queue/a", 2), ("low/a", 2):
+                    publisher.publish(topic, "x", qos)
+                    yield f"the subscription for {topic}", str(old.message())
+                yield "nothing else", received(publisher, old, ["dropped/a"], "queue/end"), []
+            with self.old("backlog") as backlog:
+                publisher.publish("backlog", "end")
+                yield "500 in order", [message.payload for message in backlog.until_end()] == list(map(str, range(500))), True
+            with self.old("slow") as slow:
+                publisher.publish("slow", "end")
+                yield "unacknowledged", lines(slow.until_end()), ["slow in flight q1"]
+            with self.old("ann", "ann") as ann:
+                yield "under an ACL", received(publisher, ann, ["acl/secret", "acl/new"], "acl/end"), ["acl/open", "acl/new"]
+        with self.old("idle") as idle, self.old("unknown") as unknown:
+            yield "without a subscription; unknown", [idle.has_session, unknown.has_session]
+
+    def ask_version_5(self):
+        with self.client() as publisher, self.new("new") as new:
+            yield "queued", self.details(new.message())
+            new.publish("details/own")
+            publisher.publish("details/b", retain=True)
+            message = new.message()
+            yield "options", (str(message), message.properties), ("details/b x q1 retained", {"subscription_id": 7})
