@@ -1,5 +1,7 @@
 //! Bridges and the action `data_to_mqtt_broker`, with Mosquitto as the other broker.
 
+mod imported;
+
 use std::fs;
 use std::time::Duration;
 

@@ -110,7 +110,7 @@ fn the_settings_that_work_are_those_that_fill_a_field() {
     installation.file("data/loaded_plugins", &(plugins.concat() + "{emqx_exhook, true}.\n"));
     installation.file(
         "etc/plugins/emqx_bridge_mqtt.conf",
-        "bridge.mqtt.a.address = h\nbridge.mqtt.a.subscription.1.topic = t\n",
+        "bridge.mqtt.a.address = h\nbridge.mqtt.a.subscription.1.topic = t\nbridge.mqtt.a.topic.1.filter = t\n",
     );
     installation.file("etc/plugins/emqx_exhook.conf", "exhook.server.a.url = http://h:1\n");
     installation.file(

@@ -17,7 +17,7 @@ mod tests;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use mqtt::Message;
 use parking_lot::Mutex;
@@ -28,7 +28,7 @@ use driver::{Channels, Driver};
 pub use driver::{Consumer, Status};
 pub use identifiers::IDENTIFIED_LEVELS_MAX;
 use options::DesiredSubscriptions;
-pub use options::{Options, Subscriptions};
+pub use options::{BridgeOptions, Options, Subscriptions};
 pub use outgoing::PublishError;
 
 const CLOSED: &str = "the connection was closed by this node";
@@ -42,6 +42,7 @@ pub struct Client {
     wanted: watch::Sender<Option<DesiredSubscriptions>>,
     abandons: Arc<AtomicBool>,
     hurry: Arc<Notify>,
+    connections: Arc<AtomicU64>,
     status: watch::Receiver<Status>,
 }
 
@@ -53,7 +54,9 @@ impl Client {
         let (wanted, wishes) = watch::channel(Some(DesiredSubscriptions::default()));
         let (reports, status) = watch::channel(Status::Connecting);
         let (hurry, abandons) = (Arc::new(Notify::new()), Arc::<AtomicBool>::default());
+        let connections = Arc::<AtomicU64>::default();
         let channels = Channels {
+            connections: connections.clone(),
             jobs: job_queue,
             drains: drain_queue,
             wanted: wishes,
@@ -62,11 +65,16 @@ impl Client {
             status: reports,
         };
         let driver = Box::new(Driver::new(server, options, consumer, channels));
-        Client { unstarted: Mutex::new(Some(driver)), jobs, drains, wanted, abandons, hurry, status }
+        Client { unstarted: Mutex::new(Some(driver)), jobs, drains, wanted, abandons, hurry, connections, status }
     }
 
     pub fn status(&self) -> watch::Receiver<Status> {
         self.status.clone()
+    }
+
+    /// Returns the number of connections that brokers have accepted so far.
+    pub fn connection_count(&self) -> u64 {
+        self.connections.load(Ordering::Relaxed)
     }
 
     /// Replaces the subscriptions. The client subscribes again on each connection, before it sends any message.

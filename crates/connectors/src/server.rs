@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use config::{BackEndTls, ServerAddress};
+use config::{BackEndTls, ServerAddress, TlsOptions};
 use net::dial::{self, AsyncStream};
 use net::tls::outbound::OutboundTls;
 use tokio::net::TcpStream;
@@ -56,6 +56,20 @@ impl Server {
     ) -> Result<Vec<Server>, String> {
         let tls = tls.map(OutboundTls::with_openssl_checks).transpose()?;
         Ok(addresses.iter().map(|address| Server { address: address.clone(), tls: tls.clone(), limits }).collect())
+    }
+
+    /// Returns this server with TLS by these settings.
+    ///
+    /// # Errors
+    /// The file or option that cannot be used, and the reason.
+    pub fn with_tls(self, tls: &BackEndTls, options: &TlsOptions) -> Result<Server, String> {
+        Ok(Server { tls: Some(OutboundTls::with_options(tls, options)?), ..self })
+    }
+
+    /// Returns a server with the same settings at another address.
+    #[must_use]
+    pub fn at_address(&self, address: ServerAddress) -> Server {
+        Server { address, ..self.clone() }
     }
 
     /// Opens a TCP connection.

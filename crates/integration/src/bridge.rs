@@ -4,13 +4,21 @@
 //! out: any node → Forwarder on one shard → Queue → MqttSink → Client → other broker
 //! in:  other broker → Client → BridgeReceiver: drops echoes, marks → Publisher → acknowledgement
 //! ```
+//!
+//! With `connections = one`, a Forwarder on each shard hears only its own node, and a SharedConnection stands between the
+//! Queue and the MqttSink of the elected node.
 
+mod election;
 mod forwarder;
+mod greeting;
 mod instance;
 mod link;
 pub(crate) mod receiver;
+mod relay;
 mod setup;
+mod shared;
 mod status;
+mod topics;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,8 +29,10 @@ use node::Node;
 use tokio::sync::Mutex;
 
 use crate::delivery::{Delivery, Queue};
-use instance::Bridge;
+pub use election::{BridgeRole, START_MARKER};
+use instance::{Bridge, SharedConnections};
 use link::BridgeServices;
+pub use relay::{RelayAnswer, RelayPart, RelayedOutcome};
 pub use setup::BridgeSetup;
 pub use status::{BridgeChange, BridgeState, BridgeStatus, BridgeSubscription, ChangeError};
 
@@ -33,6 +43,7 @@ pub struct Bridges {
     services: BridgeServices,
     /// The bridges by name. They are kept while the plugin is unloaded, so that their queues survive.
     all: Mutex<BTreeMap<String, Bridge>>,
+    shared: SharedConnections,
     /// The bridges that had invalid settings when the node started, with the causes.
     invalid: parking_lot::Mutex<Vec<(String, String)>>,
 }
@@ -40,7 +51,7 @@ pub struct Bridges {
 impl Bridges {
     pub(crate) fn new(node: &Arc<Node>, delivery: &Delivery) -> Bridges {
         let services = BridgeServices { node: node.clone(), delivery: delivery.clone(), counters: Arc::default() };
-        Bridges { services, all: Mutex::default(), invalid: Default::default() }
+        Bridges { services, all: Mutex::default(), shared: Arc::default(), invalid: Default::default() }
     }
 
     /// Validates the settings of each bridge. Returns nothing while the plugin is off.
@@ -78,7 +89,7 @@ impl Bridges {
         all.retain(|name, _| stays(name) || !self.is_loaded());
         for setup in setups {
             all.entry(setup.name.clone())
-                .or_insert_with(|| Bridge::new(setup.clone(), self.services.clone()))
+                .or_insert_with(|| Bridge::new(setup.clone(), self.services.clone(), self.shared.clone()))
                 .configure(setup)
                 .await;
         }
@@ -117,11 +128,22 @@ impl Bridges {
             return Ok(false);
         }
         bridge.apply_change(&change).await.map_err(ChangeError::Failed)?;
-        let confirmation = bridge.link.as_ref().map(|link| link.wait_until_applied(change));
+        let confirmation = bridge.confirm(change);
         // Releases the lock, so that other commands do not have to wait for the remote broker.
         drop(all);
         let Some(confirmation) = confirmation else { return Ok(true) };
         confirmation.await.unwrap_or_else(|_| Err("the node stops".into())).map(|()| true).map_err(ChangeError::Failed)
+    }
+
+    /// Answers a peer's poll for the election of the node that holds the connection of a bridge.
+    pub fn role(&self, name: &str) -> BridgeRole {
+        self.shared.lock().get(name).map(|shared| shared.role()).unwrap_or_default()
+    }
+
+    /// Sends messages of a peer through the connection that this node holds.
+    pub async fn relay(&self, part: RelayPart) -> RelayAnswer {
+        let shared = self.shared.lock().get(&part.bridge).cloned().ok_or("the bridge is stopped")?;
+        self.services.delivery.spawn(shared.relay(part)).await.map_err(|_| "the node stops")?
     }
 
     pub(crate) fn counters(&self) -> Vec<(String, u64)> {

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use integration::bridge::{BridgeChange, BridgeStatus, BridgeSubscription, ChangeError};
+use integration::bridge::{
+    BridgeChange, BridgeRole, BridgeStatus, BridgeSubscription, ChangeError, RelayAnswer, RelayPart,
+};
 use integration::sinks::mqtt::echoes::EchoQuery;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -29,8 +31,10 @@ query_table! {
     "Bridges" ListBridges -> Vec<BridgeStatus> = |admin| admin.integration.bridges.list().await;
     "ChangeBridge" ChangeBridge(name: String, change: BridgeChange) -> std::result::Result<bool, ChangeError> =
         |admin| admin.integration.bridges.apply_change(&name, change).await;
-    /// The bridges of other nodes send this query.
+    /// The bridges of other nodes send this query and the next two.
     "BridgeEchoes" ClaimEchoes(claim: EchoQuery) -> Option<Vec<bool>> = |_| claim.answer();
+    "BridgeRole" PollBridgeRole(name: String) -> BridgeRole = |admin| admin.integration.bridges.role(&name);
+    "BridgeRelay" Relay(part: RelayPart) -> RelayAnswer = |admin| admin.integration.bridges.relay(part).await;
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -138,6 +138,8 @@ mod tests {
             r#"{"SourceReport":["resource:1",7]}"#,
             r#"{"FirstStamps":["resource:1",[7]]}"#,
             r#"{"BridgeEchoes":{"broker":1,"listener":{"name":"e@h/b","filters":["t"]},"echoes":[2]}}"#,
+            r#"{"BridgeRole":"b"}"#,
+            r#"{"BridgeRelay":{"bridge":"b","from":"e@h","offset":0,"bytes":"AAAAAA==","is_last":true}}"#,
             r#""Echo""#,
             r#"{"Lwm2mChannels":7}"#,
             r#"{"Lwm2mAnswer":["e","read","/3"]}"#,

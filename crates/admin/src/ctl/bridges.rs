@@ -51,9 +51,10 @@ fn show(call: &mut CommandCall<'_>) -> Outcome {
     let queue = &bridge.queue;
     let time = queue.errors.last_error_at.map(|at| format!(" (at {})", platform::format::local_time(at)));
     let error = bridge.error.clone().or_else(|| Some(queue.last_error.clone()? + &time.unwrap_or_default()));
+    let through = bridge.active_node.as_ref().map(|node| format!(" (on {node})")).unwrap_or_default();
     let rows = [
         ("address", bridge.address.clone()),
-        ("status", format!("{:?}", bridge.status).to_lowercase()),
+        ("status", format!("{:?}", bridge.status).to_lowercase() + &through),
         (
             "queued",
             format!(

@@ -3,7 +3,7 @@
 use std::future::{pending, poll_fn};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use net::dial::AsyncStream;
 use platform::Clock;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::options::{DesiredSubscriptions, Options, reason_text};
 use super::outgoing::Outcomes;
@@ -23,6 +23,8 @@ use crate::Server;
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 /// Maximum reconnect delay, unless the broker refuses the CONNECT. A connection that lasts this long resets the back-off.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// Interval at which a client that is connected to a fallback tries the port of the first server.
+const RETURN_INTERVAL: Duration = Duration::from_secs(5);
 /// Milliseconds that the exchanges in flight get to finish when the client is closed.
 const CLOSE_MS: u64 = 2_000;
 const ABANDONED_EXPIRY_SECS: u32 = 60;
@@ -65,11 +67,15 @@ pub(super) struct Channels {
     pub wanted: watch::Receiver<Option<DesiredSubscriptions>>,
     pub abandons: Arc<AtomicBool>,
     pub hurry: Arc<Notify>,
+    pub connections: Arc<AtomicU64>,
     pub status: watch::Sender<Status>,
 }
 
 pub(super) struct Driver {
-    server: Server,
+    /// The first server and its fallbacks; the index of the one in use; the index of the one that has the session.
+    servers: Vec<Server>,
+    current: usize,
+    session_at: usize,
     options: Options,
     session: Session,
     channels: Channels,
@@ -87,7 +93,9 @@ impl Driver {
         let random = u16::from_ne_bytes(platform::random::bytes());
         let session = Session::new(&options, server.limits.answer.as_millis() as u64, random);
         Driver {
-            server,
+            servers: std::iter::once(server).chain(options.bridge.fallbacks.iter().cloned()).collect(),
+            current: 0,
+            session_at: 0,
             options,
             session,
             channels,
@@ -105,18 +113,19 @@ impl Driver {
 
     pub async fn run(mut self) {
         let (mut pause, hurry) = (PAUSE_MIN, self.channels.hurry.clone());
-        while let Some(greeted) =
-            self.run_while_offline(open_and_send_connect(self.server.clone(), self.options.clone())).await
+        while let Some(greeted) = self
+            .run_while_offline(open_and_send_connect(self.servers[self.current].clone(), self.options.clone()))
+            .await
         {
             let (began, mut pause_max) = (Instant::now(), PAUSE_MAX);
+            let mut next = (self.current + 1) % self.servers.len();
             let end = match greeted {
                 Err(why) => DisconnectCause::Other(why),
                 Ok((stream, mut input)) => match self.handle_connack(&mut input) {
-                    Ok(()) => self
-                        .serve(stream, input)
-                        .await
-                        .err()
-                        .unwrap_or_else(|| DisconnectCause::Other("this node has disconnected".into())),
+                    Ok(()) => self.serve(stream, input).await.err().unwrap_or_else(|| {
+                        next = 0;
+                        DisconnectCause::Other("this node has disconnected".into())
+                    }),
                     Err(why) => {
                         pause_max = self.options.reconnect_max;
                         DisconnectCause::Other(why)
@@ -127,6 +136,7 @@ impl Driver {
             let is_strike =
                 matches!(&end, DisconnectCause::ByBroker(why) if self.session.outgoing.handle_broker_close(why, now));
             self.on_disconnected(&end);
+            self.current = next;
             pause = if is_strike || began.elapsed() > PAUSE_MAX { PAUSE_MIN } else { pause * 2 };
             pause = pause.min(pause_max).min(self.options.reconnect_max).max(PAUSE_MIN);
             self.run_while_offline(timeout(pause, hurry.notified())).await;
@@ -158,20 +168,31 @@ impl Driver {
         else {
             return Err("the answer is no CONNACK of this MQTT version".into());
         };
+        if connack.reason == Reason::UnsupportedProtocolVersion && self.options.bridge.has_mode_fallback {
+            self.options.bridge_mode = false;
+        }
         if connack.reason.is_error() {
             return Err(format!("the broker has refused the connection: {}", reason_text(connack.reason.code())));
         }
+        // Another server knows nothing of the interrupted exchanges, even if it has a session of this client id.
+        if std::mem::replace(&mut self.session_at, self.current) != self.current {
+            self.session.outgoing.forget_session();
+            self.session.incoming.forget_session();
+        }
+        self.channels.connections.fetch_add(1, Ordering::Relaxed);
         self.session.on_connected(&self.options, &connack, self.now());
         self.session.subscribe(&self.channels.wanted.borrow_and_update().clone().ok_or("this node has disconnected")?);
         input.drain(..length);
         Ok(())
     }
 
-    /// Runs a connection until it fails, or the client is closed.
+    /// Runs a connection until it fails, the client is closed, or the first server is back.
     async fn serve(&mut self, stream: Box<dyn AsyncStream>, mut input: Vec<u8>) -> Result<(), DisconnectCause> {
         let (mut reader, mut writer) = tokio::io::split(stream);
         let broken = |why: std::io::Error| DisconnectCause::ByBroker(format!("the connection has ended: {why}"));
         let mut close_at = None;
+        let first = (self.current > 0 && self.options.bridge.returns_to_first).then(|| self.servers[0].clone());
+        let mut first_is_back = pin!(wait_for_open_port(first));
         self.receive(&mut input)?;
         loop {
             self.run_due_work()?;
@@ -203,6 +224,7 @@ impl Driver {
                         None => close_at = Some(self.now().plus(CLOSE_MS)),
                     }
                 }
+                () = &mut first_is_back, if close_at.is_none() => close_at = Some(self.now().plus(CLOSE_MS)),
                 () = sleep_until(self.began + Duration::from_millis(wake_at.unwrap_or_default().0)), if wake_at.is_some() => {}
             }
         }
@@ -211,12 +233,19 @@ impl Driver {
         if self.options.version.is_v5() && self.channels.abandons.load(Ordering::Relaxed) {
             Property::SessionExpiry(ABANDONED_EXPIRY_SECS).write(&mut list);
         }
-        Disconnect { reason: Reason::Success, properties: Properties::from_trusted_bytes(&list) }
-            .encode(self.options.version, &mut last);
+        // A DISCONNECT would discard the will.
+        let has_will = self.options.bridge.will.is_some();
+        if !has_will {
+            Disconnect { reason: Reason::Success, properties: Properties::from_trusted_bytes(&list) }
+                .encode(self.options.version, &mut last);
+        }
         // Closing a socket with unread input would reset it, and the broker could lose the last acknowledgements.
         let leave = async {
             writer.write_all(&last).await?;
             writer.flush().await?;
+            if has_will {
+                writer.shutdown().await?;
+            }
             tokio::io::copy(&mut reader, &mut tokio::io::sink()).await
         };
         let _ = timeout(Duration::from_millis(CLOSE_MS / 2), leave).await;
@@ -271,7 +300,7 @@ impl Driver {
     }
 
     fn on_disconnected(&mut self, (DisconnectCause::ByBroker(why) | DisconnectCause::Other(why)): &DisconnectCause) {
-        let why = format!("{}: {why}", self.server.address);
+        let why = format!("{}: {why}", self.servers[self.current].address);
         let outcomes = self.session.outgoing.abort(&why);
         self.session.incoming.on_disconnected();
         self.channels.status.send_replace(Status::Down(why));
@@ -294,6 +323,17 @@ async fn open_and_send_connect(server: Server, options: Options) -> Result<(Box<
         Ok((stream, input))
     };
     server.limits.with_connect_timeout(greeting).await
+}
+
+/// Completes when a TCP connection to the server succeeds. Never completes without a server.
+async fn wait_for_open_port(server: Option<Server>) {
+    let Some(server) = server else { return pending().await };
+    loop {
+        sleep(RETURN_INTERVAL).await;
+        if server.limits.with_connect_timeout(server.connect()).await.is_ok() {
+            return;
+        }
+    }
 }
 
 /// Writes some of `bytes`. If `bytes` is empty, flushes the TLS buffer and then completes only with an error.

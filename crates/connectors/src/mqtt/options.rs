@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use config::value::Secret;
 use mqtt::codec::PACKET_BYTES_MAX;
-use mqtt::packet::{Connect, SubscriptionOptions};
+use mqtt::packet::{Connect, SubscriptionOptions, Will};
 use mqtt::{Properties, Property, QoS, Reason, Version};
+
+use crate::Server;
 
 /// The client's Receive Maximum: the number of unacknowledged messages that an MQTT 5.0 broker may send.
 const RECEIVE_MAX: u16 = 1_024;
@@ -42,6 +44,22 @@ pub struct Options {
     pub inflight_max: u16,
     /// The longest pause between two attempts to connect.
     pub reconnect_max: Duration,
+    pub bridge: BridgeOptions,
+}
+
+/// The options that only bridges have. All are off by default.
+#[derive(Clone, Default)]
+pub struct BridgeOptions {
+    /// Further servers, which the client tries in turn when a connection fails.
+    pub fallbacks: Vec<Server>,
+    /// True if the client leaves a fallback as soon as the port of the first server is open.
+    pub returns_to_first: bool,
+    /// True if the client clears the bridge bit when a broker refuses the protocol level.
+    pub has_mode_fallback: bool,
+    /// The topic and payload of a retained will with QoS 1. The broker also publishes it when the client is closed.
+    pub will: Option<(String, &'static [u8])>,
+    pub clears_retain: bool,
+    pub packet_bytes_max: Option<u32>,
 }
 
 impl Options {
@@ -79,7 +97,13 @@ impl Options {
             client_id: &self.client_id,
             username: Some(&*self.username).filter(|name| needs_name || !name.is_empty()),
             password,
-            will: None,
+            will: self.bridge.will.as_ref().map(|(topic, payload)| Will {
+                topic,
+                payload,
+                qos: QoS::AtLeastOnce,
+                retain: true,
+                properties: Properties::NONE,
+            }),
             properties: Properties::from_trusted_bytes(&properties),
             bridge: self.bridge_mode && !self.version.is_v5(),
         };
@@ -106,18 +130,18 @@ impl Limits {
             // Cap the window, so that packet identifiers stay free for interrupted QoS 2 exchanges and for subscriptions.
             window: options.inflight_max.clamp(1, 16_000),
             qos_max: QoS::ExactlyOnce,
-            retains: true,
+            retains: !options.bridge.clears_retain,
             identifies: options.is_source && options.version.is_v5(),
-            packet_bytes_max: PACKET_BYTES_MAX,
+            packet_bytes_max: options.bridge.packet_bytes_max.map_or(PACKET_BYTES_MAX, |max| max.min(PACKET_BYTES_MAX)),
             keep_alive_secs: options.keep_alive_secs(),
         };
         for property in connack.iter() {
             match property {
                 Property::ReceiveMax(max) => limits.window = limits.window.min(max),
                 Property::MaxQos(max) => limits.qos_max = QoS::from_bits(max).unwrap_or_default(),
-                Property::RetainAvailable(flag) => limits.retains = flag == 1,
+                Property::RetainAvailable(flag) => limits.retains &= flag == 1,
                 Property::SubscriptionIdAvailable(0) => limits.identifies = false,
-                Property::MaxPacketSize(max) => limits.packet_bytes_max = max.min(PACKET_BYTES_MAX),
+                Property::MaxPacketSize(max) => limits.packet_bytes_max = max.min(limits.packet_bytes_max),
                 Property::ServerKeepAlive(seconds) => limits.keep_alive_secs = seconds,
                 _ => {}
             }

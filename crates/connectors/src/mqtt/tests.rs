@@ -27,6 +27,7 @@ fn options() -> Options {
         keep_alive: Duration::from_secs(10),
         inflight_max: 8,
         reconnect_max: Duration::ZERO,
+        bridge: super::BridgeOptions::default(),
     }
 }
 

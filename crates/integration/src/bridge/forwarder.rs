@@ -1,16 +1,17 @@
 //! The part of a bridge that runs on the shard threads. It turns messages into records for the queue of the bridge.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use broker::replica::Records;
 use broker::{DropReason, Event, EventKind, Selector, SelectorScope};
 use mqtt::topic::ParsedFilter;
-use mqtt::{Epoch, MessageRef};
+use mqtt::{Epoch, MessageRef, QoS};
 use node::{BackpressureLookup, Node, Observer, ObserverHandle, Subscriber};
 
-use super::setup::BridgeSetup;
+use super::setup::{BridgeSetup, Connections};
 use super::status::Counters;
+use super::topics::TopicMap;
 use crate::delivery::{Queue, Record, order_key};
 use crate::sinks::mqtt::mark;
 use crate::sinks::mqtt::target::Mountpoint;
@@ -19,14 +20,15 @@ use crate::sinks::mqtt::target::Mountpoint;
 pub(super) enum ForwarderRegistration {
     /// The forwarder subscribes, as in EMQ X 4.4, and so gets the messages of all nodes.
     Subscribed(Subscriber<Forwarder>),
-    /// With `at_least_once`, the forwarder observes the messages published on this node, before they are acknowledged.
+    /// With `at_least_once` or one connection, the forwarder observes the messages published on this node, before they are
+    /// acknowledged.
     Observing(ObserverHandle<Forwarder>),
 }
 
 impl ForwarderRegistration {
     /// Replaces the registered forwarder by `new`, without missing a message.
     pub async fn replace_forwarder(place: &mut Option<ForwarderRegistration>, node: &Node, new: Forwarder) {
-        match (&*place, new.has_buffers()) {
+        match (&*place, new.observes()) {
             (Some(ForwarderRegistration::Observing(observation)), true) => observation.update(|old| *old = new),
             (_, true) => *place = Some(ForwarderRegistration::Observing(node.add_observer(new))),
             (Some(ForwarderRegistration::Subscribed(subscriber)), false) => {
@@ -42,12 +44,56 @@ impl ForwarderRegistration {
     }
 }
 
+/// Turns the messages of this cluster into records for the remote broker.
 #[derive(Clone)]
-pub(super) struct Forwarder {
+pub(super) struct RecordBuilder {
     name: String,
-    filters: Vec<String>,
     broker: u64,
     mountpoint: Mountpoint,
+    topics: TopicMap,
+}
+
+impl RecordBuilder {
+    pub fn new(setup: &BridgeSetup) -> RecordBuilder {
+        RecordBuilder {
+            name: setup.name.clone(),
+            broker: setup.broker,
+            mountpoint: setup.forward_mountpoint.clone(),
+            topics: setup.outgoing_topics.clone(),
+        }
+    }
+
+    /// Returns the record of a message, with its QoS at the remote broker. `None` if the message would cause a loop.
+    pub fn build(&self, message: &MessageRef<'_>, now: Epoch) -> Option<(Record, QoS)> {
+        let mounted = || (self.mountpoint.mount(message.topic), message.qos);
+        let (topic, qos_max) = self.topics.map(message.topic).unwrap_or_else(mounted);
+        // If a prefix makes the topic too long, the topic is left empty, and the record later becomes a dead letter.
+        let (topic, qos) = (&topic.unwrap_or_default(), message.qos.min(qos_max));
+        if mark::would_cause_loop(message, self.broker, Some(&self.name), topic) {
+            return None;
+        }
+        // Records are ordered per publisher. So a denied message delays only the messages of its own publisher, and only
+        // that publisher is refused at the dead letter limit.
+        let key = order_key(message.publisher_id());
+        Some((to_record(&MessageRef { topic, qos, ..*message }, key, now), qos))
+    }
+}
+
+pub(super) fn to_record(message: &MessageRef<'_>, key: u64, now: Epoch) -> Record {
+    let message = MessageRef { publisher: b"", ..*message };
+    let mut data = Vec::with_capacity(message.encoded_bytes());
+    message.encode(&mut data);
+    Record { key, created: now, data: data.into(), ..Record::default() }
+}
+
+#[derive(Clone)]
+pub(super) struct Forwarder {
+    builder: RecordBuilder,
+    filters: Vec<String>,
+    connections: Connections,
+    offline_qos_min: u8,
+    /// True while the connection to the remote broker is known to be down.
+    is_down: Arc<AtomicBool>,
     queue: Queue,
     counters: Arc<Counters>,
     /// The records of the current loop iteration of the shard. They are pushed to the queue together.
@@ -56,18 +102,22 @@ pub(super) struct Forwarder {
 }
 
 impl Forwarder {
-    pub fn new(setup: &BridgeSetup, queue: Queue, counters: Arc<Counters>) -> Forwarder {
-        let (name, mountpoint) = (setup.name.clone(), setup.forward_mountpoint.clone());
+    pub fn new(setup: &BridgeSetup, queue: Queue, counters: Arc<Counters>, is_down: Arc<AtomicBool>) -> Forwarder {
         Forwarder {
-            name,
+            builder: RecordBuilder::new(setup),
             filters: setup.forwards.clone(),
-            broker: setup.broker,
-            mountpoint,
+            connections: setup.connections,
+            offline_qos_min: setup.offline_qos_min,
+            is_down,
             queue,
             counters,
             records: Vec::new(),
             replicated: Records::default(),
         }
+    }
+
+    fn observes(&self) -> bool {
+        self.has_buffers() || self.connections != Connections::EachNode
     }
 }
 
@@ -75,7 +125,7 @@ impl Observer for Forwarder {
     fn selector(&self) -> Selector {
         let filters = self.filters.iter().filter_map(|text| Some(ParsedFilter::parse(text, None)?.filter().to_owned()));
         Selector::new(
-            self.has_buffers().then_some(EventKind::Published).as_slice(),
+            self.observes().then_some(EventKind::Published).as_slice(),
             SelectorScope::Topics(filters.collect()),
         )
     }
@@ -88,19 +138,13 @@ impl Observer for Forwarder {
     }
 
     fn on_message(&mut self, message: &MessageRef<'_>, now: Epoch) {
-        // If the mount point makes the topic too long, the topic is left empty, and the record later becomes a dead letter.
-        let topic = &self.mountpoint.mount(message.topic).unwrap_or_default();
-        if mark::would_cause_loop(message, self.broker, Some(&self.name), topic) {
+        let Some((record, qos)) = self.builder.build(message, now) else {
             self.counters.looped.fetch_add(1, Ordering::Relaxed);
             return;
+        };
+        if (qos as u8) < self.offline_qos_min && self.is_down.load(Ordering::Relaxed) {
+            return;
         }
-        // Records are ordered per publisher. So a denied message delays only the messages of its own publisher, and only
-        // that publisher is refused at the dead letter limit.
-        let key = order_key(message.publisher_id());
-        let message = MessageRef { topic, publisher: b"", ..*message };
-        let mut data = Vec::with_capacity(message.encoded_bytes());
-        message.encode(&mut data);
-        let record = Record { key, created: now, data: data.into(), ..Record::default() };
         self.records.extend(self.queue.try_add_to_raft_batch(record, &mut self.replicated));
         self.counters.queued.fetch_add(1, Ordering::Relaxed);
     }

@@ -1,13 +1,28 @@
 //! One bridge. Its queue, forwarder and connection have different lifetimes, so a stop, reload or unload loses no queued
 //! message.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use futures_util::future::OptionFuture;
+use parking_lot::Mutex;
+use tokio::task::JoinHandle;
 
 use super::forwarder::{Forwarder, ForwarderRegistration};
 use super::link::{BridgeConnection, BridgeServices};
-use super::setup::BridgeSetup;
+use super::setup::{BridgeSetup, Connections};
+use super::shared::SharedConnection;
 use super::status::{BridgeChange, BridgeStatus, BridgeSubscription};
-use crate::delivery::Queue;
+use crate::delivery::{Queue, Sink};
+
+/// The shared connections by the names of their bridges. Peers reach them without the lock that commands hold.
+pub(super) type SharedConnections = Arc<Mutex<BTreeMap<String, Arc<SharedConnection>>>>;
+
+enum Link {
+    Own(BridgeConnection),
+    Shared(Arc<SharedConnection>),
+}
 
 pub(super) struct Bridge {
     setup: BridgeSetup,
@@ -17,13 +32,15 @@ pub(super) struct Bridge {
     /// The forwarder exists from a start of the bridge until the plugin is unloaded.
     pub forwarder: Option<ForwarderRegistration>,
     /// The connection to the remote broker. It exists from a start of the bridge until its stop.
-    pub link: Option<BridgeConnection>,
+    link: Option<Link>,
+    shared: SharedConnections,
+    is_down: Arc<AtomicBool>,
 }
 
 impl Bridge {
-    pub fn new(setup: BridgeSetup, services: BridgeServices) -> Bridge {
+    pub fn new(setup: BridgeSetup, services: BridgeServices, shared: SharedConnections) -> Bridge {
         setup.warn_of_old_queue();
-        Bridge { setup, services, queue: None, forwarder: None, link: None }
+        Bridge { setup, services, queue: None, forwarder: None, link: None, shared, is_down: Arc::default() }
     }
 
     pub async fn configure(&mut self, setup: BridgeSetup) {
@@ -38,7 +55,18 @@ impl Bridge {
     }
 
     async fn start(&mut self) -> Result<(), String> {
-        let sink = self.link.get_or_insert_with(|| BridgeConnection::open(&self.setup, &self.services)).sink.clone();
+        let open = || match self.setup.connections {
+            Connections::EachNode => Link::Own(BridgeConnection::open(&self.setup, &self.services, &self.is_down)),
+            Connections::One { .. } => {
+                let shared = SharedConnection::open(&self.setup, &self.services, &self.is_down);
+                self.shared.lock().insert(self.setup.name.clone(), shared.clone());
+                Link::Shared(shared)
+            }
+        };
+        let sink: Arc<dyn Sink> = match self.link.get_or_insert_with(open) {
+            Link::Own(own) => own.sink.clone(),
+            Link::Shared(shared) => shared.clone(),
+        };
         let queue =
             self.services.delivery.open(&format!("bridge:{}", self.setup.name), self.setup.queue.clone(), sink)?;
         self.queue = Some(queue);
@@ -48,16 +76,22 @@ impl Bridge {
 
     async fn replace_forwarder(&mut self) {
         if let Some(queue) = self.queue.clone().filter(|_| self.forwarder.is_some() || self.link.is_some()) {
-            let forwarder = Forwarder::new(&self.setup, queue, self.services.counters.clone());
+            let forwarder = Forwarder::new(&self.setup, queue, self.services.counters.clone(), self.is_down.clone());
             ForwarderRegistration::replace_forwarder(&mut self.forwarder, &self.services.node, forwarder).await;
         }
     }
 
     async fn stop(&mut self) {
-        if let Some(link) = self.link.take() {
-            link.close().await;
-            self.services.set_alarm(&self.setup.name, None);
+        match self.link.take() {
+            Some(Link::Own(own)) => own.close().await,
+            Some(Link::Shared(shared)) => {
+                shared.close().await;
+                self.shared.lock().remove(&self.setup.name);
+            }
+            None => return,
         }
+        self.is_down.store(false, Ordering::Relaxed);
+        self.services.set_alarm(&self.setup.name, None);
     }
 
     pub async fn unload(&mut self) {
@@ -69,6 +103,14 @@ impl Bridge {
         match change {
             BridgeChange::Start => self.start().await?,
             BridgeChange::Stop => self.stop().await,
+            BridgeChange::AddForward(_)
+            | BridgeChange::DeleteForward(_)
+            | BridgeChange::AddSubscription(_)
+            | BridgeChange::DeleteSubscription(_)
+                if self.setup.connections != Connections::EachNode =>
+            {
+                return Err("with connections = one all nodes need the same topics: change the settings".into());
+            }
             BridgeChange::AddForward(filter) => self.setup.add_forward(filter)?,
             BridgeChange::DeleteForward(filter) => self.setup.forwards.retain(|other| other != filter),
             BridgeChange::AddSubscription(added) => self.setup.add_subscription(&added.topic, added.qos)?,
@@ -82,7 +124,7 @@ impl Bridge {
         }
         match (change, &self.link) {
             (BridgeChange::AddForward(_) | BridgeChange::DeleteForward(_), _) => self.replace_forwarder().await,
-            (BridgeChange::AddSubscription(_) | BridgeChange::DeleteSubscription(_), Some(link)) => {
+            (BridgeChange::AddSubscription(_) | BridgeChange::DeleteSubscription(_), Some(Link::Own(link))) => {
                 link.subscribe(&self.setup.subscriptions)
             }
             _ => {}
@@ -90,8 +132,27 @@ impl Bridge {
         Ok(())
     }
 
+    /// Starts a task that waits until a change has taken effect at the remote broker.
+    pub fn confirm(&self, change: BridgeChange) -> Option<JoinHandle<Result<(), String>>> {
+        match self.link.as_ref()? {
+            Link::Own(own) => Some(own.wait_until_applied(change)),
+            Link::Shared(shared) => {
+                (change == BridgeChange::Start).then(|| self.services.delivery.spawn(shared.clone().start_by_command()))
+            }
+        }
+    }
+
     pub fn status(&self) -> BridgeStatus {
-        let (status, error) = self.link.as_ref().map(BridgeConnection::state).unwrap_or_default();
+        let ((status, error), active_node, echoes) = match &self.link {
+            Some(Link::Own(own)) => {
+                (own.state(), None, own.sink.own_echoes.as_ref().and_then(|echoes| echoes.returns_own_messages()))
+            }
+            Some(Link::Shared(shared)) => {
+                let holder = shared.holder();
+                ((holder.state, holder.error), holder.node, None)
+            }
+            None => Default::default(),
+        };
         let subscriptions = self.setup.subscriptions.iter();
         BridgeStatus {
             node: self.services.node.name().to_owned(),
@@ -103,7 +164,8 @@ impl Bridge {
             subscriptions: subscriptions
                 .map(|(topic, options)| BridgeSubscription { topic: topic.clone(), qos: options.qos as u8 })
                 .collect(),
-            echoes: self.link.as_ref().and_then(|link| link.sink.own_echoes.as_ref()?.returns_own_messages()),
+            echoes,
+            active_node,
             queue: self.queue.as_ref().map(Queue::metrics).unwrap_or_default(),
         }
     }

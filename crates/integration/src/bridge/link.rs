@@ -1,6 +1,7 @@
 //! The connection of a started bridge, with its alarm.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use connectors::mqtt::{Client, Status, Subscriptions};
@@ -9,8 +10,9 @@ use serde_json::json;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
+use super::greeting::{LocalState, greet_each_connection};
 use super::receiver::BridgeReceiver;
-use super::setup::BridgeSetup;
+use super::setup::{BridgeSetup, DOWN};
 use super::status::{BridgeChange, BridgeState, Counters};
 use crate::delivery::Delivery;
 use crate::sinks::mqtt::MqttSink;
@@ -46,11 +48,13 @@ pub(super) struct BridgeConnection {
     client: Arc<Client>,
     receiver: Arc<BridgeReceiver>,
     delivery: Delivery,
+    local_state: Option<Arc<LocalState>>,
     tasks: Vec<JoinHandle<()>>,
 }
 
 impl BridgeConnection {
-    pub fn open(setup: &BridgeSetup, services: &BridgeServices) -> BridgeConnection {
+    /// Starts to connect. The connection keeps `is_down` up to date.
+    pub fn open(setup: &BridgeSetup, services: &BridgeServices, is_down: &Arc<AtomicBool>) -> BridgeConnection {
         let BridgeServices { node, delivery, counters } = services;
         let listener = format!("{}/{}", node.name(), setup.name);
         let may_echo = !setup.options.version.is_v5() && !setup.options.bridge_mode;
@@ -64,7 +68,8 @@ impl BridgeConnection {
                 node,
                 counters.clone(),
             )
-            .with_own_echoes(own_echoes.clone()),
+            .with_own_echoes(own_echoes.clone())
+            .with_topics(setup.incoming_topics.clone()),
         );
         let client = Arc::new(Client::new(setup.server.clone(), setup.options.clone(), Some(receiver.clone())));
         let sink = Arc::new(MqttSink {
@@ -77,10 +82,15 @@ impl BridgeConnection {
         subscribe(&client, &receiver, &setup.subscriptions);
         let mut tasks = vec![
             delivery.spawn(receiver.clone().announce_periodically()),
-            delivery.spawn(run(client.clone(), setup.clone(), services.clone())),
+            delivery.spawn(run(client.clone(), setup.clone(), services.clone(), is_down.clone())),
         ];
         tasks.extend(own_echoes.map(|own| delivery.spawn(own.expire_missing_echoes(client.clone()))));
-        BridgeConnection { sink, client, receiver, delivery: delivery.clone(), tasks }
+        let local_state = LocalState::new(setup, node);
+        tasks.extend(local_state.clone().map(|state| delivery.spawn(state.follow(client.clone()))));
+        if setup.syncs_retained || setup.options.bridge.will.is_some() {
+            tasks.push(delivery.spawn(greet_each_connection(setup.clone(), node.clone(), sink.clone())));
+        }
+        BridgeConnection { sink, client, receiver, delivery: delivery.clone(), local_state, tasks }
     }
 
     pub fn subscribe(&self, all: &Subscriptions) {
@@ -125,6 +135,7 @@ impl BridgeConnection {
             let _ = task.await;
         }
         self.client.close().await;
+        self.local_state.inspect(|state| state.set(DOWN));
         self.receiver.set_echo_filters(Vec::new());
     }
 }
@@ -134,21 +145,23 @@ fn subscribe(client: &Client, receiver: &BridgeReceiver, all: &Subscriptions) {
     client.subscribe(all.clone());
 }
 
-async fn run(client: Arc<Client>, setup: BridgeSetup, services: BridgeServices) {
+async fn run(client: Arc<Client>, setup: BridgeSetup, services: BridgeServices, is_down: Arc<AtomicBool>) {
+    let watching = watch_connection(&client, &setup.name, &services, &is_down);
     if setup.options.clean_start {
-        return watch_connection(&client, &setup.name, &services).await;
+        return watching.await;
     }
     let name = format!("bridge.mqtt.{}", setup.name);
     let subscribed = RemoteFilterFile::load(&services.node, &name, &setup.subscriptions).await;
-    tokio::join!(subscribed.sync_with_client(&client), watch_connection(&client, &setup.name, &services));
+    tokio::join!(subscribed.sync_with_client(&client), watching);
 }
 
 /// Connects to the remote broker, and keeps the alarm of the bridge up to date.
-async fn watch_connection(client: &Client, bridge: &str, services: &BridgeServices) {
+async fn watch_connection(client: &Client, bridge: &str, services: &BridgeServices, is_down: &AtomicBool) {
     let (mut status, mut reported) = (client.status(), None);
     let _ = client.wait_connected().await;
     while status.changed().await.is_ok() {
         let error = status.borrow_and_update().error();
+        is_down.store(matches!(*status.borrow(), Status::Down(_)), Ordering::Relaxed);
         if error.is_none() {
             tracing::info!(bridge, "a bridge is connected");
         }

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 
 use super::status::Counters;
+use super::topics::TopicMap;
 use crate::delivery::BoxFuture;
 use crate::sinks::mqtt::echoes::{EchoListener, EchoQuery};
 use crate::sinks::mqtt::mark;
@@ -31,6 +32,7 @@ pub(crate) struct BridgeReceiver {
     name: String,
     broker: u64,
     mountpoint: Mountpoint,
+    topics: TopicMap,
     node: Arc<Node>,
     publisher: Publisher,
     counters: Arc<Counters>,
@@ -53,6 +55,7 @@ impl BridgeReceiver {
             name: name.to_owned(),
             broker,
             mountpoint: mountpoint.clone(),
+            topics: TopicMap::default(),
             node: node.clone(),
             publisher: node.publisher(),
             counters,
@@ -64,6 +67,10 @@ impl BridgeReceiver {
 
     pub fn with_own_echoes(self, own_echoes: Option<Arc<OwnEchoes>>) -> BridgeReceiver {
         BridgeReceiver { own_echoes, ..self }
+    }
+
+    pub(super) fn with_topics(self, topics: TopicMap) -> BridgeReceiver {
+        BridgeReceiver { topics, ..self }
     }
 
     /// Sets the filters through which sent messages may come back. Peers use them after the next announcement.
@@ -149,7 +156,10 @@ impl BridgeReceiver {
     }
 
     pub fn add_mountpoint_and_origin(&self, message: &MessageRef<'_>) -> Result<Message, &'static str> {
-        let topic = &self.mountpoint.mount(message.topic).ok_or("the mount point makes the topic too long")?;
+        let topic = &match self.topics.map(message.topic) {
+            Some((topic, _)) => topic.ok_or("the prefixes make the topic empty or too long")?,
+            None => self.mountpoint.mount(message.topic).ok_or("the mount point makes the topic too long")?,
+        };
         let publisher = mark::marked_publisher(self.broker, &self.name, message.topic);
         Ok(MessageRef { topic, publisher: publisher.as_bytes(), ..*message }.to_message())
     }

@@ -4,16 +4,22 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use connectors::Server;
-use connectors::mqtt::{Options, Subscriptions};
-use mqtt::packet::SubscriptionOptions;
+use connectors::mqtt::{BridgeOptions, Options, Subscriptions};
+use mqtt::packet::{RetainHandling, SubscriptionOptions};
 use mqtt::topic::ParsedFilter;
 use mqtt::{QoS, Version};
 
+use super::topics::TopicMap;
 use crate::delivery::{QueueOptions, Storage};
 use crate::sinks::mqtt::BATCH_MAX;
-use crate::sinks::mqtt::target::{Address, INFLIGHT_DEFAULT, Mountpoint, parse_filter, with_random_suffix};
+use crate::sinks::mqtt::target::{
+    Address, INFLIGHT_DEFAULT, Mountpoint, parse_filter, with_random_suffix, without_missing_examples,
+};
 
 const DISK_BYTES_DEFAULT: u64 = 2 << 30;
+/// The payloads of the state topic.
+pub(super) const UP: &[u8] = b"1";
+pub(super) const DOWN: &[u8] = b"0";
 
 #[derive(Clone)]
 pub struct BridgeSetup {
@@ -29,13 +35,40 @@ pub struct BridgeSetup {
     pub(super) forward_mountpoint: Mountpoint,
     pub(super) subscriptions: Subscriptions,
     pub(super) receive_mountpoint: Mountpoint,
+    pub(super) outgoing_topics: TopicMap,
+    pub(super) incoming_topics: TopicMap,
+    pub(super) connections: Connections,
+    pub(super) syncs_retained: bool,
+    pub(super) state_topic: Option<String>,
+    /// Outgoing messages with a lower QoS are dropped while the remote broker is away.
+    pub(super) offline_qos_min: u8,
     pub(super) queue: QueueOptions,
     queue_dir: Option<PathBuf>,
+}
+
+/// The nodes that connect to the remote broker.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Connections {
+    EachNode,
+    One { waits_for_cluster: bool },
 }
 
 impl BridgeSetup {
     pub(super) fn new(bridge: &config::Bridge, node: &str) -> Result<BridgeSetup, String> {
         let address = Address::parse(&bridge.address)?;
+        let mut server = address.server_settings(None, bridge.retry_interval)?;
+        match bridge.tls.clone().map(without_missing_examples) {
+            Some(tls) => server = server.with_tls(&tls, &bridge.tls_options)?,
+            None if bridge.tls_options.psk.is_some() => return Err("a pre-shared key needs ssl = on".into()),
+            None => {}
+        }
+        let connections = read_connections(bridge)?;
+        let state_topic = Some(bridge.state_topic.replace("${node}", node)).filter(|topic| !topic.is_empty());
+        if state_topic.as_ref().is_some_and(|topic| !mqtt::topic::valid_name(topic, None)) {
+            return Err("state_topic must be a topic without wildcards".into());
+        }
+        let [outgoing_topics, incoming_topics] = TopicMap::both_ways(&bridge.topics)?;
+        let fallback = |text: &String| Address::parse(text).map(|address| server.at_address(address.0));
         let options = Options {
             version: [Version::V31, Version::V5]
                 .into_iter()
@@ -48,19 +81,27 @@ impl BridgeSetup {
             username: bridge.username.clone(),
             password: bridge.password.clone(),
             clean_start: bridge.clean_start,
-            session_expiry: Duration::MAX,
+            session_expiry: bridge.session_expiry.unwrap_or(Duration::MAX),
             is_source: false,
             bridge_mode: bridge.bridge_mode,
             keep_alive: bridge.keep_alive,
             inflight_max: if bridge.inflight_max == 0 { INFLIGHT_DEFAULT } else { bridge.inflight_max },
             reconnect_max: bridge.reconnect_interval,
+            bridge: BridgeOptions {
+                fallbacks: bridge.fallback_addresses.iter().map(fallback).collect::<Result<_, _>>()?,
+                returns_to_first: !bridge.is_round_robin,
+                has_mode_fallback: bridge.has_bridge_mode_fallback,
+                will: state_topic.clone().filter(|_| bridge.has_remote_state).map(|topic| (topic, DOWN)),
+                clears_retain: !bridge.forwards_retain_flag,
+                packet_bytes_max: bridge.packet_bytes_max.map(|max| max.try_into().unwrap_or(u32::MAX)),
+            },
         };
         options.check()?;
         let mut setup = BridgeSetup {
             name: bridge.name.clone(),
             address: address.0.to_string(),
             broker: address.key(),
-            server: address.server_settings(bridge.tls.clone(), bridge.retry_interval)?,
+            server,
             options,
             starts_itself: bridge.starts_itself,
             has_late_echoes: bridge.has_late_echoes,
@@ -68,11 +109,19 @@ impl BridgeSetup {
             forward_mountpoint: Mountpoint::new(&bridge.forward_mountpoint, node)?,
             subscriptions: Subscriptions::new(),
             receive_mountpoint: Mountpoint::new(&bridge.receive_mountpoint, node)?,
+            outgoing_topics: outgoing_topics.clone(),
+            incoming_topics: incoming_topics.clone(),
+            connections,
+            syncs_retained: bridge.syncs_retained,
+            state_topic,
+            offline_qos_min: bridge.offline_qos_min,
             queue: queue_options(bridge),
             queue_dir: bridge.queue_dir.clone(),
         };
         bridge.forwards.iter().try_for_each(|filter| setup.add_forward(filter))?;
         bridge.subscriptions.iter().try_for_each(|(filter, qos)| setup.add_subscription(filter, *qos))?;
+        outgoing_topics.filters().try_for_each(|(filter, _)| setup.add_forward(filter))?;
+        incoming_topics.filters().try_for_each(|(filter, qos)| setup.add_subscription(filter, qos as u8))?;
         Ok(setup)
     }
 
@@ -92,8 +141,8 @@ impl BridgeSetup {
             // A shared subscription must not have this option. [MQTT-3.8.3-4]
             no_local: !matches!(parse_filter(filter)?, ParsedFilter::Shared { .. }),
             retain_as_published: self.options.bridge_mode,
-            // Requested only once: on a reconnect, old retained messages would replace newer, still queued ones.
-            retain_handling: mqtt::packet::RetainHandling::IfNew,
+            // Usually requested only once: on a reconnect, old retained messages would replace newer, still queued ones.
+            retain_handling: if self.syncs_retained { RetainHandling::Always } else { RetainHandling::IfNew },
         };
         self.subscriptions.insert(filter.to_owned(), options);
         Ok(())
@@ -115,6 +164,19 @@ impl BridgeSetup {
             );
         }
     }
+}
+
+fn read_connections(bridge: &config::Bridge) -> Result<Connections, String> {
+    if !bridge.has_one_connection {
+        return match bridge.waits_for_cluster {
+            true => Err("wait_for_cluster needs connections = one".into()),
+            false => Ok(Connections::EachNode),
+        };
+    }
+    if bridge.client_id.contains("${node}") || bridge.state_topic.contains("${node}") {
+        return Err("with connections = one, clientid and state_topic must not contain ${node}".into());
+    }
+    Ok(Connections::One { waits_for_cluster: bridge.waits_for_cluster })
 }
 
 fn queue_options(bridge: &config::Bridge) -> QueueOptions {

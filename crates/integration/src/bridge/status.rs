@@ -22,6 +22,9 @@ pub struct BridgeStatus {
     /// Whether the other broker returns the messages of this bridge, once it has shown that. Only before MQTT 5.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub echoes: Option<bool>,
+    /// With `connections = one`: the node that has the connection. `status` and `error` are then those of that node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub active_node: Option<String>,
     /// The messages to the other broker.
     pub queue: QueueMetrics,
 }

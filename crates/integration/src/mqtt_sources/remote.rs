@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use config::value::Secret;
 use connectors::Server;
-use connectors::mqtt::{Client, Consumer, Options};
+use connectors::mqtt::{BridgeOptions, Client, Consumer, Options};
 use mqtt::Version;
 use parking_lot::Mutex;
 
@@ -72,6 +72,7 @@ impl RemoteSession {
             keep_alive: config.duration("keepalive"),
             inflight_max: INFLIGHT_DEFAULT,
             reconnect_max: config.duration("reconnect_interval"),
+            bridge: BridgeOptions::default(),
         };
         Options { client_id: with_random_suffix(&options.client_id), ..options.clone() }.check()?;
         if options.session_expiry.as_secs() < 60 {

@@ -21,6 +21,7 @@ use own_echoes::OwnEchoes;
 
 /// Maximum number of records in a batch. It is large, because the inflight window runs empty at the end of each batch.
 pub(crate) const BATCH_MAX: usize = 4_096;
+pub(crate) const NO_PROBE: &str = "a broker cannot be asked whether it would accept a message";
 
 pub(crate) struct MqttSink {
     /// The MQTT clients, one for each lane of parallel batches.
@@ -85,7 +86,7 @@ impl Sink for MqttSink {
     /// Always fails, because a broker cannot be probed: a test message with QoS 0 gets no answer. The connection itself
     /// recognises denied messages.
     fn probe(&self) -> BoxFuture<'_, Result<ProbeResult, String>> {
-        Box::pin(async { Err("a broker cannot be asked whether it would accept a message".into()) })
+        Box::pin(async { Err(NO_PROBE.into()) })
     }
 
     fn limits(&self) -> SinkLimits {
@@ -93,8 +94,11 @@ impl Sink for MqttSink {
     }
 
     fn describe(&self, data: &[u8]) -> Value {
-        let (topic, payload) =
-            mqtt::message::decode(data).map_or(("", data), |message| (message.topic, message.payload));
-        json!({"target": topic, "payload": String::from_utf8_lossy(payload)})
+        describe(data)
     }
+}
+
+pub(crate) fn describe(data: &[u8]) -> Value {
+    let (topic, payload) = mqtt::message::decode(data).map_or(("", data), |message| (message.topic, message.payload));
+    json!({"target": topic, "payload": String::from_utf8_lossy(payload)})
 }

@@ -1,9 +1,11 @@
 //! TLS of outgoing connections to the servers of other systems.
 
+mod psk;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use config::{BackEndTls, ClientTls};
+use config::{BackEndTls, ClientTls, TlsOptions};
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::ServerName;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -16,6 +18,7 @@ use super::error::TlsError;
 use super::pem;
 use super::server_auth::{ServerCertChecks, Verifier};
 use crate::dial::AsyncStream;
+use psk::PskClient;
 
 /// Files in which Linux distributions keep the trusted certificate authorities.
 const SYSTEM_AUTHORITIES: [&str; 3] =
@@ -28,6 +31,8 @@ pub struct OutboundTls {
     pub config: Arc<ClientConfig>,
     /// The server name (SNI) that the handshake uses instead of the host name.
     name: Option<String>,
+    /// With a pre-shared key, OpenSSL makes the connection, and `config` is not used.
+    psk: Option<PskClient>,
 }
 
 impl OutboundTls {
@@ -43,7 +48,7 @@ impl OutboundTls {
             verify_peer: true,
             ..TlsFiles::default()
         })?;
-        Ok(OutboundTls { config, name: None })
+        Ok(OutboundTls { config, name: None, psk: None })
     }
 
     /// Verifies servers only if the settings say so, and by the rules of OpenSSL.
@@ -51,13 +56,27 @@ impl OutboundTls {
     /// # Errors
     /// The file that cannot be used, and the reason.
     pub fn with_openssl_checks(settings: &BackEndTls) -> Result<OutboundTls, String> {
+        OutboundTls::with_options(settings, &TlsOptions::default())
+    }
+
+    /// Like [`OutboundTls::with_openssl_checks`], with further options.
+    ///
+    /// # Errors
+    /// The file or option that cannot be used, and the reason.
+    pub fn with_options(settings: &BackEndTls, options: &TlsOptions) -> Result<OutboundTls, String> {
+        if options.alpn.as_ref().is_some_and(|name| name.len() > 255) {
+            return Err("alpn must have at most 255 bytes".into());
+        }
+        let psk = options.psk.as_ref().map(|(identity, key)| PskClient::new(identity, key, options)).transpose()?;
         let name = settings.server_name_indication.clone();
         let uses_name = name.as_deref() != Some("disable");
         let cacertfile =
             settings.verify.then(|| ca_file_or_system_default(settings.cacertfile.as_deref())).transpose()?;
-        let checks = cacertfile.map(|file| ServerCertChecks::new(&file, uses_name)).transpose()?;
+        let checks_name = uses_name && !options.accepts_any_name;
+        let checks = cacertfile.map(|file| ServerCertChecks::new(&file, checks_name)).transpose()?;
+        let versions: &[_] = if options.needs_tls13 { &[&rustls::version::TLS13] } else { rustls::DEFAULT_VERSIONS };
         let builder = ClientConfig::builder_with_provider(crypto_provider())
-            .with_safe_default_protocol_versions()
+            .with_protocol_versions(versions)
             .map_err(TlsError::config)?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(Verifier::new(checks)));
@@ -68,7 +87,8 @@ impl OutboundTls {
             _ => builder.with_no_client_auth(),
         };
         config.enable_sni = uses_name;
-        Ok(OutboundTls { config: Arc::new(config), name: name.filter(|name| uses_name && !name.is_empty()) })
+        config.alpn_protocols = options.alpn.iter().map(|name| name.clone().into_bytes()).collect();
+        Ok(OutboundTls { config: Arc::new(config), name: name.filter(|name| uses_name && !name.is_empty()), psk })
     }
 
     /// Returns the name for the handshake with a host.
@@ -85,6 +105,10 @@ impl OutboundTls {
     /// # Errors
     /// The reason, such as a refused certificate.
     pub async fn connect(&self, name: ServerName<'static>, socket: TcpStream) -> Result<Box<dyn AsyncStream>, String> {
+        if let Some(psk) = &self.psk {
+            let host = (self.config.enable_sni && matches!(name, ServerName::DnsName(_))).then(|| name.to_str());
+            return Ok(Box::new(psk.connect(host.as_deref(), socket).await?));
+        }
         let stream = TlsConnector::from(self.config.clone()).connect(name, socket).await;
         Ok(Box::new(stream.map_err(|why| why.to_string())?))
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::value::Secret;
-use connectors::mqtt::{Client, Options};
+use connectors::mqtt::{BridgeOptions, Client, Options};
 use mqtt::{Epoch, MessageRef, QoS};
 use rules::{Dialect, Escape, Template, Value};
 
@@ -118,6 +118,7 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
             keep_alive: config.duration("keepalive"),
             inflight_max: config.number("max_inflight") as u16,
             reconnect_max: config.duration("reconnect_interval"),
+            bridge: BridgeOptions::default(),
         };
         options.check().map(|()| Arc::new(Client::new(server.clone(), options, None)))
     };

@@ -35,14 +35,8 @@ impl Address {
     }
 
     /// Builds the connection settings for the broker, and reads the TLS files.
-    pub fn server_settings(&self, mut tls: Option<BackEndTls>, retry_interval: Duration) -> Result<Server, String> {
-        let is_missing_example =
-            |file: &mut PathBuf| EXAMPLE_FILES.iter().any(|example| file.ends_with(example)) && !file.exists();
-        if let Some(tls) = &mut tls {
-            // A missing CA file stays an error, because the system's CA certificates must not silently replace it.
-            tls.certfile.take_if(is_missing_example);
-            tls.keyfile.take_if(is_missing_example);
-        }
+    pub fn server_settings(&self, tls: Option<BackEndTls>, retry_interval: Duration) -> Result<Server, String> {
+        let tls = tls.map(without_missing_examples);
         let answer =
             if retry_interval.is_zero() { ANSWER_LIMIT_DEFAULT } else { retry_interval.max(Duration::from_secs(1)) };
         Ok(Server::for_addresses(
@@ -52,6 +46,16 @@ impl Address {
         )?
         .remove(0))
     }
+}
+
+/// Removes a client certificate that is an example file and does not exist.
+pub fn without_missing_examples(mut tls: BackEndTls) -> BackEndTls {
+    let is_missing_example =
+        |file: &mut PathBuf| EXAMPLE_FILES.iter().any(|example| file.ends_with(example)) && !file.exists();
+    // A missing CA file stays an error, because the system's CA certificates must not silently replace it.
+    tls.certfile.take_if(is_missing_example);
+    tls.keyfile.take_if(is_missing_example);
+    tls
 }
 
 /// A prefix of topics. It is empty, or ends with a slash.
