@@ -49,8 +49,8 @@ pub use routing::frame::{
 pub use routing::subscription::Options;
 
 pub use sessions::{
-    EvictionOptions, LogEntry, RemainingClientCounts, SessionMoveCounts, StoredSession, StoredSessions,
-    handoff_client_id,
+    EvictionOptions, ImportedSession, LogEntry, RemainingClientCounts, SessionMoveCounts, StoredSession,
+    StoredSessions, handoff_client_id,
 };
 pub use settings::Settings;
 pub use shard::{PacketInput, Shard, ShardConfig, assigned_client_id, check_filter};

@@ -49,7 +49,7 @@ pub(crate) use durability::OpaqueDurability;
 pub use evict::{EvictionOptions, RemainingClientCounts};
 pub use handoff::migration::handoff_client_id;
 pub use handoff::pushes::SessionMoveCounts;
-pub use local::session_log::{LogEntry, StoredSession, StoredSessions};
+pub use local::session_log::{ImportedSession, LogEntry, StoredSession, StoredSessions};
 pub(crate) use state::ShardSessions;
 pub(crate) use step::OpaqueStep;
 pub(crate) use transit::{ArrivingSession, OpaqueTransit};

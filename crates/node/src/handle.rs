@@ -5,6 +5,7 @@ mod buffers;
 mod clients;
 mod evacuate;
 mod gateway;
+mod imported;
 mod lifecycle;
 mod listeners;
 mod members;

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use broker::{LogEntry, StoredSession, StoredSessions};
+use broker::{ImportedSession, LogEntry, StoredSession, StoredSessions};
+use mqtt::Epoch;
 use parking_lot::Mutex;
 use platform::disk::{Callback, Change, Disk, RecordWrite};
 use store::{Space, Store, StoreError};
@@ -15,6 +16,8 @@ use tokio::sync::oneshot;
 
 /// Special shard number of the completion marker, which says that the new logs contain all sessions of the older logs.
 const COMPLETE: u16 = u16::MAX;
+/// The number of the start for the log of imported sessions. It precedes all real starts, and needs no completion marker.
+const IMPORT_RUN: u64 = 0;
 /// Interval at which the startup checks whether the disk is stuck and cannot store the sessions.
 const STUCK_CHECK_EVERY: Duration = Duration::from_millis(50);
 
@@ -51,6 +54,7 @@ pub struct SessionLogs {
     first: Vec<AtomicU64>,
     /// Keys of the records that were written before the node's last restart.
     old: Mutex<Vec<Box<[u8]>>>,
+    has_imported_sessions: bool,
 }
 
 impl SessionLogs {
@@ -62,7 +66,7 @@ impl SessionLogs {
         let space = store.space("sessions")?;
         let (mut old, mut last) = (Vec::new(), 0);
         let mut logs: BTreeMap<(u64, u16), StoredSessions> = BTreeMap::new();
-        let (mut complete, mut damaged) = (0, 0);
+        let (mut complete, mut damaged) = (IMPORT_RUN, 0);
         for record in store.scan(&space)? {
             let (key, value) = record?;
             match SessionLogKey::decode(&key) {
@@ -89,7 +93,36 @@ impl SessionLogs {
             sessions.iter_mut().for_each(StoredSession::forget_awaiting_pubrel_ids);
         }
         let first = (0..shards).map(|_| AtomicU64::new(0)).collect();
-        Ok((SessionLogs { space, disk, run: last + 1, first, old: Mutex::new(old) }, sessions))
+        let has_imported_sessions = complete == IMPORT_RUN && !sessions.is_empty();
+        Ok((SessionLogs { space, disk, run: last + 1, first, old: Mutex::new(old), has_imported_sessions }, sessions))
+    }
+
+    /// Stores the sessions of another broker for the first start of a node. `sync` waits until the disk has all writes.
+    ///
+    /// # Errors
+    /// A text for the operator: the store has session logs already, or cannot be written.
+    pub fn import(
+        store: &Store,
+        disk: Disk,
+        sessions: &[ImportedSession],
+        now: Epoch,
+        sync: impl Fn(&Disk) -> Result<(), String>,
+    ) -> Result<(), String> {
+        let (logs, _) = SessionLogs::open(store, disk, 1).map_err(|error| error.to_string())?;
+        if logs.has_logs_from_before_restart() {
+            return Err("This node has stored sessions already.".into());
+        }
+        let (logs, mut number) = (SessionLogs { run: IMPORT_RUN, ..logs }, 0);
+        ImportedSession::encode_all(sessions, now, |bytes| {
+            logs.write(0, LogEntry { number, bytes, first_needed: 0 });
+            number += 1;
+            sync(&logs.disk)
+        })
+    }
+
+    /// Returns whether the sessions of [`SessionLogs::open`] come from [`SessionLogs::import`].
+    pub fn has_imported_sessions(&self) -> bool {
+        self.has_imported_sessions
     }
 
     /// Writes the next entry of a shard's log.

@@ -121,6 +121,12 @@ impl Replicas {
         if seat.is_guest() { seat.may_have_session(id) } else { seat.sessions().table.find(id).is_some() }
     }
 
+    /// Returns whether a replica of this node has the session, and no longer waits for it to come from memory.
+    pub fn is_adopted(&self, id: &str) -> bool {
+        let table = &self.seat_for(id).sessions().table;
+        table.find(id).is_some_and(|slot| !table[slot].is_still_in_node_memory())
+    }
+
     pub fn client(&self, id: &str) -> Option<ClientInfo> {
         self.seat_for(id).client(id)
     }

@@ -52,9 +52,13 @@ impl Node {
     }
 
     /// Gives the sessions of the last run to their shards, and waits until they are in the new session logs.
-    pub async fn restore_sessions(&self, sessions: Vec<StoredSession>) {
+    pub async fn restore_sessions(&self, mut sessions: Vec<StoredSession>) {
         // The wills of these sessions are checked against the ACL.
         self.apply_acl_file().await;
+        let are_imported = self.shared.session_logs.has_imported_sessions();
+        if are_imported {
+            self.skip_adopted_inflight(&mut sessions).await;
+        }
         let settings = self.settings();
         let (count, began) = (sessions.len(), Instant::now());
         let mut by_shard: Vec<Vec<_>> = self.shards.iter().map(|_| Vec::new()).collect();
@@ -69,6 +73,9 @@ impl Node {
             let _ = shard.ask(|reply| ShardCommand::Restore { sessions, reply }).await;
             // When the barrier is answered, the shard has ended its turn, and so has written the restored sessions.
             let _ = shard.ask(ShardCommand::Barrier).await;
+        }
+        if are_imported {
+            self.wait_for_adoption().await;
         }
         if self.shared.stores_sessions || self.shared.session_logs.has_logs_from_before_restart() {
             self.shared.session_logs.mark_restore_complete().await;

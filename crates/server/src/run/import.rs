@@ -1,4 +1,4 @@
-//! Stores the data of EMQ X 4.4 in the data directory of a node that does not run.
+//! Stores the data of another broker in the data directory of a node that does not run.
 //!
 //! Each record keeps the time at which the old cluster wrote it. So later changes on this node stay, an import can be
 //! repeated, and a cluster that gets the records from this node keeps its newer records.
@@ -8,7 +8,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use auth::passwords::LegacyHash;
-use broker::Stamp;
+use broker::{ImportedSession, Stamp};
 use cluster::replica::Origin;
 use cluster::{NodeId, Records};
 use config::Settings;
@@ -23,6 +23,7 @@ use super::own_data;
 use node::RecordStore;
 use node::delayed::DelayedStore;
 use node::retained::RetainedStore;
+use node::session_logs::SessionLogs;
 
 /// A marker file in the data directory while an import is running. It keeps a node from starting with only some of its
 /// users.
@@ -97,12 +98,21 @@ pub fn import(settings: &Settings, data: &ImportedData) -> Result<RecordCounts, 
     let dir = &settings.node.data_dir;
     let failed = |error: io::Error| format!("{} cannot be written: {error}", dir.display());
     fs::write(dir.join(UNFINISHED), "").map_err(failed)?;
-    let stored = store_all(settings, data)?;
+    let stored = import_with_sessions(settings, data, &[])?;
     fs::remove_file(dir.join(UNFINISHED)).map_err(failed)?;
     Ok(stored)
 }
 
-fn store_all(settings: &Settings, data: &ImportedData) -> Result<RecordCounts, String> {
+/// Stores the data, and sessions for a node that has never run. The caller has locked the data directory, and keeps the node
+/// from starting unless this succeeds.
+///
+/// # Errors
+/// A text for the operator: the store cannot be written.
+pub fn import_with_sessions(
+    settings: &Settings,
+    data: &ImportedData,
+    sessions: &[ImportedSession],
+) -> Result<RecordCounts, String> {
     let text = |error: store::StoreError| error.to_string();
     let (dir, is_new) = (&settings.node.data_dir.join("store"), !own_data::has_own_data(&settings.node.data_dir));
     own_data::mark_as_used(&settings.node.data_dir)?;
@@ -151,7 +161,9 @@ fn store_all(settings: &Settings, data: &ImportedData) -> Result<RecordCounts, S
         let is_stored = is_wanted && delayed.write(&message.message.view(), message.due, stamp, Box::new(|| ()));
         stored.delayed_messages += usize::from(is_stored);
     }
-    let synced = sync(&disk);
+    let logged =
+        if sessions.is_empty() { Ok(()) } else { SessionLogs::import(&store, disk.clone(), sessions, now, sync) };
+    let synced = logged.and_then(|()| sync(&disk));
     thread.stop();
     synced.map(|()| stored)
 }

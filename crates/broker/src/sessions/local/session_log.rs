@@ -5,6 +5,7 @@
 //! An old entry can be removed once all its sessions are written in full in later entries. The session log arranges that by
 //! itself.
 
+mod imported;
 mod record;
 mod stored;
 
@@ -28,6 +29,7 @@ use crate::routing::subscription::Subscription;
 use crate::routing::subscriptions::Subscriptions;
 use crate::sessions::durability::Durability;
 
+pub use imported::ImportedSession;
 pub(crate) use stored::{SessionHeader, encode_header};
 pub use stored::{StoredSession, StoredSessions};
 

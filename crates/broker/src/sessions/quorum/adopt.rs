@@ -38,6 +38,13 @@ impl Shard {
         in_memory.count().max(usize::from(self.sessions.outbox.has_uncommitted_adoption()))
     }
 
+    /// Returns the number of sessions that belong in the Raft log and are not committed there yet.
+    pub fn unadopted_count(&self) -> usize {
+        let outbox = &self.sessions.outbox;
+        let in_memory = self.clients.iter().filter(|(_, c)| outbox.should_replicate(c) && !c.is_replicated());
+        in_memory.count().max(usize::from(outbox.has_uncommitted_adoption()))
+    }
+
     /// Starts the move into the Raft log (step 1) for the sessions in the next range of slots.
     pub(super) fn start_next_adoptions(&mut self, now: Now, fx: &mut impl Effects) {
         let outbox = &mut self.sessions.outbox;

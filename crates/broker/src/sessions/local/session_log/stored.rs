@@ -308,6 +308,11 @@ impl StoredSession {
         }
     }
 
+    /// Forgets the messages that were sent to the client and not acknowledged.
+    pub fn forget_inflight(&mut self) {
+        self.messages.retain(|message| matches!(message, StoredMessage::Waiting(_)));
+    }
+
     /// Returns the name of the session's zone.
     pub fn zone(&self) -> &str {
         self.header.as_ref().map_or("", |header| &header.zone)
