@@ -27,7 +27,15 @@ impl ExpectedFormat {
 }
 
 const GZIP: &str = "a gzip archive, such as a backup of EMQX 5";
-const MOSQUITTO_DB: &str = "a database of Mosquitto (mosquitto.db)";
+const MOSQUITTO_DB: &str =
+    "a database of Mosquitto (mosquitto.db), which `emqx import-mosquitto` reads with its mosquitto.conf";
+const MOSQUITTO_CONF: &str = "a configuration of Mosquitto, which `emqx import-mosquitto` converts";
+const MOSQUITTO_PASSWORDS: &str =
+    "a password file of Mosquitto, which `emqx import-mosquitto` reads with its mosquitto.conf";
+const MOSQUITTO_ACL: &str =
+    "an ACL file of Mosquitto or VerneMQ, which `emqx import-mosquitto` reads with a mosquitto.conf";
+const MOSQUITTO_ROLES: &str =
+    "a file of Mosquitto's dynamic security plugin, which `emqx import-mosquitto` reads with its mosquitto.conf";
 const MNESIA: &str = "a file of a Mnesia database, which `emqx import-4.4` reads with its directory";
 
 /// Magic numbers of binary formats: the offset, the bytes, and a description of the format.
@@ -86,9 +94,7 @@ fn text_format(text: &str, expected: ExpectedFormat) -> Option<&'static str> {
     let is_json = first.starts_with(['{', '[']) && text.trim_start_matches(is_json_opening).starts_with('"');
     let (name, own) = match first {
         _ if is_json && has("\"version\"") => ("JSON", Some(ExpectedFormat::Export)),
-        _ if is_json && has("\"clients\"") && has("\"roles\"") => {
-            ("a file of Mosquitto's dynamic security plugin", None)
-        }
+        _ if is_json && has("\"clients\"") && has("\"roles\"") => (MOSQUITTO_ROLES, None),
         _ if is_json && has("\"rabbit_version\"") => ("a file of definitions of RabbitMQ", None),
         _ if is_json && has("\"user_id\"") => ("a list of users for EMQX 5", None),
         _ if is_json => ("JSON", Some(ExpectedFormat::Export)),
@@ -98,11 +104,9 @@ fn text_format(text: &str, expected: ExpectedFormat) -> Option<&'static str> {
         _ if first.starts_with('<') && has("</") => ("XML or a web page", None),
         _ if first.starts_with("{\\rtf") => ("rich text (RTF)", None),
         _ if first == "---" || first.starts_with("apiVersion:") => ("YAML", None),
-        _ if all(has_mosquitto_hash) => ("a password file of Mosquitto", None),
-        _ if all(is_mosquitto_acl) && any(|line| !line.starts_with("user ")) => {
-            ("an ACL file of Mosquitto or VerneMQ", None)
-        }
-        _ if any(is_mosquitto_option) && !any(is_setting) => ("a configuration of Mosquitto", None),
+        _ if all(has_mosquitto_hash) => (MOSQUITTO_PASSWORDS, None),
+        _ if all(is_mosquitto_acl) && any(|line| !line.starts_with("user ")) => (MOSQUITTO_ACL, None),
+        _ if any(is_mosquitto_option) && !any(is_setting) => (MOSQUITTO_CONF, None),
         _ if any(|line| line.starts_with("plugins.vmq_")) => ("a configuration of VerneMQ", None),
         _ if first_hocon_block_line(text).is_some() => ("a configuration of EMQX 5 (HOCON)", None),
         _ if all(is_setting) => ("a file of settings", Some(ExpectedFormat::Settings)),
@@ -190,6 +194,7 @@ mod tests {
             for expected in ALL {
                 let said = describe_actual_format(bytes, expected).unwrap_or_default();
                 assert!(said.contains(name) && said.ends_with(expected.name()), "{name}: {said}");
+                assert_eq!(said.contains("`emqx import-mosquitto`"), said.contains("Mosquitto"), "{said}");
             }
         }
     }

@@ -50,7 +50,7 @@ pub use groups::{has_effect, is_setting, when_change_applies};
 pub use layers::Layers;
 pub use listing::{EditedSetting, ListedSetting};
 pub use load::{ReloadSection, load, locate_node, reload};
-pub use own_form::changes_to_shipped_file;
+pub use own_form::{changes_to_shipped_file, file_of_setting};
 pub use password_scheme::{DigestAlgorithm, HashScheme, Mac, SaltPosition, UserHash};
 pub use pattern::Pattern;
 pub use problem::{Origin, Problem, Problems};
@@ -72,7 +72,7 @@ pub use settings::back_ends::server::{BackEndTls, ServerAddress};
 pub use settings::back_ends::sql::SqlBackEnd;
 pub use settings::back_ends::table::{BACK_ENDS, BackEndSettings};
 pub use settings::back_ends::{BackEndSource, BackEnds, UnchangedDefaultSetting};
-pub use settings::bridge::Bridge;
+pub use settings::bridge::{Bridge, BridgeTopic, TlsOptions};
 pub use settings::broker::{Broker, SessionOwner, SharedStrategy};
 pub use settings::cluster::{
     AddressType, ClientTls, Cluster, Discovery, DnsDiscovery, DnsRecords, EtcdDiscovery, EtcdVersion, K8sDiscovery,
@@ -97,7 +97,7 @@ pub use settings::tls::{
 pub use settings::web_hook::{PayloadEncoding, WebHook};
 pub use settings::zone::{
     AnonymousPolicy, DefaultPriority, DenyAction, FixedSettingReasons, OverflowPolicy, PlaceholderRules, QueueLimit,
-    SessionDurability, Verdict, Zone, Zones,
+    ReadCheck, SessionDurability, Verdict, Zone, Zones,
 };
 pub use suggest::nearest_word;
 pub use switches::{EnabledList, EnabledListFile, EnabledState};

@@ -1,6 +1,6 @@
 //! The configuration as one `etc/emqx.conf`, and the comparison of such a file with the shipped one.
 
-use crate::groups::find_declaration;
+use crate::groups::{file_of, find_declaration};
 use crate::load::NO_PLUGIN_FILES;
 use crate::problem::Origin;
 use crate::settings::Settings;
@@ -26,6 +26,11 @@ impl Settings {
             Err(unfit)
         }
     }
+}
+
+/// Returns the file that a key belongs in, such as `etc/emqx.conf`; `None` if there is no such setting.
+pub fn file_of_setting(key: &str) -> Option<String> {
+    find_declaration(key).map(|(group, _)| file_of(group))
 }
 
 /// If a text is a valid `etc/emqx.conf`, returns the keys in which it differs from the shipped one. The paths of a package are no

@@ -80,7 +80,7 @@ impl Metrics {
     }
 
     /// Takes a snapshot. It waits for answers from the node's threads, but takes no lock that they need for messages.
-    async fn take_snapshot(&self) -> Snapshot {
+    pub(crate) async fn take_snapshot(&self) -> Snapshot {
         let node = &self.node;
         let NodeMetrics { shards, cluster, memory, inbox_bytes, disk_syncs, is_disk_stuck } = node.metrics().await;
         let ShardMetrics { stats, traffic, gauges, lanes, latency, replica } = shards;

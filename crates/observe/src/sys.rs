@@ -1,8 +1,9 @@
-//! Messages of the node about itself under `$SYS/brokers/`.
+//! Messages of the node about itself under `$SYS/brokers/`, and about its cluster under `$SYS/broker/`.
 
 mod client_topic;
 mod lost_clients;
 mod presence;
+mod summary;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,12 +35,18 @@ pub fn start(node: &Arc<Node>, metrics: Arc<Metrics>) -> impl Future<Output = ()
     let (node, members_changed) =
         (node.clone(), node.notify_on_events(|event| matches!(event, NodeEvent::MembersChanged)));
     let subscriptions = run_subscription_events(node.clone());
+    summary::answer_queries(&node, &metrics);
+    let (summary_node, summary_metrics) = (node.clone(), metrics.clone());
+    let summary = node.clone().run_with_settings(
+        |settings| settings.broker.sys_summary_interval,
+        move |interval| summary::publish_periodically(interval, summary_node.clone(), summary_metrics.clone()),
+    );
     let periodic = node.clone().run_with_settings(
         |settings| [settings.broker.sys_interval, settings.broker.sys_heartbeat],
         move |periods| publish_periodically(periods, node.clone(), metrics.clone(), members_changed.clone()),
     );
     async {
-        tokio::join!(subscriptions, periodic);
+        tokio::join!(subscriptions, periodic, summary);
     }
 }
 

@@ -7,6 +7,7 @@ mod convert;
 mod full_disk;
 mod home;
 mod import;
+mod import_mosquitto;
 mod init;
 mod lock;
 mod serve;
@@ -114,11 +115,15 @@ fn fail_unknown_command(command: &str) -> ExitCode {
 
 fn run_command(install: &Installation, node: RunNodeFn, command: &str, rest: &[String]) -> ExitCode {
     // These commands report all errors of the configuration. The other commands need only the name of the node.
-    let reads_all =
-        ["start", "restart", "reboot", "console", "foreground", "check_conf", "convert", "import-4.4", serve::SERVE];
-    if !reads_all.contains(&command)
+    let checks_start =
+        ["start", "restart", "reboot", "console", "foreground", "check_conf", serve::SERVE].contains(&command);
+    if !checks_start
+        && !["convert", "import-4.4", "import-mosquitto"].contains(&command)
         && let Err(why) = config::validate_node_name(&install.node_name)
     {
+        return fail(&why);
+    }
+    if checks_start && let Err(why) = import_mosquitto::markers::check_start(install) {
         return fail(&why);
     }
     match command {
@@ -147,6 +152,10 @@ fn run_command(install: &Installation, node: RunNodeFn, command: &str, rest: &[S
             "With EMQX_COMPAT=5 the first start takes over the data directory. Remove that variable to import from EMQ X 4.4",
         ),
         "import-4.4" => import::import(install, rest),
+        "import-mosquitto" if install.environment.has_front_end() => fail(
+            "The import writes settings that EMQX_COMPAT=5 does not read. Remove that variable to import from Mosquitto",
+        ),
+        "import-mosquitto" => import_mosquitto::import(install, rest),
         "root_dir" => succeed(&install.root.display().to_string()),
         "init" => match init::init(install, rest.first().map(String::as_str)) {
             Ok(text) => succeed(&text),

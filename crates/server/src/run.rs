@@ -43,7 +43,7 @@ use prepare::PreparedNode;
 use takeover::TakenMessages;
 
 pub use examine::{StartCheckResults, check_start_files};
-pub use import::{RecordCounts, import};
+pub use import::{RecordCounts, import, import_with_sessions};
 use node::settings::broker_settings;
 
 /// Maximum time that clients wait at a start for members that do not answer.

@@ -33,7 +33,7 @@ export const causes = {
 
   // Authentication and ACL.
   "missing field `{name}`": "缺少字段 `{name}`",
-  "action is connect, publish or subscribe": "action 须为 connect、publish 或 subscribe",
+  "action is connect, publish, subscribe or receive": "action 须为 connect、publish、subscribe 或 receive",
   "{text} is not an IP address": "{text} 不是 IP 地址",
   "QoS should be 0, 1, 2": "QoS 须为 0、1 或 2",
   "it says neither yes nor no to logins": "它对认证请求既不允许也不拒绝",
@@ -289,6 +289,7 @@ export const causes = {
   "dropped, as their topic has no subscribers": "被丢弃：主题没有订阅者",
   "refused, as the ACL denies them": "被拒绝：ACL 不允许",
   "refused by an interceptor": "被拦截器拒绝",
+  "dropped, as the ACL denies them to a subscriber (acl_read_check)": "被丢弃：ACL 不允许订阅者接收（acl_read_check）",
   "dropped, as the ACL denies a will": "被丢弃：ACL 不允许该遗嘱",
   "of QoS 2 dropped, as their packet identifier is in use": "（QoS 2）被丢弃：报文标识符已被占用",
   "refused, as a publisher has too many without an answer or a PUBREL (max_awaiting_rel)":
@@ -357,7 +358,8 @@ export const causes = {
   "the value has asterisks in place of its secret": "该值中的机密被星号代替",
   "$(key) works only in files": "$(key) 只能在文件中使用",
   "a gzip archive, such as a backup of EMQX 5": "gzip 压缩包（例如 EMQX 5 的备份）",
-  "a database of Mosquitto (mosquitto.db)": "Mosquitto 的数据库（mosquitto.db）",
+  "a database of Mosquitto (mosquitto.db), which `emqx import-mosquitto` reads with its mosquitto.conf":
+    "Mosquitto 的数据库 mosquitto.db（`emqx import-mosquitto` 可通过 mosquitto.conf 读取）",
   "a file of a Mnesia database, which `emqx import-4.4` reads with its directory":
     "Mnesia 数据库的文件（`emqx import-4.4` 可读取其所在目录）",
   "a ZIP archive or an office document": "ZIP 压缩包或办公文档",
@@ -369,16 +371,19 @@ export const causes = {
   "a PDF document": "PDF 文档",
   "a program": "可执行程序",
   "binary data": "二进制数据",
-  "a file of Mosquitto's dynamic security plugin": "Mosquitto 动态安全插件的文件",
+  "a file of Mosquitto's dynamic security plugin, which `emqx import-mosquitto` reads with its mosquitto.conf":
+    "Mosquitto 动态安全插件的文件（`emqx import-mosquitto` 可通过 mosquitto.conf 读取）",
   "a file of definitions of RabbitMQ": "RabbitMQ 的定义文件",
   "a list of users for EMQX 5": "EMQX 5 的用户列表",
   "a certificate or key in PEM": "PEM 格式的证书或密钥",
   "a configuration of HiveMQ": "HiveMQ 的配置",
   "XML or a web page": "XML 或网页",
   "rich text (RTF)": "富文本（RTF）",
-  "a password file of Mosquitto": "Mosquitto 的密码文件",
-  "an ACL file of Mosquitto or VerneMQ": "Mosquitto 或 VerneMQ 的 ACL 文件",
-  "a configuration of Mosquitto": "Mosquitto 的配置",
+  "a password file of Mosquitto, which `emqx import-mosquitto` reads with its mosquitto.conf":
+    "Mosquitto 的密码文件（`emqx import-mosquitto` 可通过 mosquitto.conf 读取）",
+  "an ACL file of Mosquitto or VerneMQ, which `emqx import-mosquitto` reads with a mosquitto.conf":
+    "Mosquitto 或 VerneMQ 的 ACL 文件（`emqx import-mosquitto` 可通过 mosquitto.conf 读取）",
+  "a configuration of Mosquitto, which `emqx import-mosquitto` converts": "Mosquitto 的配置（`emqx import-mosquitto` 可转换）",
   "a configuration of VerneMQ": "VerneMQ 的配置",
   "a configuration of EMQX 5 (HOCON)": "EMQX 5 的配置（HOCON）",
   "a file of settings": "配置文件",
@@ -605,7 +610,7 @@ export const causes = {
   "the topics are missing: {+form}": "缺少主题：{+form}",
   "there is too much in it: {+form}": "内容过多：{+form}",
   "{term} must be like {example}": "{term} 须形如 {example}",
-  "{term} is none of publish, subscribe and pubsub": "{term} 不是 publish、subscribe、pubsub 之一",
+  "{term} is none of publish, subscribe, pubsub and receive": "{term} 不是 publish、subscribe、pubsub、receive 之一",
   "WHO is all, {forms} or {last}": "WHO 可以是 all、{forms} 或 {last}",
   "{term} names nobody: {+known}": "{term} 没有指明任何客户端：{+known}",
   "{name} must be a text of letters, digits, - and _ in double quotes": "{name} 须为双引号中由字母、数字、- 和 _ 组成的文本",

@@ -18,7 +18,14 @@ const TAKE_LIMIT: Duration = Duration::from_millis(300);
 /// The lock of this process, held until the process ends.
 #[derive(Debug)]
 pub struct DataLock {
-    _file: File,
+    file: File,
+}
+
+impl DataLock {
+    /// Gives the file to another user, who is the node's user from then on.
+    pub(super) fn set_owner(&self, user: u32, group: u32) -> io::Result<()> {
+        std::os::unix::fs::fchown(&self.file, Some(user), Some(group))
+    }
 }
 
 /// The reason why the lock was not taken.
@@ -56,7 +63,7 @@ pub fn acquire_data_lock(data_dir: &Path) -> Result<DataLock, LockError> {
     // block.
     let pid = format!("{}\n", std::process::id());
     file.write_all(pid.as_bytes()).and_then(|()| file.set_len(pid.len() as u64)).map_err(LockError::Io)?;
-    Ok(DataLock { _file: file })
+    Ok(DataLock { file })
 }
 
 /// Returns the id of the process that uses the directory: `None` if there is none, `Some(None)` if its id cannot be read.

@@ -78,6 +78,13 @@ const COMMANDS: &[CommandHelp] = &[
                if the node can start with all its listeners.",
     },
     CommandHelp {
+        words: "import-mosquitto",
+        about: "report what can be taken over from Mosquitto, and take it over with --yes",
+        more: "Arguments: [--yes] [--json] PATH/mosquitto.conf. Mosquitto and this node must be stopped, and the node must have no \
+               data. The files of Mosquitto are never changed. The exit status is 0 if the import is done, or without --yes if \
+               it is possible once Mosquitto has stopped.",
+    },
+    CommandHelp {
         words: "init [DIR]",
         about: "write the built-in configuration to etc, or make DIR another installation",
         more: "A program without the directory etc uses the configuration that is built in. With DIR the program is copied too, and \
@@ -92,7 +99,7 @@ const COMMANDS: &[CommandHelp] = &[
 pub(super) fn usage() -> String {
     let mut text = format!("{PRODUCT} {VERSION}\nUsage: emqx COMMAND [ARGUMENTS]\n\n");
     for CommandHelp { words, about, .. } in COMMANDS {
-        text.push_str(&format!("  {words:<13} {about}\n"));
+        text.push_str(&format!("  {words:<17} {about}\n"));
     }
     text
 }
