@@ -15,7 +15,7 @@ use crate::back_end::limiter::BackEndMetrics;
 use crate::back_end::shipped_acl::{DefaultAclProbe, FailingDefaultAcl};
 use crate::back_end::thread::{BackEndThread, OpenBackEnd};
 use crate::hook::AccessHook;
-use crate::lists::{Kind, Lists};
+use crate::lists::{Kind, Lists, User};
 use crate::method::Method;
 use crate::named::OpenSource;
 use crate::scram::{Mechanism, ScramExchange, ScramKeys};
@@ -182,7 +182,9 @@ impl AccessControl {
     /// invalid.
     pub fn begin_scram(&self, mechanism: Mechanism, message: &[u8]) -> Option<(ScramExchange, String)> {
         ScramExchange::begin(mechanism, message, |name| {
-            let known = self.lists().user(Kind::Username, name).and_then(|user| user.scram.clone());
+            // The exchange does not know the client id, so it cannot admit a user that is bound to one.
+            let keys = |user: &User| user.scram.clone().filter(|_| user.client_id.is_none());
+            let known = self.lists().user(Kind::Username, name).and_then(keys);
             known
                 .filter(|_| self.sources.load().has_built_in)
                 .unwrap_or_else(|| ScramKeys::dummy(name, self.cookie.reveal()))

@@ -95,7 +95,12 @@ impl AccessControl {
 impl Sources {
     /// Decides whether a client may connect. After a slow check, call this again with its answer.
     pub fn decide(&self, request: &LoginRequest<'_>, zone: &Zone, earlier: Option<SlowAnswer>) -> Decision {
-        self.decide_step_by_step(request, zone, earlier, &mut DecisionTrace::default())
+        match self.decide_step_by_step(request, zone, earlier, &mut DecisionTrace::default()) {
+            Decision::Deny(Denial::BadUserNameOrPassword) if zone.uniform_login_refusal => {
+                Decision::Deny(Denial::NotAuthorized)
+            }
+            decision => decision,
+        }
     }
 
     /// Returns whether a name or the address of a client is banned now.
@@ -140,6 +145,11 @@ impl Sources {
         trail.record_step(DecisionSource::Ban, None, || {
             (if zone.enable_ban { "No ban applies." } else { "enable_ban is off in this zone." }).into()
         });
+        if !zone.user_group.is_empty() && is_known_by_scram(request) {
+            let text = || "SCRAM knows only the default group, not user_group.".into();
+            trail.record_step(DecisionSource::Zone, Some(Verdict::Deny), text);
+            return Decision::Deny(Denial::NotAuthorized);
+        }
         let has_named = !self.named.is_empty() && self.named_methods_for(request.listener, zone).next().is_some();
         // A gateway must not admit its anonymous clients and its default user past the named sources.
         let is_vouched_by_gateway =
@@ -148,7 +158,7 @@ impl Sources {
             trail.record_step(DecisionSource::User, Some(Verdict::Allow), || "It has proved who it is.".into());
             return self.allow_known(None, request);
         }
-        let allow_unknown = zone.allow_anonymous == AnonymousPolicy::Allow;
+        let allow_unknown = admits_unknown(zone, username);
         if zone.bypass_auth_plugins {
             let text = || "bypass_auth_plugins is on in this zone, so allow_anonymous alone decides.".into();
             let verdict = if allow_unknown { Verdict::Allow } else { Verdict::Deny };
@@ -337,6 +347,20 @@ impl Sources {
     }
 }
 
+/// True if `allow_anonymous` admits a client that no method knows.
+fn admits_unknown(zone: &Zone, username: Option<&str>) -> bool {
+    match zone.allow_anonymous {
+        AnonymousPolicy::Allow => true,
+        AnonymousPolicy::WithoutUsername => username.is_none_or(str::is_empty),
+        AnonymousPolicy::Deny | AnonymousPolicy::QuickDeny => false,
+    }
+}
+
+fn is_known_by_scram(request: &LoginRequest<'_>) -> bool {
+    let has_certified_name = request.certificate_username.or(request.certificate_client_id).is_some();
+    request.is_known && request.gateway.is_none() && !has_certified_name
+}
+
 #[cfg(test)]
 pub(crate) mod tests {
     use std::sync::{Arc, mpsc};
@@ -498,6 +522,25 @@ pub(crate) mod tests {
             refused,
             "a stand-in is compared"
         );
+    }
+
+    #[test]
+    fn a_zone_may_admit_anonymous_clients_and_refuse_unknown_names() {
+        let zone = Zone { uniform_login_refusal: true, ..zone(AnonymousPolicy::WithoutUsername) };
+        for (username, expected) in [(None, Ok(())), (Some(""), Ok(())), (Some("u"), Err(Denial::NotAuthorized))] {
+            for password in [None, Some(b"x".as_slice())] {
+                let request = LoginRequest { username, ..request(password) };
+                assert_eq!(decide(&access(&[unknown]), &request, &zone).0, expected, "{username:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn scram_admits_no_user_of_the_default_group_to_the_zone_of_another_group() {
+        let known = LoginRequest { is_known: true, ..request(None) };
+        let enters = |zone: Zone| decide(&access(&[allow]), &known, &zone).0.is_ok();
+        assert!(enters(Zone::default()));
+        assert!(!enters(Zone { user_group: "plant".into(), ..Zone::default() }));
     }
 
     #[test]

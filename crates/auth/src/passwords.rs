@@ -3,6 +3,7 @@
 //! Hashing and verifying take milliseconds on purpose: never call them on a shard thread or the control thread, unless the hash
 //! [`is_fast`].
 
+mod long_salt;
 pub mod scheme;
 
 use argon2::password_hash::{PasswordHash, PasswordHasher, PasswordVerifier, SaltString};
@@ -10,6 +11,7 @@ use argon2::{Algorithm, Argon2, Params, Version};
 pub use config::DigestAlgorithm as LegacyHash;
 use config::{HashScheme, SaltPosition, UserHash};
 
+use long_salt::LongSaltHash;
 pub use scheme::import_hash;
 use scheme::{StoredHash, digest};
 
@@ -83,6 +85,7 @@ pub fn export_dashboard_hash(hash: &str) -> Vec<u8> {
 pub fn is_bounded_argon2id_hash(text: &str) -> bool {
     let parsed = PasswordHash::new(text).ok().filter(|hash| hash.algorithm == Algorithm::Argon2id.ident());
     let params = parsed.filter(|hash| hash.hash.is_some()).and_then(|hash| Params::try_from(&hash).ok());
+    let params = params.or_else(|| LongSaltHash::parse(text).map(|hash| hash.params));
     params.is_some_and(|params| params.m_cost() <= 65_536 && params.t_cost() <= 10 && params.p_cost() <= 4)
 }
 
@@ -139,7 +142,9 @@ pub fn verify(hash: &str, password: &[u8]) -> bool {
     if let Some(stored) = StoredHash::parse(hash) {
         return scheme::matches(stored.scheme, &stored.hash, &stored.salt, password) == Ok(true);
     }
-    let Ok(parsed) = PasswordHash::new(hash) else { return false };
+    let Ok(parsed) = PasswordHash::new(hash) else {
+        return LongSaltHash::parse(hash).is_some_and(|hash| hash.matches(password));
+    };
     hasher().verify_password(password, &parsed).is_ok()
 }
 

@@ -49,8 +49,10 @@ impl<W: Write> ExportWriter<W> {
         let mut acl = lists.all_acl_entries();
         acl.sort_by_key(|(_, _, entry)| entry.created_at);
         // Keep restricted entries apart: 4.4 would ignore the QoS or retain restriction and apply the entry to everything.
-        let (acl, restricted): (Vec<_>, Vec<_>) =
-            acl.into_iter().partition(|(_, _, entry)| entry.only.is_unrestricted());
+        // It does not know the action `receive` either.
+        let (acl, restricted): (Vec<_>, Vec<_>) = acl
+            .into_iter()
+            .partition(|(_, _, entry)| entry.only.is_unrestricted() && entry.action != auth::Action::Receive);
         let has_accounts = self.has_accounts;
         let applications = || lists.accounts(AccountKind::Application).filter(move |_| has_accounts);
         let users = || lists.accounts(AccountKind::User).filter(move |_| has_accounts);
@@ -63,7 +65,8 @@ impl<W: Write> ExportWriter<W> {
         self.write_rows("users", users().map(dashboard_user_row))?;
         self.write_rows(
             "auth_mnesia",
-            lists.users().into_iter().map(|(kind, name, user)| {
+            // Older readers would admit a bound user with any client id.
+            lists.users().into_iter().filter(|(.., user)| user.client_id.is_none()).map(|(kind, name, user)| {
                 let password = BASE64_STANDARD.encode(passwords::export_hash(&user.hash));
                 json!({"login": name, "type": kind.as_str(), "password": password, "created_at": user.created_at})
             }),
@@ -92,8 +95,8 @@ impl<W: Write> ExportWriter<W> {
 
     /// Writes the data that 4.4 and release 0.3 do not have. Empty fields are left out.
     fn write_own_fields(&mut self, lists: &Lists) -> io::Result<()> {
-        let superusers = lists.users().into_iter().filter(|(.., user)| user.is_superuser);
-        let users = superusers.map(|(kind, name, user)| ("", kind, name, user)).chain(lists.users_of_other_groups());
+        let special = lists.users().into_iter().filter(|(.., user)| user.is_superuser || user.client_id.is_some());
+        let users = special.map(|(kind, name, user)| ("", kind, name, user)).chain(lists.users_of_other_groups());
         let users =
             users.map(|(group, kind, name, user)| json!({"group": group, "type": kind, "login": name, "user": user}));
         let acl_lists =

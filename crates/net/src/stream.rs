@@ -80,6 +80,12 @@ impl Stream {
         tls.peer_certificate()
     }
 
+    /// Returns the identity of the client's pre-shared key, after the TLS handshake.
+    pub fn psk_identity(&mut self) -> Option<&[u8]> {
+        let Wire::Client(tls) = self.wire()? else { return None };
+        tls.psk_identity()
+    }
+
     /// Returns the host name that the client has asked for in its TLS handshake, until [`Stream::mark_authenticated`].
     pub fn server_name(&mut self) -> Option<&str> {
         let Wire::Client(tls) = self.wire()? else { return None };

@@ -111,8 +111,8 @@ async fn prepare(
     prepared.await?.map_err(|error: FileError| Refusal::bad_parameter(error.in_file(file)))
 }
 
-/// A row to write, and whether its user may log in by SCRAM so far.
-type Selected = (UserRow, bool);
+/// A row to write, and the user that it replaces.
+type Selected = (UserRow, Option<User>);
 
 /// Returns the rows that change something, and counts all rows.
 fn select_rows(
@@ -136,7 +136,7 @@ fn select_rows(
             report.kept += 1;
             continue;
         }
-        selected.insert(row.name.clone(), (row, known.is_some_and(|user| user.scram.is_some())));
+        selected.insert(row.name.clone(), (row, known));
     }
     if let Some((first, second)) = repetition {
         let which = if options.overwrite { "last" } else { "first" };
@@ -151,8 +151,8 @@ fn hash_rows(
     is_wanted: &Weak<()>,
 ) -> std::result::Result<Vec<Record>, FileError> {
     let now = Clock::epoch().0;
-    let record = |(row, has_scram): &Selected| {
-        let user = (is_wanted.strong_count() > 0).then(|| to_user(row, *has_scram, store.hash, now)).flatten();
+    let record = |(row, known): &Selected| {
+        let user = (is_wanted.strong_count() > 0).then(|| to_user(row, known.as_ref(), store.hash, now)).flatten();
         let value = user.and_then(|user| serde_json::to_vec(&user).ok());
         Ok((store.key(&row.name), value.ok_or_else(|| FileError::at(row.line, "the password cannot be hashed"))?))
     };
@@ -171,7 +171,9 @@ fn hash_rows(
     })
 }
 
-fn to_user(row: &UserRow, has_scram: bool, algorithm: UserHash, now: u64) -> Option<User> {
+fn to_user(row: &UserRow, known: Option<&User>, algorithm: UserHash, now: u64) -> Option<User> {
+    let has_scram = known.is_some_and(|user| user.scram.is_some());
+    let client_id = known.and_then(|user| user.client_id.clone());
     let (hash, scram) = match &row.secret {
         RowSecret::Hash(hash) => (hash.clone(), None),
         RowSecret::Password(password) => (
@@ -179,5 +181,5 @@ fn to_user(row: &UserRow, has_scram: bool, algorithm: UserHash, now: u64) -> Opt
             has_scram.then(|| ScramKeys::from_password(password)).flatten(),
         ),
     };
-    Some(User { scram, is_superuser: row.is_superuser, ..User::new(hash, now) })
+    Some(User { scram, client_id, is_superuser: row.is_superuser, ..User::new(hash, now) })
 }

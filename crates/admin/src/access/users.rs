@@ -101,7 +101,8 @@ impl UserStore {
         };
         let _turn = TURN.lock().await;
         let Some(known) = self.find(node, name) else { return Ok(None) };
-        let user = User { is_superuser: is_superuser.unwrap_or(known.is_superuser), ..hashed.unwrap_or(known) };
+        let (is_superuser, client_id) = (is_superuser.unwrap_or(known.is_superuser), known.client_id.clone());
+        let user = User { is_superuser, client_id, ..hashed.unwrap_or(known) };
         self.write(node, name, &user).await.map(|()| Some(user))
     }
 

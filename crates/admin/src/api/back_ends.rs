@@ -74,7 +74,7 @@ fn local_back_ends(admin: &Admin) -> NodeBackEnds {
             used.into_iter().filter(|name| is_asked(zone, name)).collect()
         },
         allows_anonymous: listeners_of(zone).into_iter().any(|it| {
-            it.zone.allow_anonymous == AnonymousPolicy::Allow
+            matches!(it.zone.allow_anonymous, AnonymousPolicy::Allow | AnonymousPolicy::WithoutUsername)
                 && (it.zone.bypass_auth_plugins || named_of(it).is_empty())
         }),
         acl: if zone.enable_acl { sources_used_by_zone(&zone.acl_sources, &acl) } else { Vec::new() },

@@ -40,13 +40,17 @@ pub struct UserJson {
     /// Only listed if it is true.
     #[serde(skip_serializing_if = "std::ops::Not::not", default)]
     pub is_superuser: bool,
+    /// The only client id with which the user may log in.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub bound_clientid: Option<String>,
 }
 
 impl UserJson {
-    pub fn new(kind: Kind, name: &str, &User { created_at, is_superuser, .. }: &User) -> UserJson {
+    pub fn new(kind: Kind, name: &str, user: &User) -> UserJson {
+        let (created_at, is_superuser, bound_clientid) = (user.created_at, user.is_superuser, user.client_id.clone());
         let name = |of| (kind == of).then(|| name.to_owned());
         let (username, clientid) = (name(Kind::Username), name(Kind::ClientId));
-        UserJson { username, clientid, created_at_ms: created_at, created_at, is_superuser }
+        UserJson { username, clientid, created_at_ms: created_at, created_at, is_superuser, bound_clientid }
     }
 }
 

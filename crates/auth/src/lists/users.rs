@@ -23,12 +23,15 @@ pub struct User {
     /// True if the ACL does not apply to the user's clients.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_superuser: bool,
+    /// The only client id with which the user may log in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_id: Option<String>,
 }
 
 impl User {
     /// Returns an ordinary user.
     pub fn new(hash: String, created_at: u64) -> User {
-        User { hash, scram: None, created_at, is_superuser: false }
+        User { hash, scram: None, created_at, is_superuser: false, client_id: None }
     }
 
     /// Returns the record key of a user of the default group.

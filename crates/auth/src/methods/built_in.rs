@@ -8,7 +8,7 @@ use broker::access::Grant;
 use config::BuiltInSource;
 use parking_lot::RwLock;
 
-use crate::lists::{Kind, Lists};
+use crate::lists::{Kind, Lists, User};
 use crate::method::{Answer, CheckOutcome, CheckWork, Denial, LoginRequest, Method};
 use crate::passwords::{is_fast, verify};
 use verified::VerifiedPasswordCache;
@@ -43,13 +43,19 @@ impl Method for BuiltInUsers {
         "mnesia"
     }
 
-    fn check(&self, request: &LoginRequest<'_>, _: &config::Zone) -> CheckOutcome {
+    fn check(&self, request: &LoginRequest<'_>, zone: &config::Zone) -> CheckOutcome {
+        let group = if self.only.is_some() { &self.group } else { &zone.user_group };
+        // Another client id fails like a wrong password, in the same time.
+        let hash_of = |user: &User| match &user.client_id {
+            Some(bound) if bound != request.client_id => STAND_IN.to_owned(),
+            _ => user.hash.clone(),
+        };
         let names = [(Kind::ClientId, Some(request.client_id)), (Kind::Username, request.username)];
         let lists = self.lists.read();
         let (hashes, superusers): (Vec<String>, Vec<bool>) = (names.into_iter())
             .filter(|(kind, _)| self.only.is_none_or(|only| only == *kind))
-            .filter_map(|(kind, name)| lists.user_in(&self.group, kind, name?))
-            .map(|user| (user.hash.clone(), user.is_superuser))
+            .filter_map(|(kind, name)| lists.user_in(group, kind, name?))
+            .map(|user| (hash_of(user), user.is_superuser))
             .unzip();
         drop(lists);
         if hashes.is_empty() {
@@ -106,7 +112,6 @@ fn matching_hash(hashes: &[String], password: &[u8]) -> Option<usize> {
 mod tests {
     use super::*;
     use crate::authentication::tests::request;
-    use crate::lists::User;
     use crate::passwords::{LegacyHash, hash, import_legacy_hash, quick_hash};
 
     #[test]
@@ -135,6 +140,28 @@ mod tests {
         assert_eq!(answer("", Some(Kind::Username), "of-client"), Some(WRONG_PASSWORD));
         assert_eq!(answer("other", Some(Kind::Username), "of-other"), Some(Answer::Allow(None)));
         assert_eq!(answer("other", Some(Kind::ClientId), "of-client"), Some(Answer::Unknown));
+    }
+
+    #[test]
+    fn a_zone_chooses_the_group_and_a_user_may_be_bound_to_a_client_id() {
+        let mut lists = Lists::default();
+        let user = User { client_id: Some("c".into()), ..User::new(quick_hash("secret"), 1) };
+        lists.apply(&User::key_in("plant", Kind::Username, "u"), Some(&serde_json::to_vec(&user).expect("JSON")));
+        let method = BuiltInUsers::new(Arc::new(RwLock::new(lists)));
+        let answer = |group: &str, client_id| {
+            let zone = config::Zone { user_group: group.into(), ..config::Zone::default() };
+            let (sender, answers) = std::sync::mpsc::channel();
+            match method.check(&LoginRequest { client_id, ..request(Some(b"secret")) }, &zone) {
+                CheckOutcome::Done(answer) => return answer,
+                CheckOutcome::Slow(work) | CheckOutcome::Asked(work) => {
+                    work(Box::new(move |answer| sender.send(answer).expect("the test waits")));
+                }
+            }
+            answers.recv().expect("an answer")
+        };
+        assert_eq!(answer("plant", "c"), Answer::Allow(None));
+        assert_eq!(answer("plant", "other"), WRONG_PASSWORD);
+        assert_eq!(answer("", "c"), Answer::Unknown);
     }
 
     #[test]

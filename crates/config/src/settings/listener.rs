@@ -88,8 +88,8 @@ settings! {
         peer_cert_as_username: Option<CertPart> = optional(cert_part), [
             "listener.{tcp,ws}.$name.peer_cert_as_username": OneOf["cn"];
             /// Takes the user name from the client certificate, not from the CONNECT: its common name (`cn`), its distinguished name
-            /// (`dn`), all of it in base64 (`crt`, `pem`), or its MD5 hash in hexadecimal (`md5`).
-            "listener.{ssl,wss,quic}.$name.peer_cert_as_username": OneOf["cn", "dn", "crt", "pem", "md5"]
+            /// (`dn`; `rfc2253` spells it as OpenSSL does), all of it in base64 (`crt`, `pem`), or its MD5 hash in hexadecimal (`md5`).
+            "listener.{ssl,wss,quic}.$name.peer_cert_as_username": OneOf["cn", "dn", "crt", "pem", "md5", "rfc2253"]
         ];
         /// Takes the client id from the common name of the client certificate, which a load balancer sends by PROXY protocol
         /// version 2.
@@ -97,7 +97,7 @@ settings! {
             "listener.{tcp,ws}.$name.peer_cert_as_clientid": OneOf["cn"];
             /// Takes the client id from the client certificate, not from the CONNECT; the values are those of
             /// `peer_cert_as_username`.
-            "listener.{ssl,wss,quic}.$name.peer_cert_as_clientid": OneOf["cn", "dn", "crt", "pem", "md5"]
+            "listener.{ssl,wss,quic}.$name.peer_cert_as_clientid": OneOf["cn", "dn", "crt", "pem", "md5", "rfc2253"]
         ];
         /// `None` for TCP and WebSocket without TLS.
         tls: Option<ListenerTls> = read_listener_tls(reader, protocol, peer_cert_as_username.or(peer_cert_as_clientid));
@@ -108,7 +108,7 @@ settings! {
     /// WebSocket settings of a listener.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct WebSocket(reader) @ NewConnections {
-        /// Path in the URL of the WebSocket.
+        /// Path in the URL of the WebSocket; `*` is any path.
         path: String = string, ["listener.{ws,wss}.$name.mqtt_path": Text = "/mqtt"];
         /// Refuses clients that name no subprotocol.
         fail_if_no_subprotocol: bool = flag, ["listener.{ws,wss}.$name.fail_if_no_subprotocol": Boolean = "true"];
@@ -316,8 +316,8 @@ fn proxy_timeout([on, timeout]: &[Setting; 2]) -> Option<Duration> {
 }
 
 fn cert_part(setting: &Setting) -> CertPart {
-    use CertPart::{CommonName, Der, DistinguishedName, Md5, Pem};
-    choice_converter([CommonName, DistinguishedName, Der, Pem, Md5])(setting)
+    use CertPart::{CommonName, Der, DistinguishedName, Md5, Pem, Rfc2253};
+    choice_converter([CommonName, DistinguishedName, Der, Pem, Md5, Rfc2253])(setting)
 }
 
 fn read_listener_tls(reader: &Reader, protocol: Protocol, identity: Option<CertPart>) -> Option<ListenerTls> {

@@ -56,6 +56,8 @@ settings! {
         /// Cipher suites for pre-shared keys (`psk.file.path`), such as `PSK-AES128-CBC-SHA,PSK-AES256-CBC-SHA`. They limit the
         /// listener to TLS 1.2 and older. Without `ciphers` it accepts only clients with such a key.
         psk: Option<Psk> = psk, ["listener.{ssl,wss}.$name.psk_ciphers": Text];
+        /// Lets clients in by their pre-shared key alone, without a password. Its identity becomes their user name.
+        psk_is_login: bool = flag, ["listener.{ssl,wss}.$name.psk_is_login": Boolean = "false"];
         /// Files of the certificate chains, each with the file of its private key.
         certificates: Vec<(PathBuf, PathBuf)> = |it| certificates(it, psk.as_ref()), {
             /// File of the private key. Several files are separated by commas, one for each certificate and in the same order.
@@ -140,6 +142,8 @@ pub enum CertPart {
     Pem,
     /// MD5 hash of the DER bytes, in hexadecimal.
     Md5,
+    /// Distinguished name, as `openssl x509 -nameopt RFC2253` prints it.
+    Rfc2253,
 }
 
 /// Settings of OCSP stapling.

@@ -32,6 +32,10 @@ settings! {
         auth_sources: Vec<String> = read_with_parser(parse_source_names), ["zone.$name.auth_sources": Text = "none" @ NewConnections];
         /// The same for authorization (ACL), with the names of `acl_order`.
         acl_sources: Vec<String> = read_with_parser(parse_source_names), ["zone.$name.acl_sources": Text = "none"];
+        /// Group of built-in users whose passwords `emqx_auth_mnesia` accepts in this zone. Without a line: the default group.
+        user_group: String = string, ["zone.$name.user_group": Text @ NewConnections];
+        /// Answers a wrong user name or password with "not authorized", not with "bad user name or password".
+        uniform_login_refusal: bool = flag, ["zone.$name.uniform_login_refusal": Flag = "off" @ NewConnections];
         /// Refuses clients without a user name, or with an empty one: see `enable_authn` of a listener.
         needs_username: bool = false;
         /// Uses the user name as client id.
@@ -40,6 +44,8 @@ settings! {
         idle_timeout: Duration = duration, ["zone.$name.idle_timeout": Duration = "15s" @ NewConnections];
         /// Keep-alive in seconds that replaces the one an MQTT 5.0 client asks for.
         server_keepalive: Option<u16> = optional(number), ["zone.$name.server_keepalive": Integer @ NewConnections];
+        /// Longest keep-alive in seconds for MQTT 5.0 clients. It replaces a longer one, and none at all; 0 is no limit.
+        max_keepalive: Option<u16> = nonzero(number), ["zone.$name.max_keepalive": Integer = "0" @ NewConnections where check_between::<0, 65_535>];
         /// A connection is closed after 2 × this factor × its keep-alive without a packet.
         keepalive_backoff: f64 = read_with_parser(keepalive_backoff), ["zone.$name.keepalive_backoff": Float = "0.75"];
         /// Maximum number of subscriptions of a client; 0 is no limit.
@@ -60,6 +66,8 @@ settings! {
         /// Time that the session of an MQTT 3.1 or 3.1.1 client without clean session outlives its connection. A new value also
         /// holds for absent clients.
         session_expiry_interval: Duration = read_whole_seconds, ["zone.$name.session_expiry_interval": Seconds = "2h"];
+        /// Longest session expiry interval that an MQTT 5.0 client gets. Without this line there is no limit.
+        max_session_expiry_interval: Option<Duration> = optional(read_whole_seconds), ["zone.$name.max_session_expiry_interval": Seconds @ NewConnections];
         /// Maximum number of messages in the queue of an absent or slow client; 0 is no limit.
         max_mqueue_len: Option<usize> = nonzero(number), ["zone.$name.max_mqueue_len": Integer = "1000" @ UnlessReplicated];
         /// Maximum size of the messages in that queue; 0 is no limit.
@@ -99,12 +107,17 @@ settings! {
         conn_congestion_min_alarm_sustain_duration: Duration = duration,
             ["zone.$name.conn_congestion.min_alarm_sustain_duration": Duration = "1m"];
         /// Accepts clients that no authentication method knows. `false_quick_deny` also refuses every client without a user name, even if
-        /// its client id has a password.
-        allow_anonymous: AnonymousPolicy = choice_converter([AnonymousPolicy::Allow, AnonymousPolicy::Deny, AnonymousPolicy::QuickDeny]),
-            ["zone.$name.allow_anonymous": OneOf["true", "false", "false_quick_deny"] else "allow_anonymous" = "false" @ NewConnections];
+        /// its client id has a password. `without_username` accepts only those that send no user name.
+        allow_anonymous: AnonymousPolicy = choice_converter([AnonymousPolicy::Allow, AnonymousPolicy::Deny, AnonymousPolicy::QuickDeny, AnonymousPolicy::WithoutUsername]),
+            ["zone.$name.allow_anonymous": OneOf["true", "false", "false_quick_deny", "without_username"] else "allow_anonymous" = "false" @ NewConnections];
         /// Answer to a publish or subscribe that no access rule matches.
         acl_nomatch: Verdict = choice_converter([Verdict::Allow, Verdict::Deny]),
             ["zone.$name.acl_nomatch": OneOf["allow", "deny"] else "acl_nomatch" = "deny"];
+        /// The time at which the ACL decides about reading. `subscribe`: for each filter of a SUBSCRIBE. `delivery`: every
+        /// filter is granted, and each message is checked instead. `both`: filters and messages. Back ends are not asked
+        /// about messages: a message is denied unless an earlier source allows it.
+        acl_read_check: ReadCheck = choice_converter([ReadCheck::Subscribe, ReadCheck::Delivery, ReadCheck::Both]),
+            ["zone.$name.acl_read_check": OneOf["subscribe", "delivery", "both"] else "acl_read_check" = "subscribe"];
         /// Reaction to a packet that an access rule denies: ignore the packet, or disconnect the client.
         acl_deny_action: DenyAction = choice_converter([DenyAction::Ignore, DenyAction::Disconnect]),
             ["zone.$name.acl_deny_action": OneOf["ignore", "disconnect"] = "ignore" else "acl_deny_action" = "ignore"];
@@ -134,6 +147,12 @@ settings! {
         /// Maximum length of a client id, in characters.
         max_clientid_len: usize = number,
             ["zone.$name.max_clientid_len": Integer else "mqtt.max_clientid_len" = "65535" @ NewConnections where check_between::<1, 65_535>];
+        /// Accepts clients without a client id, and assigns them one.
+        allow_empty_clientid: bool = flag, ["zone.$name.allow_empty_clientid": Boolean = "true" @ NewConnections];
+        /// Text with which the client id in a CONNECT must begin. Other clients are refused.
+        clientid_prefix: Option<String> = optional(string), ["zone.$name.clientid_prefix": Text @ NewConnections];
+        /// Versions of MQTT that are refused, separated by commas: `3.1`, `3.1.1`, `5.0`. Clients of gateways count as 5.0.
+        refused_protocol_levels: Vec<u8> = read_with_parser(parse_protocol_levels), ["zone.$name.refused_mqtt_versions": Text = "none" @ NewConnections];
         /// Maximum number of levels in a topic or filter; 0 is no limit.
         max_topic_levels: Option<u16> = topic_levels,
             ["zone.$name.max_topic_levels": Integer else "mqtt.max_topic_levels" = "128" where check_not_negative];
@@ -202,6 +221,8 @@ impl Zone {
             // Keep the old list of sources, because an authentication in progress holds an index into it.
             auth_sources: before.auth_sources.clone(),
             server_keepalive: before.server_keepalive,
+            max_keepalive: before.max_keepalive,
+            max_session_expiry_interval: before.max_session_expiry_interval,
             max_awaiting_rel: before.max_awaiting_rel,
             max_topic_alias: before.max_topic_alias,
             mountpoint: before.mountpoint.clone(),
@@ -226,6 +247,23 @@ impl Zone {
             mqueue_store_qos0: replicated.mqueue_store_qos0,
             ..self.clone()
         }
+    }
+
+    /// Returns the keep-alive in seconds of an MQTT 5.0 client that has asked for `asked`.
+    pub fn granted_keepalive(&self, asked: u16) -> u16 {
+        self.server_keepalive.or(self.max_keepalive.filter(|max| asked == 0 || asked > *max)).unwrap_or(asked)
+    }
+
+    /// Returns the session expiry interval in seconds of an MQTT 5.0 client that has asked for `asked`.
+    pub fn granted_session_expiry(&self, asked: u32) -> u32 {
+        let max = self.max_session_expiry_interval.and_then(|max| u32::try_from(max.as_secs()).ok());
+        max.map_or(asked, |max| asked.min(max))
+    }
+
+    /// Returns true if the ACL decides about each message to a client.
+    #[inline]
+    pub fn checks_deliveries(&self) -> bool {
+        self.acl_read_check != ReadCheck::Subscribe && self.enable_acl
     }
 
     /// Returns true if the number of routed messages is limited.
@@ -283,6 +321,8 @@ pub enum AnonymousPolicy {
     Deny,
     /// Like `Deny`, and clients without a user name are refused before any authentication method is asked.
     QuickDeny,
+    /// Anonymous clients are accepted only if they have no user name, or an empty one.
+    WithoutUsername,
 }
 
 /// Result of an ACL check.
@@ -290,6 +330,17 @@ pub enum AnonymousPolicy {
 pub enum Verdict {
     Allow,
     Deny,
+}
+
+/// The time at which the ACL decides whether a client may read a topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReadCheck {
+    /// At the SUBSCRIBE, for its filters.
+    Subscribe,
+    /// At the delivery of each message, for its topic.
+    Delivery,
+    /// At both times.
+    Both,
 }
 
 /// Where persistent sessions are kept.
@@ -368,6 +419,15 @@ fn parse_qos(text: &str) -> Result<u8, String> {
     if qos <= 2 { Ok(qos) } else { Err("must be 0 to 2".to_owned()) }
 }
 
+/// Parses versions of MQTT, or `none`, into their protocol levels.
+fn parse_protocol_levels(text: &str) -> Result<Vec<u8>, String> {
+    let level = |version: &String| {
+        (3..).zip(["3.1", "3.1.1", "5.0"]).find(|(_, it)| *it == version.as_str()).map(|(level, _)| level)
+    };
+    let levels: Option<_> = value::split_list(text).iter().filter(|word| *word != "none").map(level).collect();
+    levels.ok_or_else(|| "the versions are 3.1, 3.1.1 and 5.0".to_owned())
+}
+
 fn keepalive_backoff(text: &str) -> Result<f64, String> {
     let factor = value::float(text)?;
     if factor > 0.5 { Ok(factor) } else { Err("must be greater than 0.5".to_owned()) }
@@ -440,7 +500,7 @@ mod tests {
 
     #[test]
     fn a_connection_takes_a_new_value_as_its_row_says() {
-        let texts = "on false 1 7s 1KB 0.9 1,1s 1|1 t=1 file allow disconnect refuse highest local";
+        let texts = "on false 1 7s 1KB 0.9 1,1s 1|1 t=1 file allow disconnect refuse highest local both";
         let before = Zone::read_by_name(&Reader::from_values(&Values::default()), "z");
         for row in Zone::rows() {
             let with = |text: &str| {

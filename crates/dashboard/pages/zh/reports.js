@@ -65,6 +65,7 @@ export const reports = {
   "No ban applies.": "未被封禁。",
   "enable_ban is off in this zone.": "此 Zone 关闭了 enable_ban。",
   "It has proved who it is.": "它已证明身份。",
+  "SCRAM knows only the default group, not user_group.": "SCRAM 只认识默认组，不认识 user_group。",
   "bypass_auth_plugins is on in this zone, so allow_anonymous alone decides.":
     "此 Zone 开启了 bypass_auth_plugins，仅由 allow_anonymous 决定。",
   "allow_anonymous = false_quick_deny refuses clients without a user name.":
@@ -80,6 +81,12 @@ export const reports = {
   "The node has not finished joining its cluster.": "节点尚未完成加入集群。",
   "The node is short of memory, and takes no new clients.": "节点内存不足，不接受新客户端。",
   "enable_acl is off in the zone {zone}: everything is allowed.": "Zone {zone} 关闭了 enable_acl：全部允许。",
+  "acl_read_check is delivery in the zone {zone}: each message is checked instead.":
+    "Zone {zone} 的 acl_read_check 为 delivery：改为检查每条消息。",
+  "acl_read_check is subscribe in the zone {zone}: only subscriptions are checked.":
+    "Zone {zone} 的 acl_read_check 为 subscribe：只检查订阅。",
+  "No message has this topic: name one without wildcards.": "没有消息使用此主题：请指定不含通配符的主题。",
+  "{name} is not asked about deliveries, and no earlier source allows it.": "投递时不会询问 {name}，且之前的来源均未允许。",
   "It is within the limits of the zone {zone}.": "未超出 Zone {zone} 的限制。",
   "max_qos_allowed of the zone {zone} is {n}.": "Zone {zone} 的 max_qos_allowed 为 {n}。",
   "{key} is off in the zone {zone}.": "Zone {zone} 关闭了 {key}。",
@@ -144,6 +151,7 @@ export const reports = {
   "the mountpoint makes its topic too long": "加上挂载点后主题过长",
   "the node is short of memory": "节点内存不足",
   "the client has used up its quota": "客户端配额已用完",
+  "the ACL denies it the topic (acl_read_check)": "ACL 不允许其接收该主题（acl_read_check）",
   "its subscription leaves out own messages": "其订阅排除了自己的消息",
   "it reads too slowly for messages of QoS 0": "它读取 QoS 0 消息太慢",
   "it is larger than the client accepts": "超过客户端可接受的大小",

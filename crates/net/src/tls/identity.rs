@@ -2,6 +2,8 @@
 //! (`peer_cert_as_username`, `peer_cert_as_clientid`) and not from the CONNECT. TLS, or the load balancer, has verified the
 //! certificate before.
 
+mod rfc2253;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use config::CertPart;
@@ -28,6 +30,8 @@ pub struct CertNameMapping {
     pub client_id: Option<CertPart>,
     /// True if the names from the certificate authenticate the client, without a password.
     pub is_login: bool,
+    /// True if the identity of a pre-shared key is the user name, and authenticates the client.
+    pub psk_is_login: bool,
 }
 
 /// The names from a client's certificate.
@@ -42,6 +46,16 @@ pub struct CertNames {
     /// True if the certificate lacks the configured part, or the part is not a valid MQTT name. The client must be refused,
     /// or it could choose a name itself.
     pub unusable: bool,
+    /// True if the user name is the identity of a pre-shared key that replaces a password.
+    pub is_psk_login: bool,
+}
+
+impl CertNames {
+    /// Returns the names of a client that logs in by its pre-shared key.
+    pub fn of_psk_login(identity: &[u8]) -> CertNames {
+        let mapping = CertNameMapping { username: Some(CertPart::CommonName), ..CertNameMapping::default() };
+        CertNames { is_psk_login: true, ..mapping.names_from_credential(&Credential::PskIdentity(identity.into())) }
+    }
 }
 
 impl CertNameMapping {
@@ -71,7 +85,7 @@ impl CertNameMapping {
     pub fn names_from_common_name(&self, name: &str) -> CertNames {
         self.names_from_parts(|part| match part {
             CertPart::CommonName | CertPart::DistinguishedName => Some(Some(name.to_owned())),
-            CertPart::Der | CertPart::Pem | CertPart::Md5 => None,
+            CertPart::Der | CertPart::Pem | CertPart::Md5 | CertPart::Rfc2253 => None,
         })
     }
 
@@ -105,6 +119,7 @@ fn cert_part_text(part: CertPart, der: &[u8], subject: Option<&X509Name<'_>>) ->
             let name = subject?.iter_common_name().next()?;
             name.as_str().ok().map(str::to_owned)
         }
+        CertPart::Rfc2253 => rfc2253::format(subject?),
         CertPart::DistinguishedName => {
             let parts: Option<Vec<String>> = subject?.iter().map(format_rdn).collect();
             // The most specific part comes first [RFC 4514 §2.1].
@@ -195,6 +210,25 @@ mod tests {
         assert_eq!(username(CertPart::Der, &der), Some(pem));
         let md5 = username(CertPart::Md5, &der).expect("text");
         assert!(md5.len() == 32 && md5.bytes().all(|b| b.is_ascii_hexdigit() && !b.is_ascii_uppercase()));
+    }
+
+    /// The expected text is the output of `openssl x509 -subject -nameopt RFC2253`.
+    #[test]
+    fn a_subject_can_be_spelt_as_openssl_does() {
+        let der = certificate(&[
+            (DnType::OrganizationName, "M\u{fc}ller, Inc."),
+            (DnType::CommonName, "truck-7"),
+            (DnType::CustomDnType(vec![1, 2, 840, 113_549, 1, 9, 1]), "a@b.example"),
+        ]);
+        let expected = r"emailAddress=a@b.example,CN=truck-7,O=M\C3\BCller\, Inc.";
+        assert_eq!(username(CertPart::Rfc2253, &der).as_deref(), Some(expected));
+    }
+
+    #[test]
+    fn a_psk_identity_logs_in_only_if_it_is_a_name() {
+        let names = CertNames::of_psk_login(b"pump");
+        assert!(names.is_psk_login && !names.unusable && names.username.as_deref() == Some("pump"));
+        assert!(CertNames::of_psk_login(b"\xff").unusable && CertNames::of_psk_login(b"").unusable);
     }
 
     #[test]

@@ -72,6 +72,9 @@ trait TlsEngine: Send + Sync {
     fn is_handshaking(&self) -> bool;
     fn is_older_than_tls_1_2(&self) -> bool;
     fn peer_certificate(&self) -> Option<Vec<u8>>;
+    fn psk_identity(&self) -> Option<&[u8]> {
+        None
+    }
 }
 
 /// The destination of decrypted bytes: the caller's read buffer, and an overflow buffer for the bytes that do not fit.
@@ -111,6 +114,11 @@ impl InboundTls {
     /// Returns the client's certificate as DER; `None` if there is none.
     pub fn peer_certificate(&self) -> Option<Vec<u8>> {
         self.engine()?.peer_certificate()
+    }
+
+    /// Returns the identity of the client's pre-shared key.
+    pub fn psk_identity(&self) -> Option<&[u8]> {
+        self.engine()?.psk_identity()
     }
 
     /// Returns the outdated algorithms and parameters that the client's TLS connection uses.

@@ -79,6 +79,7 @@ pub(super) fn build_listener(
         zone: Arc::clone(&from.zone),
         identity: CertNameMapping {
             is_login: from.tls.as_ref().is_some_and(|tls| tls.certificate_is_login),
+            psk_is_login: from.tls.as_ref().is_some_and(|tls| tls.psk_is_login),
             username: from.peer_cert_as_username,
             client_id: from.peer_cert_as_clientid,
         },

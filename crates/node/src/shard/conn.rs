@@ -8,6 +8,7 @@ use mio::Interest;
 use mqtt::session::OutputBuffer;
 use mqtt::{Now, Version};
 use net::stream::Stream;
+use net::tls::identity::CertNames;
 
 use super::bulk::PacketSizeClass;
 use super::coalescing::ClientActivity;
@@ -142,6 +143,9 @@ impl Conn {
         if has_tls_begun {
             pending.begin_next_step(&mut self.stream, &self.listener, now);
             // Names from a PROXY header have priority: the certificate of this TLS connection may be the load balancer's own.
+            if pending.names.is_none() && self.listener.identity.psk_is_login {
+                pending.names = self.stream.psk_identity().map(|identity| Arc::new(CertNames::of_psk_login(identity)));
+            }
             if pending.names.is_none() {
                 let certificate = self.stream.peer_certificate();
                 pending.names = certificate.map(|der| Arc::new(self.listener.identity.names_from_certificate(&der)));

@@ -122,6 +122,7 @@ pub fn admit_client(
         mountpoint: listener.zone.mountpoint.as_deref(),
         is_known: login.proof.is_some()
             || is_certified
+            || names.is_some_and(|names| names.is_psk_login)
             || pending.gateway.as_ref().is_some_and(|gateway| gateway.is_authenticated),
         needs_is_verified,
         listener: &listener.id,

@@ -92,4 +92,8 @@ impl TlsEngine for OpensslEngine {
     fn peer_certificate(&self) -> Option<Vec<u8>> {
         self.stream.ssl().peer_certificate()?.to_der().ok()
     }
+
+    fn psk_identity(&self) -> Option<&[u8]> {
+        self.stream.ssl().psk_identity()
+    }
 }

@@ -1,0 +1,82 @@
+use auth::passwords::verify;
+use serde_json::{Value, json};
+
+use super::{OPEN, assert_verdicts, hash_of, user};
+use crate::Conversion;
+use crate::conf::testing::{assert_finding, assert_settings, convert, texts};
+
+pub(super) fn with_json(text: &str) -> Conversion {
+    let conf = format!("{OPEN}plugin /usr/lib/mosquitto_dynamic_security.so\nplugin_opt_config_file d.json");
+    convert(&[("mosquitto.conf", &conf), ("d.json", text)])
+}
+
+/// Returns a file of 2.0 whose user `u` has one role.
+fn with_role(entries: &[(&str, &str, bool)]) -> Value {
+    let entry = |(kind, topic, allow): &(&str, &str, bool)| json!({"acltype": kind, "topic": topic, "allow": allow});
+    json!({
+        "clients": [{"username": "u", "roles": [{"rolename": "r"}]}],
+        "roles": [{"rolename": "r", "acls": entries.iter().map(entry).collect::<Vec<_>>()}],
+    })
+}
+
+#[test]
+fn clients_keep_their_passwords_and_ids_unless_they_are_disabled() {
+    let [_, _, _, salt, hash] = hash_of("mid").split('$').collect::<Vec<_>>()[..] else { panic!() };
+    let clients = json!({"clients": [
+        {"username": "a", "textName": "A", "password": hash, "salt": salt, "iterations": 101, "clientid": "only"},
+        {"username": "b", "encoded_password": hash_of("new")},
+        {"username": "c", "encoded_password": hash_of("new"), "disabled": true},
+        {"username": "d"},
+    ]});
+    let out = with_json(&format!("\u{feff}{clients}"));
+    let [a, b, c, d] = ["a", "b", "c", "d"].map(|name| user(&out, "", name));
+    assert!(a.is_some_and(|a| verify(&a.hash, b"pw-mid") && a.client_id.as_deref() == Some("only")));
+    assert!(b.is_some_and(|b| verify(&b.hash, b"pw-new")) && c.is_none() && d.is_none());
+    assert_settings(&out, "zone.port1883.acl_read_check = both\nzone.port1883.shared_subscription = false");
+}
+
+#[test]
+fn the_version_of_the_file_decides_about_placeholders_and_dollar_topics() {
+    let mut file = with_role(&[("subscribePattern", "#", true), ("publishClientSend", "%u/#", true)]);
+    let verdicts =
+        "1883 c u subscribe OLD $SYS/#\n1883 c u write OLD %u/a\n1883 c u write NEW u/a\n1883 c u read no $SYS/a";
+    assert_verdicts(&with_json(&file.to_string()), &verdicts.replace("OLD", "yes").replace("NEW", "no"));
+    file["changeIndex"] = json!(1);
+    assert_verdicts(&with_json(&file.to_string()), &verdicts.replace("OLD", "no").replace("NEW", "yes"));
+}
+
+#[test]
+fn shared_subscriptions_are_on_only_if_every_client_had_the_right() {
+    let with_default = |entries: &[(&str, &str, bool)]| {
+        let mut file = with_role(entries);
+        file["defaultACLAccess"] = json!({"subscribe": true});
+        with_json(&file.to_string())
+    };
+    assert_settings(&with_default(&[]), "zone.port1883.shared_subscription = -");
+    assert_settings(&with_default(&[("subscribePattern", "#", false)]), "zone.port1883.shared_subscription = false");
+    let out = with_json(&with_role(&[("subscribePattern", "$share/g/jobs/#", true)]).to_string());
+    assert_settings(&out, "zone.port1883.shared_subscription = false");
+    assert_verdicts(&out, "1883 c u subscribe yes jobs/+\n1883 c u subscribe no #");
+}
+
+#[test]
+fn a_restriction_that_cannot_be_kept_stops_the_import() {
+    let mut strict = with_role(&[("subscribeLiteral", "a/#", true), ("subscribePattern", "b", true)]);
+    strict["roles"][0]["allowwildcardsubs"] = json!(false);
+    assert_verdicts(&with_json(&strict.to_string()), "1883 c u subscribe no a/#\n1883 c u subscribe yes b");
+    strict["defaultACLAccess"] = json!({"subscribe": true});
+    for (text, cause) in [
+        (strict.to_string(), "has allowwildcardsubs = false"),
+        (with_role(&[("subscribePattern", "$share/#", false)]).to_string(), "cannot be denied here"),
+        (with_role(&[("publishClientSend", "a/#/b", false)]).to_string(), "is no valid filter"),
+        (with_role(&[("other", "a", false)]).to_string(), "the acltype \"other\" is unknown"),
+        (r#"{"clients": [{"username": "a"}, {"username": "a"}]}"#.into(), "is there twice"),
+        (r#"{"clients": [{"username": "a", "Disabled": true}]}"#.into(), "unknown field `Disabled`"),
+        ("{\"clients\":\n[{\"iterations\": \"s3cret\"}]}".into(), "d.json:2: this is no valid file"),
+        (String::new(), "this is no valid file"),
+    ] {
+        let out = with_json(&text);
+        assert_finding(&out.faults, cause);
+        assert!(!texts(&out.faults).contains("s3cret"));
+    }
+}
