@@ -77,7 +77,7 @@ pub fn validate_connect(connect: &Connect<'_>, info: &ConnInfo) -> Result<(), Re
 /// Seconds that a session outlives its connection. In MQTT 3.x the zone sets this for all sessions that are not clean.
 pub(crate) fn expiry_secs(connect: &Connect<'_>, zone: &Zone) -> u32 {
     if connect.version.is_v5() {
-        return connect.session_expiry().unwrap_or(0);
+        return zone.granted_session_expiry(connect.session_expiry().unwrap_or(0));
     }
     if connect.clean_start {
         return 0;
@@ -166,7 +166,9 @@ impl PendingConn {
     /// The connection details that operators see, for a session that begins at `epoch`.
     pub(crate) fn latest_connection(&self, epoch: Epoch) -> LatestConnection {
         let Connect { version, bridge, keep_alive, .. } = self.connect.as_connect();
-        let imposed = self.info.zone.server_keepalive.filter(|_| self.info.listener.gateway.is_none());
+        let zone = &self.info.zone;
+        let granted = if version.is_v5() { Some(zone.granted_keepalive(keep_alive)) } else { zone.server_keepalive };
+        let imposed = granted.filter(|_| self.info.listener.gateway.is_none());
         LatestConnection {
             version,
             is_bridge: bridge,

@@ -23,6 +23,7 @@ impl Shard {
             self.clients[slot].will = None;
         }
         if let Some(secs) = session_expiry {
+            let secs = self.clients[slot].zone.granted_session_expiry(secs);
             self.set_expiry(slot, secs, fx);
         }
     }

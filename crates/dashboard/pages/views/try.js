@@ -130,7 +130,8 @@ function addressesOf(nodes, settings) {
       // A listener on one interface may be out of reach under the name of the dashboard.
       const others = bound && !/^(0\.0\.0\.0|\[?::\]?)$/.test(bound) ? [bound] : [];
       for (const host of new Set([location.hostname, ...others])) {
-        const url = `${scheme}://${host}:${port}${setting(`listener.${scheme}.${name}.mqtt_path`) ?? "/mqtt"}`;
+        const path = setting(`listener.${scheme}.${name}.mqtt_path`) ?? "*";
+        const url = `${scheme}://${host}:${port}${path === "*" ? "/mqtt" : path}`;
         found.set(url, [...(found.get(url) ?? []), node]);
       }
     }

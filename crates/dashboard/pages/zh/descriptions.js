@@ -97,9 +97,11 @@ export const descriptions = {
   "Maximum number of cached decisions for each client.": "每个客户端缓存的判定数上限。",
   "`COUNT, TIME, BAN TIME`: a client that connects COUNT times within TIME is banned for BAN TIME, if `enable_flapping_detect` is on in its zone.":
     "`COUNT, TIME, BAN TIME`：Zone 开启 `enable_flapping_detect` 时，在 TIME 内连接 COUNT 次的客户端被封禁 BAN TIME。",
-  "Accepts clients that no authentication method knows. `false_quick_deny` also refuses every client without a user name, even if its client id has a password.":
-    "接受所有认证方式都不认识的客户端。`false_quick_deny` 还会拒绝所有没有用户名的客户端，即使其客户端 ID 设有密码。",
+  "Accepts clients that no authentication method knows. `false_quick_deny` also refuses every client without a user name, even if its client id has a password. `without_username` accepts only those that send no user name.":
+    "接受所有认证方式都不认识的客户端。`false_quick_deny` 还会拒绝所有没有用户名的客户端，即使其客户端 ID 设有密码。`without_username` 只接受未发送用户名的客户端。",
   "Answer to a publish or subscribe that no access rule matches.": "没有访问规则匹配时对发布或订阅的判定。",
+  "The time at which the ACL decides about reading. `subscribe`: for each filter of a SUBSCRIBE. `delivery`: every filter is granted, and each message is checked instead. `both`: filters and messages. Back ends are not asked about messages: a message is denied unless an earlier source allows it.":
+    "ACL 判定读取权限的时机。`subscribe`：针对 SUBSCRIBE 的每个过滤器。`delivery`：允许所有过滤器，改为检查每条消息。`both`：两者都检查。不会就消息询问后端：除非之前的来源允许，否则拒绝该消息。",
   "Reaction to a packet that an access rule denies: ignore the packet, or disconnect the client.":
     "报文被访问规则拒绝时的动作：忽略报文或断开客户端。",
   "Largest packet that a client may send, in bytes; 0 and `256MB` are no limit. A CONNECT of more than 64 KiB is always refused.":
@@ -125,6 +127,12 @@ export const descriptions = {
   "Checks the access rules for the clients of this zone.": "对此 Zone 的客户端检查访问规则。",
   "Refuses banned clients.": "拒绝被封禁的客户端。",
   "Bans clients that connect too often (`flapping_detect_policy`).": "封禁连接过于频繁的客户端（`flapping_detect_policy`）。",
+  "Group of built-in users whose passwords `emqx_auth_mnesia` accepts in this zone. Without a line: the default group.":
+    "`emqx_auth_mnesia` 在此 Zone 接受哪个内置用户组的密码。未设置时为默认组。",
+  'Answers a wrong user name or password with "not authorized", not with "bad user name or password".':
+    "用户名或密码错误时回复“未授权”，而非“用户名或密码错误”。",
+  "Lets clients in by their pre-shared key alone, without a password. Its identity becomes their user name.":
+    "仅凭预共享密钥接受客户端，无需密码。其身份成为用户名。",
   "Ignores user names and passwords: `allow_anonymous` alone accepts or refuses all clients of this zone.":
     "忽略用户名和密码：仅由 `allow_anonymous` 决定是否接受此 Zone 的客户端。",
   "The only systems that are asked whether a client of this zone may connect, in this order, with the names of `auth_order`. Without a name all are asked.":
@@ -223,8 +231,8 @@ export const descriptions = {
   "Refuses clients without a certificate, if `verify` is `verify_peer`.": "`verify` 为 `verify_peer` 时，拒绝没有证书的客户端。",
   "Allows clients to resume TLS sessions.": "允许客户端恢复 TLS 会话。",
   "Prefers cipher suites in the order of `ciphers`, not of the client.": "按 `ciphers` 而非客户端的顺序选择密码套件。",
-  "Takes the user name from the client certificate, not from the CONNECT: its common name (`cn`), its distinguished name (`dn`), all of it in base64 (`crt`, `pem`), or its MD5 hash in hexadecimal (`md5`).":
-    "用户名取自客户端证书而非 CONNECT：通用名（`cn`）、专有名称（`dn`）、整张证书的 base64（`crt`、`pem`）或其十六进制 MD5（`md5`）。",
+  "Takes the user name from the client certificate, not from the CONNECT: its common name (`cn`), its distinguished name (`dn`; `rfc2253` spells it as OpenSSL does), all of it in base64 (`crt`, `pem`), or its MD5 hash in hexadecimal (`md5`).":
+    "用户名取自客户端证书而非 CONNECT：通用名（`cn`）、专有名称（`dn`；`rfc2253` 采用 OpenSSL 的写法）、整张证书的 base64（`crt`、`pem`）或其十六进制 MD5（`md5`）。",
   "Takes the client id from the client certificate, not from the CONNECT; the values are those of `peer_cert_as_username`.":
     "客户端 ID 取自客户端证书而非 CONNECT；取值同 `peer_cert_as_username`。",
   "Lets clients in by their certificate alone, without a password. Needs `verify = verify_peer`, and `peer_cert_as_username` or `peer_cert_as_clientid`.":
@@ -709,6 +717,52 @@ export const descriptions = {
   "`true`: the certificate of the other broker is checked.": "`true`：校验对端的证书。",
   "Name that the certificate must have, if it is not the one in the address. `disable`: any name.":
     "证书必须具有的名称（若与地址中的不同）。`disable`：任意名称。",
+  "Further addresses, separated by commas. The bridge tries them in turn when a connection fails.":
+    "其他地址，以逗号分隔。连接失败时桥接依次尝试这些地址。",
+  "`on`: the bridge stays with any address that works. `off`: it returns to `address` as soon as that port is open again.":
+    "`on`：桥接保持使用任一可用的地址。`off`：`address` 的端口恢复后立即切回。",
+  "With `one`, an elected node holds the connection for the whole cluster, and the others send their messages through it. Each node needs the same settings of the bridge.":
+    "为 `one` 时，由选出的一个节点为整个集群保持连接，其他节点通过它发送消息。每个节点都需要相同的桥接设置。",
+  "With `connections = one`: a new node connects only after it has joined a cluster, or after `emqx_ctl bridges start`. So it cannot take the session of the cluster that it is about to join.":
+    "配合 `connections = one`：新节点仅在加入集群或执行 `emqx_ctl bridges start` 之后才连接，因此不会抢占其即将加入的集群的会话。",
+  "Connects without `bridge_mode` if the other broker refuses that mode.":
+    "对端拒绝 `bridge_mode` 时，改为不使用该模式连接。",
+  "Time for which the other broker keeps the session, with `mqttv5` and `clean_start = false`. Without a line there is no limit.":
+    "使用 `mqttv5` 且 `clean_start = false` 时，对端保留会话的时间。未设置时不限。",
+  "Filter of bridged messages, without the prefixes. If it is empty, each prefix is a whole topic. Of several entries that match a message, the one with the lowest number gives the prefixes.":
+    "被桥接消息的过滤器，不含前缀。为空时，每个前缀即为完整主题。多个条目匹配同一消息时，采用编号最小者的前缀。",
+  "`out`: to the other broker. `in`: from it.":
+    "`out`：发往对端。`in`：来自对端。",
+  "Highest QoS of these messages, in both directions.":
+    "这些消息在两个方向上的最高 QoS。",
+  "Beginning of their topics here. It is removed from outgoing messages, and added to incoming ones.":
+    "这些消息在本端的主题开头。发出时去掉，收到时加上。",
+  "Beginning of their topics at the other broker. It is added to outgoing messages, and removed from incoming ones.":
+    "这些消息在对端的主题开头。发出时加上，收到时去掉。",
+  "After each connect the bridge sends the retained messages of its outgoing topics, and asks for those of its incoming topics.":
+    "每次连接后，桥接发送其出站主题的保留消息，并请求其入站主题的保留消息。",
+  "`off` clears the retain flag of all outgoing messages, for a broker without retained messages.":
+    "`off` 清除所有出站消息的 retain 标志，用于不支持保留消息的服务器。",
+  "Largest packet that the bridge sends. A larger message becomes a dead letter.":
+    "桥接发送的最大报文。更大的消息会成为死信。",
+  "Topic of a retained message with the state of the connection: `1` or `0`.":
+    "表示连接状态（`1` 或 `0`）的保留消息的主题。",
+  "Publishes that state at the other broker too, where `0` is the will of the bridge.":
+    "同时在对端发布该状态，其中 `0` 是桥接的遗嘱。",
+  "`off`: with `verify` the certificate needs a trusted authority, but may have any name.":
+    "`off`：启用 `verify` 时，证书须由可信 CA 签发，但名称不限。",
+  "Oldest version of TLS that the bridge accepts.":
+    "桥接接受的最低 TLS 版本。",
+  "Protocol name that the bridge offers in the TLS handshake (ALPN).":
+    "桥接在 TLS 握手中提供的协议名称（ALPN）。",
+  "Identity for TLS with a pre-shared key instead of certificates. It needs `ssl = on`.":
+    "以预共享密钥代替证书进行 TLS 时的身份。需要 `ssl = on`。",
+  "That key, in hexadecimal digits.":
+    "该密钥，以十六进制数字表示。",
+  "Outgoing messages that are queued while the other broker is away: `all`, those with QoS 1 and 2, or `none`.":
+    "对端不可用期间进入队列的出站消息：`all`（全部）、QoS 1 和 2 的消息，或 `none`（不排队）。",
+  "Interval at which totals of the whole cluster are published as retained messages under `$SYS/broker/`, where many monitoring tools read them; 0 is off.":
+    "在 `$SYS/broker/` 下以保留消息发布整个集群汇总值的间隔，许多监控工具读取这些主题；0 表示关闭。",
   "Keep-alive of the connection.": "连接的保活时间。",
   "Longest pause between attempts to connect. It is at most 5s unless the other broker refuses the login.":
     "两次连接尝试之间的最长间隔。除非对端拒绝登录，否则最多为 5s。",

@@ -41,8 +41,9 @@ impl Session {
             if expiry != self.session_expiry {
                 add(Property::SessionExpiry(expiry));
             }
-            if let Some(seconds) = zone.server_keepalive.filter(|s| *s != connect.keep_alive) {
-                add(Property::ServerKeepAlive(seconds));
+            let keep_alive = zone.granted_keepalive(connect.keep_alive);
+            if keep_alive != connect.keep_alive {
+                add(Property::ServerKeepAlive(keep_alive));
             }
             if zone.max_topic_alias > 0 {
                 add(Property::TopicAliasMax(zone.max_topic_alias));
@@ -94,14 +95,20 @@ fn auth_method<'a>(connect: &Connect<'a>) -> Option<&'a str> {
 /// Checks a CONNECT against the rules of its protocol version and the settings of its zone, but not the credentials or the
 /// client id length. `is_proved` is true if the client has passed the authentication method named in the CONNECT.
 pub fn check_connect(connect: &Connect<'_>, zone: &Zone, is_proved: bool) -> Result<(), Reason> {
+    if zone.refused_protocol_levels.contains(&connect.version.level()) {
+        return Err(Reason::UnsupportedProtocolVersion);
+    }
     // 3.1.1 allows an empty client id only with Clean Session [MQTT-3.1.3-8]. 3.1 never allows it.
     let may_be_empty = match connect.version {
         Version::V31 => false,
         Version::V311 => connect.clean_start,
         Version::V5 => true,
     };
-    if connect.client_id.is_empty() && !may_be_empty {
+    if connect.client_id.is_empty() && !(may_be_empty && zone.allow_empty_clientid) {
         return Err(Reason::ClientIdNotValid);
+    }
+    if zone.clientid_prefix.as_deref().is_some_and(|prefix| !connect.client_id.starts_with(prefix)) {
+        return Err(Reason::NotAuthorized);
     }
     if auth_method(connect).is_some() && !is_proved {
         return Err(Reason::BadAuthenticationMethod);

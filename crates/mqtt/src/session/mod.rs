@@ -48,8 +48,8 @@ pub fn packet_bytes_max(zone: &Zone) -> usize {
 /// Returns the milliseconds without a packet after which the connection is closed; 0: no limit.
 fn keep_alive_timeout_ms(connect: &Connect<'_>, zone: &Zone) -> u32 {
     // Clients before 5.0 cannot be told the keep-alive of the server.
-    let server = zone.server_keepalive.filter(|_| connect.version.is_v5());
-    keep_alive_to_timeout_ms(server.unwrap_or(connect.keep_alive), zone)
+    let asked = connect.keep_alive;
+    keep_alive_to_timeout_ms(if connect.version.is_v5() { zone.granted_keepalive(asked) } else { asked }, zone)
 }
 
 fn keep_alive_to_timeout_ms(keep_alive: u16, zone: &Zone) -> u32 {

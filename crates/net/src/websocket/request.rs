@@ -98,7 +98,7 @@ fn accept_upgrade(
     rules: &WebSocketRules,
 ) -> Result<(Vec<u8>, Option<Deflate>), Refusal> {
     let path = target_path(request.path.unwrap_or_default());
-    let is_same = path == rules.path || {
+    let is_same = rules.path == "*" || path == rules.path || {
         let wanted = normalized_segments(path).ok_or(Refusal(400, "", "The path of the request is malformed."))?;
         normalized_segments(&rules.path).is_some_and(|ours| ours == wanted)
     };
@@ -253,6 +253,14 @@ pub(super) mod tests {
                 assert!(body.is_empty() || head.contains(&format!("content-length: {}", body.len())), "{text}");
                 status
             }
+        }
+    }
+
+    #[test]
+    fn an_asterisk_admits_any_path() {
+        let any = WebSocketRules { path: "*".into(), ..rules() };
+        for path in ["/", "/mqtt", "/a/b?c=d"] {
+            assert_eq!(status(&any, &format!("GET {path} HTTP/1.1"), UPGRADE), 101, "{path}");
         }
     }
 

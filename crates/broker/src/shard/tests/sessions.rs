@@ -135,6 +135,22 @@ fn a_session_ends_with_its_connection_or_when_it_expires() {
 }
 
 #[test]
+fn neither_connect_nor_disconnect_prolongs_a_session_beyond_the_limit_of_its_zone() {
+    let mut harness = Harness::new(1, 1);
+    harness.zone.max_session_expiry_interval = Some(std::time::Duration::from_secs(60));
+    let lost = harness.connect(0, "c", PERSISTENT);
+    harness.lose(lost);
+    let leaving = harness.connect(0, "d", PERSISTENT);
+    // A DISCONNECT with a session expiry interval of 65,536 seconds.
+    harness.send(leaving, &[0xE0, 7, 0, 5, 0x11, 0, 1, 0, 0]);
+    harness.settle();
+    harness.wait(59_000);
+    assert_eq!(harness.machines[0].shard.gauges().sessions, 2);
+    harness.wait(1_001);
+    assert_eq!(harness.machines[0].shard.gauges().sessions, 0);
+}
+
+#[test]
 fn a_silent_client_is_disconnected_after_its_keep_alive() {
     let mut harness = Harness::new(1, 1);
     let c = harness.connect(0, "c", ConnectOptions { keep_alive: 10, ..V5 });

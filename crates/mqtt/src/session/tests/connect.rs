@@ -27,6 +27,11 @@ fn a_connack_contains_only_limits_that_differ_from_the_defaults() {
         connack(&plain, &unlimited, false, Some("id"), 7),
         "CONNACK false success SessionExpiry(7) AssignedClientId(\"id\")"
     );
+    let capped = Zone { max_keepalive: Some(30), ..unlimited.clone() };
+    for (keep_alive, told) in [(0, " ServerKeepAlive(30)"), (31, " ServerKeepAlive(30)"), (30, ""), (5, "")] {
+        let answer = connack(&Connect { keep_alive, ..plain }, &capped, false, None, 0);
+        assert_eq!(answer, format!("CONNACK false success{told}"));
+    }
     let limited = Zone {
         max_qos_allowed: 0,
         retain_available: false,
@@ -52,7 +57,15 @@ fn a_connect_that_violates_the_rules_or_limits_is_refused() {
     let with_will = Connect { will: Some(will), ..connect(V5, &[]) };
     let defaults = Zone::default();
     let without_id = |version, clean_start| Connect { client_id: "", clean_start, ..connect(version, &[]) };
+    let prefixed = Zone { clientid_prefix: Some("dev-".into()), ..defaults.clone() };
+    let only_5 = Zone { refused_protocol_levels: vec![3, 4], ..defaults.clone() };
     let table = [
+        (Connect { client_id: "dev-1", ..with_will }, prefixed.clone(), Ok(())),
+        (Connect { client_id: "a-dev-1", ..with_will }, prefixed.clone(), Err(Reason::NotAuthorized)),
+        (without_id(V5, true), prefixed, Err(Reason::NotAuthorized)),
+        (without_id(V5, true), Zone { allow_empty_clientid: false, ..defaults.clone() }, Err(Reason::ClientIdNotValid)),
+        (with_will, only_5.clone(), Ok(())),
+        (connect(V311, &[]), only_5, Err(Reason::UnsupportedProtocolVersion)),
         (with_will, defaults.clone(), Ok(())),
         (with_will, Zone { max_qos_allowed: 1, ..defaults.clone() }, Err(Reason::QosNotSupported)),
         (with_will, Zone { retain_available: false, ..defaults.clone() }, Err(Reason::RetainNotSupported)),
