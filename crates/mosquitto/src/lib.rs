@@ -1,0 +1,35 @@
+//! Converts an installation of Mosquitto 1.6 to 2.1 into settings and records of FlockMQ (ADR 0093). It reads files, and writes none.
+#![forbid(unsafe_code)]
+
+mod access;
+mod bridges;
+mod conf;
+mod conversion;
+mod database;
+mod leftovers;
+mod limits;
+mod listeners;
+mod sys_topics;
+
+use std::path::Path;
+
+use conf::Conf;
+pub use conversion::{Conversion, Finding, NewFile, Place, Setting};
+use mqtt::Epoch;
+
+/// Converts the installation that a `mosquitto.conf` describes. The result may be used only if it has no [`Conversion::faults`].
+pub fn convert(path: &Path, now: Epoch) -> Conversion {
+    let mut out = Conversion::default();
+    let conf = Conf::read(path, &mut out);
+    if out.faults.is_empty() {
+        listeners::convert(&conf, &mut out);
+        limits::convert(&conf, &mut out);
+        access::convert(&conf, now, &mut out);
+        bridges::convert(&conf, &mut out);
+        database::convert(&conf, now, &mut out);
+        sys_topics::convert(&conf, &mut out);
+        listeners::add_ipv6_loopback(&conf, &mut out);
+        leftovers::report(&conf, &mut out);
+    }
+    out
+}
