@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: after `emqx import-mosquitto`, clients get the answers that the real Mosquitto gave them. Arguments select installations.
-# Takes: 40 s
+# Takes: 30 s
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
 command -v mosquitto_ctrl >/dev/null || skip "needs the package mosquitto"

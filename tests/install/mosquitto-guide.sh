@@ -89,8 +89,7 @@ done
 
 echo "-- each node has the passwords, the ACL and the ports of Mosquitto"
 mosquitto_pub -h s2.emqx.io "${pump[@]}" -r -t plant/pump-7/key -m secret
-# The HTTP API and the dashboard are left out.
-public_ports() { on "$1" ss -Hltn | awk '$4 !~ /^127\.|:1?808[13]$/ {sub(/.*:/, "", $4); print $4}' | sort -nu | xargs; }
+public_ports() { on "$1" ss -Hltn | awk '$4 !~ /^127\./ {sub(/.*:/, "", $4); print $4}' | sort -nu | xargs; }
 has_key() { ssh "$1" emqx/bin/emqx_ctl retainer topics | grep -x plant/pump-7/key; }
 for h in s1 s2 s3; do
 	until_ok 90 is_ready $h

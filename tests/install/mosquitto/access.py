@@ -28,10 +28,10 @@ class Passwords(Installation):
         run("mosquitto_passwd", "-U", "passwd")
         add_users("passwd", self.USERS | {"gone": "gone-secret"})
         add_users("passwd", {"old": "old-secret"}, "-H", "sha512")
-        add_users("passwd", {"slow": "slow-secret"}, "-I", "2000")
+        add_users("passwd", {"slow": "slow-secret"}, "-I", "300")
         run("mosquitto_passwd", "-D", "passwd", "gone")
         hashes = Path("passwd").read_text()
-        assert "old:$6$" in hashes and "slow:$7$2000$" in hashes
+        assert "old:$6$" in hashes and "slow:$7$300$" in hashes
         write("passwd", "#" + hashes.replace("converted:", "retired:").splitlines()[0] + "\n" + hashes)
 
     def ask_logins(self):

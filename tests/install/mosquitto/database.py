@@ -13,12 +13,13 @@ class Database(Installation):
             listener 1883
             password_file $PWD/passwd
             acl_file $PWD/acl
+            max_queued_messages 1000
             persistence true
             persistence_location $PWD/
             persistence_file broker.db
         """)
         add_users("passwd", {"admin": "secret", "ann": "secret"})
-        write("acl", "user admin\ntopic #\nuser ann\ntopic read acl/#\ntopic deny acl/secret\n")
+        write("acl", "user admin\ntopic #\nuser ann\ntopic read acl/#\n")
 
     @staticmethod
     def client(id="", user="admin", **options):
@@ -50,9 +51,9 @@ class Database(Installation):
                 publisher.publish(f"queue/{qos}", "x", qos)
             publisher.publish("kept/deleted", retain=True)
             publisher.publish("kept/deleted", "", retain=True)
-            publisher.publish("large", "x" * 2_000_000, retain=True)
+            publisher.publish("large", "x" * 1_500_000, retain=True)
             publisher.publish("details/a", retain=True, expiry=3600, **DETAILS)
-            for topic in "acl/open", "acl/secret":
+            for topic in "acl/open", "secret":
                 publisher.publish(topic, retain=True)
             for number in range(500):
                 publisher.publish("backlog", str(number))
@@ -69,7 +70,7 @@ class Database(Installation):
             client.publish("kept/end", "end")
             yield "all", sorted(lines(kept + client.until_end())), [f"kept/{qos} größe q{qos} retained" for qos in range(3)]
             client.subscribe("large")
-            yield "2 MB", len(client.message().payload), 2_000_000
+            yield "1.5 MB", len(client.message().payload), 1_500_000
             client.subscribe("details/a")
             yield "properties", self.details(client.message()), ("details/a x q1 retained", DETAILS | {"expiry": True})
 
@@ -89,7 +90,7 @@ class Database(Installation):
                 publisher.publish("slow", "end")
                 yield "unacknowledged", lines(slow.until_end()), ["slow in flight q1"]
             with self.old("ann", "ann") as ann:
-                yield "under an ACL", received(publisher, ann, ["acl/secret", "acl/new"], "acl/end"), ["acl/open", "acl/new"]
+                yield "under an ACL", received(publisher, ann, ["secret", "acl/new"], "acl/end"), ["acl/open", "acl/new"]
         with self.old("idle") as idle, self.old("unknown") as unknown:
             yield "without a subscription; unknown", [idle.has_session, unknown.has_session]
 

@@ -97,10 +97,11 @@ class DynamicSecurity(Installation):
                 yield user, [client.subscribe(topic_filter) for topic_filter in self.FILTERS], known.get(user)
         with Client(1883, "admin", "admin-secret") as admin:
             yield "admin", [admin.subscribe("#"), admin.subscribe("$SYS/#"), admin.publish("a")], [1, 1, NOT_AUTHORIZED]
+            yield "admin, shared", admin.subscribe("$share/group/plant/#") < 0x80, True, False
         with self.client("worker", id="old", version=4) as old:
             yield "MQTT 3.1.1", [old.subscribe("#"), old.subscribe("plant/#")], [0x80, 1]
         with self.client("worker") as worker:
-            yield "shared", worker.subscribe("$share/group/plant/#") < 0x80
+            yield "shared", worker.subscribe("$share/group/plant/#") < 0x80, False
 
     def ask_reading(self):
         known = {"worker": ["plant/1/state", "plant/1/set", "plant/private/a", "news/today"], "chief": self.TOPICS[:5]}

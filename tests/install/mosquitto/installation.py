@@ -9,8 +9,8 @@ from typing import Any, NamedTuple
 import brokers
 from brokers import run
 
-# The ports of the cluster, the HTTP API and the dashboard.
-OWN_PORTS = (":4370", ":8081", ":18083")
+# The cluster, the HTTP API and the dashboard. Only the first may be open to other hosts.
+OWN_PORTS = {"*:4370", "127.0.0.1:4370", "127.0.0.1:8081", "127.0.0.1:18083"}
 
 
 class Answer(NamedTuple):
@@ -46,7 +46,9 @@ def make_authority(name="ca"):
 
 def make_certificate(name, subject, authority="ca", extension=None):
     """Without an extension OpenSSL 3.0 writes version 1 of X.509, and so do most guides for Mosquitto."""
-    run("openssl", "genrsa", "-out", f"{name}.key", "2048")
+    # An RSA key takes much processor time, so only two certificates have one.
+    kind = ["RSA"] if name in ("server", "pump") else ["EC", "-pkeyopt", "ec_paramgen_curve:P-256"]
+    run("openssl", "genpkey", "-algorithm", *kind, "-out", f"{name}.key")
     run("openssl", "req", "-new", "-utf8", "-key", f"{name}.key", "-subj", subject, "-out", f"{name}.csr")
     run("openssl", "x509", "-req", "-in", f"{name}.csr", "-CA", f"{authority}.crt", "-CAkey", f"{authority}.key",
         "-CAcreateserial", "-days", "2", "-out", f"{name}.crt", *(["-extfile", "/dev/stdin"] if extension else []),
@@ -67,7 +69,7 @@ class Installation:
         """Acts on Mosquitto before the import."""
 
     def ask_ports(self):
-        yield "ports", sorted(address for address in brokers.listening() if not address.endswith(OWN_PORTS))
+        yield "ports", sorted(brokers.listening() - OWN_PORTS)
 
     def answers(self):
         answers = {}

@@ -27,9 +27,6 @@ class Defaults(Installation):
     def build(self):
         configure("sys_interval 1")
 
-    def ask_ports(self):
-        yield "IPv4", [address for address in next(super().ask_ports())[1] if address != "[::1]:1883"], ["127.0.0.1:1883"]
-
     def ask_logins(self):
         yield "any name", [login(1883), login(1883, "any", "thing")], [0, 0]
         yield "client ids", [login(1883, id=id, version=4) for id in ("", "x" * 2000, "a/+/#", "größe")], [0] * 4
