@@ -340,6 +340,40 @@ fn rights_set_by_command_precede_the_rules_of_the_file() {
 }
 
 #[test]
+fn the_acl_at_delivery_follows_changes_of_rules_and_settings() {
+    let (mut node, _) =
+        with_rules("{deny, all, receive, [\"secret/#\"]}.\n{deny, all, subscribe, [{eq, \"#\"}]}.\n{allow, all}.\n");
+    node.set("acl_read_check", "delivery");
+    node.start();
+    let (mut reader, mut publisher) = (node.client("reader"), node.client("publisher"));
+    reader.subscribe("#", 1);
+    let mut passing = || {
+        ["secret/a", "open/a"].into_iter().for_each(|topic| publisher.publish(topic, "x", 1));
+        publisher.publish("last", "end", 1);
+        reader.lines_until("end")
+    };
+    assert_eq!(passing(), ["open/a x"]);
+    node.ctl(&["acl", "explain", "reader", "receive", "secret/a"]).has("deny: own.acl line 1");
+    node.ctl(&["acl", "explain", "reader", "subscribe", "#"]).has("allow: acl_read_check is delivery");
+    node.ctl(&["broker", "metrics"]).has("delivery.dropped.not_authorized");
+    node.ctl(&["acl", "add", "clientid", "reader", "secret/a", "receive", "allow"]).ok();
+    node.ctl(&["acl", "add", "_all", "open/#", "sub", "deny"]).ok();
+    assert_eq!(passing(), ["secret/a x"]);
+
+    let exported = node.ctl(&["data", "export"]);
+    let file = exported.ok().split_whitespace().last().expect("a path").trim_end_matches('.');
+    let export: serde_json::Value = serde_json::from_slice(&std::fs::read(file).expect("written")).expect("JSON");
+    assert!(!export["acl_mnesia"].to_string().contains("receive"), "4.4 does not know the action");
+    node.ctl(&["acl", "del", "clientid", "reader", "secret/a"]).ok();
+    assert!(passing().is_empty());
+    node.ctl(&["data", "import", file]).ok();
+    assert_eq!(passing(), ["secret/a x"]);
+
+    node.ctl(&["conf", "set", "zone.external.acl_read_check", "subscribe"]).ok();
+    until("the subscription has ended", || node.ctl(&["subscriptions", "show", "reader"]).code != 0);
+}
+
+#[test]
 fn rights_set_by_command_may_depend_on_the_qos_and_the_retain_flag_and_are_exported() {
     let (mut node, _) = with_rules("{deny, all}.\n");
     node.start();

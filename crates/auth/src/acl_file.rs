@@ -55,7 +55,7 @@ fn parse_rules(text: &str) -> Result<RuleFile, Vec<String>> {
         let foreign = foreign_file::describe_actual_format(text.as_bytes(), ExpectedFormat::Terms);
         vec![foreign.unwrap_or_else(|| format!("line {}, column {}: {}", e.line, e.column, e.what))]
     })?;
-    let (mut rules, mut sources) = (Vec::new(), Vec::new());
+    let (mut rules, mut sources, mut for_all) = (Vec::new(), Vec::new(), Vec::new());
     let (mut wrong, mut warnings, mut patterns) = (Vec::new(), Vec::new(), 0);
     for (line, term) in &terms {
         patterns += count_patterns(term);
@@ -67,8 +67,9 @@ fn parse_rules(text: &str) -> Result<RuleFile, Vec<String>> {
                 let doubts = rule.topics.iter().filter_map(topic_warning).chain(loose_syntax_warning(term));
                 let doubts = doubts
                     .chain(name_placeholder_warning(&rule.clients))
-                    .chain(unreachable_rule_warning(&rule, &rules));
+                    .chain(unreachable_rule_warning(&rule, &for_all));
                 warnings.extend(doubts.map(|doubt| format!("line {line}: {doubt}")));
+                for_all.extend((rule.clients == ClientMatcher::All).then(|| rule.clone()));
                 rules.push(rule);
                 sources.push(format!("line {line}: {term}"));
             }
@@ -148,16 +149,18 @@ fn parse_operations(term: &Term) -> Result<Operations, String> {
     match atom(term) {
         Some("publish") => Ok(Operations::Publish),
         Some("subscribe") => Ok(Operations::Subscribe),
+        Some("receive") => Ok(Operations::Receive),
         // The EMQ X 4.x manual sometimes writes `all` for `pubsub`; EMQX 5 always does.
         Some("pubsub" | "all") => Ok(Operations::Both),
-        _ => Err(format!("{term} is none of publish, subscribe and pubsub")),
+        _ => Err(format!("{term} is none of publish, subscribe, pubsub and receive")),
     }
 }
 
 fn parse_client_matcher(term: &Term) -> Result<ClientMatcher, String> {
-    let known = "WHO is all, {user, \"name\"}, {client, \"id\"}, {client_attr, \"name\", \"value\"}, {ipaddr, \"10.0.0.0/8\"}, {ipaddrs, [\"10.0.0.1\"]}, {'and', [WHO]} or {'or', [WHO]}";
+    let known = "WHO is all, anonymous, {user, \"name\"}, {client, \"id\"}, {zone, \"name\"}, {client_attr, \"name\", \"value\"}, {ipaddr, \"10.0.0.0/8\"}, {ipaddrs, [\"10.0.0.1\"]}, {'and', [WHO]} or {'or', [WHO]}";
     let parts = match term {
         Term::Atom(all) if all == "all" => return Ok(ClientMatcher::All),
+        Term::Atom(word) if word == "anonymous" => return Ok(ClientMatcher::Anonymous),
         Term::Tuple(parts) => parts,
         _ => return Err(format!("{term} names nobody: {known}")),
     };
@@ -178,6 +181,9 @@ fn parse_client_matcher(term: &Term) -> Result<ClientMatcher, String> {
         Some("client" | "clientid" | "user" | "username") if atom(value) == Some("all") => ClientMatcher::All,
         Some("client" | "clientid") => parse_value_matcher(Field::ClientId, value)?,
         Some("user" | "username") => parse_value_matcher(Field::Username, value)?,
+        Some("zone") => {
+            ClientMatcher::Zone(text(value).ok_or_else(|| format!("{value} must be a text in double quotes"))?)
+        }
         Some("ipaddr") => parse_network(value)?,
         Some("ipaddrs") => ClientMatcher::Or(list(parse_network)?),
         Some("and") => ClientMatcher::And(list(parse_client_matcher)?),
@@ -298,7 +304,11 @@ fn name_placeholder_warning(clients: &ClientMatcher) -> Option<String> {
                 .then(|| format!("\"{name}\" means the text itself: placeholders work only in topics"))
         }
         ClientMatcher::And(all) | ClientMatcher::Or(all) => all.iter().find_map(name_placeholder_warning),
-        ClientMatcher::All | ClientMatcher::Network(..) | ClientMatcher::Pattern(..) => None,
+        ClientMatcher::All
+        | ClientMatcher::Anonymous
+        | ClientMatcher::Zone(_)
+        | ClientMatcher::Network(..)
+        | ClientMatcher::Pattern(..) => None,
     }
 }
 
@@ -405,7 +415,7 @@ mod tests {
             ("{allow, {ipaddr, \"10.0.0.0/33\"}}.", "\"10.0.0.0/33\" is no IP address"),
             ("{allow, {ipaddrs, \"10.0.0.1\"}}.", "\"10.0.0.1\" must be a list"),
             ("{deny, all, pubsub, [x]}.", "x is no topic"),
-            ("{deny, all, write, [\"x\"]}.", "write is none of publish, subscribe and pubsub"),
+            ("{deny, all, write, [\"x\"]}.", "write is none of publish, subscribe, pubsub and receive"),
             ("{deny, all, {publish, [{qos, 3}]}, [\"x\"]}.", "{publish,[{qos,3}]} must be like"),
             ("{deny, all, {publish, [{retained, true}]}, [\"x\"]}.", "{publish,[{retained,true}]} must be like"),
             ("{deny, all, publish}.", "the topics are missing"),

@@ -75,6 +75,10 @@ impl AccessControl {
         let is_real = trail.is_for_real_client();
         for source in sources.sources_for(who) {
             let (began, decider) = (Instant::now(), Some(sources.name_in_events(source)));
+            if matches!(operation, Operation::Receive { .. }) {
+                let Some(verdict) = sources.local_verdict(source, who, operation, topic, trail) else { continue };
+                return (verdict, false, decider);
+            }
             let count = |name: &str, outcome: Outcome<'_>| {
                 if let Some(usage) = sources.acl_usage.get(name).filter(|_| is_real) {
                     usage.count_with_latency(began, outcome);
@@ -167,10 +171,11 @@ impl AccessControl {
         }
         let sources = self.sources.load();
         for source in sources.sources_for(who) {
-            if let AclSource::BackEnd(number) = source {
+            let is_asked = !matches!(operation, Operation::Receive { .. });
+            if is_asked && let AclSource::BackEnd(number) = source {
                 return format!("{} was asked.", sources.back_ends[number].name());
             }
-            if source == AclSource::Hook {
+            if is_asked && source == AclSource::Hook {
                 return format!("{HOOK_SOURCE} was asked.");
             }
             let mut steps = Vec::new();
@@ -321,6 +326,34 @@ mod tests {
             let answers: Vec<_> = answers.into_iter().map(|a| (a.verdict, a.may_be_cached)).collect();
             assert_eq!(answers, [(Verdict::Allow, true), (Verdict::Deny, true), (Verdict::Allow, true), failed]);
             assert_eq!(access.back_end_metrics()[0].errors, 1);
+        }
+    }
+
+    #[test]
+    fn a_delivery_that_would_need_a_back_end_is_denied() {
+        let access = access(table(), false);
+        let (only, action) = (crate::Restriction::default(), crate::Action::Receive);
+        let entry = crate::lists::AclEntry { topic: "local/%c".into(), action, allow: true, only, created_at: 1 };
+        let value = serde_json::to_vec(&entry).expect("JSON");
+        access.sources().lists.write().apply(&entry.key(crate::lists::Kind::All, ""), Some(&value));
+        let (access, superuser) = (Authorizer::new(access.sources()), Grant { is_superuser: true, ..Grant::default() });
+        let token = |falls_through| {
+            let rules = crate::acl_file::parse("{allow, all, subscribe, [\"token\"]}.").expect("rules").rules;
+            Grant { acl: Some(broker::access::TokenAcl { rules, expires_at: None, falls_through }), ..Grant::default() }
+        };
+        for (grant, allowed) in [
+            (Grant::default(), &["local/c"][..]),
+            (token(false), &["token"]),
+            (token(true), &["local/c", "token"]),
+            (superuser, &["local/c", "token", "yes"]),
+        ] {
+            let names = AclSubject::new("c", None, client().peer);
+            let who = AclSubject { no_match: Verdict::Allow, grant: Some(&grant), ..names };
+            for topic in ["local/c", "token", "yes"] {
+                let expected = verdict_of(allowed.contains(&topic));
+                assert_eq!(access.check_permission(&who, Operation::RECEIVE, topic), expected, "{topic}");
+                assert_eq!(access.read_rules(&who).expect("few").verdict(topic, Operation::RECEIVE.qos()), expected);
+            }
         }
     }
 

@@ -14,8 +14,8 @@ mod users;
 
 use std::collections::HashMap;
 
-use broker::access::rules::{Operations, filter_covers};
-use broker::access::{AclSubject, Operation, Verdict};
+use broker::access::rules::{Operations, Topics, filter_covers};
+use broker::access::{AclSubject, Operation, ReadRules, Verdict};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -85,16 +85,24 @@ pub enum Action {
     Pub,
     Sub,
     PubSub,
+    /// Deliveries only, in zones with `acl_read_check`.
+    Receive,
 }
 
 impl Action {
-    /// Returns the name of this action in record keys.
-    fn as_str(self) -> &'static str {
+    /// Returns the name of this action in record keys and commands.
+    pub fn as_str(self) -> &'static str {
         match self {
             Action::Pub => "pub",
             Action::Sub => "sub",
             Action::PubSub => "pubsub",
+            Action::Receive => "receive",
         }
+    }
+
+    /// True if the action covers publishing, where alone a rule can depend on the retain flag.
+    pub fn covers_publishing(self) -> bool {
+        matches!(self, Action::Pub | Action::PubSub)
     }
 
     /// Splits `PubSub` into `Pub` and `Sub`, because each has a separate record.
@@ -103,6 +111,7 @@ impl Action {
             Action::Pub => &[Action::Pub],
             Action::Sub => &[Action::Sub],
             Action::PubSub => &[Action::Pub, Action::Sub],
+            Action::Receive => &[Action::Receive],
         }
     }
 }
@@ -113,6 +122,7 @@ impl From<Action> for Operations {
             Action::Pub => Operations::Publish,
             Action::Sub => Operations::Subscribe,
             Action::PubSub => Operations::Both,
+            Action::Receive => Operations::Receive,
         }
     }
 }
@@ -214,6 +224,13 @@ impl Lists {
                 }
         };
         holders_of(who).find_map(|(kind, name)| Some((kind, self.acl_entries_of_name(kind, name).find(fits)?)))
+    }
+
+    /// Adds the entries that decide about the deliveries to a client. Returns `None` if there are too many.
+    pub(crate) fn add_read_rules(&self, who: &AclSubject<'_>, rules: &mut ReadRules) -> Option<()> {
+        let entries = holders_of(who).flat_map(|(kind, name)| self.acl_entries_of_name(kind, name));
+        let mut for_reading = entries.filter(|entry| Operations::from(entry.action).applies_to(Operation::RECEIVE));
+        for_reading.try_for_each(|it| rules.add(who, it.verdict(), it.only.conditions(), &Topics::parse(&it.topic)))
     }
 
     /// Returns the number of all entries.

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
-use broker::access::{Access, AclSubject, Operation, Verdict};
+use broker::access::{Access, AclSubject, Operation, ReadRules, Verdict};
 use config::{HOOK_SOURCE, Settings, SourcePurpose};
 use parking_lot::RwLock;
 use platform::Clock;
@@ -51,6 +51,8 @@ pub struct Sources {
     pub(crate) acl_sources: Vec<(&'static str, AclSource)>,
     /// True if a back end or the hook is among the ACL sources.
     pub(crate) has_remote_acl: bool,
+    /// Set once the log has said that a back end makes deliveries fail.
+    pub(crate) has_warned_of_deliveries: Arc<AtomicBool>,
     /// True if the plugin `emqx_auth_mnesia` is on.
     pub(crate) has_built_in: bool,
     /// Whether the failure of a back end refuses clients that no other source accepts.
@@ -285,7 +287,8 @@ impl Sources {
         named.chain(all).map(|(_, source)| *source)
     }
 
-    /// Returns the verdict of one local ACL source. Always returns `None` for back ends and the hook.
+    /// Returns the verdict of one local ACL source. Back ends and the hook give `None`, but deny a delivery: they cannot
+    /// be asked for each message, and might have denied it.
     pub(crate) fn local_verdict(
         &self,
         source: AclSource,
@@ -316,8 +319,49 @@ impl Sources {
                 trail.record_step(DecisionSource::AclFile, Some(rule.verdict), || file.sources[number].clone());
                 Some(rule.verdict)
             }
+            AclSource::BackEnd(_) | AclSource::Hook if matches!(operation, Operation::Receive { .. }) => {
+                let name =
+                    if let AclSource::BackEnd(number) = source { self.back_ends[number].name() } else { HOOK_SOURCE };
+                trail.record_step(DecisionSource::BackEnd(name), Some(Verdict::Deny), || {
+                    format!("{name} is not asked about deliveries, and no earlier source allows it.")
+                });
+                Some(Verdict::Deny)
+            }
             AclSource::BackEnd(_) | AclSource::Hook => None,
         }
+    }
+
+    /// Collects the rules that [`Sources::authorize`] applies to the deliveries to a client; `None` if there are too many.
+    fn read_rules(&self, who: &AclSubject<'_>) -> Option<ReadRules> {
+        let mut rules = ReadRules::default();
+        if who.grant.is_some_and(|grant| grant.is_superuser) {
+            rules.add_default(Verdict::Allow);
+        }
+        if let Some(token) = who.grant.and_then(|grant| grant.acl.as_ref()) {
+            rules.add_rules(who, &token.rules)?;
+            if !token.falls_through {
+                rules.add_default(Verdict::Deny);
+            }
+        }
+        for source in self.sources_for(who) {
+            match source {
+                _ if rules.has_default() => break,
+                AclSource::BuiltIn => self.lists.read().add_read_rules(who, &mut rules)?,
+                AclSource::File | AclSource::NamedFile(_) => rules.add_rules(who, &self.rules_of(source).rules)?,
+                AclSource::BackEnd(_) | AclSource::Hook => {
+                    if !self.has_warned_of_deliveries.swap(true, Ordering::Relaxed) {
+                        tracing::warn!(
+                            zone = who.zone,
+                            source = self.name_in_events(source),
+                            "acl_read_check asks no back end, and denies the messages that no earlier source allows"
+                        );
+                    }
+                    rules.add_default(Verdict::Deny);
+                }
+            }
+        }
+        rules.add_default(who.no_match);
+        Some(rules)
     }
 }
 
@@ -375,6 +419,10 @@ impl Access for Authorizer {
             self.sources.local_verdict(*source, who, operation, topic, &mut DecisionTrace::default()).is_some()
         };
         self.sources.sources_for(who).find(decides).map(|source| self.sources.name_in_events(source))
+    }
+
+    fn read_rules(&self, who: &AclSubject<'_>) -> Option<ReadRules> {
+        self.sources.read_rules(who)
     }
 
     fn version(&self) -> u32 {

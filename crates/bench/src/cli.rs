@@ -204,7 +204,7 @@ fn run(m: &ArgMatches) -> Fallible<()> {
         Needs::Tls => options.target.layers.tls.is_some(),
         Needs::WebSocket => options.target.layers.web_path.is_some(),
         Needs::TwoNodes | Needs::Cluster | Needs::Hosts => options.target.addresses.len() > 1,
-        Needs::Login | Needs::Quorum | Needs::TwoCores => false,
+        Needs::Login | Needs::ReadCheck | Needs::Quorum | Needs::TwoCores => false,
     };
     if options.is_on_demand && !await_request()? {
         return Ok(());

@@ -88,7 +88,7 @@ impl Contender {
             Kind::Relay => scenario.suits_relay,
             _ if scenario.needs.nodes() > 1 || scenario.needs == Needs::Quorum || scenario.is_long => false,
             Kind::Mosquitto(_) => scenario.needs != Needs::TwoCores,
-            Kind::FlashMq(_) | Kind::Emqx44(_) => true,
+            Kind::FlashMq(_) | Kind::Emqx44(_) => scenario.needs != Needs::ReadCheck,
         }
     }
 
@@ -121,7 +121,10 @@ impl Contender {
     /// Writes the files of one node, and returns the command that starts it.
     fn install(&self, home: &Home, scenario: &Scenario, cookie: &str) -> Fallible<Command> {
         let (program, settings) = match &self.kind {
-            Kind::Mosquitto(program) => (program, settings::mosquitto(home, scenario.needs)),
+            Kind::Mosquitto(program) => {
+                home.write("acl", settings::MOSQUITTO_ACL)?;
+                (program, settings::mosquitto(home, scenario.needs))
+            }
             Kind::FlashMq(program) => (program, settings::flashmq(home, scenario)),
             Kind::Ours(release) => return ours::install(release, home, scenario.needs, cookie),
             Kind::Emqx44(installation) => return installation.install(home, scenario, cookie),

@@ -4,7 +4,8 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use broker::access::AllowAll;
+use broker::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
+use broker::access::{AllowAll, ReadCheck, Verdict};
 use broker::replica::Records;
 use broker::routing::routes::{Change, Destination, Interest};
 use broker::sessions::handoff::holders::HolderChange;
@@ -42,10 +43,22 @@ pub struct Case {
     pub shared: bool,
     /// Each publisher has a subscriber of its own.
     pub paired: bool,
+    /// The time at which the ACL decides about reading.
+    pub read_check: ReadCheck,
 }
 
 const fn case(name: &'static str, publishers: usize, subscribers: usize, qos: u8, across: bool) -> Case {
-    Case { name, publishers, subscribers, qos, across, single: false, shared: false, paired: false }
+    Case {
+        name,
+        publishers,
+        subscribers,
+        qos,
+        across,
+        single: false,
+        shared: false,
+        paired: false,
+        read_check: ReadCheck::Subscribe,
+    }
 }
 
 const fn single(name: &'static str, subscribers: usize, across: bool) -> Case {
@@ -77,6 +90,8 @@ pub const CASES: &[Case] = &[
     case("100-1-q2", 100, 1, 2, false),
     single("1-1-q0-single", 1, false),
     single("1-100-q0-single", 100, false),
+    Case { read_check: ReadCheck::Delivery, ..single("1-100-q0-single-acl", 100, false) },
+    Case { read_check: ReadCheck::Delivery, ..case("1-100-q1-acl", 1, 100, 1, false) },
     single("across-q0-single", 1, true),
     case("across-q0", 1, 1, 0, true),
     case("across-q1", 1, 1, 1, true),
@@ -281,7 +296,7 @@ impl Node {
         Node { shard, effects }
     }
 
-    fn connect(&mut self, conn: ConnId, id: &str) {
+    fn connect(&mut self, conn: ConnId, id: &str, acl_read_check: ReadCheck) {
         let mut bytes = Vec::new();
         let options = Connect::new(wire::Version::V4, id);
         wire::connect(&mut bytes, &options);
@@ -289,7 +304,7 @@ impl Node {
         let Ok(Packet::Connect(connect)) = Packet::decode(Version::V311, &frame) else {
             panic!("the CONNECT is valid");
         };
-        let zone = Zone { max_inflight: Some(100), ..Zone::default() };
+        let zone = Zone { max_inflight: Some(100), acl_read_check, ..Zone::default() };
         let info = ConnInfo {
             client_id: id.to_owned(),
             assigned: false,
@@ -302,6 +317,21 @@ impl Node {
         };
         self.shard.connect(conn, &connect, info, Now(0), &mut self.effects);
     }
+}
+
+/// Returns an ACL whose last rule allows the deliveries of the cases.
+fn read_rules() -> Rules {
+    let rule = |(verdict, operations, filter): (Verdict, Operations, &str)| {
+        let (clients, conditions) = (ClientMatcher::All, Conditions::default());
+        Rule { verdict, clients, operations, conditions, topics: vec![Topics::parse(filter)] }
+    };
+    let all = [
+        (Verdict::Allow, Operations::Publish, "#"),
+        (Verdict::Deny, Operations::Subscribe, "site/secret/#"),
+        (Verdict::Allow, Operations::Subscribe, "devices/%c/#"),
+        (Verdict::Allow, Operations::Subscribe, "site/#"),
+    ];
+    Rules(all.map(rule).into())
 }
 
 /// Processes bytes of a client: framing, decoding, routing, and encoding for all receivers. callgrind counts this function.
@@ -350,14 +380,17 @@ impl Cluster {
             nodes.push(Node::new(1, clients));
         }
         let far = nodes.len() - 1;
+        if case.read_check != ReadCheck::Subscribe {
+            nodes[far].shard.set_access(Box::new(read_rules()));
+        }
         let topic = |n: usize| format!("site/{n}/temperature");
         let filter = if case.publishers > 1 { "site/+/temperature".to_owned() } else { topic(0) };
         for n in 0..case.publishers {
-            nodes[0].connect(ConnId(n as u32), &format!("publisher-{n}"));
+            nodes[0].connect(ConnId(n as u32), &format!("publisher-{n}"), case.read_check);
         }
         for n in case.publishers..clients {
             let conn = ConnId(n as u32);
-            nodes[far].connect(conn, &format!("subscriber-{n}"));
+            nodes[far].connect(conn, &format!("subscriber-{n}"), case.read_check);
             let mut bytes = Vec::new();
             let shared = if case.shared { "$share/group/" } else { "" };
             let filter = if case.paired { topic(n - case.publishers) } else { filter.clone() };

@@ -105,6 +105,17 @@ pub const SCENARIOS: &[Scenario] = &[
         .with_baseline("pairs-q1"),
     load("pairs-q2", "1→1, 50 pairs, QoS 2", THROUGHPUT, |s| Flow::pairs(2).run(s)),
     load("fan-out", "fan-out 1→200, QoS 0", THROUGHPUT, |s| Flow::new(Shape::FanOut(200), 0).run(s)).with_relay(),
+    load("fan-out-acl", "fan-out 1→200, QoS 0, ACL at delivery", THROUGHPUT, |s| {
+        Flow::new(Shape::FanOut(200), 0).run(s)
+    })
+    .with_needs(Needs::ReadCheck)
+    .with_baseline("fan-out"),
+    load("fan-out-q1", "fan-out 1→200, QoS 1", THROUGHPUT, |s| Flow::new(Shape::FanOut(200), 1).run(s)),
+    load("fan-out-q1-acl", "fan-out 1→200, QoS 1, ACL at delivery", THROUGHPUT, |s| {
+        Flow::new(Shape::FanOut(200), 1).run(s)
+    })
+    .with_needs(Needs::ReadCheck)
+    .with_baseline("fan-out-q1"),
     load("fan-in", "fan-in 50→1, QoS 0", THROUGHPUT, |s| Flow::new(Shape::FanIn(50), 0).run(s)).with_relay(),
     load("shared", "shared, 50→10 members, QoS 1", THROUGHPUT, |s| {
         Flow::new(Shape::Shared { publishers: 50, members: 10 }, 1).run(s)

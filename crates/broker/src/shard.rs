@@ -11,7 +11,7 @@
 //! | [`Subscriptions`] | the index of filters, shared groups, exclusive subscriptions | `subscribe`, `exclusive` |
 //! | [`ShardTargetCache`] | targets that several publishers share | `dispatch`, `forward`, `burst` |
 //! | [`GroupBacklog`] | messages of shared groups that wait for a member | `regroup` |
-//! | [`Permissions`] | access rules | `access` |
+//! | [`Permissions`] | access rules | `access`, `read_check` |
 //! | [`PendingAnswers`] | open requests to the driver, and SUBACKs that wait | `subscribe`, `exclusive` |
 //! | [`Tickets`] | the holds that acknowledgements wait for | `publish`, `acknowledge` |
 //! | [`PublicationMarks`] | how far the publications of each shard have come | `dispatch`, `forward`, `burst` |
@@ -34,7 +34,9 @@ mod forward;
 mod gateway;
 mod in_place;
 mod observe;
+mod pass_over;
 mod publish;
+mod read_check;
 pub(crate) mod received_acks;
 mod refuse;
 mod regroup;

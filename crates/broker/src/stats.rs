@@ -141,6 +141,8 @@ counters! {
         delivery_dropped_offline = "delivery.dropped.offline",
         /// Messages dropped because a gateway or its client has rejected them.
         delivery_dropped_rejected = "delivery.dropped.rejected",
+        /// Messages dropped because the ACL denies them to a subscriber.
+        delivery_dropped_not_authorized = "delivery.dropped.not_authorized",
         /// Messages that a hook server has refused.
         messages_dropped_intercepted = "messages.dropped.intercepted",
         /// Wills that the ACL has denied.

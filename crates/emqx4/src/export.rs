@@ -315,6 +315,7 @@ fn parse_acl_entry(row: &Value, kind_of_all: Option<Kind>) -> EntryResult<((Kind
         Some("pub") => Action::Pub,
         Some("sub") => Action::Sub,
         Some("pubsub") => Action::PubSub,
+        Some("receive") => Action::Receive,
         _ => return Err(FieldError::Skip("action")),
     };
     let key = ["type_value", "login"].into_iter().find(|key| !row[*key].is_null());

@@ -115,6 +115,7 @@ fn invalidates_acl_cache(before: &Settings, after: &Settings) -> bool {
         (
             zone.enable_acl,
             zone.acl_nomatch,
+            zone.acl_read_check,
             zone.acl_sources.clone(),
             zone.placeholders,
             zone.acl_cache_excludes.clone(),

@@ -170,7 +170,11 @@ fn invalid_field(item: &Value) -> Option<(&'static str, &'static str)> {
         (!means_one, "login", "the field for the name is username or clientid"),
         (has_holder, "login", "a name of 1 to 65535 bytes without NUL is needed"),
         (!text("topic").is_empty(), "topic", "a topic filter is needed"),
-        (["pub", "sub", "pubsub"].contains(&text("action")), "action", "action is pub, sub or pubsub"),
+        (
+            ["pub", "sub", "pubsub", "receive"].contains(&text("action")),
+            "action",
+            "action is pub, sub, pubsub or receive",
+        ),
         (["allow", "deny"].contains(&text("access")), "access", "access is allow or deny"),
     ];
     checks.into_iter().find(|(is_valid, ..)| !is_valid).map(|(_, field, sentence)| (field, sentence))
@@ -262,7 +266,7 @@ async fn add_one_rule(node: &Node, item: &Value) -> Result<()> {
         return Err(Refusal::bad_parameter("either clientid or username"));
     }
     acl::check_topic(&rule.topic)?;
-    if rule.action == Action::Sub && rule.only.retain.is_some() {
+    if !rule.action.covers_publishing() && rule.only.retain.is_some() {
         return Err(Refusal::bad_parameter("only a right to publish can depend on the retain flag"));
     }
     let (kind, name) = rule.subject();

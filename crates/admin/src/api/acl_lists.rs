@@ -67,7 +67,7 @@ async fn one(admin: &Admin, request: Request) -> Result<Answer> {
 async fn replace(admin: &Admin, request: Request) -> Result<Answer> {
     let (kind, name) = holder(&request)?;
     let RuleList { rules } = request.body()?;
-    if rules.iter().any(|rule| rule.action == Action::Sub && rule.only.retain.is_some()) {
+    if rules.iter().any(|rule| !rule.action.covers_publishing() && rule.only.retain.is_some()) {
         return Err(Refusal::bad_parameter("only a right to publish can depend on the retain flag"));
     }
     let to_rule =

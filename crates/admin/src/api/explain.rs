@@ -1,4 +1,4 @@
-//! Explains whether a client may connect, publish or subscribe. It runs the same checks as for real clients, but does not
+//! Explains whether a client may connect, publish, subscribe or receive. It runs the same checks as for real clients, but does not
 //! change their counters and caches.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use auth::expression::{self, ClientFacts};
 use auth::{AclRequest, ClientProfile, DecisionSource, DecisionStep, LoginRequest};
-use broker::access::{Attributes, Operation, Verdict};
+use broker::access::{Attributes, Operation, Verdict, is_checked_at_subscribe};
 use broker::{ConnInfo, Pressure};
 use config::Zone;
 use mqtt::packet::Connect;
@@ -23,7 +23,7 @@ use crate::rest::{
 use crate::state::Admin;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/explain" explain, "Explains whether a client may connect, publish or subscribe, with the rule that decides. Query: action (connect, publish, subscribe), clientid, username, ip_address, topic, qos, retain. A session of that client id gives what is missing." -> Explanation where ["action", "clientid", "username", "ip_address", "zone", "topic", "qos", "retain"];
+    GET "/api/v4/explain" explain, "Explains whether a client may connect, publish, subscribe or receive, with the rule that decides. Query: action (connect, publish, subscribe, receive), clientid, username, ip_address, topic, qos, retain. A session of that client id gives what is missing." -> Explanation where ["action", "clientid", "username", "ip_address", "zone", "topic", "qos", "retain"];
 };
 
 query_table! {
@@ -51,6 +51,7 @@ pub enum AttemptedAction {
     Connect,
     Publish,
     Subscribe,
+    Receive,
 }
 
 /// `GET /explain`.
@@ -84,7 +85,8 @@ impl ClientAttempt {
             "connect" => AttemptedAction::Connect,
             "publish" => AttemptedAction::Publish,
             "subscribe" => AttemptedAction::Subscribe,
-            _ => return Err(Refusal::bad_parameter("action is connect, publish or subscribe")),
+            "receive" => AttemptedAction::Receive,
+            _ => return Err(Refusal::bad_parameter("action is connect, publish, subscribe or receive")),
         };
         let topic = text("topic");
         if topic.is_none() && action != AttemptedAction::Connect {
@@ -130,6 +132,7 @@ async fn explain_on_this_node(node: &Node, attempt: &ClientAttempt) -> Explanati
         AttemptedAction::Connect => explain_connect(node, attempt, &zone),
         AttemptedAction::Publish => explain_publish(node, attempt, &zone).await,
         AttemptedAction::Subscribe => explain_subscribe(node, attempt, &zone).await,
+        AttemptedAction::Receive => explain_receive(node, attempt, &zone).await,
     };
     // The first step that denies the attempt is decisive.
     let refusal = steps.iter().position(|step| step.verdict == Some(Verdict::Deny));
@@ -240,13 +243,32 @@ async fn explain_publish(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>)
 
 async fn explain_subscribe(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> Vec<DecisionStep> {
     let subscribed = broker::check_filter(&attempt.topic, zone);
-    let filter = subscribed.as_ref().map(|subscribed| subscribed.filter().to_owned());
     let mut steps = vec![zone_limits_step(subscribed.map(drop), zone)];
-    if let Ok(filter) = filter {
-        let operation = Operation::Subscribe { qos: QoS::from_bits(attempt.qos).unwrap_or_default() };
-        steps.extend(explain_acl(node, attempt, vec![(operation, filter)], zone).await);
+    match subscribed {
+        Ok(parsed) if zone.enable_acl && !is_checked_at_subscribe(parsed, zone) => {
+            let text =
+                format!("acl_read_check is delivery in the zone {}: each message is checked instead.", zone.name);
+            steps.push(DecisionStep { source: DecisionSource::Zone, verdict: Some(Verdict::Allow), text });
+        }
+        Ok(parsed) => {
+            let operation = Operation::Subscribe { qos: QoS::from_bits(attempt.qos).unwrap_or_default() };
+            steps.extend(explain_acl(node, attempt, vec![(operation, parsed.filter().to_owned())], zone).await);
+        }
+        Err(_) => {}
     }
     steps
+}
+
+async fn explain_receive(node: &Node, attempt: &ClientAttempt, zone: &Arc<Zone>) -> Vec<DecisionStep> {
+    if !mqtt::topic::valid_name(&attempt.topic, None) {
+        return vec![deny_step(DecisionSource::Zone, "No message has this topic: name one without wildcards.")];
+    }
+    if zone.enable_acl && !zone.checks_deliveries() {
+        let text = format!("acl_read_check is subscribe in the zone {}: only subscriptions are checked.", zone.name);
+        return vec![DecisionStep { source: DecisionSource::Zone, verdict: Some(Verdict::Allow), text }];
+    }
+    let operation = Operation::Receive { qos: QoS::from_bits(attempt.qos).unwrap_or_default() };
+    explain_acl(node, attempt, vec![(operation, attempt.topic.clone())], zone).await
 }
 
 async fn explain_acl(

@@ -1,6 +1,6 @@
 //! Commands about ACL rules: `acl`.
 
-use auth::{Action, Restriction};
+use auth::Restriction;
 use hyper::Method;
 use serde_json::{Value, json};
 
@@ -31,8 +31,10 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "acl del _all <Topic>" => |call| delete(call, "$all"), "Delete $all acl";
     "acl explain <ClientId> publish <Topic>" => |call| explain(call, "publish"), "Say whether a client may publish, and why";
     "acl explain <ClientId> subscribe <Topic>" => |call| explain(call, "subscribe"), "Say whether a client may subscribe, and why";
+    "acl explain <ClientId> receive <Topic>" => |call| explain(call, "receive"), "Say whether a client may receive a message, and why";
     "acl explain <ClientId> publish <Topic> <Only>" => |call| explain(call, "publish"), "The same for a message such as qos1,retained";
     "acl explain <ClientId> subscribe <Topic> <Only>" => |call| explain(call, "subscribe"), "The same for a subscription such as qos2";
+    "acl explain <ClientId> receive <Topic> <Only>" => |call| explain(call, "receive"), "The same for a delivery such as qos1";
     "acl cache-clean all" => clear_cache, "Clears acl cache on all nodes";
     "acl cache-clean node <Node>" => clear_cache_of_node, "Clears acl cache on given node";
     "acl cache-clean <ClientId>" => clear_cache_of_client, "Clears acl cache for given client";
@@ -44,11 +46,7 @@ fn rule_line(rule: &AclRule) -> String {
         (None, Some(name)) => format!("username = <<\"{}\">>", escape_control_characters(name)),
         (None, None) => "$all".to_owned(),
     };
-    let action = match rule.action {
-        Action::Pub => "pub",
-        Action::Sub => "sub",
-        Action::PubSub => "pubsub",
-    };
+    let action = rule.action.as_str();
     let (topic, access) = (escape_control_characters(&rule.topic), &rule.access);
     let only = if rule.only.is_unrestricted() { String::new() } else { format!(" only = {}", rule.only) };
     format!("Acl({holder} topic = <<\"{topic}\">> action = {action} access = {access}{only})\n")
@@ -74,7 +72,7 @@ fn show(call: &mut CommandCall<'_>, kind: &str) -> Outcome {
 fn add(call: &mut CommandCall<'_>, kind: Option<&str>) -> Outcome {
     let first = usize::from(kind.is_some());
     let (action, access) = (call.arg(first + 1), call.arg(first + 2));
-    if !["pub", "sub", "pubsub"].contains(&&*action) || !["allow", "deny"].contains(&&*access) {
+    if !["pub", "sub", "pubsub", "receive"].contains(&&*action) || !["allow", "deny"].contains(&&*access) {
         return Err(Failure::message("bad_parameter", "Input is illegal", "Error: Input is illegal\n"));
     }
     let mut body = json!(parse_restriction(call, first + 3)?);

@@ -28,7 +28,9 @@ pub(super) const ROUTES: &[Route] = route_table! {
     DELETE "authorization/sources/built_in_database/rules" Administrator delete_all, "Removes all ACL rules. The source must be disabled.";
 };
 
-const ACTIONS: [(Action, &str); 3] = [(Action::Pub, "publish"), (Action::Sub, "subscribe"), (Action::PubSub, "all")];
+/// EMQX 5 lacks `receive`. It is listed, so that a list that is read and written back keeps those rules.
+const ACTIONS: [(Action, &str); 4] =
+    [(Action::Pub, "publish"), (Action::Sub, "subscribe"), (Action::PubSub, "all"), (Action::Receive, "receive")];
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

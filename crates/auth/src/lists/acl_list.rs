@@ -64,7 +64,7 @@ impl AclList {
             if only.qos.len() == 3 {
                 only.qos.clear();
             }
-            only.retain = only.retain.filter(|_| *action != Action::Sub);
+            only.retain = only.retain.filter(|_| action.covers_publishing());
         }
         AclList { format: FORMAT, created_at, rules }
     }
@@ -74,11 +74,13 @@ impl AclList {
         [(record_key(ACL_LIST, kind, name), encode(self))].into_iter().chain(self.copies(kind, name)).collect()
     }
 
-    /// Returns the denials as single entries. Release 0.3 skips a list, and would otherwise allow what it denies.
+    /// Returns the denials as single entries. Release 0.3 skips a list, and would otherwise allow what it denies. It
+    /// checks no deliveries, so it gets a denial of those as a denial of subscriptions.
     fn copies(&self, kind: Kind, name: &str) -> BTreeMap<Vec<u8>, Vec<u8>> {
         let mut copies = BTreeMap::new();
         for rule in self.rules.iter().filter(|rule| !rule.allow && !rule.topic.contains('\0')) {
-            for action in rule.action.single_actions() {
+            let known = if rule.action == Action::Receive { Action::Sub } else { rule.action };
+            for action in known.single_actions() {
                 let entry = AclEntry { topic: widen(&rule.topic), action: *action, ..rule.to_entry(self.created_at) };
                 copies.insert(entry.key(kind, name), encode(&StoredEntry { is_copy: true, entry }));
             }
@@ -138,7 +140,10 @@ impl Lists {
     pub fn acl_rules(&self, kind: Kind, name: &str) -> Option<Vec<AclRule>> {
         let (mut entries, mut rules) = (self.single_entries(kind, name).peekable(), Vec::new());
         while let Some(entry) = entries.next() {
-            let is_other_half = |next: &&AclEntry| AclEntry { action: entry.action, ..(*next).clone() } == *entry;
+            let is_other_half = |next: &&AclEntry| {
+                ![entry.action, next.action].contains(&Action::Receive)
+                    && AclEntry { action: entry.action, ..(*next).clone() } == *entry
+            };
             let action = entries.next_if(is_other_half).map_or(entry.action, |_| Action::PubSub);
             rules.push(AclRule { action, ..entry.into() });
         }

@@ -234,3 +234,18 @@ fn a_record_from_a_file_is_checked() {
     assert!(!Lists::is_valid_record(&key, b"{}") && !Lists::is_valid_record(b"rule\0all\0r", b"{}"));
     assert!(!Lists::is_valid_record(&Ban::key(Kind::ClientIdRe, "("), br#"{"by":"","reason":"","at":1}"#));
 }
+
+#[test]
+fn a_rule_for_deliveries_stays_one_and_allows_an_older_release_nothing() {
+    let receive = |topic, allow| AclRule { action: Action::Receive, ..rule(topic, allow) };
+    let records = AclList::new(vec![receive("a", true), receive("b", false)], 7).records(Kind::All, "");
+    let keys: Vec<&[u8]> = records[1..].iter().map(|(key, _)| &key[..]).collect();
+    assert_eq!(keys, [b"right\0all\0\0b\0sub"]);
+    let mut lists = Lists::default();
+    for single in [entry("t", Action::Receive, true, 1), entry("t", Action::Pub, true, 1)] {
+        put(&mut lists, &single.key(Kind::All, ""), &single);
+    }
+    let actions: Vec<Action> = lists.acl_rules(Kind::All, "").expect("rules").iter().map(|it| it.action).collect();
+    assert_eq!(actions, [Action::Receive, Action::Pub]);
+    assert!(lists.first_matching_acl_entry(&who("c", None), Operation::SUBSCRIBE, "t").is_none());
+}

@@ -346,7 +346,7 @@ fn retain_param(operation: Operation) -> &'static str {
 
 pub(crate) fn access_param(operation: Operation) -> &'static str {
     match operation {
-        Operation::Subscribe { .. } => "1",
+        Operation::Subscribe { .. } | Operation::Receive { .. } => "1",
         Operation::Publish { .. } => "2",
     }
 }

@@ -181,7 +181,7 @@ impl BackEnd for Ldap {
             let Some(username) = username(client) else { return Ok(None) };
             let attributes = match operation {
                 Operation::Publish { .. } => ["mqttPublishTopic", "mqttPubSubTopic"],
-                Operation::Subscribe { .. } => ["mqttSubscriptionTopic", "mqttPubSubTopic"],
+                Operation::Subscribe { .. } | Operation::Receive { .. } => ["mqttSubscriptionTopic", "mqttPubSubTopic"],
             };
             let wanted = [&attributes[..], &[RULES]].concat();
             let Some(entry) = self.find_user_entry(username, &wanted).await? else { return Ok(None) };

@@ -150,7 +150,7 @@ impl BackEnd for Mongo {
         Box::pin(async move {
             let fields = match operation {
                 Operation::Publish { .. } => ["publish", "pubsub"],
-                Operation::Subscribe { .. } => ["subscribe", "pubsub"],
+                Operation::Subscribe { .. } | Operation::Receive { .. } => ["subscribe", "pubsub"],
             };
             let wanted = [&fields[..], &RULE_FIELDS].concat();
             let found = self.find(&self.settings.acl, client, &wanted, DOCUMENTS_MAX + 1).await?;

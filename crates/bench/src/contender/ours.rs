@@ -26,6 +26,10 @@ pub(super) fn install(release: &Path, home: &Home, needs: Needs, cookie: &str) -
     if needs == Needs::Quorum || ships_quorum && needs != Needs::Memory {
         lines += QUORUM;
     }
+    if needs == Needs::ReadCheck {
+        lines += "acl_read_check = delivery\n";
+        home.write("etc/acl.conf", settings::OUR_ACL)?;
+    }
     home.write("etc/emqx.conf", &lines)?;
     for plugin in ["management", "dashboard"] {
         home.write(&format!("etc/plugins/emqx_{plugin}.conf"), &format!("{plugin}.listener.http = 127.0.0.1:0\n"))?;

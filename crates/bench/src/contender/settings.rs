@@ -5,6 +5,16 @@ use crate::fleet::LOGIN;
 use crate::ports::{Ports, node_name};
 use crate::scenarios::{Needs, Scenario};
 
+/// The same rules for FlockMQ and Mosquitto. The last one allows the topics of the loads.
+pub(super) const OUR_ACL: &str = r#"{deny, all, pubsub, ["bench/secret/#", "bench/+/key"]}.
+{allow, all, pubsub, ["devices/%c/#"]}.
+{allow, all, subscribe, ["plant/+/state"]}.
+{allow, all, pubsub, ["bench/#"]}.
+{deny, all}.
+"#;
+pub(super) const MOSQUITTO_ACL: &str = "topic deny bench/secret/#\ntopic deny bench/+/key\npattern readwrite devices/%c/#\n\
+    topic read plant/+/state\ntopic readwrite bench/#\n";
+
 /// Returns the part of `emqx.conf` that FlockMQ and EMQ X have in common.
 pub(super) fn emqx(home: &Home, needs: Needs, cookie: &str) -> String {
     let (ports, home) = (home.ports, home.path.display());
@@ -46,6 +56,7 @@ pub(super) fn mosquitto(home: &Home, needs: Needs) -> String {
     let needed = match needs {
         Needs::WebSocket => format!("listener {web} 127.0.0.1\nprotocol websockets\nsocket_domain ipv4\n"),
         Needs::Login => format!("password_file {home}/passwords\n"),
+        Needs::ReadCheck => format!("acl_file {home}/acl\n"),
         _ => String::new(),
     };
     format!(

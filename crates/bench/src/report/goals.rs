@@ -26,6 +26,7 @@ enum Bound {
 }
 
 const BOTH: &[&str] = &["Mosquitto", "FlashMQ"];
+const MOSQUITTO: &[&str] = &["Mosquitto"];
 const FLASHMQ: &[&str] = &["FlashMQ"];
 
 const GOALS: &[(&str, Figure, Bound)] = &[
@@ -44,6 +45,10 @@ const GOALS: &[(&str, Figure, Bound)] = &[
     ("devices-ws-q0", Lead(SPEED, FLASHMQ), AtLeast(1.5)),
     ("devices-ws-q1", Lead(SPEED, FLASHMQ), AtLeast(1.5)),
     ("retained", Lead("stored_per_cpu_second", FLASHMQ), AtLeast(1.0)),
+    ("fan-out-acl", Share, AtLeast(0.5)),
+    ("fan-out-acl", Lead(SPEED, MOSQUITTO), AtLeast(1.0)),
+    ("fan-out-q1-acl", Share, AtLeast(0.5)),
+    ("fan-out-q1-acl", Lead(SPEED, MOSQUITTO), AtLeast(1.0)),
     ("local-q1", Share, AtLeast(0.95)),
     ("two-q1", TwoCores, AtLeast(1.8)),
     ("idle", Own("bytes_per_connection"), AtMost(700.0)),

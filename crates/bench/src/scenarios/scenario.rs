@@ -37,6 +37,8 @@ pub enum Needs {
     WebSocket,
     /// The user of [`crate::fleet::LOGIN`].
     Login,
+    /// An ACL that is checked for each delivery.
+    ReadCheck,
     /// Persistent sessions that are kept in memory.
     Memory,
     /// Persistent sessions with the durability `quorum`.

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::AclCacheRules;
-use mqtt::Now;
+use mqtt::{Epoch, Now};
 
-use super::{Operation, Verdict};
+use super::{Operation, QoS, ReadRules, Verdict};
 
 /// Number of cached subscribe verdicts that a client keeps after its last UNSUBSCRIBE, as it may soon subscribe again.
 const FILTERS_KEPT: usize = 8;
@@ -18,8 +18,43 @@ const FILTERS_KEPT: usize = 8;
 pub(crate) struct AclCache {
     entries: VecDeque<AclCacheEntry>,
     /// ACL answers of back ends for the current packet. They are used even if the cache is disabled or full.
-    awaited: Vec<AclAnswer>,
+    awaited: Box<[AclAnswer]>,
     packet: AuthorizationStage,
+    /// Set from the first delivery on, in zones that check deliveries.
+    pub(crate) reading: Option<Box<ReadCache>>,
+}
+
+/// The permissions of a client to receive messages, for one version of the rules.
+#[derive(Debug)]
+pub(crate) struct ReadCache {
+    pub(crate) version: u32,
+    /// The time from which the client's token allows nothing.
+    pub(crate) expires_at: Epoch,
+    pub(crate) known: KnownReads,
+}
+
+#[derive(Debug)]
+pub(crate) enum KnownReads {
+    Rules(ReadRules),
+    /// The client has too many rules for a copy, so only its last verdict is kept.
+    Last {
+        topic: String,
+        qos: QoS,
+        verdict: Verdict,
+    },
+}
+
+impl ReadCache {
+    #[inline]
+    pub(crate) fn find(&self, topic: &str, qos: QoS, epoch: Epoch) -> Option<Verdict> {
+        match &self.known {
+            _ if epoch.0 >= self.expires_at.0 => Some(Verdict::Deny),
+            KnownReads::Rules(rules) => Some(rules.verdict(topic, qos)),
+            KnownReads::Last { topic: last, qos: last_qos, verdict } => {
+                (*last_qos == qos && last == topic).then_some(*verdict)
+            }
+        }
+    }
 }
 
 /// Progress of the authorization of a client's current packet by ACL back ends.
@@ -79,7 +114,7 @@ impl AclCache {
     /// Discards the back-end answers for the previous packet, if that packet has been handled.
     pub(crate) fn begin_packet(&mut self) {
         if std::mem::take(&mut self.packet) != AuthorizationStage::Waiting {
-            self.awaited = Vec::new();
+            self.awaited = Box::default();
         }
     }
 
@@ -102,8 +137,8 @@ impl AclCache {
     }
 
     /// Adds back-end answers for the waiting packet. The back ends are asked again if a cache entry has expired meanwhile.
-    pub(crate) fn add_back_end_answers(&mut self, mut answers: Vec<AclAnswer>) {
-        self.awaited.append(&mut answers);
+    pub(crate) fn add_back_end_answers(&mut self, answers: Vec<AclAnswer>) {
+        self.awaited = std::mem::take(&mut self.awaited).into_vec().into_iter().chain(answers).collect();
     }
 
     pub(crate) fn back_end_answer(&self, operation: Operation, topic: &str) -> Option<&AclAnswer> {

@@ -58,6 +58,34 @@ pub fn filter_covers(filter: &str, topic: &str, client: &AclSubject<'_>, verdict
     }
 }
 
+/// Returns a filter without placeholders that matches the same topic names as the filter of an ACL rule does for this client.
+/// Each `+` and `#` in it is a wildcard. `None`: the rule matches no topic name.
+pub(super) fn resolve_filter(filter: &str, client: &AclSubject<'_>, verdict: Verdict) -> Option<Vec<u8>> {
+    let (mut resolved, mut wanted, mut begins_level) = (Vec::with_capacity(filter.len()), filter.as_bytes(), true);
+    while let [first, after @ ..] = wanted {
+        match first {
+            // No topic name contains these characters, so they cannot match as text.
+            b'#' | b'+' if !begins_level || !ends_level(after) => return None,
+            b'#' => return Some([&resolved[..], b"#"].concat()),
+            b'$' | b'%' if *first == b'%' || after.first() == Some(&b'{') => {
+                match substitute(filter, filter.len() - wanted.len(), client, verdict) {
+                    Substitution::Character => {}
+                    Substitution::Text(text, length) if !text.contains(['+', '#']) => {
+                        resolved.extend_from_slice(text.as_bytes());
+                        (wanted, begins_level) = (&wanted[length..], false);
+                        continue;
+                    }
+                    Substitution::Text(..) | Substitution::NoValue => return None,
+                }
+            }
+            _ => {}
+        }
+        resolved.push(*first);
+        (wanted, begins_level) = (after, *first == b'/');
+    }
+    Some(resolved)
+}
+
 /// Returns the placeholders in the topic of an ACL rule or in a mountpoint that are only text there.
 pub fn unknown_placeholders(topic: &str) -> Vec<&str> {
     template::unusable(topic, Placeholder::is_for_topics)

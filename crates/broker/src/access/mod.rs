@@ -7,23 +7,35 @@ mod filter;
 mod grant;
 pub(crate) mod mountpoint;
 pub(crate) mod permissions;
+mod read_rules;
 pub mod rules;
 
 use config::PlaceholderRules;
 use config::template::Placeholder;
+use mqtt::topic::ParsedFilter;
 
 pub use attributes::{AttributeError, Attributes};
 pub use cache::{AclAnswer, CachedAnswer};
 pub(crate) use cache::{AclCache, AuthorizationStage};
-pub use config::Verdict;
+pub use config::{ReadCheck, Verdict};
 pub use grant::{Grant, TokenAcl, open_will_checks};
 pub use mqtt::QoS;
+pub use read_rules::ReadRules;
 
 /// An operation that needs permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Operation {
-    Publish { qos: QoS, retain: bool },
-    Subscribe { qos: QoS },
+    Publish {
+        qos: QoS,
+        retain: bool,
+    },
+    Subscribe {
+        qos: QoS,
+    },
+    /// The delivery of a message with this QoS, in zones with `acl_read_check`. Its topic has no wildcards.
+    Receive {
+        qos: QoS,
+    },
 }
 
 impl Operation {
@@ -31,15 +43,22 @@ impl Operation {
     pub const PUBLISH: Operation = Operation::Publish { qos: QoS::AtMostOnce, retain: false };
     /// A subscribe operation with QoS 0.
     pub const SUBSCRIBE: Operation = Operation::Subscribe { qos: QoS::AtMostOnce };
+    /// A delivery with QoS 0.
+    pub const RECEIVE: Operation = Operation::Receive { qos: QoS::AtMostOnce };
 
     pub fn is_publish(self) -> bool {
         matches!(self, Operation::Publish { .. })
     }
 
     pub fn qos(self) -> QoS {
-        let (Operation::Publish { qos, .. } | Operation::Subscribe { qos }) = self;
+        let (Operation::Publish { qos, .. } | Operation::Subscribe { qos } | Operation::Receive { qos }) = self;
         qos
     }
+}
+
+/// True if the ACL decides about this filter of a SUBSCRIBE. It always does about an exclusive one, which locks others out.
+pub fn is_checked_at_subscribe(filter: ParsedFilter<'_>, zone: &config::Zone) -> bool {
+    zone.acl_read_check != ReadCheck::Delivery || matches!(filter, ParsedFilter::Exclusive(_))
 }
 
 /// The attributes of a client that ACL rules can test.
@@ -148,6 +167,12 @@ pub trait Access: Send {
     /// Returns the verdict if it is the same for all topics, QoS levels and retain flags; otherwise `None`.
     fn verdict_for_all_topics(&self, subject: &AclSubject<'_>, operation: Operation) -> Option<Verdict>;
 
+    /// Returns rules that decide about [`Operation::Receive`] for this client as [`Access::check_permission`] does. With
+    /// `None` that function is asked for each topic.
+    fn read_rules(&self, _subject: &AclSubject<'_>) -> Option<ReadRules> {
+        None
+    }
+
     /// A number that changes whenever the rules change, which invalidates cached verdicts.
     fn version(&self) -> u32;
 
@@ -202,6 +227,7 @@ impl VerdictPair {
         match operation {
             Operation::Publish { .. } => self.publish,
             Operation::Subscribe { .. } => self.subscribe,
+            Operation::Receive { .. } => None,
         }
     }
 }
@@ -236,6 +262,7 @@ impl AllTopicsVerdicts {
         match operation {
             Operation::Publish { .. } => self.used.publish = verdict,
             Operation::Subscribe { .. } => self.used.subscribe = verdict,
+            Operation::Receive { .. } => {}
         }
         verdict
     }

@@ -1,11 +1,12 @@
-//! ACL checks for publishing and subscribing. A client's home shard caches the verdicts until the rules change, so that the
+//! ACL checks for publishing, subscribing and receiving. A client's home shard caches the verdicts until the rules change, so that the
 //! rules are evaluated as seldom as possible.
 
 use std::ops::Range;
 
 use config::AclCacheRules;
-use mqtt::Now;
+use mqtt::{Epoch, Now, QoS};
 
+use crate::access::cache::{KnownReads, ReadCache};
 use crate::access::{Access, AclCache, AclDecider, AllTopicsVerdicts, CachedAnswer, Operation, Verdict};
 use crate::clients::client::Client;
 use crate::stats::Stats;
@@ -126,6 +127,50 @@ impl Permissions {
             cache.insert(operation, topic, verdict, rules, now);
         }
         verdict
+    }
+
+    /// True if a client may not receive a message with this QoS. The topic is named with the mountpoint.
+    #[inline(always)]
+    pub(crate) fn denies_delivery(&self, client: &mut Client, topic: &str, qos: u8, epoch: Epoch) -> bool {
+        client.zone.checks_deliveries() && self.check_delivery(client, topic, qos, epoch) == Verdict::Deny
+    }
+
+    #[inline(never)]
+    fn check_delivery(&self, client: &mut Client, topic: &str, qos: u8, epoch: Epoch) -> Verdict {
+        // A restored session has lost the permissions of its login, and the next login may bring a new token. The message is
+        // queued then, and checked when it is sent.
+        if !client.is_connected() && (client.serial == 0 || client.grant().is_some_and(|grant| grant.acl.is_some())) {
+            return Verdict::Allow;
+        }
+        let (topic, qos) = (client.strip_mountpoint(topic), QoS::from_bits(qos).unwrap_or_default());
+        let version = self.rules.version();
+        let cached = client.acl_cache.as_ref().and_then(|cache| cache.reading.as_deref());
+        let verdict = cached.filter(|it| it.version == version).and_then(|it| it.find(topic, qos, epoch));
+        verdict.unwrap_or_else(|| self.check_delivery_uncached(client, topic, qos, epoch, version))
+    }
+
+    #[inline(never)]
+    fn check_delivery_uncached(
+        &self,
+        client: &mut Client,
+        topic: &str,
+        qos: QoS,
+        epoch: Epoch,
+        version: u32,
+    ) -> Verdict {
+        let before = client.acl_cache.as_mut().and_then(|cache| cache.reading.take());
+        let who = client.acl_subject();
+        let rules = if before.is_some_and(|it| it.version == version) { None } else { self.rules.read_rules(&who) };
+        let last = || {
+            let verdict = self.rules.check_permission(&who, Operation::Receive { qos }, topic);
+            KnownReads::Last { topic: topic.to_owned(), qos, verdict }
+        };
+        let known = rules.map_or_else(last, KnownReads::Rules);
+        let token = who.grant.filter(|grant| !grant.is_superuser).and_then(|grant| grant.acl.as_ref());
+        let expires_at = Epoch(token.and_then(|acl| acl.expires_at).map_or(u64::MAX, |secs| (secs * 1_000.0) as u64));
+        let reading =
+            client.acl_cache.get_or_insert_default().reading.insert(Box::new(ReadCache { version, expires_at, known }));
+        reading.find(topic, qos, epoch).unwrap_or(Verdict::Deny)
     }
 
     /// Caches a verdict that is the same for all topics, only so that observers can tell the first check of a topic from

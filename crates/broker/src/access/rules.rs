@@ -6,12 +6,16 @@ use config::Pattern;
 use mqtt::QoS;
 
 pub use super::filter::{filter_covers, unknown_placeholders};
-use super::{Access, AclSubject, Operation, Verdict};
+use super::{Access, AclSubject, Operation, ReadRules, Verdict};
 
 /// The clients that a rule applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientMatcher {
     All,
+    /// The clients without a user name, or with an empty one.
+    Anonymous,
+    /// The clients of that zone.
+    Zone(String),
     /// The client with that id.
     Client(String),
     /// The clients with that user name.
@@ -40,8 +44,12 @@ pub enum Field {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operations {
     Publish,
+    /// Subscriptions and deliveries.
     Subscribe,
+    /// All operations.
     Both,
+    /// Deliveries only.
+    Receive,
 }
 
 /// The topics that a rule applies to.
@@ -59,7 +67,7 @@ pub enum Topics {
 pub struct Conditions {
     /// A bit for each QoS; 0: any.
     qos: u8,
-    /// The retain flag that a PUBLISH must have; `None` matches any. Ignored for subscriptions.
+    /// The retain flag that a PUBLISH must have; `None` matches any. Ignored for reading.
     pub retain: Option<bool>,
 }
 
@@ -79,8 +87,9 @@ pub struct Rules(pub std::sync::Arc<[Rule]>);
 impl Operations {
     pub fn applies_to(self, operation: Operation) -> bool {
         match operation {
-            Operation::Publish { .. } => self != Operations::Subscribe,
-            Operation::Subscribe { .. } => self != Operations::Publish,
+            Operation::Publish { .. } => matches!(self, Operations::Publish | Operations::Both),
+            Operation::Subscribe { .. } => matches!(self, Operations::Subscribe | Operations::Both),
+            Operation::Receive { .. } => self != Operations::Publish,
         }
     }
 }
@@ -105,7 +114,7 @@ impl Conditions {
         let has_qos = self.qos == 0 || self.qos & 1 << operation.qos() as u8 != 0;
         let has_retain = match operation {
             Operation::Publish { retain, .. } => self.retain.is_none_or(|wanted| wanted == retain),
-            Operation::Subscribe { .. } => true,
+            Operation::Subscribe { .. } | Operation::Receive { .. } => true,
         };
         has_qos && has_retain
     }
@@ -113,7 +122,7 @@ impl Conditions {
 
 impl Rule {
     /// True if the rule applies to the client and the operation for some topic, QoS and retain flag.
-    fn applies_to(&self, client: &AclSubject<'_>, operation: Operation) -> bool {
+    pub(super) fn applies_to(&self, client: &AclSubject<'_>, operation: Operation) -> bool {
         self.operations.applies_to(operation) && self.clients.matches(client)
     }
 }
@@ -149,6 +158,13 @@ impl Access for Rules {
         so_far.is_none_or(|verdict| verdict == client.no_match).then_some(client.no_match)
     }
 
+    fn read_rules(&self, client: &AclSubject<'_>) -> Option<ReadRules> {
+        let mut read = ReadRules::default();
+        read.add_rules(client, self)?;
+        read.add_default(client.no_match);
+        Some(read)
+    }
+
     fn version(&self) -> u32 {
         0
     }
@@ -167,6 +183,8 @@ impl ClientMatcher {
     fn matches(&self, client: &AclSubject<'_>) -> bool {
         match self {
             ClientMatcher::All => true,
+            ClientMatcher::Anonymous => client.username.is_none_or(str::is_empty),
+            ClientMatcher::Zone(name) => name == client.zone,
             ClientMatcher::Client(id) => id == client.client_id,
             ClientMatcher::User(name) => client.username == Some(name),
             ClientMatcher::Attribute(name, value) => client.attributes.get(name) == Some(value),

@@ -135,6 +135,43 @@ pub(crate) enum MemberSelector {
     Sticky(u64),
 }
 
+/// The position of a message in its search for a member that may receive it, see `shard/pass_over.rs`.
+///
+/// It travels as the token of [`MemberSelector::Sticky`], and comes back from the Raft log as the affinity of a queue item. The
+/// Raft log takes that token modulo the number of its connected members, so consecutive steps reach all of them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct PassStep(pub(crate) u32);
+
+impl PassStep {
+    /// The token of the first step, and the number of steps.
+    const FIRST_TOKEN: u32 = 0xFFFF_E000;
+    const COUNT: u32 = 4096;
+
+    /// `index` is the position of the member among those of a peer. Returns `None` after the last step.
+    pub(crate) fn to_selector(self, index: u32) -> Option<MemberSelector> {
+        let token = || u64::from(index) << 32 | u64::from(Self::FIRST_TOKEN + self.0);
+        (self.0 < Self::COUNT).then(|| MemberSelector::Sticky(token()))
+    }
+
+    /// Returns the step and the index; `None` for the selector of a publisher.
+    #[inline]
+    pub(crate) fn from_selector(pick: MemberSelector) -> Option<(PassStep, u32)> {
+        let MemberSelector::Sticky(token) = pick else { return None };
+        let (step, index) = ((token as u32).wrapping_sub(Self::FIRST_TOKEN), (token >> 32) as u32);
+        (step < Self::COUNT && index < Self::COUNT).then_some((PassStep(step), index))
+    }
+
+    /// Returns the step at which a queue item has entered the Raft log, if it has been passed on.
+    pub(crate) fn from_affinity(affinity: u32) -> Option<PassStep> {
+        Some(Self::from_selector(MemberSelector::Sticky(affinity.checked_sub(1)?.into()))?.0)
+    }
+
+    /// The step that follows a denial at `step`, or the first denial.
+    pub(crate) fn after(step: Option<PassStep>) -> PassStep {
+        PassStep(step.map_or(0, |step| step.0 + 1))
+    }
+}
+
 impl Group {
     /// Adds a member or replaces its options. Returns true for a new member.
     pub(crate) fn insert(&mut self, member: Target, connected: bool) -> bool {

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use config::ReadCheck;
 use mqtt::{Now, Packet};
 
 use super::{Shard, check_filter};
 use crate::access::{
-    Access, AclAnswer, AclDecider, AllTopicsVerdicts, AuthorizationStage, Operation, Verdict, open_will_checks,
+    Access, AclAnswer, AclDecider, AllTopicsVerdicts, AuthorizationStage, Operation, Verdict, is_checked_at_subscribe,
+    open_will_checks,
 };
 use crate::clients::client::{Client, ConnId, State};
 use crate::delayed;
@@ -52,7 +54,7 @@ impl Shard {
     fn check_operation(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
         match operation {
             Operation::Publish { .. } => self.may_publish(slot, operation, topic, now),
-            Operation::Subscribe { .. } => self.check_acl(slot, operation, topic, now),
+            Operation::Subscribe { .. } | Operation::Receive { .. } => self.check_acl(slot, operation, topic, now),
         }
     }
 
@@ -101,7 +103,8 @@ impl Shard {
         fx: &impl Effects,
     ) -> bool {
         self.permissions.refresh_verdicts(&mut self.clients[slot]);
-        self.permissions.needs_back_end(&self.clients[slot], operation, filter, now)
+        self.clients[slot].zone.acl_read_check == ReadCheck::Delivery
+            || self.permissions.needs_back_end(&self.clients[slot], operation, filter, now)
             || fx.is_server_made_filter(filter, Profile(&self.clients[slot]).into())
             || self.check_acl(slot, operation, filter, now) == Verdict::Allow
     }
@@ -115,7 +118,9 @@ impl Shard {
             }
             (Packet::Subscribe(subscribe), State::Connected { .. }) => {
                 for wanted in subscribe.filters() {
-                    if let Ok(parsed) = check_filter(wanted.filter, &client.zone) {
+                    if let Ok(parsed) = check_filter(wanted.filter, &client.zone)
+                        && is_checked_at_subscribe(parsed, &client.zone)
+                    {
                         need(Operation::Subscribe { qos: wanted.options.qos }, parsed.filter());
                     }
                 }

@@ -226,7 +226,8 @@ impl Shard {
         self.stats.messages_forward += (peers * (burst.count() - 1)) as u64;
     }
 
-    /// Puts a burst into the output of a client as a whole. Returns false if that is not possible; nothing has changed then.
+    /// Puts a burst into the output of a client as a whole, or drops it if the ACL denies it. Returns false if neither is
+    /// possible; nothing has changed then.
     fn deliver_whole_burst(
         &mut self,
         target: Target,
@@ -246,10 +247,14 @@ impl Shard {
             && options.identifier == 0
             && !client.zone.upgrade_qos
             && !client.mailbox.may_need_to_queue_qos0();
-        let State::Connected { conn, session } = &mut client.state else { return false };
         if !is_plain {
             return false;
         }
+        if client.zone.checks_deliveries() && self.permissions.denies_delivery(client, first.topic, 0, fx.epoch()) {
+            self.record_drops(Some(target.session()), burst.count(), DropReason::DeliveryNotAuthorized, fx);
+            return true;
+        }
+        let State::Connected { conn, session } = &mut client.state else { return false };
         let out = fx.out(*conn);
         let is_slow = out.len() + burst.total_bytes() > OUTPUT_HIGH_BYTES;
         if is_slow || !session.deliver_burst(burst, first.topic, cache, out) {

@@ -13,6 +13,7 @@ use crate::clients::pending_conn::PendingConn;
 use crate::collections::timers;
 use crate::effects::Effects;
 use crate::observers::event::{Event, EventKind, Profile, SessionChange};
+use crate::routing::groups::PassStep;
 
 impl Shard {
     /// Connects a client that is in the directory. `inflight` is the inflight window of its session, or `None` for a new
@@ -68,6 +69,8 @@ impl Shard {
             // with other permissions.
             self.recheck_client(slot, now, fx);
         }
+        let is_checked = is_present && self.clients[slot].zone.checks_deliveries();
+        let denied = if is_checked { self.withdraw_denied_inflight(slot, fx) } else { Vec::new() };
         let client = &mut self.clients[slot];
         let mount = client.names.as_ref().and_then(|names| names.mount.as_deref()).unwrap_or_default();
         let State::Connected { session, .. } = &mut client.state else { return };
@@ -82,6 +85,7 @@ impl Shard {
         self.session_opened(slot, now, fx);
         self.count_accepted(pending);
         self.report_connected(slot, pending, is_present, fx);
+        denied.iter().for_each(|queued| self.drop_denied(slot, queued, PassStep::default(), fx));
         self.send_queued(slot, fx);
         self.clients[slot].armed = timers::NEVER;
         self.clients.arm_timer(slot);

@@ -1,6 +1,6 @@
 //! Delivery, the last step of a message: into the window and the output of a connected client, at once or from its mailbox.
 
-use config::Zone;
+use config::{ReadCheck, Zone};
 use mqtt::session::{DeliveryOptions, DeliveryOutcome, EncodeCache};
 use mqtt::{MessageRef, QoS};
 
@@ -11,7 +11,7 @@ use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::event::EventKind;
 use crate::routing::frame::{FrameHeader, FrameRecipients, PublicationId};
-use crate::routing::groups::MemberSelector;
+use crate::routing::groups::{MemberSelector, PassStep};
 use crate::routing::linked;
 use crate::routing::subscription::{Options, Target};
 use crate::sessions::Changed;
@@ -78,7 +78,7 @@ impl Shard {
 
     /// Delivers a message to the selected local member of a shared group. With `shared_dispatch_ack_enabled`, a member whose
     /// mailbox is full is skipped if another has capacity. With [`FrameRecipients::Picks`] the message was redispatched from
-    /// a member that has gone.
+    /// a member that has gone, or that may not receive it.
     pub(super) fn deliver_to_member(
         &mut self,
         group: u32,
@@ -102,7 +102,14 @@ impl Shard {
                 member = other;
             }
         }
-        if matches!(head.reach, FrameRecipients::Picks(_)) {
+        let step = || PassStep::from_selector(pick).map(|(step, _)| step);
+        if self.denies_member(member, message, fx) {
+            let Some(reader) = self.pass_over_member((group, member), PassStep::after(step()), message, fx) else {
+                return;
+            };
+            member = reader;
+        }
+        if matches!(head.reach, FrameRecipients::Picks(_)) && step().is_none() {
             self.raise_mailbox_limit(member.session());
         }
         let mut options = member.options();
@@ -141,10 +148,20 @@ impl Shard {
             return self.deliver_to_feature(slot, publication, message, fx);
         };
         let wanted = options.qos;
-        options.qos = delivery_qos(wanted, message.qos, &client.zone);
         let DeliveryPath { publication, group, is_observed, is_ordered } = via;
-        let may_use_log = options.qos > 0 || (is_ordered && wanted > 0);
-        if self.sessions.gets_through_log(slot, client, may_use_log, options, message, cache) {
+        let may_use_log = |qos: u8| qos > 0 || (is_ordered && wanted > 0);
+        options.qos = wanted.min(message.qos as u8);
+        // Both settings are rare, and share one branch.
+        if client.zone.upgrade_qos | (client.zone.acl_read_check != ReadCheck::Subscribe) {
+            options.qos = delivery_qos(wanted, message.qos, &client.zone);
+            if self.permissions.denies_delivery(client, message.topic, options.qos, fx.epoch()) {
+                if !self.sessions.gets_through_log(slot, client, may_use_log(options.qos), options, message, cache) {
+                    self.record_denial(slot, message, fx);
+                }
+                return;
+            }
+        }
+        if self.sessions.gets_through_log(slot, client, may_use_log(options.qos), options, message, cache) {
             return;
         }
         self.stats.messages_delivered += 1;
@@ -242,11 +259,17 @@ impl Shard {
         }
     }
 
-    /// Sends a message to a connected client whose window has capacity.
+    /// Sends a message to a connected client whose window has capacity, unless the ACL denies it by now.
     #[inline(always)]
     pub(crate) fn send_message(&mut self, slot: u32, queued: &QueuedMessage, fx: &mut impl Effects) {
         let (client, options) = (&mut self.clients[slot], queued.options());
         self.sessions.choose_packet_id(slot, client, queued);
+        if client.zone.checks_deliveries()
+            && self.permissions.denies_delivery(client, queued.message.view().topic, options.qos, fx.epoch())
+        {
+            self.drop_denied(slot, queued, PassStep::default(), fx);
+            return self.sessions.dropped_from_mailbox(slot, queued);
+        }
         let State::Connected { conn, session } = &mut client.state else { return };
         let ids = [options.identifier];
         let delivery = to_delivery_options(options, &ids, queued.group);

@@ -14,7 +14,7 @@ use crate::clients::will::is_will_stamp;
 use crate::effects::Effects;
 use crate::observers::event::EventKind;
 use crate::routing::frame::{self, Frame, FrameRecipients, HOPS_MAX};
-use crate::routing::groups::{CandidateDestination, GroupTargets, MemberSelector, nth_member, shared_key};
+use crate::routing::groups::{CandidateDestination, GroupTargets, MemberSelector, PassStep, nth_member, shared_key};
 use crate::routing::routes::Destination;
 
 impl Shard {
@@ -166,6 +166,9 @@ impl Shard {
             }
             MemberSelector::Sticky(token) => token,
         };
+        if let Some((_, index)) = PassStep::from_selector(pick) {
+            return Some((nth_member(here.eligible_destinations(), |count| u64::from(index) % count)?.0, pick));
+        }
         if let Some(candidate) = self.targets.sticky_destination(here, token) {
             return Some((candidate, pick));
         }

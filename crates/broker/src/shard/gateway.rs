@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use config::ReadCheck;
 use mqtt::gateway::{Access, Control, EndReason, LossReason};
 use mqtt::packet::{self, Ack, AckKind};
 use mqtt::session::check_will;
@@ -60,7 +61,9 @@ impl Shard {
     ) -> Vec<(Operation, String)> {
         self.collect_missing_verdicts(conn, now, |client, need| match *control {
             Control::Authorize { topic, access, .. } => {
-                if let Some((operation, topic)) = acl_request_for(client, topic, access) {
+                if let Some((operation, topic)) = acl_request_for(client, topic, access)
+                    && is_checked_for_gateway(client, operation)
+                {
                     need(operation, topic);
                 }
             }
@@ -80,7 +83,10 @@ impl Shard {
         let Some((operation, topic)) = acl_request_for(&self.clients[slot], topic, access) else {
             return Reason::TopicNameInvalid;
         };
-        if self.authorize(slot, operation, topic, now, fx) == Verdict::Allow {
+        let is_checked = is_checked_for_gateway(&self.clients[slot], operation);
+        if (!is_checked || self.authorize(slot, operation, topic, now, fx) == Verdict::Allow)
+            && (operation.is_publish() || !self.denies_gateway_read(slot, topic, operation.qos(), fx))
+        {
             return Reason::Success;
         }
         fx.report_event(Event::Denied { client: Profile(&self.clients[slot]), operation, topic });
@@ -145,6 +151,11 @@ impl Shard {
             MessageRef { topic, payload: &[], properties, qos, retain: false, created, expiry: None, publisher: &[] };
         self.record_drop(Some(slot), &message, reason, fx);
     }
+}
+
+/// False for a read in a zone that checks only deliveries.
+fn is_checked_for_gateway(client: &Client, operation: Operation) -> bool {
+    operation.is_publish() || client.zone.acl_read_check != ReadCheck::Delivery
 }
 
 /// The operation and the topic that the ACL is asked about; `None` if the topic is not valid for the client.

@@ -70,12 +70,18 @@ impl Shard {
     /// Returns the shared group of a queued QoS 1 or 2 message, if the group has members. The group is found by its hash
     /// tag, because the session may have left it.
     fn group_of(&self, queued: &QueuedMessage, fx: &impl Effects) -> Option<GroupTargets> {
-        if queued.group == 0 || queued.options().qos == 0 {
+        let tag = if queued.options().qos == 0 { 0 } else { queued.group };
+        self.group_with_tag(tag, queued.message.view().topic, fx)
+    }
+
+    /// Returns the shared group that has this tag and matches the topic, if it has members. The tag 0 stands for no group.
+    pub(super) fn group_with_tag(&self, tag: u32, topic: &str, fx: &impl Effects) -> Option<GroupTargets> {
+        if tag == 0 {
             return None;
         }
         let mut targets = Targets::default();
-        self.subscriptions.look_up(&mut targets, queued.message.view().topic, fx.interest());
-        let is_it = |group: &GroupTargets| group_tag(&shared_key(&group.name, &group.filter)) == queued.group;
+        self.subscriptions.look_up(&mut targets, topic, fx.interest());
+        let is_it = |group: &GroupTargets| group_tag(&shared_key(&group.name, &group.filter)) == tag;
         targets.groups.into_iter().find(|group| !group.candidates.is_empty() && is_it(group))
     }
 

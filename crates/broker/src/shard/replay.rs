@@ -4,6 +4,7 @@
 use super::Shard;
 use super::deliver::delivery_qos;
 use crate::clients::mailbox::RetainedReplay;
+use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::retained::RetainedSearch;
 use crate::routing::linked;
@@ -60,7 +61,7 @@ impl Shard {
         let limit = client.zone.max_mqueue_len.map_or(REPLAY_BATCH, |max| REPLAY_BATCH.min(max));
         let is_link = linked::is_cluster_link(&client.id);
         let mut batch = std::mem::take(&mut self.buffers.retained);
-        let (mut looks_left, mut found) = (LOOKS_MAX, false);
+        let (mut looks_left, mut found, mut denied) = (LOOKS_MAX, false, 0);
         while let Some(replay) = client.mailbox.replays_mut().front_mut()
             && looks_left > 0
             && !found
@@ -81,6 +82,10 @@ impl Shard {
                 }
                 let message = if is_link { linked::with_retained_at(&message.view()) } else { message };
                 let qos = delivery_qos(options.qos, message.view().qos, &client.zone);
+                if self.permissions.denies_delivery(client, message.view().topic, qos, fx.epoch()) {
+                    denied += 1;
+                    continue;
+                }
                 self.sessions.queue_retained(slot, client, message, Options { qos, ..options });
                 found = true;
             }
@@ -90,6 +95,7 @@ impl Shard {
             self.searching.push(slot);
         }
         self.buffers.retained = batch;
+        self.record_drops(Some(slot), denied, DropReason::DeliveryNotAuthorized, fx);
         found
     }
 }

@@ -9,7 +9,7 @@ use mqtt::topic::{ParsedFilter, has_wildcard};
 use mqtt::{Now, Properties, Reason, Version};
 
 use super::Shard;
-use crate::access::{Operation, Verdict};
+use crate::access::{Operation, Verdict, is_checked_at_subscribe};
 use crate::clients::client::{Client, ConnId, State};
 use crate::clients::pending::{ExclusiveFilter, ExclusiveSubscribe, PendingAction};
 use crate::effects::{AllowedPackets, Completion, Effects, Pressure, RouteSyncScope};
@@ -305,7 +305,10 @@ impl Shard {
             return Err(Reason::QuotaExceeded);
         }
         let operation = Operation::Subscribe { qos: wanted.options.qos };
-        if self.authorize(slot, operation, original.filter(), now, fx) == Verdict::Deny {
+        let is_checked = is_checked_at_subscribe(original, zone);
+        if (is_checked && self.authorize(slot, operation, original.filter(), now, fx) == Verdict::Deny)
+            || self.denies_gateway_read(slot, original.filter(), wanted.options.qos, fx)
+        {
             self.stats.packets_subscribe_auth_error += 1;
             return Err(Reason::NotAuthorized);
         }

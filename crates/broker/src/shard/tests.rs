@@ -13,6 +13,7 @@ mod merging;
 mod outboxes;
 mod ownership;
 mod quorum;
+mod read_check;
 mod sessions;
 mod sharing;
 mod storing;

@@ -36,6 +36,7 @@ impl Shard {
     pub(crate) fn change_zone(&mut self, slot: u32, zone: Arc<Zone>) {
         let client = &mut self.clients[slot];
         let before = std::mem::replace(&mut client.zone, zone);
+        client.acl_cache.iter_mut().for_each(|cache| cache.reading = None);
         let has_other_order = before.mqueue_priorities != client.zone.mqueue_priorities
             || before.mqueue_default_priority != client.zone.mqueue_default_priority;
         if has_other_order {

@@ -33,7 +33,7 @@ export function Why({ id, isKnown, denied }) {
   const about = { clientid: id, action, topic, qos, retain, ...(isKnown ? {} : { username, ip_address }) };
   /** @type {import("../answer.js").Live<Answer>} */
   const answer = useAnswer(isAsked ? "explain" : null, about, { isKept: true });
-  const actions = choices({ connect: t("connect"), publish: t("publish"), subscribe: t("subscribe") });
+  const actions = choices({ connect: t("connect"), publish: t("publish"), subscribe: t("subscribe"), receive: t("receive") });
   /** @type {Record<string, import("../parts/dialog.js").Field>} */
   const all = {
     action: { name: "action", label: t("Action"), type: "select", choices: actions },
@@ -43,8 +43,8 @@ export function Why({ id, isKnown, denied }) {
     username: { name: "username", label: t("User name") },
     ip_address: { name: "ip_address", label: t("Address") },
   };
-  const names =
-    { connect: ["action"], publish: ["action", "topic", "qos", "retain"], subscribe: ["action", "topic", "qos"] }[action] ?? [];
+  const reading = ["action", "topic", "qos"];
+  const names = { connect: ["action"], publish: [...reading, "retain"], subscribe: reading, receive: reading }[action] ?? [];
   const fields = [...names, ...(isKnown ? [] : ["username", "ip_address"])].map((name) => all[name]);
   return html`
     <${Card} title=${t("Check access")} note=${t("Nothing is sent or changed.")} wide>

@@ -41,6 +41,7 @@ export const clients = {
   "one user": "单个用户",
   everybody: "所有人",
   "publish and subscribe": "发布和订阅",
+  receive: "接收",
   publish: "发布",
   subscribe: "订阅",
   "Add an ACL rule": "添加访问规则",

@@ -132,6 +132,7 @@ export const metrics = {
   "SUBSCRIBE packets from clients.": "来自客户端的 SUBSCRIBE 报文。",
   "UNSUBACK packets to clients.": "发给客户端的 UNSUBACK 报文。",
   "UNSUBSCRIBE packets from clients.": "来自客户端的 UNSUBSCRIBE 报文。",
+  "Messages dropped because the ACL denies them to a subscriber.": "因 ACL 不允许订阅者接收而丢弃的消息。",
   "Messages dropped because a gateway or its client has rejected them.": "因网关或其客户端拒收而丢弃的消息。",
   "QoS 0 messages dropped because the client is not connected.": "因客户端离线而丢弃的 QoS 0 消息。",
   "Messages that a hook server has refused.": "被钩子服务器拒绝的消息。",

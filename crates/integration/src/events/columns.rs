@@ -233,6 +233,7 @@ pub(super) fn delivery_drop_reason(reason: DropReason) -> Option<&'static str> {
         DropReason::Offline | DropReason::SlowReader => Some("qos0_msg"),
         DropReason::QueueFull => Some("queue_full"),
         DropReason::Rejected => Some("rejected"),
+        DropReason::DeliveryNotAuthorized => Some("not_authorized"),
         _ => None,
     }
 }

@@ -381,6 +381,19 @@ impl super::Session {
         self.outgoing.last_id = id.wrapping_sub(1);
     }
 
+    /// Gives up a message of an earlier connection before it is sent again. A QoS 2 message still gets its PUBREL, as the
+    /// client may have received it and keeps its packet identifier until then [MQTT-4.3.3-10].
+    pub fn withdraw(&mut self, id: u16) {
+        let Some(window) = &mut self.outgoing.window else { return };
+        match window.find(id) {
+            Some(position) if window.entries[position].qos == QoS::ExactlyOnce => {
+                window.entries[position].message = None;
+            }
+            Some(position) => window.remove(position),
+            None => {}
+        }
+    }
+
     /// Retransmits a message of an earlier connection, or its PUBREL, even if the inflight window is full. Returns false if
     /// the message is too large for this connection.
     pub fn retransmit(&mut self, entry: InflightEntry, epoch: Epoch, out: &mut OutputBuffer) -> bool {

@@ -36,7 +36,9 @@ impl DenialTable {
         let mut denials = self.remove_by_hash(key).unwrap_or_default();
         let (count, action, qos, retain) = match operation {
             Operation::Publish { qos, retain } => (&mut denials.publish, DeniedAction::Publish, qos, retain),
-            Operation::Subscribe { qos } => (&mut denials.subscribe, DeniedAction::Subscribe, qos, false),
+            Operation::Subscribe { qos } | Operation::Receive { qos } => {
+                (&mut denials.subscribe, DeniedAction::Subscribe, qos, false)
+            }
         };
         *count += 1;
         (denials.last_qos, denials.last_retain) = (qos as u8, retain);

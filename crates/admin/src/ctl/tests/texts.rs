@@ -197,6 +197,7 @@ const CASES: &[(&str, u8, &str)] = &[
     ("acl add _all t/# sub deny qos2", 0, "ok\n"),
     ("acl explain c1 publish t/1 qos", 1, NO_RESTRICTION),
     ("acl explain c1 subscribe t/1 qos", 1, NO_RESTRICTION),
+    ("acl explain c1 receive t/1 qos", 1, NO_RESTRICTION),
     ("acl add _all t/# sub perhaps", 1, "Error: Input is illegal\n"),
     ("acl add _all t/#/x sub deny", 1, "Error: t/#/x is no topic filter\n"),
     ("acl del clientid c t/#", 0, "ok\n"),
@@ -215,6 +216,7 @@ const CASES: &[(&str, u8, &str)] = &[
         "deny: acl.conf line 12: {deny,all}\n  right       ignore  No ACL rule applies.\n  \
          acl.conf    deny    acl.conf line 12: {deny,all}\n",
     ),
+    ("acl explain c1 receive t/1", 0, "allow: Why.\n"),
     ("acl cache-clean all", 0, "ACL cache drain start OK\n"),
     ("acl cache-clean node self", 0, "ACL cache drain start OK\n"),
     ("acl cache-clean c1", 0, "ACL cache drain start OK\n"),

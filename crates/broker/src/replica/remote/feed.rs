@@ -95,9 +95,9 @@ impl Feed {
     fn encode_delivery(&mut self, to: ConnAddress, Delivery { item, message }: Delivery) {
         let number =
             item.stored.zip(message).and_then(|(stored, it)| self.add_message(stored.blob.address, it.as_bytes()));
-        let QueueItem { position, options, group, .. } = item;
+        let QueueItem { position, options, group, affinity, .. } = item;
         self.encode(&match number {
-            Some(message) => FeedItem::Deliver { to, position, options, group, message },
+            Some(message) => FeedItem::Deliver { to, position, options, group, affinity, message },
             None => FeedItem::ForShard(to.shard, ShardNotice::Deliver(to, item)),
         });
     }

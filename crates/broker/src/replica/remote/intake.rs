@@ -82,9 +82,9 @@ impl Replica {
                 let message = Message::from_bytes(bytes.0).ok()?;
                 messages.push((JournalMessage::new(Blob::new(address, bytes.0), &message.view()), message));
             }
-            FeedItem::Deliver { to, position, options, group, message } => {
+            FeedItem::Deliver { to, position, options, group, affinity, message } => {
                 let (stored, message) = messages.get(message as usize)?.clone();
-                let item = QueueItem { position, stored: Some(stored), options, group, affinity: 0 };
+                let item = QueueItem { position, stored: Some(stored), options, group, affinity };
                 sessions.notify_shard(to.shard, Notice::Deliver(to, Delivery { item, message: Some(message) }));
             }
             FeedItem::ForShard(shard, notice) => sessions.notify_shard(shard, notice.into_notice()),

@@ -107,6 +107,7 @@ pub(super) enum FeedItem<'a> {
         position: u64,
         options: u32,
         group: u32,
+        affinity: u32,
         message: u32,
     },
     ForShard(u16, ShardNotice),
@@ -222,19 +223,19 @@ impl From<WireBlob> for Blob {
     }
 }
 
-/// A queue item without its affinity, which no shard needs.
-type WireItem = (u64, u32, u32, Option<(WireBlob, u64, Option<u32>, Option<NonZeroU64>, u8)>);
+/// The fields of a queue item.
+type WireItem = (u64, u32, u32, u32, Option<(WireBlob, u64, Option<u32>, Option<NonZeroU64>, u8)>);
 
 impl Serialize for QueueItem {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let stored = self.stored.map(|it| (it.blob.into(), it.created, it.expiry, it.retained, it.qos));
-        WireItem::serialize(&(self.position, self.options, self.group, stored), serializer)
+        WireItem::serialize(&(self.position, self.options, self.group, self.affinity, stored), serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for QueueItem {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<QueueItem, D::Error> {
-        let (position, options, group, stored) = WireItem::deserialize(deserializer)?;
+        let (position, options, group, affinity, stored) = WireItem::deserialize(deserializer)?;
         let stored = stored.map(|(blob, created, expiry, retained, qos)| JournalMessage {
             blob: blob.into(),
             created,
@@ -242,6 +243,6 @@ impl<'de> Deserialize<'de> for QueueItem {
             retained,
             qos,
         });
-        Ok(QueueItem { position, stored, options, group, affinity: 0 })
+        Ok(QueueItem { position, stored, options, group, affinity })
     }
 }

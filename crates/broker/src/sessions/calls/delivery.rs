@@ -118,6 +118,16 @@ impl ShardSessions {
         }
     }
 
+    /// A queued message has been dropped without an attempt to send it.
+    pub(crate) fn dropped_from_mailbox(&mut self, slot: u32, queued: &QueuedMessage) {
+        self.outbox.report_drop_to_raft_log(slot, queued);
+    }
+
+    /// True if the Raft log delivers a message of a shared group with the token that has selected its member.
+    pub(crate) fn returns_selectors(&self) -> bool {
+        self.outbox.has_rules_3
+    }
+
     /// True if further retained messages have to wait: earlier ones are in the Raft log, or the session is leaving that log.
     pub(crate) fn delays_retained(&mut self, slot: u32) -> bool {
         self.outbox.attachment_mut(slot).is_some_and(|own| own.awaits_retained || own.switch.is_some())

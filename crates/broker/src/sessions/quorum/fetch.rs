@@ -15,6 +15,7 @@ use crate::replica::notice::{BacklogSummary, FetchPurpose};
 use crate::replica::queue::{packet_id, position_of};
 use crate::replica::request::{Extension, SessionUpdate};
 use crate::routing::frame::PublicationId;
+use crate::routing::groups::PassStep;
 use crate::routing::subscription::{Options, Subscription};
 use crate::sessions::quorum::feed::{DeliveryFeed, FetchRequester, first_missing_blobs};
 use crate::sessions::quorum::outbox::RaftOutbox;
@@ -184,9 +185,18 @@ impl Shard {
         true
     }
 
-    fn resend_inflight(&mut self, slot: u32, Delivery { item, message }: Delivery, fx: &mut impl Effects) {
-        let State::Connected { conn, session } = &mut self.clients[slot].state else { return };
+    fn resend_inflight(&mut self, slot: u32, Delivery { item, mut message }: Delivery, fx: &mut impl Effects) {
         let options = Options::unpack(item.options);
+        if let Some(denied) = message.take_if(|it| self.denies_delivery(slot, it.view().topic, options.qos, fx)) {
+            if options.qos < 2 {
+                let step = PassStep::after(PassStep::from_affinity(item.affinity));
+                self.drop_denied(slot, &QueuedMessage::new(denied, options, item.group), step, fx);
+                return self.sessions.outbox.mark_item_skipped(slot, &item);
+            }
+            // The client may have got the message, so it gets the PUBREL that frees the packet identifier.
+            self.record_denial(slot, &denied.view(), fx);
+        }
+        let State::Connected { conn, session } = &mut self.clients[slot].state else { return };
         let entry = InflightEntry::new(
             packet_id(item.position),
             message,
@@ -202,6 +212,7 @@ impl Shard {
     /// Sends or queues a message from the Raft log. In a replicated session, its queue position serves as its publication
     /// id.
     fn enqueue_from_raft_log(&mut self, slot: u32, next: Delivery, fx: &mut impl Effects) {
+        let affinity = next.item.affinity;
         let (Some(queued), Some(attachment)) = (next.into_queued(), self.sessions.outbox.attachment_mut(slot)) else {
             return;
         };
@@ -210,6 +221,12 @@ impl Shard {
             mqtt::topic::matches(self.subscriptions.index.filter(s.filter), queued.message.view().topic)
         };
         if attachment.has_lost_permission && !self.clients[slot].subscriptions().iter().any(is_subscribed) {
+            return self.sessions.outbox.report_drop_to_raft_log(slot, &queued);
+        }
+        if self.clients[slot].zone.checks_deliveries()
+            && self.denies_delivery(slot, queued.message.view().topic, queued.options().qos, fx)
+        {
+            self.drop_denied(slot, &queued, PassStep::after(PassStep::from_affinity(affinity)), fx);
             return self.sessions.outbox.report_drop_to_raft_log(slot, &queued);
         }
         self.stats.messages_delivered += 1;

@@ -18,7 +18,7 @@ use crate::replica::notice::FetchPurpose;
 use crate::replica::relay::RelayRequest;
 use crate::replica::request::{Extension, Request, SessionUpdate};
 use crate::routing::frame::HOPS_MAX;
-use crate::routing::groups::GroupTargets;
+use crate::routing::groups::{GroupTargets, PassStep};
 use crate::routing::routes::{Destination, split_shared_filter};
 use crate::routing::subscription::Target;
 use crate::sessions::quorum::relay_pump::groups_with_unknown_routes;
@@ -108,6 +108,7 @@ impl Shard {
         next: Delivery,
         fx: &mut impl Effects,
     ) {
+        let affinity = next.item.affinity;
         let Some(queued) = next.into_queued() else {
             let count = usize::from(!matches!(errand, FetchPurpose::Dropped(..)));
             return self.record_group_drops("", count, DropReason::Damaged, fx);
@@ -115,6 +116,11 @@ impl Shard {
         match errand {
             FetchPurpose::Orphan { key, hops } => self.redispatch_to_group(&key, &queued.message, hops, fx),
             FetchPurpose::Yielded(key) => match self.least_loaded_member(&key) {
+                // A message that was passed to a replicated member has not been tried there, so it repeats that step.
+                Some((member, _)) if self.denies_member(member, &queued.message.view(), fx) => {
+                    let step = PassStep::from_affinity(affinity).unwrap_or_default();
+                    self.drop_denied(member.session(), &queued, step, fx);
+                }
                 Some((member, _)) => {
                     let (view, mut options) = (queued.message.view(), member.options());
                     options.qos = delivery_qos(options.qos, view.qos, &self.clients[member.session()].zone);

@@ -48,7 +48,7 @@ struct Narrow;
 
 impl Access for Narrow {
     fn check_permission(&self, who: &AclSubject<'_>, operation: Operation, topic: &str) -> Verdict {
-        let (Operation::Publish { qos, .. } | Operation::Subscribe { qos }) = operation;
+        let qos = operation.qos();
         if topic == "t" && qos == QoS::AtMostOnce && who.peer.ip().is_loopback() {
             Verdict::Allow
         } else {

@@ -12,11 +12,16 @@ import { useLayoutEffect, useRef, useState } from "../../vendor/preact.js";
 import { t } from "../../words.js";
 
 /**
- * @typedef {{ topic: string, action: "pub" | "sub" | "pubsub", access: "allow" | "deny", qos?: number[], retain?: boolean }} Rule
+ * @typedef {{ topic: string, action: "pub" | "sub" | "pubsub" | "receive", access: "allow" | "deny", qos?: number[], retain?: boolean }} Rule
  * @typedef {{ id: number, topic: string, action: string, access: string, qos: string, retain: string }} Row A rule in the form.
  */
 
-export const actionNames = () => ({ pubsub: t("publish and subscribe"), pub: t("publish"), sub: t("subscribe") });
+export const actionNames = () => ({
+  pubsub: t("publish and subscribe"),
+  pub: t("publish"),
+  sub: t("subscribe"),
+  receive: t("receive"),
+});
 export const permissionNames = () => ({ allow: t("allowed"), deny: t("denied") });
 
 export const topicHelp = () =>
@@ -46,7 +51,7 @@ const ruleOf = ({ topic, action, access, qos, retain }) => ({
   action,
   access,
   qos: qos ? qos.split(",").map(Number) : undefined,
-  retain: retain && action !== "sub" ? retain === "true" : undefined,
+  retain: retain && action.startsWith("pub") ? retain === "true" : undefined,
 });
 
 export function RuleList() {
@@ -104,7 +109,7 @@ function ListForm({ path, rules }) {
       <${Field} ...${bound("action")} label=${t("Action")} choices=${choices(actionNames())} />
       <${Field} ...${bound("access")} label=${t("Permission")} choices=${choices(permissionNames())} />
       <${Field} ...${bound("qos")} label=${t("QoS")} choices=${anyOf(Object.fromEntries(QOS_SETS.map((set) => [set, set])))} />
-      <${Field} ...${bound("retain")} label=${t("Retained")} choices=${anyOf({ true: t("yes"), false: t("no") })} disabled=${row.action === "sub"} />
+      <${Field} ...${bound("retain")} label=${t("Retained")} choices=${anyOf({ true: t("yes"), false: t("no") })} disabled=${!row.action.startsWith("pub")} />
       <div class="inline">
         <button type="button" aria-label=${t("Move up")} aria-disabled=${at === 0} onClick=${() => move(at, at - 1)}>↑</button>
         <button type="button" aria-label=${t("Move down")} aria-disabled=${at === rows.length - 1} onClick=${() => move(at, at + 1)}>↓</button>

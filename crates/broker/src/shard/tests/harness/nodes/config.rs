@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ::config::{SessionDurability, Zone};
 
+use crate::access::rules::Rules;
 use crate::replica::SessionGroup;
 use crate::settings::Settings;
 
@@ -12,6 +13,8 @@ pub struct Config {
     /// The zone of all clients that name no other one.
     pub zone: Zone,
     pub settings: Settings,
+    /// The ACL; `None` allows everything.
+    pub rules: Option<Rules>,
     /// `node.shards`. It is the same for all nodes, and does not change.
     pub shards: u16,
     /// `mqtt.session_replicas`.
@@ -51,6 +54,7 @@ impl Config {
         Config {
             zone,
             settings: Settings { delayed: true, ..Settings::default() },
+            rules: None,
             shards: 2,
             voters: 3,
             session_groups: std::env::var("SESSION_GROUPS").map_or(1, |count| count.parse().expect("1 or 12")),

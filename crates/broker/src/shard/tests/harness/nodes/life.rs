@@ -45,6 +45,7 @@ impl World {
         for at in self.harness.machines_of(node) {
             let (seed, host, m) = (self.next_seed(), &self.hosts[node], &mut self.harness.machines[at]);
             let old = std::mem::replace(m, Machine::new(node, m.number, nodes, seed, &host.config.of_shards()));
+            host.config.rules.iter().for_each(|rules| m.shard.set_access(Box::new(rules.clone())));
             let driver = &mut m.driver;
             (driver.retained, driver.stamps, driver.epoch) =
                 (old.driver.retained, old.driver.stamps, host.clock(now).unix);

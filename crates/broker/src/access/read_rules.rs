@@ -1,0 +1,206 @@
+//! The rules that decide which messages one client may receive, collected from all ACL sources and with their placeholders
+//! filled in. A check takes no lock and allocates no memory (ADR 0094).
+
+use super::filter::resolve_filter;
+use super::rules::{Conditions, Rules, Topics};
+use super::{AclSubject, Operation, QoS, Verdict};
+
+/// Maximum number of rules that are copied for one client. The sources themselves are asked about a client with more.
+const RULES_MAX: usize = 64;
+
+/// The rules of one client for [`Operation::Receive`], in their order.
+#[derive(Debug, Default)]
+pub struct ReadRules {
+    rules: Vec<ReadRule>,
+    /// The verdict if no rule matches. No rule is added after it.
+    default: Option<Verdict>,
+    /// True if a rule `#` has decided about all topics without `$`.
+    has_catch_all: bool,
+}
+
+#[derive(Debug)]
+struct ReadRule {
+    /// `None` matches all topics, also those with `$`.
+    filter: Option<Box<[u8]>>,
+    /// The length of the text with which each matching topic begins.
+    prefix_len: usize,
+    conditions: Conditions,
+    verdict: Verdict,
+}
+
+impl ReadRules {
+    /// Adds the rules of a file or token that apply to the client. Returns `None` if there are too many.
+    pub fn add_rules(&mut self, client: &AclSubject<'_>, rules: &Rules) -> Option<()> {
+        for rule in rules.0.iter().filter(|rule| rule.applies_to(client, Operation::RECEIVE)) {
+            rule.topics.iter().try_for_each(|topics| self.add(client, rule.verdict, rule.conditions, topics))?;
+        }
+        Some(())
+    }
+
+    /// Adds a rule behind the others. Returns `None` if there are too many.
+    pub fn add(
+        &mut self,
+        client: &AclSubject<'_>,
+        verdict: Verdict,
+        conditions: Conditions,
+        topics: &Topics,
+    ) -> Option<()> {
+        let is_unconditional = conditions == Conditions::default();
+        let filter = match topics {
+            _ if self.default.is_some() => return Some(()),
+            Topics::All if is_unconditional => {
+                self.add_default(verdict);
+                return Some(());
+            }
+            Topics::All => None,
+            Topics::Exact(text) if text.contains(['+', '#']) => return Some(()),
+            Topics::Exact(text) => Some(text.as_bytes().to_vec()),
+            Topics::Filter(filter) => match resolve_filter(filter, client, verdict) {
+                None => return Some(()),
+                resolved => resolved,
+            },
+        };
+        let bytes = filter.as_deref().unwrap_or_default();
+        if self.has_catch_all && filter.is_some() && !bytes.starts_with(b"$") {
+            return Some(());
+        }
+        self.has_catch_all |= is_unconditional && bytes == b"#";
+        // The prefix of `a/#` is `a`, as the filter also matches that topic.
+        let wildcard = bytes.iter().position(|byte| matches!(byte, b'+' | b'#'));
+        let prefix_len = wildcard.map_or(bytes.len(), |at| at.saturating_sub(1));
+        self.rules.push(ReadRule { filter: filter.map(Vec::into_boxed_slice), prefix_len, conditions, verdict });
+        (self.rules.len() <= RULES_MAX).then_some(())
+    }
+
+    /// Decides about all topics that no rule so far matches. Later rules and defaults have no effect.
+    pub fn add_default(&mut self, verdict: Verdict) {
+        self.default.get_or_insert(verdict);
+        self.rules.shrink_to_fit();
+    }
+
+    /// True if all topics are decided, so that later sources do not count.
+    pub fn has_default(&self) -> bool {
+        self.default.is_some()
+    }
+
+    /// Decides about a delivery. Without a default, a topic that no rule matches is denied.
+    #[inline]
+    pub fn verdict(&self, topic: &str, qos: QoS) -> Verdict {
+        let applies =
+            |rule: &&ReadRule| rule.matches(topic.as_bytes()) && rule.conditions.are_met_by(Operation::Receive { qos });
+        self.rules.iter().find(applies).map(|rule| rule.verdict).or(self.default).unwrap_or(Verdict::Deny)
+    }
+}
+
+impl ReadRule {
+    #[inline]
+    fn matches(&self, topic: &[u8]) -> bool {
+        let Some(filter) = &self.filter else { return true };
+        let (prefix, wanted) = filter.split_at(self.prefix_len);
+        let Some(last) = prefix.last() else {
+            return !(topic.starts_with(b"$") && matches!(wanted, [b'+' | b'#', ..])) && matches_levels(wanted, topic);
+        };
+        // Most rules differ from the topic in this byte, which saves the call that compares all bytes.
+        topic.get(prefix.len() - 1) == Some(last)
+            && topic.strip_prefix(prefix).is_some_and(|rest| matches_levels(wanted, rest))
+    }
+}
+
+/// Matches the rest of a topic with the rest of a filter in which each `+` and `#` is a wildcard.
+#[inline]
+fn matches_levels(mut wanted: &[u8], mut rest: &[u8]) -> bool {
+    loop {
+        (wanted, rest) = match (wanted, rest) {
+            ([b'#', ..], _) | ([], []) => return true,
+            ([b'+', after @ ..], _) => {
+                (after, &rest[rest.iter().position(|byte| *byte == b'/').unwrap_or(rest.len())..])
+            }
+            ([first, after @ ..], [byte, later @ ..]) if first == byte => (after, later),
+            (_, []) => return wanted == b"/#",
+            _ => return false,
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::access::Access;
+    use crate::access::rules::{ClientMatcher, Operations, Rule};
+
+    fn rule(verdict: Verdict, operations: Operations, topics: Topics) -> Rule {
+        let (clients, conditions) = (ClientMatcher::All, Conditions::default());
+        Rule { verdict, clients, operations, conditions, topics: vec![topics] }
+    }
+
+    fn user(name: Option<&str>, no_match: Verdict) -> AclSubject<'_> {
+        AclSubject { no_match, ..AclSubject::new("c", name, "127.0.0.1:1".parse().unwrap()) }
+    }
+
+    /// Returns all texts of one to `count` of these levels.
+    fn spell(levels: &[&str], count: usize) -> Vec<String> {
+        let shorter = if count > 1 { spell(levels, count - 1) } else { Vec::new() };
+        let longer = shorter.iter().flat_map(|start| levels.iter().map(move |level| format!("{start}/{level}")));
+        levels.iter().map(|level| (*level).to_owned()).chain(longer).collect()
+    }
+
+    #[track_caller]
+    fn assert_same_verdicts(rules: Vec<Rule>, client: &AclSubject<'_>, topics: &[String]) {
+        let rules = Rules(rules.into());
+        let read = rules.read_rules(client).unwrap();
+        for (topic, qos) in topics.iter().flat_map(|topic| [(topic, QoS::AtMostOnce), (topic, QoS::ExactlyOnce)]) {
+            let expected = rules.check_permission(client, Operation::Receive { qos }, topic);
+            assert_eq!(read.verdict(topic, qos), expected, "{topic} {client:?} {rules:?}");
+        }
+    }
+
+    #[test]
+    fn a_copied_rule_matches_the_same_topics_as_its_source() {
+        let topics = spell(&["", "a", "ä", "$s"], 3);
+        for filter in spell(&["", "a", "$s", "+", "#", "a+", "%u", "${username}#", "${$}s"], 2) {
+            for name in [None, Some(""), Some("ä"), Some("a/a"), Some("a/"), Some("+"), Some("#"), Some("$s")] {
+                for (verdict, no_match) in [(Verdict::Allow, Verdict::Deny), (Verdict::Deny, Verdict::Allow)] {
+                    let only = rule(verdict, Operations::Receive, Topics::Filter(filter.clone()));
+                    assert_same_verdicts(vec![only], &user(name, no_match), &topics);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn copied_rules_keep_their_order_their_actions_and_their_conditions() {
+        let mut kinds: Vec<Rule> = ["#", "a/#", "+/+/a", "$s/#", "eq a", "eq #"]
+            .map(Topics::parse)
+            .into_iter()
+            .chain([Topics::All])
+            .map(|topics| rule(Verdict::Allow, Operations::Subscribe, topics))
+            .collect();
+        let mut conditions = Conditions::default();
+        conditions.add_qos(QoS::ExactlyOnce);
+        kinds.extend([0, 6].map(|at| Rule { conditions, ..kinds[at].clone() }));
+        kinds.push(rule(Verdict::Allow, Operations::Publish, Topics::All));
+        let topics = spell(&["a", "b", "$s"], 3);
+        for (first, second) in kinds.iter().flat_map(|first| kinds.iter().map(move |second| (first, second))) {
+            for no_match in [Verdict::Allow, Verdict::Deny] {
+                let rules = vec![first.clone(), Rule { verdict: Verdict::Deny, ..second.clone() }];
+                assert_same_verdicts(rules, &user(None, no_match), &topics);
+            }
+        }
+    }
+
+    #[test]
+    fn too_many_rules_are_not_copied() {
+        for (count, is_copied) in [(RULES_MAX, true), (RULES_MAX + 1, false)] {
+            let all = (0..count).map(|n| rule(Verdict::Allow, Operations::Both, Topics::Filter(n.to_string())));
+            assert_eq!(Rules(all.collect()).read_rules(&user(None, Verdict::Deny)).is_some(), is_copied);
+        }
+    }
+
+    #[test]
+    fn a_rule_for_deliveries_decides_nothing_else() {
+        let rules = Rules([rule(Verdict::Allow, Operations::Receive, Topics::All)].into());
+        let verdicts = [Operation::PUBLISH, Operation::SUBSCRIBE, Operation::RECEIVE]
+            .map(|operation| rules.check_permission(&user(None, Verdict::Deny), operation, "a"));
+        assert_eq!(verdicts, [Verdict::Deny, Verdict::Deny, Verdict::Allow]);
+    }
+}

@@ -1,0 +1,107 @@
+//! A shared group passes over the members that may not receive a message (ADR 0094). Only the home shard of a member knows its
+//! permissions, so the message visits the destinations of the group in one order, and its selector has the step that it has reached.
+
+use mqtt::session::EncodeCache;
+use mqtt::{MessageRef, QoS};
+use smallvec::SmallVec;
+
+use super::Shard;
+use super::deliver::delivery_qos;
+use super::dispatch::RemotePicks;
+use crate::effects::Effects;
+use crate::routing::frame::{FrameHeader, FrameRecipients};
+use crate::routing::groups::{CandidateDestination, GroupTargets, PassStep};
+use crate::routing::subscription::Target;
+
+/// Maximum number of replicated members that are tried in each session group. Each attempt writes the message again.
+const REPLICATED_TRIES_MAX: u64 = 32;
+
+impl Shard {
+    /// True if a member of a shared group may not receive a message.
+    #[inline(always)]
+    pub(crate) fn denies_member(&mut self, member: Target, message: &MessageRef<'_>, fx: &impl Effects) -> bool {
+        let client = self.clients.get(member.session()).filter(|client| client.zone.checks_deliveries());
+        let qos = client.map(|client| delivery_qos(member.options().qos, message.qos, &client.zone));
+        qos.is_some_and(|qos| self.denies_delivery(member.session(), message.topic, qos, fx))
+    }
+
+    /// Returns a member on this shard that may receive the message in place of `denied`. If there is none, the message goes
+    /// on to the members from `step` on.
+    #[inline(never)]
+    pub(super) fn pass_over_member(
+        &mut self,
+        (number, denied): (u32, Target),
+        step: PassStep,
+        message: &MessageRef<'_>,
+        fx: &mut impl Effects,
+    ) -> Option<Target> {
+        let connected_first = self.subscriptions.rules().connected_first && message.qos > QoS::AtMostOnce;
+        let others = self.subscriptions.groups.group(number)?.members_after(denied.session(), connected_first);
+        let others: SmallVec<[Target; 16]> = others.collect();
+        // A random start spreads the messages evenly over the members that may receive them.
+        let (earlier, later) = others.split_at(self.rng.below(others.len().max(1) as u64) as usize);
+        let reader = later.iter().chain(earlier).copied().find(|other| !self.denies_member(*other, message, fx));
+        if reader.is_none() {
+            let key = self.subscriptions.groups.group(number)?.key();
+            let group = self.subscriptions.group_targets_by_key(&key, fx.interest())?;
+            self.pass_to_next_members(denied.session(), group, step, message, fx);
+        }
+        reader
+    }
+
+    /// Gives a message that the client in `slot` may not receive to the next destination of its group, or drops it after the
+    /// last. Each attempt has a higher step, so the search ends even if the nodes disagree about the members.
+    pub(super) fn pass_to_next_members(
+        &mut self,
+        slot: u32,
+        group: GroupTargets,
+        first: PassStep,
+        message: &MessageRef<'_>,
+        fx: &mut impl Effects,
+    ) {
+        let next = self.next_destination(&group, first).filter(|_| !self.is_only_member(slot, &group));
+        let Some((candidate, pick)) = next.and_then(|(it, step, index)| Some((it, step.to_selector(index)?))) else {
+            return self.record_denial(slot, message, fx);
+        };
+        // The message counts as a new one, so the limits of the member's queue apply.
+        let (publication, reach) = (self.publications.next_id(), FrameRecipients::Picks(0));
+        let head = FrameHeader { publication, reach, retained: None, is_burst: false, is_ordered: false };
+        let mut cache = EncodeCache::with_message(message.to_message());
+        match candidate.own {
+            Some(own) => self.deliver_to_member(own, pick, &head, message, &mut cache, fx),
+            None => {
+                let picks = RemotePicks::from_elem((candidate.destination, 0, pick), 1);
+                self.send_frames((message, &mut cache), head, &[], &[group], &picks, fx);
+            }
+        }
+    }
+
+    /// Returns the destination that has the member `first`, the step of this attempt, and the index of that member on a peer.
+    /// All nodes count alike: the members in memory by node and shard, and then the replicated ones.
+    fn next_destination(&self, group: &GroupTargets, first: PassStep) -> Option<(CandidateDestination, PassStep, u32)> {
+        let can_try = |it: &CandidateDestination| {
+            !it.is_absent && (!it.destination.is_log() || self.sessions.returns_selectors())
+        };
+        let mut all: SmallVec<[_; 8]> = group.eligible_destinations().filter(|(it, _)| can_try(it)).collect();
+        all.sort_by_key(|(it, _)| it.destination.is_log());
+        let mut start = 0u32;
+        for (candidate, count) in all {
+            let count = if candidate.destination.is_log() { count.min(REPLICATED_TRIES_MAX) } else { count };
+            let end = start.saturating_add(count as u32);
+            if first.0 < end {
+                // A shard tries all its members in one step.
+                let step = if candidate.own.is_some() { PassStep(end - 1) } else { first };
+                let is_node = candidate.destination.is_peer() && !candidate.destination.is_log();
+                return Some((*candidate, step, if is_node { first.0 - start } else { 0 }));
+            }
+            start = end;
+        }
+        None
+    }
+
+    fn is_only_member(&self, slot: u32, group: &GroupTargets) -> bool {
+        let own = || self.subscriptions.groups.group(self.subscriptions.groups.find(&group.name, &group.filter)?);
+        matches!(&group.candidates[..], [only] if only.count.members == 1)
+            && own().is_some_and(|own| own.sessions().eq([slot]))
+    }
+}

@@ -1,0 +1,74 @@
+//! The ACL at delivery (`acl_read_check`, ADR 0094). Each message is checked before it is sent, and before it is queued where
+//! the client's login is known.
+
+use mqtt::topic::has_wildcard;
+use mqtt::{MessageRef, QoS};
+
+use super::Shard;
+use crate::clients::client::State;
+use crate::clients::mailbox::QueuedMessage;
+use crate::drops::DropReason;
+use crate::effects::Effects;
+use crate::routing::groups::PassStep;
+use crate::routing::subscription::Options;
+
+impl Shard {
+    /// True if the client in `slot` may not receive a message with this QoS. A feature without a session may receive all.
+    #[inline(always)]
+    pub(crate) fn denies_delivery(&mut self, slot: u32, topic: &str, qos: u8, fx: &impl Effects) -> bool {
+        let permissions = &self.permissions;
+        self.clients.get_mut(slot).is_some_and(|client| {
+            client.zone.checks_deliveries() && permissions.denies_delivery(client, topic, qos, fx.epoch())
+        })
+    }
+
+    /// Drops a message that has left the queue of a client that may not receive it. A message of a shared group goes to the
+    /// members from `step` on.
+    #[inline(never)]
+    pub(crate) fn drop_denied(&mut self, slot: u32, queued: &QueuedMessage, step: PassStep, fx: &mut impl Effects) {
+        let message = queued.message.view();
+        match self.group_with_tag(queued.group, message.topic, fx) {
+            Some(group) => self.pass_to_next_members(slot, group, step, &message, fx),
+            None => self.record_denial(slot, &message, fx),
+        }
+    }
+
+    #[inline(always)]
+    pub(crate) fn record_denial(&mut self, slot: u32, message: &MessageRef<'_>, fx: &mut impl Effects) {
+        self.record_drop(Some(slot), message, DropReason::DeliveryNotAuthorized, fx);
+    }
+
+    /// Takes the messages that a client may no longer receive out of its inflight window, before they are sent again. The
+    /// caller gives them to [`Shard::drop_denied`].
+    #[cold]
+    pub(super) fn withdraw_denied_inflight(&mut self, slot: u32, fx: &impl Effects) -> Vec<QueuedMessage> {
+        let State::Connected { session, .. } = &self.clients[slot].state else { return Vec::new() };
+        let entries: Vec<_> = session.inflight_entries().cloned().collect();
+        let mut denied = Vec::new();
+        for entry in entries {
+            let options = entry.options();
+            if let Some(message) = entry.message()
+                && self.denies_delivery(slot, message.view().topic, options.qos as u8, fx)
+                && let State::Connected { session, .. } = &mut self.clients[slot].state
+            {
+                session.withdraw(entry.packet_id());
+                // A QoS 2 message that may have been sent goes to no other member of its group [MQTT-4.8.2-5].
+                let group = if options.qos == QoS::ExactlyOnce { 0 } else { options.tag };
+                let qos = options.qos as u8;
+                denied.push(QueuedMessage::new(message.clone(), Options { qos, ..Options::default() }, group));
+            }
+        }
+        denied
+    }
+
+    /// True if a gateway's client may not read the one topic of a filter. A gateway may answer such a request with a value
+    /// that it has stored itself, and which passes no delivery.
+    pub(super) fn denies_gateway_read(&mut self, slot: u32, filter: &str, qos: QoS, fx: &impl Effects) -> bool {
+        let client = &self.clients[slot];
+        if !client.zone.checks_deliveries() || client.info.listener.gateway.is_none() || has_wildcard(filter) {
+            return false;
+        }
+        let topic = [client.mountpoint(), filter].concat();
+        self.denies_delivery(slot, &topic, qos as u8, fx)
+    }
+}

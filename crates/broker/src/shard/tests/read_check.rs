@@ -1,0 +1,267 @@
+//! Stories about the ACL at delivery: `acl_read_check`.
+
+use config::SessionDurability::{self, Local, Memory, Quorum};
+use config::{ReadCheck, SharedStrategy};
+use mqtt::packet::AckKind;
+use mqtt::{Property, Reason};
+
+use super::harness::nodes::{Client, Cluster, Config, Node, Packet};
+use crate::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
+use crate::access::{Grant, TokenAcl, Verdict};
+
+/// Each way to keep a session, with its number of session groups. Four nodes are guests of some of twelve groups.
+const MODES: [(SessionDurability, usize); 4] = [(Memory, 1), (Local, 1), (Quorum, 1), (Quorum, 12)];
+
+fn rule(verdict: Verdict, clients: ClientMatcher, operations: Operations, topic: &str) -> Rule {
+    Rule { verdict, clients, operations, conditions: Conditions::default(), topics: vec![Topics::parse(topic)] }
+}
+
+/// All may publish, the user `boss` may read everything, and the others only these filters.
+fn reading(filters: &[&str]) -> Rules {
+    let allow = |clients, operations, topic| rule(Verdict::Allow, clients, operations, topic);
+    let fixed = [
+        allow(ClientMatcher::All, Operations::Publish, "#"),
+        allow(ClientMatcher::User("boss".into()), Operations::Subscribe, "#"),
+    ];
+    let others = filters.iter().map(|filter| allow(ClientMatcher::All, Operations::Subscribe, filter));
+    Rules(fixed.into_iter().chain(others).collect())
+}
+
+fn cluster(count: usize, mode: (SessionDurability, usize), set: impl FnOnce(&mut Config)) -> Cluster {
+    Cluster::with(count, |config| {
+        (config.zone.session_durability, config.session_groups, config.alone_after_ms) = (mode.0, mode.1, None);
+        (config.zone.acl_read_check, config.zone.acl_nomatch) = (ReadCheck::Delivery, Verdict::Deny);
+        config.rules = Some(reading(&["open/#"]));
+        set(config);
+    })
+}
+
+fn device(node: &Node, id: &str) -> Client {
+    node.connect(id).expiry(600).open()
+}
+
+fn denials(nodes: &[Node]) -> u64 {
+    nodes.iter().map(|node| node.count(|stats| stats.delivery_dropped_not_authorized)).sum()
+}
+
+#[track_caller]
+fn gets_only(node: &Node, client: &mut Client, lines: &[&str]) {
+    node.client("last").publish("open/end", "end", 1);
+    assert_eq!(client.lines_until("end"), lines);
+}
+
+#[test]
+fn live_and_retained_messages_pass_only_if_their_topic_may_be_read() {
+    for (mode, qos) in MODES.into_iter().flat_map(|mode| [0, 1, 2].map(|qos| (mode, qos))) {
+        let nodes = cluster(2, mode, |_| {});
+        let mut publisher = nodes[0].client("publisher");
+        publisher.retain("secret/r", "r");
+        publisher.retain("open/r", "r");
+        let mut reader = device(&nodes[1], "reader");
+        assert_eq!(reader.subscribe("#", qos).message().topic, "open/r");
+        for topic in ["secret/a", "open/a", "secret/b"] {
+            publisher.publish(topic, "x", qos);
+        }
+        publisher.publish_burst("secret/c", 1..=100);
+        publisher.publish_burst("open/c", 1..=2);
+        gets_only(&nodes[0], &mut reader, &["open/a x", "open/c 1", "open/c 2"]);
+        assert_eq!(denials(&nodes[..]), 103, "{mode:?} {qos}");
+    }
+}
+
+#[test]
+fn a_queue_is_checked_with_the_login_and_the_rules_of_the_next_connection_on_any_node() {
+    for (mode, at) in MODES.into_iter().flat_map(|mode| [0, 3].map(|at| (mode, at))) {
+        let nodes = cluster(4, mode, |_| {});
+        let mut boss = nodes[0].connect("c").user("boss").expiry(600).open();
+        boss.subscribe("#", 1);
+        boss.close();
+        let mut publisher = nodes[1].client("publisher");
+        publisher.publish_burst("secret/a", 1..=300);
+        publisher.publish("open/a", "x", 1);
+        if mode.0 != Memory {
+            nodes[0].stop();
+            nodes[0].start();
+        }
+        let mut other = nodes[at].connect("c").expiry(600).property(Property::ReceiveMax(1)).open();
+        gets_only(&nodes[1], &mut other, &["open/a x"]);
+        other.close();
+        let mut boss = nodes[at].connect("c").user("boss").expiry(600).open();
+        gets_only(&nodes[1], &mut boss, &[]);
+        assert_eq!(denials(&nodes[..]), 300, "{mode:?} {at}");
+    }
+}
+
+#[test]
+fn denied_messages_do_not_displace_others_in_the_memory_of_an_absent_session() {
+    let nodes = cluster(1, (Memory, 1), |config| config.zone.max_mqueue_len = Some(2));
+    let mut reader = device(&nodes[0], "reader");
+    reader.subscribe("#", 1);
+    reader.close();
+    let mut publisher = nodes[0].client("publisher");
+    publisher.publish("open/a", "x", 1);
+    publisher.publish_burst("secret/a", 1..=10);
+    gets_only(&nodes[0], &mut device(&nodes[0], "reader"), &["open/a x"]);
+}
+
+#[test]
+fn an_unacknowledged_message_is_not_sent_again_once_it_is_denied() {
+    for (mode, qos) in MODES.into_iter().flat_map(|mode| [1, 2].map(|qos| (mode, qos))) {
+        let nodes = cluster(2, mode, |config| config.zone.max_inflight = Some(1));
+        let mut boss = nodes[0].connect("c").user("boss").expiry(600).open();
+        boss.subscribe("#", 2).acknowledge_by_hand();
+        nodes[0].client("publisher").publish("secret/a", "x", qos);
+        let id = boss.message().id;
+        boss.close();
+        let mut other = device(&nodes[1], "c");
+        if qos == 2 {
+            assert_eq!(other.packet(), Packet::Ack(AckKind::Pubrel, id, Reason::Success), "{mode:?}");
+            other.ack(AckKind::Pubcomp, id);
+        }
+        gets_only(&nodes[0], &mut other, &[]);
+        assert_eq!(denials(&nodes[..]), 1);
+    }
+}
+
+#[test]
+fn new_rules_keep_the_subscriptions_and_apply_to_messages_that_wait() {
+    for mode in MODES {
+        let nodes = cluster(1, mode, |config| config.zone.max_inflight = Some(1));
+        let (node, mut reader) = (&nodes[0], device(&nodes[0], "reader"));
+        reader.subscribe("#", 1).acknowledge_by_hand();
+        let mut publisher = node.client("publisher");
+        publisher.publish_burst("open/a", 1..=5);
+        let first = reader.message();
+        node.set_rules(&reading(&["secret/#"]));
+        publisher.publish("secret/a", "x", 1);
+        reader.ack(AckKind::Puback, first.id);
+        assert_eq!((&*reader.message().topic, denials(&nodes[..])), ("secret/a", 4), "{mode:?}");
+    }
+}
+
+#[test]
+fn with_both_the_filter_and_each_message_are_checked() {
+    for (check, lines) in [(ReadCheck::Both, &[][..]), (ReadCheck::Subscribe, &["open/secret x"][..])] {
+        let nodes = cluster(1, (Memory, 1), |config| config.zone.acl_read_check = check);
+        let denial = rule(Verdict::Deny, ClientMatcher::All, Operations::Receive, "open/secret");
+        nodes[0].set_rules(&Rules([denial].into_iter().chain(reading(&["open/#"]).0.iter().cloned()).collect()));
+        let mut reader = nodes[0].client("reader");
+        let id = reader.send_subscribe("#", 1);
+        assert_eq!(reader.packet(), Packet::Suback(id, vec![Reason::NotAuthorized.code()]));
+        reader.subscribe("open/#", 1);
+        nodes[0].client("publisher").publish("open/secret", "x", 1);
+        gets_only(&nodes[0], &mut reader, lines);
+    }
+}
+
+#[test]
+fn rules_see_topics_without_the_mountpoint_and_may_be_too_many_to_copy() {
+    let many: Vec<String> = (0..100).map(|n| format!("{n}/#")).chain(["open/#".to_owned()]).collect();
+    for count in [1, many.len()] {
+        let nodes = cluster(1, (Memory, 1), |config| {
+            config.zone.mountpoint = Some("open/".into());
+            config.rules = Some(reading(&many.iter().rev().take(count).map(String::as_str).collect::<Vec<_>>()));
+        });
+        let (mut reader, mut publisher) = (nodes[0].client("reader"), nodes[0].client("publisher"));
+        reader.subscribe("#", 1);
+        ["secret", "secret", "open/a", "open/a", "secret"].into_iter().for_each(|it| publisher.publish(it, "x", 1));
+        gets_only(&nodes[0], &mut reader, &["open/a x", "open/a x"]);
+    }
+}
+
+#[test]
+fn an_expired_token_receives_nothing_and_its_absent_session_loses_nothing() {
+    let nodes = cluster(1, (Memory, 1), |_| {});
+    let with_token = |expires_at| {
+        let acl = Some(TokenAcl { rules: reading(&["open/#"]), expires_at, falls_through: false });
+        nodes[0].connect("c").expiry(600).grant(Grant { acl, ..Grant::default() }).open()
+    };
+    let (mut reader, mut publisher) = (with_token(Some(0.0)), nodes[0].client("publisher"));
+    reader.subscribe("#", 1);
+    publisher.publish("open/a", "1", 1);
+    assert_eq!(reader.message_within(100), None);
+    reader.close();
+    publisher.publish("open/a", "2", 1);
+    gets_only(&nodes[0], &mut with_token(None), &["open/a 2"]);
+}
+
+#[test]
+fn a_gateway_is_refused_a_single_topic_that_it_may_not_read() {
+    let nodes = cluster(1, (Memory, 1), |_| {});
+    let mut reader = nodes[0].connect("c").gateway(config::gateways::Kind::Coap).open();
+    let id = reader.send_subscribe("secret/a", 1);
+    assert_eq!(reader.packet(), Packet::Suback(id, vec![Reason::NotAuthorized.code()]));
+    reader.subscribe("#", 1);
+    nodes[0].client("publisher").publish("secret/a", "x", 1);
+    gets_only(&nodes[0], &mut reader, &[]);
+}
+
+/// The payloads that a client gets until it has got none for three seconds.
+fn texts_so_far(client: &mut Client) -> Vec<String> {
+    std::iter::from_fn(|| client.message_within(3_000)).map(|message| message.text).collect()
+}
+
+/// Members on all nodes that may not read the secrets, half of them with persistent sessions.
+fn members(nodes: &[Node], qos: u8) -> Vec<Client> {
+    let member = |n: usize| {
+        let expiry = if n < nodes.len() * 2 { 600 } else { 0 };
+        let mut client = nodes[n % nodes.len()].connect(&format!("member-{n}")).expiry(expiry).open();
+        client.subscribe("$share/g/#", qos);
+        client
+    };
+    (0..nodes.len() * 4).map(member).collect()
+}
+
+#[test]
+fn a_shared_group_passes_over_the_members_that_may_not_read() {
+    let cases = [
+        (SharedStrategy::Random, 1, 600),
+        (SharedStrategy::RoundRobin, 2, 0),
+        (SharedStrategy::RoundRobin, 0, 600),
+        (SharedStrategy::Sticky, 1, 0),
+        (SharedStrategy::HashTopic, 2, 600),
+    ];
+    for (mode, (strategy, qos, expiry)) in MODES.into_iter().flat_map(|mode| cases.map(|case| (mode, case))) {
+        let nodes = cluster(4, mode, |config| config.settings.shared_strategy = strategy);
+        let mut others = members(&nodes[..], qos);
+        let mut boss = nodes[3].connect("boss").user("boss").expiry(expiry).open();
+        boss.subscribe("$share/g/#", qos);
+        let mut publisher = nodes[0].client("publisher");
+        (10..40).for_each(|number| publisher.publish("secret/a", &number.to_string(), qos));
+        let mut got = texts_so_far(&mut boss);
+        got.sort();
+        assert_eq!(got, (10..40).map(|number| number.to_string()).collect::<Vec<_>>(), "{mode:?} {strategy:?} {qos}");
+        assert!(others.iter_mut().all(|it| it.message_within(1).is_none()));
+        assert_eq!(denials(&nodes[..]), 0);
+    }
+}
+
+#[test]
+fn a_message_that_no_member_may_read_is_dropped_once() {
+    for mode in MODES {
+        let nodes = cluster(4, mode, |_| {});
+        let mut all = members(&nodes[..], 1);
+        nodes[0].client("publisher").publish_burst("secret/a", 1..=50);
+        nodes.until("all are dropped", || denials(&nodes[..]) == 50);
+        nodes.wait(2_000);
+        assert!(denials(&nodes[..]) == 50 && all.iter_mut().all(|it| it.message_within(1).is_none()), "{mode:?}");
+    }
+}
+
+#[test]
+fn the_queued_and_unacknowledged_messages_of_a_member_that_loses_its_permission_go_to_another() {
+    for mode in MODES {
+        let nodes = cluster(2, mode, |config| config.zone.max_inflight = Some(1));
+        let mut first = nodes[0].connect("c").user("boss").expiry(600).open();
+        first.subscribe("$share/g/#", 1).acknowledge_by_hand();
+        nodes[0].client("publisher").publish_burst("secret/a", 1..=5);
+        first.message();
+        first.close();
+        let mut boss = nodes[1].connect("boss").user("boss").expiry(600).open();
+        boss.subscribe("$share/g/#", 1);
+        let _demoted = device(&nodes[0], "c");
+        let mut got = texts_so_far(&mut boss);
+        got.sort();
+        assert_eq!(got, ["1", "2", "3", "4", "5"], "{mode:?}");
+    }
+}
