@@ -1,6 +1,7 @@
 //! One node's seat in one session group, as a replica or as a guest. It connects the node's shards with the Raft group.
 
 mod basics;
+mod lag;
 mod lookups;
 mod mode;
 mod notify;
@@ -140,6 +141,7 @@ pub struct Replica {
     behind: Option<(u64, u64)>,
     /// The time since which this node cannot follow the leader, and the time at which it must disconnect its clients.
     left_out: Option<(u64, u64)>,
+    voter_lag: lag::VoterLag,
     /// The quorum outlook that was last sent to the shards.
     outlook: Option<CommitOutlook>,
     /// Disk reads for the shards, by ticket: the shard, and the shard's own number for the read. A session group also
@@ -179,6 +181,7 @@ impl Replica {
             ids: None,
             behind: None,
             left_out: None,
+            voter_lag: lag::VoterLag::default(),
             outlook: None,
             fetches: BTreeMap::new(),
             has_new_fetches: false,
@@ -324,6 +327,9 @@ impl Replica {
         self.feed_relays(now);
         self.notify_reads_and_backlogs();
         self.notify_shortages(now);
+        if is_step {
+            self.notify_lagging_voter(now);
+        }
         self.update_mode(now);
         self.notify_switch_back(now);
         self.serve_consumers(now);

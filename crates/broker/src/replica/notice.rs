@@ -54,6 +54,8 @@ pub(crate) enum Notice {
     /// The admission cost (number of subscriptions) of each filter; `None` if all filters have few subscriptions.
     Weights(Option<Arc<FilterSums>>),
     Allowance(WeightLimits),
+    /// True while another voter of a part lags, so that broadcasts have to wait for all nodes.
+    LaggingVoter(bool),
     /// The shard has missed updates of the replica, or can get none. It must close its replicated sessions' connections.
     Reset,
     /// The shard has missed updates, by a Raft snapshot or a change of server. The list has all connections that now have a

@@ -128,6 +128,8 @@ impl Subscriptions {
                     logs.plain.insert(group);
                     if share.destination == Destination::log(group) {
                         logs.with_qos0.insert(group);
+                    } else if share.destination == Destination::log_unknown(group) {
+                        logs.unknown.insert(group);
                     }
                 }
             }
@@ -150,7 +152,8 @@ impl Subscriptions {
             }
         });
         if topic.starts_with('$') {
-            logs.plain = logs.plain.union(groups_with_catch_all_for(topic, interest));
+            logs.unknown = groups_with_catch_all_for(topic, interest);
+            logs.plain = logs.plain.union(logs.unknown);
         }
         if !logs.plain.is_empty() {
             logs.any = logs.any.union(logs.plain);

@@ -42,6 +42,8 @@ pub(crate) struct LogTargets {
     pub(crate) with_qos0: SessionGroups,
     /// The groups with plain subscribers or with members of shared groups.
     pub(crate) any: SessionGroups,
+    /// The groups in `plain` that have a catch-all route. They may have shared groups that this node does not know.
+    pub(crate) unknown: SessionGroups,
 }
 
 /// The routes of the last topic of one publisher.

@@ -8,6 +8,7 @@
 //! | `notices`, `division` | the input from the replicas; the change from the whole to the twelve groups |
 //! | `attach`, `open`, `attachment` | a connection gets its session, and hands it back |
 //! | `publish`, `order`, `records`, `admission`, `will_copies` | messages, records and wills on their way into the Raft log |
+//! | `missed` | messages that may have missed a shared group, as this node lacks subscriptions |
 //! | `relay_state`, `relay_pump`, `relay_order` | messages on their way from one session group to another |
 //! | `fetch`, `feed`, `errands`, `work_queues`, `acks`, `pings` | messages on their way out, and the answers of their clients |
 //! | `adopt`, `switch_back`, `switch_back_state` | sessions move from memory into the Raft log, and back |
@@ -24,6 +25,7 @@ mod errands;
 mod feed;
 pub(super) mod fetch;
 mod group_outbox;
+pub(super) mod missed;
 mod notices;
 mod open;
 mod order;

@@ -4,7 +4,7 @@
 use cluster::Stamp;
 use mqtt::message::IN_PLACE_BYTES_MIN;
 use mqtt::session::EncodeCache;
-use mqtt::{MessageRef, QoS, Reason};
+use mqtt::{Message, MessageRef, QoS, Reason};
 use smallvec::SmallVec;
 
 use super::Shard;
@@ -14,7 +14,7 @@ use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::observers::event::NextHop;
 use crate::replica::SessionGroups;
-use crate::routing::frame::{self, FrameHeader, FrameRecipients};
+use crate::routing::frame::{self, FrameHeader, FrameRecipients, HOPS_MAX};
 use crate::routing::groups::{GroupTargets, MemberSelector, SelectionInput, choose_member};
 use crate::routing::routes::Destination;
 use crate::routing::targets::{RouteCache, Targets};
@@ -124,6 +124,9 @@ impl Shard {
         routes: &mut RouteCache,
         fx: &mut impl Effects,
     ) -> Recipients {
+        if routes.targets.has_log() && self.sessions.may_miss_groups(&routes.targets) {
+            self.track_missed_groups(message, &routes.targets, fx);
+        }
         let (is_ordered, behind) = match from {
             Some(slot) if routes.targets.has_log() => {
                 self.track_logged_message(slot, message, routes.targets.logs.any, &mut routes.trail)
@@ -219,6 +222,23 @@ impl Shard {
             }
         }
         members
+    }
+
+    /// Prepares the dispatch of a message on a node that lacks subscriptions, or has lacked some a moment ago.
+    #[cold]
+    #[inline(never)]
+    fn track_missed_groups(&mut self, message: &MessageRef<'_>, targets: &Targets, fx: &mut impl Effects) {
+        let earlier = self.sessions.missed_before(message, targets);
+        self.deliver_missed(earlier, fx);
+        self.sessions.keep_for_missed_groups(message, targets);
+    }
+
+    /// Gives each message to the shared group with its key, which this node did not know at the time of the PUBLISH.
+    pub(crate) fn deliver_missed(&mut self, deliveries: Vec<(String, Message)>, fx: &mut impl Effects) {
+        for (key, message) in deliveries {
+            self.redispatch_to_group(&key, &message, HOPS_MAX, fx);
+            self.sessions.finish_staging();
+        }
     }
 
     /// The other destinations to which a message of this topic may be sent.

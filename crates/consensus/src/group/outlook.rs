@@ -3,7 +3,7 @@
 
 use super::Group;
 use crate::log::Replicas;
-use crate::{Machine, Now};
+use crate::{Machine, NodeKey, Now};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CommitOutlook {
@@ -47,10 +47,13 @@ impl<M: Machine, T> Group<M, T> {
         }
         let heard = || self.peers.recent_statuses(now.at).filter(|status| voters.contains(&status.replica));
         let failing = heard().filter(|status| status.is_failing).count();
+        // A running node that has sent no status of a placed group yet still writes the journals of the division.
+        let is_late = |node: &NodeKey| self.setup.is_placed && self.peers.last_status(*node).is_none();
+        let late = || self.peers.running().filter(is_late).filter(|node| voters.iter().any(|id| id.node() == *node));
         // With a known leader, count all voters: a follower need not hear the voters that its leader hears.
         let answering = match self.leader(now) {
             Some(_) => voters.len(),
-            None => heard().count() + usize::from(voters.contains(&self.replica)),
+            None => heard().count() + late().count() + usize::from(voters.contains(&self.replica)),
         };
         2 * (answering - failing) > voters.len()
     }

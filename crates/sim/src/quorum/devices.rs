@@ -5,7 +5,7 @@ use std::ops::Range;
 use broker::ConnectionEndCause;
 use broker::replica::{SessionGroup, SessionGroups};
 use config::OverflowPolicy;
-use mqtt::{QoS, Version};
+use mqtt::{QoS, Reason, Version};
 use rand::RngExt;
 
 use super::check::presence::{OFFLINE, ONLINE};
@@ -62,6 +62,10 @@ pub(super) struct Device {
     abandoned: Seen,
     /// Its "online" is acknowledged on this connection.
     is_announced: bool,
+    /// The connections with earlier client ids that it has left, and whose nodes have not seen their ends yet.
+    unnoticed: Vec<u64>,
+    /// Such a node has seen an end only after the last "online". The will of that connection then rightly comes last.
+    is_will_late: bool,
 }
 
 impl Device {
@@ -139,6 +143,8 @@ impl Run<'_> {
             alive_at: None,
             abandoned: Seen::default(),
             is_announced: false,
+            unnoticed: Vec::new(),
+            is_will_late: false,
         });
         self.after(1..50, Timer::Act(n));
     }
@@ -207,6 +213,7 @@ impl Run<'_> {
     /// The topics of the devices that have announced themselves on their present connection.
     pub(super) fn online_topics(&self) -> Vec<String> {
         let online = self.devices.iter().filter(|device| device.is_announced && device.client.is_connected());
+        let online = online.filter(|device| !device.is_will_late);
         online.filter_map(|device| Some(device.client.will.as_ref()?.topic.clone())).collect()
     }
 
@@ -249,6 +256,7 @@ impl Run<'_> {
         if device.role == (Role::Presence { keeps_id: false }) {
             // A paused node sees the end late, so the will would rightly come last.
             device.away_until = world.hosts[conn.host].paused_until + 10;
+            device.unnoticed.push(conn.attempt);
         }
         let delay = world.rng.random_range(0..delay_max);
         world.client_sends(conn.attempt, Vec::new(), true, delay);
@@ -274,7 +282,7 @@ impl Run<'_> {
         let audience = if let Role::Subscriber(audience) = role { Some(audience) } else { None };
         let zone = self.plan.zone(settings.durability, audience);
         let device = &mut self.devices[n];
-        (device.connected_at, device.is_announced) = (now, false);
+        (device.connected_at, device.is_announced, device.is_will_late) = (now, false, false);
         self.world.open(host, zone, |attempt| device.client.connect(attempt, host, false));
         self.world.log(|| {
             format!(
@@ -365,7 +373,9 @@ impl Run<'_> {
                 (ClientEvent::Connected { session_present }, _) => out.extend(self.connected(n, session_present)),
                 (ClientEvent::Subscribed(_), _) => self.devices[n].has_subscribed = true,
                 (ClientEvent::Acknowledged { message }, _) => self.acknowledged(n, message),
-                (ClientEvent::Rejected { message }, _) => self.refused(n, format!("message {message} was refused")),
+                (ClientEvent::Rejected { message }, _) => {
+                    self.refused(n, &[message], format!("message {message} was refused"))
+                }
                 (ClientEvent::Message { topic, payload, packet_id, .. }, Role::Subscriber(audience)) => {
                     self.delivered(audience, &topic, &payload, packet_id)
                 }
@@ -447,13 +457,32 @@ impl Run<'_> {
 
     /// Only a connection that its client still uses counts.
     pub(super) fn connection_closed(&mut self, attempt: u64, cause: ConnectionEndCause) {
+        for device in self.devices.iter_mut().filter(|device| device.unnoticed.contains(&attempt)) {
+            device.unnoticed.retain(|other| *other != attempt);
+            device.is_will_late |= device.client.is_connected();
+        }
         if let Some(n) = self.devices.iter().position(|device| device.has_connection(attempt)) {
             self.history.counts.dismissed += u64::from(cause == ConnectionEndCause::NoQuorum);
-            self.refused(n, format!("the connection was ended by {cause:?}"));
+            // Before MQTT 5.0 the refusal of a message ends the connection.
+            let is_full = cause == ConnectionEndCause::Refused(Reason::QuotaExceeded);
+            let pending = self.devices[n].client.pending.iter().filter(|_| is_full).map(|it| it.message);
+            self.refused(n, &Vec::from_iter(pending), format!("the connection was ended by {cause:?}"));
         }
     }
 
-    fn refused(&mut self, n: usize, what: String) {
+    /// True if one of these messages is for the longest queue of the cluster, and that queue refuses instead of dropping.
+    fn is_for_longest_queue(&self, messages: &[u64]) -> bool {
+        let nodes = || self.world.hosts.iter().filter_map(|host| host.replicas());
+        let queues = self.devices.iter().filter_map(|device| {
+            let Role::Subscriber(audience) = device.role else { return None };
+            Some((nodes().filter_map(|node| Some(node.client(&device.client.id)?.mqueue_len)).max()?, audience))
+        });
+        let longest = queues.max().filter(|(len, audience)| *len > 0 && !self.plan.drops_in_shortage(*audience));
+        let mut topics = messages.iter().filter(|it| **it != ANNOUNCEMENT).map(|it| &self.history.message(*it).topic);
+        longest.is_some_and(|(_, audience)| topics.any(|topic| audience.wants(topic)))
+    }
+
+    fn refused(&mut self, n: usize, messages: &[u64], what: String) {
         let (device, now) = (&self.devices[n], self.world.now);
         let Some(host) = device.client.conn.as_ref().map(|conn| conn.host) else { return };
         self.world.log(|| format!("c{n} on n{host}: {what}"));
@@ -461,7 +490,8 @@ impl Run<'_> {
         let is_own_fault = device.abandoned.is_recent(now)
             || (device.role == Role::Feeder && self.plan.queue_limit.overflow == OverflowPolicy::Refuse)
             || (device.role == Role::Broadcaster && self.plan.replication.memory_max.is_some());
-        let refusal = Refusal { client: &device.client.id, host, is_own_fault, what };
+        let is_for_longest_queue = self.is_for_longest_queue(messages);
+        let refusal = Refusal { client: &device.client.id, host, is_own_fault, is_for_longest_queue, what };
         self.troubles.update(self.world, false);
         self.judge(refusals::has_cause(&refusal, &self.plan, &self.troubles, now));
     }

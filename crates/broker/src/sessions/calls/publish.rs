@@ -2,7 +2,7 @@
 
 use mqtt::message::IN_PLACE_BYTES_MIN;
 use mqtt::session::{AcceptedPublish, AckTicket, Burst, EncodeCache};
-use mqtt::{MessageRef, Now, QoS, Reason};
+use mqtt::{Message, MessageRef, Now, QoS, Reason};
 
 use crate::clients::client::{ConnId, State};
 use crate::effects::{Effects, Ticket};
@@ -63,6 +63,29 @@ impl ShardSessions {
     #[inline(always)]
     pub(crate) fn is_will_ordered(&self, will: &MessageRef<'_>, groups: SessionGroups) -> bool {
         will.qos > QoS::AtMostOnce || (!groups.is_empty() && self.outbox.can_order_through_log(will, groups))
+    }
+
+    /// True if a message for a Raft log may miss a shared group, or overtake a message that has missed one.
+    #[inline(always)]
+    pub(crate) fn may_miss_groups(&self, targets: &Targets) -> bool {
+        !targets.logs.unknown.is_empty() || !self.outbox.missed.is_empty()
+    }
+
+    /// The deliveries to shared groups that have to precede a message.
+    pub(crate) fn missed_before(&mut self, next: &MessageRef<'_>, targets: &Targets) -> Vec<(String, Message)> {
+        self.outbox.missed.serve_before(next, targets)
+    }
+
+    /// Keeps a message that is about to be dispatched, if this node may not know all its shared groups.
+    pub(crate) fn keep_for_missed_groups(&mut self, message: &MessageRef<'_>, targets: &Targets) {
+        if message.qos > QoS::AtMostOnce {
+            self.outbox.keep_for_missed_groups(message, targets);
+        }
+    }
+
+    /// Ends a message for which no PUBLISH waits, so that it is not taken for the next one.
+    pub(crate) fn finish_staging(&mut self) {
+        self.outbox.flush_staged();
     }
 
     /// Takes the frame of a message for the Raft logs of these groups.
@@ -242,7 +265,8 @@ impl Shard {
             State::Connected { session, .. }
                 if self.has_raft_log()
                     && self.sessions.outbox.refusal_reason(targets.logs.plain, topic).is_none()
-                    && targets.groups.is_empty() =>
+                    && targets.groups.is_empty()
+                    && targets.logs.unknown.is_empty() =>
             {
                 let names = LOGGED_NAMES_BYTES_MAX / (topic.len() + client.id.len());
                 let by_weight = self.sessions.outbox.capacity_for_topic(targets.logs.plain, topic);

@@ -116,6 +116,10 @@ impl ClaimRegistry {
         !self.out_of_reach.is_empty()
     }
 
+    pub(crate) fn has_reunited_since(&self, claim: Stamp) -> bool {
+        claim < self.reunited
+    }
+
     /// Marks a peer as reachable again. Returns the client ids that the peer claims, sorted.
     pub fn mark_reachable(&mut self, destination: Destination, now: Stamp) -> Vec<(Arc<str>, Stamp)> {
         self.masked.retain(|p| *p != destination);

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use consensus::{Blob, codec};
-use mqtt::{Message, Now};
+use mqtt::{Message, MessageRef, Now};
 
 use super::attachment::Attachment;
 use super::feed::FetchRequester;
@@ -17,6 +17,7 @@ use crate::replica::request::{
     CheckedMessageBytes, ConnAddress, Extension, Request, RequestBatch, SessionProbe, SessionUpdate,
 };
 use crate::replica::{SessionGroup, SessionGroups};
+use crate::routing::targets::Targets;
 
 /// Requests.
 impl RaftOutbox {
@@ -107,6 +108,25 @@ impl RaftOutbox {
         }
         let message = CheckedMessageBytes(message.as_bytes());
         self.push_session_change(slot, SessionUpdate::Retained { message, options, since });
+    }
+
+    /// Keeps a message that takes a catch-all route until this node has the routes of all earlier subscriptions.
+    pub(in crate::sessions) fn keep_for_missed_groups(&mut self, message: &MessageRef<'_>, targets: &Targets) {
+        let (unknown, all) = (self.resolve(targets.logs.unknown), targets.logs.plain);
+        let is_refused = unknown.iter().any(|group| self[group].lacks_routes);
+        if unknown.is_empty() || !self.has_raft_log() || self.is_full(all) || is_refused {
+            return;
+        }
+        let key = self.missed.keep(message, targets, unknown, self.staged_count);
+        for group in unknown.iter() {
+            // No connection has this serial number, so no refusal withdraws the wait.
+            let (batch, serial, never, then) =
+                (self.next_batch(), u64::MAX - key.1, Now(u64::MAX), AfterCommit::MissedGroups(key));
+            self.push_wait(
+                group,
+                CommitWait { batch, slot: 0, serial, since: never, until: never, is_patient: false, then },
+            );
+        }
     }
 
     pub fn push_probe(&mut self, address: ConnAddress, id: Arc<str>, probe: SessionProbe) {

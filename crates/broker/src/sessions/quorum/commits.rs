@@ -5,12 +5,15 @@ use std::collections::BTreeSet;
 use mqtt::packet::Ack;
 use mqtt::{Now, Reason};
 
+use crate::clients::tickets::DeferredAck;
 use crate::drops::DropReason;
 use crate::effects::{Effects, RouteSyncScope};
 use crate::observers::event::ConnectionEndCause;
 use crate::replica::notice::AttachAnswer;
 use crate::replica::{SessionGroup, SessionGroups};
+use crate::routing::targets::Targets;
 use crate::sessions::calls::connection::forget_uncommitted_qos2;
+use crate::sessions::quorum::missed::KeptKey;
 use crate::sessions::quorum::wait::{AfterCommit, CommitWait};
 use crate::sessions::step::SessionStep;
 use crate::shard::Shard;
@@ -90,7 +93,29 @@ impl Shard {
             AfterCommit::Unsuback { id, codes } => self.send_held_unsuback(slot, serial, id, &codes, now, fx),
             AfterCommit::ReleaseApplied(id) => self.release_claim(group, &id, serial, fx),
             AfterCommit::Read(serial) => self.resume_after_applied(slot, serial, group, now, fx),
+            AfterCommit::MissedGroups(key) => self.serve_missed_groups(key, group, now, fx),
             _ => self.after_routes_synced(RouteSyncScope::Delivered, SessionStep::Adopt { slot, serial }, now, fx),
+        }
+    }
+
+    /// Gives a message that took the catch-all route to the shared groups that are known by now.
+    fn serve_missed_groups(&mut self, key: KeptKey, group: SessionGroup, now: Now, fx: &mut impl Effects) {
+        let Some(mut kept) = self.sessions.outbox.missed.end_wait(key, group.into()) else { return };
+        if kept.answer.is_some_and(|(_, ticket)| !self.tickets.has_pending_waits(ticket)) {
+            return;
+        }
+        let (mut targets, mut deliveries) = (Targets::default(), Vec::new());
+        self.look_up_targets(&mut targets, kept.message.view().topic, fx);
+        kept.serve(&targets, &mut deliveries);
+        self.deliver_missed(deliveries, fx);
+        let Some((DeferredAck { slot, serial, ack, .. }, ticket)) = kept.answer else { return };
+        let conn = self.clients.conn_with_serial(slot, serial);
+        for group in self.sessions.outbox.resolve(kept.repeated_in).iter().filter(|_| conn.is_some()) {
+            let ticket = self.tickets.add_hold(Some(ticket));
+            self.wait_for_log(group, slot, serial, AfterCommit::Publish { ack, ticket }, now);
+        }
+        if let Some((slot, conn)) = self.end_ack_wait(ticket, Reason::Success, fx) {
+            self.resume_after_ack(slot, conn, now, fx);
         }
     }
 
@@ -155,6 +180,7 @@ impl Shard {
                 return self.release_claim(group, id, serial, fx);
             }
             AfterCommit::Read(serial) => return self.resume_after_applied(slot, *serial, group, now, fx),
+            AfterCommit::MissedGroups(key) => return drop(self.sessions.outbox.missed.end_wait(*key, group.into())),
             AfterCommit::Refused => return self.resume_after_applied(slot, serial, group, now, fx),
             AfterCommit::Adopt => return self.give_up_adopting(slot, serial, now, fx),
             AfterCommit::Attach if self.attaching_state(slot, serial).is_some() => {

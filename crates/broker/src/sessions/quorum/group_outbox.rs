@@ -32,6 +32,9 @@ const LAZY_MS: u64 = 20;
 /// Size from which a batch is worth a commit round of its own, and is not postponed.
 const POSTPONED_BYTES_MAX: usize = 16 << 10;
 
+/// The value of [`GroupOutbox::opened_at`] until the part has a leader.
+const NOT_YET: Now = Now(u64::MAX);
+
 /// A batch that is closed but not committed.
 struct UncommittedBatch {
     /// The next batch number of the shard at the time of the batch's first request.
@@ -48,6 +51,8 @@ pub(crate) struct GroupOutbox {
     pub patience: QuorumWaitPolicy,
     /// The time at which the replica's mode last changed, or at which this shard last missed updates from the replica.
     pub disturbed_at: Now,
+    /// The time at which a part first had a leader. The wait for that is no disturbance.
+    pub opened_at: Now,
     /// The beginning and the end of the last time without a leader.
     pub outage: (Now, Option<Now>),
     /// Bloom filters of the client ids that have a replicated session, and of those that have a will copy.
@@ -88,6 +93,9 @@ pub(crate) struct GroupOutbox {
     /// The weight (queue insertions) of all uncommitted requests. `batch_weight` is the part in the current batch.
     weight: u64,
     batch_weight: u64,
+    pub(super) has_lagging_voter: bool,
+    /// While a voter lags, the weight that has been committed since all nodes last applied a batch.
+    pub(super) unapplied_weight: u64,
     /// The `staged_count` of the shard with the last message that went to this group.
     pub(super) awaited_at: u64,
     /// Answers that wait for their batch to be committed, in batch order. In `unrouted` they then wait until all nodes have
@@ -104,7 +112,8 @@ impl GroupOutbox {
             group,
             mode: ReplicaMode::Waiting,
             patience: self.patience.clone(),
-            disturbed_at: now,
+            disturbed_at: if self.is_ready() { self.disturbed_at } else { now },
+            opened_at: NOT_YET,
             outage: if self.mode == ReplicaMode::Waiting { self.outage } else { (now, None) },
             ids: self.ids.clone(),
             scarcity: self.scarcity.clone(),
@@ -138,7 +147,12 @@ impl GroupOutbox {
             (false, true) => self.outage.1 = Some(now),
             _ => {}
         }
-        (self.mode, self.disturbed_at) = (mode, now);
+        self.mode = mode;
+        if self.opened_at != NOT_YET {
+            self.disturbed_at = now;
+        } else if self.is_ready() {
+            self.opened_at = now;
+        }
     }
 
     /// True if wills can be sent to the group now. Without a quorum wills stay with their clients, to save memory.
@@ -170,7 +184,12 @@ impl GroupOutbox {
 
     /// Number of further messages with this fan-out weight that are accepted before publishers get back-pressure.
     pub fn capacity_for(&self, weight: u64) -> usize {
-        self.allowance.many.saturating_sub(self.weight).checked_div(weight).map_or(usize::MAX, |count| count as usize)
+        let free = self.allowance.many.saturating_sub(self.weight + self.unapplied_weight);
+        free.checked_div(weight).map_or(usize::MAX, |count| count as usize)
+    }
+
+    pub(super) fn set_lagging_voter(&mut self, lags: bool) {
+        (self.has_lagging_voter, self.unapplied_weight) = (lags, 0);
     }
 
     pub(super) fn add_weight(&mut self, weight: u64) {
@@ -286,6 +305,9 @@ impl GroupOutbox {
     pub(super) fn mark_confirmed(&mut self, number: u64) {
         while let Some(batch) = self.uncommitted.pop_front_if(|batch| batch.number <= number) {
             (self.bytes, self.weight) = (self.bytes - batch.bytes, self.weight - batch.weight);
+            if self.has_lagging_voter {
+                self.unapplied_weight += batch.weight;
+            }
         }
     }
 

@@ -49,12 +49,14 @@ impl Shard {
                 }
             }
             Notice::Routed(batch) => {
+                self.sessions.outbox[group].unapplied_weight = 0;
                 while let Some(wait) = self.sessions.outbox[group].unrouted.pop_front_if(|wait| wait.batch <= batch) {
                     self.finish_routed_wait(group, wait, now, fx);
                 }
             }
             Notice::Reset => {
-                self.sessions.outbox[group].disturbed_at = now;
+                let outbox = &mut self.sessions.outbox;
+                outbox.resolve(group.into()).iter().for_each(|heir| outbox[heir].disturbed_at = now);
                 self.resync_with_replica(group, Vec::new(), now, fx)
             }
             Notice::Resync(held) => self.resync_with_replica(group, held, now, fx),
@@ -126,6 +128,7 @@ impl Shard {
             Notice::Scarcity(scarcity) => outbox[group].scarcity = scarcity,
             Notice::Weights(weights) => outbox[group].weights = weights,
             Notice::Allowance(allowance) => outbox[group].allowance = allowance,
+            Notice::LaggingVoter(lags) => outbox[group].set_lagging_voter(lags),
             Notice::Refusing(filter, refuses) => outbox[group].set_filter_refused(filter, refuses, self.rng.next()),
             Notice::FullBuffers(ids) => outbox.full_buffers = ids,
             Notice::Ids(ids) => outbox[group].ids = ids,

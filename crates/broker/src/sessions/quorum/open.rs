@@ -109,7 +109,10 @@ impl Shard {
         let group = self.sessions.outbox.group_of(&self.clients[slot].id);
         let outbox = &self.sessions.outbox[group];
         let may_wait = self.may_wait_for_groups(group.into(), self.clients[slot].zone.session_quorum_wait, since, now);
-        let is_steady = outbox.is_ready() && outbox.disturbed_at < since;
+        // The mode of a part shows no split that has ended before the part had its first leader.
+        let had_split =
+            outbox.opened_at >= since && self.sessions.registry.has_reunited_since(self.clients[slot].stamp);
+        let is_steady = outbox.is_ready() && outbox.disturbed_at < since && !had_split;
         let is_in_touch = is_steady && self.settings.registry && !self.sessions.registry.has_unreachable_peer();
         let is_later = rival_at.is_some_and(|rival| rival.0 < self.clients[slot].info.connected_at);
         may_wait && (is_in_touch || outbox.patience.is_alone() || is_later)

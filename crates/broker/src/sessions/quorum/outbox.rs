@@ -11,6 +11,7 @@ use mqtt::{MessageRef, Now};
 use super::attachment::{Attachment, UnopenedSession};
 use super::feed::{DeliveryFeed, MessageFetches};
 use super::group_outbox::GroupOutbox;
+use super::missed::MissedGroups;
 use super::staged::StagedMessage;
 use super::switch_back_state::{SwitchBack, SwitchBackStep};
 use super::wait::{CommitWait, DeferredPings, PendingClaimRelease};
@@ -71,6 +72,7 @@ pub(crate) struct RaftOutbox {
     pub(super) saturated: SessionGroups,
     /// Connections under back-pressure, by serial number and group, each with the batch that it waits for.
     pub(super) slowed: BTreeMap<(u64, SessionGroup), u64>,
+    pub(in crate::sessions) missed: MissedGroups,
     pub full_buffers: BTreeSet<Arc<str>>,
     pub fetches: MessageFetches,
     pub wills: WillCopies,

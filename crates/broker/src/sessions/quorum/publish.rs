@@ -4,6 +4,7 @@ use mqtt::session::{AckTicket, Burst, Session};
 use mqtt::{MessageRef, Now, Reason};
 
 use crate::clients::client::{Client, State};
+use crate::clients::tickets::DeferredAck;
 use crate::drops::DropReason;
 use crate::effects::{Effects, Ticket};
 use crate::replica::SessionGroups;
@@ -60,6 +61,7 @@ impl Shard {
             };
         if !is_taken {
             outbox.discard_staged();
+            outbox.missed.forget_since(staged);
             self.sessions.relays.held = None;
             self.record_drops(Some(slot), 1, refusal.unwrap_or(DropReason::NoCapacity), fx);
             self.refuse_publish(slot, conn, ack, fx);
@@ -72,8 +74,13 @@ impl Shard {
         {
             outbox.push_lazy_extension(source, &Extension::Fingerprint(handle, last));
         }
-        outbox.slow_down(client.serial);
-        let groups = outbox.groups_since(staged);
+        let lagging = outbox.slow_down(client.serial);
+        let mut groups = outbox.groups_since(staged);
+        if !outbox.missed.is_empty() {
+            let answer = DeferredAck { slot, serial: client.serial, ack, reason };
+            let hold = || *ticket.insert(self.tickets.add_hold(ticket));
+            groups = groups.union(outbox.missed.delay_answer(staged, answer, hold));
+        }
         if let Some(held) = &mut self.sessions.relays.held {
             held.answer = Some((publisher_for_log(client), ack, *ticket.insert(self.tickets.add_hold(ticket))));
         }
@@ -81,6 +88,9 @@ impl Shard {
             self.await_relayed_records(slot, &mut ticket, now);
         }
         self.answer_publish_after_log(slot, groups, ack, reason, ticket, now, fx);
+        if !lagging.is_empty() {
+            self.pause_until_applied_in(slot, lagging, now, fx);
+        }
         if let Some(source) = source {
             let of_follow_ups = std::mem::take(&mut self.sessions.relays.follow_up_targets);
             let targets = relayed.map_or(of_follow_ups, |(_, targets)| targets.union(of_follow_ups));
@@ -121,8 +131,11 @@ impl Shard {
             self.record_drops(Some(slot), ack.message_count(), DropReason::NoCapacity, fx);
             return self.refuse_publish(slot, conn, ack, fx);
         }
-        self.sessions.outbox.slow_down(client.serial);
+        let lagging = self.sessions.outbox.slow_down(client.serial);
         self.answer_publish_after_log(slot, groups, ack, Reason::Success, None, now, fx);
+        if !lagging.is_empty() {
+            self.pause_until_applied_in(slot, lagging, now, fx);
+        }
     }
 }
 

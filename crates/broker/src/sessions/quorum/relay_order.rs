@@ -70,8 +70,8 @@ impl Shard {
         self.push_relay_request(source, RelayRequest::Record { target, message: Raw(message.as_bytes()) });
     }
 
-    /// Sends the message that was staged after the mark through the group of this publisher. A message that a queue refuses
-    /// stays staged.
+    /// Sends the message that was staged after the mark through the group of this publisher. A message that a subscriber's
+    /// queue refuses stays staged. A full relay queue makes the PUBLISH fail.
     pub(in crate::sessions) fn relay_follow_up(&mut self, slot: u32, mark: u64) {
         let (serial, outbox) = (self.clients[slot].serial, &mut self.sessions.outbox);
         let Some((source, handle)) = outbox.attachment_mut(slot).map(|own| (own.group, own.handle)) else { return };
@@ -81,13 +81,16 @@ impl Shard {
             outbox[source].refusal_reason(RelayLimit::Full.filter(target)).is_some()
                 || outbox[source].scarcity.refuses_buffer(queue_id(target))
         };
-        if staged.number > mark
+        let needs_relay = staged.number > mark
             && !targets.is_empty()
             && staged.message().is_some_and(|message| message.qos > QoS::AtMostOnce)
-            && outbox.refusal_of_staged().is_none()
-            && !targets.iter().any(is_full)
-            && outbox.publish_in(source, mark, |out, all| encode_publish_once(out, by, source, all))
-        {
+            && outbox.refusal_of_staged().is_none();
+        if needs_relay && targets.iter().any(is_full) {
+            // A crash could lose a direct copy and keep the packet identifier. The repeated PUBLISH would then run no rule.
+            outbox.discard_staged();
+            outbox.missed.forget_since(mark);
+            self.source.recording.failure = Some(DropReason::NoCapacity);
+        } else if needs_relay && outbox.publish_in(source, mark, |out, all| encode_publish_once(out, by, source, all)) {
             self.sessions.relays.follow_up_targets = self.sessions.relays.follow_up_targets.union(targets);
         }
     }

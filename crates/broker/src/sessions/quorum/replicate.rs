@@ -73,6 +73,7 @@ impl Shard {
                     | AfterCommit::Read(_)
                     | AfterCommit::Adopt
                     | AfterCommit::Retained
+                    | AfterCommit::MissedGroups(_)
                     | AfterCommit::Refused
             )
         });

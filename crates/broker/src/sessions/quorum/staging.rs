@@ -289,10 +289,18 @@ impl RaftOutbox {
 
 /// Back-pressure on single connections.
 impl RaftOutbox {
-    /// Applies back-pressure to the publisher of the last message, in each group in which no further one fits.
+    /// Applies back-pressure to the publisher of the last message, in each group in which no further one fits. Returns those
+    /// of these groups that have a lagging voter.
     #[inline]
-    pub fn slow_down(&mut self, serial: u64) {
-        std::mem::take(&mut self.saturated).iter().for_each(|group| self.slow_down_in(serial, group));
+    pub fn slow_down(&mut self, serial: u64) -> SessionGroups {
+        let mut lagging = SessionGroups::NONE;
+        for group in std::mem::take(&mut self.saturated).iter() {
+            self.slow_down_in(serial, group);
+            if self[group].has_lagging_voter {
+                lagging.insert(group);
+            }
+        }
+        lagging
     }
 
     /// Keeps a connection under back-pressure until the group has committed the current batch.

@@ -10,6 +10,7 @@ use smallvec::SmallVec;
 use crate::effects::Ticket;
 use crate::replica::SessionGroup;
 use crate::replica::log_position::LogPosition;
+use crate::sessions::quorum::missed::KeptKey;
 use crate::sessions::transit::SessionRequest;
 
 /// An action for a connection that waits until a batch is committed to the Raft log.
@@ -56,6 +57,8 @@ pub(crate) enum AfterCommit {
     ReleaseApplied(Arc<str>),
     /// Read from the connection with this serial number again, when all nodes have applied the batch.
     Read(u64),
+    /// Give a message to the shared groups that it has missed, when all nodes have applied the batch.
+    MissedGroups(KeptKey),
     /// Continue to move a session into the Raft log.
     Adopt,
 }
@@ -64,9 +67,11 @@ impl AfterCommit {
     /// True if the action waits until all nodes have applied the batch, and not only for the commit.
     pub fn waits_for_all_nodes(&self, group: SessionGroup) -> bool {
         match self {
-            AfterCommit::Suback { .. } | AfterCommit::Adopt | AfterCommit::ReleaseApplied(_) | AfterCommit::Read(_) => {
-                true
-            }
+            AfterCommit::Suback { .. }
+            | AfterCommit::Adopt
+            | AfterCommit::ReleaseApplied(_)
+            | AfterCommit::Read(_)
+            | AfterCommit::MissedGroups(_) => true,
             // A part keeps an ended subscription for the relayed messages of nodes that had not seen its end.
             AfterCommit::Unsuback { .. } => group.is_part(),
             _ => false,

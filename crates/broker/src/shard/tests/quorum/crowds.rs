@@ -90,6 +90,25 @@ fn a_publisher_of_many_broadcasts_is_slowed_and_others_wait_for_few_of_them() {
 }
 
 #[test]
+fn broadcasts_wait_for_a_node_that_applies_them_more_slowly_than_the_quorum() {
+    let nodes = quorum_with(3, |config| (config.session_groups, config.slice) = (SessionGroup::PARTS, 8));
+    nodes[2].configure(|config| config.slice = 1);
+    nodes[2].stop();
+    nodes[2].start();
+    nodes.is_healthy();
+    nodes.is_at_rest();
+    let is_follower = |part: &SessionGroup| nodes.leader_of(*part) != 2;
+    let part = SessionGroups::PARTS.iter().find(is_follower).unwrap();
+    (0..32).for_each(|n| absent(&nodes[0], &id_in(part, &format!("crowd{n}")), "all", 1));
+    absent(&nodes[0], &id_in(part, "device"), "t", 1);
+    let mut bystander = nodes[2].client("bystander");
+    assert_eq!(broadcast(&nodes[0], "publisher", 200)(), [Reason::Success; 200]);
+    let began = nodes.now();
+    bystander.publish("t", "urgent", 1);
+    assert!(nodes.now() - began < 500, "{} ms", nodes.now() - began);
+}
+
+#[test]
 fn broadcasts_are_queued_or_refused_within_the_memory_of_the_smallest_node() {
     let nodes =
         quorum_with(3, |config| (config.slice, config.zone.mqueue_overflow) = (64, config::OverflowPolicy::Refuse));

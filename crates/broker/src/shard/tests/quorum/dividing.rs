@@ -255,6 +255,43 @@ fn a_node_that_still_writes_its_journals_passes_no_subscription_of_the_parts() {
 }
 
 #[test]
+fn a_node_that_opens_its_parts_long_before_the_others_refuses_nobody() {
+    let nodes = undivided(3);
+    absent(&nodes[0], "device", "t", 1);
+    let mut publisher = nodes[0].client("publisher");
+    nodes[1..].iter().for_each(|node| node.slow_syncs(50));
+    nodes[0].divide().unwrap();
+    for node in &nodes[1..] {
+        nodes.until("the node writes", || node.division_stage() == DivisionStage::Writing);
+        node.hold_syncs();
+    }
+    let id = publisher.send_publish("t", "1", 1);
+    nodes.wait(8_000);
+    assert_eq!(nodes[0].division_stage(), DivisionStage::Opening);
+    nodes[1..].iter().for_each(Node::release_syncs);
+    assert_eq!(publisher.answer(id), Reason::Success);
+    gets(&nodes[0], &mut resumed(&nodes[0], "device"), 1..=1);
+}
+
+#[test]
+fn a_connect_that_waits_through_the_division_still_counts_as_the_newest() {
+    let nodes = undivided(3);
+    absent(&nodes[0], "device", "t", 1);
+    nodes[2].slow_syncs(5);
+    nodes[0].divide().unwrap();
+    nodes.until("the node writes", || nodes[2].division_stage() == DivisionStage::Writing);
+    nodes[2].hold_syncs();
+    // The late node does not see this connection, so it has to ask again.
+    nodes[2].lose_requests_to_ask_again();
+    resumed(&nodes[0], "device").close();
+    nodes.wait(100);
+    let mut client = nodes[2].connect("device").expiry(600).send();
+    nodes.wait(1_500);
+    nodes[2].release_syncs();
+    assert!(matches!(client.packet(), Packet::Connack { is_present: true, reason: Reason::Success }));
+}
+
+#[test]
 fn a_node_that_starts_on_a_backup_from_before_the_division_brings_nothing_back() {
     let nodes = undivided(3);
     absent(&nodes[0], "device", "t", 1);

@@ -31,3 +31,56 @@ fn the_catch_all_route_also_takes_a_topic_that_begins_with_a_dollar_sign() {
         }
     }
 }
+
+/// Makes a node lag for longer than the SUBACK of a shared subscription waits. Returns the index of the leader, the lagging node,
+/// and the client id of the absent member.
+fn lagging_behind_a_member(nodes: &Cluster) -> (usize, usize, String) {
+    let leader = nodes.leader_of(if nodes[0].is_divided() { part_of_device() } else { SessionGroup::WHOLE });
+    let (lagging, id) = ((leader + 1) % 3, id_in(part_of_device(), "device"));
+    let mut member = device(&nodes[leader], &id);
+    nodes.delay_frames(leader, lagging);
+    member.send_subscribe("$share/g/t", 2);
+    assert!(matches!(member.packet_within(5_000), Some(Packet::Suback(..))));
+    member.close();
+    (leader, lagging, id)
+}
+
+#[test]
+fn a_shared_group_gets_each_message_of_a_lagging_node_once_and_in_order() {
+    for (set, qos) in [Config::undivided, Config::divided].into_iter().flat_map(|set| [(set, 1), (set, 2)]) {
+        let nodes = quorum_with(3, set);
+        let mut publishers = Vec::from_iter((0..3).map(|n| device(&nodes[n], &format!("publisher-{n}"))));
+        let mut known = nodes[0].client("known");
+        known.subscribe("$share/known/t", 1);
+        let (leader, lagging, id) = lagging_behind_a_member(&nodes);
+        let publisher = &mut publishers[lagging];
+        let mut ids = Vec::from_iter((1..=5).map(|number| publisher.send_publish("t", &number.to_string(), qos)));
+        nodes.wait(10);
+        nodes.release_frames();
+        for number in 6..=30 {
+            ids.push(publisher.send_publish("t", &number.to_string(), qos));
+            nodes.wait(1);
+        }
+        ids.into_iter().for_each(|id| assert_eq!(publisher.answer(id), Reason::Success));
+        gets(&nodes[leader], &mut resumed(&nodes[leader], &id), 1..=30);
+        assert_eq!(known.lines_until("end").len(), 30);
+    }
+}
+
+#[test]
+fn a_lagging_node_acknowledges_a_message_only_when_a_quorum_has_it_for_the_shared_group() {
+    for set in [Config::undivided, Config::divided] {
+        let nodes = quorum_with(3, set);
+        let mut publishers = Vec::from_iter((0..3).map(|n| nodes[n].client(&format!("publisher-{n}"))));
+        let (leader, lagging, id) = lagging_behind_a_member(&nodes);
+        let packet_id = publishers[lagging].send_publish("t", "1", 1);
+        nodes.wait(10);
+        nodes.iter().for_each(|node| node.slow_syncs(20));
+        nodes.release_frames();
+        assert_eq!(publishers[lagging].answer(packet_id), Reason::Success);
+        nodes.iter().for_each(Node::cut_power);
+        nodes.start_together(&[0, 1, 2]);
+        nodes.is_healthy();
+        gets(&nodes[leader], &mut resumed(&nodes[leader], &id), 1..=1);
+    }
+}

@@ -180,6 +180,21 @@ fn a_republished_message_survives_with_the_packet_identifier_of_its_original() {
 }
 
 #[test]
+fn a_message_is_refused_while_the_relay_queue_for_its_republished_copy_is_full() {
+    let (nodes, source, target) = apart();
+    let (home, id) = (&nodes[nodes.leader_of(source)], id_in(target, "to"));
+    absent(home, &id, "derived", 2);
+    absent(home, &id_in(source, "to"), "t", 2);
+    home.republish("t", "derived");
+    let mut publisher = device(home, &id_in(source, "from"));
+    home.report_full_relay_queue(source, target, true);
+    assert_eq!(publisher.try_publish("t", "1", 2), Reason::QuotaExceeded);
+    home.report_full_relay_queue(source, target, false);
+    publisher.publish("t", "2", 2);
+    assert_eq!(drain(&mut [resumed(home, &id)]), ["2"]);
+}
+
+#[test]
 fn the_last_member_keeps_the_waiting_work_after_a_power_cut_at_its_unsuback() {
     let nodes = quorum_with(1, Config::divided);
     let node = &nodes[0];

@@ -9,6 +9,7 @@ use super::disk::{Answer, Disk, Job, Waiter};
 use super::links::Links;
 use super::world::World;
 use crate::Drops;
+use crate::replica::notice::{AttachAnswer, Notice};
 use crate::replica::{Recoveries, Replicas, ReplicasOutput, SeatTurn, SessionGroup};
 use crate::routing::routes::Change;
 
@@ -44,6 +45,7 @@ pub(super) struct Host {
     /// Grows with each start and each change of its cluster.
     pub run: u64,
     pub clock_ahead_ms: u64,
+    pub loses_ask_again: bool,
     /// See [`Capacity::backlog_max`]. Twice as much is all the memory.
     pub backlog_max: Option<u64>,
     pub disk: Disk,
@@ -78,6 +80,7 @@ impl Host {
             routes_at: 0,
             run: 0,
             clock_ahead_ms: 0,
+            loses_ask_again: false,
             backlog_max: None,
             disk: Disk::new(),
             links: Links::default(),
@@ -250,7 +253,9 @@ impl World {
         layout.into_iter().for_each(|change| self.hosts[node].disk.queue(Job::Layout(change)));
         let (now, own) = (Now(self.harness.now), self.harness.machines_of(node));
         let machines = &mut self.harness.machines[own];
-        for (shard, notices) in notices {
+        for (shard, mut notices) in notices {
+            let is_ask_again = |notice: &Notice| matches!(notice, Notice::Answer(_, AttachAnswer::AskAgain { .. }));
+            notices.list.retain(|notice| !(self.hosts[node].loses_ask_again && is_ask_again(notice)));
             let m = &mut machines[shard];
             m.shard.receive_notices(notices, now, &mut m.driver);
         }

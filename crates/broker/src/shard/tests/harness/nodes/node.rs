@@ -9,6 +9,8 @@ use super::host::{Host, Phase};
 use super::journal::{Journal, Journals};
 use super::main_group;
 use super::world::{SharedWorld, World};
+use crate::replica::notice::{Notice, Notices};
+use crate::replica::relay::RelayLimit;
 use crate::replica::{DivisionRefusal, DivisionStage, ReplicaMetrics, Replicas, SessionGroup, SessionGroups};
 use crate::stats::Stats;
 use crate::{ClientInfo, DropReason};
@@ -104,6 +106,18 @@ impl Node {
         self.change(|host| set(&mut host.next_config));
     }
 
+    /// Replaces its ACL while it runs.
+    pub fn set_rules(&self, rules: &crate::access::rules::Rules) {
+        self.world.change(|world| {
+            let (now, host) = (Now(world.now()), &mut world.hosts[self.number]);
+            (host.config.rules, host.next_config.rules) = (Some(rules.clone()), Some(rules.clone()));
+            world.each_machine(self.number, |m| {
+                m.shard.set_access(Box::new(rules.clone()));
+                while m.shard.recheck_subscriptions(now, &mut m.driver) {}
+            });
+        });
+    }
+
     /// Changes its zone while it runs, as `emqx_ctl conf set` does.
     pub fn set_zone(&self, set: impl FnOnce(&mut ::config::Zone)) {
         self.world.change(|world| {
@@ -126,6 +140,11 @@ impl Node {
 
     pub fn set_clock_ahead(&self, ms: u64) {
         self.change(|host| host.clock_ahead_ms = ms);
+    }
+
+    /// Keeps the answers `AskAgain` from its shards, as a snapshot does that replaces their entries.
+    pub fn lose_requests_to_ask_again(&self) {
+        self.change(|host| host.loses_ask_again = true);
     }
 
     /// Makes its memory short from so many bytes for the addresses of queued messages on.
@@ -283,6 +302,17 @@ impl Node {
     /// Reads from its replicas while it runs.
     pub fn inspect<T>(&self, read: impl FnOnce(&Replicas) -> T) -> T {
         self.host(|host| read(host.replica.as_ref().expect("the node runs")))
+    }
+
+    /// Tells the shards whether a relay queue is full. A real one would take 128 MiB on each replica.
+    pub fn report_full_relay_queue(&self, source: SessionGroup, target: SessionGroup, is_full: bool) {
+        self.world.change(|world| {
+            let now = Now(world.now());
+            world.each_machine(self.number, |m| {
+                let notice = Notice::Refusing(RelayLimit::Full.filter(target).into(), is_full);
+                m.shard.receive_notices(Notices::new(source, vec![notice]), now, &mut m.driver);
+            });
+        });
     }
 
     /// Makes a record with this order key of each published message, as a rule with `at_least_once` does.
