@@ -25,13 +25,14 @@ auth: broker config platform net connectors
 discovery: cluster config platform net
 emqx4: mqtt config auth
 emqx5: mqtt broker config auth emqx4 rules integration
+mosquitto: mqtt broker config auth emqx4
 node: mqtt cluster consensus broker store config platform net auth discovery
 observe: mqtt cluster broker store config platform net auth node
 integration: mqtt cluster broker rules pipeline store config platform net connectors auth node
 gateways: mqtt broker protocols config platform net auth node
 dashboard:
 admin: mqtt cluster broker config platform net auth discovery emqx4 emqx5 dashboard node observe rules integration protocols gateways
-server: mqtt cluster consensus broker store config platform net auth discovery emqx4 emqx5 node observe admin integration gateways
+server: mqtt cluster consensus broker store config platform net auth discovery emqx4 emqx5 mosquitto node observe admin integration gateways
 sim: mqtt cluster consensus broker config pipeline
 bench: mqtt cluster broker store config platform server
 '

@@ -208,8 +208,9 @@ impl<'a> Sessions<'a> {
                 continue;
             }
             if is_too_large_to_replicate(&imported) {
-                let text = "has messages of more than 12 MB. It stays in the memory of this node until its client has fetched them";
-                out.note(place, format!("the session of {:?} {text}", imported.client_id));
+                let text = "has messages of more than 12 MB, which cannot be imported. Let its client fetch them from Mosquitto, \
+                            or end the session by a clean connection with its id";
+                out.refuse(place, format!("the session of {:?} {text}", imported.client_id));
             }
             listeners::assign(self.conf, port, &mut imported);
             out.sessions.push(imported);

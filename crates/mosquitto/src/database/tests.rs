@@ -318,3 +318,19 @@ fn the_filter_tree_agrees_with_the_matching_of_mqtt() {
         }
     }
 }
+
+#[test]
+fn a_session_that_is_too_large_for_the_raft_log_stops_the_import() {
+    let with_payload = |length: usize| {
+        let small = old_database(4, 8);
+        let position = |part: &[u8]| small.windows(part.len()).position(|window| window == part).unwrap();
+        let (chunk, payload) = (position(b"\0\x02\0\0\0"), position(b"\0\0\0\x02on"));
+        let [chunk_length, payload_length] =
+            [payload + 4 + length - chunk - 6, length].map(|n| (n as u32).to_be_bytes());
+        let (head, fields, rest) = (&small[..chunk + 2], &small[chunk + 6..payload], &small[payload + 6..]);
+        converted(&[head, &chunk_length, fields, &payload_length, &vec![b'x'; length], rest].concat())
+    };
+    let fitting = with_payload(11 << 20);
+    assert_eq!((texts(&fitting.faults), session(&fitting, "c").message_count()), (String::new(), 1));
+    assert!(texts(&with_payload(13 << 20).faults).contains("the session of \"c\" has messages of more than 12 MB"));
+}

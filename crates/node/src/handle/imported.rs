@@ -8,8 +8,8 @@ use broker::StoredSession;
 
 use super::Node;
 
-/// Time without progress after which the start no longer waits for the sessions to move.
-const PATIENCE: Duration = Duration::from_secs(15);
+/// Time without progress after which the log says why the start waits.
+const WARN_AFTER: Duration = Duration::from_secs(15);
 
 impl Node {
     /// Removes the inflight messages of the sessions that an interrupted start has already moved. The Raft log recognizes
@@ -29,7 +29,7 @@ impl Node {
         }
     }
 
-    /// Waits until the Raft log has all sessions that belong there.
+    /// Waits until the Raft log has all sessions that belong there. It has no time limit, as their session log is removed next.
     pub(super) async fn wait_for_adoption(&self) {
         let (mut least, mut since) = (usize::MAX, Instant::now());
         loop {
@@ -39,11 +39,12 @@ impl Node {
             }
             if sessions < least {
                 (least, since) = (sessions, Instant::now());
-            } else if since.elapsed() > PATIENCE {
-                return tracing::error!(
+            } else if since.elapsed() > WARN_AFTER {
+                tracing::warn!(
                     sessions,
-                    "imported sessions are not replicated yet: they would end with this node"
+                    "the start waits until the imported sessions are stored: check disk and memory"
                 );
+                since = Instant::now();
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
