@@ -45,6 +45,7 @@ pub(crate) mod retained_wills;
 mod review;
 mod reviewed;
 mod rewrite;
+mod send_frames;
 mod subscribe;
 #[cfg(test)]
 mod tests;

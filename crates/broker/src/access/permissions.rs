@@ -7,7 +7,7 @@ use config::AclCacheRules;
 use mqtt::{Epoch, Now, QoS};
 
 use crate::access::cache::{KnownReads, ReadCache};
-use crate::access::{Access, AclCache, AclDecider, AllTopicsVerdicts, CachedAnswer, Operation, Verdict};
+use crate::access::{Access, AclCache, AclDecider, AllTopicsVerdicts, CachedAnswer, Operation, ReadRules, Verdict};
 use crate::clients::client::Client;
 use crate::stats::Stats;
 
@@ -165,12 +165,23 @@ impl Permissions {
             let verdict = self.rules.check_permission(&who, Operation::Receive { qos }, topic);
             KnownReads::Last { topic: topic.to_owned(), qos, verdict }
         };
-        let known = rules.map_or_else(last, KnownReads::Rules);
+        let known = rules.filter(ReadRules::are_few).map_or_else(last, KnownReads::Rules);
         let token = who.grant.filter(|grant| !grant.is_superuser).and_then(|grant| grant.acl.as_ref());
         let expires_at = Epoch(token.and_then(|acl| acl.expires_at).map_or(u64::MAX, |secs| (secs * 1_000.0) as u64));
         let reading =
             client.acl_cache.get_or_insert_default().reading.insert(Box::new(ReadCache { version, expires_at, known }));
         reading.find(topic, qos, epoch).unwrap_or(Verdict::Deny)
+    }
+
+    /// True if a client may receive no topic of a filter, which is named without the mountpoint. A client with too many rules
+    /// to tell may use any filter with wildcards.
+    pub(crate) fn denies_all_of(&self, client: &Client, filter: &str, qos: QoS) -> bool {
+        let who = client.acl_subject();
+        match self.rules.read_rules(&who) {
+            Some(rules) => !rules.allow_any_of(filter, qos),
+            None if mqtt::topic::has_wildcard(filter) => false,
+            None => self.rules.check_permission(&who, Operation::Receive { qos }, filter) == Verdict::Deny,
+        }
     }
 
     /// Caches a verdict that is the same for all topics, only so that observers can tell the first check of a topic from

@@ -5,8 +5,13 @@ use super::filter::resolve_filter;
 use super::rules::{Conditions, Rules, Topics};
 use super::{AclSubject, Operation, QoS, Verdict};
 
-/// Maximum number of rules that are copied for one client. The sources themselves are asked about a client with more.
-const RULES_MAX: usize = 64;
+/// Maximum number of rules that are collected for one client.
+const RULES_MAX: usize = 512;
+/// Maximum number of rules that a client keeps. The sources themselves are asked about the deliveries to a client with more.
+const KEPT_MAX: usize = 64;
+/// A level that no rule names, and the number of such levels with which a `#` is tried.
+const OTHER_LEVEL: &str = "\0";
+const OTHER_LEVELS_MAX: usize = 4;
 
 /// The rules of one client for [`Operation::Receive`], in their order.
 #[derive(Debug, Default)]
@@ -83,6 +88,24 @@ impl ReadRules {
         self.default.is_some()
     }
 
+    /// True if the rules are few enough for each client to keep its own.
+    pub(super) fn are_few(&self) -> bool {
+        self.rules.len() <= KEPT_MAX
+    }
+
+    /// True if some topic that a filter matches may be received. For each rule that allows, the most general topics that it
+    /// shares with the filter are tried.
+    pub(super) fn allow_any_of(&self, filter: &str, qos: QoS) -> bool {
+        let allowing = self.rules.iter().filter(|rule| rule.verdict == Verdict::Allow);
+        let of_rules = allowing.filter_map(|rule| str::from_utf8(rule.filter.as_deref()?).ok());
+        of_rules.chain(["#"]).any(|allowed| {
+            let mut topics = (0..=OTHER_LEVELS_MAX).map_while(|depth| shared_topic(allowed, filter, depth));
+            topics.any(|it| {
+                !it.is_empty() && mqtt::topic::matches(filter, &it) && self.verdict(&it, qos) == Verdict::Allow
+            })
+        })
+    }
+
     /// Decides about a delivery. Without a default, a topic that no rule matches is denied.
     #[inline]
     pub fn verdict(&self, topic: &str, qos: QoS) -> Verdict {
@@ -103,6 +126,24 @@ impl ReadRule {
         // Most rules differ from the topic in this byte, which saves the call that compares all bytes.
         topic.get(prefix.len() - 1) == Some(last)
             && topic.strip_prefix(prefix).is_some_and(|rest| matches_levels(wanted, rest))
+    }
+}
+
+/// Returns a topic that has the levels of both filters, if there is one. `depth` levels stand for a `#` that both have.
+fn shared_topic(first: &str, second: &str, depth: usize) -> Option<String> {
+    let (mut first, mut second, mut levels) = (first.split('/').peekable(), second.split('/').peekable(), Vec::new());
+    loop {
+        let level = match (first.peek().copied(), second.peek().copied()) {
+            (Some("#"), Some("#")) => return Some([levels, vec![OTHER_LEVEL; depth]].concat().join("/")),
+            (None | Some("#"), None | Some("#")) => return Some(levels.join("/")),
+            (Some("#" | "+"), Some("#" | "+")) => OTHER_LEVEL,
+            (Some("#" | "+"), Some(level)) | (Some(level), Some("#" | "+")) => level,
+            (Some(level), Some(other)) if level == other => level,
+            _ => return None,
+        };
+        levels.push(level);
+        first.next_if(|level| *level != "#");
+        second.next_if(|level| *level != "#");
     }
 }
 
@@ -186,6 +227,32 @@ mod tests {
                 assert_same_verdicts(rules, &user(None, no_match), &topics);
             }
         }
+    }
+
+    #[test]
+    fn a_filter_is_of_use_if_one_of_its_topics_is_allowed() {
+        for (denied, allowed, filter, is_of_use) in [
+            ("x", "job/#", "job/x", true),
+            ("x", "job/#", "#", true),
+            ("x", "+/a", "job/+", true),
+            ("x", "job", "job/#", true),
+            ("job/+", "job/+/#", "job/#", true),
+            ("x", "$s/#", "$s/+", true),
+            ("x", "$s/#", "#", false),
+            ("x", "#", "$s/a", false),
+            ("x", "pub/#", "job/#", false),
+            ("x", "job/+", "job/+/+", false),
+            ("job/#", "#", "job/+", false),
+            ("job/a", "+/a", "job/#", false),
+        ] {
+            let all = [(Verdict::Deny, denied), (Verdict::Allow, allowed)];
+            let rules = Rules(all.map(|(verdict, it)| rule(verdict, Operations::Both, Topics::parse(it))).into());
+            let read = rules.read_rules(&user(None, Verdict::Deny)).unwrap();
+            assert_eq!(read.allow_any_of(filter, QoS::AtLeastOnce), is_of_use, "{denied} {allowed} {filter}");
+        }
+        assert!(
+            Rules::default().read_rules(&user(None, Verdict::Allow)).unwrap().allow_any_of("$s/#", QoS::AtMostOnce)
+        );
     }
 
     #[test]

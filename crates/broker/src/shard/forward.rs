@@ -8,8 +8,8 @@ use smallvec::SmallVec;
 
 use super::Shard;
 use super::deliver::MessageOrigin;
-use super::dispatch::RemotePicks;
 use super::retained_wills::is_outdated_will;
+use super::send_frames::RemotePicks;
 use crate::clients::will::is_will_stamp;
 use crate::effects::Effects;
 use crate::observers::event::EventKind;

@@ -7,11 +7,12 @@ use smallvec::SmallVec;
 
 use super::Shard;
 use super::deliver::delivery_qos;
-use super::dispatch::RemotePicks;
+use super::send_frames::RemotePicks;
 use crate::effects::Effects;
 use crate::routing::frame::{FrameHeader, FrameRecipients};
-use crate::routing::groups::{CandidateDestination, GroupTargets, PassStep};
+use crate::routing::groups::{CandidateDestination, GroupTargets, PassStep, group_tag, shared_key};
 use crate::routing::subscription::Target;
+use crate::routing::targets::Targets;
 
 /// Maximum number of replicated members that are tried in each session group. Each attempt writes the message again.
 const REPLICATED_TRIES_MAX: u64 = 32;
@@ -97,6 +98,17 @@ impl Shard {
             start = end;
         }
         None
+    }
+
+    /// Returns the shared group that has this tag and matches the topic, if it has members. The tag 0 stands for no group.
+    pub(super) fn group_with_tag(&self, tag: u32, topic: &str, fx: &impl Effects) -> Option<GroupTargets> {
+        if tag == 0 {
+            return None;
+        }
+        let mut targets = Targets::default();
+        self.subscriptions.look_up(&mut targets, topic, fx.interest());
+        let is_it = |group: &GroupTargets| group_tag(&shared_key(&group.name, &group.filter)) == tag;
+        targets.groups.into_iter().find(|group| !group.candidates.is_empty() && is_it(group))
     }
 
     fn is_only_member(&self, slot: u32, group: &GroupTargets) -> bool {

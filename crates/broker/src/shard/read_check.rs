@@ -1,7 +1,7 @@
 //! The ACL at delivery (`acl_read_check`, ADR 0094). Each message is checked before it is sent, and before it is queued where
 //! the client's login is known.
 
-use mqtt::topic::has_wildcard;
+use mqtt::topic::{ParsedFilter, has_wildcard};
 use mqtt::{MessageRef, QoS};
 
 use super::Shard;
@@ -59,6 +59,15 @@ impl Shard {
             }
         }
         denied
+    }
+
+    /// True if a client may receive no topic of a shared group. As a member it would take the messages that wait for absent
+    /// members, which are then lost.
+    pub(super) fn denies_membership(&self, slot: u32, filter: ParsedFilter<'_>, qos: QoS) -> bool {
+        let client = &self.clients[slot];
+        matches!(filter, ParsedFilter::Shared { .. })
+            && client.zone.checks_deliveries()
+            && self.permissions.denies_all_of(client, filter.filter(), qos)
     }
 
     /// True if a gateway's client may not read the one topic of a filter. A gateway may answer such a request with a value

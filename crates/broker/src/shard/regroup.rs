@@ -5,16 +5,13 @@ use mqtt::session::EncodeCache;
 use mqtt::{Message, MessageRef, Now, QoS};
 
 use super::Shard;
-use super::dispatch::RemotePicks;
+use super::send_frames::RemotePicks;
 use crate::clients::mailbox::QueuedMessage;
 use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::routing::frame::{self, FrameHeader, FrameRecipients, HOPS_MAX};
-use crate::routing::groups::{
-    CandidateDestination, GroupTargets, SelectionInput, choose_member, group_tag, shared_key,
-};
+use crate::routing::groups::{CandidateDestination, GroupTargets, SelectionInput, choose_member, shared_key};
 use crate::routing::routes::Destination;
-use crate::routing::targets::Targets;
 use crate::sessions::Changed;
 
 impl Shard {
@@ -72,17 +69,6 @@ impl Shard {
     fn group_of(&self, queued: &QueuedMessage, fx: &impl Effects) -> Option<GroupTargets> {
         let tag = if queued.options().qos == 0 { 0 } else { queued.group };
         self.group_with_tag(tag, queued.message.view().topic, fx)
-    }
-
-    /// Returns the shared group that has this tag and matches the topic, if it has members. The tag 0 stands for no group.
-    pub(super) fn group_with_tag(&self, tag: u32, topic: &str, fx: &impl Effects) -> Option<GroupTargets> {
-        if tag == 0 {
-            return None;
-        }
-        let mut targets = Targets::default();
-        self.subscriptions.look_up(&mut targets, topic, fx.interest());
-        let is_it = |group: &GroupTargets| group_tag(&shared_key(&group.name, &group.filter)) == tag;
-        targets.groups.into_iter().find(|group| !group.candidates.is_empty() && is_it(group))
     }
 
     /// Redispatches a session's queued messages to other members, for the shared groups that the session has left. A

@@ -307,6 +307,7 @@ impl Shard {
         let operation = Operation::Subscribe { qos: wanted.options.qos };
         let is_checked = is_checked_at_subscribe(original, zone);
         if (is_checked && self.authorize(slot, operation, original.filter(), now, fx) == Verdict::Deny)
+            || self.denies_membership(slot, subscribed, wanted.options.qos)
             || self.denies_gateway_read(slot, original.filter(), wanted.options.qos, fx)
         {
             self.stats.packets_subscribe_auth_error += 1;

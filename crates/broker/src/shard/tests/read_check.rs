@@ -196,11 +196,6 @@ fn a_gateway_is_refused_a_single_topic_that_it_may_not_read() {
     gets_only(&nodes[0], &mut reader, &[]);
 }
 
-/// The payloads that a client gets until it has got none for three seconds.
-fn texts_so_far(client: &mut Client) -> Vec<String> {
-    std::iter::from_fn(|| client.message_within(3_000)).map(|message| message.text).collect()
-}
-
 /// Members on all nodes that may not read the secrets, half of them with persistent sessions.
 fn members(nodes: &[Node], qos: u8) -> Vec<Client> {
     let member = |n: usize| {
@@ -228,11 +223,28 @@ fn a_shared_group_passes_over_the_members_that_may_not_read() {
         boss.subscribe("$share/g/#", qos);
         let mut publisher = nodes[0].client("publisher");
         (10..40).for_each(|number| publisher.publish("secret/a", &number.to_string(), qos));
-        let mut got = texts_so_far(&mut boss);
+        let mut got = boss.texts(30);
         got.sort();
         assert_eq!(got, (10..40).map(|number| number.to_string()).collect::<Vec<_>>(), "{mode:?} {strategy:?} {qos}");
-        assert!(others.iter_mut().all(|it| it.message_within(1).is_none()));
+        assert!(boss.message_within(100).is_none() && others.iter_mut().all(|it| it.message_within(1).is_none()));
         assert_eq!(denials(&nodes[..]), 0);
+    }
+}
+
+#[test]
+fn a_client_that_may_read_no_topic_of_a_group_cannot_take_its_backlog() {
+    for (mode, expiry) in MODES.into_iter().flat_map(|mode| [0, 600].map(|expiry| (mode, expiry))) {
+        let nodes = cluster(1, mode, |_| {});
+        let worker = || nodes[0].connect("worker").user("boss").expiry(600).open();
+        let mut first = worker();
+        first.subscribe("$share/g/secret/+", 1);
+        first.close();
+        nodes[0].client("publisher").publish_burst("secret/a", 1..=3);
+        let mut stranger = nodes[0].connect("stranger").expiry(expiry).open();
+        let id = stranger.send_subscribe("$share/g/secret/+", 1);
+        assert_eq!(stranger.packet(), Packet::Suback(id, vec![Reason::NotAuthorized.code()]));
+        nodes.wait(500);
+        assert_eq!(worker().texts(3), ["1", "2", "3"], "{mode:?}");
     }
 }
 
@@ -260,7 +272,7 @@ fn the_queued_and_unacknowledged_messages_of_a_member_that_loses_its_permission_
         let mut boss = nodes[1].connect("boss").user("boss").expiry(600).open();
         boss.subscribe("$share/g/#", 1);
         let _demoted = device(&nodes[0], "c");
-        let mut got = texts_so_far(&mut boss);
+        let mut got = boss.texts(5);
         got.sort();
         assert_eq!(got, ["1", "2", "3", "4", "5"], "{mode:?}");
     }
