@@ -14,8 +14,8 @@ use crate::conversion::{Conversion, Place};
 
 /// Removes the hidden messages from the retained ones. Queues keep them, as they do in Mosquitto.
 pub(super) fn remove_hidden(conf: &Conf, contents: &mut Contents<'_>, place: &Place, out: &mut Conversion) {
-    let is_off = conf.global.take("check_retain_source").is_some_and(|line| line.flag(out) == Some(false));
-    if is_off || contents.retained.is_empty() {
+    // The option is off without its line in 1.6 to 2.1, although their manual pages say otherwise.
+    if conf.global.take_if_true("check_retain_source", out).is_none() || contents.retained.is_empty() {
         return;
     }
     let acl = ConvertedAcl::new(out);

@@ -288,7 +288,8 @@ fn the_settings_say_whether_and_where_the_database_is_read() {
 fn a_retained_message_is_left_out_if_its_publisher_may_not_write_its_topic() {
     for (lines, expected) in [
         ("", &["one", "fleeting", "unreleased"][..]),
-        ("acl_file acl", &["one", "unreleased"]),
+        ("acl_file acl", &["one", "fleeting", "unreleased"]),
+        ("acl_file acl\ncheck_retain_source true", &["one", "unreleased"]),
         ("acl_file acl\ncheck_retain_source false", &["one", "fleeting", "unreleased"]),
     ] {
         let conf = format!("allow_anonymous true\npersistence true\n{lines}\nlistener 1883\n");
