@@ -243,6 +243,6 @@ fn one_node_publishes_the_totals_of_the_cluster() {
 
     nodes[0].stop();
     until("the next node publishes", || count(&nodes[2]) == "2");
-    nodes[1].ctl(&["conf", "unset", "broker.sys_summary_interval"]).ok();
+    nodes[1].ctl(&["conf", "set", "broker.sys_summary_interval", "0s"]).ok();
     until("the old values are deleted", || summary(&nodes[2], "#").is_none());
 }

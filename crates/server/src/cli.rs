@@ -9,56 +9,32 @@ mod home;
 mod import;
 mod import_mosquitto;
 mod init;
+mod installation;
 mod lock;
+mod output;
 mod serve;
 mod texts;
 mod user;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 
 pub use texts::{settings_without_effect, ulimit_warning};
 
 use crate::run::StartCheckResults;
 use admin::ctl;
-use config::{Environment, Settings};
+use config::Settings;
+use installation::Installation;
 use node::ready::{StartError, StartupReporter};
+use output::{fail, print, succeed, warn};
 use platform::product::{PRODUCT, VERSION};
 
 /// The function that runs a node. It reports when the node is ready, and returns when the node has stopped.
 pub type RunNodeFn = fn(Settings, StartupReporter) -> Result<(), StartError>;
 
 const NOT_RUNNING_YET: &str = "The node is just starting or ending; try again";
-
-/// The installation of this program, and its environment variables.
-#[derive(Debug, Clone)]
-struct Installation {
-    root: PathBuf,
-    environment: Environment,
-    /// The node's name and its data directory are known even if other settings are invalid.
-    node_name: String,
-    data_dir: PathBuf,
-}
-
-impl Installation {
-    fn from_current_process() -> Result<Self, String> {
-        let program = std::env::current_exe().map_err(|error| format!("This program cannot be found: {error}"))?;
-        let root = home::node_dir_for_program(&program);
-        let environment = emqx5::select_mode(Environment::from_process())?;
-        let (node_name, data_dir) = config::locate_node(&root, &environment);
-        Ok(Self { root, environment, node_name, data_dir })
-    }
-
-    fn controlled_node(&self) -> ctl::ControlledNode {
-        ctl::ControlledNode { data_dir: self.data_dir.clone(), name: self.node_name.clone() }
-    }
-
-    fn not_responding_message(&self) -> String {
-        format!("Node {} not responding to pings.", config::erlang_term::quote_atom(&self.node_name))
-    }
-}
 
 /// Executes the command of this process. `node` runs a node; `commit` is the Git commit from which the program was built.
 pub fn main(node: RunNodeFn, commit: &str) -> ExitCode {
@@ -263,24 +239,4 @@ fn run_ctl(install: &Installation, words: &[String]) -> ExitCode {
     let (mut out, mut err) = (io::stdout().lock(), io::stderr().lock());
     let run = if install.environment.has_front_end() { admin::v5::run_command } else { ctl::run };
     ExitCode::from(run(words, &install.controlled_node(), &mut out, &mut err))
-}
-
-/// Prints a line on standard output. Errors are ignored: the reader may have closed the pipe.
-fn print(text: &str) {
-    let _ = writeln!(io::stdout(), "{text}");
-}
-
-/// Prints a line on standard error. Errors are ignored: a node has to start even if standard error goes to a full disk.
-fn warn(text: &str) {
-    let _ = writeln!(io::stderr(), "{text}");
-}
-
-fn succeed(text: &str) -> ExitCode {
-    print(text);
-    ExitCode::SUCCESS
-}
-
-fn fail(text: &str) -> ExitCode {
-    warn(text);
-    ExitCode::FAILURE
 }

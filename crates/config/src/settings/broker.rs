@@ -18,7 +18,8 @@ settings! {
         sys_heartbeat: Duration = duration, ["broker.sys_heartbeat": Duration = "30s"];
         /// Interval at which totals of the whole cluster are published as retained messages under `$SYS/broker/`, where many
         /// monitoring tools read them; 0 is off.
-        sys_summary_interval: Duration = duration, ["broker.sys_summary_interval": Duration = "0s"];
+        sys_summary_interval: Duration = |it| if it.has_value("0s") { Duration::ZERO } else { duration(it) },
+            ["broker.sys_summary_interval": DurationOr["0s"] = "0s"];
         /// The events of clients that `emqx_mod_presence` publishes under `$SYS`: `connected`, `disconnected`, `subscribed` and
         /// `unsubscribed`, or `none`.
         sys_client_events: Vec<String> = read_client_events, ["broker.sys_client_events": Text = "connected, disconnected"];

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use cluster::NodeName;
 use mqtt::QoS;
-use node::{Node, NodeEvent};
+use node::{Node, NodeEvent, Publisher};
 use tokio::task::spawn_local;
 use tokio::time::MissedTickBehavior;
 
@@ -47,7 +47,12 @@ pub(super) async fn publish_periodically(interval: Duration, node: Arc<Node>, me
     }
     let mut ticks = tokio::time::interval(interval.max(PERIOD_MIN));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut topics = PublishedTopics { node: node.clone(), payloads: BTreeMap::new() };
+    let mut topics = PublishedTopics {
+        node: node.clone(),
+        publisher: node.publisher(),
+        payloads: BTreeMap::new(),
+        is_standby: false,
+    };
     let (mut totals, mut known_members) = (Totals::default(), Vec::new());
     let mut previous = Instant::now();
     for round in (0..REFRESH_ROUNDS).cycle() {
@@ -64,6 +69,7 @@ pub(super) async fn publish_periodically(interval: Duration, node: Arc<Node>, me
             topics.publish_changes(totals.payloads());
         } else {
             totals = Totals::default();
+            topics.is_standby = true;
             topics.payloads.clear();
         }
         known_members = members;
@@ -102,7 +108,10 @@ async fn read_own_metrics(node: &Node, metrics: &Metrics) -> Reading {
 /// The latest payload of each topic below `$SYS/broker/`.
 struct PublishedTopics {
     node: Arc<Node>,
+    publisher: Publisher,
     payloads: BTreeMap<String, String>,
+    /// True if another node has published in the latest round.
+    is_standby: bool,
 }
 
 impl PublishedTopics {
@@ -111,20 +120,21 @@ impl PublishedTopics {
             self.retain(topic, payload);
         }
         self.payloads = payloads;
+        self.is_standby = false;
     }
 
     /// QoS 0 keeps the messages out of the Raft log, where they would pile up for an absent monitoring tool.
     fn retain(&self, topic: &str, payload: &str) {
         let message = system_message(&format!("$SYS/broker/{topic}"), payload, QoS::AtMostOnce, true);
-        self.node.publisher().publish_unconfirmed(message);
+        self.publisher.publish_unconfirmed(message);
     }
 }
 
 impl Drop for PublishedTopics {
     /// Deletes the retained messages if the setting was switched off. They would show old values for ever.
     fn drop(&mut self) {
-        if self.node.settings().broker.sys_summary_interval.is_zero() {
-            self.payloads.keys().for_each(|topic| self.retain(topic, ""));
+        if !self.is_standby && self.node.settings().broker.sys_summary_interval.is_zero() {
+            Totals::default().payloads().keys().for_each(|topic| self.retain(topic, ""));
         }
     }
 }

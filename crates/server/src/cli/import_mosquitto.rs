@@ -19,7 +19,8 @@ use std::time::{Duration, Instant};
 use mosquitto::Conversion;
 use platform::Clock;
 
-use super::Installation;
+use super::installation::Installation;
+use super::output::{fail, print, warn};
 use etc::EtcFiles;
 use report::{Outcome, Report};
 use trial::Trial;
@@ -52,7 +53,7 @@ impl Arguments {
 pub(super) fn import(install: &Installation, words: &[String]) -> ExitCode {
     let Arguments { conf, is_wanted, json } = match Arguments::parse(words) {
         Ok(arguments) => arguments,
-        Err(why) => return super::fail(&why),
+        Err(why) => return fail(&why),
     };
     // Root reads as root, because the files of Mosquitto belong to another user than the node.
     let mut conversion = with_progress("Reading the files of Mosquitto", || mosquitto::convert(&conf, Clock::epoch()));
@@ -73,7 +74,7 @@ pub(super) fn import(install: &Installation, words: &[String]) -> ExitCode {
             None => write_all(install, &files, &conversion, &mut report),
         };
     }
-    super::print(&if json { report.json() } else { report.text() });
+    print(&if json { report.json() } else { report.text() });
     if matches!(report.outcome, Outcome::Ready | Outcome::Imported) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
@@ -115,7 +116,7 @@ fn with_progress<T>(activity: &str, step: impl FnOnce() -> T) -> T {
         // The step also works without this thread.
         let _ = std::thread::Builder::new().spawn_scoped(scope, move || {
             while ended.recv_timeout(PROGRESS_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                super::warn(&format!("{activity}: {} s", began.elapsed().as_secs()));
+                warn(&format!("{activity}: {} s", began.elapsed().as_secs()));
             }
         });
         let _running = running;

@@ -4,7 +4,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::{fs, io, ptr};
 
-use super::lock;
+use super::{lock, output};
 
 /// Switches from root to the user that has run the node so far. Otherwise that user could not change the files that root
 /// creates in the data directory, and its next start would fail. If the switch fails, the process stays root and warns.
@@ -12,7 +12,7 @@ pub(super) fn become_previous_user(data_dir: &Path) {
     if rustix::process::geteuid().is_root()
         && let Err(why) = switch_to_lock_owner(data_dir)
     {
-        super::warn(&format!(
+        output::warn(&format!(
             "WARNING: this process stays root, as {why}. Other users cannot change the files that it creates."
         ));
     }

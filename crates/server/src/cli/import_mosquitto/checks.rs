@@ -6,7 +6,7 @@ use config::secrets::is_secret;
 use config::{Origin, SHIPPED_COOKIE, Settings, text_file};
 use mosquitto::{Conversion, Setting};
 
-use super::super::Installation;
+use super::super::installation::Installation;
 use super::etc::{self, WantedSettings};
 use super::report::Report;
 use super::trial::Trial;

@@ -8,7 +8,7 @@ use config::secrets::is_secret;
 use config::{shipped, text_file};
 use mosquitto::{Conversion, NewFile, Setting};
 
-use super::super::Installation;
+use super::super::installation::Installation;
 use super::{markers, section};
 
 pub(super) const MAIN: &str = "etc/emqx.conf";

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use super::super::Installation;
+use super::super::installation::Installation;
 
 /// Exists from the first change of an import to its last. It contains the command that repeats the import.
 pub(super) const UNFINISHED: &str = "mosquitto-import-unfinished";
@@ -18,7 +18,7 @@ pub(super) fn is_unfinished(data_dir: &Path) -> bool {
 ///
 /// # Errors
 /// A text for the operator.
-pub(in crate::cli) fn check_start(install: &Installation) -> Result<(), String> {
+pub fn check_start(install: &Installation) -> Result<(), String> {
     let data_dir = &install.data_dir;
     if is_unfinished(data_dir) {
         let command = fs::read_to_string(data_dir.join(UNFINISHED)).ok().filter(|text| !text.is_empty());

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use config::{Environment, Problems, Settings};
 
-use super::super::Installation;
+use super::super::installation::Installation;
 use super::etc::{EtcFiles, MAIN};
 
 /// The directory is deleted when the value is dropped. Only this user can enter it.

@@ -10,8 +10,9 @@ use std::path::{Path, PathBuf};
 use config::Settings;
 use mosquitto::Conversion;
 
+use super::super::installation::Installation;
 use super::super::lock::{self, DataLock, LockError};
-use super::super::{Installation, user};
+use super::super::user;
 use super::etc::EtcFiles;
 use super::markers::{self, FINISHED, UNFINISHED};
 use crate::run;

@@ -1,0 +1,36 @@
+//! The installation that a command works on.
+
+use std::path::PathBuf;
+
+use admin::ctl;
+use config::Environment;
+
+use super::home;
+
+/// The installation of this program, and its environment variables.
+#[derive(Debug, Clone)]
+pub(super) struct Installation {
+    pub root: PathBuf,
+    pub environment: Environment,
+    /// The node's name and its data directory are known even if other settings are invalid.
+    pub node_name: String,
+    pub data_dir: PathBuf,
+}
+
+impl Installation {
+    pub fn from_current_process() -> Result<Self, String> {
+        let program = std::env::current_exe().map_err(|error| format!("This program cannot be found: {error}"))?;
+        let root = home::node_dir_for_program(&program);
+        let environment = emqx5::select_mode(Environment::from_process())?;
+        let (node_name, data_dir) = config::locate_node(&root, &environment);
+        Ok(Self { root, environment, node_name, data_dir })
+    }
+
+    pub fn controlled_node(&self) -> ctl::ControlledNode {
+        ctl::ControlledNode { data_dir: self.data_dir.clone(), name: self.node_name.clone() }
+    }
+
+    pub fn not_responding_message(&self) -> String {
+        format!("Node {} not responding to pings.", config::erlang_term::quote_atom(&self.node_name))
+    }
+}
