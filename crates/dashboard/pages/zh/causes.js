@@ -254,6 +254,13 @@ export const causes = {
   "the answer is empty": "应答为空",
   "the answer is compressed": "应答经过压缩",
   "The bridge {name} does not work: {+why}": "桥接 {name} 不可用：{+why}",
+  "the bridge is stopped": "桥接已停止",
+  "with connections = one all nodes need the same topics: change the settings":
+    "使用 connections = one 时所有节点须有相同的主题：请修改配置",
+  "no node has the connection": "没有节点持有该连接",
+  "this node waits until it has joined a cluster; `emqx_ctl bridges start` lets it connect alone":
+    "本节点在加入集群前不会连接；`emqx_ctl bridges start` 可让它单独连接",
+  "{peer} no longer has the connection": "{peer} 已不再持有该连接",
   "the other broker has not answered yet": "对端尚未响应",
   "no answer yet": "尚无响应",
   "the server {name} has not been loaded yet": "服务器 {name} 尚未加载",

@@ -141,11 +141,15 @@ export const descriptions = {
     "此 Zone 的发布和订阅授权只询问这些系统，名称同 `acl_order`。",
   "Uses the user name as client id.": "用用户名作为客户端 ID。",
   "Maximum time until a new connection has sent its CONNECT.": "新连接发送 CONNECT 的时限。",
-  "Longest keep-alive in seconds for MQTT 5.0 clients. It replaces a longer one, and none at all; 0 is no limit.": "MQTT 5.0 客户端的最长保活秒数。它替代更长的保活时间，也用于未设保活的客户端；0 表示不限制。",
-  "Longest session expiry interval that an MQTT 5.0 client gets. Without this line there is no limit.": "MQTT 5.0 客户端可获得的最长会话过期间隔。没有这一行则不限制。",
+  "Longest keep-alive in seconds for MQTT 5.0 clients. It replaces a longer one, and none at all; 0 is no limit.":
+    "MQTT 5.0 客户端的最长保活秒数。它替代更长的保活时间，也用于未设保活的客户端；0 表示不限制。",
+  "Longest session expiry interval that an MQTT 5.0 client gets. Without this line there is no limit.":
+    "MQTT 5.0 客户端可获得的最长会话过期间隔。没有这一行则不限制。",
   "Accepts clients without a client id, and assigns them one.": "接受没有客户端 ID 的客户端，并为其分配一个。",
-  "Text with which the client id in a CONNECT must begin. Other clients are refused.": "CONNECT 中的客户端 ID 必须以此文本开头。其他客户端会被拒绝。",
-  "Versions of MQTT that are refused, separated by commas: `3.1`, `3.1.1`, `5.0`. Clients of gateways count as 5.0.": "被拒绝的 MQTT 版本，以逗号分隔：`3.1`、`3.1.1`、`5.0`。网关的客户端算作 5.0。",
+  "Text with which the client id in a CONNECT must begin. Other clients are refused.":
+    "CONNECT 中的客户端 ID 必须以此文本开头。其他客户端会被拒绝。",
+  "Versions of MQTT that are refused, separated by commas: `3.1`, `3.1.1`, `5.0`. Clients of gateways count as 5.0.":
+    "被拒绝的 MQTT 版本，以逗号分隔：`3.1`、`3.1.1`、`5.0`。网关的客户端算作 5.0。",
   "Keep-alive in seconds that replaces the one an MQTT 5.0 client asks for.": "替代 MQTT 5.0 客户端所请求值的保活秒数。",
   "A connection is closed after 2 × this factor × its keep-alive without a packet.":
     "连接在 2 × 此系数 × 保活时间内没有报文则被关闭。",
@@ -725,16 +729,13 @@ export const descriptions = {
     "为 `one` 时，由选出的一个节点为整个集群保持连接，其他节点通过它发送消息。每个节点都需要相同的桥接设置。",
   "With `connections = one`: a new node connects only after it has joined a cluster, or after `emqx_ctl bridges start`. So it cannot take the session of the cluster that it is about to join.":
     "配合 `connections = one`：新节点仅在加入集群或执行 `emqx_ctl bridges start` 之后才连接，因此不会抢占其即将加入的集群的会话。",
-  "Connects without `bridge_mode` if the other broker refuses that mode.":
-    "对端拒绝 `bridge_mode` 时，改为不使用该模式连接。",
+  "Connects without `bridge_mode` if the other broker refuses that mode.": "对端拒绝 `bridge_mode` 时，改为不使用该模式连接。",
   "Time for which the other broker keeps the session, with `mqttv5` and `clean_start = false`. Without a line there is no limit.":
     "使用 `mqttv5` 且 `clean_start = false` 时，对端保留会话的时间。未设置时不限。",
   "Filter of bridged messages, without the prefixes. If it is empty, each prefix is a whole topic. Of several entries that match a message, the one with the lowest number gives the prefixes.":
     "被桥接消息的过滤器，不含前缀。为空时，每个前缀即为完整主题。多个条目匹配同一消息时，采用编号最小者的前缀。",
-  "`out`: to the other broker. `in`: from it.":
-    "`out`：发往对端。`in`：来自对端。",
-  "Highest QoS of these messages, in both directions.":
-    "这些消息在两个方向上的最高 QoS。",
+  "`out`: to the other broker. `in`: from it.": "`out`：发往对端。`in`：来自对端。",
+  "Highest QoS of these messages, in both directions.": "这些消息在两个方向上的最高 QoS。",
   "Beginning of their topics here. It is removed from outgoing messages, and added to incoming ones.":
     "这些消息在本端的主题开头。发出时去掉，收到时加上。",
   "Beginning of their topics at the other broker. It is added to outgoing messages, and removed from incoming ones.":
@@ -743,22 +744,17 @@ export const descriptions = {
     "每次连接后，桥接发送其出站主题的保留消息，并请求其入站主题的保留消息。",
   "`off` clears the retain flag of all outgoing messages, for a broker without retained messages.":
     "`off` 清除所有出站消息的 retain 标志，用于不支持保留消息的服务器。",
-  "Largest packet that the bridge sends. A larger message becomes a dead letter.":
-    "桥接发送的最大报文。更大的消息会成为死信。",
-  "Topic of a retained message with the state of the connection: `1` or `0`.":
-    "表示连接状态（`1` 或 `0`）的保留消息的主题。",
+  "Largest packet that the bridge sends. A larger message becomes a dead letter.": "桥接发送的最大报文。更大的消息会成为死信。",
+  "Topic of a retained message with the state of the connection: `1` or `0`.": "表示连接状态（`1` 或 `0`）的保留消息的主题。",
   "Publishes that state at the other broker too, where `0` is the will of the bridge.":
     "同时在对端发布该状态，其中 `0` 是桥接的遗嘱。",
   "`off`: with `verify` the certificate needs a trusted authority, but may have any name.":
     "`off`：启用 `verify` 时，证书须由可信 CA 签发，但名称不限。",
-  "Oldest version of TLS that the bridge accepts.":
-    "桥接接受的最低 TLS 版本。",
-  "Protocol name that the bridge offers in the TLS handshake (ALPN).":
-    "桥接在 TLS 握手中提供的协议名称（ALPN）。",
+  "Oldest version of TLS that the bridge accepts.": "桥接接受的最低 TLS 版本。",
+  "Protocol name that the bridge offers in the TLS handshake (ALPN).": "桥接在 TLS 握手中提供的协议名称（ALPN）。",
   "Identity for TLS with a pre-shared key instead of certificates. It needs `ssl = on`.":
     "以预共享密钥代替证书进行 TLS 时的身份。需要 `ssl = on`。",
-  "That key, in hexadecimal digits.":
-    "该密钥，以十六进制数字表示。",
+  "That key, in hexadecimal digits.": "该密钥，以十六进制数字表示。",
   "Outgoing messages that are queued while the other broker is away: `all`, those with QoS 1 and 2, or `none`.":
     "对端不可用期间进入队列的出站消息：`all`（全部）、QoS 1 和 2 的消息，或 `none`（不排队）。",
   "Interval at which totals of the whole cluster are published as retained messages under `$SYS/broker/`, where many monitoring tools read them; 0 is off.":
