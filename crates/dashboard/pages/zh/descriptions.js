@@ -949,8 +949,8 @@ export const descriptions = {
   "Lists the cached decisions about one client, on any node. Rules that hold for all topics need no cache.":
     "列出任一节点上某客户端的缓存判定。适用于所有主题的规则无需缓存。",
   "Clears the ACL cache of one client, on any node.": "清空任一节点上某客户端的 ACL 缓存。",
-  "Explains whether a client may connect, publish or subscribe, with the rule that decides. Query: action (connect, publish, subscribe), clientid, username, ip_address, topic, qos, retain. A session of that client id gives what is missing.":
-    "说明客户端能否连接、发布或订阅，以及起决定作用的规则。参数：action（connect、publish、subscribe）、clientid、username、ip_address、topic、qos、retain。缺少的参数取自该客户端的会话。",
+  "Explains whether a client may connect, publish, subscribe or receive, with the rule that decides. Query: action (connect, publish, subscribe, receive), clientid, username, ip_address, topic, qos, retain. A session of that client id gives what is missing.":
+    "说明客户端能否连接、发布、订阅或接收，以及起决定作用的规则。参数：action（connect、publish、subscribe、receive）、clientid、username、ip_address、topic、qos、retain。缺少的参数取自该客户端的会话。",
   "Lists the applications that may use the HTTP API.": "列出可使用 HTTP API 的应用。",
   "Returns one application.": "返回一个应用。",
   "Adds an application and returns its secret. Fields: app_id, name, secret, desc, status, expired, role (viewer, operator, administrator).":
