@@ -43,6 +43,14 @@ struct DeliveryPath {
     is_ordered: bool,
 }
 
+impl DeliveryPath {
+    /// True if a replicated session gets a delivery with this QoS from its Raft log.
+    #[inline(always)]
+    fn may_use_log(self, target: Target, qos: u8) -> bool {
+        qos > 0 || (self.is_ordered && target.options().qos > 0)
+    }
+}
+
 impl Shard {
     /// Delivers a message to a session with a plain subscription.
     #[inline(always)]
@@ -55,19 +63,11 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let slot = target.session();
-        let mut options = target.options();
-        if options.no_local && self.is_own_message(slot, message, from) {
+        if target.options().no_local && self.is_own_message(slot, message, from) {
             return self.record_drop(Some(slot), message, DropReason::NoLocal, fx);
         }
-        options.retain_as_published &= message.retain;
-        self.deliver_to_session(
-            slot,
-            options,
-            DeliveryPath { publication, group: 0, is_observed, is_ordered },
-            message,
-            cache,
-            fx,
-        );
+        let via = DeliveryPath { publication, group: 0, is_observed, is_ordered };
+        self.deliver_to_session(target, via, message, cache, fx);
     }
 
     /// True if the client has published the message itself.
@@ -112,11 +112,9 @@ impl Shard {
         if matches!(head.reach, FrameRecipients::Picks(_)) && step().is_none() {
             self.raise_mailbox_limit(member.session());
         }
-        let mut options = member.options();
-        options.retain_as_published &= message.retain;
         let is_observed = self.wants_event(EventKind::Delivered) || self.wants_event(EventKind::Queued);
         let via = DeliveryPath { publication: head.publication, group: tag, is_observed, is_ordered: false };
-        self.deliver_to_session(member.session(), options, via, message, cache, fx);
+        self.deliver_to_session(member, via, message, cache, fx);
     }
 
     pub(crate) fn raise_mailbox_limit(&mut self, slot: u32) {
@@ -131,37 +129,66 @@ impl Shard {
         client.is_none_or(|c| c.mailbox.has_capacity(message.topic, &c.zone))
     }
 
-    /// Sends a message to a session now, or queues it for later. `options.retain_as_published` is the retain flag of this
-    /// delivery.
+    /// Sends a message to a session now, or queues it for later.
     #[inline(always)]
     fn deliver_to_session(
         &mut self,
-        slot: u32,
-        mut options: Options,
+        target: Target,
         via: DeliveryPath,
         message: &MessageRef<'_>,
         cache: &mut EncodeCache,
         fx: &mut impl Effects,
     ) {
-        let Some(client) = self.clients.get_mut(slot) else {
-            let publication = if via.group == 0 { via.publication } else { PublicationId::default() };
-            return self.deliver_to_feature(slot, publication, message, fx);
-        };
-        let wanted = options.qos;
         let DeliveryPath { publication, group, is_observed, is_ordered } = via;
-        let may_use_log = |qos: u8| qos > 0 || (is_ordered && wanted > 0);
-        options.qos = wanted.min(message.qos as u8);
-        // Both settings are rare, and share one branch.
-        if client.zone.upgrade_qos | (client.zone.acl_read_check != ReadCheck::Subscribe) {
-            options.qos = delivery_qos(wanted, message.qos, &client.zone);
-            if self.permissions.denies_delivery(client, message.topic, options.qos, fx.epoch()) {
-                if !self.sessions.gets_through_log(slot, client, may_use_log(options.qos), options, message, cache) {
-                    self.record_denial(slot, message, fx);
-                }
-                return;
-            }
+        let Some(client) = self.clients.get(target.session()) else {
+            let publication = if group == 0 { publication } else { PublicationId::default() };
+            return self.deliver_to_feature(target.session(), publication, message, fx);
+        };
+        if client.zone.upgrade_qos || client.zone.acl_read_check != ReadCheck::Subscribe {
+            return self.deliver_by_zone(target, (publication, group), (is_observed, is_ordered), message, cache, fx);
         }
-        if self.sessions.gets_through_log(slot, client, may_use_log(options.qos), options, message, cache) {
+        self.send_or_queue(target, target.options().qos.min(message.qos as u8), via, message, cache, fx);
+    }
+
+    /// Delivers to a session whose zone raises the QoS or checks the ACL at delivery. The [`DeliveryPath`] comes in pairs, which
+    /// are passed in registers: the caller would build a struct for each message, also in other zones.
+    #[cold]
+    #[inline(never)]
+    fn deliver_by_zone(
+        &mut self,
+        target: Target,
+        (publication, group): (PublicationId, u32),
+        (is_observed, is_ordered): (bool, bool),
+        message: &MessageRef<'_>,
+        cache: &mut EncodeCache,
+        fx: &mut impl Effects,
+    ) {
+        let (slot, via) = (target.session(), DeliveryPath { publication, group, is_observed, is_ordered });
+        let client = &mut self.clients[slot];
+        let qos = delivery_qos(target.options().qos, message.qos, &client.zone);
+        if !self.permissions.denies_delivery(client, message.topic, qos, fx.epoch()) {
+            return self.send_or_queue(target, qos, via, message, cache, fx);
+        }
+        let options = options_of_delivery(target, qos, message);
+        if !self.sessions.gets_through_log(slot, client, via.may_use_log(target, qos), options, message, cache) {
+            self.record_denial(slot, message, fx);
+        }
+    }
+
+    #[inline(always)]
+    fn send_or_queue(
+        &mut self,
+        target: Target,
+        qos: u8,
+        via: DeliveryPath,
+        message: &MessageRef<'_>,
+        cache: &mut EncodeCache,
+        fx: &mut impl Effects,
+    ) {
+        let (slot, options) = (target.session(), options_of_delivery(target, qos, message));
+        let client = &mut self.clients[slot];
+        let DeliveryPath { publication, group, is_observed, is_ordered } = via;
+        if self.sessions.gets_through_log(slot, client, via.may_use_log(target, qos), options, message, cache) {
             return;
         }
         self.stats.messages_delivered += 1;
@@ -306,6 +333,13 @@ impl Shard {
 /// The QoS of a delivery: the lesser of publication and subscription [MQTT-3.8.4-8], or the greater where the zone upgrades.
 pub(crate) fn delivery_qos(wanted: u8, published: QoS, zone: &Zone) -> u8 {
     if zone.upgrade_qos { wanted.max(published as u8) } else { wanted.min(published as u8) }
+}
+
+/// The options of a subscription, with the QoS and the retain flag of one delivery.
+#[inline(always)]
+fn options_of_delivery(target: Target, qos: u8, message: &MessageRef<'_>) -> Options {
+    let options = target.options();
+    Options { qos, retain_as_published: options.retain_as_published & message.retain, ..options }
 }
 
 pub(crate) fn to_delivery_options<'a>(options: Options, ids: &'a [u32; 1], group: u32) -> DeliveryOptions<'a> {
