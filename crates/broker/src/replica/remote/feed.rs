@@ -96,8 +96,9 @@ impl Feed {
         let number =
             item.stored.zip(message).and_then(|(stored, it)| self.add_message(stored.blob.address, it.as_bytes()));
         let QueueItem { position, options, group, affinity, .. } = item;
+        let group_and_affinity = u64::from(affinity) << 32 | u64::from(group);
         self.encode(&match number {
-            Some(message) => FeedItem::Deliver { to, position, options, group, affinity, message },
+            Some(message) => FeedItem::Deliver { to, position, options, group_and_affinity, message },
             None => FeedItem::ForShard(to.shard, ShardNotice::Deliver(to, item)),
         });
     }

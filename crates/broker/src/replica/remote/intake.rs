@@ -82,7 +82,8 @@ impl Replica {
                 let message = Message::from_bytes(bytes.0).ok()?;
                 messages.push((JournalMessage::new(Blob::new(address, bytes.0), &message.view()), message));
             }
-            FeedItem::Deliver { to, position, options, group, affinity, message } => {
+            FeedItem::Deliver { to, position, options, group_and_affinity, message } => {
+                let (group, affinity) = (group_and_affinity as u32, (group_and_affinity >> 32) as u32);
                 let (stored, message) = messages.get(message as usize)?.clone();
                 let item = QueueItem { position, stored: Some(stored), options, group, affinity };
                 sessions.notify_shard(to.shard, Notice::Deliver(to, Delivery { item, message: Some(message) }));

@@ -106,8 +106,8 @@ pub(super) enum FeedItem<'a> {
         to: ConnAddress,
         position: u64,
         options: u32,
-        group: u32,
-        affinity: u32,
+        /// The affinity is in the upper half, where the usual 0 takes no byte.
+        group_and_affinity: u64,
         message: u32,
     },
     ForShard(u16, ShardNotice),
