@@ -85,6 +85,10 @@ gateway_ports() {
 routed_to_b() { until_ok 30 routed_to_b_now "$1"; }
 routed_to_b_now() { "$nodes/a/bin/emqx_ctl" routes show "$1" | grep -qF "$1 -> b"; }
 
+# absent ID : waits until the end of a persistent client's connection is committed. Before that, QoS 0 messages may miss its queue.
+absent() { until_ok 30 absent_now "$1"; }
+absent_now() { local n; [[ $(for n in a b; do "$nodes/$n/bin/emqx_ctl" clients show "$1" || true; done) == *connected=false* ]]; }
+
 # blocks LANGUAGE FILE : the lines of its code blocks, without comments.
 blocks() { awk -v start="\`\`\`$1" '$0 == start {on = 1; next} $0 == "```" {on = 0} on' "$2" | sed 's/ *# .*//'; }
 
@@ -108,6 +112,7 @@ check() {
 $got
 and not
 $want"
+	[[ ! $1 =~ ^mosquitto_sub\ .*-i\ ([^ ]+)\ -c\ .*-E$ ]] || absent "${BASH_REMATCH[1]}"
 	echo "ok: $1"
 }
 

@@ -1,4 +1,5 @@
 // Tests stompjs against mosquitto's clients on another node. Arguments: STOMP_PORT MQTT_PORT.
+// The absent client `js` has subscribed to `js/up`.
 'use strict'
 const assert = require('assert')
 const { execFileSync } = require('child_process')
@@ -28,7 +29,6 @@ async function main () {
   const message = await arrival
   assert.deepStrictEqual([message.headers.destination, message.headers.time, message.body], ['js/down/1', '12:30', 'grüß'])
 
-  mosquitto('mosquitto_sub', '-i js -c -t js/up -E')
   const transaction = client.begin()
   message.ack({ transaction: transaction.id })
   client.publish({ destination: 'js/up', body: 'zurück', headers: { transaction: transaction.id, receipt: 'sent' } })
