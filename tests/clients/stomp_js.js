@@ -1,5 +1,5 @@
 // Tests stompjs against mosquitto's clients on another node. Arguments: STOMP_PORT MQTT_PORT.
-// The absent client `js` has subscribed to `js/up`.
+// The caller checks the message to `js/up`.
 'use strict'
 const assert = require('assert')
 const { execFileSync } = require('child_process')
@@ -34,7 +34,6 @@ async function main () {
   client.publish({ destination: 'js/up', body: 'zurück', headers: { transaction: transaction.id, receipt: 'sent' } })
   transaction.commit()
   await receipt('sent')
-  assert.strictEqual(mosquitto('mosquitto_sub', '-i js -c -t js/up -C 1 -W 60'), 'zurück\n')
   await client.deactivate()
   console.log('ok: stompjs')
   process.exitCode = 0
