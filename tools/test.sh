@@ -82,6 +82,7 @@ if ((${#queue[@]})); then
 fi
 
 say "running the tests; their logs are in $logs"
+run_lone_scripts
 ((${#targets[@]} == 0)) || start_rust "Rust tests" rust.log "${targets[@]}" "${filter[@]}"
 while rust_runs || scripts_remain; do
 	# Most scripts wait for timers, so two cores can run several.

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Test: a cluster with twelve session groups grows from three nodes to six, and shrinks to the three new ones.
-# Takes: 125 s
+# Takes: 30 s
 set -euo pipefail
 SESSION_GROUPS=12 RACKS=3
 . "$(dirname "$0")/lib.sh"

@@ -15,6 +15,22 @@ enqueue() {
 	mapfile -t queue < <(for f; do ! is_test "$f" || echo "$(takes "$f") $f"; done | sort -k 1,1nr -k 2 -u | cut -d ' ' -f 2-)
 }
 
+# runs_alone SCRIPT : succeeds if the script always has twelve session groups. Its six nodes take more than one core. With the share of
+# an ordinary script their commits would take longer than the clients wait.
+runs_alone() { grep -q '^SESSION_GROUPS=12 ' "$1"; }
+
+# run_lone_scripts : takes those scripts out of the queue, and runs them one at a time.
+run_lone_scripts() {
+	local script all=("${queue[@]}") others=() began=$SECONDS
+	queue=()
+	for script in "${all[@]}"; do if runs_alone "$script"; then queue+=("$script"); else others+=("$script"); fi; done
+	if ((${#queue[@]})); then
+		while scripts_remain; do start_scripts 1; sleep 0.2; done
+		note_stage "scripts that run alone" "$began"
+	fi
+	queue=("${others[@]}")
+}
+
 # listens SCRIPT : succeeds if the script opens ports of this host. The others make hosts of their own.
 listens() { [[ $1 == tests/clients/* || $1 == tests/install/release.sh ]]; }
 
@@ -69,11 +85,9 @@ collect_script() {
 
 scripts_remain() { ((${#queue[@]} + ${#running[@]})); }
 
-# advance_queue N : collects the scripts that have ended, and starts others until N run.
-advance_queue() {
+# start_scripts N : collects the scripts that have ended, and starts others until N run.
+start_scripts() {
 	local pid i
-	scripts_remain || return 0
-	: "${queue_began:=$SECONDS}"
 	for pid in "${!running[@]}"; do kill -0 "$pid" 2>/dev/null || collect_script "$pid"; done
 	for i in "${!queue[@]}"; do
 		((${#running[@]} < $1)) || break
@@ -81,6 +95,13 @@ advance_queue() {
 		start_script "${queue[i]}"
 		unset "queue[i]"
 	done
+}
+
+# advance_queue N : does the same, and records the time when the last script has ended.
+advance_queue() {
+	scripts_remain || return 0
+	: "${queue_began:=$SECONDS}"
+	start_scripts "$1"
 	scripts_remain || note_stage "scripts${rust_began:+, beside the Rust tests}" "$queue_began"
 }
 
