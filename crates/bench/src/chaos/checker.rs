@@ -13,6 +13,8 @@ pub(super) enum Event {
     Connected {
         session_present: bool,
     },
+    /// The connection of a client has ended, or an attempt has failed.
+    Disconnected,
     Subscribed,
     /// The changing subscriber is about to send a SUBSCRIBE or an UNSUBSCRIBE.
     Changing,
@@ -117,6 +119,8 @@ pub(super) struct Checker {
     /// First deliveries after a newer message. Each counts as a violation once its message is acknowledged.
     late: Vec<(Message, Violation)>,
     sessions: BTreeSet<String>,
+    /// The persistent clients that have no accepted connection.
+    disconnected: BTreeSet<String>,
     subscribed: BTreeSet<String>,
     changing: Subscription,
     is_divided: bool,
@@ -163,11 +167,13 @@ impl Checker {
         match event {
             Event::Connected { session_present } => {
                 let is_first = self.sessions.insert(client_id.to_owned());
+                self.disconnected.remove(client_id);
                 self.counts.resumed += u64::from(session_present);
                 if !is_first && !session_present {
                     self.report(Rule::SessionLost, format!("{client_id} got a new session"));
                 }
             }
+            Event::Disconnected => _ = self.disconnected.insert(client_id.to_owned()),
             Event::Subscribed => {
                 self.subscribed.insert(client_id.to_owned());
                 if client_id == SUBSCRIBERS[CHANGING].login.client_id {
@@ -338,8 +344,11 @@ impl Checker {
             .filter(|(message, _)| message.number < mark.published[message.publisher] && self.is_acknowledged(*message))
             .filter(|(message, consumer)| self.subscription(consumer, *message) == Subscription::InForce)
             .filter(|(_, consumer)| *consumer != SUBSCRIBERS[ARCHIVE].consumer() || dropped.next().is_none())
-            .map(|(message, consumer)| format!("{consumer} did not get {message:?}"))
-            .map(|evidence| Violation { rule: Rule::MessageLost, evidence })
+            .map(|(message, consumer)| match self.disconnected.contains(*consumer) {
+                true => (Rule::NoProgress, format!("{consumer} gets no connection to fetch {message:?}")),
+                false => (Rule::MessageLost, format!("{consumer} did not get {message:?}")),
+            })
+            .map(|(rule, evidence)| Violation { rule, evidence })
             .collect()
     }
 

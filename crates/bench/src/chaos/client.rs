@@ -54,6 +54,9 @@ pub(super) fn run(run: &Run, login: &Login, session: &mut impl Session) {
                 dice.millis(0..150)
             }
         };
+        if login.is_persistent {
+            run.history.record(login.client_id, Event::Disconnected);
+        }
         thread::sleep(absence);
     }
 }

@@ -42,6 +42,17 @@ fn an_acknowledged_message_must_reach_each_subscriber_and_one_member() {
 }
 
 #[test]
+fn a_subscriber_that_cannot_connect_is_reported_as_stalled() {
+    let mut checker = history(QOS_1, &[(ODD, 1), (MEMBERS[0], 1)], &[1]);
+    for (event, rule) in
+        [(Event::Disconnected, Rule::NoProgress), (Event::Connected { session_present: true }, Rule::MessageLost)]
+    {
+        checker.record("all-v5-q2", event);
+        assert_eq!(Vec::from_iter(checker.missing(&checker.mark()).iter().map(|one| one.rule)), [rule]);
+    }
+}
+
+#[test]
 fn only_qos_1_may_be_repeated() {
     assert_eq!(broken(&history(QOS_1, &[(ALL, 1), (ALL, 3), (ALL, 1)], &[1, 3])), []);
     assert_eq!(broken(&history(QOS_2, &[(ALL, 1), (ALL, 1)], &[])), [Rule::Qos2Duplicate]);
