@@ -4,23 +4,17 @@
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
 [[ -d /etc/mosquitto && -d /var/lib/mosquitto ]] || skip "needs Debian's package mosquitto"
-page=$PWD/docs/guide/migration-mosquitto.md NET=$PWD/$NET
-lab 3
+. tests/lab/workstation.sh
+workstation
 export OLD=$DIR/old
-mkdir -p "$DIR"/{s1,s2,s3,cli/_rel/emqx} "$OLD"/{bin,etc/conf.d,lib}
-cp -R "$INSTALLATION"/{bin,etc} "$DIR/cli/_rel/emqx"
-# A failed test prints the log files that it finds here.
-for h in s1 s2 s3; do ln -s emqx/log "$DIR/$h/log"; done
+mkdir -p "$OLD"/{bin,etc/conf.d,lib}
 
-# These functions replace the programs of the workstation. The home directory on a host is $DIR/HOST, and only s1 has Mosquitto's files.
+# Only s1 has Mosquitto's files.
 ssh() {
 	local mounts=
 	[[ $1 != s1.* ]] || mounts='mount --bind "$OLD/etc" /etc/mosquitto && mount --bind "$OLD/lib" /var/lib/mosquitto || exit;'
 	on "${1%%.*}" unshare --mount env PATH="$OLD/bin:$PATH" bash -c "$mounts ${*:2}"
 }
-scp() { local to=${*: -1}; cp "${@:1:$#-1}" "$DIR/${to%%.*}/${to#*:}"; }
-mosquitto_pub() { on cli mosquitto_pub "$@"; }
-mosquitto_sub() { on cli mosquitto_sub "$@"; }
 
 # The real systemctl would change the services of this machine.
 cat >"$OLD/bin/systemctl" <<'T'
@@ -59,37 +53,20 @@ has_output() {
 	diff <(without_version "$want") <(without_version "$got")
 }
 without_version() { sed -E 's/FlockMQ [0-9.]+/FlockMQ VERSION/' <<<"${1%$'\n'}"; }
-is_ready() { on "$1" curl -fsS http://127.0.0.1:8081/ready; }
 
 # check COMMAND TEXT
 check() {
 	case $1 in
-	'') return ;;
 	*'durable status'*) until_ok 90 has_output "$@" && until_ok 90 is_ready s2 && until_ok 90 is_ready s3 ;;
 	*) has_output "$@" ;;
-	esac || fail "the output differs from the page: $1"
-	checked=$((checked + 1))
-	echo "ok: $1"
+	esac
 }
 
 echo "-- the page"
-cd "$DIR/cli"
-checked=0 language='' command='' text=''
-mapfile -t lines <"$page"
-for line in "${lines[@]}"; do
-	case $language:$line in
-	:'```'*) language=${line#'```'} command='' text='' ;;
-	sh:'```') eval "$text"; language='' ;;
-	console:'```') check "$command" "$text"; language='' ;;
-	console:'$ '*) check "$command" "$text"; command=${line#'$ '} text='' ;;
-	*) text+=$line$'\n' ;;
-	esac
-done
-((checked >= 7)) || fail "the page has only $checked commands with output"
+run_page docs/guide/migration-mosquitto.md 7
 
 echo "-- each node has the passwords, the ACL and the ports of Mosquitto"
 mosquitto_pub -h s2.emqx.io "${pump[@]}" -r -t plant/pump-7/key -m secret
-public_ports() { on "$1" ss -Hltn | awk '$4 !~ /^127\./ {sub(/.*:/, "", $4); print $4}' | sort -nu | xargs; }
 has_key() { ssh "$1" emqx/bin/emqx_ctl retainer topics | grep -x plant/pump-7/key; }
 for h in s1 s2 s3; do
 	until_ok 90 is_ready $h
